@@ -73,8 +73,9 @@ setFlags(DEFAULTS);
 // A daemon that is started with other options, by hand for instance, must not replace the code of the others.
 const variant = `-${cachedDataVersionTag().toString(36)}`;
 // A daemon that stopped in order has compiled the code that the next one will need. The first one may have done little,
-// or have lived so long that V8 dropped the code of its start.
-const { load, run } = requireWithCode(BUNDLE, (status) => status === 0, { variant, grows: true });
+// or have lived so long that V8 dropped the code of its start: one in four looks for more.
+const grows = Math.random() < 1 / 4;
+const { load, run } = requireWithCode(BUNDLE, (status) => status === 0, { variant, grows });
 if (process.env.AURORA_SPARE) {
   await load(process.env.AURORA_SPARE === 'past');
   await wanted();
