@@ -1,5 +1,5 @@
 /**
- * node --import ./bin/compiled-tests.js: loads what bin/check.js or `tsc -p test` made of a .ts file in its place, under the
+ * node --import ./bin/compiled-tests.js: loads what `npm run typecheck` made of a .ts file in its place, under the
  * .ts file's name, so that paths from import.meta stay what they are. A loader that transforms each file
  * itself wraps every function in a call that keeps its name, which costs the tests that compute a sixth of
  * their time.

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
  * npm test: everything that CI runs, in a fresh clone too. Installs the dependencies
- * when they are missing, builds, checks types, then runs the tests, and lint and format beside them.
+ * when they are missing, builds, checks types, lint and format, then runs the tests.
  * Arguments go to mocha instead of the whole suite: npm test -- test/e2e/faults.test.ts
  */
 import { spawn, spawnSync } from 'node:child_process';
@@ -28,18 +28,18 @@ async function step(what, command, args, env = {}) {
   return status ?? 1;
 }
 
-/** Runs a step and prints its output in one piece at its end. `ended` resolves with its exit status. */
-function launch([what, command, args, env = {}], channel = []) {
+/** Runs a step and prints its output in one piece at its end. Resolves with its exit status. */
+function launch([what, command, args, env = {}]) {
   const begun = Date.now();
   const child = spawn(command, args, {
     cwd: root,
-    stdio: ['ignore', 'pipe', 'pipe', ...channel],
+    stdio: ['ignore', 'pipe', 'pipe'],
     env: { ...process.env, ...env },
   });
   let said = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (said += text));
   process.on('exit', () => child.kill());
-  const ended = new Promise((resolve) => {
+  return new Promise((resolve) => {
     child.once('error', (err) => {
       console.error(`${command}: ${err.message}`);
       resolve(1);
@@ -49,7 +49,6 @@ function launch([what, command, args, env = {}], channel = []) {
       resolve(status ?? 1);
     });
   });
-  return { child, ended };
 }
 
 /** Waits for all these exit statuses, and ends with the first that is not 0. */
@@ -58,7 +57,7 @@ async function succeed(statuses) {
   if (failed !== undefined) process.exit(failed);
 }
 
-const together = (steps) => succeed(steps.map((one) => launch(one).ended));
+const together = (steps) => succeed(steps.map(launch));
 
 /**
  * A test that starts whole clusters waits for them half of its time: so one file more at a time than there are
@@ -67,7 +66,7 @@ const together = (steps) => succeed(steps.map((one) => launch(one).ended));
 const JOBS = availableParallelism() + 1;
 /**
  * Node.js's options of the workers, in the place of those in .mocharc.json:
- * they run what bin/check.js compiled, which spares them tsx's wrapper around each
+ * they run what `npm run typecheck` compiled, which spares them tsx's wrapper around each
  * function, and have room for what tests make by the million and drop at once, buffers too.
  */
 const WORKERS = [
@@ -178,29 +177,17 @@ const native = existsSync(path.join(modules, 'better-sqlite3', 'build', 'Release
   ? []
   : [['native', 'npm', ['rebuild', '--foreground-scripts'], QUICKLY]];
 
-const build = ['build', 'npm', ['run', '--silent', 'build']];
-/** The types of its sources are checked together with those of the tests, and not twice. */
-const UNCHECKED = { TSC_FLAGS: '--noCheck' };
-/** Node.js's options of the compiler, the linter and the formatter, which make syntax trees by the million. */
-const ROOMY = ['--max-semi-space-size=64', '--initial-old-space-size=512'];
+const script = (name) => [name, 'npm', ['run', '--silent', name]];
 const chosen = process.argv.slice(2);
 if (chosen.length > 0) {
-  await together([...native, build]);
+  await together([...native, script('build')]);
   await clientsFirst();
   await succeed([step('tests', bin('mocha'), chosen, WITHOUT_AUTHORITIES)]);
 } else {
-  const check = launch(['types and lint', process.execPath, [...ROOMY, 'bin/check.js']], ['ipc']);
-  const compiled = Promise.race([check.ended, once(check.child, 'message').then(() => 0)]);
   // PostgreSQL is fetched while the rest still compiles.
-  const built = together([[...build, UNCHECKED]]).then(clientsFirst);
-  await Promise.all([built, succeed([compiled, ...native.map((one) => launch(one).ended)])]);
-  // Lint and format take the processor time that the tests leave while they wait.
-  const folders = ['src', 'commands', 'lab', 'test', 'bin'];
-  const format = launch([
-    'format',
-    'nice',
-    ['-n', '10', process.execPath, ...ROOMY, bin('prettier'), '--check', '--log-level', 'warn', ...folders],
-  ]);
+  const built = together([script('build')]).then(clientsFirst);
+  const checked = together([script('typecheck')]).then(() => together([script('lint')]));
+  await Promise.all([built, checked, together(native)]);
   rmSync(TIMES, { force: true });
   // Not a folder of the run's own: in a longer path the sockets of branches would have no room.
   const memory = usesMemory() ? MEMORY : undefined;
@@ -217,8 +204,5 @@ if (chosen.length > 0) {
       OA_TEST_TIMES: TIMES,
     },
   );
-  const statuses = { 'types and lint': await check.ended, format: await format.ended, tests: await tests };
-  for (const [what, status] of Object.entries(statuses))
-    if (status !== 0) console.error(`== FAILED: ${what}`);
-  await succeed(Object.values(statuses));
+  await succeed([tests]);
 }

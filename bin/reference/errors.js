@@ -2,7 +2,7 @@
  * Finds the errors that the sources make: each `new DbError(code, message, { hint })`, and each call of a
  * function that makes one of its own parameters, such as redoError(code, message).
  */
-import ts from 'typescript';
+import ts from '@typescript/typescript6';
 import { declared, filesIn, treeOf } from './sources.js';
 
 /** Stands for what is known only when the error happens. */

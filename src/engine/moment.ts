@@ -7,7 +7,8 @@ import { parseLsn, type Lsn } from './lsn.js';
 
 /** `micros`: microseconds since 1970 UTC, as fine as PostgreSQL notes the time of a commit. */
 export type Moment =
-  { readonly kind: 'lsn'; readonly lsn: Lsn } | { readonly kind: 'time'; readonly micros: bigint };
+  | { readonly kind: 'lsn'; readonly lsn: Lsn }
+  | { readonly kind: 'time'; readonly micros: bigint };
 
 const DAY_MS = 86_400_000;
 const UNITS: readonly (readonly [RegExp, number])[] = [

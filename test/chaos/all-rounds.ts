@@ -16,7 +16,8 @@ export interface Round {
   readonly skip: string | null;
   /** Null: runRound() with the fault and the target. */
   readonly run:
-    ((cluster: ChaosCluster, load: Workload, options: RoundOptions) => Promise<RoundResult>) | null;
+    | ((cluster: ChaosCluster, load: Workload, options: RoundOptions) => Promise<RoundResult>)
+    | null;
 }
 
 export function allRounds(): Round[] {

@@ -95,10 +95,8 @@ describe('tools at a running cluster', function () {
       it(`draws on a terminal of 80 x 24, and leaves it as it was at ${name}`, async function () {
         if (!hasTerminal()) this.skip();
         const command = `${process.execPath} ${PROGRAM} top -D ${cluster.layout.root} -i 0.2`;
-        const { screen, status, modesKept } = await playTerminal(
-          command,
-          { rows: 24, columns: 80 },
-          (seen) => (seen.split('q: quit').length > 3 ? key : null),
+        const { screen, status, modesKept } = await playTerminal(command, { rows: 24, columns: 80 }, (seen) =>
+          seen.split('q: quit').length > 3 ? key : null,
         );
         assert.equal(status, 0, screen);
         assert.match(screen, /COMMIT ms/);

@@ -1,7 +1,7 @@
 /** The graph of the sources' own imports, as TypeScript reads them, those of types included. */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import ts from 'typescript';
+import ts from '@typescript/typescript6';
 
 /**
  * Files below these folders of the project, and for each

@@ -26,7 +26,8 @@ export interface StartedDaemon {
 }
 
 export type DaemonMessage =
-  ({ type: 'ready' } & StartedDaemon) | { type: 'failed'; code: string; message: string; hint?: string };
+  | ({ type: 'ready' } & StartedDaemon)
+  | { type: 'failed'; code: string; message: string; hint?: string };
 
 export interface DaemonSpec {
   readonly kind: DaemonKind;

@@ -117,7 +117,8 @@ export class Manifest {
   computeOptions(name: string): ComputeOptions {
     if (!this.file.hasTable('compute_options')) return DEFAULT_COMPUTE;
     const row = this.file.db.prepare('select info from compute_options where name = ?').get(name) as
-      { info: string } | undefined;
+      | { info: string }
+      | undefined;
     return row
       ? { ...DEFAULT_COMPUTE, ...(JSON.parse(row.info) as Partial<ComputeOptions>) }
       : DEFAULT_COMPUTE;

@@ -105,7 +105,8 @@ export class RecordFile {
     const { place } = this.info;
     if (place) return place.root;
     const node = this.db.prepare(`select dir from storage_node where dir <> '' limit 1`).get() as
-      { dir: string } | undefined;
+      | { dir: string }
+      | undefined;
     return node ? path.dirname(path.dirname(node.dir)) : null;
   }
 

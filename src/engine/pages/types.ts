@@ -22,7 +22,14 @@ export interface PageKey extends RelFileLocator {
  * did not find in the log but made from the versions before it.
  */
 export type VersionKind =
-  'coalesced' | 'image' | 'zero' | 'init' | 'delta' | 'vmClear' | 'vmTruncate' | 'slruDelta';
+  | 'coalesced'
+  | 'image'
+  | 'zero'
+  | 'init'
+  | 'delta'
+  | 'vmClear'
+  | 'vmTruncate'
+  | 'slruDelta';
 
 /** One entry of a page's version chain, for inspection. */
 export interface VersionInfo {

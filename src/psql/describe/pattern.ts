@@ -56,8 +56,7 @@ export function parsePattern(pattern: string, maxParts: number, isLiteral: boole
       else parts[parts.length - 1] += '.';
     } else if (char === '$') add('\\$', '$');
     else if ((inQuotes || isLiteral) && SPECIAL.includes(char)) add(`\\${char}`, char);
-    else if (char === '[' && chars[i + 1] === ']')
-      add('\\[', '['); // more likely an array type than a bracket expression
+    else if (char === '[' && chars[i + 1] === ']') add('\\[', '['); // more likely an array type than a bracket expression
     else {
       const folded = !inQuotes && char >= 'A' && char <= 'Z' ? char.toLowerCase() : char;
       add(folded, folded);

@@ -10,7 +10,14 @@ import type { ScanHost, ScanInput } from './input.js';
 export type ScanResult = 'semicolon' | 'backslash' | 'incomplete' | 'eol';
 /** The construct that the next line would continue, for the prompt. */
 export type PromptKind =
-  'ready' | 'continue' | 'single-quote' | 'double-quote' | 'dollar-quote' | 'comment' | 'paren' | 'copy';
+  | 'ready'
+  | 'continue'
+  | 'single-quote'
+  | 'double-quote'
+  | 'dollar-quote'
+  | 'comment'
+  | 'paren'
+  | 'copy';
 
 /** Statement text as collected so far. */
 export interface QueryBuffer {
@@ -213,8 +220,7 @@ export class SqlScanner {
     this.wordCount++;
     if (this.parenDepth > 0 || !ROUTINE_START.test(this.words)) return;
     if (word === 'begin') this.beginDepth++;
-    else if (word === 'case' && this.beginDepth > 0)
-      this.beginDepth++; // CASE has an END too
+    else if (word === 'case' && this.beginDepth > 0) this.beginDepth++; // CASE has an END too
     else if (word === 'end' && this.beginDepth > 0) this.beginDepth--;
   }
 

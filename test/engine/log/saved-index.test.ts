@@ -104,8 +104,7 @@ describe('the saved index of a log', function () {
             for (const { begin, end } of [...store.damages])
               await store.heal(begin, right.subarray(begin - store.startLsn, end - store.startLsn));
           } else if (what > 17) {
-            if (rnd() < 0.5)
-              await store.close(); // else it crashes: memory is gone, and the index as old as it is
+            if (rnd() < 0.5) await store.close(); // else it crashes: memory is gone, and the index as old as it is
             else await new Promise((resolve) => setImmediate(resolve));
             const found = await sameWithout(log, indexFile, `seed ${seed} step ${step}`);
             if (found.indexed) used++;

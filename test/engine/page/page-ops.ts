@@ -17,7 +17,15 @@ import {
 } from '../../../src/engine/page/items.js';
 
 export type PageOpName =
-  'init' | 'add' | 'delete' | 'multiDelete' | 'noCompact' | 'overwrite' | 'repair' | 'truncate' | 'load';
+  | 'init'
+  | 'add'
+  | 'delete'
+  | 'multiDelete'
+  | 'noCompact'
+  | 'overwrite'
+  | 'repair'
+  | 'truncate'
+  | 'load';
 
 export interface PageOp {
   readonly name: PageOpName;

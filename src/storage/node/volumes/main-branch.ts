@@ -39,6 +39,7 @@ function mainIn(text: string): string | null {
   const { branches } = parseDocument(text) as { branches?: unknown };
   if (!Array.isArray(branches)) return null;
   const main = branches.find((branch: { name?: unknown } | null) => branch?.name === MAIN) as
-    { volumeId?: unknown } | undefined;
+    | { volumeId?: unknown }
+    | undefined;
   return typeof main?.volumeId === 'string' ? main.volumeId : null;
 }
