@@ -115,6 +115,12 @@ export async function removeFolder(folder: string): Promise<void> {
   }
 }
 
+/** Lists the data directories of all other terms. */
+export async function otherDataDirs({ root, data }: TermDirs): Promise<string[]> {
+  const terms = (await fs.readdir(root)).filter((name) => name.startsWith(TERM_PREFIX));
+  return terms.map((term) => path.join(root, term, path.basename(data))).filter((dir) => dir !== data);
+}
+
 /**
  * Removes the folders of all other terms; nothing uses them any more. The term
  * of the data directory `edited` keeps its settings files, and loses all that is large.

@@ -12,7 +12,7 @@ import { controlSocketPath, type ComputeStatus } from '../../src/compute/control
 import { isDbError } from '../../src/engine/errors.js';
 import { gone } from '../../src/net/pid-file.js';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
-import type { Random } from '../../test/chaos/random.js';
+import type { Random } from '../chaos/random.js';
 
 export const EVENTS = [
   'suspend',

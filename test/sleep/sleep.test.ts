@@ -5,7 +5,9 @@ import { existsSync, readFileSync, renameSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import pg from 'pg';
+import { PACKS } from '../../src/archive/format/names.js';
 import { accessByFolder } from '../../src/cli/gateway-access.js';
+import { configureBackup, endBackups } from '../../src/cluster/backup/configure.js';
 import { listBranches } from '../../src/cluster/branches/list.js';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { setSuspendAfter, suspendCompute } from '../../src/cluster/computes/sleep.js';
@@ -14,12 +16,14 @@ import { computePid } from '../../src/cluster/folder/running.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { controlSocketPath, type Activity } from '../../src/compute/control/status.js';
 import { doorSocketPath } from '../../src/compute/dirs.js';
+import { ExportSource } from '../../src/export/source.js';
 import { Gateway } from '../../src/gateway/gateway.js';
 import { isAlive } from '../../src/net/pid-file.js';
 import { aurora, processesWith } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
-import { Random } from '../../test/chaos/random.js';
+import { S3Server } from '../helpers/s3-server.js';
+import { Random } from '../chaos/random.js';
 import { Cycles, EVENTS, TABLE } from './cycles.js';
 
 const HOUR_MS = 3_600_000;
@@ -28,6 +32,7 @@ describe('a compute that sleeps', function () {
   this.timeout(4 * PATIENCE_MS);
   let cluster: TestCluster;
   let root: string;
+  let store: S3Server;
 
   const run = (...args: string[]): ReturnType<typeof aurora> => aurora([...args, '-D', root]);
   const suspend = (name = 'primary'): Promise<string> => suspendCompute(root, name, PATIENCE_MS);
@@ -55,6 +60,8 @@ describe('a compute that sleeps', function () {
   }
 
   before(async () => {
+    store = await S3Server.start();
+    Object.assign(process.env, store.environment);
     const settings = { autovacuum: 'off', max_prepared_transactions: '1' };
     cluster = await TestCluster.start({ storageNodes: 1, settings });
     root = cluster.layout.root;
@@ -63,7 +70,11 @@ describe('a compute that sleeps', function () {
   afterEach(async function () {
     if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
   });
-  after(() => cluster?.destroy());
+  after(async () => {
+    for (const name of Object.keys(store?.environment ?? {})) delete process.env[name];
+    await cluster?.destroy();
+    await store?.close();
+  });
 
   it('has no door before it is told to sleep', async () => {
     assert.equal(existsSync(doorSocketPath(cluster.socketDir, 'primary')), false);
@@ -176,6 +187,45 @@ describe('a compute that sleeps', function () {
     for (const event of random.shuffle(EVENTS)) await cycles.run(event);
     await cycles.check();
     assert.ok(cycles.answered.size >= EVENTS.length);
+  });
+
+  it('frees the shared memory of a PostgreSQL that was killed', async () => {
+    await overTcp(cluster.port, 'select');
+    const postmaster = cluster.postgresPid()!;
+    const files = readFileSync(`/proc/${postmaster}/maps`, 'utf8').match(/\/dev\/shm\/PostgreSQL\.\d+/g)!;
+    const hasSegment = (): boolean =>
+      readFileSync('/proc/sysvipc/shm', 'utf8')
+        .split('\n')
+        .map((line) => line.trim().split(/ +/))
+        .some(([, id, , , creator]) => id === segment && Number(creator) === postmaster);
+    const lockFile = readFileSync(path.join(cluster.computeDir, 'pgdata', 'postmaster.pid'), 'utf8');
+    const [, segment] = lockFile.split('\n')[6]!.trim().split(/ +/);
+    assert.ok(hasSegment() && files.every(existsSync));
+    process.kill(postmaster, 'SIGKILL');
+    await eventually('its memory is free', () => !hasSegment() && !files.some(existsSync));
+  });
+
+  it('stays awake for an export', async () => {
+    await overTcp(cluster.port, 'select');
+    const source = await ExportSource.open(root, new AbortController().signal, assert.fail);
+    try {
+      await source.keep(await source.locate(null));
+      await assert.rejects(suspendCompute(root, 'primary', 0), { message: /an export is under way/ });
+    } finally {
+      await source.close();
+    }
+    await suspend();
+  });
+
+  it('stays awake for a base backup', async () => {
+    await overTcp(cluster.port, 'select');
+    const isPack = (method: string, key: string): boolean => method === 'PUT' && key.includes(PACKS);
+    store.faults = [{ kind: 'late', on: isPack }];
+    await configureBackup(root, { to: `s3://${store.bucket}/x`, schedule: null });
+    await eventually('a base is written', () => store.keys.some((key) => key.includes(PACKS)));
+    await assert.rejects(suspendCompute(root, 'primary', 0), { message: /a base backup is under way/ });
+    await endBackups(root);
+    await suspend();
   });
 
   it('sleeps and wakes with its replica, and hands over to it', async () => {

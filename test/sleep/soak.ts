@@ -8,7 +8,7 @@ import { processorMs, withEndedChildrenMs } from '../../lab/servers/processor-ti
 import { setSuspendAfter, suspendCompute } from '../../src/cluster/computes/sleep.js';
 import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
-import { Random } from '../../test/chaos/random.js';
+import { Random } from '../chaos/random.js';
 import { Cycles, EVENTS, TABLE, type Event } from './cycles.js';
 
 function setting(name: string, otherwise: number): number {

@@ -1,8 +1,11 @@
-/** The end of a PostgreSQL that a killed daemon left behind, before the next one starts. */
-import { readFileSync, rmSync } from 'node:fs';
+/** The remains of a former PostgreSQL: the processes that a killed daemon left behind, and a killed postmaster's memory. */
+import { execFile } from 'node:child_process';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
+import { promisify } from 'node:util';
 import type { Logger } from 'pino';
 import { DbError } from '../../engine/errors.js';
+import { serverCommand, type PgInstall } from './install.js';
 
 const TIMEOUT_MS = 10_000;
 const ASK_MS = 20;
@@ -26,6 +29,20 @@ export async function evictFormerPostgres(
   for (const file of [path.join(current, 'postmaster.pid'), `${socket}.lock`]) await evict(file, log);
   if (!hasDoor) rmSync(socket, { force: true });
   rmSync(`${socket}.lock`, { force: true });
+}
+
+/**
+ * Frees the shared memory of a postmaster that was killed; Linux keeps it, and has only 4096 ids for it. PostgreSQL
+ * does that when it starts in the same data directory, as no server here does; so its check of settings runs there.
+ * Throws that program's error, for instance while a former session still lives.
+ */
+export async function freeSharedMemory(install: PgInstall, dataDir: string): Promise<void> {
+  const lockFile = path.join(dataDir, 'postmaster.pid');
+  if (!existsSync(lockFile) || postmasterOf(lockFile) !== null) return;
+  rmSync(lockFile, { force: true }); // its pid may be another program's by now
+  const small = ['--config_file=/dev/null', '--shared_buffers=16', '--huge_pages=off'];
+  const { file, args, options } = serverCommand(install, ['--check', '-D', dataDir, ...small], {});
+  await promisify(execFile)(file, args, { ...options, cwd: '/', timeout: TIMEOUT_MS });
 }
 
 async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void> {

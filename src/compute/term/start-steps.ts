@@ -13,6 +13,7 @@ import { ForkNumber } from '../../engine/wal/types.js';
 import { RefusalLog } from '../../net/refusal-log.js';
 import {
   newTermDirs,
+  otherDataDirs,
   publishTerm,
   removeFolder,
   removeOtherTerms,
@@ -31,6 +32,7 @@ import { MapFiles } from '../pagein/files.js';
 import type { Progress } from '../pagein/sweeper.js';
 import type { VolumeSource } from '../pagein/volume-source.js';
 import { refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
+import { freeSharedMemory } from '../postgres/former.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { PostgresProcess } from '../postgres/process.js';
 import { insteadOfRefused } from '../postgres/settings.js';
@@ -119,11 +121,15 @@ export async function foldersOfStart(
 }
 
 /** From now on these are the compute's folders; those of earlier lives go in the background. */
-export function adoptFolders(dirs: TermDirs, { log }: Pick<TermContext, 'log'>): void {
+export function adoptFolders(dirs: TermDirs, { log, install }: Pick<TermContext, 'log' | 'install'>): void {
   publishTerm(dirs);
-  removeOtherTerms(dirs).catch((err: unknown) =>
-    log.warn({ err: errorMessage(err) }, 'an old data directory could not be removed'),
-  );
+  const warn = (what: string) => (err: unknown) => log.warn({ err: errorMessage(err) }, what);
+  const clear = async (): Promise<void> => {
+    for (const dir of await otherDataDirs(dirs))
+      await freeSharedMemory(install, dir).catch(warn('the shared memory of a killed PostgreSQL stays'));
+    await removeOtherTerms(dirs);
+  };
+  clear().catch(warn('an old data directory could not be removed'));
 }
 
 function pageinOf({ pageinLibrary }: Pick<TermContext, 'pageinLibrary'>, dirs: TermDirs): PageinEnvironment {
