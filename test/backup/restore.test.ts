@@ -105,7 +105,7 @@ describe('backups of a cluster', function () {
     assert.equal(moment.kind, 'time');
     const { copy: other } = await restored(moment);
     assert.deepEqual(await other.sql(count), moments[2]!.rows);
-    await other.amcheck();
+    if (THOROUGH) await other.amcheck();
     await other.sql('select 1', 'other');
   });
 

@@ -17,6 +17,7 @@ import { aurora, tempFolder } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { storedClusters, unpackCluster } from '../helpers/stored-cluster.js';
 import { computeDaemonName, runningPid } from '../../src/cluster/folder/running.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 /** Each finds the item 1234, or all that are like it, in another index. */
 const BY_INDEX: Record<string, string> = {
@@ -35,6 +36,8 @@ const RESTORED = 'c693643-restored';
 for (const name of storedClusters)
   describe(`a cluster that was made by ${name}`, function () {
     this.timeout(240_000);
+    // A copy is made of a cluster that this release has opened: one with all kinds of folders shows it.
+    const isCopied = THOROUGH || name === RESTORED;
     let dir: string;
     let remove: () => Promise<void>;
     let root: string;
@@ -128,9 +131,10 @@ for (const name of storedClusters)
       await sql(root, `insert into item select * from item where id = 1234`);
       await sql(root, 'create extension amcheck');
       await stop(root);
-      cpSync(root, copy, { recursive: true });
-      await Promise.all([start(root), start(copy)]);
-      for (const each of [root, copy]) {
+      if (isCopied) cpSync(root, copy, { recursive: true });
+      const clusters = isCopied ? [root, copy] : [root];
+      await Promise.all(clusters.map(start));
+      for (const each of clusters) {
         assert.equal(await find(each, 'item_btree'), '2|true');
         assert.equal(await sql(each, 'select count(*), min(id) from item'), '2002|-1');
         await sql(each, `select bt_index_check('item_btree', true)`);
@@ -138,32 +142,33 @@ for (const name of storedClusters)
       }
     });
 
-    it('is independent of its copy', async () => {
-      await sql(copy, 'drop table item');
-      await sql(root, 'create table only_here ()');
-      const tables = `select string_agg(relname, ' ') from pg_class where relnamespace = 'public'::regnamespace and relkind = 'r'`;
-      for (const [each, has] of [
-        [root, 'item only_here'],
-        [copy, ''],
-      ] as const) {
-        assert.equal(await sql(each, tables), has);
-        await eventually(
-          'the replica follows its own',
-          async () => (await sql(each, tables, 'reader')) === has,
+    if (isCopied)
+      it('is independent of its copy', async () => {
+        await sql(copy, 'drop table item');
+        await sql(root, 'create table only_here ()');
+        const tables = `select string_agg(relname, ' ') from pg_class where relnamespace = 'public'::regnamespace and relkind = 'r'`;
+        for (const [each, has] of [
+          [root, 'item only_here'],
+          [copy, ''],
+        ] as const) {
+          assert.equal(await sql(each, tables), has);
+          await eventually(
+            'the replica follows its own',
+            async () => (await sql(each, tables, 'reader')) === has,
+          );
+        }
+        const ports = [root, copy].flatMap((each) =>
+          withManifest(each, ({ storageNodes, computes }) =>
+            [...storageNodes, ...computes].map(({ port }) => port),
+          ),
         );
-      }
-      const ports = [root, copy].flatMap((each) =>
-        withManifest(each, ({ storageNodes, computes }) =>
-          [...storageNodes, ...computes].map(({ port }) => port),
-        ),
-      );
-      assert.equal(new Set(ports).size, ports.length);
-      await stop(copy);
-      const primary = withManifest(root, ({ computes }) => computes[0]!.name);
-      assert.notEqual(runningPid(clusterLayout(root).run, computeDaemonName(primary)), null);
-      assert.equal(await sql(root, tables), 'item only_here');
-      for (const each of [root, copy])
-        for (const log of readdirSync(path.join(each, 'log')))
-          assert.doesNotMatch(readFileSync(path.join(each, 'log', log), 'utf8'), /NET_AUTH|fenced/, log);
-    });
+        assert.equal(new Set(ports).size, ports.length);
+        await stop(copy);
+        const primary = withManifest(root, ({ computes }) => computes[0]!.name);
+        assert.notEqual(runningPid(clusterLayout(root).run, computeDaemonName(primary)), null);
+        assert.equal(await sql(root, tables), 'item only_here');
+        for (const each of [root, copy])
+          for (const log of readdirSync(path.join(each, 'log')))
+            assert.doesNotMatch(readFileSync(path.join(each, 'log', log), 'utf8'), /NET_AUTH|fenced/, log);
+      });
   });

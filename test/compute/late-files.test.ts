@@ -7,7 +7,7 @@ import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, promises as fs, readdirSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { ensurePagein, pageinEnvironment } from '../../src/compute/pagein/build.js';
+import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { DatabaseFolders } from '../../src/compute/pagein/database-folders.js';
 import { LateFiles, MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
@@ -15,7 +15,7 @@ import { databaseDir, relationPath } from '../../src/engine/wal/relation-path.js
 import { packSorted } from '../helpers/sorted-forks.js';
 import type { PackedManifest, RelationFork } from '../../src/engine/pages/types.js';
 import { contentsOf } from '../../src/compute/term/data-dir.js';
-import { libraryDir } from '../helpers/cold-postgres.js';
+import { testedLibrary } from '../helpers/cold-postgres.js';
 import { FakePageSource } from '../helpers/fake-page-source.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
 
@@ -60,7 +60,7 @@ describe('files that are made late', function () {
 
   before(async function () {
     if (process.platform !== 'linux') this.skip();
-    library = await ensurePagein(libraryDir());
+    library = await testedLibrary();
     program = await compileDriver();
   });
 

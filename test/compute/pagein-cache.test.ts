@@ -13,13 +13,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Lsn } from '../../src/engine/lsn.js';
 import { Pace } from '../../src/net/time/pace.js';
-import { ensurePagein, pageinEnvironment } from '../../src/compute/pagein/build.js';
+import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { DiskCache, type CachedVolume } from '../../src/compute/pagein/disk-cache.js';
 import { PageAgent, type PageSource } from '../../src/compute/pagein/page-agent.js';
 import { MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
 import type { Progress } from '../../src/compute/pagein/sweeper.js';
 import type { PgInstall } from '../../src/compute/postgres/install.js';
-import { libraryDir } from '../helpers/cold-postgres.js';
+import { testedLibrary } from '../helpers/cold-postgres.js';
 
 const run = promisify(execFile);
 const FILE = 'base/5/20000';
@@ -168,7 +168,7 @@ describe('disk cache', function () {
     for (let b = 0; b < BLOCKS; b++) head.writeUInt32LE(1, 16 + 4 * b);
     writeFileSync(model, head);
     const pagein = {
-      library: await ensurePagein(libraryDir()),
+      library: await testedLibrary(),
       dataDir,
       mapsDir,
       agentSocket: path.join(dir, 'agent'),

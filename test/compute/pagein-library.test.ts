@@ -11,9 +11,9 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError } from '../../src/engine/errors.js';
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
-import { ensurePagein, pageinEnvironment } from '../../src/compute/pagein/build.js';
+import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { createRemoteFile, MapFiles } from '../../src/compute/pagein/files.js';
-import { libraryDir } from '../helpers/cold-postgres.js';
+import { testedLibrary } from '../helpers/cold-postgres.js';
 import { FakePageSource } from '../helpers/fake-page-source.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
 
@@ -31,7 +31,7 @@ describe('page-in library', function () {
 
   before(async function () {
     if (process.platform !== 'linux') this.skip();
-    library = await ensurePagein(libraryDir());
+    library = await testedLibrary();
     program = await compileDriver();
   });
 

@@ -5,6 +5,7 @@ import type { ListedBranch } from '../../src/cluster/branches/list.js';
 import { aurora } from '../commands/cli.js';
 import { readIfThere } from '../../src/net/pid-file.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 describe('branches', function () {
   this.timeout(PATIENCE_MS * 3);
@@ -85,6 +86,7 @@ describe('branches', function () {
     assert.equal(await sql('dev', seen), '7MB|1');
     assert.equal(await sql('main', seen), '4MB|0');
     await fails(/name no other server/, 'createdb', 'shop', '--branch', 'dev', '-h', cluster.socketDir);
+    if (!THOROUGH) await sql('dev', 'drop database shop'); // its pages would be copied for two branches
   });
 
   it('are made of branches, and of moments', async () => {

@@ -10,13 +10,13 @@ import { controlSocketPath, type ComputeStatus } from '../../src/compute/control
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
-import { thorough } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 const MIB = 1024 * 1024;
-const LIMIT = 12 * MIB;
+const LIMIT = (THOROUGH ? 12 : 8) * MIB;
 /** Room for the blocks that readers fetch between two sweeps, and the dirty buffers that they write. */
 const SLACK = 16 * MIB;
-const ROWS = 27_000;
+const ROWS = THOROUGH ? 27_000 : 18_000;
 const TEXT = 'repeat(md5(g::text), 60)';
 const SETTINGS = { AURORA_COMPUTE_SETTINGS: JSON.stringify({ cacheBytes: LIMIT }) };
 

@@ -154,7 +154,7 @@ describe('e2e: full disk', function () {
   });
 
   it('is survived again and again under load', async () => {
-    for (let round = 0; round < 4; round++) {
+    for (let round = 0; round < (THOROUGH ? 4 : 2); round++) {
       const id = String((round % 3) + 1);
       disks.get(id)!.fill();
       await progress(FEW);

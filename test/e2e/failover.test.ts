@@ -230,7 +230,7 @@ describe('failover', function () {
     await computes.add('r4', { failover: true, priority: 85 });
     const line = ['r3', 'r4', 'r1', 'primary'];
     let from = (await cluster.status()).computes[0]!.name;
-    for (let round = 0; round < ROUNDS + 1; round++) {
+    for (let round = 0; round < ROUNDS + (THOROUGH ? 1 : 0); round++) {
       const { epoch } = await computes.report(from);
       const others = line.filter((name) => name !== from);
       let first: { name: string } | null = null;

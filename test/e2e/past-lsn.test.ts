@@ -38,8 +38,8 @@ const SETTINGS = {
   autovacuum: 'off',
   full_page_writes: 'off',
 };
-/** The places to compare besides the log's end, as fractions of its records. */
-const POINTS = THOROUGH ? [0.31, 0.55, 0.83] : [0.55];
+/** The places to compare, as fractions of the log's records. */
+const POINTS = THOROUGH || process.env['WORKLOADS'] ? [0.31, 0.55, 0.83, 1] : [0.83];
 
 for (const workloads of GROUPS)
   describe(`a compute at the LSNs of a log: ${workloads.join(', ')}`, function () {
@@ -67,7 +67,7 @@ for (const workloads of GROUPS)
       const ingester = new Ingester(store, { secret: null });
       const { records } = log;
       let from = 0;
-      for (const part of [...POINTS, 1]) {
+      for (const part of POINTS) {
         const to = Math.floor(records.length * part);
         for (; from < to; from = Math.min(from + 1000, to))
           ingester.ingestBatch(records.slice(from, Math.min(from + 1000, to)));
@@ -82,11 +82,11 @@ for (const workloads of GROUPS)
       await log?.destroy();
     });
 
-    for (const index of [...POINTS, 1].keys()) {
-      const where = index < POINTS.length ? `${Math.round(POINTS[index]! * 100)} %` : 'the end';
+    for (const [index, part] of POINTS.entries()) {
+      const where = part < 1 ? `${Math.round(part * 100)} %` : 'the end';
       it(`equals PostgreSQL's own recovery: ${where}`, async () => {
         const { name, lsn } = points[index]!;
-        const theirs = await recovered(log, index === POINTS.length ? null : lsn);
+        const theirs = await recovered(log, part === 1 ? null : lsn);
         try {
           // Pages are taken before any query: a promoted server prunes them as it reads them.
           await theirs.stop();

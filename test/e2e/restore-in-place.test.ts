@@ -5,6 +5,7 @@ import pg from 'pg';
 import { openCatalog } from '../../src/archive/catalog.js';
 import { accessByFolder } from '../../src/cli/gateway-access.js';
 import { checkBackups } from '../../src/cluster/backup/check.js';
+import { endBackups } from '../../src/cluster/backup/configure.js';
 import { createBranch } from '../../src/cluster/branches/create.js';
 import { deleteBranch } from '../../src/cluster/branches/delete.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry.js';
@@ -21,6 +22,7 @@ import {
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 const PASSWORD = 'through the gateway';
 
@@ -119,6 +121,8 @@ describe('restore in place', function () {
     await assert.rejects(openCatalog(backups, null), {
       hint: /oldest base of \d{4}-.*, newest log of \d{4}-/,
     });
+    // Each further restore would begin with a whole base.
+    if (!THOROUGH) await endBackups(cluster.layout.root);
   });
 
   it('keeps earlier moments within reach', async () => {

@@ -9,7 +9,7 @@ import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgre
 import { coldSteps, databaseSteps, dataSteps } from '../helpers/sql-data.js';
 import { difference, exactFingerprint, logicalFingerprint } from '../helpers/sql-fingerprint.js';
 import { runStep, schemaSteps, type SqlStep } from '../helpers/sql-schema.js';
-import { thorough } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 /** Nothing runs on its own, so that one row more or less is our fault. */
 const SETTINGS = { autovacuum: 'off', shared_buffers: '32MB' };
@@ -64,7 +64,7 @@ describe('e2e: the SQL surface', function () {
     assert.ok(exact.get('work')!.length > 400, `only ${exact.get('work')!.length} facts`);
     await startAnew();
     for (const name of exact.keys()) await sameAsRemembered(name);
-    for (const name of ['work', 'by_file', 'by_wal', 'back_again']) {
+    for (const name of THOROUGH ? ['work', 'by_file', 'by_wal', 'back_again'] : ['work', 'by_file']) {
       const checked = await cluster.amcheck(name);
       assert.ok(checked.indexes > 100 && checked.heaps > 50, `${name}: ${JSON.stringify(checked)}`);
     }
@@ -74,7 +74,7 @@ describe('e2e: the SQL surface', function () {
     await cluster.stop();
     await cluster.start();
     // The databases that the next steps do not need cold.
-    for (const name of ['postgres', 'by_file']) await sameAsRemembered(name);
+    for (const name of THOROUGH ? ['postgres', 'by_file'] : ['by_file']) await sameAsRemembered(name);
   });
 
   for (const step of coldSteps) it(step.name, () => runOnBoth(step));

@@ -13,8 +13,8 @@ import type { PackedManifest, RelationFork, RelmapEntry } from '../../src/engine
 import { relationPath } from '../../src/engine/wal/relation-path.js';
 import { contentsOf } from '../../src/compute/term/data-dir.js';
 import { PageAgent, type PageAgentOptions } from '../../src/compute/pagein/page-agent.js';
-import { ensurePagein, pageinEnvironment } from '../../src/compute/pagein/build.js';
-import { credentials, giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
+import { pageinEnvironment, usablePagein } from '../../src/compute/pagein/build.js';
+import { credentials, findPostgres, giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
 import { DatabaseFolders } from '../../src/compute/pagein/database-folders.js';
 import { parseDataPath } from '../../src/compute/pagein/page-path.js';
 import { MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
@@ -69,7 +69,7 @@ export class ColdPostgres {
     originalDir: string,
     options: ColdOptions = {},
   ): Promise<ColdPostgres> {
-    const parent = path.join(libraryDir(), 'cold');
+    const parent = path.join(serversDir(), 'cold');
     await fs.mkdir(parent, { recursive: true });
     await spreadFolders(parent);
     const root = await fs.mkdtemp(path.join(parent, 'oa-'));
@@ -90,7 +90,7 @@ export class ColdPostgres {
 
   async environment(): Promise<Record<string, string>> {
     const env = pageinEnvironment({
-      library: await ensurePagein(libraryDir()),
+      library: await testedLibrary(),
       dataDir: this.dataDir,
       mapsDir: this.mapsDir,
       agentSocket: path.join(this.root, 'agent'),
@@ -167,8 +167,13 @@ export class ColdPostgres {
   }
 }
 
-/** Compiled libraries are kept between runs, keyed by their source. */
-export function libraryDir(): string {
+/** Gives the library that a compute would load: that of the last build, unless its sources have changed since. */
+export async function testedLibrary(): Promise<string> {
+  return usablePagein(await findPostgres(), () => true);
+}
+
+/** The parent of these servers' folders. */
+export function serversDir(): string {
   return path.join(os.tmpdir(), `openaurora-test-${process.getuid?.() ?? 0}`);
 }
 

@@ -11,7 +11,7 @@ import { packForks } from '../../src/engine/pages/rows/packed-forks.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import { type TermDirs, spreadFolders } from '../../src/compute/dirs.js';
 import { PageAgent, type PageSource } from '../../src/compute/pagein/page-agent.js';
-import { ensurePagein, pageinEnvironment } from '../../src/compute/pagein/build.js';
+import { pageinEnvironment } from '../../src/compute/pagein/build.js';
 import { parseDataPath } from '../../src/compute/pagein/page-path.js';
 import { giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
 import { MapFiles } from '../../src/compute/pagein/files.js';
@@ -24,7 +24,7 @@ import {
 import { PostgresProcess } from '../../src/compute/postgres/process.js';
 import type { DatabaseFolders } from '../../src/compute/pagein/database-folders.js';
 import { contentsOf, synthesizeDataDir } from '../../src/compute/term/data-dir.js';
-import { libraryDir } from './cold-postgres.js';
+import { serversDir, testedLibrary } from './cold-postgres.js';
 
 export interface PastComputeOptions {
   readonly install: PgInstall;
@@ -48,7 +48,7 @@ export class PastCompute {
 
   static async start(options: PastComputeOptions): Promise<PastCompute> {
     const { install, store, lsn } = options;
-    const parent = path.join(libraryDir(), 'past');
+    const parent = path.join(serversDir(), 'past');
     await fs.mkdir(parent, { recursive: true });
     await spreadFolders(parent);
     const root = await fs.mkdtemp(path.join(parent, 'oa-'));
@@ -77,7 +77,7 @@ export class PastCompute {
           ...options.settings,
         },
         env: pageinEnvironment({
-          library: await ensurePagein(libraryDir()),
+          library: await testedLibrary(),
           dataDir: dirs.data,
           mapsDir: dirs.maps,
           agentSocket: dirs.agentSocket,

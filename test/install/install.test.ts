@@ -91,7 +91,7 @@ describe('installed by npm', function () {
     };
     const call = async (...args: string[]): Promise<string> =>
       ok(await aurora(args, { program, ...asNobody, env: { AURORA_HOME, HOME: home, ...CC_MISSING } }));
-    await call('initdb', '-p', String(await freePort()));
+    await call('initdb', '--storage-nodes', THOROUGH ? '3' : '1', '-p', String(await freePort()));
     await call('start');
     try {
       await call('createdb', 'shop');
@@ -137,7 +137,15 @@ describe('installed by npm', function () {
   it("from a file, without npm's scripts: the first command that needs it says what to run, and that helps", async () => {
     const packed = (await fs.readdir(dir)).find((name) => name.endsWith('.tgz'))!;
     const program = await withoutScripts(path.join(dir, packed));
-    const initdb = ['initdb', '-D', path.join(dir, 'later'), '-p', String(await freePort())];
+    const initdb = [
+      'initdb',
+      '-D',
+      path.join(dir, 'later'),
+      '--storage-nodes',
+      '1',
+      '-p',
+      String(await freePort()),
+    ];
     const refused = await aurora(initdb, { program });
     assert.equal(refused.status, 1);
     const [, command] =

@@ -233,7 +233,7 @@ describe('gossip simulation', function () {
   });
 
   it('holds its invariants through random faults, and agrees once they end', function () {
-    const seeds = seedsOf(Number(process.env['GOSSIP_SEEDS'] ?? (THOROUGH ? 50 : 12)));
+    const seeds = seedsOf(Number(process.env['GOSSIP_SEEDS'] ?? (THOROUGH ? 50 : 8)));
     this.timeout(60_000 + seeds.length * 500);
     let [messages, deaths, bytesMax] = [0, 0, 0];
     for (const seed of seeds) {

@@ -8,6 +8,7 @@ import { WalStreamDecoder } from '../../src/engine/wal/stream.js';
 import type { StorageConfigInput } from '../../src/storage/config.js';
 import { compareWithFiles } from '../engine/redo/support/files.js';
 import { MiniWriter, TestVolume } from './volume.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 const WORKLOAD = [
   'CREATE TABLE t (id int, t text)',
@@ -70,7 +71,7 @@ describe('storage: the copy of a database', function () {
     await volume.spawn('n3', EAGER);
     writer.write(end);
     await writer.committed(end);
-    for (const id of ['n1', 'n3']) {
+    for (const id of THOROUGH ? ['n1', 'n3'] : ['n3']) {
       const client = await volume.client(id);
       await volume.until(client, `${id} at the end`, ({ appliedLsn }) => appliedLsn === end);
       const ours = await volume.pagesOf(client, end);

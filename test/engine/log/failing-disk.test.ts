@@ -9,6 +9,7 @@ import { HEADER_AREA, fileSalt } from '../../../src/engine/log/format.js';
 import { scanFrames } from '../../../src/engine/log/recover.js';
 import { lsn } from '../../../src/engine/lsn.js';
 import { FaultyFs, OWNER, START, create, logFiles, open, pattern, put, random, withDir } from './helpers.js';
+import { THOROUGH } from '../../helpers/thorough.js';
 
 const failed = (err: unknown): boolean => isDbError(err, 'LOG_WRITE_FAILED') && err.reaction === 'retry';
 
@@ -155,7 +156,7 @@ describe('LogStore on a failing disk', () => {
     }));
 
   it('keeps all acknowledged bytes through random failures and crashes', async () => {
-    for (let seed = 1; seed <= 12; seed++)
+    for (let seed = 1; seed <= (THOROUGH ? 12 : 4); seed++)
       await withDir((dir) => randomFailures(path.join(dir, 'log'), seed));
   }).timeout(60_000);
 });

@@ -21,6 +21,7 @@ import {
   unsyncedFs,
   withDir,
 } from './helpers.js';
+import { THOROUGH } from '../../helpers/thorough.js';
 
 const FILE_BYTES = 20_000;
 
@@ -76,7 +77,7 @@ describe('the saved index of a log', function () {
 
   it('gives the same as reading everything, after any cuts, drops, damages and crashes', async () => {
     let used = 0;
-    for (let seed = 1; seed <= 12; seed++)
+    for (let seed = 1; seed <= (THOROUGH ? 12 : 4); seed++)
       await withDir(async (dir) => {
         const rnd = random(seed);
         const below = (n: number): number => Math.floor(rnd() * n);
@@ -113,7 +114,7 @@ describe('the saved index of a log', function () {
         }
         await store.close();
       });
-    assert.ok(used > 20, `it was used ${used} times`);
+    assert.ok(used > (THOROUGH ? 20 : 6), `it was used ${used} times`);
   });
 
   it('is not used when it is damaged, of another log, or of files that are not there', () =>

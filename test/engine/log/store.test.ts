@@ -20,6 +20,7 @@ import {
   unsyncedFs,
   withDir,
 } from './helpers.js';
+import { THOROUGH } from '../../helpers/thorough.js';
 
 const code = (expected: string) => (err: unknown) => isDbError(err, expected);
 
@@ -171,7 +172,7 @@ describe('LogStore', () => {
     }));
 
   it('behaves as its model under random appends, cuts, syncs, reads and crashes', async () => {
-    for (let seed = 1; seed <= 25; seed++) await withDir((dir) => randomRun(dir, seed));
+    for (let seed = 1; seed <= (THOROUGH ? 25 : 10); seed++) await withDir((dir) => randomRun(dir, seed));
   }).timeout(60_000);
 });
 

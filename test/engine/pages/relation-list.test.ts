@@ -11,6 +11,7 @@ import type { RelationFork } from '../../../src/engine/pages/types.js';
 import { random, RandomHistory, RELATIONS } from './random-history.js';
 import { StoreFolder } from './recorded-log.js';
 import { importNothing, rel, START, WrittenLog } from './written-log.js';
+import { THOROUGH } from '../../helpers/thorough.js';
 
 /** A marker as a release without the list writes it. */
 const OLD_MARKER = 24;
@@ -46,7 +47,7 @@ describe('list of relations', function () {
     store.parts.db.keys(Buffer.from([KeySpace.relations]), Buffer.from([KeySpace.relations + 1]), 1e6).length;
 
   it('matches the forks at each end of a record, across restarts', async () => {
-    for (let seed = 1; seed <= 6; seed++) {
+    for (let seed = 1; seed <= (THOROUGH ? 6 : 2); seed++) {
       const { log, ...made } = await empty(`random-${seed}`);
       let { store } = made;
       // In several rows, and in the order of numbers as well as of databases.

@@ -21,8 +21,9 @@ import { runSqlFile } from '../redo/support/workload.js';
 import { recordLog, StoreFolder, type RecordedLog } from './recorded-log.js';
 import { digest, forkName, ReplayModel, type Sample } from './replay-model.js';
 import type { SlruName } from '../../../src/engine/page/slru.js';
+import { THOROUGH } from '../../helpers/thorough.js';
 
-const SAMPLES = 8;
+const SAMPLES = THOROUGH ? 8 : 5;
 
 /** mulberry32: repeatable choices. */
 function random(seed: number): () => number {
@@ -135,7 +136,7 @@ describe('page store, against a replay of the same log', function () {
     ['background after 4 deltas, small cache', { kind: 'background', pageDeltas: 4, slruDeltas: 8 }, 50],
     ['eager, large cache', { kind: 'eager' }, 20_000],
   ];
-  for (const [name, coalesce, pageCachePages] of policies) {
+  for (const [name, coalesce, pageCachePages] of THOROUGH ? policies : policies.slice(0, 2)) {
     it(`gives every page as of any LSN: ${name}`, async () => {
       const store = await folder.imported(name.replace(/\W+/g, '-'), log.baseDir, {
         coalesce,

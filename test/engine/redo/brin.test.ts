@@ -21,6 +21,7 @@ import { assertDamageIsRefused } from './support/damage.js';
 import { CTX, record, START, u16s, u32s, type RecordSpec } from './support/records.js';
 import { coverageTable } from './support/replay.js';
 import { assertCoverage, assertExact, runAndReplay, runFile, type Outcome } from './support/run.js';
+import { thoroughSuite } from '../../helpers/thorough.js';
 
 const TYPES = [
   'BRIN/CREATE_INDEX',
@@ -69,7 +70,7 @@ describe('BRIN redo, against the pages that PostgreSQL made', function () {
     });
   });
 
-  describe('with page images in the log', () => {
+  thoroughSuite('with page images in the log', () => {
     let outcome: Outcome;
     before(async () => {
       outcome = await runAndReplay({ autovacuum: 'off' }, CTX, (server) => runFile(server, 'brin.sql'));

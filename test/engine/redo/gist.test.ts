@@ -19,6 +19,7 @@ import { assertDamageIsRefused } from './support/damage.js';
 import { CTX } from './support/records.js';
 import { coverageTable } from './support/replay.js';
 import { assertCoverage, assertExact, runAndReplay, runFile, type Outcome } from './support/run.js';
+import { thoroughSuite } from '../../helpers/thorough.js';
 
 const TYPES = ['Gist/PAGE_UPDATE', 'Gist/DELETE', 'Gist/PAGE_SPLIT', 'Gist/PAGE_DELETE'];
 
@@ -81,7 +82,7 @@ describe('redo of GiST, against the pages that PostgreSQL made', function () {
 
   // Under wal_level = minimal, the only one that writes ASSIGN_LSN;
   // large new relations would be synced instead of logged.
-  describe('with page images after checkpoints', () => {
+  thoroughSuite('with page images after checkpoints', () => {
     let outcome: Outcome;
     before(async () => {
       const minimal = { wal_level: 'minimal', max_wal_senders: '0', wal_skip_threshold: '1GB' };

@@ -13,6 +13,7 @@ import { assertDamageIsRefused } from './support/damage.js';
 import { CTX } from './support/records.js';
 import { coverageTable } from './support/replay.js';
 import { assertCoverage, assertExact, runAndReplay, runFile, type Outcome } from './support/run.js';
+import { thoroughSuite } from '../../helpers/thorough.js';
 
 const TYPES = [
   'Hash/INIT_META_PAGE',
@@ -159,7 +160,7 @@ describe('hash redo, against the pages that PostgreSQL made', function () {
     });
   });
 
-  describe('with page images in the log', () => {
+  thoroughSuite('with page images in the log', () => {
     let outcome: Outcome;
     before(async () => {
       outcome = await runAndReplay(SETTINGS, CTX, workload);

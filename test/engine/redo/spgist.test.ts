@@ -10,6 +10,7 @@ import { assertDamageIsRefused } from './support/damage.js';
 import { coverageTable } from './support/replay.js';
 import { assertCoverage, assertExact, runAndReplay, runFile, type Outcome } from './support/run.js';
 import { readTrees, type Tree } from './spgist-tree.js';
+import { thoroughSuite } from '../../helpers/thorough.js';
 
 const TYPES = Object.values(spgistTable.ops).map((op) => `SPGist/${op.name}`);
 
@@ -116,7 +117,7 @@ describe('SP-GiST redo, against the pages that PostgreSQL made', function () {
     });
   });
 
-  describe('with page images, after checkpoints in between', () => {
+  thoroughSuite('with page images, after checkpoints in between', () => {
     let outcome: Outcome;
     before(async () => {
       outcome = await runAndReplay(
