@@ -9,13 +9,16 @@ import { PACKS } from '../../src/archive/format/names.js';
 import { accessByFolder } from '../../src/cli/gateway-access.js';
 import { configureBackup, endBackups } from '../../src/cluster/backup/configure.js';
 import { listBranches } from '../../src/cluster/branches/list.js';
+import { stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { setSuspendAfter, suspendCompute } from '../../src/cluster/computes/sleep.js';
 import { computeStatus, controlRequest } from '../../src/cluster/daemons/control-client.js';
+import { Cluster } from '../../src/cluster/folder/cluster.js';
 import { computePid } from '../../src/cluster/folder/running.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { controlSocketPath, type Activity } from '../../src/compute/control/status.js';
 import { doorSocketPath } from '../../src/compute/dirs.js';
+import { removePrimaryNote } from '../../src/compute/failover/last-primary.js';
 import { ExportSource } from '../../src/export/source.js';
 import { Gateway } from '../../src/gateway/gateway.js';
 import { isAlive } from '../../src/net/pid-file.js';
@@ -248,6 +251,19 @@ describe('a compute that sleeps', function () {
     await promote({ root, name: 'r1', force: false, timeoutMs: PATIENCE_MS });
     await overTcp(port, 'insert into note values (3)');
     await computes.close();
+  });
+
+  it('stays the primary when a former one starts, which becomes its replica', async () => {
+    await stopComputeNamed({ root, name: 'primary', mode: 'fast', timeoutMs: PATIENCE_MS });
+    await suspend('r1');
+    // The records of a host that has missed the switchover.
+    removePrimaryNote(cluster.socketDir);
+    await Cluster.use(root, async ({ manifest }) => manifest.setPrimary('primary'));
+    const computes = new Computes(cluster);
+    await computes.start('primary');
+    await computes.is('primary', 'replica');
+    await computes.is('r1', 'primary');
+    assert.deepEqual(await overTcp(computes.port('primary'), 'select max(id) from note'), [{ max: 3 }]);
   });
 
   it('is a branch that is listed as asleep, and is deleted or stopped with its door', async () => {
