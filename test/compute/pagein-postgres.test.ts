@@ -330,11 +330,7 @@ describe('PostgreSQL on demand-paged files', function () {
     const gate = WalGate.create(file, 16 * 1024 ** 2, lsn(0));
     gate.received(lsn(2 ** 40));
     try {
-      // With so few buffers a DELETE writes its log by itself: it is seen however little time it takes.
-      const server = await coldStart({
-        env: { AURORA_PAGEIN_WALGATE: file },
-        settings: { wal_buffers: '256kB' },
-      });
+      const server = await coldStart({ env: { AURORA_PAGEIN_WALGATE: file } });
       await server.sql('create table small (id int)');
       const other = await server.client();
       const one = async (text: string): Promise<unknown> =>
@@ -347,6 +343,19 @@ describe('PostgreSQL on demand-paged files', function () {
         );
       await other.query('vacuum accounts'); // no pruning adds to the log below
       gate.setBulkLoadWindow(64 * 1024);
+      /** Gives the bytes that the load logs before it is held. */
+      const loggedBy = async (load: string): Promise<number> => {
+        const session = await server.client();
+        const before = await position('insert');
+        const ended = assert.rejects(session.query(load), { code: '57014' }, load);
+        const pid = await held();
+        const [flushed, logged] = [(await position('flush')) - before, (await position('insert')) - before];
+        assert.ok(flushed >= 16 * 1024, `${load}: ${flushed} of ${logged} bytes are flushed`);
+        await other.query('insert into small values (1)');
+        await other.query(`select pg_cancel_backend(${Number(pid)})`);
+        await ended;
+        return logged;
+      };
       for (const load of [
         'vacuum full accounts',
         'cluster accounts using accounts_pkey',
@@ -354,19 +363,19 @@ describe('PostgreSQL on demand-paged files', function () {
         'create index on accounts using gist (point(id, id))',
         'insert into small select generate_series(1, 100000)',
         'update accounts set balance = 0',
-        'delete from accounts',
-        // It writes to no file, so only the timer sees it.
         `do $$ begin perform pg_logical_emit_message(true, 'test', repeat('x', 40000)); loop end loop; end $$`,
       ]) {
-        const session = await server.client();
-        const before = await position('insert');
-        const ended = assert.rejects(session.query(load), { code: '57014' }, load);
-        const pid = await held();
-        const [flushed, logged] = [(await position('flush')) - before, (await position('insert')) - before];
-        assert.ok(flushed >= 16 * 1024 && logged < 1024 ** 2, `${load}: ${flushed} of ${logged} bytes`);
-        await other.query('insert into small values (1)');
-        await other.query(`select pg_cancel_backend(${Number(pid)})`);
-        await ended;
+        const logged = await loggedBy(load);
+        assert.ok(logged < 1024 ** 2, `${load}: ${logged} bytes`);
+      }
+      // These write to no file, so only the timers see them. A busy machine may deliver one signal late.
+      for (const load of [
+        'delete from accounts',
+        `select count(pg_logical_emit_message(true, 'test', 'x'))
+          from (select pg_sleep(0.02)) pause, (select generate_series(1, 100000)) rows`,
+      ]) {
+        const logged = [await loggedBy(load), await loggedBy(load), await loggedBy(load)];
+        assert.ok(logged.filter((bytes) => bytes < 160 * 1024).length >= 2, `${load}: ${logged.join(', ')}`);
       }
       const session = await server.client();
       // Log without a transaction id, as a query that prunes pages writes it.

@@ -22,8 +22,8 @@ const run = promisify(execFile);
 /** The file by which the folder of the sources is recognised. */
 const LANDMARK = 'floors.h';
 const FLAGS = ['-O2', '-shared', '-fPIC', '-Wall', '-Wextra', '-pthread'];
-/** After the sources: before glibc 2.34, dlsym lives in a library of its own. */
-const LIBS = ['-ldl'];
+/** After the sources: before glibc 2.34, dlsym and timers live in libraries of their own. */
+const LIBS = ['-ldl', '-lrt'];
 /** In the package: the library, compiled when the package was made. */
 const PREBUILT_DIR = 'dist/pagein';
 const PROBE_ANSWER = 'openaurora-pagein 1';

@@ -31,7 +31,7 @@ const char *server_find_symbols(void)
     FIND(XLogBeginInsert), FIND(XLogRegisterData), FIND(XLogInsert), FIND(XLogFlush), FIND(my_wait_event_info), FIND(pgstat_get_wait_event);
     FIND(MyReplicationSlot), FIND(XLogSetRecordFlags), FIND(palloc), FIND(hex_decode), FIND(PostmasterIsAliveInternal);
     FIND(ParallelApplyMessagePending), FIND(ProcessParallelApplyMessages), FIND(TopMemoryContext), FIND(QueryCancelHoldoffCount), FIND(WaitEventExtensionNew);
-    FIND(RegisterTimeout), FIND(enable_timeout_at), FIND(GetCurrentTimestamp), FIND(InSecurityRestrictedOperation);
+    FIND(InSecurityRestrictedOperation);
     FIND(copyObjectImpl), FIND(lappend), FIND(makeDefElem), FIND(makeString);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint_internal), FIND(errfinish);
 #undef FIND

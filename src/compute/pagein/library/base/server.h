@@ -25,8 +25,6 @@ enum { CONTEXT_POSTMASTER = 1, CONTEXT_USER = 6, SOURCE_DYNAMIC_DEFAULT = 1, SOU
 enum { RM_XLOG = 0, RM_LOGICALMSG = 21, XLOG_NOOP = 0x20, XLOG_MARK_UNIMPORTANT = 0x02 };
 /* wait_classes.h: the highest byte of a wait event */
 enum { WAIT_CLASS_IO = 0x0A };
-/* TimeoutId, timeout.h */
-enum { USER_TIMEOUT = 13 };
 /* elog.h */
 enum { LEVEL_ERROR = 21, LEVEL_FATAL = 22 };
 
@@ -107,9 +105,6 @@ struct server {
     void (*ProcessInterrupts)(void);
     void (*ProcessParallelApplyMessages)(void);
     uint32_t (*WaitEventExtensionNew)(const char *name);
-    int (*RegisterTimeout)(int id, void (*handler)(void));
-    void (*enable_timeout_at)(int id, int64_t time);
-    int64_t (*GetCurrentTimestamp)(void);
     void (*RegisterXactCallback)(void (*callback)(int event, void *arg), void *arg);
     void (*assign_synchronous_commit)(int level, void *extra);
     int (*CreateCommandTag)(void *statement);

@@ -5,6 +5,7 @@
 
 #include "../base/real.h"
 #include "../door/postmaster.h"
+#include "../log/bulk-load-limit.h"
 #include "../log/commits.h"
 #include "../log/senders.h"
 
@@ -24,7 +25,10 @@ int epoll_wait(int epoll, struct epoll_event *events, int max, int timeout)
 {
     ready();
     if (postmaster_waits_on(epoll)) return postmaster_epoll_wait(epoll, events, max, timeout);
-    return commits_epoll_wait(epoll, events, max, timeout);
+    bulk_load_limit_waits(true);
+    int n = commits_epoll_wait(epoll, events, max, timeout);
+    bulk_load_limit_waits(false);
+    return n;
 }
 
 int epoll_ctl(int epoll, int operation, int fd, struct epoll_event *event)

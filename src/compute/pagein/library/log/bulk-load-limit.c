@@ -30,6 +30,9 @@
 /* So is the build of an index, while the window is narrow: the quorum is slow then, or its rate unknown. */
 #define RECHECK_US_INDEX 200
 #define NARROW_BYTES (512u << 10)
+/* So is all work while the quorum is known to take under 1 MB/s: the log of one tick would keep it busy for a second. */
+#define RECHECK_US_SLOW 400
+#define SLOW_BYTES (256u << 10)
 /* A wait looks again after an eighth of the time that it has taken, within these bounds. */
 #define PAUSE_NS_MIN (SECOND / 4000)
 #define PAUSE_NS_MAX (SECOND / 100)
@@ -45,8 +48,8 @@ static uint64_t *booked_until;
 /* This process's count of log bytes, as of the last time that it kept to the window, and to the rate. */
 static volatile uint64_t in_window, in_rate;
 /* Only processes that run transactions are limited, and they have the timer. */
-static volatile sig_atomic_t has_timer, is_visiting;
-static int64_t recheck_us = RECHECK_US_MAX;
+static volatile sig_atomic_t has_timer, has_recheck, is_visiting, recheck_us = RECHECK_US_MAX;
+static timer_t recheck;
 
 static uint64_t now_ns(void)
 {
@@ -142,18 +145,29 @@ static void keep_to_rate(void)
     while (walgate_rate() != 0 && now_ns() < until && pause_in_wait(since)) continue;
 }
 
-/* A request would end a running wait. */
-static void on_recheck(void)
+/* Zero cancels it. Safe in a signal handler, and leaves errno as it is. */
+static void set_recheck(int us)
 {
-    if (!is_visiting) safe_point_request();
+    int saved = errno;
+    if (has_recheck) timer_settime(recheck, 0, &(struct itimerspec) {.it_value.tv_nsec = us * 1000L}, NULL);
+    errno = saved;
 }
 
-static void recheck_in(int64_t us)
+static void recheck_in(int us) { set_recheck(recheck_us = us); }
+
+/* Autovacuum is left out: the signal would cut its pauses short. */
+static bool is_quorum_slow(void)
 {
-    static int timeout;
-    if (timeout == 0) timeout = server.RegisterTimeout(USER_TIMEOUT, on_recheck);
-    recheck_us = us;
-    server.enable_timeout_at(timeout, server.GetCurrentTimestamp() + us);
+    return has_timer && walgate_window() != 0 && walgate_window() < SLOW_BYTES && *server.MyBackendType != B_AUTOVAC_WORKER;
+}
+
+/* A process that waits for others needs no recheck. */
+static void plan_recheck(void)
+{
+    uint32_t event = **server.my_wait_event_info;
+    if (event != 0 && event >> 24 != WAIT_CLASS_IO) return;
+    if (is_quorum_slow()) recheck_in(RECHECK_US_SLOW);
+    else if (recheck_us < RECHECK_US_MAX) recheck_in(2 * recheck_us);
 }
 
 static void visit(void *unused)
@@ -172,17 +186,22 @@ static void visit(void *unused)
         **server.my_wait_event_info = event;
     }
     if (has_waited) recheck_in(RECHECK_US_MIN);
-    else if (recheck_us < RECHECK_US_MAX) recheck_in(2 * recheck_us);
+    else plan_recheck();
     errno = saved;
 }
 
-/* Safe in a signal handler. */
-static void check_for_step(int signal)
+static void check_for_step(void)
 {
-    (void) signal;
-    if (is_visiting) return;
     if (walgate_rate() == 0) in_rate = logged_bytes();
     if (has_step_for_window() || has_step_for_rate()) safe_point_request();
+}
+
+static void on_timer(int signal)
+{
+    (void) signal;
+    if (is_visiting) return; /* a request would end its wait */
+    check_for_step();
+    plan_recheck();
 }
 
 /* GIN, GiST and SP-GiST make a whole index without log, and then log its pages as fast as memory is copied, with no call in between. */
@@ -196,19 +215,24 @@ static bool may_log_in_a_burst(void)
 void limit_bulk_load(void)
 {
     if (!has_timer || is_visiting) return;
-    check_for_step(0);
-    if (recheck_us <= RECHECK_US_INDEX || !may_log_in_a_burst()) return;
-    int saved = errno;
-    recheck_in(RECHECK_US_INDEX);
-    errno = saved;
+    check_for_step();
+    if (recheck_us > RECHECK_US_INDEX && may_log_in_a_burst()) recheck_in(RECHECK_US_INDEX);
 }
 
-/* This timer counts time in user mode alone: it wakes no process, and interrupts no system call. A fork does not inherit it. */
+void bulk_load_limit_waits(bool begins)
+{
+    if (is_quorum_slow()) set_recheck(begins ? 0 : RECHECK_US_SLOW);
+}
+
+/* The first timer counts time in user mode alone: it wakes no process, and interrupts no system call. A fork inherits neither. */
 static void start_timer(void)
 {
     static const struct itimerval every = {{0, TIMER_US}, {0, TIMER_US}};
-    if (setitimer(ITIMER_VIRTUAL, &every, NULL) < 0) complain("could not start the timer that slows bulk loads: %s", strerror(errno));
+    struct sigevent by_signal = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGVTALRM};
+    has_recheck = setitimer(ITIMER_VIRTUAL, &every, NULL) == 0 && timer_create(CLOCK_MONOTONIC, &by_signal, &recheck) == 0;
+    if (!has_recheck) complain("could not start the timers that slow bulk loads: %s", strerror(errno));
     has_timer = true;
+    plan_recheck(); /* the first statement may be there without a wait */
 }
 
 /* A commit that has waited for the quorum leaves no log on the way. Transactions that have not waited add up, beyond the free rate. */
@@ -218,7 +242,7 @@ static void on_transaction(int event, void *arg)
     (void) arg;
     if (event != XACT_COMMIT && event != XACT_PREPARE && event != XACT_ABORT) return;
     if (!has_timer) start_timer(); /* every process that can write has a transaction while it starts */
-    /* An error may have ended a visit, and has cancelled the recheck. */
+    /* An error may have ended a visit. */
     is_visiting = false;
     recheck_us = RECHECK_US_MAX;
     uint64_t forgiven = logged_bytes() - in_window;
@@ -235,7 +259,7 @@ const char *bulk_load_limit_join(void)
     if (!walgate_active()) return NULL;
     if (!safe_point_join(visit)) return "this PostgreSQL handles its interrupts in an unknown way";
     void *shared = mmap(NULL, sizeof *booked_until, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    struct sigaction action = {.sa_handler = check_for_step, .sa_flags = SA_RESTART | SA_ONSTACK};
+    struct sigaction action = {.sa_handler = on_timer, .sa_flags = SA_RESTART | SA_ONSTACK};
     if (shared == MAP_FAILED || sigaction(SIGVTALRM, &action, NULL) < 0) return strerror(errno);
     booked_until = shared;
     server.RegisterXactCallback(on_transaction, NULL);

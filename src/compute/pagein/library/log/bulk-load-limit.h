@@ -6,6 +6,8 @@
 #ifndef OPENAURORA_PAGEIN_BULK_LOAD_LIMIT_H
 #define OPENAURORA_PAGEIN_BULK_LOAD_LIMIT_H
 
+#include <stdbool.h>
+
 #pragma GCC visibility push(hidden)
 
 /* In the postmaster, before it forks. Returns the reason of a failure, or NULL. */
@@ -16,6 +18,9 @@ const char *bulk_load_limit_join(void);
  * while they grow. A timer of processor time does the same for all other work. Leaves errno as it is.
  */
 void limit_bulk_load(void);
+
+/* Tells that a wait for a client, a lock or a latch begins, or has ended: while the quorum is slow, a quicker timer runs in between. Leaves errno as it is. */
+void bulk_load_limit_waits(bool begins);
 
 #pragma GCC visibility pop
 #endif
