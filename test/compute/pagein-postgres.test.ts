@@ -14,6 +14,7 @@ import { probePagein } from '../../src/compute/pagein/build.js';
 import { DbError } from '../../src/engine/errors.js';
 import { WalGate } from '../../src/compute/shipping/back-pressure.js';
 import { lsn } from '../../src/engine/lsn.js';
+import { untilStopped } from '../../src/net/time/waiting.js';
 import { eventually } from '../helpers/cluster.js';
 import { ColdPostgres, type ColdOptions } from '../helpers/cold-postgres.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
@@ -304,6 +305,41 @@ describe('PostgreSQL on demand-paged files', function () {
     assert.deepEqual((await session.query('select count(length(body)) from documents')).rows, [
       { count: '40' },
     ]);
+  });
+
+  it('ends a session that waits for the agent when the postmaster is killed too', async () => {
+    const server = await coldStart({ timeoutMs: 60_000, settings: { io_method: 'sync' } });
+    const [session, other] = [await server.client(), await server.client()];
+    const waiting = `select from pg_stat_activity where wait_event = 'DataFileRead' and query like '%accounts'`;
+    await other.query(waiting); // with its catalogs
+    await server.agent.close();
+    const ended = assert.rejects(session.query('select count(*) from accounts'));
+    await eventually('the wait for the agent', async () => (await other.query(waiting)).rowCount === 1);
+    await server.killPostmaster();
+    await untilStopped(ended, AbortSignal.timeout(30_000));
+  });
+
+  it('ends the sessions at and behind the WAL gate when daemon and postmaster are killed', async () => {
+    const file = path.join(plain.socketDir, 'shut');
+    WalGate.create(file, 16 * 1024 ** 2, lsn(0)).close();
+    const daemon = spawn('cat');
+    try {
+      const env = { AURORA_PAGEIN_WALGATE: file, AURORA_PARENT_PID: String(daemon.pid) };
+      const server = await coldStart({ env });
+      const [other, ...sessions] = [await server.client(), await server.client(), await server.client()];
+      const waiting = `select from pg_stat_activity where wait_event = 'WalWrite' or wait_event = 'WALWrite'`;
+      await other.query(waiting); // with its catalogs
+      await fs.writeFile(file, Buffer.of(1), { flag: 'r+' }); // the lowest limit
+      const ended = Promise.allSettled(
+        sessions.map((session) => session.query(`select pg_logical_emit_message(true, 'test', 'x')`)),
+      );
+      await eventually('both wait', async () => (await other.query(waiting)).rows.length >= 2);
+      await server.killPostmaster();
+      daemon.kill();
+      await untilStopped(ended, AbortSignal.timeout(30_000));
+    } finally {
+      daemon.kill();
+    }
   });
 
   it('limits each way in which a table or an index grows, and no small statement', async () => {

@@ -3,6 +3,7 @@
  * demand-paged copy of a cleanly stopped data directory.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -31,7 +32,6 @@ export interface ColdOptions {
   settings?: Record<string, string>;
   timeoutMs?: number;
   readAhead?: PageAgentOptions['readAhead'];
-  /** The pid that the postmaster takes for its parent; default: this process. */
   env?: Record<string, string>;
 }
 
@@ -158,6 +158,13 @@ export class ColdPostgres {
     const gone = new Promise<void>((resolve) => child.once('exit', () => resolve()));
     child.kill('SIGQUIT');
     await gone;
+  }
+
+  /** Leaves its sessions running. */
+  async killPostmaster(): Promise<void> {
+    const exited = once(this.child!, 'exit');
+    this.child!.kill('SIGKILL');
+    await exited;
   }
 
   async destroy(): Promise<void> {

@@ -16,7 +16,7 @@
  *   cache/   The marks in a map, and the sweeper, which gives blocks up.
  *            Promise: a block leaves the disk only if the same page will come back. page-rule.h is the one place that decides this.
  *   agent/   The client of the page agent's protocol.
- *            Promise: a request is retried until its deadline, and ends with a whole answer or with a reason.
+ *            Promise: a request is retried until its deadline or the postmaster's death, and ends with a whole answer or with a reason.
  *   base/    The C library's own functions, paths, and the symbols of the running PostgreSQL.
  *            Promise: it knows nothing of blocks or storage.
  *

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "../base/real.h"
+#include "../base/server.h"
 
 enum { OP_FETCH = 1, OP_HINT = 2, OP_PUTFILE = 3, OP_FOLDER = 4, OP_COPIED = 5, OP_SLOT = 6, OP_SEGMENT = 7 };
 enum { FLAG_PASS = 1 };
@@ -252,6 +253,8 @@ static int call(struct request *req, const char *name, const char *content, int6
             if (gave_up_ms) __atomic_store_n(gave_up_ms, agent_now_ms(), __ATOMIC_RELAXED);
             return -1;
         }
+        /* No agent will come back for this server. An error, unlike an exit, releases the locks that other sessions wait for. */
+        if (server_is_orphan()) return -1;
         struct timespec nap = {.tv_sec = 0, .tv_nsec = (left < pause_ms ? left : pause_ms) * 1000000L};
         nanosleep(&nap, NULL); /* a signal only shortens the pause */
     }

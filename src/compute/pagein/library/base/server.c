@@ -40,6 +40,8 @@ const char *server_find_symbols(void)
 
 bool server_starts(void) { return !server_joined || *server.MyBackendType == B_INVALID || *server.MyBackendType == B_STARTUP; }
 
+bool server_is_orphan(void) { return server_joined && *server.MyBackendType != B_INVALID && !server.PostmasterIsAliveInternal(); }
+
 bool server_waits_for(const char *event)
 {
     uint32_t info = server_joined ? **server.my_wait_event_info : 0;

@@ -145,6 +145,9 @@ const char *server_find_symbols(void);
 /* Whether this is the postmaster, or its startup process. They go through all databases for leftovers of a crash, and an unused folder has none. */
 bool server_starts(void);
 
+/* Whether this is a child of a postmaster that was killed. No signal tells it so: a wait of ours must ask. */
+bool server_is_orphan(void);
+
 /* Whether this process is in the file operation that has this wait event. */
 bool server_waits_for(const char *event);
 

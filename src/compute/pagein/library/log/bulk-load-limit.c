@@ -74,8 +74,7 @@ static bool pause_in_wait(uint64_t since)
     static uint32_t event;
     if (*server.InterruptPending) return false;
     uint64_t ns = (now_ns() - since) / 8;
-    /* A killed postmaster signals no process, and the log will never be durable. */
-    if (ns >= PAUSE_NS_MAX && !server.PostmasterIsAliveInternal()) _exit(1);
+    if (ns >= PAUSE_NS_MAX && server_is_orphan()) _exit(1); /* the log will never be durable */
     struct timespec pause = {0, (long) (ns < PAUSE_NS_MIN ? PAUSE_NS_MIN : ns < PAUSE_NS_MAX ? ns : PAUSE_NS_MAX)};
     if (event == 0) event = server.WaitEventExtensionNew("AuroraBulkLoad");
     **server.my_wait_event_info = event;

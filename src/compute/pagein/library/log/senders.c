@@ -31,8 +31,7 @@ void senders_wait_to_decode(uint64_t end)
     uint64_t flushed = server.GetFlushRecPtr(NULL);
     for (long us = PAUSE_US; !walgate_is_durable(end < flushed ? end : flushed); us += us < PAUSE_US_MAX ? us / 4 : 0) {
         if (*server.InterruptPending) server.ProcessInterrupts();
-        /* A killed postmaster signals no process, and the log will never be durable. */
-        if (!server.PostmasterIsAliveInternal()) _exit(1);
+        if (server_is_orphan()) _exit(1); /* the log will never be durable */
         pause_for(us);
     }
 }

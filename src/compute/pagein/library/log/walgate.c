@@ -12,6 +12,7 @@
 
 #include "../base/paths.h"
 #include "../base/real.h"
+#include "../base/server.h"
 
 #define WAIT_US_MIN 200
 #define WAIT_US_MAX 10000
@@ -76,7 +77,8 @@ void walgate_opened(int fd, const char *path)
 /*
  * A process that waits here may hold WALWriteLock, and then all writers of WAL wait with it. The daemon does not: it receives flushed WAL, which reaches
  * at least to the beginning of the segment being written, and lets PostgreSQL be more than a segment ahead. A signal that is to end the process at once
- * (SIGQUIT, SIGKILL) does so here too; and when the daemon has died, the written log would never be received.
+ * (SIGQUIT, SIGKILL) does so here too; and when the daemon has died, the written log would never be received. Without a postmaster the write passes:
+ * after an exit no process would end those that wait for the lock, and a commit's wait for the quorum ends its session without an answer.
  */
 void walgate_wait(uint64_t end)
 {
@@ -88,6 +90,7 @@ void walgate_wait(uint64_t end)
         struct timespec pause = {0, wait_us * 1000};
         nanosleep(&pause, NULL);
         if (wait_us < WAIT_US_MAX) wait_us *= 2;
+        else if (server_is_orphan()) break;
         else if (keeper > 0 && kill(keeper, 0) < 0 && errno == ESRCH) _exit(1);
     }
     errno = saved;
