@@ -160,12 +160,12 @@ static bool is_quorum_slow(void)
     return has_timer && walgate_window() != 0 && walgate_window() < SLOW_BYTES && *server.MyBackendType != B_AUTOVAC_WORKER;
 }
 
-/* A process that waits for others needs no recheck. */
+/* A process that waits for others needs no recheck. An index build can log two records of 256 KiB within RECHECK_US_SLOW. */
 static void plan_recheck(void)
 {
     uint32_t event = **server.my_wait_event_info;
     if (event != 0 && event >> 24 != WAIT_CLASS_IO) return;
-    if (is_quorum_slow()) recheck_in(RECHECK_US_SLOW);
+    if (is_quorum_slow()) recheck_in(server.InSecurityRestrictedOperation() ? RECHECK_US_MIN : RECHECK_US_SLOW);
     else if (recheck_us < RECHECK_US_MAX) recheck_in(2 * recheck_us);
 }
 
