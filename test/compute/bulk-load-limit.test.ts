@@ -28,6 +28,8 @@ interface Played {
   waitsMs: number[];
   written: number;
   limit: BulkLoadLimit;
+  /** Lets the quorum take the rest of the log in `lastMs`, and gives the window a minute later. */
+  windowAtRest(lastMs: number): number;
 }
 
 /** Plays a load that keeps to its rate and its window, in steps of a millisecond. */
@@ -37,8 +39,13 @@ function play({ writes, takes, applies, seconds, awayMs = 0, everyMs = 1 }: Load
     { lagBytes: WANTED, bytesPerSecondMin: MIB / 4 },
     { setBulkLoadRate: (told) => (rate = told), setBulkLoadWindow: (told) => (window = told) },
   );
-  const played: Played = { undurable: [], lags: [], waitsMs: [], written: 0, limit };
   let [written, taken, durable, known, applied, oldestMs] = [0, 0, 0, 0, 0, 0];
+  const windowAtRest = (lastMs: number): number => {
+    for (const afterMs of [lastMs, 60_000])
+      limit.update(null, { applied: written, lag: 0 }, seconds * 1000 + afterMs);
+    return window;
+  };
+  const played: Played = { undurable: [], lags: [], waitsMs: [], written: 0, limit, windowAtRest };
   const [writtenAt, takenAt]: [number[], number[]] = [[], []];
   for (let ms = 0; ms < seconds * 1000; ms++) {
     const second = Math.floor(ms / 1000);
@@ -112,6 +119,15 @@ describe('the limit on bulk loads', () => {
     const { waitsMs, written } = play({ writes: 300, takes: 40, applies: 500, seconds: 40, awayMs });
     assert.ok(Math.max(...waitsMs) < 200 && waitsMs.at(-1)! < 20, `waits: ${waitsMs.join(' ')}`);
     assert.ok(written > 0.85 * 40 * 40, `only ${written} MiB were written`);
+  });
+
+  it('leaves a narrow window behind only for a slow quorum, whenever the load ends', () => {
+    for (let ms = 2000; ms < 2100; ms += 1) {
+      const load = { writes: 300, applies: 500, seconds: ms / 1000, awayMs: 2 };
+      assert.equal(play({ ...load, takes: 30 }).windowAtRest(5), 256 * 1024, `after ${ms} ms`);
+    }
+    const slow = play({ writes: 300, takes: 0.5, applies: 500, seconds: 30 }).windowAtRest(250);
+    assert.ok(slow < 200 * 1024, `${slow} bytes`);
   });
 
   it('does not slow a load that writes less than nodes can take', () => {

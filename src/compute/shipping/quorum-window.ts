@@ -40,6 +40,8 @@ interface Probe {
 /** Sizes the window by the time that log takes to the quorum. */
 export class QuorumWindow {
   private size = BYTES_UNTRIED;
+  /** The window that the quorum's rate allows; `size` is less after a drain. */
+  private allowed = BYTES_UNTRIED;
   private readonly probes: Probe[] = [];
   /** The log's durable part and its end, as of the last update. */
   private durable = Infinity;
@@ -67,8 +69,14 @@ export class QuorumWindow {
     this.end = end;
     while (probes.length > 0 && probes[0]!.end <= durable) this.passed(probes.shift()!, nowMs);
     this.updatedAtMs = nowMs;
-    if (nowMs - this.triedAtMs > FORGET_MS) this.size = Math.min(this.size, BYTES_UNTRIED);
+    if (nowMs - this.triedAtMs > FORGET_MS) this.rest();
     return this.bytes;
+  }
+
+  /** Undoes a drain: sessions take a narrow window for a slow quorum, and then set a timer at each wait. */
+  private rest(): void {
+    this.drainedEnd = null;
+    this.size = Math.min(this.allowed, BYTES_UNTRIED);
   }
 
   private passed({ end, bytes, cameAtMs }: Probe, nowMs: number): void {
@@ -91,6 +99,7 @@ export class QuorumWindow {
     const wantedMs = Math.max(DELAY_MS_MIN, Math.min(ROUND_TRIPS * roundTripMs, longestMs));
     const perMs = bytes / tookMs;
     const wanted = Math.max(perMs * wantedMs, Math.min(BYTES_HARMLESS, perMs * longestMs), BYTES_MIN);
+    if (tookMs > wantedMs) this.allowed = wanted;
     // A burst passes faster than a stream would, so its rate is not taken at its word.
     if (tookMs <= wantedMs || wanted > this.size) this.grow(Math.min(wanted, GROWTH * bytes));
     else this.size = wanted;
@@ -99,6 +108,7 @@ export class QuorumWindow {
 
   private grow(size: number): void {
     this.size = Math.min(BYTES_MAX, Math.max(this.size, size));
+    this.allowed = Math.max(this.allowed, this.size);
   }
 
   private beginPeriod(wantedMs: number, nowMs: number): void {
