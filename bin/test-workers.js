@@ -16,7 +16,8 @@ import path from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { BufferedWorkerPool } from 'mocha/lib/nodejs/buffered-worker-pool.cjs';
 
-const STARTS_PROCESSES = /^test\/(install|e2e|sleep|commands|psql|cluster|backup|lab|library)\//;
+const STARTS_PROCESSES =
+  /^test\/(install|e2e|sleep|commands|psql|cluster|backup|lab|library|storage|compute)\//;
 const COMPUTES = /^test\/(engine|sim|verify)\//;
 /** A new worker costs a second, as do 30 forks with this much. */
 const GROWN_MIB = 300;

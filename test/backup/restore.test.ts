@@ -86,7 +86,7 @@ describe('backups of a cluster', function () {
     for (const change of [
       `insert into item select i, 'more ' || i from generate_series(${ROWS + 1}, ${ROWS * 1.5}) i`,
       'delete from item where id % 3 = 0',
-      `create database other; update item set name = name || '!' where id < ${ROWS / 4}`,
+      `create database other template postgres; update item set name = name || '!' where id < ${ROWS / 4}`,
       'truncate item',
     ]) {
       for (const statement of change.split('; ')) await cluster.sql(statement);
@@ -126,7 +126,9 @@ describe('backups of a cluster', function () {
     await assert.rejects(openCatalog(url, null), /are encrypted/);
     await assert.rejects(openCatalog(url, 'wrong'), /another passphrase/);
     const tried = await tryRestore(await openCatalog(url, passphrase), { progress: () => undefined });
-    assert.ok(tried.databases >= 3 && tried.indexes > 300);
+    const databases = await cluster.sql('select from pg_database where datallowconn');
+    assert.equal(tried.databases, databases.length);
+    assert.ok(tried.indexes > 300, `${tried.indexes} indexes`);
     const { copy } = await restored({ kind: 'latest' }, passphrase, url);
     assert.deepEqual(await copy.sql('show work_mem'), [{ work_mem: '7MB' }]);
   });

@@ -28,7 +28,7 @@ describe('commands at a running cluster, given wrong input or interrupted,', fun
     ({ dir, remove } = await tempFolder());
     holder = net.createServer().listen(0, '127.0.0.1');
     await new Promise((resolve) => holder.once('listening', resolve));
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ hasTemplates: true });
     results = runCases(cases, here());
   });
   after(async () => {

@@ -41,7 +41,7 @@ describe('aurora export', function () {
 
   before(async () => {
     folder = await tempFolder();
-    cluster = await TestCluster.start({ storageNodes: 1, settings: SETTINGS });
+    cluster = await TestCluster.start({ hasTemplates: true, storageNodes: 1, settings: SETTINGS });
     const client = await cluster.client();
     for (const statement of SCHEMA.split(';')) await client.query(statement);
     for (const name of ['heap.sql', 'spgist.sql']) await runSqlFile(client, name);

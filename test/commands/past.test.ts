@@ -30,7 +30,12 @@ describe('commands that show the past', function () {
 
   before(async () => {
     cluster = await withStorageSettings(STORAGE, () =>
-      TestCluster.start({ storageNodes: 1, writeQuorum: 1, settings: { autovacuum: 'off' } }),
+      TestCluster.start({
+        hasTemplates: true,
+        storageNodes: 1,
+        writeQuorum: 1,
+        settings: { autovacuum: 'off' },
+      }),
     );
     env = { AURORA_HOME: cluster.layout.root };
     await cluster.sql(`create table item (id int primary key); insert into item select generate_series(1, 5);

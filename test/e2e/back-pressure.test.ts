@@ -10,7 +10,7 @@ import { BACKLOG_BYTES_MAX } from '../../src/compute/shipping/volume-writer.js';
 import { controlRequest } from '../../src/cluster/daemons/control-client.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { withEnvironment, withStorageSettings } from '../helpers/storage-settings.js';
-import { thorough } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 const MIB = 1024 * 1024;
 const LOAD_MIB = Number(process.env['LOAD_MIB'] ?? 100);
@@ -44,7 +44,7 @@ describe('e2e: back-pressure', function () {
     cluster = await withEnvironment(COMPUTE, () =>
       // Nodes begin with pages only when they are further behind than is allowed, so a load outruns them on any machine.
       withStorageSettings({ ingest: { sliceMs: 1, readBytes: 2 * LAG_BYTES, lingerMs: 1000 } }, () =>
-        TestCluster.start(),
+        TestCluster.start({ storageNodes: THOROUGH ? 3 : 1 }),
       ),
     );
     await cluster.sql('create table bulk (id int, filler text)');

@@ -76,7 +76,7 @@ describe('branches', function () {
   it('get the commands that name them, whatever server the environment names', async () => {
     const env = { AURORA_HOME: cluster.layout.root, PGHOST: cluster.socketDir, PGPORT: String(cluster.port) };
     for (const args of [
-      ['createdb', 'shop'],
+      ['createdb', '-T', 'postgres', 'shop'],
       ['config', 'set', 'work_mem=7MB'],
     ]) {
       const { status, stderr } = await aurora([...args, '--branch', 'dev'], { env });

@@ -65,7 +65,7 @@ describe('client programs on a cluster', function () {
 
   before(async () => {
     folder = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-dump-'));
-    cluster = await TestCluster.start({ storageNodes: 1 });
+    cluster = await TestCluster.start({ hasTemplates: true, storageNodes: 1 });
     await cluster.sql('create database shop', 'postgres');
     await cluster.sql('create database shop_again', 'postgres');
     await cluster.sql(SCHEMA + DATA, 'shop');

@@ -13,7 +13,7 @@ describe('e2e: databases are copied', function () {
   let cluster: TestCluster;
 
   before(async () => {
-    cluster = await TestCluster.start({ storageNodes: 1 });
+    cluster = await TestCluster.start({ hasTemplates: true, storageNodes: 1 });
     await cluster.sql('create database shop');
     await cluster.sql(
       'create table item as select g id, md5(g::text) name from generate_series(1, 5000) g',

@@ -1,6 +1,7 @@
 /** Three hosts, one command each; clients and commands go on when the first one is cut off. */
 import assert from 'node:assert/strict';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
+import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
 import { clusterOn, missingRows, statusOn, Writer } from '../hosts/cluster.js';
 import { Hosts, whyNoHosts } from '../hosts/network.js';
 
@@ -17,7 +18,7 @@ describe('a cluster on three hosts', function () {
       this.skip();
     }
     hosts = await Hosts.create(4);
-    await clusterOn(hosts, 3);
+    await clusterOn(hosts, 3, DROP_TEMPLATES);
   });
 
   after(() => hosts?.destroy());

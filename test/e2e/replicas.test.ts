@@ -39,7 +39,7 @@ describe('read replicas', function () {
   before(async () => {
     // A long query on a replica keeps the primary's vacuum from
     // removing rows; so when it runs is the test's business.
-    cluster = await TestCluster.start({ settings: { autovacuum: 'off' } });
+    cluster = await TestCluster.start({ hasTemplates: true, settings: { autovacuum: 'off' } });
     computes = new Computes(cluster);
     primary = await cluster.client();
     await createBank(primary);

@@ -21,7 +21,11 @@ describe('e2e: space of deleted rows, and unlogged indexes, over restarts', func
   let cluster: TestCluster;
 
   before(async () => {
-    cluster = await TestCluster.start({ storageNodes: 1, settings: { max_prepared_transactions: '2' } });
+    cluster = await TestCluster.start({
+      hasTemplates: true,
+      storageNodes: 1,
+      settings: { max_prepared_transactions: '2' },
+    });
     for (const table of ['room', 'hall'])
       await cluster.sql(`create table ${table} (id int, pad text) with (autovacuum_enabled = off);
         insert into ${table} select g, repeat('x', 400) from generate_series(1, ${ROWS}) g`);

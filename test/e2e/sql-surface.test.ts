@@ -24,7 +24,7 @@ describe('e2e: the SQL surface', function () {
 
   before(async () => {
     [cluster, plain] = await Promise.all([
-      TestCluster.start({ storageNodes: 1, settings: SETTINGS }),
+      TestCluster.start({ hasTemplates: true, storageNodes: 1, settings: SETTINGS }),
       startPlainPostgres({ settings: SETTINGS }),
     ]);
     for (const server of [cluster, plain]) {

@@ -30,7 +30,7 @@ describe('e2e: stop and start', function () {
   let firstId = 0;
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ hasTemplates: true, storageNodes: THOROUGH ? 3 : 1 });
     await inSession(createBank);
   });
   after(async () => {
@@ -191,74 +191,6 @@ describe('e2e: stop and start', function () {
       'folders of the starts that failed are gone',
       () => readdirSync(cluster.computeDir).filter((name) => name.startsWith('term-')).length === 1,
     );
-  });
-
-  it('without a write quorum: smart and fast time out with a hint, immediate works', async () => {
-    const client = await cluster.client();
-    await cluster.killStorage('1');
-    await cluster.killStorage('2');
-    const pending = client.query('insert into journal values (3, 1, 1, 0)').catch((err: Error) => err);
-    unknown.add(3);
-    await eventually('stalled', async () => (await cluster.status()).computes[0]!.state === 'stalled');
-    await assert.rejects(
-      stop('fast', 1500),
-      (err) => isDbError(err, 'CLUSTER_TIMEOUT') && /-m immediate/.test(err.hint ?? ''),
-    );
-    assert.ok(cluster.computePid() !== null, 'a stop that timed out goes on');
-    const begun = Date.now();
-    await stop('immediate');
-    const tookMs = Date.now() - begun;
-    assert.ok(tookMs < PATIENCE_MS / 2, `immediate took ${tookMs} ms`);
-    assert.ok((await pending) instanceof Error, 'a commit without a quorum must not be acknowledged');
-    await cluster.start();
-    await audit();
-  });
-
-  it('a start that waits for a quorum can be stopped at once', async () => {
-    await cluster.killStorage('2');
-    await cluster.killStorage('3');
-    const victim = (await cluster.client()) as pg.Client & { processID: number };
-    process.kill(victim.processID, 'SIGKILL'); // a crash: the next term finds no quorum
-    await eventually('the next term is being tried', async () => {
-      const [compute] = (await cluster.status()).computes;
-      return compute!.state === 'starting' && compute!.postgresPid === null;
-    });
-    const begun = Date.now();
-    await stop('fast');
-    const tookMs = Date.now() - begun;
-    assert.ok(tookMs < PATIENCE_MS / 2, `the stop took ${tookMs} ms`);
-    await cluster.start();
-    await audit();
-  });
-
-  it('does not start without two nodes of three; without one it does, with a warning that says which', async () => {
-    await cluster.stop();
-    const [, second, third] = cluster.storageNodes.map((node) => node.dir);
-    await fs.rename(second!, `${second}.away`);
-    await fs.rename(third!, `${third}.away`);
-    await assert.rejects(cluster.start(), (err) => isDbError(err, 'CLUSTER_NODE_MISSING'));
-    assert.equal(cluster.storagePid('1'), null, 'a start that fails leaves nothing running');
-    await fs.rename(`${second}.away`, second!);
-    const said: string[] = [];
-    await startCluster({
-      root: cluster.layout.root,
-      timeoutMs: PATIENCE_MS,
-      wait: true,
-      progress: (line) => said.push(line),
-    });
-    assert.ok(
-      said.some((line) => /^warning: .*storage node 3/.test(line)),
-      said.join('\n'),
-    );
-    await work();
-    await fs.rename(`${third}.away`, third!);
-    // The same command starts the missing daemons of a running cluster.
-    await startCluster({ root: cluster.layout.root, timeoutMs: PATIENCE_MS, wait: true });
-    await eventually(
-      'node 3 runs',
-      async () => (await cluster.status()).storage.find((node) => node.id === '3')!.state === 'running',
-    );
-    await assert.rejects(cluster.start(), (err) => isDbError(err, 'CLUSTER_RUNNING'));
   });
 
   it('the second of two starts at once waits, and finds the cluster running', async () => {
@@ -422,9 +354,86 @@ describe('e2e: stop and start', function () {
           return []; // it has ended meanwhile
         }
       });
-    assert.ok(ofCluster().length >= 4, 'the search finds what runs');
+    assert.ok(ofCluster().length > cluster.storageNodes.length, 'the search finds what runs');
     await cluster.destroy();
     await eventually('every process has ended', () => ofCluster().length === 0);
     assert.equal(existsSync(root), false);
+  });
+
+  describe('with three storage nodes', () => {
+    before(async () => {
+      if (existsSync(cluster.root)) await cluster.destroy();
+      acknowledged.clear();
+      cluster = await TestCluster.start();
+      await inSession(createBank);
+    });
+
+    it('without a write quorum: smart and fast time out with a hint, immediate works', async () => {
+      const client = await cluster.client();
+      await cluster.killStorage('1');
+      await cluster.killStorage('2');
+      const pending = client.query('insert into journal values (3, 1, 1, 0)').catch((err: Error) => err);
+      unknown.add(3);
+      await eventually('stalled', async () => (await cluster.status()).computes[0]!.state === 'stalled');
+      await assert.rejects(
+        stop('fast', 1500),
+        (err) => isDbError(err, 'CLUSTER_TIMEOUT') && /-m immediate/.test(err.hint ?? ''),
+      );
+      assert.ok(cluster.computePid() !== null, 'a stop that timed out goes on');
+      const begun = Date.now();
+      await stop('immediate');
+      const tookMs = Date.now() - begun;
+      assert.ok(tookMs < PATIENCE_MS / 2, `immediate took ${tookMs} ms`);
+      assert.ok((await pending) instanceof Error, 'a commit without a quorum must not be acknowledged');
+      await cluster.start();
+      await audit();
+    });
+
+    it('a start that waits for a quorum can be stopped at once', async () => {
+      await cluster.killStorage('2');
+      await cluster.killStorage('3');
+      const victim = (await cluster.client()) as pg.Client & { processID: number };
+      process.kill(victim.processID, 'SIGKILL'); // a crash: the next term finds no quorum
+      await eventually('the next term is being tried', async () => {
+        const [compute] = (await cluster.status()).computes;
+        return compute!.state === 'starting' && compute!.postgresPid === null;
+      });
+      const begun = Date.now();
+      await stop('fast');
+      const tookMs = Date.now() - begun;
+      assert.ok(tookMs < PATIENCE_MS / 2, `the stop took ${tookMs} ms`);
+      await cluster.start();
+      await audit();
+    });
+
+    it('does not start without two nodes of three; without one it does, with a warning that says which', async () => {
+      await cluster.stop();
+      const [, second, third] = cluster.storageNodes.map((node) => node.dir);
+      await fs.rename(second!, `${second}.away`);
+      await fs.rename(third!, `${third}.away`);
+      await assert.rejects(cluster.start(), (err) => isDbError(err, 'CLUSTER_NODE_MISSING'));
+      assert.equal(cluster.storagePid('1'), null, 'a start that fails leaves nothing running');
+      await fs.rename(`${second}.away`, second!);
+      const said: string[] = [];
+      await startCluster({
+        root: cluster.layout.root,
+        timeoutMs: PATIENCE_MS,
+        wait: true,
+        progress: (line) => said.push(line),
+      });
+      assert.ok(
+        said.some((line) => /^warning: .*storage node 3/.test(line)),
+        said.join('\n'),
+      );
+      await work();
+      await fs.rename(`${third}.away`, third!);
+      // The same command starts the missing daemons of a running cluster.
+      await startCluster({ root: cluster.layout.root, timeoutMs: PATIENCE_MS, wait: true });
+      await eventually(
+        'node 3 runs',
+        async () => (await cluster.status()).storage.find((node) => node.id === '3')!.state === 'running',
+      );
+      await assert.rejects(cluster.start(), (err) => isDbError(err, 'CLUSTER_RUNNING'));
+    });
   });
 });

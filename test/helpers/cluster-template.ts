@@ -1,14 +1,15 @@
 /**
  * New clusters for tests at a tenth of the price. initdb and the import into the nodes give the same result each
  * time, and take 2 to 3 s of processor time; so where OA_TEST_TEMPLATES names a folder (npm test makes one for a
- * run), they run once for each number of nodes, and the others get a copy of the nodes' folders, with a secret
+ * run), they run once for each kind of cluster, and the others get a copy of the nodes' folders, with a secret
  * and a manifest of their own.
  */
 import { execFile } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { createCluster, type CreateOptions } from '../../src/cluster/create/create.js';
+import { adoptCluster, createCluster, type CreateOptions } from '../../src/cluster/create/create.js';
+import { readTemplate } from '../../src/cluster/create/templates.js';
 import { makeComputeFolders } from '../../src/cluster/folder/compute-folders.js';
 import { clusterLayout, storageDir } from '../../src/cluster/folder/layout.js';
 import { Manifest, type StorageNodeInfo } from '../../src/cluster/folder/manifest.js';
@@ -16,22 +17,43 @@ import { freePort } from '../../src/cluster/ports.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { PageStore } from '../../src/engine/pages/store.js';
 import { loadFileSecret, newSecret } from '../../src/net/secret.js';
+import { startPlainPostgres } from './plain-postgres.js';
+import { DROP_TEMPLATES } from './small-catalog.js';
 import { template, TEMPLATES } from './templates.js';
 
 const run = promisify(execFile);
 
 /** The options of a cluster that can be copied from a template. */
-export type PlainCluster = Pick<CreateOptions, 'root' | 'port' | 'storageNodes' | 'initdbArgs'>;
+export interface PlainCluster extends Pick<CreateOptions, 'root' | 'port' | 'storageNodes' | 'initdbArgs'> {
+  /** Has the database "postgres" alone (small-catalog.ts). */
+  readonly isSmall: boolean;
+}
 
 /** Makes a cluster with trust authentication, whose first compute is called "primary". */
 export async function createPlainCluster(options: PlainCluster): Promise<void> {
   if (TEMPLATES === undefined) return create(options);
-  await copy(await template(TEMPLATES, `${options.storageNodes}`, (own) => fill(own, options)), options);
+  const name = `${options.storageNodes}${options.isSmall ? 's' : ''}`;
+  await copy(await template(TEMPLATES, name, (own) => fill(own, options)), options);
 }
 
 async function create(options: PlainCluster): Promise<void> {
+  if (options.isSmall) return createSmall(options);
   const trust = { authLocal: 'trust', authHost: 'trust', password: null };
   await createCluster({ ...options, ...trust, computeName: 'primary' });
+}
+
+async function createSmall(options: PlainCluster): Promise<void> {
+  const plain = await startPlainPostgres();
+  try {
+    for (const statement of DROP_TEMPLATES) await plain.sql(statement);
+    await plain.stop();
+    // Each start forks all I/O workers, and a few pages need few.
+    const settings = `\n${await readTemplate('postgresql.conf')}\nio_workers = 3\n`;
+    await fs.appendFile(path.join(plain.dataDir, 'postgresql.conf'), settings);
+    await adoptCluster({ ...options, pgdata: plain.dataDir, computeName: 'primary' });
+  } finally {
+    await plain.destroy();
+  }
 }
 
 async function fill(own: string, options: PlainCluster): Promise<void> {

@@ -10,6 +10,7 @@ import { promisify } from 'node:util';
 import pg from 'pg';
 import { adoptCluster, createCluster } from '../../src/cluster/create/create.js';
 import { createPlainCluster } from './cluster-template.js';
+import { DROPS_TEMPLATES } from './small-catalog.js';
 import { createBranch } from '../../src/cluster/branches/create.js';
 import { MAIN } from '../../src/cluster/branches/registry.js';
 import { endDaemon } from '../../src/cluster/daemons/daemon-process.js';
@@ -46,6 +47,8 @@ export interface TestClusterOptions {
   writeQuorum?: number;
   /** Settings on PostgreSQL's command line at each start. */
   settings?: Record<string, string>;
+  /** Has template0 and template1, as CREATE DATABASE needs. A cluster with any of the options below has them anyway. */
+  hasTemplates?: boolean;
   /** More options for PostgreSQL's initdb. */
   initdbArgs?: string[];
   /** TLS between the daemons, with an authority of the cluster's own. */
@@ -62,7 +65,8 @@ export interface TestClusterOptions {
 function isPlain({ storageNodes = 3, writeQuorum, ...others }: TestClusterOptions): boolean {
   if (writeQuorum !== undefined && writeQuorum !== defaultQuorum(storageNodes).writeQuorum) return false;
   return Object.entries(others).every(
-    ([name, value]) => name === 'settings' || value === undefined || value === false,
+    ([name, value]) =>
+      name === 'settings' || name === 'hasTemplates' || value === undefined || value === false,
   );
 }
 
@@ -102,8 +106,9 @@ export class TestCluster {
         storageNodes: options.storageNodes ?? 3,
         writeQuorum: options.writeQuorum,
       };
+      const isSmall = DROPS_TEMPLATES && !options.hasTemplates;
       if (options.pgdata) await adoptCluster({ ...common, pgdata: options.pgdata });
-      else if (isPlain(options)) await createPlainCluster({ ...common, initdbArgs: INITDB_ARGS });
+      else if (isPlain(options)) await createPlainCluster({ ...common, initdbArgs: INITDB_ARGS, isSmall });
       else
         await createCluster({
           ...common,

@@ -15,14 +15,18 @@ export interface Written {
   readonly longestWaitMs: number;
 }
 
-/** Creates a cluster on host 1; the others up to `members` join it. */
-export async function clusterOn(hosts: Hosts, members: number): Promise<void> {
+/** Creates a cluster on host 1; the others up to `members` join it, after the statements `first`. */
+export async function clusterOn(hosts: Hosts, members: number, first: readonly string[] = []): Promise<void> {
   const listen = ['--listen', hosts.address(1), '-p', String(PORT)];
   await hosts.aurora(1, 'initdb', ...listen, '--no-instructions', '--locale', 'C', '-E', 'UTF8');
   await hosts.aurora(1, 'start');
+  const setUp = [
+    ...first,
+    `alter role postgres password '${PASSWORD}'`,
+    'create table written (id int primary key)',
+  ];
+  await hosts.aurora(1, 'psql', '-v', 'ON_ERROR_STOP=1', ...setUp.flatMap((statement) => ['-qc', statement]));
   for (let host = 2; host <= members; host++) await join(hosts, 1, host);
-  await hosts.aurora(1, 'psql', '-qc', `alter role postgres password '${PASSWORD}'`);
-  await hosts.aurora(1, 'psql', '-qc', 'create table written (id int primary key)');
 }
 
 /** Lets `host` join with the command that `member` prints. */

@@ -16,6 +16,7 @@ import { MiniWriter, TestVolume } from './volume.js';
 
 const ROWS = THOROUGH ? 20_000 : 5000;
 const WORKLOAD = [
+  'CREATE DATABASE other TEMPLATE postgres STRATEGY file_copy',
   `CREATE TABLE account (id int PRIMARY KEY, name text, balance numeric);
    INSERT INTO account SELECT i, md5(i::text), i FROM generate_series(1, ${ROWS}) i;
    CREATE INDEX ON account (name);
@@ -23,7 +24,6 @@ const WORKLOAD = [
   'VACUUM account',
   // Many pages for few records.
   `CREATE TABLE wide WITH (fillfactor = 10) AS SELECT repeat('x', 900) FROM generate_series(1, 300)`,
-  'CREATE DATABASE other',
   `CREATE SEQUENCE s; SELECT nextval('s')`,
   `DELETE FROM account WHERE id % 11 = 0;
    UPDATE account SET name = 'x' || name WHERE id < ${ROWS * 0.15}`,
@@ -37,11 +37,6 @@ const FORGETFUL: Partial<StorageConfigInput> = {
   vacuum: { enabled: true, intervalMs: 50, sliceMs: 20, dutyPercent: 100, passBytes: 1, passMs: 50 },
   logFileBytes: 10 * ROWS,
 };
-
-/** template1 and template0, which the log never changes. */
-const TEMPLATES = [1, 4];
-/** Databases whose pages are compared only after the first rebuild, and after damage. */
-const SPARED = THOROUGH ? [] : TEMPLATES;
 
 const code = (expected: string) => (err: unknown) => isDbError(err, expected);
 
@@ -131,18 +126,13 @@ describe('storage: rebuild', function () {
   }
 
   /** Everything that a compute can ask for as of `lsn` is the same on both nodes. */
-  async function same(
-    ours: StorageClient,
-    theirs: StorageClient,
-    lsn: Lsn,
-    spared: readonly number[],
-  ): Promise<void> {
+  async function same(ours: StorageClient, theirs: StorageClient, lsn: Lsn): Promise<void> {
     const [a, b] = await Promise.all([ours.manifest({ lsn }), theirs.manifest({ lsn })]);
-    assert.ok(a.relations.length > 400 && a.databases.length > 2);
+    assert.ok(a.relations.length > 400 && a.databases.length >= 2);
     assert.deepEqual(a, b);
     assert.deepEqual(await ours.controlState({ lsn }), await theirs.controlState({ lsn }));
     let pages = 0;
-    for (const rel of a.relations.filter(({ dbOid }) => !spared.includes(dbOid)))
+    for (const rel of a.relations)
       for (let blkno = 0; blkno < rel.nblocks; blkno += 200) {
         const run = { ...rel, blkno, count: Math.min(200, rel.nblocks - blkno), lsn };
         const [x, y] = await Promise.all([ours.getPages(run), theirs.getPages(run)]);
@@ -166,7 +156,7 @@ describe('storage: rebuild', function () {
     const theirs = await volume.client('n1');
     let [served, gone] = [0, 0];
     const { relations } = await theirs.manifest({ lsn: past });
-    for (const rel of relations.filter(({ dbOid }) => !SPARED.includes(dbOid)))
+    for (const rel of relations)
       for (let blkno = 0; blkno < rel.nblocks; blkno++) {
         const run = { ...rel, blkno, count: 1, lsn: past };
         try {
@@ -181,11 +171,11 @@ describe('storage: rebuild', function () {
     assert.ok(served > 500 && gone > 0, `${served} pages served, ${gone} gone`);
   }
 
-  async function sameAsFirst(client: StorageClient, spared = SPARED): Promise<void> {
+  async function sameAsFirst(client: StorageClient): Promise<void> {
     const lsn = writer.core.commitLsn;
     const first = await volume.client('n1');
     await Promise.all([client, first].map((c) => c.waitApplied({ lsn, timeoutMs: 10_000 })));
-    await same(client, first, lsn, spared);
+    await same(client, first, lsn);
   }
 
   async function write(fraction: number): Promise<void> {
@@ -208,7 +198,7 @@ describe('storage: rebuild', function () {
     await volume.until(early, 'copying', ({ rebuild }) => rebuild === null || rebuild.copiedBytes > 0);
     await write(0.62);
     const client = await votes('n3');
-    await sameAsFirst(client, []);
+    await sameAsFirst(client);
     await samePast(client, at(0.5));
     await volume.kill('n2', 'SIGKILL');
     await write(0.65);
@@ -356,7 +346,7 @@ describe('storage: rebuild', function () {
             return metrics['rebuildBytes']! > 0 && rebuild === null && appliedLsn >= writer.core.commitLsn;
           },
         );
-      for (const id of ['n2', 'n3']) await sameAsFirst(await volume.client(id), id === 'n2' ? [] : SPARED);
+      for (const id of ['n2', 'n3']) await sameAsFirst(await volume.client(id));
     });
 
   it('and every node rebuilt, one after the other: nothing of the volume is left from before', async () => {

@@ -21,7 +21,7 @@ const WORKLOAD = [
   'DELETE FROM t WHERE id > 500',
   'VACUUM (FREEZE, TRUNCATE) t',
   "INSERT INTO t SELECT g, 'again ' || g FROM generate_series(1000, 2000) g",
-  'CREATE DATABASE twin STRATEGY file_copy',
+  'CREATE DATABASE twin TEMPLATE postgres STRATEGY file_copy',
   'DROP TABLE t',
 ];
 

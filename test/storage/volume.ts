@@ -25,6 +25,7 @@ import { StorageNode } from '../../src/storage/node/node.js';
 import { permanentRelations, type ComparedRelation } from '../engine/redo/support/files.js';
 import { PageMap } from '../engine/redo/support/pages.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
 import { template, TEMPLATES } from '../helpers/templates.js';
 
 const WAL_SEGMENT = 16 * 1024 * 1024;
@@ -254,6 +255,7 @@ export class TestVolume {
 async function makeBase(folder: string): Promise<void> {
   const pg = await startPlainPostgres({ settings: SETTINGS });
   try {
+    for (const statement of DROP_TEMPLATES) await pg.sql(statement);
     await pg.stop();
     await run('cp', ['-a', pg.dataDir, path.join(folder, 'data')]);
   } finally {
