@@ -98,10 +98,22 @@ const LONG_FIRST = [
   'engine',
 ];
 
-/** Lists every test file, in an order that keeps all JOBS busy until the end. */
+/**
+ * Short forms of soaks. A whole run has them only with THOROUGH, since another test takes the same way (named beside each);
+ * by name they always run.
+ */
+const LEFT_TO_THOROUGH = new Set([
+  'e2e/chaos.test.ts', // e2e/faults, e2e/failover-network
+  'e2e/past-lsn.test.ts', // e2e/past-computes
+  'e2e/rebuild.test.ts', // storage/rebuild, e2e/membership
+  'e2e/replicas-load.test.ts', // e2e/replicas
+  'e2e/vacuum.test.ts', // storage/vacuum
+]);
+
+/** Lists the test files of a whole run, in an order that keeps all JOBS busy until the end. */
 function allTests() {
-  const found = readdirSync(path.join(root, 'test'), { recursive: true }).filter((name) =>
-    name.endsWith('.test.ts'),
+  const found = readdirSync(path.join(root, 'test'), { recursive: true }).filter(
+    (name) => name.endsWith('.test.ts') && (process.env.THOROUGH || !LEFT_TO_THOROUGH.has(name)),
   );
   const rank = (name) => LONG_FIRST.indexOf(name.split(path.sep)[0]) + 1 || LONG_FIRST.length + 1;
   const bySize = (a, b) => rank(a) - rank(b) || (a < b ? -1 : 1);
