@@ -11,6 +11,7 @@ import type { StorageClient } from '../../src/net/storage-client.js';
 import { compareWithFiles } from '../engine/redo/support/files.js';
 import type { StorageConfigInput } from '../../src/storage/config.js';
 import { Identity } from '../../src/storage/identity.js';
+import { DROPS_TEMPLATES } from '../helpers/small-catalog.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { MiniWriter, TestVolume } from './volume.js';
 
@@ -128,7 +129,8 @@ describe('storage: rebuild', function () {
   /** Everything that a compute can ask for as of `lsn` is the same on both nodes. */
   async function same(ours: StorageClient, theirs: StorageClient, lsn: Lsn): Promise<void> {
     const [a, b] = await Promise.all([ours.manifest({ lsn }), theirs.manifest({ lsn })]);
-    assert.ok(a.relations.length > 400 && a.databases.length >= 2);
+    assert.ok(a.relations.length > 400);
+    assert.equal(a.databases.length, DROPS_TEMPLATES ? 2 : 4);
     assert.deepEqual(a, b);
     assert.deepEqual(await ours.controlState({ lsn }), await theirs.controlState({ lsn }));
     let pages = 0;
