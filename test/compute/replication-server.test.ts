@@ -20,34 +20,67 @@ import {
   parseStandbyMessage,
 } from '../../src/compute/replication/codec.js';
 import { ReplicationServer, type CommittedSource } from '../../src/compute/replication/server.js';
+import { WholeRecords } from '../../src/compute/replication/whole-records.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { isDbError } from '../../src/engine/errors.js';
+import { arbitraryContent, buildLog, IDENTITY, SEGMENT } from '../engine/wal/log-builder.js';
 
 const PAGE = 8192;
 const BEGIN = lsn(0x1000000);
+const SEGMENT_SIZE = 16 * 1024 * 1024;
+const LOG = buildLog(
+  BEGIN,
+  Array.from({ length: 400 }, (_, i) => ({ mainData: Buffer.alloc(i % 7 === 0 ? 11_000 + i : i, i) })),
+  { ...IDENTITY, segmentSize: SEGMENT_SIZE },
+);
+const END = LOG.records.at(-1)!.endLsn;
 
-/** Log whose bytes tell where they are, given out in pieces of odd sizes. */
+/** The log in pieces that end at any byte, as nodes give it that are behind the commit LSN. */
 class Source implements CommittedSource {
-  commitLsn: Lsn = lsn(BEGIN + 700_000);
+  readonly commitLsn = END;
   async *read(
     begin: Lsn,
     signal: AbortSignal,
   ): AsyncGenerator<{ begin: Lsn; bytes: Buffer; commitLsn: Lsn }> {
-    for (let at: number = begin; at < this.commitLsn && !signal.aborted;) {
-      const limit = at + 300_000;
-      const end = Math.min(limit - (limit % PAGE), this.commitLsn);
-      yield { begin: lsn(at), bytes: bytesAt(at, end), commitLsn: this.commitLsn };
+    for (let at: number = begin, n = 0; at < END && !signal.aborted; n++) {
+      const end = Math.min(at + (n === 0 ? 300_001 : 1009 * n), END);
+      yield { begin: lsn(at), bytes: LOG.bytes.subarray(at - BEGIN, end - BEGIN), commitLsn: END };
       at = end;
     }
     if (!signal.aborted) await once(signal, 'abort');
   }
 }
 
-function bytesAt(begin: number, end: number): Buffer {
-  const out = Buffer.alloc(end - begin);
-  for (let i = 0; i < out.length; i++) out[i] = (begin + i) % 251;
-  return out;
-}
+describe('whole records for a standby', () => {
+  it('pass as soon as they are complete, and a part of one only up to the end of a page', () => {
+    const start = fc.constantFrom(lsn(5 * PAGE), lsn(SEGMENT), lsn(2 * SEGMENT - PAGE));
+    const contents = fc.array(arbitraryContent, { minLength: 1, maxLength: 12 });
+    const sizes = fc.array(fc.oneof(fc.integer({ min: 1, max: 50 }), fc.integer({ min: 1, max: 20_000 })), {
+      minLength: 1,
+    });
+    const property = fc.property(start, contents, sizes, (begin, contents, sizes) => {
+      const { bytes, records } = buildLog(begin, contents);
+      const stream = new WholeRecords(begin, SEGMENT);
+      let sent: number = begin;
+      for (let end = 0, n = 0; end < bytes.length; n++) {
+        const more = bytes.subarray(end, end + sizes[n % sizes.length]!);
+        end += more.length;
+        const piece = stream.take(more);
+        const lastRecord = records.findLast(({ endLsn }) => endLsn <= begin + end)?.endLsn ?? begin;
+        const expected = Math.max(lastRecord, begin + end - (end % PAGE));
+        assert.equal(piece.begin, sent);
+        assert.ok(piece.bytes.equals(bytes.subarray(sent - begin, expected - begin)), `after ${end} bytes`);
+        sent = expected;
+      }
+    });
+    fc.assert(property, { numRuns: 100, seed: 1 });
+  });
+
+  it('pass with the zeros of an unused page, and on a page that the stream joins in its middle', () => {
+    assert.equal(new WholeRecords(PAGE, SEGMENT).take(Buffer.alloc(PAGE + 100)).bytes.length, PAGE + 100);
+    assert.equal(new WholeRecords(PAGE + 100, SEGMENT).take(Buffer.alloc(100, 7)).bytes.length, 100);
+  });
+});
 
 describe('replication server', () => {
   let dir: string;
@@ -61,7 +94,7 @@ describe('replication server', () => {
       systemId: '7000000000000000001',
       timeline: 1,
       serverVersion: '18.4',
-      segmentSize: 16 * 1024 * 1024,
+      segmentSize: SEGMENT_SIZE,
       log: pino({ level: 'silent' }),
     });
     await server.start();
@@ -85,7 +118,7 @@ describe('replication server', () => {
     assert.deepEqual(await client.identifySystem(), {
       systemId: 7000000000000000001n,
       timeline: 1,
-      flushLsn: lsn(BEGIN + 700_000),
+      flushLsn: END,
     });
     assert.deepEqual(await client.query('SHOW wal_segment_size'), [['16MB']]);
     await assert.rejects(client.query('TIMELINE_HISTORY 2'), { code: 'NET_PG_REFUSED' });
@@ -107,10 +140,11 @@ describe('replication server', () => {
       assert.ok(wal.length <= 128 * 1024);
       parts.push(wal);
       at += wal.length;
-      if (at === BEGIN + 700_000) break;
-      assert.equal(at % PAGE, 0, 'only at the end of a page may a piece end within a record');
+      if (at === END) break;
+      const isRecordEnd = LOG.records.some(({ endLsn }) => endLsn === at);
+      assert.ok(isRecordEnd || at % PAGE === 0, 'only at the end of a page may a piece end within a record');
     }
-    assert.ok(Buffer.concat(parts).equals(bytesAt(BEGIN, BEGIN + 700_000)));
+    assert.ok(Buffer.concat(parts).equals(LOG.bytes));
     const heard = Promise.all([once(server, 'status'), once(server, 'feedback')]);
     const again = net.connect(path.join(dir, 'relay', '.s.PGSQL.5000'));
     again.on('error', () => undefined);

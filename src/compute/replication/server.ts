@@ -16,6 +16,7 @@ import {
   type HotStandbyFeedback,
   type StandbyStatus,
 } from './codec.js';
+import { WholeRecords } from './whole-records.js';
 import type { FileOwner } from '../pagein/files.js';
 
 /**
@@ -237,7 +238,9 @@ class Sender {
 
   private async relay(begin: Lsn): Promise<void> {
     const { signal } = this.ended;
-    for await (const { begin: at, bytes, commitLsn } of this.source.read(begin, signal)) {
+    const records = new WholeRecords(begin, this.options.segmentSize);
+    for await (const { bytes: piece, commitLsn } of this.source.read(begin, signal)) {
+      const { begin: at, bytes } = records.take(piece);
       for (let done = 0; done < bytes.length;) {
         // Only at the end of a WAL page may a message end within a record.
         const size = Math.min(bytes.length - done, WAL_BYTES_MAX - ((at + done) % WAL_BYTES_MAX));

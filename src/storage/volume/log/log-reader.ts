@@ -181,9 +181,9 @@ export class CommittedLog {
 }
 
 /**
- * A standby takes a partial WAL page for whole records, so a piece may end inside a record only at the end of a page.
- * The commit LSN is always the end of a record. A reader of less than a page gets what it asked for, up to the page's
- * end at most: to get a whole record it must ask for one page more.
+ * Ends a piece with the readable log or with a page, so that a replica seldom has to hold bytes back. The readable log
+ * of a node that is behind may end inside a record. A reader of less than a page gets what it asked for, up to the
+ * page's end at most: to get a whole record it must ask for one page more.
  */
 function pieceEnd(begin: Lsn, commitLsn: Lsn, limit: number): Lsn {
   if (limit >= commitLsn) return lsn(Math.max(begin, commitLsn));
