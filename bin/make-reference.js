@@ -6,21 +6,9 @@
  *
  *   node bin/make-reference.js [--check]      (needs no build)
  */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import path from 'node:path';
 import { errorsMade } from './reference/errors.js';
-import {
-  declared,
-  docOf,
-  filesIn,
-  propertiesOf,
-  ROOT,
-  treeOf,
-  typeText,
-  valueOf,
-} from './reference/sources.js';
-
-const PAGE = 'docs/REFERENCE.md';
+import { code, plain, prose, table, writePage } from './reference/markdown.js';
+import { declared, docOf, filesIn, propertiesOf, treeOf, typeText, valueOf } from './reference/sources.js';
 
 /** Variables and their purposes. Each must be in the sources, and each AURORA_... of the sources must be here. */
 const ENVIRONMENT = [
@@ -93,26 +81,6 @@ const ENVIRONMENT = [
   [['NO_COLOR'], 'When set, output has no colours.'],
   [['DEBUG'], 'When set, failures print their stack trace too.'],
 ];
-
-/** Text that Markdown shows as it is, also in a table. */
-function plain(text) {
-  return text.replace(/\s+/g, ' ').replace(/[\\`*[\]<>|~]|&(?=[\w#])|(?<!\w)_|_(?!\w)/g, '\\$&');
-}
-
-function code(text) {
-  return `\`${text.replaceAll('|', '\\|')}\``;
-}
-
-/** Text of a doc comment: what is between backticks is code. */
-function prose(text) {
-  const parts = text.split(/`([^`]+)`/);
-  return parts.map((part, i) => (i % 2 === 1 ? code(part) : plain(part))).join('');
-}
-
-function table(head, rows) {
-  const lines = [head, head.map(() => '---'), ...rows].map((cells) => `| ${cells.join(' | ')} |`);
-  return lines.join('\n');
-}
 
 const BYTES = { GiB: 1024 ** 3, MiB: 1024 ** 2, KiB: 1024 };
 const MILLISECONDS = { d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000 };
@@ -234,10 +202,4 @@ ${errors()}
 `;
 }
 
-const wanted = page();
-const file = path.join(ROOT, PAGE);
-if (!process.argv.includes('--check')) writeFileSync(file, wanted);
-else if (!existsSync(file) || readFileSync(file, 'utf8') !== wanted) {
-  console.error(`${PAGE} is out of date: run node bin/make-reference.js`);
-  process.exitCode = 1;
-}
+writePage('docs/REFERENCE.md', 'bin/make-reference.js', page());

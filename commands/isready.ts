@@ -9,6 +9,7 @@ import { timerMs } from '../src/engine/timers.js';
 const { host, port, username } = clientFlags;
 
 interface ReadyReport {
+  /** Among several servers, the one that answered best. */
   host: string;
   port: number;
   ready: boolean;

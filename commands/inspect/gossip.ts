@@ -59,9 +59,7 @@ With --watch the views are drawn anew every second until q or ^C; when the outpu
       while (!signal.aborted) {
         const nodes = await tool.look();
         const at = new Date().toISOString();
-        const text = json
-          ? JSON.stringify({ at, ...(gossipJson(nodes) as object) })
-          : `${at}\n${gossipText(nodes)}\n`;
+        const text = json ? JSON.stringify({ at, ...gossipJson(nodes) }) : `${at}\n${gossipText(nodes)}\n`;
         if (signal.aborted || !(await write(`${text}\n`))) return;
         await sleep(REFRESH_MS, undefined, { signal }).catch(() => undefined); // interrupted: the loop ends
       }

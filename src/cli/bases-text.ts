@@ -35,6 +35,7 @@ export function basesText(survey: Survey): string {
 }
 
 export interface BasesJson {
+  /** The bases that can be restored, the oldest first. */
   bases: BaseJson[];
   broken: BrokenJson[];
 }

@@ -1,4 +1,4 @@
-/** docs/REFERENCE.md is what bin/make-reference.js makes of the sources as they are. */
+/** The generated pages, docs/REFERENCE.md and docs/JSON.md, are those of the sources as they are. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -8,8 +8,8 @@ import path from 'node:path';
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const PAGE = 'docs/REFERENCE.md';
 
-function check(root: string): { status: number | null; stderr: string } {
-  const args = [path.join(root, 'bin/make-reference.js'), '--check'];
+function check(root: string, script = 'bin/make-reference.js'): { status: number | null; stderr: string } {
+  const args = [path.join(root, script), '--check'];
   return spawnSync(process.execPath, args, { encoding: 'utf8' });
 }
 
@@ -30,6 +30,11 @@ describe('the reference', function () {
 
   it('is up to date with the sources', () => {
     const { status, stderr } = check(ROOT);
+    assert.equal(status, 0, stderr);
+  });
+
+  it('has the fields of --json as the types declare them', () => {
+    const { status, stderr } = check(ROOT, 'bin/make-json-page.js');
     assert.equal(status, 0, stderr);
   });
 

@@ -44,7 +44,7 @@ export interface StorageNodeReport {
   /** voter, joining (without a vote yet), or leaving (taken out, and not stopped yet). */
   member: 'voter' | 'joining' | 'leaving';
   pid: number | null;
-  /** running, draining, down, or unreachable (a process is there but does not answer). */
+  /** running, disk-full, draining, down, or unreachable (a process is there but does not answer). */
   state: string;
   /** The version of OpenAurora; the last known one when the node cannot be asked. Null: it never reported one. */
   release: string | null;
@@ -110,13 +110,16 @@ export type ScrubReport = Omit<ScrubStatus, 'findings' | 'disputed'> & {
 
 export interface ComputeReport {
   name: string;
+  /** primary, replica or past. */
   role: string;
+  /** The daemon's; `postgresPid` is the postmaster's. */
   pid: number | null;
   postgresPid: number | null;
   host: string;
   port: number;
   /** On another host; its pids are of that host. */
   elsewhere: boolean;
+  /** The daemon's state, or stopped, unreachable or asleep. */
   state: string;
   /** ISO 8601; null unless it is asleep on this host. */
   asleepSince: string | null;
@@ -170,6 +173,7 @@ export interface ClusterReport {
     scl: string | null;
   };
   storage: StorageNodeReport[];
+  /** The primary first. */
   computes: ComputeReport[];
   /** Computes of this host that show a moment of the past. */
   past: ComputeReport[];

@@ -40,8 +40,22 @@ function viewOf(client: StorageClient): Promise<GossipView> {
   return client.gossipView(ASK_TIMEOUT_MS);
 }
 
-/** Gives the JSON output, with positions as text. */
-export function gossipJson(nodes: readonly NodeGossip[]): unknown {
+type Position = 'scl' | 'commitLsn' | 'appliedLsn' | 'horizon' | 'gcLsn';
+
+/** The output of --json, with positions as text. With --watch it also has the time, in `at`. */
+export interface GossipJson {
+  readonly nodes: readonly {
+    readonly id: string;
+    readonly address: string;
+    readonly problem: string | null;
+    readonly intervalMs: number | null;
+    readonly rounds: number | null;
+    /** This node's view of all members. */
+    readonly members: (Omit<GossipView['members'][number], Position> & Record<Position, string>)[] | null;
+  }[];
+}
+
+export function gossipJson(nodes: readonly NodeGossip[]): GossipJson {
   return {
     nodes: nodes.map(({ id, address, view, problem }) => ({
       id,

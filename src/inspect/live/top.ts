@@ -16,7 +16,7 @@ import { Cluster } from '../../cluster/folder/cluster.js';
 export interface TopNode {
   id: string;
   address: string;
-  /** running, draining, or down: it could not be asked. */
+  /** running, disk-full, draining, or down: it could not be asked. */
   state: string;
   voter: boolean | null;
   epoch: number | null;
@@ -48,6 +48,7 @@ export interface TopNode {
 
 export interface TopCompute {
   name: string;
+  /** primary, replica or past. */
   role: string;
   /** As in `aurora status`; stopped: it could not be asked. */
   state: string;

@@ -16,6 +16,37 @@ export interface WalSummary {
   json(): object;
 }
 
+/** The stretch of log that was read. */
+interface SpanJson {
+  start: string;
+  end: string;
+}
+
+export interface ChartJson extends SpanJson {
+  /** By resource manager or type of record, the most bytes first. */
+  rows: { type: string; count: number; recordBytes: number; fpiBytes: number; bytes: number }[];
+  total: { count: number; recordBytes: number; fpiBytes: number };
+}
+
+export interface RelationsJson extends SpanJson {
+  rows: {
+    /** SPC/DB/REL, or `none`. */
+    relation: string;
+    records: number;
+    /** The number of different blocks that were changed. */
+    blocks: number;
+    recordBytes: number;
+    fpiBytes: number;
+    bytes: number;
+  }[];
+}
+
+export interface RatesJson extends SpanJson {
+  stepSeconds: number;
+  /** One for each step in which a transaction ended. */
+  rows: (Second & { time: string })[];
+}
+
 /** `per`: what the chart's bars stand for. */
 export function walSummary(kind: SummaryKind, per: 'rmgr' | 'record'): WalSummary {
   if (kind === 'chart') return new Chart(per);
@@ -35,7 +66,7 @@ class Span {
     this.endLsn = rec.endLsn;
   }
 
-  json(): { start: string; end: string } {
+  json(): SpanJson {
     return { start: formatLsn(this.startLsn), end: formatLsn(this.endLsn) };
   }
 
@@ -75,7 +106,7 @@ class Chart implements WalSummary {
     return `${this.span.title('WAL bytes, page images included,')}:\n${paintLines(lines)}`;
   }
 
-  json(): object {
+  json(): ChartJson {
     const rows = this.rows().map(({ name, ...rest }) => ({ type: name, ...rest }));
     return { ...this.span.json(), rows, total: this.stats.total() };
   }
@@ -148,19 +179,11 @@ class ByRelation implements WalSummary {
     return `${this.span.title('WAL by relation')}:\n${paintLines(lines)}`;
   }
 
-  json(): object {
+  json(): RelationsJson {
     return { ...this.span.json(), rows: this.rows() };
   }
 
-  /** `blocks`: how many different ones were changed. */
-  private rows(): {
-    relation: string;
-    records: number;
-    blocks: number;
-    recordBytes: number;
-    fpiBytes: number;
-    bytes: number;
-  }[] {
+  private rows(): RelationsJson['rows'] {
     return [...this.sums]
       .map(([relation, { records, blocks, recordBytes, fpiBytes }]) => ({
         relation,
@@ -241,13 +264,13 @@ class ByTime implements WalSummary {
     return `${this.span.title('Transactions')}:\n${paintLines(lines)}`;
   }
 
-  json(): object {
+  json(): RatesJson {
     const { step, rows } = this.rows();
     return { ...this.span.json(), stepSeconds: step, rows };
   }
 
   /** Times without a transaction have no row. Records after the last transaction's end count for that one. */
-  private rows(): { step: number; rows: (Second & { time: string })[] } {
+  private rows(): { step: number; rows: RatesJson['rows'] } {
     if (this.last !== null) this.count(this.last);
     const times = [...this.seconds.keys()];
     const length = times.length === 0 ? 0 : Math.max(...times) - Math.min(...times) + 1;
