@@ -132,7 +132,7 @@ export class CertificateAuthority {
   }
 }
 
-/** Gives the paths of a member's files in an authority's folder. */
+/** Gives the paths of a member's files in an authority's folder. Key and certificate share one, so a renewal is one rename. */
 export function memberFiles(dir: string, identity: TlsIdentity): TlsFiles {
   const file = path.join(dir, `${encodeURIComponent(identity.replace(':', '-'))}.pem`);
   return { caFile: path.join(dir, 'ca.crt'), certFile: file, keyFile: file };
