@@ -66,12 +66,15 @@ describe('commands that show the past', function () {
   }
 
   /** Waits until no process, folder or record of a session is left. */
-  function tidy(): Promise<unknown> {
-    return eventually('nothing is left of the past', async () => {
-      const folders = await fs.readdir(path.dirname(cluster.computeDir));
-      const notes = (await fs.readdir(cluster.layout.run)).filter((name) => name.includes('session'));
-      return pastComputes(cluster.layout).length === 0 && folders.length === 1 && notes.length === 0;
-    });
+  async function tidy(): Promise<void> {
+    const leftovers = async (): Promise<string[]> => [
+      ...pastComputes(cluster.layout).map(({ name }) => name),
+      ...(await fs.readdir(path.dirname(cluster.computeDir))).filter((name) => name !== 'primary'),
+      ...(await fs.readdir(cluster.layout.run)).filter((name) => name.includes('session')),
+    ];
+    await eventually('nothing is left of the past', async () => (await leftovers()).length === 0).catch(
+      async (err: Error) => assert.fail(`${err.message}, but ${(await leftovers()).join(', ')}`),
+    );
   }
 
   it('psql --as-of shows the past to -c, to a pipe, and in another database, and leaves nothing', async () => {
@@ -114,6 +117,17 @@ describe('commands that show the past', function () {
     await eventually('its compute runs', () => pastComputes(cluster.layout).some(({ pid }) => pid !== null));
     child!.kill('SIGKILL');
     await session;
+    await tidy();
+  });
+
+  it('a session removes the folder of a psql that was killed before its compute began, but not that of one which starts', async () => {
+    const [left, starting] = ['session-7', 'session-8'].map((name) =>
+      path.join(path.dirname(cluster.computeDir), name),
+    ) as [string, string];
+    for (const dir of [left, starting]) await fs.mkdir(dir);
+    await fs.utimes(left, 0, 0);
+    await said(run(['psql', '--as-of', 'now', '-c', 'select 1', 'postgres']));
+    await fs.rmdir(starting);
     await tidy();
   });
 

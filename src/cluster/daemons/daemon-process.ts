@@ -135,7 +135,8 @@ export async function startDaemon(
         ),
       );
       const onSpawn = (): void => {
-        writePid(pidFile(spec.runDir, spec.name), child.pid!);
+        // A tied daemon removes its files when we are killed: a write of ours that is under way then would stay.
+        if (!spec.isTied) writePid(pidFile(spec.runDir, spec.name), child.pid!);
         spec.onSpawned?.();
         if (until === 'spawned') resolve({ pid: child.pid! });
         else if (enough?.aborted) onEnough();

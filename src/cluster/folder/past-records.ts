@@ -2,7 +2,8 @@
  * The computes as of a moment of this host, by the files that they have in the folder of running daemons: their
  * configuration, and a note when one ended by itself. The manifest does not know them, for they come and go.
  */
-import { promises as fs, readdirSync, statSync } from 'node:fs';
+import { existsSync, promises as fs, readdirSync, statSync } from 'node:fs';
+import path from 'node:path';
 import { endNoteOf, type EndNote } from '../../compute/past/end-note.js';
 import type { ComputeConfig } from '../../compute/config.js';
 import { computeDirs } from '../../compute/dirs.js';
@@ -75,6 +76,23 @@ export async function clearUpPast(layout: ClusterLayout): Promise<void> {
     const keptMs = compute.ended ? NOTED_MS : STARTING_MS;
     if (ageMs(configFile(layout.run, computeDaemonName(compute.name))) > keptMs)
       await forgetPast(layout, compute);
+  }
+}
+
+/**
+ * Removes the folders of sessions that were killed before their compute had a configuration: each would take one of
+ * the sessions' numbers for good. `folder` has the computes' folders; those of `computes` stay, whatever their names.
+ */
+export async function clearUpSessionFolders(
+  layout: ClusterLayout,
+  folder: string,
+  computes: readonly { readonly name: string }[],
+): Promise<void> {
+  for (const name of await fs.readdir(folder)) {
+    if (!/^session-\d+$/.test(name) || computes.some((compute) => compute.name === name)) continue;
+    const dir = path.join(folder, name);
+    if (!existsSync(configFile(layout.run, computeDaemonName(name))) && ageMs(dir) > STARTING_MS)
+      await fs.rm(dir, { recursive: true, force: true });
   }
 }
 

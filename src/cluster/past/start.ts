@@ -21,7 +21,7 @@ import { computesFolder } from '../folder/compute-folders.js';
 import { daemonLogFile } from '../folder/layout.js';
 import type { StartHooks } from '../folder/lock.js';
 import { whileStartingHere } from '../folder/new-place.js';
-import { clearUpPast, forgetPast, pastComputes } from '../folder/past-records.js';
+import { clearUpPast, clearUpSessionFolders, forgetPast, pastComputes } from '../folder/past-records.js';
 import { computeDaemonName, storagePid } from '../folder/running.js';
 import { assertPortFree, freePort } from '../ports.js';
 import { shellWord } from '../shell-word.js';
@@ -111,7 +111,10 @@ function startSession(root: string, moment: Moment, options: PastOptions): Promi
     const folder = computesFolder(volume, computes);
     await fs.mkdir(folder, { recursive: true, mode: 0o711 });
     const { port, dir, name } = await sessionFolder(folder);
-    const clearing = clearUpPast(cluster.layout);
+    const clearing = Promise.all([
+      clearUpPast(cluster.layout),
+      clearUpSessionFolders(cluster.layout, folder, computes),
+    ]);
     const started = await start(
       cluster,
       { name, port, dir, moment },
