@@ -60,7 +60,6 @@ function linkTo(type) {
 
 /** Describes a type in a few words. `unnamed` gets each object that has no section, and the suffix that leads to it. */
 function describe(type, unnamed, suffix = '') {
-  if (type.flags & ts.TypeFlags.Boolean) return 'boolean';
   // A type for any JSON value contains itself.
   if (type.isUnion() && type.types.some((one) => one.getStringIndexType() === type)) return 'any';
   if (type.isUnion()) {
@@ -147,6 +146,7 @@ milliseconds unless the name says otherwise. \`null\` means unknown, a field wit
 
 A failure prints \`{"error": {"code", "message"}}\` on standard output. Streams (\`top\`, \`inspect wal\`, \`inspect gossip --watch\`,
 \`logs\`) have one object a line. That of \`logs\` is the line's own JSON with \`log\` added, or has a plain line under \`msg\`.
+The results of \`inspect wal --stats\` and \`--verify\` are not listed here.
 
 ## Commands
 

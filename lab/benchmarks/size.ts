@@ -2,7 +2,7 @@
  * npm run bench:size: the costs of a cluster at one and at ten times of the data, of the relations and of the
  * databases. Each row of the table is a cluster of its own with three storage nodes. MB ("50": of data, once),
  * RELATIONS ("1000"), DATABASES ("10"), FACTOR ("10"), ONLY ("data,relations,databases"; "" for the first row
- * alone). Prints Markdown for docs/PERFORMANCE.md.
+ * alone). Prints Markdown for docs/results/benchmarks.md.
  */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
