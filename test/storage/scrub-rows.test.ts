@@ -62,7 +62,7 @@ describe('scrub of relations and facts', () => {
         pages: stores[0]!,
         peers: () => ({ connected, refresh: () => Promise.resolve(connected) }) as unknown as Peers,
         voters: 3,
-        ready: () => true,
+        ready: () => damage.length === 0, // a node rebuilds damaged pages, and scrubs none meanwhile
         hold: () => undefined,
         onReplaced: () => undefined,
         onDamage: (why) => damage.push(why),

@@ -151,13 +151,14 @@ export class ScrubService {
     const before = { ...this.status };
     const passBegun = new Date().toISOString();
     await this.verifyStore();
+    this.stopping.signal.throwIfAborted();
     // No lease holds the first LSN yet, and one from gossip may be behind a peer's horizon by now.
     await this.parts.peers().refresh();
     const first = await this.common();
     await this.compareRows(first);
     const all = await takeSteps(this.scrub.runsInSteps(first.at, this.config.batchPages));
     for (const group of groups(all, this.config.batchPages)) {
-      if (this.stopping.signal.aborted) return;
+      this.stopping.signal.throwIfAborted();
       const now = await this.common();
       const runs = group.flatMap((run) => this.scrub.clip(run, now.at) ?? []);
       const busyBefore = this.busyMs;
