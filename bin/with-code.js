@@ -16,6 +16,24 @@ import {
 import Module, { createRequire } from 'node:module';
 import path from 'node:path';
 import vm from 'node:vm';
+import { crc32 } from 'node:zlib';
+
+/** A file of compiled code ends with its CRC: V8 checks only header and length, and crashes on a damaged body. */
+const CRC_BYTES = 4;
+
+function withCrc(compiled) {
+  const crc = Buffer.alloc(CRC_BYTES);
+  crc.writeUInt32LE(crc32(compiled));
+  return Buffer.concat([compiled, crc]);
+}
+
+/** Returns undefined if the file is missing or damaged, as it can be after a power failure: it is not synced. */
+function readCode(file) {
+  const stored = readIfThere(file);
+  if (stored === undefined || stored.length <= CRC_BYTES) return undefined;
+  const compiled = stored.subarray(0, -CRC_BYTES);
+  return crc32(compiled) === stored.readUInt32LE(compiled.length) ? compiled : undefined;
+}
 
 function readIfThere(file) {
   try {
@@ -49,10 +67,10 @@ export function requireWithCode(bundle, worthKeeping, { variant = '', grows = fa
   const code = `${stem}${variant}.code`;
   const require = createRequire(bundle);
   const source = Module.wrap(readFileSync(bundle, 'latin1'));
-  const own = readIfThere(code);
-  const cachedData = own ?? readIfThere(`${stem}.code`);
+  const own = readCode(code);
+  const cachedData = own ?? readCode(`${stem}.code`);
   const script = new vm.Script(source, { filename: bundle, cachedData });
-  // V8 refuses code that was cut short or made with other options than now.
+  // V8 refuses code that was made with other options than now.
   const givenBytes = own && !script.cachedDataRejected ? own.length : 0;
   if ((givenBytes === 0 || grows) && isWritable(folder))
     process.once('exit', (status) => worthKeeping(status) && keep(script, code, givenBytes * 1.05));
@@ -70,7 +88,7 @@ function keep(script, code, leastBytes) {
   if (compiled.length < leastBytes) return;
   const scratch = `${code}.${process.pid}`;
   try {
-    writeFileSync(scratch, compiled);
+    writeFileSync(scratch, withCrc(compiled));
     chmodSync(scratch, 0o644);
     renameSync(scratch, code);
   } catch {

@@ -223,6 +223,14 @@ describe("V8's compiled code of the bundle", function () {
     assert.ok(mended!.size > whole!.size / 2);
   });
 
+  it('is made again when a block in its middle is lost, as by a power failure', async () => {
+    const [whole] = await kept();
+    const file = path.join(cli, whole!.name);
+    await fs.writeFile(file, (await fs.readFile(file)).fill(0, 4096, 8192));
+    await version();
+    assert.notEqual((await kept())[0]!.ino, whole!.ino);
+  });
+
   it('is kept apart for a command that succeeds, and not for an unknown one', async () => {
     const program = path.join(dir, 'bin/run.js');
     assert.equal((await aurora(['nonsense'], { program })).status, 1);
