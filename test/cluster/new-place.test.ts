@@ -24,7 +24,7 @@ import { Manifest } from '../../src/cluster/folder/manifest.js';
 import { whileStartingHere } from '../../src/cluster/folder/new-place.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
 import { loadFileSecret, loadSecret } from '../../src/net/secret.js';
-import { storedClusters, unpackCluster } from '../helpers/stored-cluster.js';
+import { unpackCluster } from '../helpers/stored-cluster.js';
 
 /** The configuration that daemons would get. */
 interface Told {
@@ -52,7 +52,7 @@ describe('a cluster in a new place', function () {
   before(async () => {
     dir = mkdtempSync(path.join(os.tmpdir(), 'oa-place-'));
     chmodSync(dir, 0o711); // PostgreSQL's account passes through
-    const unpacked = await unpackCluster(storedClusters[0]!, dir);
+    const unpacked = await unpackCluster('4c8d7a9', dir);
     for (const id of ['1', '2', '3'])
       rmSync(path.join(unpacked, 'storage', id, 'pages'), { recursive: true });
     original = at('original');

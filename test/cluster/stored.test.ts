@@ -8,6 +8,7 @@ import { cpSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { ensureRunning } from '../../src/cluster/branches/start.js';
+import { asleepSince, suspendCompute } from '../../src/cluster/computes/sleep.js';
 import { clusterLayout } from '../../src/cluster/folder/layout.js';
 import { Manifest } from '../../src/cluster/folder/manifest.js';
 import { freePort } from '../../src/cluster/ports.js';
@@ -30,8 +31,10 @@ const BY_INDEX: Record<string, string> = {
 };
 
 /** The stored clusters that have the branch dev, and the one that was also restored in place. */
-const WITH_BRANCH = ['c693643', 'c693643-restored'];
+const WITH_BRANCH = ['c693643', 'c693643-restored', '2d8c38b4'];
 const RESTORED = 'c693643-restored';
+/** It has replication slots, and its branch was asleep when it stopped. */
+const WITH_SLOTS = '2d8c38b4';
 
 for (const name of storedClusters)
   describe(`a cluster that was made by ${name}`, function () {
@@ -106,10 +109,34 @@ for (const name of storedClusters)
     if (WITH_BRANCH.includes(name))
       it('has its branch, with the changes that were made there', async () => {
         const dev = await ensureRunning(root, 'dev');
+        if (name === WITH_SLOTS) {
+          const primary = await suspendCompute(dev, 'primary', PATIENCE_MS);
+          const [volume, options] = withManifest(
+            dev,
+            (each) => [each.volume, each.computeOptions(primary)] as const,
+          );
+          assert.equal(options.suspendAfterMs, 3_600_000);
+          assert.notEqual(await asleepSince(volume, primary), null);
+        }
         assert.equal(await sql(dev, 'select count(*), min(id) from item'), '1901|101');
         for (const index of Object.keys(BY_INDEX))
           assert.equal(await find(dev, index), `${index === 'item_gin' ? 191 : 2}|true`, index);
         await stop(dev);
+      });
+
+    if (name === WITH_SLOTS)
+      it('has its replication slots, and decodes the changes that were not confirmed', async () => {
+        const slots = `select slot_name, slot_type, restart_lsn is not null, invalidation_reason
+          from pg_replication_slots where slot_name <> 'aurora' order by 1`;
+        assert.equal(await sql(root, slots), 'feed|logical|true|\nstandby|physical|true|');
+        const standby = `select restart_lsn from pg_replication_slots where slot_name = 'standby'`;
+        assert.equal(await sql(root, standby), '0/6F4E28');
+        // The table has been dropped since, so this needs the old catalog rows too.
+        const changes = `select data from pg_logical_slot_get_changes('feed', null, null) where data like 'table%'`;
+        assert.equal(
+          await sql(root, changes),
+          [2, 3].map((id) => `table public.event: INSERT: id[integer]:${id}`).join('\n'),
+        );
       });
 
     if (name === RESTORED)

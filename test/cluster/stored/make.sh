@@ -1,8 +1,10 @@
 #!/bin/bash
 # Makes a small stopped cluster with a given release and packs it, for tests that later releases open what this one stored:
-#   make.sh PROGRAM NAME [branch|restored]   PROGRAM is that release's bin/run.js (built), NAME becomes NAME.tar.br beside this file
+#   make.sh PROGRAM NAME [branch|restored|slots]   PROGRAM is that release's bin/run.js (built), NAME becomes NAME.tar.br beside this file
 # In it: a table of each kind of index, a replica, a prepared transaction, a stored setting and statistics.
 # "branch" adds the branch dev, with changes of its own. "restored" also deletes rows in main and undoes that by a restore in place.
+# "slots" also has a logical slot with changes that are not yet confirmed and a physical slot, and dev is asleep at the stop.
+# The path of PROGRAM is stored in the cluster, so put the release in a neutral place, such as /tmp/NAME.
 # ../stored.test.ts has the expected values. Folders of computes and logs are left out: a start makes them again.
 set -euo pipefail
 program=$(realpath "$1")
@@ -17,8 +19,10 @@ chmod 755 "$root"
 cd "$root"
 export AURORA_HOME=$cluster PGDATABASE=postgres
 unset PGHOST PGPORT PGUSER || true
+options=()
+[ "${3:-}" != slots ] || options=(-c wal_level=logical -c idle_replication_slot_timeout=0)
 aurora initdb --storage-nodes 3 --wal-segsize=1 --locale C -E UTF8 -p "$port" -U stored -A trust \
-  -c max_prepared_transactions=4 --no-instructions
+  -c max_prepared_transactions=4 "${options[@]}" --no-instructions
 trap 'aurora stop -m immediate >/dev/null 2>&1 || true' EXIT
 aurora start
 aurora replica add reader
@@ -44,6 +48,21 @@ if [ "${3:-}" = restored ]; then
   whole=$(aurora psql -XAtc 'select pg_current_wal_flush_lsn()')
   aurora psql -c 'delete from item where id > 1500'
   aurora restore --to "$whole"
+fi
+if [ "${3:-}" = slots ]; then
+  aurora psql -v ON_ERROR_STOP=1 <<'SQL'
+create table event (id int primary key);
+select pg_create_physical_replication_slot('standby', true);
+select pg_create_logical_replication_slot('feed', 'test_decoding');
+insert into event values (1);
+select count(*) from pg_logical_slot_get_changes('feed', null, null);
+insert into event values (2);
+select pg_switch_wal();
+insert into event values (3);
+drop table event;
+SQL
+  aurora compute set primary --suspend-after 1h --branch dev
+  aurora compute suspend primary --branch dev
 fi
 aurora psql -v ON_ERROR_STOP=1 <<'SQL'
 begin;
