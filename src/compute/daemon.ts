@@ -157,7 +157,7 @@ export class ComputeDaemon {
     const { config, log, links } = this.context;
     this.onReady = onReady;
     links.open();
-    const watch = new ConfigurationWatch(links, log);
+    const members = new ConfigurationWatch(links, log);
     const activity = new ActivityWatch(links, this.context.features, log);
     this.disk = new DiskWatch(this.context.dirs.root, links.pace, log, () => this.leaveFullDisk());
     this.beacon.start(config.name, config.failover);
@@ -168,7 +168,7 @@ export class ComputeDaemon {
         this.role = next;
         this.problem = null;
         this.sleeper.leaveNote();
-        next = next === 'primary' ? await this.asPrimary(first) : await this.asReplica(first);
+        next = next === 'primary' ? await this.asPrimary(first) : await this.asReplica(first, members);
       }
       await this.resign('stopped');
     } catch (err) {
@@ -187,7 +187,7 @@ export class ComputeDaemon {
       this.disk.close();
       this.beacon.close();
       activity.close();
-      watch.close();
+      members.close();
       await links.close();
       await this.control.close();
     }
@@ -364,14 +364,20 @@ export class ComputeDaemon {
   }
 
   /** Runs a replica's lives, one after another. Returns the next role, null after a stop. */
-  private async asReplica(first: boolean): Promise<ComputeRole | null> {
+  private async asReplica(first: boolean, members: ConfigurationWatch): Promise<ComputeRole | null> {
     const { config, log } = this.context;
     this.promotion = new AbortController();
     const promoted = this.promotion.signal;
     let deadline = performance.now() + config.electTimeoutMs;
     const watch = new FailoverWatch(
       this.beacon,
-      { name: config.name, quorum: () => knownQuorum(this.context), times: config.failover, log },
+      {
+        name: config.name,
+        quorum: () => knownQuorum(this.context),
+        updateMembers: (done) => void members.look().then(done),
+        times: config.failover,
+        log,
+      },
       (why) => this.promotion.abort(why),
     );
     try {

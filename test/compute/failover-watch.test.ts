@@ -31,12 +31,18 @@ class FakeBeacon extends EventEmitter {
 
 describe('failover watch', () => {
   const promoted: string[] = [];
-  const watch = (beacon: FakeBeacon, name: string, voters: string[]): FailoverWatch =>
+  const watch = (
+    beacon: FakeBeacon,
+    name: string,
+    voters: string[],
+    updateMembers = (done: () => void): void => done(),
+  ): FailoverWatch =>
     new FailoverWatch(
       beacon as unknown as Beacon,
       {
         name,
         quorum: () => ({ voters, readQuorum: 2 }),
+        updateMembers,
         times: { ...DEFAULT_FAILOVER_TIMES, turnMs: 100 },
         log: silent,
       },
@@ -55,6 +61,22 @@ describe('failover watch', () => {
     beacon.news('1', '3', '4');
     beacon.news('1', '3', '4');
     assert.deepEqual(promoted, ['a: p is gone, its epoch 3 is followed'], 'once');
+  });
+
+  it('does not take the word of nodes that were removed meanwhile', () => {
+    const beacon = new FakeBeacon();
+    const voters = ['1', '2', '3'];
+    const asked: (() => void)[] = [];
+    watch(beacon, 'a', voters, (done) => asked.push(done));
+    beacon.news('1', '2');
+    beacon.news('1', '2');
+    assert.deepEqual([promoted, asked.length], [[], 1], 'it asks for the members first, once');
+    voters.splice(0, 2, '4', '5');
+    asked[0]!();
+    assert.deepEqual(promoted, []);
+    beacon.news('4', '5');
+    asked[1]!();
+    assert.equal(promoted.length, 1, 'the present members are believed');
   });
 
   it('leaves the first in line its turn, and forgets a primary that is back', async () => {

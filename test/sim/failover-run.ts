@@ -203,6 +203,7 @@ export class SimCompute {
       {
         name: this.name,
         quorum: () => ({ voters: this.sim.nodes.map(({ id }) => id), readQuorum: this.sim.readQuorum }),
+        updateMembers: (done) => done(),
         times: TIMES,
         log: silent,
         now: () => this.sim.world.now,

@@ -9,6 +9,8 @@ export interface WatchOptions {
   name: string;
   /** The quorum at the time of the call: members of the volume come and go. */
   quorum: () => Pick<QuorumConfig, 'voters' | 'readQuorum'>;
+  /** Asks the nodes for the newest members, and calls back when `quorum` has them. */
+  updateMembers: (done: () => void) => void;
   times: FailoverTimes;
   log: Logger;
   /** Milliseconds of a monotonic clock. */
@@ -21,6 +23,10 @@ export interface WatchOptions {
 export class FailoverWatch {
   private readonly now: () => number;
   private goneSinceMs: number | null = null;
+  /** The voters as they were when the nodes were asked for them, since the primary was found gone. */
+  private confirmed: string | null = null;
+  private isAsking = false;
+  private isClosed = false;
   /** The last primary that had an epoch. */
   private remembered: KnownCompute | null = null;
 
@@ -34,6 +40,7 @@ export class FailoverWatch {
   }
 
   close(): void {
+    this.isClosed = true;
     this.beacon.off('news', this.check);
   }
 
@@ -45,15 +52,27 @@ export class FailoverWatch {
     const verdict = judgePrimary(reports, name, readQuorum, times, this.remembered);
     if (verdict.kind === 'successor') return this.promote(`${verdict.of.name} hands over`);
     if (verdict.kind === 'stay') {
-      this.goneSinceMs = null;
+      this.goneSinceMs = this.confirmed = null;
       return;
     }
+    if (this.confirmed !== voters.join()) return this.confirm(voters.join());
     if (this.goneSinceMs === null)
       log.warn({ primary: verdict.primary.name, afterMs: verdict.afterMs }, 'the primary is gone');
     this.goneSinceMs ??= this.now();
     if (this.now() - this.goneSinceMs >= verdict.afterMs)
       this.promote(`${verdict.primary.name} is gone, its epoch ${verdict.primary.epoch} is followed`);
   };
+
+  /** A primary leaves the nodes that it removes, so they report it gone before a replica has heard of the change. */
+  private confirm(voters: string): void {
+    if (this.isAsking) return;
+    this.isAsking = true;
+    this.options.updateMembers(() => {
+      this.isAsking = false;
+      this.confirmed = voters;
+      if (!this.isClosed) this.check();
+    });
+  }
 
   private remember(primary: KnownCompute | null): void {
     if (!primary || primary.epoch === 0 || primary.name === this.options.name) return;

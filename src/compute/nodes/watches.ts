@@ -38,6 +38,11 @@ export class ConfigurationWatch {
     this.links.off('up', this.onUp);
   }
 
+  /** Asks all connected nodes now. */
+  async look(): Promise<void> {
+    await enoughAnswers(this.links.connected().map((client) => this.ask(client)));
+  }
+
   private readonly onUp = (client: StorageClient): void => void this.ask(client);
 
   private async ask(client: StorageClient): Promise<void> {

@@ -48,6 +48,10 @@ export async function elect(
   let config = initial;
   for (let contended = 0; contended < CONTENDED_MAX;) {
     await enoughNodes(links, config, deadline);
+    if (isOutdated(config, links)) {
+      config = quorumOf(links.configuration!);
+      continue;
+    }
     const seen = links.connected().map(async (client) => {
       highestEpoch = Math.max(highestEpoch, (await client.status(ATTEMPT_MS)).promisedEpoch);
     });
@@ -137,14 +141,20 @@ async function gatherPromises(core: WriterCore, links: StorageLinks, log: Logger
   clearTimeout(grace);
 }
 
-/** Waits until enough nodes are connected to be elected at all. */
+function isOutdated(config: QuorumConfig, links: StorageLinks): boolean {
+  return (links.configuration?.generation ?? 0) > config.generation;
+}
+
+/** Waits until enough nodes are connected to be elected at all, or the volume has other members. */
 async function enoughNodes(links: StorageLinks, config: QuorumConfig, deadline: number): Promise<void> {
-  const enough = (): boolean => connectedVoters(links, config) >= config.electQuorum;
+  const enough = (): boolean =>
+    isOutdated(config, links) || connectedVoters(links, config) >= config.electQuorum;
   if (enough()) return;
   await new Promise<void>((resolve, reject) => {
     const done = (err?: DbError): void => {
       clearTimeout(timer);
       links.off('up', onUp);
+      links.off('configuration', onUp);
       links.off('unusable', onUnusable);
       if (err) reject(err);
       else resolve();
@@ -162,6 +172,7 @@ async function enoughNodes(links: StorageLinks, config: QuorumConfig, deadline: 
       Math.max(deadline - performance.now(), 0),
     );
     links.on('up', onUp);
+    links.on('configuration', onUp);
     links.on('unusable', onUnusable);
     onUnusable();
   });
