@@ -14,6 +14,7 @@ import { startCluster } from '../../src/cluster/daemons/start.js';
 import { resetAtNextStart } from '../../src/cluster/computes/settings.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
 import { controlSocketPath } from '../../src/compute/control/status.js';
+import { ReplicationClient } from '../../src/compute/replication/client.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { auditBank, createBank, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
@@ -113,6 +114,25 @@ describe('e2e: stop and start', function () {
     await assert.rejects(session.query('commit'));
     await cluster.start();
     await audit();
+  });
+
+  it('ends a replication client that confirms nothing, and the stop stays clean', async () => {
+    const { socketDir, port, superuser: user } = cluster;
+    const silent = await ReplicationClient.connect({ socketDir, port, user, applicationName: 'silent' });
+    const { flushLsn, timeline } = await silent.identifySystem();
+    await silent.ensureSlot('silent');
+    const ended = new Promise<Error | null>((onEnd, reject) => {
+      const handlers = { onWal: () => undefined, onKeepalive: () => undefined, onEnd };
+      silent.startStreaming('silent', flushLsn, timeline, handlers).catch(reject);
+    });
+    await cluster.sql('create table counted as select 1');
+    await stop('smart');
+    assert.match(String(await ended), /administrator command/);
+    await cluster.start();
+    const [kept] = await cluster.sql(
+      `select pg_stat_get_tuples_inserted('counted'::regclass)::int as n, pg_drop_replication_slot('silent')`,
+    );
+    assert.equal(kept!['n'], 1, 'statistics outlive only a clean stop');
   });
 
   it('immediate ends sessions, and keeps what was acknowledged', async () => {

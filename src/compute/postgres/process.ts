@@ -6,6 +6,7 @@ import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
 import { isRotated } from '../../net/daemon-log.js';
 import { notWaitedFor } from '../../net/time/waiting.js';
 import { serverCommand, type PgInstall } from './install.js';
+import { endLateSenders } from './late-senders.js';
 
 export type StopMode = 'smart' | 'fast' | 'immediate';
 
@@ -136,11 +137,11 @@ export class PostgresProcess {
 
   /**
    * Asks for a stop the way pg_ctl does and waits for the end.
-   * Repeating it with a stronger mode is how to hurry it.
+   * Repeating it with a stronger mode is how to hurry it. `ownSender`: see endLateSenders().
    */
-  async stop(mode: StopMode): Promise<void> {
+  async stop(mode: StopMode, ownSender: () => number | null = () => null): Promise<void> {
     this.signal(STOP_SIGNAL[mode]);
-    await this.exited;
+    await endLateSenders(this, ownSender);
   }
 
   /** Ends it at once, children included: a fenced writer must not answer another query. */

@@ -53,7 +53,7 @@ export class PrimaryTerm extends Term {
 
   protected async stopNow(mode: StopMode): Promise<void> {
     const { log } = this.context;
-    const { blocks, cache, files, gate, postgres, slotWatch } = this.parts;
+    const { blocks, cache, files, gate, postgres, shipper, slotWatch } = this.parts;
     const { signal } = this.immediate;
     const attempt = (work: Promise<void>, failure: string): Promise<void> =>
       untilStopped(work, signal).catch((err: unknown) => {
@@ -70,7 +70,7 @@ export class PrimaryTerm extends Term {
         await attempt(blocks.close(), 'free space maps');
         await slotWatch.close();
         await cache?.close();
-        await postgres.stop(mode);
+        await postgres.stop(mode, () => shipper.senderPid);
       } else await postgres.kill();
       // Only of use at the end of a log that is whole.
       if (!signal.aborted)

@@ -60,6 +60,8 @@ interface Waiter {
 }
 
 export class ReplicationClient {
+  /** The WAL sender's process. */
+  serverPid: number | null = null;
   private pending: Buffer = NOTHING;
   private waiter: Waiter | null = null;
   private handlers: StreamHandlers | null = null;
@@ -263,6 +265,9 @@ export class ReplicationClient {
       }
       case 'E':
         return this.refuse(serverError(body));
+      case 'K': // BackendKeyData
+        if (body.length >= 4) this.serverPid = body.readInt32BE(0);
+        return;
       case 'W': // CopyBothResponse
         if (this.waiter?.untilCopy) this.finish();
         return;
@@ -274,7 +279,7 @@ export class ReplicationClient {
         this.end(null);
         return;
       default:
-        return; // ParameterStatus, BackendKeyData, NoticeResponse, RowDescription, CommandComplete
+        return; // ParameterStatus, NoticeResponse, RowDescription, CommandComplete
     }
   }
 

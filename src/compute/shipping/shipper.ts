@@ -86,6 +86,11 @@ export class Shipper {
     this.timer = setInterval(() => this.report(true), STATUS_MS);
   }
 
+  /** The process of PostgreSQL that sends the stream. */
+  get senderPid(): number | null {
+    return this.client?.serverPid ?? null;
+  }
+
   /** Connects and streams from the log's end. Throws NET_PG_*, COMPUTE_WRONG_SYSTEM. */
   async start(systemId: string): Promise<void> {
     const { timeline } = this.options;

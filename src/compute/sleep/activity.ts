@@ -1,7 +1,6 @@
 /** The use of a compute's PostgreSQL: whether something keeps it awake now, and whether it was used since the last look. */
-import { promises as fs } from 'node:fs';
-import { readIfThere } from '../../net/pid-file.js';
 import type { Activity } from '../control/status.js';
+import { childrenOf } from '../postgres/children.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
 import { SHIPPER_NAME } from '../postgres/settings.js';
 
@@ -68,16 +67,4 @@ export class ActivityProbe {
       mark: `${served} ${this.lastChange}`,
     };
   }
-}
-
-async function childrenOf(parent: number): Promise<number[]> {
-  const listed = readIfThere(`/proc/${parent}/task/${parent}/children`);
-  if (listed !== null) return listed.split(' ').filter(Boolean).map(Number);
-  // Not every kernel has that file.
-  const children: number[] = [];
-  for (const name of (await fs.readdir('/proc')).filter((name) => /^\d+$/.test(name))) {
-    const stat = await fs.readFile(`/proc/${name}/stat`, 'latin1').catch(() => ''); // it has just ended
-    if (stat.slice(stat.lastIndexOf(')')).split(' ')[2] === String(parent)) children.push(Number(name));
-  }
-  return children;
 }
