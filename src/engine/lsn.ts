@@ -12,6 +12,12 @@ import { DbError } from './errors.js';
  */
 export type Lsn = number & { readonly __lsn: unique symbol };
 
+/**
+ * A position that a user or another system chose, such as a replication origin's: any 64 bits are valid. It is a
+ * bigint only from 2^53 on, so each value has one form, and `<` and `===` compare exactly.
+ */
+export type ForeignLsn = Lsn | bigint;
+
 export const INVALID_LSN = 0 as Lsn;
 const TWO_32 = 0x1_0000_0000;
 const MAX_HIGH = 0x1f_ffff; // 2^53 / 2^32 - 1
@@ -24,7 +30,9 @@ export function lsn(value: number): Lsn {
 }
 
 /** `X/Y`, upper-case hex without leading zeros, as PostgreSQL prints it. */
-export function formatLsn(value: Lsn | number): string {
+export function formatLsn(value: ForeignLsn | number): string {
+  if (typeof value === 'bigint')
+    return `${(value >> 32n).toString(16)}/${(value & 0xffff_ffffn).toString(16)}`.toUpperCase();
   return `${Math.floor(value / TWO_32)
     .toString(16)
     .toUpperCase()}/${(value % TWO_32).toString(16).toUpperCase()}`;
@@ -53,6 +61,15 @@ export function readLsn(buf: Buffer, offset: number): Lsn {
 export function writeLsn(buf: Buffer, value: Lsn | number, offset: number): void {
   buf.writeUInt32LE(value % TWO_32, offset);
   buf.writeUInt32LE(Math.floor(value / TWO_32), offset + 4);
+}
+
+/** Reads a little-endian u64, whatever its value. */
+export function readForeignLsn(buf: Buffer, offset: number): ForeignLsn {
+  return buf.readUInt32LE(offset + 4) > MAX_HIGH ? buf.readBigUInt64LE(offset) : readLsn(buf, offset);
+}
+
+export function writeForeignLsn(buf: Buffer, value: ForeignLsn, offset: number): void {
+  buf.writeBigUInt64LE(BigInt(value), offset);
 }
 
 /** Big-endian u64 (replication protocol, wire messages, RocksDB keys). */

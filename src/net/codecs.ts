@@ -8,7 +8,7 @@ import type { PackedManifest } from '../engine/pages/types.js';
 import type { BaseRow } from '../engine/pages/upkeep/base.js';
 import type { LearnerReason } from '../engine/quorum/types.js';
 import { DetailedGossip, Gossip, isFrameOf, type BodyOf, type Frame } from './messages.js';
-import { bytes, list, lsn, str, struct, u32, u64 } from './wire.js';
+import { bytes, foreignLsn, list, lsn, str, struct, u32, u64 } from './wire.js';
 
 const row = struct('BaseRow', { key: bytes, value: bytes });
 const rows = struct('BaseRows', { rows: list(row) });
@@ -31,7 +31,7 @@ const relmap = struct('ManifestRelmap', { spcOid: u32, dbOid: u32, data: bytes }
 const range = struct('ManifestRange', { first: u32, last: u32 });
 const slru = struct('ManifestSlru', { slru: str, ranges: list(range) });
 const twoPhase = struct('ManifestTwoPhase', { fullXid: u64, data: bytes });
-const origin = struct('ManifestOrigin', { id: u32, remoteLsn: lsn });
+const origin = struct('ManifestOrigin', { id: u32, remoteLsn: foreignLsn });
 const file = struct('ManifestFile', { name: str, content: bytes });
 const manifest = struct('Manifest', {
   lsn,

@@ -6,7 +6,14 @@
  * fields are views into the frame, not copies.
  */
 import { DbError } from '../engine/errors.js';
-import { readLsn, writeLsn, type Lsn } from '../engine/lsn.js';
+import {
+  readForeignLsn,
+  readLsn,
+  writeForeignLsn,
+  writeLsn,
+  type ForeignLsn,
+  type Lsn,
+} from '../engine/lsn.js';
 
 interface FixedField<T> {
   readonly kind: 'fixed';
@@ -52,6 +59,8 @@ export const u32 = fixed<number>(
 );
 /** Refuses values beyond 2^53 where they enter. */
 export const lsn = fixed<Lsn>(8, (b, at, v) => writeLsn(b, v, at), readLsn);
+/** All 64 bits. */
+export const foreignLsn = fixed<ForeignLsn>(8, (b, at, v) => writeForeignLsn(b, v, at), readForeignLsn);
 /** Unsigned 64 bits holding a safe integer (epochs, counters). */
 export const u64 = fixed<number>(8, (b, at, v) => writeLsn(b, v, at), readLsn);
 export const bool = fixed<boolean>(

@@ -23,8 +23,14 @@ const SCHEMA = `
   create unlogged table scratch (n int primary key); insert into scratch values (1);
   create sequence counted start 42; select nextval('counted');
   create tablespace near location ''; create table there tablespace near as select generate_series(1, 100) n;
-  alter system set work_mem = '7MB';
-  begin; insert into item (name) values ('prepared'); prepare transaction 'later'`;
+  alter system set work_mem = '7MB'; alter system set track_commit_timestamp = on;
+  select pg_replication_origin_create('feed'), pg_replication_origin_session_setup('feed');
+  begin; select pg_replication_origin_xact_setup('17F00000/1', 'infinity'); create table fed as select 1 as n; commit;
+  begin; select pg_replication_origin_xact_setup('FFFFFFFF/FFFFFFFE', '-infinity');
+  insert into item (name) values ('prepared'); prepare transaction 'later';
+  select pg_replication_origin_session_reset()`;
+/** Values with all 64 bits: an origin's position, and the commit time that it gave. */
+const FED = `select pg_replication_origin_progress('feed', false) || ' at ' || pg_xact_commit_timestamp(xmin) from fed`;
 const SETTINGS = {
   autovacuum: 'off',
   allow_in_place_tablespaces: 'on',
@@ -94,7 +100,7 @@ describe('aurora export', function () {
       select current_setting('data_checksums') as sums, current_setting('work_mem') as work_mem, current_setting('io_workers') as workers,
         (select count(*)::int from scratch) as scratch, (select string_agg(gid, ',') from pg_prepared_xacts) as prepared,
         (select count(*)::int from pg_class c, lateral verify_heapam(c.oid) v where c.relkind in ('r', 't', 'm') and c.relpersistence = 'p') as findings,
-        (select sum(checksum_failures)::int from pg_stat_database) as failures`);
+        (select sum(checksum_failures)::int from pg_stat_database) as failures, (${FED}) as fed`);
     assert.deepEqual(row, {
       sums: 'on',
       work_mem: '7MB',
@@ -103,6 +109,7 @@ describe('aurora export', function () {
       prepared: 'later',
       findings: 0,
       failures: 0,
+      fed: 'FFFFFFFF/FFFFFFFE at infinity',
     });
   });
 
@@ -126,11 +133,11 @@ describe('aurora export', function () {
       assert.equal(made.status, 0, made.stderr);
       const started = await aurora(['start', '-D', root]);
       assert.equal(started.status, 0, started.stderr);
-      const query = 'select count(*), max(name) from item; select count(*) from there';
+      const query = `select count(*), max(name) from item; select count(*) from there; ${FED}`;
       const { stdout, stderr } = await aurora(['psql', '-XAtc', query, 'postgres'], {
         env: { AURORA_HOME: root },
       });
-      assert.equal(stderr + stdout, '12|written elsewhere\n100\n');
+      assert.equal(stderr + stdout, '12|written elsewhere\n100\nFFFFFFFF/FFFFFFFE at infinity\n');
     } finally {
       await aurora(['stop', '-D', root, '-m', 'immediate']);
     }

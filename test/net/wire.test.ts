@@ -152,7 +152,10 @@ describe('net: wire structs', () => {
         { slru: 'commit_ts', ranges: [] },
       ],
       twoPhase: [{ fullXid: 0x1_0000_0003, data: Buffer.from('prepared') }],
-      origins: [{ id: 1, remoteLsn: 42 as Lsn }],
+      origins: [
+        { id: 1, remoteLsn: 42 as Lsn },
+        { id: 2, remoteLsn: 2n ** 64n - 1n },
+      ],
       files: [{ name: 'postgresql.conf', content: Buffer.from('port = 5432\n') }],
     };
     const encoded = encodeManifest(manifest);

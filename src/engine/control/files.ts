@@ -5,7 +5,7 @@
  *   pg_logical/replorigin_checkpoint   magic u32, n x { id u16, 6 zero bytes, remote_lsn u64 } (replication/logical/origin.c)
  */
 import { DbError } from '../errors.js';
-import { readLsn, writeLsn, type Lsn } from '../lsn.js';
+import { readForeignLsn, writeForeignLsn, type ForeignLsn } from '../lsn.js';
 import { crc32c } from '../wal/crc32c.js';
 import { parseTwoPhaseState } from './twophase.js';
 import { epochOf, xidOf } from '../page/xid.js';
@@ -47,7 +47,7 @@ export function parseTwoPhaseFileName(name: string): number | null {
 
 export interface OriginProgress {
   readonly id: number;
-  readonly remoteLsn: Lsn;
+  readonly remoteLsn: ForeignLsn;
 }
 
 export function encodeOrigins(origins: readonly OriginProgress[]): Buffer {
@@ -55,7 +55,7 @@ export function encodeOrigins(origins: readonly OriginProgress[]): Buffer {
   body.writeUInt32LE(ORIGIN_MAGIC, 0);
   origins.forEach((origin, i) => {
     body.writeUInt16LE(origin.id, 4 + i * ORIGIN_ENTRY_SIZE);
-    writeLsn(body, origin.remoteLsn, 4 + i * ORIGIN_ENTRY_SIZE + 8);
+    writeForeignLsn(body, origin.remoteLsn, 4 + i * ORIGIN_ENTRY_SIZE + 8);
   });
   return sealed(body);
 }
@@ -67,7 +67,7 @@ export function parseOrigins(file: Buffer): OriginProgress[] {
     throw new DbError('ORIGIN_BAD', 'pg_logical/replorigin_checkpoint is damaged', { reaction: 'corrupt' });
   const origins: OriginProgress[] = [];
   for (let at = 4; at < body.length; at += ORIGIN_ENTRY_SIZE)
-    origins.push({ id: body.readUInt16LE(at), remoteLsn: readLsn(body, at + 8) });
+    origins.push({ id: body.readUInt16LE(at), remoteLsn: readForeignLsn(body, at + 8) });
   return origins;
 }
 

@@ -4,7 +4,7 @@
  */
 import { DbError } from '../errors.js';
 import { readU16, readU32 } from '../page/bytes.js';
-import { formatLsn, type Lsn } from '../lsn.js';
+import { formatLsn, readForeignLsn, type ForeignLsn } from '../lsn.js';
 import type { RelFileLocator, WalRecord } from '../wal/types.js';
 
 const TWO_32 = 0x1_0000_0000;
@@ -64,8 +64,8 @@ export class RecordReader {
     return high * TWO_32 + readU32(this.data, this.at - 8);
   }
 
-  lsn(): Lsn {
-    return this.u64() as Lsn;
+  foreignLsn(): ForeignLsn {
+    return readForeignLsn(this.bytes(8), 0);
   }
 
   /** A view into the record. */

@@ -8,7 +8,7 @@
  */
 import { crc32c } from '@node-rs/crc32';
 import { DbError } from '../errors.js';
-import { INVALID_LSN, lsn, type Lsn } from '../lsn.js';
+import { INVALID_LSN, lsn, readForeignLsn, type Lsn } from '../lsn.js';
 
 /** The volume's file with all slots. */
 export const SLOTS_FILE = 'aurora.slots';
@@ -59,12 +59,14 @@ export function parseSlotState(bytes: Buffer): SlotState {
   if (!/^[a-z0-9_]{1,63}$/.test(name))
     throw new DbError('SLOT_BAD', 'the state of a replication slot is damaged, or not of PostgreSQL 18');
   const isLost = bytes.readUInt32LE(AT.invalidated) !== 0;
+  // A physical slot's position is whatever its consumer reported. One beyond all WAL holds none.
+  const position = readForeignLsn(bytes, AT.restartLsn);
   return {
     name,
     isLogical: bytes.readUInt32LE(AT.database) !== 0,
     isPersistent: bytes.readUInt32LE(AT.persistency) === 0,
     isLost,
-    restartLsn: isLost ? INVALID_LSN : lsn(Number(bytes.readBigUInt64LE(AT.restartLsn))),
+    restartLsn: isLost || typeof position === 'bigint' ? INVALID_LSN : position,
     bytes,
   };
 }

@@ -10,7 +10,7 @@
  *   len u32, rmid u8, pad, info u16 } + data up to one with rmid 0.
  */
 import { DbError } from '../errors.js';
-import { maxAlign, readLsn, type Lsn } from '../lsn.js';
+import { maxAlign, readForeignLsn, type ForeignLsn } from '../lsn.js';
 
 const TWOPHASE_MAGIC = 0x57f94534;
 const HEADER_SIZE = 72;
@@ -21,7 +21,7 @@ export interface TwoPhaseState {
   readonly database: number;
   readonly gid: string;
   readonly subxacts: readonly number[];
-  readonly originLsn: Lsn;
+  readonly originLsn: ForeignLsn;
 }
 
 /** Parses the state as logged (without CRC). Throws TWOPHASE_BAD. `where` names it in the message. */
@@ -49,7 +49,7 @@ export function parseTwoPhaseState(data: Buffer, where: string): TwoPhaseState {
     database: data.readUInt32LE(12),
     gid: data.toString('utf8', HEADER_SIZE, HEADER_SIZE + gidLength - 1),
     subxacts,
-    originLsn: readLsn(data, 56),
+    originLsn: readForeignLsn(data, 56),
   };
 }
 

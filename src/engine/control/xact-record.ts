@@ -3,7 +3,7 @@
  * ParseCommitRecord). Both the effects and the control state need it, so it is parsed here once.
  */
 import { DbError } from '../errors.js';
-import { formatLsn, INVALID_LSN, type Lsn } from '../lsn.js';
+import { formatLsn, INVALID_LSN, type ForeignLsn } from '../lsn.js';
 import { XLR_SPECIAL_REL_UPDATE } from '../wal/format.js';
 import { Rmgr, type RelFileLocator, type WalRecord } from '../wal/types.js';
 import { RecordReader } from './record-reader.js';
@@ -55,7 +55,7 @@ export interface XactEnd {
    */
   readonly timestamp: Buffer;
   /** 0 without an origin. */
-  readonly originLsn: Lsn;
+  readonly originLsn: ForeignLsn;
 }
 
 const NONE: readonly never[] = [];
@@ -104,9 +104,9 @@ export function parseXactEnd(rec: WalRecord): XactEnd {
   } else if (prepared) {
     throw r.bad('end of a prepared transaction without its id');
   }
-  let originLsn = INVALID_LSN;
+  let originLsn: ForeignLsn = INVALID_LSN;
   if (xinfo & XINFO.origin) {
-    originLsn = r.lsn();
+    originLsn = r.foreignLsn();
     const originTime = r.bytes(8);
     if (committed) timestamp = originTime;
   }

@@ -7,7 +7,7 @@
  */
 import type { ControlState } from '../control/state.js';
 import { DbError } from '../errors.js';
-import { formatLsn, INVALID_LSN, readLsn, type Lsn } from '../lsn.js';
+import { formatLsn, INVALID_LSN, readForeignLsn, readLsn, type Lsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import type { RedoContext } from '../redo/index.js';
 import type { RelFileLocator } from '../wal/types.js';
@@ -560,7 +560,7 @@ function* readManifest(
     })),
     origins: list(FactClass.origin).map(({ id, data }) => ({
       id: id.readUInt32BE(0),
-      remoteLsn: readLsn(data, 0),
+      remoteLsn: readForeignLsn(data, 0),
     })),
     files: list(FactClass.file).map(({ id, data }) => ({ name: nameOfId(id), content: data })),
   };

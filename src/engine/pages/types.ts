@@ -5,7 +5,7 @@
  * pages): a read at LSN x sees the effect of all records that end at or before x.
  */
 import type { ControlState } from '../control/state.js';
-import type { Lsn } from '../lsn.js';
+import type { ForeignLsn, Lsn } from '../lsn.js';
 import type { RedoContext } from '../redo/types.js';
 import type { RelFileLocator } from '../wal/types.js';
 import type { SlruName } from '../page/slru.js';
@@ -141,7 +141,7 @@ export interface DataDirManifest {
   readonly relmaps: RelmapEntry[];
   readonly slrus: SlruPages[];
   readonly twoPhase: { readonly fullXid: number; readonly data: Buffer }[];
-  readonly origins: { readonly id: number; readonly remoteLsn: Lsn }[];
+  readonly origins: { readonly id: number; readonly remoteLsn: ForeignLsn }[];
   readonly files: { readonly name: string; readonly content: Buffer }[];
 }
 
@@ -174,7 +174,7 @@ export interface BaseImport {
   tablespace(oid: number): void;
   relmap(spcOid: number, dbOid: number, data: Buffer): void;
   twoPhase(fullXid: number, data: Buffer): void;
-  origin(id: number, remoteLsn: Lsn): void;
+  origin(id: number, remoteLsn: ForeignLsn): void;
   file(name: string, content: Buffer): void;
   /**
    * Makes everything durable (synced) and readable. `lastRecordLsn`:

@@ -1,9 +1,9 @@
 /** Summaries of a stretch of log, in one table each: bytes by record type as bars, by relation, or by time. */
-import { parseXactEnd, XACT_OPMASK, XactOp } from '../../engine/control/xact-record.js';
+import { endTimeOf, parseXactEnd } from '../../engine/control/xact-record.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { imageBytes } from '../../engine/wal/describe.js';
 import { WalStats } from '../../engine/wal/stats.js';
-import { Rmgr, type WalRecord } from '../../engine/wal/types.js';
+import type { WalRecord } from '../../engine/wal/types.js';
 import { paintLines, piece, tableLines } from '../../terminal/table.js';
 import { percent, shortBytes } from '../../terminal/units.js';
 
@@ -212,7 +212,6 @@ interface Second {
 }
 
 /** Milliseconds between PostgreSQL's epoch, 2000, and that of Unix. */
-const POSTGRES_EPOCH_MS = 946_684_800_000;
 const ROWS_MAX = 60;
 const STEPS = [1, 2, 5, 10, 30, 60, 300, 600, 1800, 3600, 21_600, 86_400];
 
@@ -227,11 +226,10 @@ class ByTime implements WalSummary {
     this.span.add(rec);
     this.pending.records++;
     this.pending.bytes += rec.raw.length;
-    const op = rec.info & XACT_OPMASK;
-    const ends: number[] = [XactOp.commit, XactOp.abort, XactOp.commitPrepared, XactOp.abortPrepared];
-    if (rec.rmid !== Rmgr.Transaction || !ends.includes(op)) return;
-    const { committed, timestamp } = parseXactEnd(rec);
-    const second = Math.floor((Number(timestamp.readBigInt64LE(0)) / 1000 + POSTGRES_EPOCH_MS) / 1000);
+    const micros = endTimeOf(rec);
+    if (micros === null) return;
+    const { committed } = parseXactEnd(rec);
+    const second = Math.floor(micros / 1e6);
     const sums = this.seconds.get(second) ?? { commits: 0, aborts: 0, records: 0, bytes: 0 };
     this.seconds.set(second, sums);
     if (committed) sums.commits++;

@@ -13,7 +13,7 @@ import {
   walFileName,
   type ControlState,
 } from '../../../src/engine/control/index.js';
-import type { Lsn } from '../../../src/engine/lsn.js';
+import type { ForeignLsn, Lsn } from '../../../src/engine/lsn.js';
 import {
   applySlruDelta,
   effectsOf,
@@ -44,7 +44,7 @@ export async function readSlrus(dataDir: string): Promise<SlruPages> {
 export class Fold {
   readonly relmaps = new Map<string, Buffer>();
   readonly twoPhase = new Map<number, Buffer>();
-  readonly origins = new Map<number, Lsn>();
+  readonly origins = new Map<number, ForeignLsn>();
   readonly files = new Map<string, Buffer>();
   readonly effects: Effect[] = [];
   rejectedFiles = 0;

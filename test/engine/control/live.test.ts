@@ -13,11 +13,12 @@ import {
   encodeTwoPhaseFile,
   parseCheckpoint,
   parseControlFile,
+  parseOrigins,
   parseRelmap,
   twoPhaseFileName,
 } from '../../../src/engine/control/index.js';
 import { isDbError } from '../../../src/engine/errors.js';
-import { parseLsn, type Lsn } from '../../../src/engine/lsn.js';
+import { formatLsn, parseLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { effectsOf } from '../../../src/engine/pages/effects/index.js';
 import { encodeFileMessage } from '../../../src/engine/pages/effects/files.js';
 import type { WalRecord } from '../../../src/engine/wal/types.js';
@@ -232,15 +233,27 @@ describe('the control state of a real log', function () {
       SELECT pg_replication_origin_session_setup('o2');
       SELECT pg_replication_origin_xact_setup('1/ABC', '2020-02-02 00:00:00+00');
       UPDATE t SET v = 'o' WHERE id = 7`);
+    // Positions that differ by less than a double can tell, and a transaction that stays prepared with one.
+    await server.sql(`
+      SELECT pg_replication_origin_create('o4'), pg_replication_origin_advance('o4', 'FFFFFFFF/FFFFFFFC')`);
+    for (const [position, end] of [
+      ['FFFFFFFF/FFFFFFFE', "PREPARE TRANSACTION 'far'"],
+      ['FFFFFFFF/FFFFFFFD', 'COMMIT'],
+    ])
+      await server.sql(`
+        BEGIN; SELECT pg_replication_origin_session_setup('o4');
+        SELECT pg_replication_origin_xact_setup('${position}', 'infinity'), pg_current_xact_id(); ${end};
+        SELECT pg_replication_origin_session_reset()`);
     await server.sql("SELECT pg_replication_origin_drop('o3')");
     await compareAfterCheckpoint();
     const file = await fs.readFile(path.join(server.dataDir, 'pg_logical', 'replorigin_checkpoint'));
     const origins = [...fold.origins].map(([id, remoteLsn]) => ({ id, remoteLsn }));
     assert.deepEqual(
-      origins.map((o) => o.remoteLsn),
-      [parseLsn('0/1234'), parseLsn('1/ABC')],
+      origins.map((o) => formatLsn(o.remoteLsn)),
+      ['0/1234', '1/ABC', 'FFFFFFFF/FFFFFFFE'],
     );
     assert.deepEqual(encodeOrigins(origins), file);
+    assert.deepEqual(parseOrigins(file), origins);
   });
 
   it('ends where the shutdown checkpoint and the files do', async () => {

@@ -85,6 +85,32 @@ const INDEXES = [
   `INSERT INTO bt SELECT g, 'z' FROM generate_series(1, 3000) g`,
 ];
 
+/** An origin's position and time are the user's, with any 64 bits: each in every record that can carry it. */
+const ORIGIN_LIMITS = [
+  `SELECT pg_replication_origin_create('far'), pg_replication_origin_advance('far', 'FFFFFFFF/FFFFFFFF')`,
+  `SELECT pg_replication_origin_session_setup('far')`,
+  ...[
+    ['1FFFFF/FFFFFFFF', 'infinity'],
+    ['200000/1', '-infinity'],
+    ['80000000/1', '294276-12-31 23:59:59.999999+00'],
+    ['FFFFFFFF/FFFFFFFE', '4714-11-24 00:00:00.000001+00 BC'],
+    ['17F00000/1', '0001-12-31 23:59:59.5+00 BC'],
+    ['0/0', '0001-01-01 00:00:10+00'],
+    ['0/1', '1999-12-31 23:59:59.999999+00'],
+  ].flatMap(([position, time]) => {
+    const begin = `BEGIN; SELECT pg_replication_origin_xact_setup('${position}', '${time}'), pg_current_xact_id()`;
+    return [
+      `${begin}; COMMIT`,
+      `${begin}; ROLLBACK`,
+      `${begin}; PREPARE TRANSACTION 'far'`,
+      `COMMIT PREPARED 'far'`,
+      `${begin}; PREPARE TRANSACTION 'far'`,
+      `ROLLBACK PREPARED 'far'`,
+    ];
+  }),
+  `SELECT pg_replication_origin_session_reset()`,
+];
+
 async function run(pg: PlainPostgres, statements: readonly string[]): Promise<void> {
   const client = await pg.client();
   try {
@@ -133,6 +159,7 @@ async function multixacts(pg: PlainPostgres): Promise<void> {
 /** Runs everything; `compressions` are wal_compression values to take turns with. */
 export async function runWorkload(pg: PlainPostgres, compressions: readonly string[]): Promise<void> {
   await run(pg, DDL_AND_HEAP);
+  await run(pg, ORIGIN_LIMITS);
   await subtransactions(pg);
   await multixacts(pg);
   for (const [i, method] of compressions.entries()) {

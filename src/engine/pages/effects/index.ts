@@ -140,7 +140,7 @@ function originEffects(rec: WalRecord): readonly Effect[] {
   switch (rec.info & 0xf0) {
     case ORIGIN_SET: {
       const r = new RecordReader(rec, 'SET');
-      const remoteLsn = r.lsn();
+      const remoteLsn = r.foreignLsn();
       const id = r.u16();
       const force = r.u8() !== 0;
       r.skip(5);

@@ -5,7 +5,7 @@
  * same log comes to the same list.
  */
 import type { ControlState } from '../../control/state.js';
-import type { Lsn } from '../../lsn.js';
+import type { ForeignLsn } from '../../lsn.js';
 import type { RelFileLocator, WalRecord } from '../../wal/types.js';
 import type { SlruName } from '../../page/slru.js';
 
@@ -83,7 +83,7 @@ export type Effect =
   | { readonly kind: 'twoPhasePut'; readonly fullXid: number; readonly data: Buffer }
   | { readonly kind: 'twoPhaseDrop'; readonly xid: number }
   /** Progress of a replication origin: the larger of old and new counts, unless `force`. */
-  | { readonly kind: 'origin'; readonly id: number; readonly remoteLsn: Lsn; readonly force: boolean }
+  | { readonly kind: 'origin'; readonly id: number; readonly remoteLsn: ForeignLsn; readonly force: boolean }
   | { readonly kind: 'originDrop'; readonly id: number }
   | { readonly kind: 'file'; readonly name: string; readonly content: Buffer }
   /**

@@ -6,7 +6,7 @@ import { DO_NOT_REPLICATE_ID } from '../../control/files.js';
 import { unknownRecord } from '../../control/record-reader.js';
 import { parsePrepare, parseXactEnd, XACT_OPMASK, XactOp, type XactEnd } from '../../control/xact-record.js';
 import { fullXidNear } from '../../page/xid.js';
-import type { Lsn } from '../../lsn.js';
+import type { ForeignLsn } from '../../lsn.js';
 import type { WalRecord } from '../../wal/types.js';
 import { commitTsDelta, statusDelta, XactStatus } from './slru.js';
 import { NO_EFFECTS, type Effect, type EffectContext } from './types.js';
@@ -76,7 +76,7 @@ function prepareEffects(rec: WalRecord, ctx: EffectContext): Effect[] {
   return effects;
 }
 
-function pushOrigin(effects: Effect[], id: number, remoteLsn: Lsn): void {
+function pushOrigin(effects: Effect[], id: number, remoteLsn: ForeignLsn): void {
   if (id !== 0 && id !== DO_NOT_REPLICATE_ID && remoteLsn !== 0)
     effects.push({ kind: 'origin', id, remoteLsn, force: false });
 }

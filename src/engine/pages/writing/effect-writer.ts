@@ -1,5 +1,5 @@
 /** Writes effects (see effects/types.ts) into the batch. */
-import { readLsn, writeLsn, type Lsn } from '../../lsn.js';
+import { readForeignLsn, type ForeignLsn, type Lsn } from '../../lsn.js';
 import { FactClass, nameId, numberId } from '../rows/facts.js';
 import type { DatabaseCopy } from './database-copy.js';
 import { copyDatabase, dropDatabase } from './database.js';
@@ -14,7 +14,7 @@ const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 
 export class EffectWriter {
   /** Progress of origins that the current batch moved: their facts are not in the store yet. */
-  private readonly origins = new Map<number, Lsn>();
+  private readonly origins = new Map<number, ForeignLsn>();
   /** Pages of a database that were written before its record. */
   copied: DatabaseCopy | null = null;
 
@@ -91,17 +91,17 @@ export class EffectWriter {
     this.parts.facts.put(this.batch, factClass, id, at, data);
   }
 
-  private origin(id: number, remoteLsn: Lsn, force: boolean, at: Lsn): void {
+  private origin(id: number, remoteLsn: ForeignLsn, force: boolean, at: Lsn): void {
     if (!force && remoteLsn <= this.originProgress(id)) return;
     this.origins.set(id, remoteLsn);
     this.fact(FactClass.origin, numberId(id), at, lsnValue(remoteLsn));
   }
 
-  private originProgress(id: number): Lsn {
+  private originProgress(id: number): ForeignLsn {
     let progress = this.origins.get(id);
     if (progress === undefined) {
       const known = this.parts.facts.get(FactClass.origin, numberId(id), NEWEST);
-      this.origins.set(id, (progress = known ? readLsn(known.data, 0) : (0 as Lsn)));
+      this.origins.set(id, (progress = known ? readForeignLsn(known.data, 0) : (0 as Lsn)));
     }
     return progress;
   }
@@ -145,8 +145,8 @@ export function twoPhaseValue(fullXid: number, data: Buffer): Buffer {
 }
 
 /** A u64, little-endian. */
-export function lsnValue(value: number): Buffer {
+export function lsnValue(value: number | bigint): Buffer {
   const out = Buffer.allocUnsafe(8);
-  writeLsn(out, value, 0);
+  out.writeBigUInt64LE(BigInt(value));
   return out;
 }

@@ -4,7 +4,7 @@
  */
 import type { ControlState } from '../../control/state.js';
 import { DbError } from '../../errors.js';
-import { formatLsn, type Lsn } from '../../lsn.js';
+import { formatLsn, type ForeignLsn, type Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { BatchBytes } from '../versions/pending-versions.js';
@@ -78,7 +78,7 @@ export class BaseImporter implements BaseImport {
     this.fact(FactClass.twoPhase, twoPhaseId(fullXid), twoPhaseValue(fullXid, data));
   }
 
-  origin(id: number, remoteLsn: Lsn): void {
+  origin(id: number, remoteLsn: ForeignLsn): void {
     this.fact(FactClass.origin, numberId(id), lsnValue(remoteLsn));
   }
 

@@ -1,5 +1,5 @@
 /** Pieces that the record descriptions share, worded as PostgreSQL's rmgrdesc files word them. */
-import { formatLsn } from '../../lsn.js';
+import { formatLsn, readForeignLsn } from '../../lsn.js';
 import type { RelFileLocator, WalRecord } from '../types.js';
 
 /** One record type: its name as pg_waldump prints it, and what follows the name. */
@@ -16,6 +16,10 @@ export interface RmgrDesc {
 }
 
 const UNIX_EPOCH_2000_MS = 946_684_800_000;
+const INFINITY = 2n ** 63n - 1n;
+/** The Gregorian calendar repeats after 400 years, which have 146,097 days. */
+const CYCLE_YEARS = 400;
+const CYCLE_MICROS = 146_097n * 86_400_000_000n;
 
 export function readRel(data: Buffer, at: number): RelFileLocator {
   return {
@@ -32,8 +36,7 @@ export function relText(data: Buffer, at: number): string {
 }
 
 export function lsnAt(data: Buffer, at: number): string {
-  const low = data.readUInt32LE(at);
-  return formatLsn(data.readUInt32LE(at + 4) * 0x1_0000_0000 + low);
+  return formatLsn(readForeignLsn(data, at));
 }
 
 /** `epoch:xid` of a FullTransactionId. */
@@ -46,14 +49,17 @@ export function fullXidAt(data: Buffer, at: number): string {
  * SQL prints it in UTC, e.g. `2026-02-03 04:05:06.07+00`.
  */
 export function timestampAt(data: Buffer, at: number): string {
-  const micros = Number(data.readBigInt64LE(at));
-  const seconds = Math.floor(micros / 1e6);
-  const fraction = micros - seconds * 1e6;
-  const date = new Date(UNIX_EPOCH_2000_MS + seconds * 1000);
-  if (Number.isNaN(date.getTime())) return `timestamp ${micros}`;
-  const whole = date.toISOString().slice(0, 19).replace('T', ' ');
-  const decimals = fraction === 0 ? '' : `.${String(fraction).padStart(6, '0').replace(/0+$/, '')}`;
-  return `${whole}${decimals}+00`;
+  const micros = data.readBigInt64LE(at);
+  if (micros === INFINITY) return 'infinity';
+  if (micros === -INFINITY - 1n) return '-infinity';
+  // An origin's time may lie beyond the range of Date, so only its place within a cycle of the calendar goes there.
+  const inCycle = ((micros % CYCLE_MICROS) + CYCLE_MICROS) % CYCLE_MICROS;
+  const date = new Date(UNIX_EPOCH_2000_MS + Number(inCycle / 1000n));
+  const year = date.getUTCFullYear() + CYCLE_YEARS * Number((micros - inCycle) / CYCLE_MICROS);
+  const shownYear = String(year > 0 ? year : 1 - year).padStart(4, '0');
+  const rest = date.toISOString().slice(4, 19).replace('T', ' ');
+  const decimals = `.${String(inCycle % 1_000_000n).padStart(6, '0')}`.replace(/\.?0+$/, '');
+  return `${shownYear}${rest}${decimals}+00${year > 0 ? '' : ' BC'}`;
 }
 
 export function flag(value: number | boolean): 'T' | 'F' {
