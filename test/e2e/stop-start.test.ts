@@ -135,6 +135,30 @@ describe('e2e: stop and start', function () {
     assert.equal(kept!['n'], 1, 'statistics outlive only a clean stop');
   });
 
+  it('a clean stop skips no sequence values, and a kill after it repeats none', async () => {
+    const next = async (): Promise<unknown> =>
+      (
+        await cluster.sql(
+          `select array[nextval('up'), nextval('down'), nextval('cached'), nextval('early')]::int[] as n`,
+        )
+      )[0]!['n'];
+    await cluster.sql(`create sequence up; create sequence down increment -2; create sequence cached cache 5;
+      create sequence early; create sequence dropped; create unlogged sequence loose;
+      select nextval('early'), nextval('dropped'), nextval('loose')`);
+    await cluster.sql('checkpoint');
+    await cluster.sql('drop sequence dropped');
+    assert.deepEqual(await next(), [1, -1, 1, 2]);
+    await cluster.sql('checkpoint');
+    await stopCompute();
+    await cluster.start();
+    // As in PostgreSQL, the values that a session has cached end with it.
+    assert.deepEqual(await next(), [2, -3, 6, 3]);
+    await cluster.sql(`insert into counted values (nextval('up'))`);
+    await cluster.killCompute();
+    await cluster.start();
+    assert.deepEqual(await cluster.sql(`select nextval('up') > 3 as is_new`), [{ is_new: true }]);
+  });
+
   it('immediate ends sessions, and keeps what was acknowledged', async () => {
     await work();
     await stop('immediate');

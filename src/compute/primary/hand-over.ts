@@ -1,6 +1,6 @@
 /**
- * The records that a clean stop puts behind PostgreSQL's last record, its shutdown checkpoint: files that it
- * wrote at its end, for the next data directory.
+ * The records that a clean stop puts behind PostgreSQL's last record, its shutdown checkpoint: sequences and
+ * files that it wrote at its end, for the next data directory.
  */
 import { existsSync, promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -9,9 +9,15 @@ import { DbState, parseControlFile } from '../../engine/control/index.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { Rmgr } from '../../engine/wal/types.js';
-import { encodeLogicalMessage, encodeRecord, placeRecord } from '../../engine/wal/writer.js';
+import {
+  encodeLogicalMessage,
+  encodeRecord,
+  placeRecord,
+  type RecordToWrite,
+} from '../../engine/wal/writer.js';
 import { packKeptFiles } from '../files/kept-files.js';
 import { fileRecord } from '../slots/slot-keeper.js';
+import { exactSequences } from './sequences.js';
 import type { TermParts } from './start.js';
 import { KEPT_FILES, STATISTICS_FILE } from '../files/volume-files.js';
 
@@ -20,9 +26,9 @@ const HAND_OVER_MS = 10_000;
 const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
- * Appends the last states of the replication slots, blocks that PostgreSQL does not log and the files that extensions have left, then PostgreSQL's
- * statistics: they are only true while they are the log's last record. Throws COMPUTE_LOG_CUT when the log does
- * not end with PostgreSQL's last record, EPOCH_FENCED, QUORUM_LOST.
+ * Appends the last states of the replication slots and sequences, blocks that PostgreSQL does not log and the files
+ * that extensions have left, then PostgreSQL's statistics: they are only true while they are the log's last
+ * record. Throws COMPUTE_LOG_CUT when the log does not end with PostgreSQL's last record, EPOCH_FENCED, QUORUM_LOST.
  */
 export async function handOver(
   {
@@ -49,14 +55,18 @@ export async function handOver(
   const { segmentSize, systemIdentifier, checkpoint } = point.state;
   const identity = { segmentSize, systemId: BigInt(systemIdentifier), timeline: checkpoint.thisTimeLineId };
   let prevLsn: Lsn = control.checkpointLsn;
-  const append = async (mainData: Buffer): Promise<void> => {
-    const raw = encodeRecord({ rmid: Rmgr.LogicalMessage, info: 0, xid: 0, prevLsn, mainData });
+  const appendRecord = async (record: Omit<RecordToWrite, 'prevLsn'>): Promise<void> => {
+    const raw = encodeRecord({ ...record, prevLsn });
     const placed = placeRecord(raw, writer.endLsn, identity);
     writer.sendLog(writer.endLsn, placed.bytes);
     prevLsn = placed.startLsn;
     if (writer.uncommittedBytes > AHEAD_BYTES_MAX) await writer.committed(placed.endLsn, HAND_OVER_MS);
   };
+  const append = (mainData: Buffer): Promise<void> =>
+    appendRecord({ rmid: Rmgr.LogicalMessage, info: 0, xid: 0, mainData });
   for (const record of await slots.unlogged()) await append(record);
+  for await (const record of exactSequences(dirs.data, await blocks.writtenSequences()))
+    await appendRecord(record);
   for await (const message of blocks.messages()) await append(encodeLogicalMessage(message));
   const kept = await packKeptFiles(secret, dirs.data, files.has(KEPT_FILES), (file) =>
     log.warn({ file }, 'an extension left too much in the data directory: its file is not handed over'),

@@ -50,6 +50,8 @@ interface Message {
 export class UnloggedBlocks {
   /** By file: blocks that were written since they were put into the log. */
   private readonly written = new Map<string, Set<number>>();
+  /** The files of all sequences that PostgreSQL has written. */
+  private readonly sequences = new Set<string>();
   private readonly sessions: VolumeSessions;
   private readonly notes: string;
   private stopChecks: Cancel | null = null;
@@ -118,6 +120,12 @@ export class UnloggedBlocks {
         if (!logged) for (const { file, numbers } of taken) this.add(file, numbers);
       }
     }
+  }
+
+  /** Lists the files of the sequences that were written in this term. PostgreSQL must have ended. */
+  async writtenSequences(): Promise<ReadonlySet<string>> {
+    await this.takeNotes();
+    return this.sequences;
   }
 
   private check(): void {
@@ -203,10 +211,13 @@ export class UnloggedBlocks {
     for (const line of lines) {
       const [file, first, count] = line.split(' ');
       if (!file || count === undefined) continue;
-      this.add(
-        file,
-        Array.from({ length: Number(count) }, (_, i) => Number(first) + i),
-      );
+      // Of main forks, only sequences are noted.
+      if (/\/\d+$/.test(file)) this.sequences.add(file);
+      else
+        this.add(
+          file,
+          Array.from({ length: Number(count) }, (_, i) => Number(first) + i),
+        );
     }
   }
 

@@ -123,13 +123,15 @@ bool file_may_leave(const char *rel)
     return *name == '\0' || (*name == '.' && name[1 + strspn(name + 1, "0123456789")] == '\0');
 }
 
+bool page_is_sequence(const uint8_t *page) { return u16_at(page + PD_SPECIAL) == BLOCK_SIZE - 8 && u32_at(page + BLOCK_SIZE - 8) == SEQUENCE_MAGIC; }
+
 bool page_may_leave(const uint8_t *page, uint32_t file_blocks, struct moment then, struct note *note)
 {
     uint64_t page_lsn = (uint64_t) u32_at(page + PD_LSN_HIGH) << 32 | u32_at(page + PD_LSN_LOW);
     memset(note, 0, sizeof *note);
     if (u16_at(page + PD_UPPER) == 0) return page_lsn == 0; /* a new page, all zeros */
     if (page_lsn < FIRST_LSN || page_lsn > then.lsn) return false;
-    if (file_blocks == 1 && u16_at(page + PD_SPECIAL) == BLOCK_SIZE - 8 && u32_at(page + BLOCK_SIZE - 8) == SEQUENCE_MAGIC) return false;
+    if (file_blocks == 1 && page_is_sequence(page)) return false;
     return note_page(page, then.oldest_xid, note);
 }
 

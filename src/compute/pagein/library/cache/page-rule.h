@@ -71,6 +71,8 @@ struct moment {
     uint32_t oldest_xid;
 };
 
+/* Whether the first page of a main fork is that of a sequence. */
+bool page_is_sequence(const uint8_t *page);
 /* Rule 1, by the file's path below the data directory. */
 bool file_may_leave(const char *rel);
 /* Rules 3 and 4, for a page that rule 2 has let pass. Fills `note`. */

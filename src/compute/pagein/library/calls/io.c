@@ -219,7 +219,7 @@ ssize_t pwritev(int fd, const struct iovec *iov, int count, off_t offset)
     ready();
     limit_bulk_load();
     struct tracked *t = tracked(fd);
-    return written(fd, offset, t ? write_blocks(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset));
+    return written(fd, count == 1 ? iov->iov_base : NULL, offset, t ? write_blocks(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset));
 }
 
 ssize_t pwritev64(int fd, const struct iovec *iov, int count, off64_t offset) { return pwritev(fd, iov, count, offset); }
@@ -230,9 +230,9 @@ ssize_t pwrite(int fd, const void *buf, size_t size, off_t offset)
     limit_bulk_load();
     struct tracked *t = tracked(fd);
     struct iovec iov = {(void *) buf, size};
-    if (t) return written(fd, offset, write_blocks(t, fd, &iov, 1, offset));
+    if (t) return written(fd, buf, offset, write_blocks(t, fd, &iov, 1, offset));
     walgate_pass(fd, offset, size);
-    return written(fd, offset, real.pwrite(fd, buf, size, offset));
+    return written(fd, buf, offset, real.pwrite(fd, buf, size, offset));
 }
 
 ssize_t pwrite64(int fd, const void *buf, size_t size, off64_t offset) { return pwrite(fd, buf, size, offset); }

@@ -12,18 +12,21 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
+#include "../cache/page-rule.h"
 #include "../floors.h"
 
 char *written_names[WRITTEN_FD_MAX];
 
-/* 1259_fsm, 1259_init.1; not t3_1259_fsm, which is a temporary table's. */
+/* 1259, 1259_fsm, 1259_init.1; not t3_1259_fsm, which is a temporary table's. */
 static bool is_noted(const char *rel)
 {
     const char *name = strrchr(rel, '/');
     if (!name || *++name < '1' || *name > '9') return false;
     name += strspn(name, "0123456789");
-    return strncmp(name, "_fsm", 4) == 0 || strncmp(name, "_init", 5) == 0;
+    return *name == '\0' || strncmp(name, "_fsm", 4) == 0 || strncmp(name, "_init", 5) == 0;
 }
+
+static bool is_main_fork(const char *rel) { return !strchr(strrchr(rel, '/'), '_'); }
 
 void written_opened(int fd, const char *rel)
 {
@@ -43,8 +46,9 @@ void written_forget(int fd)
  * The daemon takes the file away by putting a new one in its place, and reads it then. A process that had opened it before that may come too late, and
  * notes the write again.
  */
-void written_note(int fd, off_t offset, size_t size)
+void written_note(int fd, const void *bytes, off_t offset, size_t size)
 {
+    if (is_main_fork(written_names[fd]) && !(bytes && offset == 0 && size == BLOCK_SIZE && page_is_sequence(bytes))) return;
     char path[PATH_MAX], line[PATH_MAX + 32];
     struct stat noted, now;
     int saved = errno;

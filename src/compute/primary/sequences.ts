@@ -1,0 +1,65 @@
+/**
+ * The exact values of sequences, for a clean stop. PostgreSQL logs a sequence up to 32 values ahead, and after a
+ * shutdown relies on the file for the true value. Here the next start has only what the WAL says.
+ */
+import { existsSync, promises as fs } from 'node:fs';
+import path from 'node:path';
+import { isAbsent } from '../../engine/errors.js';
+import { BLCKSZ } from '../../engine/page/constants.js';
+import { PAGE_HEADER_SIZE, pdSpecial } from '../../engine/page/header.js';
+import { ForkNumber, Rmgr } from '../../engine/wal/types.js';
+import type { RecordToWrite } from '../../engine/wal/writer.js';
+import { parseDataPath } from '../pagein/page-path.js';
+
+/** sequence.c */
+const SEQ_MAGIC = 0x1717;
+const XLOG_SEQ_LOG = 0x00;
+/** Offsets of t_hoff in a tuple's header, and of log_cnt in a sequence's row. */
+const HEADER_SIZE_AT = 22;
+const LOG_COUNT_AT = 8;
+
+/**
+ * Yields a record for each of these files that is a sequence whose WAL is ahead of it. PostgreSQL must have shut down
+ * cleanly. `files`: the sequences that it has written, relative to the data directory.
+ */
+export async function* exactSequences(
+  dataDir: string,
+  files: Iterable<string>,
+): AsyncGenerator<Omit<RecordToWrite, 'prevLsn'>> {
+  for (const file of files) {
+    const contents = parseDataPath(file);
+    const full = path.join(dataDir, file);
+    // An unlogged sequence has an init fork, and no main fork in storage.
+    if (contents.kind !== 'relation' || contents.firstBlock !== 0 || existsSync(`${full}_init`)) continue;
+    const tuple = await readTuple(full);
+    if (!tuple) continue;
+    const logCountAt = tuple[HEADER_SIZE_AT]! + LOG_COUNT_AT;
+    if (tuple.readBigInt64LE(logCountAt) === 0n) continue;
+    tuple.writeBigInt64LE(0n, logCountAt); // so that the next nextval() logs again
+    const { rel } = contents;
+    const locator = Buffer.alloc(12);
+    [rel.spcOid, rel.dbOid, rel.relNumber].forEach((oid, i) => locator.writeUInt32LE(oid, 4 * i));
+    yield {
+      rmid: Rmgr.Sequence,
+      info: XLOG_SEQ_LOG,
+      xid: 0,
+      blocks: [{ ...rel, id: 0, fork: ForkNumber.main, blkno: 0, willInit: true }],
+      mainData: Buffer.concat([locator, tuple]),
+    };
+  }
+}
+
+/** Null: the sequence was dropped, and the name may be another relation's by now. */
+async function readTuple(file: string): Promise<Buffer | null> {
+  try {
+    if ((await fs.stat(file)).size !== BLCKSZ) return null;
+  } catch (err) {
+    if (isAbsent(err)) return null;
+    throw err;
+  }
+  const page = await fs.readFile(file);
+  if (pdSpecial(page) !== BLCKSZ - 8 || page.readUInt32LE(BLCKSZ - 8) !== SEQ_MAGIC) return null;
+  const item = page.readUInt32LE(PAGE_HEADER_SIZE);
+  const offset = item & 0x7fff;
+  return page.subarray(offset, offset + (item >>> 17));
+}
