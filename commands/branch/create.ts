@@ -6,7 +6,9 @@ import { createBranch } from '../../src/cluster/branches/create.js';
 import { parseBranchAt } from '../../src/cluster/branches/branch-folder.js';
 import { MAIN, type Branch } from '../../src/cluster/branches/registry.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
+import { copyNotice } from '../../src/cluster/past/copy-notice.js';
 import { shellWord } from '../../src/cluster/shell-word.js';
+import { parseLsn } from '../../src/engine/lsn.js';
 
 export default class BranchCreate extends AuroraCommand {
   static override summary = 'Make a writable copy of the whole database, within a second.';
@@ -55,8 +57,10 @@ and backups of its own: every command takes it with --branch NAME. Passwords and
       isAwaited: flags.compute || flags.psql,
       progress: (line) => this.note(line),
     });
+    const notice = copyNotice(made.root, parseLsn(made.branch.lsn));
     if (flags.compute || flags.psql) await startBranch(made.root, flags.timeout * 1000, () => undefined);
     say(`branch "${name}" made of "${flags.parent}" as of ${made.branch.lsn}`);
+    for (const line of await notice) this.note(line);
     if (flags.psql) this.exit(await runPsqlOn(made.root, []));
     say(`connect: aurora psql --branch ${shellWord(name)}, or port ${made.port}`);
     return { ...made.branch, directory: made.root, port: made.port };

@@ -22,7 +22,9 @@ import {
 import { parseServerOptions } from '../../src/cli/server-options.js';
 import { warnOfStart } from '../../src/cluster/computes/start-warning.js';
 import { watchingStart } from '../../src/cli/start-progress.js';
+import { copyNotice } from '../../src/cluster/past/copy-notice.js';
 import { DbError } from '../../src/engine/errors.js';
+import { parseLsn } from '../../src/engine/lsn.js';
 
 export default class ComputeStart extends AuroraCommand {
   static override summary =
@@ -93,6 +95,7 @@ writes, which no other compute sees. It is removed, with its folder, when it is 
       );
       progress(`compute "${name}" started on port ${taken}`);
       [...aboutMoment(past), ...warningsOf(past)].forEach(progress);
+      if (scratch) for (const line of await copyNotice(options.root, parseLsn(past.lsn!))) this.note(line);
       return progress(`It ends at ${localTime(past.expiresAt)}, or with: aurora compute stop ${name}`);
     }
     if (scratch || expiresMs !== undefined)

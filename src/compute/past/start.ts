@@ -4,8 +4,11 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
+import { splitPages } from '../../engine/copies/catalog.js';
+import { disableOnPage, subscriptionCatalog } from '../../engine/copies/subscriptions.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
+import { relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { MOMENTS_FEATURE } from '../../net/features.js';
 import type { StorageClient } from '../../net/storage-client.js';
@@ -98,7 +101,9 @@ export async function startPast(
     );
     const readMs = sinceMs();
     const point = makeStartPoint(state, lsn, Math.floor(Date.now() / 1000));
-    const source = new PastSource(reader, lsn, past.scratch, onGone, past.session ? config.socketDir : null);
+    const subscriptions = relationPath(subscriptionCatalog(contents.frame.relmaps), ForkNumber.main);
+    const noteDir = past.session ? config.socketDir : null;
+    const source = new PastSource(reader, lsn, past.scratch, subscriptions, onGone, noteDir);
     const kept: VolumeContents = {
       frame: contents.frame,
       relations: (place) => source.whileKept(() => contents.relations(place)),
@@ -286,6 +291,8 @@ class PastSource implements PageSource {
     reader: ReadRouter,
     private readonly lsn: Lsn,
     private readonly scratch: boolean,
+    /** The file of pg_subscription: no copy runs the original's subscriptions. */
+    private readonly subscriptions: string,
     private readonly onGone: (err: DbError) => void,
     noteDir: string | null,
   ) {
@@ -298,7 +305,9 @@ class PastSource implements PageSource {
   fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
     return this.whileKept(async () => {
       const ahead = await this.first?.take(path, firstBlock, count);
-      return ahead ?? this.volume.fetch(path, firstBlock, count);
+      const pages = ahead ?? (await this.volume.fetch(path, firstBlock, count));
+      if (path === this.subscriptions) splitPages(pages).forEach(disableOnPage);
+      return pages;
     });
   }
 

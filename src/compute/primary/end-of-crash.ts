@@ -2,6 +2,7 @@
  * The records that a start puts into the log in the name of a PostgreSQL that crashed: the end of transactions
  * that have left files behind (lost-files.ts).
  */
+import type { NewRecord } from '../../engine/control/append.js';
 import { ABORT_DROPS, encodeAbort, XactOp } from '../../engine/control/xact-record.js';
 import { errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -10,7 +11,7 @@ import type { PackedManifest } from '../../engine/pages/types.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import { findLostFiles, type LostFiles } from './lost-files.js';
 import type { StartPoint } from './start-point.js';
-import { writeOn, type Beginning, type NewRecord } from './write-on.js';
+import { writeOn, type Beginning } from './write-on.js';
 import type { TermContext } from '../term/context.js';
 
 /** Microseconds from 1970 to 2000. */

@@ -14,7 +14,7 @@ import { encodeRecord, placeRecord, recordStartAt, type PlacedRecord } from '../
 import { STATISTICS_FILE } from '../files/volume-files.js';
 import type { WalSegment } from '../term/data-dir.js';
 
-const XLOG_CHECKPOINT_SHUTDOWN = 0x00;
+export const XLOG_CHECKPOINT_SHUTDOWN = 0x00;
 
 /**
  * Where and from what a PostgreSQL is started: a shutdown checkpoint

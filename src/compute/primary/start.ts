@@ -3,7 +3,7 @@ import path from 'node:path';
 import { encodeSlots, SLOTS_FILE, type StoredSlot } from '../../engine/control/slots.js';
 import type { ControlParameters } from '../../engine/control/index.js';
 import { type DbError, errorMessage } from '../../engine/errors.js';
-import { formatLsn } from '../../engine/lsn.js';
+import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import type { TermDirs } from '../dirs.js';
@@ -12,6 +12,7 @@ import { ConfigFiles } from '../settings/stored-files.js';
 import { takeEdits } from '../settings/take-edits.js';
 import { endLostTransactions, type EndOfCrash } from './end-of-crash.js';
 import { beginEpoch, type BegunEpoch } from './epoch.js';
+import { disableInherited } from './first-start.js';
 import { freedBeforeCrash, mapFreedSpace, type FreedBlocks } from './freed-space.js';
 import type { DiskCache } from '../pagein/disk-cache.js';
 import type { DatabaseFolders } from '../pagein/database-folders.js';
@@ -263,8 +264,8 @@ export async function startTerm(
 }
 
 /**
- * Finds where PostgreSQL begins: at the epoch's first checkpoint, or, after anything but a clean stop, at
- * another one behind the end of what the crash cut off. Throws as endLostTransactions(), NODE_BEHIND.
+ * Finds where PostgreSQL begins: at the epoch's first checkpoint, or at another one behind the records that disable
+ * a new copy's subscriptions, or end what a crash cut off. Throws as endLostTransactions(), NODE_BEHIND.
  */
 async function whereToBegin(context: TermContext, epoch: BegunEpoch): Promise<Beginning> {
   const { config, links } = context;
@@ -287,13 +288,20 @@ async function whereToBegin(context: TermContext, epoch: BegunEpoch): Promise<Be
     () => new Map(), // and the start fails with that
   );
   const [contents, isClean] = await Promise.all([readContents(context, lsn), ending]);
-  const same = { point, recoveryLsn, contents, isClean, earlyLog, freed, freedIsEnough };
+  let begin = await disableInherited(context, epoch, contents.frame);
+  const readAt = async <T>(read: (context: TermContext, at: Lsn) => Promise<T>): Promise<T> => {
+    if (begin.point !== point) await anyApplied(links, begin.point.lsn, config.electTimeoutMs);
+    return read(context, begin.point.lsn);
+  };
   // Files that transactions of its parent have left, a later start of the branch finds.
-  if (isClean || state.lastRecordLsn === 0 || isFirst) return same;
-  const begin = await endLostTransactions(context, epoch, await readAll(context, lsn));
-  if (begin.point === point) return same;
-  await anyApplied(links, begin.point.lsn, config.electTimeoutMs);
-  return { ...same, ...begin, contents: await readContents(context, begin.point.lsn) };
+  if (!isClean && state.lastRecordLsn !== 0 && !isFirst)
+    begin = await endLostTransactions(
+      context,
+      { ...begin, writer, state: begin.point.state },
+      await readAt(readAll),
+    );
+  const current = begin.point === point ? contents : await readAt(readContents);
+  return { ...begin, contents: current, isClean, earlyLog, freed, freedIsEnough };
 }
 
 /** Logs the slots as this start has found them, so that storage stops holding log for those that are gone. */

@@ -5,18 +5,16 @@
 import { chownSync, closeSync, ftruncateSync, openSync, writeFileSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { crc32c } from '@node-rs/crc32';
-import { advance, type ControlState } from '../../engine/control/index.js';
+import { appendRecord, passRecords, type NewRecord } from '../../engine/control/append.js';
 import { walFileName } from '../../engine/control/names.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_BLCKSZ } from '../../engine/page/constants.js';
 import { writePageHeader } from '../../engine/wal/page-header.js';
-import { WalStreamDecoder } from '../../engine/wal/stream.js';
-import { encodeRecord, placeRecord, recordStartAt, type RecordToWrite } from '../../engine/wal/writer.js';
+import { recordStartAt } from '../../engine/wal/writer.js';
 import type { RunAs } from '../postgres/install.js';
 import type { BegunEpoch } from './epoch.js';
 import { makeStartPoint, type StartPoint } from './start-point.js';
 
-export type NewRecord = Omit<RecordToWrite, 'prevLsn'>;
 /** An epoch in which nothing is written yet but its first checkpoint. */
 export type Beginning = Pick<BegunEpoch, 'writer' | 'state' | 'point' | 'recoveryLsn'>;
 
@@ -26,29 +24,16 @@ export function writeOn(
   records: readonly NewRecord[],
 ): { readonly point: StartPoint; readonly recoveryLsn: Lsn } {
   const after = structuredClone(state);
-  pass(after, recoveryLsn, point.checkpoint.bytes);
+  passRecords(after, recoveryLsn, point.checkpoint.bytes);
   let end = point.lsn;
   for (const record of records) {
-    const raw = encodeRecord({ ...record, prevLsn: after.lastRecordLsn });
-    const { bytes, endLsn } = placeRecord(raw, end, {
-      segmentSize: state.segmentSize,
-      systemId: BigInt(state.systemIdentifier),
-      timeline: state.checkpoint.thisTimeLineId,
-    });
-    pass(after, end, bytes);
+    const { bytes, endLsn } = appendRecord(after, end, record);
     writer.sendLog(end, bytes);
     end = endLsn;
   }
   const next = makeStartPoint(after, end, Math.floor(Date.now() / 1000));
   writer.sendLog(end, next.checkpoint.bytes);
   return { point: next, recoveryLsn: end };
-}
-
-/** Moves the control state past the records in `bytes`. */
-function pass(state: ControlState, begin: Lsn, bytes: Buffer): void {
-  const decoder = new WalStreamDecoder({ startLsn: begin, segmentSize: state.segmentSize });
-  decoder.push(bytes);
-  for (let rec = decoder.next(); rec; rec = decoder.next()) advance(state, rec);
 }
 
 const SUMMARY_MAGIC = 0x652b137b;

@@ -1,0 +1,32 @@
+/** WAL records that are written without PostgreSQL, laid out behind the last record of a control state. */
+import type { Lsn } from '../lsn.js';
+import { WalStreamDecoder } from '../wal/stream.js';
+import type { WalRecord } from '../wal/types.js';
+import { encodeRecord, placeRecord, type PlacedRecord, type RecordToWrite } from '../wal/writer.js';
+import { advance } from './advance.js';
+import type { ControlState } from './state.js';
+
+export type NewRecord = Omit<RecordToWrite, 'prevLsn'>;
+
+/** Lays out a record at `at`, the end of the state's last record, and moves `state` past it. */
+export function appendRecord(state: ControlState, at: Lsn, record: NewRecord): PlacedRecord {
+  const placed = placeRecord(encodeRecord({ ...record, prevLsn: state.lastRecordLsn }), at, {
+    segmentSize: state.segmentSize,
+    systemId: BigInt(state.systemIdentifier),
+    timeline: state.checkpoint.thisTimeLineId,
+  });
+  passRecords(state, at, placed.bytes);
+  return placed;
+}
+
+/** Moves `state` past the records in `bytes`, and returns them. */
+export function passRecords(state: ControlState, begin: Lsn, bytes: Buffer): WalRecord[] {
+  const decoder = new WalStreamDecoder({ startLsn: begin, segmentSize: state.segmentSize });
+  decoder.push(bytes);
+  const records: WalRecord[] = [];
+  for (let rec = decoder.next(); rec; rec = decoder.next()) {
+    advance(state, rec);
+    records.push(rec);
+  }
+  return records;
+}

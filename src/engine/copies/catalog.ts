@@ -1,0 +1,82 @@
+/** Shared system catalogs, read from their pages: a copy's are needed before any PostgreSQL runs on it. */
+import { parseRelmap } from '../control/relmap.js';
+import { DbError } from '../errors.js';
+import { BLCKSZ } from '../page/constants.js';
+import {
+  HEAP_XMAX_COMMITTED,
+  HEAP_XMAX_INVALID,
+  HEAP_XMAX_IS_MULTI,
+  HEAP_XMAX_LOCK_ONLY,
+  HEAP_XMIN_COMMITTED,
+  heapItems,
+  type HeapTuple,
+} from '../page/heap.js';
+import { XACTS_PER_PAGE } from '../page/slru.js';
+import { FIRST_NORMAL_XID } from '../page/xid.js';
+import { XactStatus } from '../pages/effects/slru.js';
+import type { DataDirFrame } from '../pages/types.js';
+import { GLOBAL_TABLESPACE } from '../wal/relation-path.js';
+import type { RelFileLocator } from '../wal/types.js';
+
+const NAME_BYTES = 64;
+
+/** The pages of a volume as of one LSN. */
+export interface CatalogSource {
+  readonly relmaps: DataDirFrame['relmaps'];
+  /** All pages of the main fork, as buffers that the caller may change. */
+  pages(rel: RelFileLocator): Promise<Buffer[]>;
+  /** A page of pg_xact. */
+  xactPage(pageno: number): Promise<Buffer>;
+}
+
+/** Finds the file of a shared catalog, which VACUUM FULL changes. Throws RELMAP_BAD. */
+export function sharedCatalog(relmaps: DataDirFrame['relmaps'], catalog: number): RelFileLocator {
+  const map = relmaps.find(({ dbOid }) => dbOid === 0);
+  const found = map && parseRelmap(map.data, 'of the shared catalogs').find(({ oid }) => oid === catalog);
+  if (!found) throw new DbError('RELMAP_BAD', `the map of the shared catalogs has no catalog ${catalog}`);
+  return { spcOid: GLOBAL_TABLESPACE, dbOid: 0, relNumber: found.relNumber };
+}
+
+/** Splits whole pages into views of each. */
+export function splitPages(bytes: Buffer): Buffer[] {
+  return Array.from({ length: bytes.length / BLCKSZ }, (_, n) =>
+    bytes.subarray(n * BLCKSZ, (n + 1) * BLCKSZ),
+  );
+}
+
+/** All row versions on a page, dead ones too; their data are views of the page. */
+export function tuplesOf(page: Buffer): HeapTuple[] {
+  return heapItems(page).flatMap(({ tuple }) => tuple ?? []);
+}
+
+/** The data of the committed rows of a shared catalog, by the oid in their first column. */
+export async function currentRows(source: CatalogSource, catalog: number): Promise<Map<number, Buffer>> {
+  const xactPages = new Map<number, Buffer>();
+  const isCommitted = async (xid: number): Promise<boolean> => {
+    if (xid < FIRST_NORMAL_XID) return xid !== 0;
+    const pageno = Math.floor(xid / XACTS_PER_PAGE);
+    const page = xactPages.get(pageno) ?? (await source.xactPage(pageno));
+    xactPages.set(pageno, page);
+    return ((page[(xid % XACTS_PER_PAGE) >> 2]! >> (2 * (xid % 4))) & 3) === XactStatus.committed;
+  };
+  const rows = new Map<number, Buffer>();
+  for (const page of await source.pages(sharedCatalog(source.relmaps, catalog)))
+    for (const tuple of tuplesOf(page))
+      if (await isCurrent(tuple, isCommitted)) rows.set(tuple.data.readUInt32LE(0), tuple.data);
+  return rows;
+}
+
+/** A row that several transactions have touched at once may count in two versions. */
+export async function isCurrent(
+  { infomask, xmin, xmax }: HeapTuple,
+  isCommitted: (xid: number) => Promise<boolean>,
+): Promise<boolean> {
+  if (!(infomask & HEAP_XMIN_COMMITTED) && !(await isCommitted(xmin))) return false;
+  if (infomask & (HEAP_XMAX_INVALID | HEAP_XMAX_LOCK_ONLY | HEAP_XMAX_IS_MULTI)) return true;
+  return !(infomask & HEAP_XMAX_COMMITTED) && !(await isCommitted(xmax));
+}
+
+/** Reads a column of type `name`. */
+export function nameAt(row: Buffer, at: number): string {
+  return row.toString('utf8', at, at + NAME_BYTES).split('\0')[0]!;
+}
