@@ -46,8 +46,12 @@ and never in the place of another table. Objects that refer to other tables or t
       timeoutMs: flags.timeout * 1000,
       warn: (line) => this.note(`warning: ${line}`),
     });
-    const { table, rows, past, leftOut } = restored;
+    const { table, rows, past, leftOut, publications } = restored;
     if (past.clockWarning !== undefined) this.note(`warning: ${past.clockWarning}`);
+    if (publications.length > 0)
+      this.note(
+        `warning: publication ${publications.join(', ')} includes ${table}. Its rows were not sent, but a change to it stops subscribers that lack the table, and REFRESH PUBLICATION fails there until it is dropped.`,
+      );
     if (flags.silent) return restored;
     const last = past.committedAt === null ? '' : `, after the transaction of ${localTime(past.committedAt)}`;
     this.log(`${table}: ${rows} row${rows === 1 ? '' : 's'} as of ${past.lsn}${last}`);

@@ -31,6 +31,8 @@ export interface RestoredTable {
   readonly past: PastStatus;
   /** "2 foreign keys", "1 trigger". */
   readonly leftOut: readonly string[];
+  /** Publications that include the new table. They have not sent its rows, but will send later changes. */
+  readonly publications: readonly string[];
 }
 
 /**
@@ -55,15 +57,31 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
     progress?.(`copying ${table.schema}.${table.name} to ${as}`);
     await sql(to, `set search_path to ''; begin`);
     await sql(to, createTable(table, as));
+    const publications = await publicationsOf(to, as);
+    // A subscriber stops for good at the first row of a table that it lacks. Rows of an unlogged table are not
+    // published, and neither are those that SET LOGGED rewrites.
+    if (publications.length > 0) await sql(to, `alter table ${as} set unlogged`);
     const rows = await copyRows(from, table, to, as);
+    if (publications.length > 0) await sql(to, `alter table ${as} set logged`);
     progress?.(`${rows} rows copied; making indexes`);
     await finishTable(to, table, as);
     await sql(to, 'commit');
-    return { table: as, rows, past: server.past, leftOut: leftOut(table) };
+    return { table: as, rows, past: server.past, leftOut: leftOut(table), publications };
   } finally {
     // The end of a session rolls back its open transaction.
     await Promise.all(sessions.map((wire) => wire.close()));
   }
+}
+
+/** Lists the publications that include a new table by themselves: those of all tables, or of its schema. */
+async function publicationsOf(wire: Wire, table: string): Promise<string[]> {
+  const rows = await sql(
+    wire,
+    `select quote_ident(pubname) from pg_publication p where puballtables or exists (
+       select from pg_publication_namespace join pg_class c on c.relnamespace = pnnspid
+       where pnpubid = p.oid and c.oid = ${literal(table)}::regclass) order by pubname`,
+  );
+  return rows.map(([name]) => name!);
 }
 
 /** Throws CLUSTER_TABLE_EXISTS. */
