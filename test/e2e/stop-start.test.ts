@@ -336,6 +336,38 @@ describe('e2e: stop and start', function () {
     await audit();
   });
 
+  it('leaves out only the faulty lines of included files, wherever these are, and changes none of them', async () => {
+    const data = path.join(cluster.computeDir, 'pgdata');
+    const outside = path.join(cluster.root, 'site.conf');
+    const nested = path.join(cluster.root, 'site.d', 'more.conf');
+    const reload = (): Promise<unknown> =>
+      controlRequest(controlSocketPath(cluster.socketDir, 'primary'), 'POST', '/reload', PATIENCE_MS);
+    const problem = async (): Promise<string> => (await cluster.status()).computes[0]!.problem ?? '';
+    const good = await fs.readFile(path.join(data, 'postgresql.conf'), 'utf8');
+    await fs.mkdir(path.dirname(nested));
+    await fs.writeFile(outside, `include_dir 'site.d'\ntemp_buffers = 9MB\n`);
+    await fs.writeFile(path.join(data, 'postgresql.conf'), `${good}include '${outside}'\n`);
+    await stopCompute();
+    await cluster.start();
+    await stopCompute();
+    await fs.writeFile(outside, `include_dir 'site.d'\ntemp_buffers = lots\nrandom_page_cost = 2\n`);
+    const faults = `wal_level = minimal\nmax_wal_senders = 0\ndata_directory = '${cluster.root}/none'\n`;
+    await fs.writeFile(nested, `${faults}no_such = 1\n`);
+    await cluster.start();
+    const names = ['temp_buffers', 'random_page_cost', 'wal_level', 'max_wal_senders', 'hash_mem_multiplier'];
+    assert.deepEqual(await Promise.all(names.map(setting)), ['1152', '2', 'replica', '10', '3']);
+    assert.match(await problem(), /"temp_buffers" in \S+site\.conf, it is as at the last good start/);
+    assert.match(await problem(), /"no_such" in file "\S+more\.conf" line 4/);
+    assert.equal(await fs.readFile(nested, 'utf8'), `${faults}no_such = 1\n`);
+    await fs.rm(nested);
+    await fs.writeFile(outside, 'random_page_cost = 3\n');
+    await reload();
+    await eventually('the corrected file is read', async () => (await setting('random_page_cost')) === '3');
+    assert.doesNotMatch(await problem(), /does not start/);
+    await fs.writeFile(path.join(data, 'postgresql.conf'), good);
+    await reload();
+  });
+
   it('a renamed superuser is asked for, and then remembered', async () => {
     await cluster.sql('create role helper superuser login');
     const helper = await cluster.client('postgres', 'helper');

@@ -26,6 +26,8 @@ export interface NamedFiles {
   /** The last value of each setting in the files, included ones too. */
   readonly values: ReadonlyMap<string, PlacedValue>;
   readonly files: readonly NamedFile[];
+  /** The files that each include directive of the settings reads, by its `where`. */
+  readonly includes: ReadonlyMap<string, readonly string[]>;
   /** All names that were searched for in the data directory; some may appear later. */
   readonly looked: readonly string[];
   /**
@@ -78,10 +80,21 @@ export async function namedFiles(
   return search.result();
 }
 
+/** The last value of each setting, when PostgreSQL begins to read at `first`. */
+export async function settingValues(
+  dataDir: string,
+  first = 'postgresql.conf',
+): Promise<NamedFiles['values']> {
+  const search = new Search(dataDir, dataDir, null);
+  for (const name of [first, ALTERED_FILE]) await search.settings(name);
+  return search.result().values;
+}
+
 class Search {
   readonly values = new Map<string, string>();
   private readonly placed = new Map<string, PlacedValue>();
   private readonly found = new Map<string, NamedFile>();
+  private readonly includes = new Map<string, string[]>();
   private readonly looked = new Set<string>();
   private bytes = 0;
   private problem: string | null = null;
@@ -94,7 +107,8 @@ class Search {
 
   result(): NamedFiles {
     const files = [...this.found.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
-    return { files, values: this.placed, looked: [...this.looked], problem: this.problem };
+    const { placed: values, includes, problem } = this;
+    return { files, values, includes, looked: [...this.looked], problem };
   }
 
   /** postgresql.conf, or what it includes: `file` relative to the data directory, or absolute. */
@@ -111,6 +125,7 @@ class Search {
         continue;
       }
       const named = await this.named(entry.name === 'include_dir', entry.value, file, where);
+      this.includes.set(where, named);
       for (const name of named) await this.settings(name, depth + 1);
     }
   }
@@ -151,7 +166,7 @@ class Search {
     wanted: (name: string) => boolean,
   ): Promise<string[]> {
     const name = this.relative(value, from, where);
-    const full = name === null ? path.resolve(this.dataDir, value) : path.join(this.dataDir, name);
+    const full = path.resolve(this.dataDir, path.dirname(from), value);
     if (name !== null) this.looked.add(name);
     if (name !== null && (name === '' || OWN.test(name))) return [];
     const entries = await fs.readdir(full, { withFileTypes: true }).catch(() => null); // PostgreSQL says what is wrong with it

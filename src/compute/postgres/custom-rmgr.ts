@@ -70,7 +70,8 @@ export async function probePreload(server: ProbedServer): Promise<PreloadProbe> 
     const forced: Record<string, string> = {
       ...settings,
       // Read where it is, so that the files which it includes are found.
-      config_file: path.join(dataDir, 'postgresql.conf'),
+      config_file: settings['config_file'] ?? path.join(dataDir, 'postgresql.conf'),
+      data_directory: folder,
       wal_consistency_checking: unknownName,
       ssl: 'off',
       logging_collector: 'off',

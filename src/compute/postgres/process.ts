@@ -88,7 +88,11 @@ export class PostgresProcess {
     const args = [
       '-D',
       options.dataDir,
-      ...Object.entries(options.settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]),
+      // In a settings file, data_directory would override -D.
+      ...Object.entries({ ...options.settings, data_directory: options.dataDir }).flatMap(([name, value]) => [
+        '-c',
+        `${name}=${value}`,
+      ]),
     ];
     const command = serverCommand(options.install, args, options.env);
     const child = spawn(command.file, command.args, {

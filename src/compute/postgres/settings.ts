@@ -1,12 +1,13 @@
 /** Settings that the daemon starts PostgreSQL with, as primary or replica, and its managed pg_hba file. */
-import { chownSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import type { ComputeDirs, TermDirs } from '../dirs.js';
 import type { ComputeConfig } from '../config.js';
+import type { NamedFiles } from '../files/named-files.js';
 import type { PgInstall } from './install.js';
-import { refusal, refusedInFile, refusedSetting } from './refused-settings.js';
+import { refusal, refusedSetting } from './refused-settings.js';
 import { roomSettings, type Room } from './standby-limits.js';
 
 /** Name under which the shipper is PostgreSQL's synchronous standby, and of its slot. */
@@ -148,19 +149,20 @@ export function writeManagedFiles(config: ComputeConfig, dirs: TermDirs, install
 
 /**
  * Returns the settings that go on the command line in the place of values that this design refuses, and that
- * the data directory's settings files ask for all the same: an older release took them, or the cluster was
- * imported. Each is logged.
+ * the settings files ask for all the same: an older release took them, the cluster was imported, or the file is
+ * outside of the data directory. Each is logged.
  */
-export function insteadOfRefused(dataDir: string, log: Logger): Record<string, string> {
-  const files = ['postgresql.conf', 'postgresql.auto.conf'].map((name) => path.join(dataDir, name));
-  const text = files.flatMap((file) => (existsSync(file) ? [readFileSync(file, 'utf8')] : [])).join('\n');
+export function insteadOfRefused(values: NamedFiles['values'], log: Logger): Record<string, string> {
   return Object.fromEntries(
-    refusedInFile(text).map(({ setting: { name, instead, why, hint }, value }) => {
+    [...values].flatMap(([name, { value, where }]) => {
+      const refused = refusedSetting({ name, value });
+      if (!refused) return [];
+      const { instead, why, hint } = refused;
       log.warn(
-        { setting: name, stored: value, used: instead, hint },
+        { setting: name, stored: value, where, used: instead, hint },
         `the stored setting ${name} is ignored: ${why}`,
       );
-      return [name, instead];
+      return [[name, instead]];
     }),
   );
 }

@@ -104,6 +104,7 @@ export class ReplicaTerm extends Term {
     const changed = await replaceSettingsFiles(dirs.data, files, install.runAs);
     await addBundle(this.context, dirs.data, files, NAMED_FILES, { replace: true });
     await noteSettingsFiles(this.context, dirs.data, settings);
+    await this.context.notes.updateFallback(install, dirs.data);
     log.info({ changed }, 'settings files are those of the volume');
     postgres.signal('SIGHUP');
   }

@@ -25,7 +25,7 @@ export async function settingAtStart(
   settings: Readonly<Record<string, string>>,
   name: string,
 ): Promise<string> {
-  const args = ['-D', dataDir, '-C', name, ...given(settings)];
+  const args = ['-D', dataDir, '-C', name, ...given({ ...settings, data_directory: dataDir })];
   const { failure, said, stdout } = await askPostgres(install, dataDir, args);
   if (failure) throw new DbError('COMPUTE_BAD_SETTINGS', said || failure.message, { reaction: 'usage' });
   return stdout.trim();

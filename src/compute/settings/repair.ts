@@ -7,9 +7,10 @@
 import { confEntries, quotedValue, saysSomething } from '../files/named-files.js';
 import { customRmgrError } from '../postgres/custom-rmgr.js';
 import { readSettings } from './check.js';
+import { flatten, keyOf, MAIN_FILE, type FlatLine, type Replacements } from './flattened.js';
 import { trySettings, type TriedServer } from './trial.js';
 
-const CONF_FILES = ['postgresql.conf', 'postgresql.auto.conf'] as const;
+const CONF_FILES = [MAIN_FILE, 'postgresql.auto.conf'] as const;
 const ACCESS_FILE = 'pg_hba.conf';
 const LEFT_OUT = '# left out, PostgreSQL does not start with it: ';
 /** The repair gives up after this many faults. */
@@ -18,6 +19,8 @@ const FAULTS_MAX = 20;
 export interface Repair {
   /** Files that are to be used in place of the volume's. */
   readonly files: ReadonlyMap<string, Buffer>;
+  /** Set when a fault is in an included file: then postgresql.conf is not among `files`. */
+  readonly fallback?: Replacements;
   /** The settings that were left out, with the reason, one sentence each. */
   readonly said: readonly string[];
 }
@@ -31,10 +34,12 @@ export async function repairSettings(
   lastGood: ReadonlyMap<string, string>,
 ): Promise<Repair | null> {
   const { config, named } = await readSettings(server.dataDir, server.settings);
-  const texts = new Texts(new Map(config.map(({ name, content }) => [name, content.toString().split('\n')])));
+  const stored = new Map(config.map(({ name, content }) => [name, content.toString().split('\n')]));
+  const flat = await flatten(server.install, server.dataDir);
+  const texts = new Texts(new Map([...stored, [MAIN_FILE, flat.map(({ text }) => text)]]));
   const failure = async (lines: Lines): Promise<string | null> => {
     const files = [...lines].map(([name, text]) => ({ name, content: Buffer.from(text.join('\n')) }));
-    const trial = await trySettings({ ...server, files: [...files, ...named.files] });
+    const trial = await trySettings({ ...server, isThorough: true, files: [...files, ...named.files] });
     return trial.managers.length > 0 ? customRmgrError(trial.managers).message : trial.failure;
   };
   const all = await failure(texts.lines);
@@ -52,7 +57,8 @@ export async function repairSettings(
     const { file, index } = fault;
     const [entry] = confEntries(texts.lines.get(file)![index]!);
     const good = entry && lastGood.get(entry.name);
-    const name = entry ? `"${entry.name}"` : `line ${index + 1}`;
+    const origin = file === MAIN_FILE ? flat[index]! : fault;
+    const name = entry ? `"${entry.name}"` : `line ${origin.index + 1}`;
     let instead = 'it is left out';
     texts.replace(fault, (line) => `${LEFT_OUT}${line}`);
     if (entry && good !== undefined && good !== entry.value) {
@@ -62,7 +68,9 @@ export async function repairSettings(
       else texts.lines = before;
     }
     const wayOut = file === CONF_FILES[1] && entry ? ` (aurora config reset ${entry.name})` : '';
-    said.push(`PostgreSQL does not start with ${name} in ${file}, ${instead}${wayOut}: ${why}`);
+    said.push(
+      `PostgreSQL does not start with ${name} in ${origin.file}, ${instead}${wayOut}: ${withOrigins(why, flat)}`,
+    );
   }
   const why = await failure(texts.lines);
   if (why !== null) {
@@ -75,7 +83,25 @@ export async function repairSettings(
       `PostgreSQL does not start with ${ACCESS_FILE}, line ${first + 1} and all after it are left out: ${why}`,
     );
   }
-  return { files: texts.changed(), said };
+  const files = texts.changed();
+  if (!files.delete(MAIN_FILE)) return { files, said };
+  const repaired = texts.lines.get(MAIN_FILE)!;
+  const changed = flat.flatMap((line, i) =>
+    repaired[i] === line.text ? [] : [{ line, text: repaired[i]! }],
+  );
+  if (!changed.every(({ line }) => line.isOwn))
+    return { files, said, fallback: new Map(changed.map(({ line, text }) => [keyOf(line), text])) };
+  const own = [...stored.get(MAIN_FILE)!];
+  for (const { line, text } of changed) own[line.index] = text;
+  return { files: files.set(MAIN_FILE, Buffer.from(own.join('\n'))), said };
+}
+
+/** PostgreSQL has counted the lines of the flattened file. */
+function withOrigins(words: string, flat: readonly FlatLine[]): string {
+  return words.replaceAll(/in file "[^"]*\/postgresql\.conf" line (\d+)/g, (all, number: string) => {
+    const line = flat[Number(number) - 1];
+    return line ? `in file "${line.file}" line ${line.index + 1}` : all;
+  });
 }
 
 type Lines = ReadonlyMap<string, readonly string[]>;

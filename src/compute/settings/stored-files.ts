@@ -122,7 +122,11 @@ export class ConfigFiles {
    * COMPUTE_CUSTOM_RMGR, COMPUTE_STORE_FILE.
    */
   sync(): Promise<void> {
-    return (this.syncing = this.syncing.catch(() => undefined).then(() => this.syncNow()));
+    const { install, dataDir, notes } = this.options;
+    return (this.syncing = this.syncing
+      .catch(() => undefined)
+      .then(() => this.syncNow())
+      .then(() => notes.updateFallback(install, dataDir)));
   }
 
   /**
@@ -152,7 +156,7 @@ export class ConfigFiles {
   async store(name: string, content: Buffer): Promise<void> {
     await this.storeAs(name, digest(content), () => Promise.resolve(content));
     const { notes } = this.options;
-    if (notes.rewritten.delete(name) && notes.rewritten.size === 0) notes.set('ignored', null);
+    if (notes.rewritten.delete(name)) notes.dropIgnored();
     await this.noteBaseline();
   }
 

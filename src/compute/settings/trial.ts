@@ -14,6 +14,7 @@ import { writeFiles } from '../files/file-bundle.js';
 import { registrations, type CustomRmgr } from '../postgres/custom-rmgr.js';
 import { giveTo, serverCommand, type PgInstall } from '../postgres/install.js';
 import type { EditCopy } from './edit-copies.js';
+import { writeFallback, type Replacements } from './flattened.js';
 
 export interface TriedServer {
   readonly install: PgInstall;
@@ -25,6 +26,8 @@ export interface TriedServer {
   readonly files: readonly NamedFile[];
   /** Another PostgreSQL runs with the same settings: no memory is taken for buffers. */
   readonly beside: boolean;
+  /** A start has failed: background workers and the socket's file, which a trial goes without, may be the cause. */
+  readonly isThorough?: boolean;
   /** Where to make the folder for it; default: beside the data directory. */
   readonly scratch?: string;
 }
@@ -69,18 +72,22 @@ async function trialFiles({ dataDir, files }: TriedServer): Promise<NamedFile[]>
   ];
 }
 
-function runPostgres({ install, settings, beside }: TriedServer, folder: string): Promise<string> {
+function runPostgres(
+  { install, settings, beside, isThorough }: TriedServer,
+  folder: string,
+): Promise<string> {
   const forced: Record<string, string> = {
     ...settings,
+    data_directory: folder,
     hba_file: path.join(folder, ACCESS_FILE),
     ident_file: path.join(folder, 'pg_ident.conf'),
     external_pid_file: path.join(folder, 'external.pid'),
     // A name in Linux's own space for sockets: nothing of
     // it is left behind, and no folder's path is too long.
-    unix_socket_directories: `@aurora-trial-${randomBytes(6).toString('hex')}`,
+    unix_socket_directories: isThorough ? '.' : `@aurora-trial-${randomBytes(6).toString('hex')}`,
     listen_addresses: '',
     // Nothing that a library registers is to do its work here.
-    max_worker_processes: '0',
+    ...(!isThorough && { max_worker_processes: '0' }),
     // A start replaces a stored "minimal", and the other levels start alike.
     wal_level: 'replica',
     ...(beside ? { shared_buffers: '1MB', huge_pages: 'off', min_dynamic_shared_memory: '0' } : {}),
@@ -109,7 +116,10 @@ interface Said {
 }
 
 function judge(said: string, folder: string, dataDir: string): Trial {
-  const lines = parse(said.replaceAll(`${folder}/`, `${dataDir}/`));
+  // A file that may be missing is no fault.
+  const lines = parse(said.replaceAll(`${folder}/`, `${dataDir}/`)).filter(
+    ({ text }) => !text.startsWith('skipping missing '),
+  );
   const placed = lines.filter(({ where }) => where !== null);
   const words = ({ text, where }: Said): string => (where === null ? text : `${where}: ${text}`);
   const managers = registrations(said);
@@ -203,9 +213,9 @@ function values(text: string): Map<string, string> {
 /**
  * Subjects of the notes in a compute's status. ignored: this start went without it; next: the next one would
  * have to; unstored: a changed file is not in the volume; fixed, given: the files, or the compute's
- * configuration, ask for a value that has no effect.
+ * configuration, ask for a value that has no effect; raised: a value is too small to start with.
  */
-type Subject = 'ignored' | 'next' | 'unstored' | 'fixed' | 'given';
+type Subject = 'ignored' | 'next' | 'unstored' | 'fixed' | 'given' | 'raised';
 
 export class SettingsNotes {
   /** Edits that were not taken. Each is reported for as long as its copy is there. */
@@ -215,6 +225,8 @@ export class SettingsNotes {
    * not start with those of the volume: by name, as they are on disk.
    */
   readonly rewritten = new Map<string, Buffer>();
+  /** The lines that PostgreSQL runs without, if some are in included files (flattened.ts). */
+  fallback: Replacements | null = null;
   private readonly notes = new Map<Subject, string>();
 
   /** Sets or clears a note. Returns whether it has changed. */
@@ -223,6 +235,17 @@ export class SettingsNotes {
     if (text === null) this.notes.delete(about);
     else this.notes.set(about, text);
     return before !== text;
+  }
+
+  /** Brings the copy that PostgreSQL runs with, if there is one, up to date for a reload. */
+  async updateFallback(install: PgInstall, dataDir: string): Promise<void> {
+    if (this.fallback && !(await writeFallback(install, dataDir, this.fallback))) this.fallback = null;
+    this.dropIgnored();
+  }
+
+  /** Clears the note on ignored settings once no file has any. */
+  dropIgnored(): void {
+    if (this.rewritten.size === 0 && !this.fallback) this.set('ignored', null);
   }
 
   get text(): string | null {

@@ -1,12 +1,11 @@
 /**
- * Steps that the starts of all terms share: undoing, folders, page agent, disk cache, and PostgreSQL with
- * settings that it starts with.
+ * Steps that the starts of all terms share: undoing, folders, page agent, disk cache, and PostgreSQL.
  */
-import { existsSync, promises as fs } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { readFile, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, errnoWords, errorMessage, isAbsent, isDbError } from '../../engine/errors.js';
+import { DbError, errnoWords, errorMessage } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { RelationFork } from '../../engine/pages/types.js';
 import { ForkNumber } from '../../engine/wal/types.js';
@@ -20,9 +19,7 @@ import {
   type TermDirs,
   doorSocketPath,
 } from '../dirs.js';
-import { confEntries, isInclude, namedFiles } from '../files/named-files.js';
-import { writeFiles } from '../files/file-bundle.js';
-import { ALTERED_FILE } from '../files/volume-files.js';
+import { settingValues } from '../files/named-files.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import { pageinEnvironment, probePagein, type PageinEnvironment } from '../pagein/build.js';
 import type { DatabaseFolders } from '../pagein/database-folders.js';
@@ -36,13 +33,11 @@ import { freeSharedMemory } from '../postgres/former.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { PostgresProcess } from '../postgres/process.js';
 import { insteadOfRefused } from '../postgres/settings.js';
-import { settingAtStart } from '../settings/check.js';
 import { findEdits } from '../settings/edits.js';
-import { withPlaces } from '../settings/trial.js';
-import { repairSettings, type Repair } from '../settings/repair.js';
 import { withoutEffect } from '../settings/without-effect.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import type { TermContext } from './context.js';
+import { withSettings } from './start-settings.js';
 import { forgetTried } from './tried-postgres.js';
 
 /** Timeout for one page: longer than a storage node's restart, shorter than a user would wait. */
@@ -213,18 +208,12 @@ export async function startPostgres(
     ...(config.past ? {} : { door: doorSocketPath(config.socketDir, config.name) }),
   });
   const logFile = config.postgresLog ?? dirs.postgresLog;
-  // An included file may have it from a release that fixed wal_level on the command line.
-  const level = (await namedFiles(dirs.data, wanted, dirs.root)).values.get('wal_level')?.value;
-  const settings = {
-    ...(level?.toLowerCase() === 'minimal' && { wal_level: 'replica' }),
-    ...insteadOfRefused(dirs.data, context.log),
-    ...wanted,
-  };
+  const settings = { ...insteadOfRefused(await settingValues(dirs.data), context.log), ...wanted };
   const where = "the compute's configuration";
   const given = Object.entries(config.settings).map(([name, value]) => [name, { value, where }] as const);
   context.notes.set('given', withoutEffect(given, settings));
-  const server = { install, dataDir: dirs.data, settings };
-  const postgres = await withSettings(context, dirs, settings, async () => {
+  const postgres = await withSettings(context, dirs, settings, async (inUse) => {
+    const server = { install, dataDir: dirs.data, settings: inUse };
     // The log of a compute of the past never reaches storage.
     if (!config.past) await untilStopped(refuseCustomRmgrs(server), stop);
     return PostgresProcess.start({ ...server, env, logFile }, stop);
@@ -336,122 +325,4 @@ export function cachedVolume(
       return sessions.close();
     },
   };
-}
-
-// ---- settings: the volume's, or as many of them as PostgreSQL starts with ----
-
-type Context = Pick<TermContext, 'install' | 'log' | 'notes'>;
-
-/** Values at the last start that went well, in the compute's folder: only a help, which may be missing. */
-const LAST_GOOD = 'last-good-settings.json';
-/** Without room for one of each the log has no way out. */
-const AT_LEAST_ONE = ['max_wal_senders', 'max_replication_slots'];
-
-/** Runs `start`, again with other settings if those of the volume are why it fails. Throws as `start`. */
-async function withSettings<T>(
-  context: Context,
-  dirs: TermDirs,
-  settings: Readonly<Record<string, string>>,
-  start: () => Promise<T>,
-): Promise<T> {
-  const { notes, log } = context;
-  notes.set('ignored', null);
-  notes.set('next', null);
-  notes.set('unstored', null);
-  notes.rewritten.clear();
-  const tooSmall = await withoutTooSmall(dirs, settings);
-  const ignored: string[] = [];
-  const without = async (repair: Repair): Promise<void> => {
-    await use(context, dirs, settings, repair);
-    ignored.push(...repair.said);
-    notes.set('ignored', ignored.join('; '));
-  };
-  if (tooSmall) await without(tooSmall);
-  let started: T;
-  try {
-    started = await start();
-  } catch (err) {
-    if (!isDbError(err) || !['COMPUTE_PG_START', 'COMPUTE_CUSTOM_RMGR'].includes(err.code)) throw err;
-    log.warn({ err: err.message }, 'PostgreSQL did not start; trying whether it is for its settings');
-    const server = { install: context.install, dataDir: dirs.data, settings, beside: false };
-    const repair = await repairSettings(server, await lastGood(dirs));
-    if (!repair) throw err;
-    await without(repair);
-    started = await start();
-  }
-  await remember(dirs).catch((err: unknown) =>
-    log.warn({ err: errorMessage(err) }, 'the settings of this start could not be noted'),
-  );
-  return started;
-}
-
-async function use(
-  { install, log, notes }: Context,
-  dirs: TermDirs,
-  settings: Readonly<Record<string, string>>,
-  { files, said }: Repair,
-): Promise<void> {
-  const before = new Map(await texts(dirs)).get(ALTERED_FILE)!;
-  const write = async (name: string, content: Buffer): Promise<void> => {
-    await writeFiles(dirs.data, [{ name, content }], install.runAs, true);
-    notes.rewritten.set(name, content);
-  };
-  for (const [name, content] of files) await write(name, content);
-  const altered = files.get(ALTERED_FILE);
-  if (altered) {
-    const inUse = (name: string): Promise<string> => settingAtStart(install, dirs.data, settings, name);
-    await write(ALTERED_FILE, Buffer.from(await withPlaces(before, altered.toString(), inUse)));
-  }
-  for (const line of said) log.error({ code: 'COMPUTE_SETTINGS_IGNORED' }, line);
-}
-
-async function withoutTooSmall(
-  dirs: TermDirs,
-  settings: Readonly<Record<string, string>>,
-): Promise<Repair | null> {
-  const files = new Map<string, Buffer>();
-  const said: string[] = [];
-  for (const [file, text] of await texts(dirs)) {
-    const lines = text.split('\n');
-    for (const { name, value, index } of confEntries(text)) {
-      if (!AT_LEAST_ONE.includes(name) || name in settings || Number(value) !== 0) continue;
-      lines[index] = `# left out, the log needs one: ${lines[index]}`;
-      files.set(file, Buffer.from(lines.join('\n')));
-      said.push(`"${name}" in ${file} is 0 and left out: the log leaves PostgreSQL through one`);
-    }
-  }
-  return said.length === 0 ? null : { files, said };
-}
-
-/** Notes the values of this start; of a setting that is there twice, the last counts. */
-async function remember(dirs: TermDirs): Promise<void> {
-  const values = new Map<string, string>();
-  for (const [, text] of await texts(dirs))
-    for (const entry of confEntries(text)) if (!isInclude(entry)) values.set(entry.name, entry.value);
-  const file = path.join(dirs.root, LAST_GOOD);
-  await fs.writeFile(`${file}.new`, JSON.stringify(Object.fromEntries(values)), { mode: 0o600 });
-  await fs.rename(`${file}.new`, file);
-}
-
-async function lastGood(dirs: TermDirs): Promise<Map<string, string>> {
-  try {
-    const text = await fs.readFile(path.join(dirs.root, LAST_GOOD), 'utf8');
-    return new Map(Object.entries(JSON.parse(text) as Record<string, string>));
-  } catch (err) {
-    if (err instanceof SyntaxError || isAbsent(err)) return new Map();
-    throw err;
-  }
-}
-
-async function texts(dirs: TermDirs): Promise<[string, string][]> {
-  const names = ['postgresql.conf', ALTERED_FILE];
-  const read = names.map(async (name): Promise<[string, string]> => {
-    // Just made from storage; a volume without it has nothing to say there.
-    const text = await fs.readFile(path.join(dirs.data, name), 'utf8').catch((err: NodeJS.ErrnoException) => {
-      if (err.code === 'ENOENT') return '';
-      throw err;
-    });
-    return [name, text];
-  });
-  return Promise.all(read);
 }

@@ -1,0 +1,95 @@
+/**
+ * postgresql.conf with the text of its included files in their places. When PostgreSQL does not start with a line of
+ * an included file, it runs with such a copy, less that line: the file may be one that the compute must not change.
+ */
+import { execFile } from 'node:child_process';
+import path from 'node:path';
+import { writeFiles } from '../files/file-bundle.js';
+import { confEntries, isInclude, namedFiles, quotedValue } from '../files/named-files.js';
+import type { PgInstall } from '../postgres/install.js';
+
+export const MAIN_FILE = 'postgresql.conf';
+export const FALLBACK_FILE = 'postgresql.fallback.conf';
+const READ_MS = 10_000;
+const BYTES_MAX = 16 * 1024 * 1024;
+
+export interface FlatLine {
+  /** Relative to the data directory, or absolute. */
+  readonly file: string;
+  /** Its place in that file, from 0. */
+  readonly index: number;
+  readonly text: string;
+  /** It is a line of postgresql.conf, as it is written there. */
+  readonly isOwn: boolean;
+}
+
+/** New texts for lines, by keyOf(). A line that was edited since has another key, and so takes effect. */
+export type Replacements = ReadonlyMap<string, string>;
+
+export const keyOf = ({ file, text }: FlatLine): string => `${file}\n${text}`;
+
+/** A directive stays if its file cannot be read or includes itself, for PostgreSQL to report. */
+export async function flatten(install: PgInstall, dataDir: string): Promise<FlatLine[]> {
+  const { includes } = await namedFiles(dataDir, {});
+  const expand = async (file: string, above: readonly string[]): Promise<FlatLine[] | null> => {
+    const content = above.includes(file) ? null : await readAsServer(install, path.resolve(dataDir, file));
+    if (content === null) return null;
+    const lines: FlatLine[] = [];
+    for (const [index, text] of content.split('\n').entries()) {
+      const line = { file, index, text, isOwn: file === MAIN_FILE };
+      const [entry] = confEntries(text);
+      if (!entry || !isInclude(entry)) {
+        lines.push(line);
+        continue;
+      }
+      const kept = (directive: string, target: string): FlatLine =>
+        line.isOwn && directive === entry.name
+          ? line
+          : { ...line, isOwn: false, text: `${directive} ${quotedValue(target)}` };
+      const named = includes.get(`${file}, line ${index + 1}`) ?? [];
+      if (named.length === 0)
+        lines.push(kept(entry.name, path.resolve(dataDir, path.dirname(file), entry.value)));
+      const directive = entry.name === 'include_dir' ? 'include' : entry.name;
+      for (const name of named)
+        lines.push(
+          ...((await expand(name, [...above, file])) ?? [kept(directive, path.resolve(dataDir, name))]),
+        );
+    }
+    return lines;
+  };
+  return (await expand(MAIN_FILE, [])) ?? [];
+}
+
+/** Writes the copy from the files as they are now. Returns whether any line of it is still replaced. */
+export async function writeFallback(
+  install: PgInstall,
+  dataDir: string,
+  replacements: Replacements,
+): Promise<boolean> {
+  const lines = await flatten(install, dataDir);
+  const isNeeded = lines.some((line) => replacements.has(keyOf(line)));
+  const text = [
+    '# Written by OpenAurora at each start and reload; edits here are lost.',
+    ...(isNeeded
+      ? lines.map((line) => replacements.get(keyOf(line)) ?? line.text)
+      : [`include '${MAIN_FILE}'`]),
+  ];
+  const content = Buffer.from(`${text.join('\n')}\n`);
+  await writeFiles(dataDir, [{ name: FALLBACK_FILE, content }], install.runAs, true);
+  return isNeeded;
+}
+
+/** A daemon that is root must not copy a file for PostgreSQL's account that this could not read. Null: it cannot. */
+function readAsServer({ runAs }: PgInstall, file: string): Promise<string | null> {
+  const options = {
+    timeout: READ_MS,
+    maxBuffer: BYTES_MAX,
+    ...(runAs && { uid: runAs.uid, gid: runAs.gid }),
+  };
+  return new Promise((resolve, reject) => {
+    execFile('cat', [file], options, (err, text) => {
+      if (err && typeof err.code !== 'number') reject(err);
+      else resolve(err ? null : text);
+    });
+  });
+}
