@@ -372,7 +372,7 @@ describe('PostgreSQL on demand-paged files', function () {
       const one = async (text: string): Promise<unknown> =>
         Object.values((await other.query(text)).rows[0] ?? {})[0];
       const position = async (which: string): Promise<number> =>
-        Number(await one(`select pg_current_wal_${which}_lsn() - '0/0'`));
+        Number(await one(`select ${which}() - '0/0'`));
       const held = (): Promise<unknown> =>
         eventually('the wait at the window', () =>
           one(`select pid from pg_stat_activity where wait_event = 'AuroraBulkLoad'`),
@@ -382,10 +382,13 @@ describe('PostgreSQL on demand-paged files', function () {
       /** Gives the bytes that the load logs before it is held. */
       const loggedBy = async (load: string): Promise<number> => {
         const session = await server.client();
-        const before = await position('insert');
+        const before = await position('pg_current_wal_insert_lsn');
         const ended = assert.rejects(session.query(load), { code: '57014' }, load);
         const pid = await held();
-        const [flushed, logged] = [(await position('flush')) - before, (await position('insert')) - before];
+        const [flushed, logged] = [
+          (await position('pg_current_wal_lsn')) - before,
+          (await position('pg_current_wal_insert_lsn')) - before,
+        ];
         assert.ok(flushed >= 16 * 1024, `${load}: ${flushed} of ${logged} bytes are flushed`);
         await other.query('insert into small values (1)');
         await other.query(`select pg_cancel_backend(${Number(pid)})`);

@@ -16,17 +16,11 @@ import { lsn, parseLsn } from '../../src/engine/lsn.js';
 import { auditBank, createBank, runBank, type BankResult } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
-import { freeze } from '../helpers/freeze.js';
+import { freeze, hasSignalPending } from '../helpers/freeze.js';
 import { gone, isAlive } from '../../src/net/pid-file.js';
 
 const CLIENTS = 8;
 const SEGMENT_BYTES = 16 * 1024 * 1024;
-
-/** Whether the kernel keeps a SIGINT for this process. */
-function hasInterruptPending(pid: number): boolean {
-  const [, pending] = /^ShdPnd:\s*(\w+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))!;
-  return (parseInt(pending!, 16) & 2) !== 0;
-}
 
 describe('e2e: faults', function () {
   this.timeout(300_000);
@@ -162,76 +156,6 @@ describe('e2e: faults', function () {
     await cluster.startStorage('3');
   });
 
-  it('a commit that is cancelled while it waits is answered when it is durable, or never', async () => {
-    const watcher = await cluster.client();
-    const procedure = `create procedure commits(n int) language plpgsql as $$ begin insert into journal values (n, 1, 1, 0); commit; end $$`;
-    await watcher.query(procedure);
-    await watcher.query(`begin; insert into journal values (20, 1, 1, 0); prepare transaction 'a'`);
-    await watcher.query(`begin; insert into journal values (21, 1, 1, 0); prepare transaction 'b'`);
-    const waits = [
-      'insert into journal values (22, 1, 1, 0)',
-      'begin; insert into journal values (23, 1, 1, 0); commit',
-      'create table made_in_between (id int)',
-      `begin; insert into journal values (24, 1, 1, 0); prepare transaction 'c'`,
-      `commit prepared 'a'`,
-      `rollback prepared 'b'`,
-      'call commits(25)',
-      'set synchronous_commit = local; insert into journal values (26, 1, 1, 0)',
-      'insert into journal values (27, 1, 1, 0)',
-    ];
-    const sessions = await Promise.all(
-      waits.map(async (text) => {
-        const client = await cluster.client();
-        const { rows } = await client.query('select pg_backend_pid() as pid');
-        return { client, text, pid: rows[0].pid as number, answer: 'none' };
-      }),
-    );
-    const paused = ['1', '3'].map((id) => cluster.storagePid(id)!);
-    for (const pid of paused) freeze(pid);
-    try {
-      const answers = sessions.map(async (session) => {
-        session.answer = await session.client.query(session.text).then(
-          () => 'done',
-          (err: Error) => err.message,
-        );
-      });
-      const pids = sessions.map(({ pid }) => pid);
-      await eventually('all wait', async () => {
-        const waiting = `select count(*)::int as n from pg_stat_activity where pid = any ($1) and wait_event = 'SyncRep'`;
-        return (await watcher.query(waiting, [pids])).rows[0].n === waits.length;
-      });
-      await watcher.query('select pg_cancel_backend(pid) from unnest($1::int[]) pid', [pids]);
-      await eventually('the cancels have come, and are kept', () => pids.every(hasInterruptPending));
-      assert.deepEqual(new Set(sessions.map(({ answer }) => answer)), new Set(['none']));
-
-      const last = sessions.pop()!;
-      await watcher.query('select pg_terminate_backend($1)', [last.pid]);
-      await answers.pop();
-      assert.match(last.answer, /terminat|ended|closed/);
-      for (const pid of paused) process.kill(pid, 'SIGCONT');
-      await Promise.all(answers);
-    } finally {
-      for (const pid of paused) process.kill(pid, 'SIGCONT');
-    }
-    for (const { answer, text, client } of sessions) {
-      // The procedure has committed, but not ended yet: there the cancel takes effect.
-      const expected = text.startsWith('call') ? 'canceling statement due to user request' : 'done';
-      assert.equal(answer, expected, text);
-      assert.equal((await client.query('select 1 as one')).rows[0].one, 1, 'a late cancel hits no statement');
-    }
-    await watcher.query(`commit prepared 'c'`);
-    await watcher.query('drop table made_in_between');
-    const { rows } = await watcher.query(
-      'select id::int from journal where id between 20 and 26 order by id',
-    );
-    assert.deepEqual(
-      rows,
-      [20, 22, 23, 24, 25, 26].map((id) => ({ id })),
-    );
-    for (const { id } of rows as { id: number }[]) acknowledged.add(id);
-    unknown.add(27);
-  });
-
   it('a timeout ends a statement after COMMIT PREPARED has failed in a savepoint', async () => {
     const session = await cluster.client();
     await assert.rejects(session.query(`begin; savepoint a; commit prepared 'none'`), { code: '25001' });
@@ -241,7 +165,7 @@ describe('e2e: faults', function () {
     await session.end();
   });
 
-  it('a subscription confirms COMMIT PREPARED only when a write quorum has it, and so does its next worker', async () => {
+  it('a subscription confirms COMMIT PREPARED only when a write quorum has it, also if its worker is terminated', async () => {
     const settings = { wal_level: 'logical', max_prepared_transactions: '1' };
     const publisher = await startPlainPostgres({ settings });
     const paused = ['1', '3'].map((id) => cluster.storagePid(id)!);
@@ -250,7 +174,7 @@ describe('e2e: faults', function () {
       (await watcher.query(sql)).rows[0];
     try {
       await publisher.sql('create table copied (id int); create publication p for table copied');
-      await watcher.query('create table copied (id int)');
+      await watcher.query('create table copied (id int); table copied');
       await watcher.query(`create subscription s connection 'host=${publisher.socketDir} port=${publisher.port} user=postgres'
         publication p with (two_phase, copy_data = off)`);
       await publisher.sql(`begin; insert into copied values (1); prepare transaction 'p'`);
@@ -269,7 +193,8 @@ describe('e2e: faults', function () {
       const waiting = `select pid from pg_stat_subscription join pg_stat_activity using (pid) where wait_event = 'SyncRep'`;
       const { pid } = await eventually('the worker waits', () => first(waiting));
       await watcher.query('select pg_terminate_backend($1)', [pid]);
-      await eventually('the next worker waits', () => first(`${waiting} and pid <> ${pid}`));
+      await eventually('the termination is kept', () => hasSignalPending(pid, 'SIGTERM'));
+      assert.equal(await first('table copied'), undefined);
       assert.equal(await isConfirmed(committed), false);
       for (const pid of paused) process.kill(pid, 'SIGCONT');
       await eventually('COMMIT PREPARED is confirmed', () => isConfirmed(committed));
@@ -300,7 +225,7 @@ describe('e2e: faults', function () {
       });
       const watcher = await cluster.client();
       const flushed = async (): Promise<number> =>
-        parseLsn((await watcher.query('select pg_current_wal_flush_lsn()::text as lsn')).rows[0].lsn);
+        parseLsn((await watcher.query('select pg_current_wal_lsn()::text as lsn')).rows[0].lsn);
       await eventually('it has caught up', async () => received >= (await flushed()));
       for (const pid of paused) freeze(pid);
       const before = await flushed();

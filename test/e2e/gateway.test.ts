@@ -190,6 +190,10 @@ describe('gateway', function () {
     await writer.query('alter system set tcp_keepalives_idle = 7');
     await writer.query('select pg_reload_conf()');
     await eventually('the setting holds', async () => (await idle()) === '7');
+    await writer.query('alter system reset tcp_keepalives_idle');
+    await writer.query('select pg_reload_conf()');
+    await eventually('the setting is gone', async () => (await idle()) !== '7');
+    assert.equal(await idle(), '60');
   });
 
   it('says which port is taken', async () => {

@@ -1,5 +1,6 @@
 /** Stops a process for a test that counts on its silence. */
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
+import { constants } from 'node:os';
 import { readIfThere } from '../../src/net/pid-file.js';
 
 const TIMEOUT_MS = 60_000;
@@ -24,4 +25,10 @@ export function freeze(pid: number): void {
   const never = new Int32Array(new SharedArrayBuffer(4));
   for (const deadline = performance.now() + TIMEOUT_MS; hasRunningThread(pid); Atomics.wait(never, 0, 0, 1))
     if (performance.now() > deadline) throw new Error(`process ${pid} does not stop`);
+}
+
+/** Whether the kernel keeps this signal for a process that has blocked it. */
+export function hasSignalPending(pid: number, signal: 'SIGINT' | 'SIGTERM'): boolean {
+  const [, pending] = /^ShdPnd:\s*(\w+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))!;
+  return ((BigInt(`0x${pending}`) >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
 }

@@ -97,7 +97,7 @@ const REPLY_MAGIC = 0x5250414f;
 const VERSION = 1;
 const HEADER_BYTES = 16;
 const OP = { fetch: 1, hint: 2, putFile: 3, folder: 4, copied: 5, slot: 6, segment: 7 } as const;
-const SLOT = { save: 1, saveAtShutdown: 2, drop: 3, mappings: 4 } as const;
+const SLOT = { save: 1, saveAtShutdown: 2, drop: 3, mappings: 4, dropAtShutdown: 5 } as const;
 const STATUS = { ok: 0, retry: 1, failed: 2, readOnly: 3, gone: 4 } as const;
 /** In a reply: the pages are for the reader alone. */
 const PASS = 1;
@@ -289,13 +289,13 @@ export class PageAgent {
 
   private async forSlots({ op, name, first: action, content }: Request): Promise<Buffer[]> {
     const { slots } = this.options;
-    if (!slots || (op === OP.slot && (action < SLOT.save || action > SLOT.mappings)))
+    if (!slots || (op === OP.slot && (action < SLOT.save || action > SLOT.dropAtShutdown)))
       throw new DbError('COMPUTE_AGENT_REQUEST', `this compute keeps no replication slot "${name}"`);
     if (op === OP.segment) return slots.fetchSegment(name).then(() => []);
     const change = {
       name,
-      state: action === SLOT.drop ? null : content,
-      isShutdown: action === SLOT.saveAtShutdown,
+      state: action === SLOT.drop || action === SLOT.dropAtShutdown ? null : content,
+      isShutdown: action === SLOT.saveAtShutdown || action === SLOT.dropAtShutdown,
     };
     const records = await (action === SLOT.mappings ? slots.unlogged() : slots.change(change));
     return records.flatMap((record) => [Buffer.from(Uint32Array.of(record.length).buffer), record]);

@@ -9,6 +9,9 @@ import type { TermContext } from '../term/context.js';
 
 /** Timeout for storing changed settings files before a stop: without a write quorum they cannot be stored. */
 const STORE_SETTINGS_MS = 10_000;
+/** A fast stop becomes an immediate one when the write quorum has taken no WAL for this long. */
+const NO_QUORUM_MS = 15_000;
+const QUORUM_CHECK_MS = 500;
 
 /**
  * One term of a writer: an epoch, a data directory made from storage at the epoch's
@@ -31,9 +34,10 @@ export class PrimaryTerm extends Term {
   /** `stop` ends the start. Throws as startTerm. */
   static async start(context: TermContext, stop?: AbortSignal): Promise<PrimaryTerm> {
     let term: PrimaryTerm | null = null;
-    // A PostgreSQL that is stopping takes no connections any more: then there is nothing wrong.
+    // A PostgreSQL that is stopping takes no connections any more, so its waiting commits would never end.
     const onStreamLost = (err: DbError): void => {
-      if (term && !term.stopping) void term.abandon(err);
+      if (term?.stopping) term.hurry(err.message);
+      else void term?.abandon(err);
     };
     const parts = await startTerm(context, onStreamLost, stop);
     term = new PrimaryTerm(context, parts);
@@ -42,7 +46,26 @@ export class PrimaryTerm extends Term {
 
   override async stop(mode: StopMode): Promise<void> {
     if (mode === 'immediate') this.immediate.abort();
-    return super.stop(mode);
+    const quorumCheck = mode === 'fast' ? this.hurryWithoutQuorum() : undefined;
+    return super.stop(mode).finally(() => clearInterval(quorumCheck));
+  }
+
+  /** Commits that wait and the shutdown checkpoint need a write quorum. Those that were answered are safe without. */
+  private hurryWithoutQuorum(): NodeJS.Timeout {
+    const sinceMs = performance.now();
+    return setInterval(() => {
+      if (Math.min(this.parts.writer.stalledForMs, performance.now() - sinceMs) >= NO_QUORUM_MS)
+        this.hurry('there is no write quorum');
+    }, QUORUM_CHECK_MS);
+  }
+
+  /** Makes the stop an immediate one, unless PostgreSQL has ended. */
+  private hurry(reason: string): void {
+    const { postgres } = this.parts;
+    if (!postgres.running || this.immediate.signal.aborted) return;
+    this.context.log.warn({ reason }, 'PostgreSQL stops without a shutdown checkpoint');
+    this.immediate.abort();
+    void postgres.kill();
   }
 
   /** Stores the settings files in the volume, then has PostgreSQL read them. */

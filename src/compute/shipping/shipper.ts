@@ -83,6 +83,7 @@ export class Shipper {
     private readonly onLost: (err: DbError) => void,
   ) {
     writer.on('commit', this.onCommit);
+    options.gate?.durable(writer.commitLsn);
     this.timer = setInterval(() => this.report(true), STATUS_MS);
   }
 
@@ -168,13 +169,14 @@ export class Shipper {
   }
 
   private readonly onCommit = (): void => {
+    // The gate first: when COMMIT returns, pg_current_wal_flush_lsn() must include it.
+    this.options.gate?.durable(this.writer.commitLsn);
     this.report(false);
     this.lookAfter();
   };
 
   /** Does the work beside the stream. The brakes need not see each small commit. */
   private lookAfter(): void {
-    this.publishDurable();
     const nowMs = performance.now();
     const isLittle = this.walBytes - this.regulatedAtBytes < REGULATE_BYTES;
     if (!this.paused && isLittle && nowMs - this.regulatedAtMs < REGULATE_MS) return;
@@ -223,15 +225,6 @@ export class Shipper {
     if (this.asked) return;
     this.asked = true;
     this.report(true, true);
-  }
-
-  /**
-   * Writes to the gate how far WAL senders to others than us may go: not into records that may still be cut
-   * off. A record of which only a part has come holds up no sender.
-   */
-  private publishDurable(): void {
-    const { backlogBytes, endLsn, commitLsn } = this.writer;
-    this.options.gate?.durable(backlogBytes === 0 ? endLsn : commitLsn);
   }
 
   /** Pauses or resumes PostgreSQL's stream, by the log that waits for the quorum and by the nodes' lag. */

@@ -45,7 +45,7 @@ int agent_make_folder(const char *rel, char *why, size_t why_size);
 int agent_copied(const char *rel, uint64_t lsn, char *why, size_t why_size);
 
 /* The changes of replication slots that agent_slot() reports; PROTOCOL.md. */
-enum { SLOT_SAVE = 1, SLOT_SAVE_AT_SHUTDOWN = 2, SLOT_DROP = 3, SLOT_MAPPINGS = 4 };
+enum { SLOT_SAVE = 1, SLOT_SAVE_AT_SHUTDOWN = 2, SLOT_DROP = 3, SLOT_MAPPINGS = 4, SLOT_DROP_AT_SHUTDOWN = 5 };
 
 /* Returns `*size` bytes of log records that store the change, valid until the next request; or NULL with the reason in `why`. */
 const char *agent_slot(uint32_t action, const char *name, const char *state, uint32_t state_size, uint32_t *size, char *why, size_t why_size);

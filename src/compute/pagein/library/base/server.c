@@ -31,7 +31,8 @@ const char *server_find_symbols(void)
     FIND(XLogBeginInsert), FIND(XLogRegisterData), FIND(XLogInsert), FIND(XLogFlush), FIND(my_wait_event_info), FIND(pgstat_get_wait_event);
     FIND(MyReplicationSlot), FIND(XLogSetRecordFlags), FIND(palloc), FIND(hex_decode), FIND(PostmasterIsAliveInternal);
     FIND(ParallelApplyMessagePending), FIND(ProcessParallelApplyMessages), FIND(TopMemoryContext), FIND(QueryCancelHoldoffCount), FIND(WaitEventExtensionNew);
-    FIND(InSecurityRestrictedOperation);
+    FIND(InSecurityRestrictedOperation), FIND(GetXLogInsertRecPtr), FIND(fmgr_builtins), FIND(fmgr_nbuiltins), FIND(find_option), FIND(MyWalSnd);
+    FIND(ProcDiePending), FIND(TransactionTimeoutPending), FIND(whereToSendOutput), FIND(ActivePortal), FIND(smgrGetPendingDeletes);
     FIND(copyObjectImpl), FIND(lappend), FIND(makeDefElem), FIND(makeString);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint_internal), FIND(errfinish);
 #undef FIND

@@ -24,9 +24,13 @@ enum { CONTEXT_POSTMASTER = 1, CONTEXT_USER = 6, SOURCE_DYNAMIC_DEFAULT = 1, SOU
 /* rmgrlist.h, pg_control.h, xlog.h */
 enum { RM_XLOG = 0, RM_LOGICALMSG = 21, XLOG_NOOP = 0x20, XLOG_MARK_UNIMPORTANT = 0x02 };
 /* wait_classes.h: the highest byte of a wait event */
-enum { WAIT_CLASS_IO = 0x0A };
+enum { WAIT_CLASS_IPC = 0x08, WAIT_CLASS_IO = 0x0A };
 /* elog.h */
-enum { LEVEL_ERROR = 21, LEVEL_FATAL = 22 };
+enum { LEVEL_WARNING = 19, LEVEL_ERROR = 21, LEVEL_FATAL = 22 };
+/* CommandDest, dest.h */
+enum { DEST_NONE = 0 };
+/* WalSndState, walsender_private.h */
+enum { SENDER_STOPPING = 4 };
 
 typedef void (*utility_hook)(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion);
 typedef void (*access_hook)(int access, unsigned class_id, unsigned object_id, int sub_id, void *arg);
@@ -69,6 +73,21 @@ struct slot {
     uint32_t database; /* 0 in a physical slot */
 };
 
+/* The beginning of WalSnd, walsender_private.h */
+struct sender {
+    int pid, state;
+};
+
+/* The beginning of config_int and config_bool, guc_tables.h */
+struct setting {
+    uint64_t generic[18];
+    void *variable;
+    union {
+        int integer;
+        bool boolean;
+    } boot;
+};
+
 /* MemoryContextCallback, palloc.h */
 struct reset_callback {
     void (*call)(void *arg);
@@ -88,12 +107,15 @@ struct memory_context {
 };
 
 struct server {
-    volatile int *QueryCancelPending, *InterruptPending, *ParallelApplyMessagePending;
+    volatile int *QueryCancelPending, *ProcDiePending, *TransactionTimeoutPending, *InterruptPending, *ParallelApplyMessagePending;
     volatile uint32_t *InterruptHoldoffCount, *QueryCancelHoldoffCount;
     struct memory_context **TopMemoryContext;
     const volatile struct wal_usage *pgWalUsage;
-    int *synchronous_commit, *MyBackendType;
-    void **MyLogicalRepWorker;
+    int *synchronous_commit, *MyBackendType, *whereToSendOutput;
+    void **MyLogicalRepWorker, **ActivePortal;
+    const struct sender **MyWalSnd;
+    struct builtin *fmgr_builtins;
+    const int *fmgr_nbuiltins;
     struct slot **MyReplicationSlot;
     const uint64_t *XactLastRecEnd;
     uint32_t **my_wait_event_info;
@@ -116,6 +138,9 @@ struct server {
     uint64_t (*hex_decode)(const char *digits, size_t count, char *bytes);
     void *(*makeString)(const char *text);
     uint64_t (*GetFlushRecPtr)(uint32_t *timeline);
+    uint64_t (*GetXLogInsertRecPtr)(void);
+    int (*smgrGetPendingDeletes)(bool at_commit, void **files);
+    struct setting *(*find_option)(const char *name, bool makes_placeholder, bool skips_errors, int level);
     bool (*IsSubTransaction)(void);
     bool (*InSecurityRestrictedOperation)(void);
     bool (*PostmasterIsAliveInternal)(void);
@@ -158,7 +183,7 @@ bool statement_is(void *planned, const char *tag);
 /* Puts a hook in front of utility statements, and returns the one that it must call in turn. */
 utility_hook hook_utility(utility_hook hook);
 
-/* The calling session's statement, or the session, ends with this error; `hint` may be NULL. Returns only while the server has not been joined. */
+/* As ereport(); `hint` may be NULL. From LEVEL_ERROR on it returns only while the server has not been joined. */
 void raise_error(int level, const char *sqlstate, const char *message, const char *hint);
 
 /* Writes one line to the server log. */

@@ -1,5 +1,8 @@
 /* The calls by which PostgreSQL sends, receives and waits: here the floor log/ holds back log and cancels, and door/ clients. */
 #define _GNU_SOURCE
+#undef _FORTIFY_SOURCE
+#define _FORTIFY_SOURCE 0
+#include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
 
@@ -19,6 +22,12 @@ ssize_t recv(int fd, void *bytes, size_t size, int flags)
 {
     ready();
     return senders_recv(fd, bytes, size, flags);
+}
+
+ssize_t __recv_chk(int fd, void *bytes, size_t size, size_t capacity, int flags)
+{
+    if (size > capacity) abort();
+    return recv(fd, bytes, size, flags);
 }
 
 int epoll_wait(int epoll, struct epoll_event *events, int max, int timeout)

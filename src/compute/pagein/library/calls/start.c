@@ -20,9 +20,11 @@
 #include "../files/databases.h"
 #include "../log/bulk-load-limit.h"
 #include "../log/commits.h"
+#include "../log/flushes.h"
 #include "../log/messages.h"
 #include "../log/slots.h"
 #include "../log/walgate.h"
+#include "defaults.h"
 #include "refusals.h"
 
 /* Asks the kernel to end this process with the daemon that started it. Cleared on fork, so backends are the postmaster's. */
@@ -77,21 +79,6 @@ __attribute__((constructor)) static void start(int argc, char **argv)
 }
 
 /*
- * A client whose host is gone holds its session, and all that this has locked, for as long as TCP believes in it: two hours, by default. These values take
- * the place of that default only, so that a settings file or a session overrides them.
- */
-static void notice_lost_clients(void)
-{
-    static const char *const values[][2] = {
-        {"tcp_keepalives_idle", "60"}, {"tcp_keepalives_interval", "10"}, {"tcp_keepalives_count", "3"}, {"tcp_user_timeout", "90000"}};
-    for (size_t i = 0; i < sizeof values / sizeof *values; i++)
-        server.SetConfigOption(values[i][0], values[i][1], CONTEXT_POSTMASTER, SOURCE_DYNAMIC_DEFAULT);
-}
-
-/* Zeros in a new WAL segment make later syncs cheaper, and this disk is never synced. Every commit would wait while they are written. */
-static void leave_segments_sparse(void) { server.SetConfigOption("wal_init_zero", "off", CONTEXT_POSTMASTER, SOURCE_DYNAMIC_DEFAULT); }
-
-/*
  * Joins the server as a library of shared_preload_libraries would, without a place in that setting, which is the user's: when the postmaster begins to
  * listen those libraries are loaded, and no other process has been forked yet, so that all inherit these hooks.
  */
@@ -108,13 +95,12 @@ static void join(void)
         complain("could not start the limit on bulk loads: %s", failure);
         _exit(1);
     }
-    if (slots_join() < 0) {
-        complain("could not start: no shared memory: %s", strerror(errno));
+    if (slots_join() < 0 || flushes_join() < 0) {
+        complain("could not start: PostgreSQL's table of built-in functions cannot be changed: %s", strerror(errno));
         _exit(1);
     }
     server_joined = true;
-    notice_lost_clients();
-    leave_segments_sparse();
+    defaults_join();
     commits_join();
     messages_join();
     refusals_join();

@@ -93,7 +93,7 @@ static bool keep_to_window(void)
     bool has_waited = false;
     for (;; has_waited = true) {
         uint64_t window = walgate_window(), durable = walgate_durable();
-        /* A step may be one record, and the durable LSN may point into a record that is still on its way. */
+        /* A step may be one record. */
         uint64_t on_the_way = end - durable > step ? end - durable : step;
         if (window == 0 || end <= durable || on_the_way + step <= window) {
             stuck_since = 0;

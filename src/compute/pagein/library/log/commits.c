@@ -1,15 +1,12 @@
 /*
- * An answer means durable. A session that waits for its synchronous standby, here the write quorum, ends the wait when it is cancelled
- * (pg_cancel_backend(), a driver's query timeout), with a warning and the answer that all went well (SyncRepWaitForLSN, syncrep.c): but the only copy of
- * the commit would be on a disk that is a cache. So no cancel comes through from the moment when a transaction begins to commit to the one when it is
- * durable; then it takes effect on whatever the session does next, as it does when it comes too late. To terminate the session ends the wait as ever:
- * without an answer.
+ * An answer means durable, and so does a row that others see. A session that waits for its synchronous standby, here the write quorum, ends the wait when
+ * it is cancelled or terminated (SyncRepWaitForLSN, syncrep.c), and its transaction is committed for all to see: but the only copy would be on a disk that
+ * is a cache. So neither comes through from the moment when a transaction begins to commit to the one when it is durable. Every cancel is a SIGINT, timeouts
+ * included, and every termination a SIGTERM: both are blocked, and the kernel keeps them. One that came before is handled first, for the transaction can
+ * still fail. An immediate shutdown ends the session at once, and makes nothing visible.
  *
- * Every cancel is a SIGINT, timeouts included, so the signal is blocked and the kernel keeps it. A cancel that came before is handled first: the
- * transaction can still fail.
- *
- * A session that asks for the local disk only (synchronous_commit = local) waits for the quorum. So does a subscription, whatever it is set to: it tells
- * the publisher that all is safe which is flushed here, and the publisher forgets it then.
+ * A commit waits for the quorum wherever PostgreSQL would flush it to the local disk: with synchronous_commit = local, and where it overrides "off". So does
+ * a subscription, whatever it is set to: it tells the publisher that all is safe which is flushed here, and the publisher forgets it then.
  */
 #define _GNU_SOURCE
 #include "commits.h"
@@ -18,13 +15,17 @@
 #include <signal.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <unistd.h>
 
 #include "../base/real.h"
 #include "../base/server.h"
 
 #define NOTHING_ASKED (-1)
+#define ADMIN_SHUTDOWN "57P01"
 
 static bool held;
+/* The statement that runs is always committed synchronously. */
+static bool is_forced;
 /* The session's own synchronous_commit, while it commits under another one. */
 static int asked = NOTHING_ASKED;
 static utility_hook next_utility;
@@ -32,10 +33,11 @@ static utility_hook next_utility;
 static void mask(int how)
 {
     int saved = errno;
-    sigset_t cancel;
-    sigemptyset(&cancel);
-    sigaddset(&cancel, SIGINT);
-    sigprocmask(how, &cancel, NULL);
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGINT);
+    sigaddset(&signals, SIGTERM);
+    sigprocmask(how, &signals, NULL);
     errno = saved;
 }
 
@@ -45,37 +47,73 @@ static void commit_with(int level)
     server.assign_synchronous_commit(level, NULL);
 }
 
+static bool drops_files(void)
+{
+    void *files; /* freed with the transaction's memory */
+    return server.smgrGetPendingDeletes(true, &files) > 0;
+}
+
 /* Vacuum chooses "local" for itself, to go on when there is no quorum: no client is answered by its commit. */
 static bool needs_quorum(int level)
 {
     if (level == COMMIT_LOCAL_FLUSH) return *server.MyBackendType != B_AUTOVAC_WORKER;
-    return level == COMMIT_OFF && *server.MyLogicalRepWorker != NULL;
+    return level == COMMIT_OFF && (is_forced || *server.MyLogicalRepWorker != NULL || drops_files());
 }
 
-static void begin_commit(void)
+/* A signal that was noted but not handled, because interrupts are held already, comes again when the signals are let through. */
+static void defer(volatile int *pending, int signal)
+{
+    if (!*pending) return;
+    *pending = 0;
+    raise(signal);
+}
+
+static void hold_signals(void)
 {
     if (held) return;
     held = true;
     mask(SIG_BLOCK);
     if (*server.InterruptPending) server.ProcessInterrupts();
-    /* Not handled, because interrupts are held here already: it comes again when they are let through. */
-    if (*server.QueryCancelPending) {
-        *server.QueryCancelPending = 0;
-        raise(SIGINT);
-    }
+    defer(server.QueryCancelPending, SIGINT);
+    defer(server.ProcDiePending, SIGTERM);
+}
+
+static void begin_commit(void)
+{
+    hold_signals();
     int level = *server.synchronous_commit;
     if (!needs_quorum(level)) return;
-    asked = level;
+    /* A subscription's worker keeps the level: it ends prepared transactions without a statement, where no hook could raise it. */
+    if (!*server.MyLogicalRepWorker) asked = level;
     commit_with(COMMIT_REMOTE_FLUSH);
 }
 
-static void end_commit(void)
+/*
+ * An error would tell the client that its transaction has failed. So a cancel or a timeout that came during the commit is dropped, and a session that
+ * was terminated ends without an answer, as when PostgreSQL's own wait is cut short.
+ */
+static void prevent_late_error(void)
 {
+    *server.QueryCancelPending = 0;
+    *server.TransactionTimeoutPending = 0;
+    if (!*server.ProcDiePending) return;
+    raise_error(LEVEL_WARNING, ADMIN_SHUTDOWN, "terminating connection due to administrator command, after its transaction was completed", NULL);
+    *server.whereToSendOutput = DEST_NONE;
+}
+
+/* PostgreSQL holds interrupts here, so the signals that are let through only set their flags. */
+static void end_commit(bool has_failed)
+{
+    /* A procedure or VACUUM commits within its statement, which can still be cancelled. So can the work of a process without a client. */
+    bool ends_statement = *server.ActivePortal == NULL;
+    bool has_changed = is_forced || server.GetTopTransactionIdIfAny() != 0;
+    if (ends_statement || has_failed) is_forced = false;
     if (!held) return;
     if (asked != NOTHING_ASKED) commit_with(asked);
     asked = NOTHING_ASKED;
     held = false;
     mask(SIG_UNBLOCK);
+    if (!has_failed && has_changed && ends_statement && *server.whereToSendOutput != DEST_NONE) prevent_late_error();
 }
 
 /*
@@ -102,23 +140,38 @@ static void secure_subscription(void)
 static void on_transaction(int event, void *arg)
 {
     (void) arg;
+    if (event == XACT_PRE_PREPARE) is_forced = true;
     if (event == XACT_PRE_COMMIT || event == XACT_PRE_PREPARE) begin_commit();
-    else if (event == XACT_COMMIT || event == XACT_PREPARE || event == XACT_ABORT) end_commit();
+    else if (event == XACT_COMMIT || event == XACT_PREPARE || event == XACT_ABORT) end_commit(event == XACT_ABORT);
     if (event == XACT_PRE_COMMIT && *server.MyLogicalRepWorker) secure_subscription();
 }
 
 /* Both end another transaction than their own, and wait for that before theirs commits, which follows at once. */
-static bool ends_prepared(void *statement)
+static bool ends_prepared(const char *tag) { return strcmp(tag, "COMMIT PREPARED") == 0 || strcmp(tag, "ROLLBACK PREPARED") == 0; }
+
+/* The statements that call ForceSyncCommit(), whose flag PostgreSQL does not export. */
+static bool forces_flush(const char *tag)
 {
-    const char *tag = server.GetCommandTagName(server.CreateCommandTag(statement));
-    return strcmp(tag, "COMMIT PREPARED") == 0 || strcmp(tag, "ROLLBACK PREPARED") == 0;
+    static const char *const tags[] = {"CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE", "CREATE TABLESPACE", "DROP TABLESPACE"};
+    for (size_t i = 0; i < sizeof tags / sizeof *tags; i++)
+        if (strcmp(tag, tags[i]) == 0) return true;
+    return false;
 }
 
 static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion)
 {
+    const char *tag = server.GetCommandTagName(server.CreateCommandTag(statement));
     /* A subtransaction refuses the statement, and its transaction goes on: nothing would let cancels through again. */
-    if (ends_prepared(statement) && !server.IsSubTransaction()) begin_commit();
+    bool commits_now = ends_prepared(tag) && !server.IsSubTransaction();
+    if (commits_now || forces_flush(tag)) is_forced = true;
+    if (commits_now) begin_commit();
     next_utility(statement, query, read_only, context, params, env, dest, completion);
+}
+
+static bool waits_for_quorum(void)
+{
+    uint32_t event = **server.my_wait_event_info;
+    return event >> 24 == WAIT_CLASS_IPC && strcmp(server.pgstat_get_wait_event(event), "SyncRep") == 0;
 }
 
 /*
@@ -127,10 +180,13 @@ static void utility(void *statement, const char *query, bool read_only, int cont
  */
 int commits_epoll_wait(int epoll, struct epoll_event *events, int max, int timeout)
 {
-    if (!held || *server.InterruptHoldoffCount != 0) return real.epoll_wait(epoll, events, max, timeout);
-    mask(SIG_UNBLOCK);
+    bool is_commit = server_joined && waits_for_quorum(), is_cancellable = held && *server.InterruptHoldoffCount == 0;
+    if (is_commit) hold_signals(); /* news only to a subscription's worker that ends a prepared transaction */
+    if (is_cancellable) mask(SIG_UNBLOCK);
     int n = real.epoll_wait(epoll, events, max, timeout);
-    mask(SIG_BLOCK);
+    if (is_cancellable) mask(SIG_BLOCK);
+    /* The postmaster's pipe has closed. PostgreSQL would end the wait, and show the commit to the sessions that still run. */
+    if (is_commit && n > 0 && (events[0].events & EPOLLHUP)) _exit(1);
     return n;
 }
 

@@ -1,4 +1,4 @@
-/* Keeps a commit that waits for storage from being answered because it was cancelled. */
+/* Keeps a commit that waits for storage from being answered or seen because its session was cancelled or terminated. */
 #ifndef OPENAURORA_PAGEIN_COMMITS_H
 #define OPENAURORA_PAGEIN_COMMITS_H
 

@@ -5,21 +5,14 @@
 #include <strings.h>
 #include <sys/socket.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "../base/real.h"
 #include "../base/server.h"
+#include "flushes.h"
 
 #define PAUSE_US 200
-#define PAUSE_US_MAX 10000
 
 static uint64_t owed;
-
-static void pause_for(long us)
-{
-    struct timespec pause = {0, us * 1000};
-    nanosleep(&pause, NULL);
-}
 
 static bool decodes(void) { return server_joined && *server.MyReplicationSlot && (*server.MyReplicationSlot)->database != 0; }
 
@@ -27,13 +20,7 @@ void senders_owe(uint64_t lsn) { owed = lsn; }
 
 void senders_wait_to_decode(uint64_t end)
 {
-    if (!decodes() || walgate_is_durable(end)) return;
-    uint64_t flushed = server.GetFlushRecPtr(NULL);
-    for (long us = PAUSE_US; !walgate_is_durable(end < flushed ? end : flushed); us += us < PAUSE_US_MAX ? us / 4 : 0) {
-        if (*server.InterruptPending) server.ProcessInterrupts();
-        if (server_is_orphan()) _exit(1); /* the log will never be durable */
-        pause_for(us);
-    }
+    if (decodes() && !walgate_is_durable(end)) flushes_wait(end);
 }
 
 /* Whether the daemon itself is at the other end. */
@@ -59,7 +46,10 @@ static bool may_send(size_t size)
 {
     static uint64_t target;
     static size_t offered;
-    if (offered == 0 || size != offered) target = server.GetFlushRecPtr(NULL);
+    if (offered == 0 || size != offered) {
+        target = server.GetFlushRecPtr(NULL);
+        if (!walgate_is_durable(target)) flushes_complete_record(target);
+    }
     offered = walgate_is_durable(target) ? 0 : size;
     return offered == 0;
 }
@@ -69,7 +59,7 @@ ssize_t senders_send(int fd, const void *bytes, size_t size, int flags)
     if (owed != 0 && walgate_is_durable(owed)) owed = 0;
     if (owed == 0 && (!serves_other(fd) || decodes() || may_send(size))) return real.send(fd, bytes, size, flags);
     /* PostgreSQL tries again, and checks for signals in between. */
-    pause_for(PAUSE_US);
+    nanosleep(&(struct timespec) {0, PAUSE_US * 1000}, NULL);
     errno = EAGAIN;
     return -1;
 }

@@ -1,7 +1,8 @@
 /*
  * Log leaves the primary by other ways than the daemon: to pg_basebackup -X stream, pg_receivewal, a standby outside of the cluster. A client that gets
  * log that no write quorum has keeps it when an election cuts it off: its rows were never acknowledged, and it can follow no more. So a WAL sender sends
- * nothing before storage has all that was flushed when it wanted to send: its bytes can only be older.
+ * nothing before storage has all that was flushed when it wanted to send: its bytes can only be older. That includes the end of a record that
+ * is flushed in part.
  *
  * Logical decoding waits where it reads the log instead. That also covers the SQL functions, and a change that is durable leaves at once.
  */

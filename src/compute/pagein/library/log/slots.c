@@ -6,9 +6,9 @@
 #include <limits.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/mman.h>
 
 #include "../agent/agent.h"
+#include "../base/builtins.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
@@ -19,6 +19,7 @@
 #define NAME_SIZE 64
 #define STATE_BYTES_MAX 1024
 #define IO_ERROR "58030"
+#define WARNING_STATE "01000"
 /* ControlFileData.state, and DB_IN_PRODUCTION */
 #define CONTROL_STATE_AT 16
 #define IN_PRODUCTION 6
@@ -26,9 +27,7 @@
 enum change { NO_CHANGE, SAVED, MADE, DROPPED };
 
 static bool has_new_mappings;
-static utility_hook next_utility;
-/* The end of the last record about slots; shared by the server's processes. */
-static uint64_t *last_logged;
+static sql_function drop_slot;
 
 /* Only a primary has a gate. Slots of replicas and of computes of the past end with their data directory. */
 static bool is_primary(void) { return walgate_active() && !server_starts(); }
@@ -67,10 +66,14 @@ static ssize_t read_part(const char *path, void *bytes, size_t size, off_t offse
     return n;
 }
 
-/* A record within the shutdown checkpoint would be a PANIC: the daemon appends these saves behind it. -1 with errno. */
+/*
+ * A record within the shutdown checkpoint would be a PANIC: the daemon appends these changes behind it. That checkpoint begins when each WAL sender
+ * has ended or says that it is stopping, and such a one still drops its temporary slots. -1 with errno.
+ */
 static int is_shutdown(void)
 {
     int state = 0;
+    if (*server.MyWalSnd) return (*server.MyWalSnd)->state == SENDER_STOPPING;
     if (*server.MyBackendType != B_CHECKPOINTER) return 0;
     return read_part("global/pg_control", &state, sizeof state, CONTROL_STATE_AT) < 0 ? -1 : state != IN_PRODUCTION;
 }
@@ -105,7 +108,6 @@ static int log_change(uint32_t action, const char *name, const char *state, uint
         server.XLogRegisterData(at, size);
         server.XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT); /* or each save would cause the next in an idle server */
         end = server.XLogInsert(RM_LOGICALMSG, 0);
-        __atomic_store_n(last_logged, end, __ATOMIC_RELAXED);
     }
     real.close(lock);
     if (!records) return -1;
@@ -130,7 +132,7 @@ int slots_rename(const char *from, const char *to)
     ssize_t size = change == DROPPED ? 0 : read_part(path, state, sizeof state, 0);
     int shutdown = is_shutdown();
     if (size < 0 || shutdown < 0) return -1;
-    uint32_t action = change == DROPPED ? SLOT_DROP : shutdown ? SLOT_SAVE_AT_SHUTDOWN : SLOT_SAVE;
+    uint32_t action = change == DROPPED ? (shutdown ? SLOT_DROP_AT_SHUTDOWN : SLOT_DROP) : shutdown ? SLOT_SAVE_AT_SHUTDOWN : SLOT_SAVE;
     if (log_change(action, name, state, (uint32_t) size, why, sizeof why) == 0) return real.rename(from, to);
     complain("replication slot \"%s\": not stored in the volume: %s", name, why);
     errno = EIO;
@@ -167,26 +169,16 @@ static void on_transaction(int event, void *arg)
     raise_error(LEVEL_ERROR, IO_ERROR, message, NULL);
 }
 
-/* CHECKPOINT promises that the slots' positions are safe, but the checkpointer saves them. */
-static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion)
+/* The usual way to drop all slots is a query over pg_replication_slots, which would fail at the shipper's. */
+static uint64_t drop_unless_ours(struct call *call)
 {
-    bool is_checkpoint = statement_is(statement, "CHECKPOINT");
-    uint64_t before = __atomic_load_n(last_logged, __ATOMIC_RELAXED);
-    next_utility(statement, query, read_only, context, params, env, dest, completion);
-    if (!is_checkpoint) return;
-    uint64_t after = __atomic_load_n(last_logged, __ATOMIC_RELAXED);
-    if (after != before) senders_owe(after);
+    if (strcmp((const char *) call->arguments[0].value, SHIPPER_NAME) != 0) return drop_slot(call);
+    raise_error(LEVEL_WARNING, WARNING_STATE, "replication slot \"" SHIPPER_NAME "\" is not dropped: the write quorum of this cluster uses it", NULL);
+    return 0;
 }
 
 int slots_join(void)
 {
-    void *shared = mmap(NULL, sizeof *last_logged, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (shared == MAP_FAILED) return -1;
-    last_logged = shared;
-    next_utility = hook_utility(utility);
     server.RegisterXactCallback(on_transaction, NULL);
-    /* Defaults, for volumes whose postgresql.conf is older than these lines of templates/postgresql.conf. */
-    server.SetConfigOption("max_slot_wal_keep_size", "10GB", CONTEXT_POSTMASTER, SOURCE_DYNAMIC_DEFAULT);
-    server.SetConfigOption("idle_replication_slot_timeout", "7d", CONTEXT_POSTMASTER, SOURCE_DYNAMIC_DEFAULT);
-    return 0;
+    return walgate_active() ? replace_builtin("pg_drop_replication_slot", drop_unless_ours, &drop_slot) : 0;
 }

@@ -45,6 +45,8 @@ int walgate_configure(const char *path, pid_t pid)
 
 bool walgate_active(void) { return gate != NULL; }
 
+uint64_t walgate_segment_size(void) { return gate->segment_size; }
+
 pid_t walgate_keeper(void) { return keeper; }
 
 uint64_t walgate_rate(void) { return gate->rate; }

@@ -24,13 +24,14 @@ void walgate_opened(int fd, const char *path);
 void walgate_wait(uint64_t end);
 
 bool walgate_active(void);
+uint64_t walgate_segment_size(void);
 /* The daemon's process id, or 0. */
 pid_t walgate_keeper(void);
 /* Bytes of log a second that bulk loads may write together; 0: as much as they like. See bulk-load-limit.h. */
 uint64_t walgate_rate(void);
 /* Bytes by which the log of a bulk load may be ahead of the durable LSN; 0: any. */
 uint64_t walgate_window(void);
-/* The LSN up to which a write quorum of storage nodes has the log. */
+/* The LSN up to which a write quorum of storage nodes has the log: always the end of a record. */
 uint64_t walgate_durable(void);
 /* Whether a write quorum of storage nodes has the log up to here. */
 bool walgate_is_durable(uint64_t lsn);

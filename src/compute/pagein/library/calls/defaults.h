@@ -1,0 +1,10 @@
+/* The settings whose defaults are not PostgreSQL's. A settings file or a session overrides them. */
+#ifndef OPENAURORA_PAGEIN_DEFAULTS_H
+#define OPENAURORA_PAGEIN_DEFAULTS_H
+
+#pragma GCC visibility push(hidden)
+
+void defaults_join(void);
+
+#pragma GCC visibility pop
+#endif
