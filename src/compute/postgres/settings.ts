@@ -5,7 +5,6 @@ import path from 'node:path';
 import type { Logger } from 'pino';
 import type { ComputeDirs, TermDirs } from '../dirs.js';
 import type { ComputeConfig } from '../config.js';
-import type { NamedFiles } from '../files/named-files.js';
 import type { PgInstall } from './install.js';
 import { refusal, refusedSetting } from './refused-settings.js';
 import { roomSettings, type Room } from './standby-limits.js';
@@ -152,7 +151,10 @@ export function writeManagedFiles(config: ComputeConfig, dirs: TermDirs, install
  * the settings files ask for all the same: an older release took them, the cluster was imported, or the file is
  * outside of the data directory. Each is logged.
  */
-export function insteadOfRefused(values: NamedFiles['values'], log: Logger): Record<string, string> {
+export function insteadOfRefused(
+  values: ReadonlyMap<string, { value: string; where: string }>,
+  log: Logger,
+): Record<string, string> {
   return Object.fromEntries(
     [...values].flatMap(([name, { value, where }]) => {
       const refused = refusedSetting({ name, value });
