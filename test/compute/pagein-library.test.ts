@@ -5,7 +5,15 @@
  */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { existsSync, promises as fs, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  promises as fs,
+  readFileSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -16,6 +24,7 @@ import { createRemoteFile, MapFiles } from '../../src/compute/pagein/files.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
 import { FakePageSource } from '../helpers/fake-page-source.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
+import { SmallDisk } from '../helpers/small-disk.js';
 
 const BLOCK = 8192;
 const FILE = 'base/5/100';
@@ -101,6 +110,26 @@ describe('page-in library', function () {
     assert.equal(await d.call(`pread ${fd} 8192 ${BLOCKS * BLOCK}`), '0');
     assert.deepEqual([...source.asked.keys()].length, 5);
     assert.equal(map().filter((b) => b === 2).length, 5);
+  });
+
+  it('reads, and fails a write with ENOSPC, when the maps are on a full tmpfs', async function () {
+    const disk = await SmallDisk.create(path.join(root, 'maps'), root, 1);
+    try {
+      if (!disk.isInMemory) this.skip();
+      // The copy into the new file system has filled the map's hole.
+      truncateSync(path.join(root, 'maps', FILE), 0);
+      truncateSync(path.join(root, 'maps', FILE), BLOCKS);
+      disk.fill();
+      const d = drive();
+      const fd = await d.call(`open ${FILE} w`);
+      assert.equal(await d.call(`pread ${fd} 8192 ${7 * BLOCK}`), '8192 8x8192');
+      assert.equal(await d.call(`pwrite ${fd} 8192 ${7 * BLOCK} 99`), '-1 No space left on device');
+      disk.empty();
+      assert.equal(await d.call(`pwrite ${fd} 8192 ${7 * BLOCK} 99`), '8192');
+      assert.equal(await d.call(`pread ${fd} 8192 ${7 * BLOCK}`), '8192 99x8192');
+    } finally {
+      disk.destroy();
+    }
   });
 
   it('splits a long read into requests of 128 blocks', async () => {

@@ -32,6 +32,10 @@ export class SmallDisk {
     return new SmallDisk(dir, new FaultIo(library, path.join(scratch, 'control'), realpathSync(dir)));
   }
 
+  get isInMemory(): boolean {
+    return this.faults === null;
+  }
+
   get kind(): string {
     return this.faults ? 'preloaded library' : 'file systems in memory';
   }

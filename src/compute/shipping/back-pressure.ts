@@ -173,10 +173,10 @@ const AHEAD_BYTES = 16 * 1024 * 1024;
 /** The limit is written again when it has moved by one part in this many of the allowed distance. */
 const STEPS = 16;
 const NO_LIMIT = 0;
-const BYTES = 40;
-const DURABLE_AT = 16;
-const RATE_AT = 24;
-const WINDOW_AT = 32;
+const BYTES = 48;
+const RATE_AT = 16;
+const WINDOW_AT = 24;
+const DURABLE_AT = 32;
 
 /**
  * The WAL gate: a small file with the LSN up to which PostgreSQL may write WAL, some distance ahead of the
@@ -187,9 +187,9 @@ const WINDOW_AT = 32;
  * the limit must be more than a segment ahead, or each side would wait for the other.
  */
 export class WalGate implements BulkLoadBounds {
-  private readonly field = Buffer.alloc(8);
+  private readonly field = Buffer.alloc(16);
   private published = 0;
-  private durableEnd: Lsn;
+  private durableEnd = 0;
   private readonly aheadBytes: number;
   private lifted = false;
   private closed = false;
@@ -197,9 +197,7 @@ export class WalGate implements BulkLoadBounds {
   private constructor(
     private readonly fd: number,
     segmentSize: number,
-    received: Lsn,
   ) {
-    this.durableEnd = received;
     this.aheadBytes = 2 * segmentSize + AHEAD_BYTES;
   }
 
@@ -208,11 +206,11 @@ export class WalGate implements BulkLoadBounds {
    * user.
    */
   static create(file: string, segmentSize: number, received: Lsn): WalGate {
-    const gate = new WalGate(openSync(file, 'w', 0o644), segmentSize, received);
+    const gate = new WalGate(openSync(file, 'w', 0o644), segmentSize);
     const bytes = Buffer.alloc(BYTES);
     bytes.writeBigUInt64LE(BigInt(segmentSize), 8);
-    writeLsn(bytes, received, DURABLE_AT);
     writeSync(gate.fd, bytes, 0, bytes.length, 0);
+    gate.durable(received);
     gate.received(received);
     return gate;
   }
@@ -231,7 +229,10 @@ export class WalGate implements BulkLoadBounds {
   durable(end: Lsn): void {
     if (this.closed || end <= this.durableEnd) return;
     this.durableEnd = end;
-    this.write(end, DURABLE_AT);
+    // Twice, so that a reader can tell a value that is half written.
+    writeLsn(this.field, end, 0);
+    writeLsn(this.field, end, 8);
+    writeSync(this.fd, this.field, 0, 16, DURABLE_AT);
   }
 
   setBulkLoadWindow(bytes: number): void {
@@ -264,7 +265,7 @@ export class WalGate implements BulkLoadBounds {
 
   private write(value: number, at = 0): void {
     writeLsn(this.field, value, 0);
-    writeSync(this.fd, this.field, 0, this.field.length, at);
+    writeSync(this.fd, this.field, 0, 8, at);
   }
 }
 

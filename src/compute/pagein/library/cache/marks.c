@@ -48,4 +48,8 @@ int sweeps_configure(const char *path, bool writable)
 
 bool sweeps_active(void) { return sweep_state != &never; }
 
-void count_sweep(void) { __atomic_fetch_add(&sweep_state->count, 1, __ATOMIC_SEQ_CST); }
+void count_sweep(void)
+{
+    __atomic_fetch_add(&sweep_state->count, 1, __ATOMIC_SEQ_CST);
+    __atomic_thread_fence(__ATOMIC_SEQ_CST); /* the kernel's plain loads and stores of pages follow, which on arm64 could pass the addition */
+}

@@ -48,7 +48,8 @@ static inline uint64_t sweeps(void) { return __atomic_load_n(&sweep_state->count
 
 static inline bool swept_since(uint64_t count)
 {
-    __atomic_thread_fence(__ATOMIC_ACQUIRE);
+    /* A full fence, for a write too: either the sweeper sees its bytes, or this sees the count. */
+    __atomic_thread_fence(__ATOMIC_SEQ_CST);
     return __atomic_load_n(&sweep_state->count, __ATOMIC_RELAXED) != count;
 }
 

@@ -97,16 +97,17 @@ bool open_named(struct opened *file, const char *rel)
 {
     char path[PATH_MAX];
     struct stat st, map;
-    *file = (struct opened) {.rel = rel, .fd = -1, .map_fd = -1, .map = MAP_FAILED};
+    *file = (struct opened) {.rel = rel, .fd = -1, .map_fd = -1};
     /* The file first: if another one of this name is made meanwhile, its map has nothing PRESENT yet. */
     if (data_path(path, rel) == 0) file->fd = real.open(path, O_RDWR | O_CLOEXEC);
     if (file->fd >= 0 && map_path(path, rel) == 0) file->map_fd = real.open(path, O_RDWR | O_CLOEXEC);
     if (file->map_fd >= 0 && fstat(file->fd, &st) == 0 && fstat(file->map_fd, &map) == 0) {
         off_t blocks = st.st_size / BLOCK_SIZE;
         file->nblocks = (uint32_t) (blocks < map.st_size ? blocks : map.st_size);
-        if (file->nblocks > 0) file->map = mmap(NULL, file->nblocks, PROT_READ, MAP_SHARED, file->map_fd, 0);
+        if (file->nblocks > 0) file->map = malloc(file->nblocks);
     }
-    if (file->map == MAP_FAILED) {
+    /* A copy, because on a full tmpfs a hole in a mapping is a SIGBUS. */
+    if (!file->map || real.pread(file->map_fd, file->map, file->nblocks, 0) != (ssize_t) file->nblocks) {
         close_opened(file);
         return false;
     }
@@ -133,7 +134,7 @@ void stop_hand(const struct opened *file, uint32_t block)
 
 void close_opened(struct opened *file)
 {
-    if (file->map != MAP_FAILED) munmap((void *) file->map, file->nblocks);
+    free(file->map);
     if (file->fd >= 0) real.close(file->fd);
     if (file->map_fd >= 0) real.close(file->map_fd);
 }

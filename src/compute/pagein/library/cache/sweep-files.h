@@ -12,7 +12,7 @@ struct opened {
     const char *rel;
     int fd, map_fd;
     uint32_t nblocks; /* that have a mark, and that the file had when it was opened */
-    const uint8_t *map;
+    uint8_t *map; /* the marks when it was opened; read them again under their lock */
 };
 
 /* Lists all files of databases. Returns their bytes on disk. */

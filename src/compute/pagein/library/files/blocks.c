@@ -111,6 +111,7 @@ static int mark(const struct tracked *t, int lock_fd, struct range r, int state)
 {
     char marks[MARKS_AHEAD];
     if (r.first >= r.end) return 0;
+    __atomic_thread_fence(__ATOMIC_RELEASE); /* marks are read without the lock, and must not be seen before their pages */
     memset(marks, state, r.end - r.first < sizeof marks ? r.end - r.first : sizeof marks);
     for (uint32_t b = r.first; b < r.end; b += sizeof marks) {
         size_t n = r.end - b < sizeof marks ? r.end - b : sizeof marks;

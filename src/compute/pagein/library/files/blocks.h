@@ -16,8 +16,6 @@
 
 #pragma GCC visibility push(hidden)
 
-static inline int state_of(const struct tracked *t, uint32_t block) { return __atomic_load_n(&t->map[block], __ATOMIC_ACQUIRE); }
-
 /* Whether the page is in the file itself. */
 static inline bool is_present(const struct tracked *t, uint32_t block) { return state_of(t, block) != REMOTE; }
 

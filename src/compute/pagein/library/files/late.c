@@ -184,6 +184,7 @@ static int lock_state(const struct late_list *list, size_t i)
 static int set_done(int lock_fd, const struct late_list *list, size_t i)
 {
     uint8_t done = DONE;
+    __atomic_thread_fence(__ATOMIC_RELEASE); /* states are read without the lock */
     return real.pwrite(lock_fd, &done, 1, state_at(list, i)) == 1 ? 0 : -1;
 }
 

@@ -4,10 +4,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/futex.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "../base/paths.h"
@@ -16,6 +18,7 @@
 #include "../cache/page-rule.h"
 
 _Static_assert(sizeof(off_t) == 8, "64-bit file offsets");
+_Static_assert(SEGMENT_BLOCKS / PIECE_MARKS <= 32, "a bit for each piece");
 
 #define FD_MAX 65536
 
@@ -90,7 +93,7 @@ int track(int fd, const char *rel, int flags)
     marks = st.st_size < SEGMENT_BLOCKS ? (size_t) st.st_size : SEGMENT_BLOCKS; /* notes lie behind them */
     map = mmap(NULL, marks, PROT_READ, MAP_SHARED, map_fd, 0);
     if (map == MAP_FAILED || !(t = malloc(sizeof *t + strlen(rel) + 1))) goto out;
-    *t = (struct tracked) {map, (uint32_t) marks, 1, (flags & O_ACCMODE) == O_RDWR, st.st_dev, st.st_ino};
+    *t = (struct tracked) {map, (uint32_t) marks, 1, (flags & O_ACCMODE) == O_RDWR, st.st_dev, st.st_ino, 0};
     memcpy(t->rel, rel, strlen(rel) + 1);
     files[fd] = t;
     result = 0;
@@ -115,4 +118,38 @@ int track_duplicate(int from, int to)
     t->refs++;
     files[to] = t;
     return 0;
+}
+
+/* ---- marks ---- */
+
+/* Has the kernel read a word, which fails where our own load would be a SIGBUS. No four marks have this value, so nothing waits. */
+static bool is_readable(const uint8_t *word)
+{
+    return syscall(SYS_futex, word, FUTEX_WAIT_PRIVATE, UINT32_MAX, &(struct timespec) {0}, NULL, 0) == 0 || errno != EFAULT;
+}
+
+/* Through a descriptor a hole is read without free space. -1 when the mark cannot be read. */
+static int read_mark(const struct tracked *t, uint32_t block)
+{
+    char path[PATH_MAX];
+    struct stat st;
+    uint8_t mark = REMOTE; /* if the file was dropped, which the lock finds out */
+    int fd = map_path(path, t->rel) == 0 ? real.open(path, O_RDONLY | O_CLOEXEC) : -1;
+    if (fd < 0) return errno == ENOENT ? mark : -1;
+    bool is_read = fstat(fd, &st) == 0 && (st.st_dev != t->map_dev || st.st_ino != t->map_ino || real.pread(fd, &mark, 1, block) == 1);
+    real.close(fd);
+    return is_read ? mark : -1;
+}
+
+/* A map is sparse, and tmpfs allocates a page even to read a hole through a mapping: when it is full, that is a SIGBUS. */
+int first_state_of(const struct tracked *t, uint32_t block)
+{
+    int saved = errno, mark = -1;
+    uint32_t piece = block / PIECE_MARKS;
+    if (is_readable(t->map + piece * PIECE_MARKS)) __atomic_fetch_or((uint32_t *) &t->backed, 1u << piece, __ATOMIC_RELAXED);
+    else mark = read_mark(t, block);
+    errno = saved;
+    if (mark < 0) return __atomic_load_n(&t->map[block], __ATOMIC_ACQUIRE);
+    __atomic_thread_fence(__ATOMIC_ACQUIRE);
+    return mark;
 }

@@ -14,6 +14,9 @@
 
 #pragma GCC visibility push(hidden)
 
+/* Marks in the smallest page of memory. */
+#define PIECE_MARKS 4096
+
 /* The state of an open file that has a map. Shared by duplicates of the descriptor. */
 struct tracked {
     const uint8_t *map;
@@ -22,6 +25,7 @@ struct tracked {
     bool writable;
     dev_t map_dev;
     ino_t map_ino;
+    uint32_t backed; /* a bit for each PIECE_MARKS of the mapping that can be read without a SIGBUS */
     char rel[]; /* path below the data directory */
 };
 
@@ -36,6 +40,16 @@ int track(int fd, const char *rel, int flags);
 /* Lets `to` stand for the same file as `from`. -1 with errno when it cannot. */
 int track_duplicate(int from, int to);
 void forget(int fd);
+
+/* As state_of(), for a piece of the mapping that this process has not read yet. */
+int first_state_of(const struct tracked *t, uint32_t block);
+
+/* The mark of a block. */
+static inline int state_of(const struct tracked *t, uint32_t block)
+{
+    bool is_backed = __atomic_load_n(&t->backed, __ATOMIC_RELAXED) >> (block / PIECE_MARKS) & 1;
+    return is_backed ? __atomic_load_n(&t->map[block], __ATOMIC_ACQUIRE) : first_state_of(t, block);
+}
 
 #pragma GCC visibility pop
 #endif

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,9 +23,9 @@
 struct gate {
     uint64_t limit; /* nothing beyond this LSN may be written; 0: anything may */
     uint64_t segment_size;
-    uint64_t durable; /* a write quorum has all records that end up to here */
     uint64_t rate; /* bytes of log a second that bulk loads may write together; 0: any */
     uint64_t window; /* bytes by which a bulk load's log may be ahead of `durable`; 0: any */
+    uint64_t durable[2]; /* a write quorum has all records that end up to here */
 };
 
 uint64_t wal_begin[WAL_FD_MAX];
@@ -53,9 +54,16 @@ uint64_t walgate_rate(void) { return gate->rate; }
 
 uint64_t walgate_window(void) { return gate->window; }
 
-uint64_t walgate_durable(void) { return gate->durable; }
+/* The kernel may copy the daemon's write a byte at a time, and a mix of two LSNs can be beyond both. So it is written twice. */
+uint64_t walgate_durable(void)
+{
+    for (;; sched_yield()) {
+        uint64_t first = __atomic_load_n(&gate->durable[0], __ATOMIC_ACQUIRE);
+        if (first == __atomic_load_n(&gate->durable[1], __ATOMIC_ACQUIRE)) return first;
+    }
+}
 
-bool walgate_is_durable(uint64_t lsn) { return lsn <= gate->durable; }
+bool walgate_is_durable(uint64_t lsn) { return lsn <= walgate_durable(); }
 
 const char *walgate_segment_name(const char *path)
 {
