@@ -3,7 +3,7 @@ import type pg from 'pg';
 import {
   sessionOptions,
   OUR_SESSION_SETTINGS,
-  WITHOUT_LIBRARIES,
+  SUPERUSER_SESSION_SETTINGS as WITHOUT_LIBRARIES,
 } from '../compute/postgres/session-settings.js';
 import { isDbError } from '../engine/errors.js';
 import { resolveConnection } from '../psql/connection/options.js';

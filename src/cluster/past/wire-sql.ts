@@ -1,4 +1,5 @@
 /** Statements, and COPY from one server to another. */
+import { sessionOptions, WITH_USERS_NAMES } from '../../compute/postgres/session-settings.js';
 import { DbError } from '../../engine/errors.js';
 import { connect } from '../../psql/connection/connect.js';
 import { resolveConnection, type DefaultServer } from '../../psql/connection/options.js';
@@ -10,30 +11,27 @@ import type { TextRow } from '../../psql/connection/wire-types.js';
 const PIECE_BYTES = 64 * 1024;
 
 /** Values must read the same on both sides, and a copy takes as long as it takes. */
-const SETTINGS = {
-  datestyle: 'ISO',
-  intervalstyle: 'postgres',
-  extra_float_digits: '3',
-  standard_conforming_strings: 'on',
-  xmloption: 'content',
-  array_nulls: 'on',
-  client_min_messages: 'error',
-  idle_session_timeout: '0',
-  row_security: 'off',
-  statement_timeout: '0',
-  idle_in_transaction_session_timeout: '0',
-  transaction_timeout: '0',
+const SETTINGS = [
+  ...WITH_USERS_NAMES,
+  'xmloption=content',
+  'client_min_messages=error',
+  'row_security=off',
   // Only prepared transactions hold locks for long as of a moment, and they do so for ever.
-  lock_timeout: '10s',
-};
+  'lock_timeout=10s',
+];
 
 /** A session of the cluster's owner, by the unix socket. Throws PSQL_CONNECT. */
 export async function ownSession({ host, port, user }: DefaultServer, dbname: string): Promise<Wire> {
-  const sessionOptions = Object.entries(SETTINGS)
-    .map(([name, value]) => `-c ${name}=${value}`)
-    .join(' ');
   const applicationName = 'aurora table restore';
-  const options = { host, port, user, dbname, applicationName, sessionOptions, clientEncoding: 'UTF8' };
+  const options = {
+    host,
+    port,
+    user,
+    dbname,
+    applicationName,
+    sessionOptions: sessionOptions(SETTINGS),
+    clientEncoding: 'UTF8',
+  };
   const wires: Wire[] = [];
   const target = { ...resolveConnection({ ...options, dbname: undefined }, {}, null), database: dbname };
   const client = await connect(target, {
@@ -43,6 +41,8 @@ export async function ownSession({ host, port, user }: DefaultServer, dbname: st
   });
   const wire = wires.find((one) => one.client === client)!;
   takeOver(wire);
+  // Only login triggers were to be passed over.
+  await sql(wire, 'set event_triggers = on');
   return wire;
 }
 

@@ -1,6 +1,7 @@
 /** PostgreSQL's own counters, for `aurora top` and `aurora status`. */
 import type pg from 'pg';
-import { sessionOptions, OUR_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
+import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
 import type { ClusterReport, ComputeReport } from './status.js';
 
 export interface ServerSample {
@@ -44,6 +45,8 @@ export class ServerSampler {
       this.client ??= await this.connect(server);
       if (this.closed) throw new Error('closed meanwhile');
       const { rows } = await this.client.query<ServerSample>(QUERY);
+      // It would be in the way of CREATE DATABASE in a template, and of DROP DATABASE in any other.
+      if (this.client.database !== 'postgres') await this.drop();
       return rows[0] ?? null;
     } catch {
       await this.drop();
@@ -65,19 +68,22 @@ export class ServerSampler {
 
   private async connect(server: { host: string; port: number; user: string }): Promise<pg.Client> {
     const { default: postgres } = await import('pg');
-    const client = new postgres.Client({
+    const address = {
       ...server,
-      database: 'postgres',
       password: process.env['PGPASSWORD'],
       application_name: this.program,
       connectionTimeoutMillis: CONNECT_MS,
       query_timeout: QUERY_MS,
-      // Untracked, it does not keep a compute from sleeping.
-      options: sessionOptions([...OUR_SESSION_SETTINGS, 'track_activities=off']),
-    });
-    client.on('error', () => void this.drop()); // the server has ended: the next sample connects again
-    await client.connect();
-    return client;
+    };
+    // Untracked, it does not keep a compute from sleeping.
+    const options = sessionOptions([...SUPERUSER_SESSION_SETTINGS, 'track_activities=off']);
+    const connect = async (database: string): Promise<pg.Client> => {
+      const client = new postgres.Client({ ...address, database, options });
+      client.on('error', () => void this.drop()); // the server has ended: the next sample connects again
+      await client.connect();
+      return client;
+    };
+    return inSomeDatabase(connect, () => openDatabase(address));
   }
 }
 

@@ -40,6 +40,8 @@ export interface PageinEnvironment {
   sweeps?: string;
   /** The socket of the compute's door, if it ever gets one (sleep/door.ts). */
   door?: string;
+  /** The role of the daemon's sessions. */
+  superuser?: string;
   /** Timeout of one fetch. */
   timeoutMs: number;
 }
@@ -218,6 +220,7 @@ export function pageinEnvironment(settings: PageinEnvironment): Record<string, s
     ...(settings.walGate === undefined ? {} : { AURORA_PAGEIN_WALGATE: settings.walGate }),
     ...(settings.sweeps === undefined ? {} : { AURORA_PAGEIN_SWEEPS: settings.sweeps }),
     ...(settings.door === undefined ? {} : { AURORA_PAGEIN_DOOR: settings.door }),
+    ...(settings.superuser === undefined ? {} : { AURORA_PAGEIN_SUPERUSER: settings.superuser }),
     AURORA_PDEATHSIG: '1',
     AURORA_PARENT_PID: String(process.pid),
   };

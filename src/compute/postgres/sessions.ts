@@ -8,18 +8,13 @@ import pg from 'pg';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
-import { OUR_SESSION_SETTINGS, sessionOptions } from './session-settings.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from './session-settings.js';
+import { inSomeDatabase, openDatabase, sqlstateOf } from './some-database.js';
 
 const CONNECT_MS = 30_000;
-/**
- * Where our sessions go, in this order: every cluster begins with both, and a user may drop or close either.
- * template1 comes last, because a CREATE DATABASE that copies it fails while a session is connected to it.
- */
-const DATABASES = ['postgres', 'template1'];
 /** Settings of our sessions, which override those of a role or database. */
 const SESSION_SETTINGS = [
-  ...OUR_SESSION_SETTINGS,
-  'event_triggers=off',
+  ...SUPERUSER_SESSION_SETTINGS,
   // A user who can write a file's signed content into the log again can bring the file back: no log and no view
   // is to show it.
   'log_statement=none',
@@ -32,11 +27,6 @@ const SESSION_SETTINGS = [
   'compute_query_id=off',
   'auto_explain.log_min_duration=-1',
 ];
-/**
- * SQLSTATEs of a database that is not there (invalid_catalog_name)
- * or takes no connections (object_not_in_prerequisite_state).
- */
-const NOT_THIS_DATABASE = new Set(['3D000', '55000']);
 const TOO_MANY_CONNECTIONS = '53300';
 
 export interface SessionServer {
@@ -53,11 +43,14 @@ export class VolumeSessions {
   constructor(private readonly server: SessionServer) {}
 
   /**
-   * A statement without parameters: a WAL sender takes no others. Returns its rows. Throws PostgreSQL's error,
-   * COMPUTE_STOPPED.
+   * A statement without parameters: a WAL sender takes no others. Returns its rows. `database`: by default
+   * any. Throws PostgreSQL's error, COMPUTE_STOPPED.
    */
-  run(sql: string): Promise<unknown[]> {
-    return this.inSession(async (client) => (await client.query<Record<string, unknown>>(sql)).rows);
+  run(sql: string, database?: string): Promise<unknown[]> {
+    return this.inSession(
+      async (client) => (await client.query<Record<string, unknown>>(sql)).rows,
+      database,
+    );
   }
 
   /**
@@ -80,8 +73,13 @@ export class VolumeSessions {
     await Promise.all(open.map((client) => this.end(client)));
   }
 
-  private async inSession<T>(use: (client: pg.Client) => Promise<T>): Promise<T> {
-    const client = await this.connect();
+  private async inSession<T>(use: (client: pg.Client) => Promise<T>, database?: string): Promise<T> {
+    const client = await (database === undefined
+      ? inSomeDatabase(
+          (name) => this.connect(name),
+          () => openDatabase(this.address),
+        )
+      : this.connect(database));
     try {
       return await use(client);
     } finally {
@@ -89,25 +87,18 @@ export class VolumeSessions {
     }
   }
 
-  private async connect(): Promise<pg.Client> {
-    let last: unknown;
-    for (const replication of ['database', undefined])
-      for (const database of DATABASES) {
-        if (this.closed) throw new DbError('COMPUTE_STOPPED', 'the compute is stopping');
-        const client = this.client(database, replication);
-        this.open.add(client);
-        try {
-          await this.opened(client);
-          return client;
-        } catch (err) {
-          await this.end(client);
-          last = err;
-          const { code = '' } = err as { code?: string };
-          if (code === TOO_MANY_CONNECTIONS) break;
-          if (!NOT_THIS_DATABASE.has(code)) throw err;
-        }
-      }
-    throw last;
+  private async connect(database: string, asSender = true): Promise<pg.Client> {
+    if (this.closed) throw new DbError('COMPUTE_STOPPED', 'the compute is stopping');
+    const client = this.client(database, asSender);
+    this.open.add(client);
+    try {
+      await this.opened(client);
+      return client;
+    } catch (err) {
+      await this.end(client);
+      if (asSender && sqlstateOf(err) === TOO_MANY_CONNECTIONS) return this.connect(database, false);
+      throw err;
+    }
   }
 
   /** The driver's own promise never settles when the client is ended meanwhile. */
@@ -118,17 +109,18 @@ export class VolumeSessions {
     });
   }
 
-  private client(database: string, replication: string | undefined): pg.Client {
-    const { socketDir, port, superuser, log } = this.server;
+  private get address(): pg.ClientConfig {
+    const { socketDir: host, port, superuser: user } = this.server;
+    return { host, port, user, application_name: 'aurora', connectionTimeoutMillis: CONNECT_MS };
+  }
+
+  private client(database: string, asSender: boolean): pg.Client {
+    const { log } = this.server;
     const config = {
-      host: socketDir,
-      port,
-      user: superuser,
+      ...this.address,
       database,
-      application_name: 'aurora',
-      connectionTimeoutMillis: CONNECT_MS,
       options: sessionOptions(SESSION_SETTINGS),
-      ...(replication === undefined ? {} : { replication }),
+      ...(asSender && { replication: 'database' }),
     };
     const client = new pg.Client(config);
     client.on('error', (err) =>

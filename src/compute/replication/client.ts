@@ -10,6 +10,7 @@ import net from 'node:net';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, parseLsn, readLsnBE, writeLsnBE, type Lsn } from '../../engine/lsn.js';
 import { writeNow } from '../../net/write-now.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../postgres/session-settings.js';
 import { encodeFeedback, type HotStandbyFeedback } from './codec.js';
 
 export interface ReplicationOptions {
@@ -122,6 +123,8 @@ export class ReplicationClient {
       // closes the socket anyway.
       'wal_sender_timeout',
       '0',
+      'options',
+      sessionOptions(SUPERUSER_SESSION_SETTINGS),
     ];
     const body = Buffer.from(parameters.map((p) => `${p}\0`).join('') + '\0');
     const startup = Buffer.alloc(8 + body.length);

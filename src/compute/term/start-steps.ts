@@ -203,6 +203,7 @@ export async function startPostgres(
   const { walGate, cache, stop } = options;
   const env = pageinEnvironment({
     ...pageinOf(context, dirs),
+    superuser: config.superuser,
     ...(walGate === undefined ? {} : { walGate }),
     ...(cache === null ? {} : { sweeps: cache.sweeps }),
     ...(config.past ? {} : { door: doorSocketPath(config.socketDir, config.name) }),

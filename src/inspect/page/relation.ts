@@ -4,6 +4,7 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
 import type { Attribute } from './decode.js';
 import { parseRelation } from '../wal/input.js';
+import { sessionOptions, WITH_USERS_NAMES } from '../../compute/postgres/session-settings.js';
 import { connect } from '../../psql/connection/connect.js';
 
 export interface InspectedRelation {
@@ -76,7 +77,11 @@ async function lookUp(
   text: string,
   options: DefaultServer & { dbname: string; askPassword: () => Promise<string> },
 ): Promise<{ row: Row | undefined; dbname: string }> {
-  const wanted = { ...options, applicationName: 'aurora inspect' };
+  const wanted = {
+    ...options,
+    applicationName: 'aurora inspect',
+    sessionOptions: sessionOptions(WITH_USERS_NAMES),
+  };
   let client;
   try {
     client = await connect(resolveConnection(wanted, {}, null), wanted);

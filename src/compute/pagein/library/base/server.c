@@ -33,6 +33,8 @@ const char *server_find_symbols(void)
     FIND(ParallelApplyMessagePending), FIND(ProcessParallelApplyMessages), FIND(TopMemoryContext), FIND(QueryCancelHoldoffCount), FIND(WaitEventExtensionNew);
     FIND(InSecurityRestrictedOperation), FIND(GetXLogInsertRecPtr), FIND(fmgr_builtins), FIND(fmgr_nbuiltins), FIND(find_option), FIND(MyWalSnd);
     FIND(ProcDiePending), FIND(TransactionTimeoutPending), FIND(whereToSendOutput), FIND(ActivePortal), FIND(smgrGetPendingDeletes);
+    FIND(GetPortalByName), FIND(TransactionTimeout), FIND(am_db_walsender), FIND(ClientAuthentication_hook), FIND(get_rolespec_name), FIND(nodeToString);
+    FIND(table_open), FIND(table_close), FIND(systable_beginscan), FIND(systable_getnext), FIND(systable_endscan);
     FIND(copyObjectImpl), FIND(lappend), FIND(makeDefElem), FIND(makeString);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint_internal), FIND(errfinish);
 #undef FIND

@@ -33,6 +33,7 @@ enum { DEST_NONE = 0 };
 enum { SENDER_STOPPING = 4 };
 
 typedef void (*utility_hook)(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion);
+typedef void (*authentication_hook)(void *port, int status);
 typedef void (*access_hook)(int access, unsigned class_id, unsigned object_id, int sub_id, void *arg);
 
 /* WalUsage, instrument.h: the log that this process has written. */
@@ -119,7 +120,9 @@ struct server {
     struct slot **MyReplicationSlot;
     const uint64_t *XactLastRecEnd;
     uint32_t **my_wait_event_info;
-    bool *am_walsender;
+    bool *am_walsender, *am_db_walsender;
+    int *TransactionTimeout;
+    authentication_hook *ClientAuthentication_hook;
     char **application_name;
     utility_hook *ProcessUtility_hook;
     access_hook *object_access_hook;
@@ -153,6 +156,14 @@ struct server {
     void (*SyncRepWaitForLSN)(uint64_t lsn, bool commit);
     const char *(*pgstat_get_wait_event)(uint32_t info);
     void (*SetConfigOption)(const char *name, const char *value, int context, int source);
+    void *(*GetPortalByName)(const char *name);
+    char *(*get_rolespec_name)(const void *role);
+    char *(*nodeToString)(const void *node);
+    void *(*table_open)(uint32_t oid, int lock);
+    void (*table_close)(void *table, int lock);
+    void *(*systable_beginscan)(void *table, uint32_t index, bool uses_index, void *snapshot, int key_count, void *keys);
+    void *(*systable_getnext)(void *scan);
+    void (*systable_endscan)(void *scan);
     bool (*errstart)(int level, const char *domain);
     int (*errcode)(int sqlstate);
     int (*errmsg_internal)(const char *format, ...);

@@ -11,6 +11,7 @@
 #include "../log/bulk-load-limit.h"
 #include "../log/commits.h"
 #include "../log/senders.h"
+#include "logins.h"
 
 ssize_t send(int fd, const void *bytes, size_t size, int flags)
 {
@@ -55,5 +56,7 @@ int bind(int fd, const struct sockaddr *address, socklen_t size)
 int accept(int fd, struct sockaddr *address, socklen_t *size)
 {
     ready();
-    return postmaster_accept(fd, address, size);
+    int client = postmaster_accept(fd, address, size);
+    if (client >= 0) logins_accepted();
+    return client;
 }

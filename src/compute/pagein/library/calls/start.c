@@ -16,6 +16,7 @@
 #include "../cache/sweep.h"
 #include "../door/door.h"
 #include "../door/postmaster.h"
+#include "../door/session-state.h"
 #include "../files/copies.h"
 #include "../files/databases.h"
 #include "../log/bulk-load-limit.h"
@@ -25,6 +26,7 @@
 #include "../log/slots.h"
 #include "../log/walgate.h"
 #include "defaults.h"
+#include "logins.h"
 #include "refusals.h"
 
 /* Asks the kernel to end this process with the daemon that started it. Cleared on fork, so backends are the postmaster's. */
@@ -104,6 +106,8 @@ static void join(void)
     commits_join();
     messages_join();
     refusals_join();
+    logins_join();
+    session_state_join();
     copies_join();
 }
 
