@@ -17,12 +17,18 @@ interface ReadyReport {
   answer: string;
 }
 
+/** The sleeping compute knows nothing of the storage nodes, without which it cannot wake. */
+async function canWake(root: string): Promise<boolean> {
+  const { clusterStatus } = await import('../src/cluster/status/status.js');
+  return (await clusterStatus(root)).cannotCommit === null;
+}
+
 export default class Isready extends AuroraCommand {
   static override summary = 'Check whether a server accepts connections.';
   static override description = `As pg_isready. The server is that of the flags, else of the environment (PGHOST, PGPORT), else of the cluster that -D or
 AURORA_HOME names; of several, the first that accepts connections. No valid user name or password is needed.
 
-Exit status: 0 it accepts connections, or is asleep (and stays so), 1 it rejects them (while it starts, say), 2 no response, 3 no attempt was made (wrong options, say).`;
+Exit status: 0 it accepts connections, or is asleep (and stays so), 1 it rejects them (while it starts, say) or could not wake, 2 no response, 3 no attempt was made (wrong options, say).`;
   static override examples = [
     '<%= config.bin %> isready -D ./aurora-data',
     '<%= config.bin %> isready -h db.example.org -t 10 -q && echo ready',
@@ -52,11 +58,14 @@ Exit status: 0 it accepts connections, or is asleep (and stays so), 1 it rejects
     this.failureStatus = PING.noAttempt;
     const { flags } = await this.parse(Isready);
     const options = { host: flags.host, port: flags.port, user: flags.username, dbname: flags.dbname };
-    const { servers, user, database } = resolveConnection(options, process.env, defaultServer(flags.pgdata));
+    const ours = defaultServer(flags.pgdata);
+    const { servers, user, database } = resolveConnection(options, process.env, ours);
     let best: { server: ServerAddress; result: PingResult; answer: string } | undefined;
     for (const server of servers) {
       const at = { host: server.hostaddr ?? server.host, port: server.port, user, database };
-      const said = await ping(at, timerMs(flags.timeout * 1000));
+      let said = await ping(at, timerMs(flags.timeout * 1000));
+      const isOurs = server.host === ours?.host && server.port === ours.port;
+      if (said === ASLEEP && isOurs && !(await canWake(flags.pgdata!))) said = PING.rejecting;
       const result = said === ASLEEP ? PING.accepting : said;
       const answer = said === ASLEEP ? said : PING_WORDS[said];
       if (best === undefined || result < best.result) best = { server, result, answer };

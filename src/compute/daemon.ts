@@ -28,6 +28,7 @@ import { ReplicaTerm } from './replica/term.js';
 import { beatOf, statusReport, type Present } from './control/report.js';
 import type { StopMode } from './postgres/process.js';
 import type { MainBranchStatus } from '../net/node-status.js';
+import type { TermParts } from './primary/start.js';
 import { PrimaryTerm } from './primary/term.js';
 import { untilStopped } from '../net/time/waiting.js';
 import { type TermContext, knownQuorum } from './term/context.js';
@@ -282,7 +283,13 @@ export class ComputeDaemon {
   }
 
   status(): ComputeStatus {
-    return { ...statusReport(this.context, this.present), asleepSince: this.asleepSince };
+    const { asleepSince } = this;
+    // The problem of a sleeping compute is a reason why it cannot wake.
+    return {
+      ...statusReport(this.context, this.present),
+      asleepSince,
+      ...(asleepSince && { problem: null }),
+    };
   }
 
   private get present(): Present {
@@ -333,7 +340,7 @@ export class ComputeDaemon {
       } catch (err) {
         log.warn({ err: errorMessage(err) }, 'could not write the name of the primary for the commands');
       }
-      this.started(term.parts.postgres.pid);
+      this.started(term.parts);
       const duties = new PrimaryDuties(this.beacon, term, log);
       const isolation = new IsolationWatch(this.context, this.beacon, (why) => void term.abandon(why));
       const reason = await term.ended;
@@ -390,7 +397,7 @@ export class ComputeDaemon {
           const either = AbortSignal.any([this.stopping.signal, promoted]);
           this.context.install = await currentInstall(config, this.context.install);
           this.replica = await ReplicaTerm.start(this.context, (after) => this.askCheckpoint(after), either);
-          this.started(this.replica.parts.postgres.pid);
+          this.started(this.replica.parts);
           reason = await this.untilEnded(this.replica, promoted);
         } catch (err) {
           if (promoted.aborted && this.stopMode === null) return this.promoting(promoted);
@@ -447,14 +454,14 @@ export class ComputeDaemon {
     }
   }
 
-  private started(postmaster: number): void {
+  private started({ postgres, dirs }: Pick<TermParts, 'postgres' | 'dirs'>): void {
     this.state = this.stopMode === null ? 'running' : 'stopping';
     this.resigned = 'no';
     this.successor = '';
     this.problem = null;
     this.beacon.beat();
     if (this.stopMode !== null) this.endTerm(this.stopMode);
-    else void this.sleeper.started(postmaster).then(this.onReady);
+    else void this.sleeper.started(postgres.pid, dirs).then(this.onReady);
     this.onReady = () => undefined;
   }
 

@@ -118,6 +118,34 @@ describe('a compute that sleeps', function () {
     assert.notEqual((await ask<Activity>('/activity')).mark, mark);
   });
 
+  it('stays awake for all that a session or an unlogged table would lose, and no longer', async () => {
+    const session = await cluster.client();
+    const cases: [string, RegExp, string][] = [
+      ['select pg_advisory_lock(1)', /advisory lock/, 'select pg_advisory_unlock(1)'],
+      ['listen a; listen b; unlisten a', /listens/, 'unlisten b'],
+      ['listen a; commit; begin; unlisten *; rollback', /listens/, 'discard all'],
+      ['declare c cursor with hold for select 1', /cursor WITH HOLD/, 'close c'],
+      ['create temporary table t ()', /temporary objects in database "postgres"/, 'drop table t'],
+      ['create unlogged table u as select 1', /unlogged table public\.u is not empty/, 'truncate u'],
+      [
+        `create unlogged sequence q; select nextval('q')`,
+        /unlogged sequence public\.q/,
+        'alter sequence q restart',
+      ],
+    ];
+    for (const [make, message, undo] of cases) {
+      await session.query(make);
+      await assert.rejects(suspendCompute(root, 'primary', 0), { code: 'COMPUTE_BUSY', message });
+      await session.query(undo);
+      await eventually(
+        `nothing is left of: ${make}`,
+        async () => (await ask<Activity>('/activity')).holder === null,
+      );
+    }
+    // The next test sleeps beside this session.
+    await session.query('begin; listen a; rollback; begin; declare d cursor for select 1; commit');
+  });
+
   it('leaves only its door, which answers health checks and wakes for none', async () => {
     const { pid, postgresPid } = await computeStatus(cluster, 'primary', PATIENCE_MS);
     const suspended = await run('compute', 'suspend', 'primary', '-t', '60');
@@ -147,7 +175,12 @@ describe('a compute that sleeps', function () {
   it('gives a waiting client the reason of a failed start, and tries again for the next', async () => {
     const { secret } = cluster.layout;
     renameSync(secret, `${secret}.away`);
+    const checks = async (): Promise<unknown[]> => {
+      const ready = run('isready', '-h', '127.0.0.1', '-p', String(cluster.port), '-t', '60');
+      return (await Promise.all([ready, run('status', '--check')])).map(({ status }) => status);
+    };
     try {
+      assert.deepEqual([await checks(), wakes()], [[1, 1], 0], 'checks fail before any client does');
       await assert.rejects(overTcp(cluster.port, 'select'), {
         code: '57P03',
         message: /could not be started: .*secret/,
@@ -156,6 +189,7 @@ describe('a compute that sleeps', function () {
     } finally {
       renameSync(`${secret}.away`, secret);
     }
+    assert.match((await cluster.status()).cannotCommit!, /cannot wake: .*secret/, 'until a wake has worked');
     const [counted] = await cluster.sql("select pg_stat_get_tuples_inserted('note'::regclass)::int as n");
     assert.deepEqual(counted, { n: 2 }, 'the statistics outlive the sleep');
   });
@@ -164,6 +198,7 @@ describe('a compute that sleeps', function () {
     await overTcp(cluster.port, 'select * from note');
     await suspend();
     await cluster.killStorage('1', 'SIGTERM');
+    assert.equal((await run('isready', '-t', '60')).status, 1, 'it could not wake now');
     await cluster.startStorage('1');
     const port = await freePort();
     const gateway = await Gateway.start({

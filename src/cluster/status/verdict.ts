@@ -37,6 +37,8 @@ export function whyNoCommits(
     return `${taking} of ${voters.length} storage nodes answer this host and take log, ${writeQuorum} are needed`;
   const primary = computes.find(({ role }) => role === 'primary');
   if (!primary) return 'there is no primary';
+  if (primary.state === 'asleep' && primary.problem !== null)
+    return `the primary "${primary.name}" is asleep, and cannot wake: ${primary.problem}`;
   if (['running', 'throttled', 'asleep'].includes(primary.state)) return null;
   return `the primary "${primary.name}" is ${primary.state}`;
 }

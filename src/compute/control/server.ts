@@ -140,7 +140,7 @@ export class ControlServer {
     }
     if (route === 'GET /healthz') {
       const { state, problem } = this.daemon.status();
-      if (state === 'asleep')
+      if (state === 'asleep' && problem === null)
         return json(200, { status: 'ok', reasons: [], state, answer: 'asleep, ready to wake' });
       const healthy = state === 'running' || state === 'throttled';
       return json(healthy ? 200 : 503, {

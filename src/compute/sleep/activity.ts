@@ -1,4 +1,5 @@
 /** The use of a compute's PostgreSQL: whether something keeps it awake now, and whether it was used since the last look. */
+import { promises as fs } from 'node:fs';
 import type { Activity } from '../control/status.js';
 import { childrenOf } from '../postgres/children.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
@@ -16,25 +17,34 @@ const QUERY = `with others as (
   ), primary_only as (select not pg_catalog.pg_is_in_recovery() as counts)
   select
     coalesce(
-      (select 'an autovacuum worker runs' from others where backend_type = 'autovacuum worker' limit 1),
       (select 'a replication connection or base backup is open' from others where backend_type = 'walsender' limit 1),
-      (select 'process ' || pid || ' has a transaction open' from others where xact_start is not null limit 1),
+      (select 'process ' || pid || ' has a transaction open' from others
+        where xact_start is not null and backend_type <> 'autovacuum worker' limit 1),
       (select 'session ' || pid || ' is not known to be idle (' || state || ')' from others
         where backend_type = 'client backend' and state not in ('idle', 'starting') limit 1),
       (select 'replication slot "' || slot_name || '" is in use' from pg_catalog.pg_replication_slots
         where active and slot_name <> '${SHIPPER_NAME}' limit 1),
       (select 'subscription "' || subname || '" is enabled' from pg_catalog.pg_subscription, primary_only
         where subenabled and counts limit 1),
-      (select 'a transaction is prepared' from pg_catalog.pg_prepared_xacts, primary_only where counts limit 1)
+      (select 'a transaction is prepared' from pg_catalog.pg_prepared_xacts, primary_only where counts limit 1),
+      (select 'session ' || pid || ' holds an advisory lock' from pg_catalog.pg_locks
+        where locktype = 'advisory' and pid is not null limit 1)
     ) as holder,
+    (select extract(epoch from pg_catalog.min(backend_start))::pg_catalog.float8 * 1000 from others
+      where backend_type = 'autovacuum worker') as vacuum_since,
     (select pg_catalog.sum(active_time)::pg_catalog.text from pg_catalog.pg_stat_database) as served,
     (select extract(epoch from pg_catalog.max(state_change))::pg_catalog.float8 from others
       where backend_type = 'client backend' and query_start is not null) as changed,
     array(select pid from pg_catalog.pg_stat_activity except
       select pid from others where backend_type = 'client backend' and query_start is null) as settled`;
 
+/** The files by which sessions show their state (pagein/library/door/session-state.h). */
+const SESSION_MARK = /^session\.(\d+)\.(listen|cursor)$/;
+
 interface Row {
   holder: string | null;
+  /** The start of the oldest autovacuum worker, in milliseconds since 1970. */
+  vacuum_since: number | null;
   served: string;
   changed: number | null;
   /** All processes that PostgreSQL lists, but for sessions before their first statement. */
@@ -50,11 +60,18 @@ export class ActivityProbe {
   constructor(
     private readonly sessions: Pick<VolumeSessions, 'run'>,
     private readonly postmaster: number,
+    private readonly mapsDir: string,
   ) {}
 
-  /** Throws PostgreSQL's error, COMPUTE_STOPPED. */
-  async look(): Promise<Activity> {
-    const [{ holder, served, changed, settled }] = (await this.sessions.run(QUERY)) as [Row];
+  /**
+   * `lastVacuumMs`: autovacuum workers that start after this time are not waited for, for they may follow each other for
+   * ever. Throws PostgreSQL's error, COMPUTE_STOPPED.
+   */
+  async look(lastVacuumMs = Infinity): Promise<Activity> {
+    const [{ holder, vacuum_since: vacuumSince, served, changed, settled }] = (await this.sessions.run(
+      QUERY,
+    )) as [Row];
+    const isVacuuming = vacuumSince !== null && vacuumSince < lastVacuumMs;
     // A session that closes takes its time along, which is no use.
     this.lastChange = Math.max(this.lastChange, changed ?? 0);
     // PostgreSQL does not list a client that has not sent its name yet.
@@ -63,8 +80,20 @@ export class ActivityProbe {
     this.arrivals = new Map(unsettled.map((pid) => [pid, this.arrivals.get(pid) ?? now]));
     const isArriving = [...this.arrivals.values()].some((sinceMs) => now - sinceMs < ARRIVAL_MS);
     return {
-      holder: holder ?? (isArriving ? 'a client is connecting' : null),
+      holder:
+        holder ??
+        (await this.sessionState(settled)) ??
+        (isVacuuming ? 'an autovacuum worker runs' : isArriving ? 'a client is connecting' : null),
       mark: `${served} ${this.lastChange}`,
     };
+  }
+
+  private async sessionState(living: readonly number[]): Promise<string | null> {
+    for (const name of await fs.readdir(this.mapsDir)) {
+      const [, pid, kind] = SESSION_MARK.exec(name) ?? [];
+      if (living.includes(Number(pid)))
+        return `session ${pid} ${kind === 'listen' ? 'listens for notifications' : 'has a cursor WITH HOLD'}`;
+    }
+    return null;
   }
 }

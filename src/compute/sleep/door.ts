@@ -3,7 +3,9 @@
  * starts the next daemon. A compute gets its door when it is first told to sleep, and keeps it until it stops.
  */
 import { spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import net from 'node:net';
+import path from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
@@ -86,6 +88,15 @@ export class Door {
     const gauges = Object.entries({ up: 1, asleep: 1, primary: Number(status.role === 'primary') });
     const lines = gauges.map(([name, value]) => [`aurora_compute_${name}`, value] as const);
     this.send(`metrics ${lines.map(([name, value]) => `# TYPE ${name} gauge\n${name} ${value}\n`).join('')}`);
+  }
+
+  /** Names the files that the next daemon cannot start without. */
+  needs({ secretFile, tls, pgBindir }: ComputeConfig): void {
+    const program = process.argv.slice(1, 2);
+    const configuration = process.argv.slice(-1);
+    const postgres = pgBindir === null ? [] : [path.join(pgBindir, 'postgres')];
+    const files = [...program, ...configuration, secretFile, ...Object.values(tls ?? {}), ...postgres];
+    this.send(`needs ${files.filter((file) => existsSync(file) && !file.includes('\n')).join('\n')}`);
   }
 
   /** Gives the clients that wait an error with this reason. */

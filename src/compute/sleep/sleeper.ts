@@ -9,10 +9,12 @@ import { DbError, errorMessage } from '../../engine/errors.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { ASLEEP, ping } from '../../psql/connection/ping.js';
 import type { Activity, ComputeStatus } from '../control/status.js';
+import type { TermDirs } from '../dirs.js';
 import type { Beacon } from '../failover/beacon.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import type { TermContext } from '../term/context.js';
 import { ActivityProbe } from './activity.js';
+import { DatabaseProbe } from './databases.js';
 import type { Door, WakeNote } from './door.js';
 import { addressOf, knock, wakeOthers } from './knock.js';
 import { copyUnderWay, replicasActivity } from './volume-use.js';
@@ -39,7 +41,19 @@ interface Server {
   readonly pid: number;
   readonly sessions: VolumeSessions;
   readonly probe: ActivityProbe;
+  readonly databases: DatabaseProbe;
   readonly ended: AbortController;
+}
+
+/** A time without use. */
+interface Quiet {
+  /** The mark of its looks. */
+  readonly mark: string;
+  readonly sinceMs: number;
+  /** The end of the wait for autovacuum, in milliseconds since 1970; set when the idle time is over. */
+  lastVacuumMs?: number;
+  /** The last reason to stay awake beyond the idle time that was logged. */
+  reason?: string;
 }
 
 /** A primary whose start has failed is asleep too, but has not resigned: a replica is to take its place. */
@@ -51,8 +65,7 @@ export class Sleeper {
   private afterMs: number | null;
   private server: Server | null = null;
   private timer: NodeJS.Timeout | undefined;
-  /** The mark of the last look, and since when it has been the same. */
-  private quiet = { mark: '', sinceMs: 0 };
+  private quiet: Quiet = { mark: '', sinceMs: 0 };
   /** Attempts take turns, for each shuts and opens the door. */
   private attempts: Promise<unknown> = Promise.resolve();
   /** A replica's: whether it has heard of a primary, and the epoch whose end in sleep it has acted on. */
@@ -70,10 +83,16 @@ export class Sleeper {
   }
 
   /** A PostgreSQL is ready for clients. Never rejects. */
-  async started(pid: number): Promise<void> {
+  async started(pid: number, dirs: TermDirs): Promise<void> {
     const { config, log } = this.context;
     const sessions = new VolumeSessions({ ...config, log });
-    const server = { pid, sessions, probe: new ActivityProbe(sessions, pid), ended: new AbortController() };
+    const server = {
+      pid,
+      sessions,
+      probe: new ActivityProbe(sessions, pid, dirs.maps),
+      databases: new DatabaseProbe(sessions, dirs.data),
+      ended: new AbortController(),
+    };
     this.server = server;
     this.setAfter(this.afterMs);
     try {
@@ -103,6 +122,7 @@ export class Sleeper {
   leaveNote(): void {
     if (!this.door.exists) return;
     this.door.remember(this.note);
+    this.door.needs(this.context.config);
     this.door.describe(this.daemon.status());
   }
 
@@ -131,7 +151,11 @@ export class Sleeper {
       });
     if (this.daemon.status().state === 'asleep') return;
     const server = this.running();
-    const holder = await this.attempt(server, SETTLE_MS, async () => (await this.lookAtAll(server)).holder);
+    const holder = await this.attempt(
+      server,
+      SETTLE_MS,
+      async () => (await this.lookAtAll(server)).holder ?? server.databases.wouldBeLost(),
+    );
     if (holder !== null)
       throw new DbError('COMPUTE_BUSY', `compute "${name}" is in use: ${holder}`, {
         hint: `Try again when that has ended, or end it with the compute: aurora compute stop ${name}`,
@@ -175,10 +199,22 @@ export class Sleeper {
   private async sleepIfIdle(server: Server): Promise<void> {
     const { holder, mark } = await this.lookAtAll(server);
     if (mark !== this.quiet.mark) this.quiet = { mark, sinceMs: performance.now() };
-    if (holder !== null || performance.now() - this.quiet.sinceMs < (this.afterMs ?? Infinity)) return;
+    const { quiet } = this;
+    if (performance.now() - quiet.sinceMs < (this.afterMs ?? Infinity)) return;
+    const { databases } = server;
+    quiet.lastVacuumMs ??= Date.now() + (await databases.vacuumPatienceMs());
+    const reason =
+      holder ??
+      (await databases.wouldBeLost()) ??
+      (Date.now() < quiet.lastVacuumMs ? await databases.vacuumDue() : null);
+    if (reason !== null) {
+      if (reason !== quiet.reason) this.context.log.info({ why: reason }, 'idle, but staying awake');
+      quiet.reason = reason;
+      return;
+    }
     await this.attempt(server, 0, async () => {
       const again = await this.lookAtAll(server);
-      return again.holder ?? (again.mark === this.quiet.mark ? null : 'it was used just now');
+      return again.holder ?? (again.mark === quiet.mark ? null : 'it was used just now');
     });
   }
 
@@ -255,7 +291,7 @@ export class Sleeper {
   }
 
   private lookAt({ probe }: Server): Promise<Activity> {
-    return untilStopped(probe.look(), AbortSignal.timeout(LOOK_MS));
+    return untilStopped(probe.look(this.quiet.lastVacuumMs), AbortSignal.timeout(LOOK_MS));
   }
 
   private async lookAtAll(server: Server): Promise<Activity> {

@@ -153,16 +153,25 @@ void clients_serve(const struct pollfd *entries)
     close_gaps();
 }
 
-bool clients_want_server(void)
+static bool has(enum kind kind)
 {
-    bool is_wanted = false;
-    for (int i = 0; i < count; i++) {
-        if (clients[i].kind == CHECK) answer(&clients[i], ASLEEP, ASLEEP_WORDS);
-        is_wanted |= clients[i].kind == WAITING;
-    }
-    close_gaps();
-    return is_wanted;
+    for (int i = 0; i < count; i++)
+        if (clients[i].kind == kind) return true;
+    return false;
 }
+
+bool clients_check(void) { return has(CHECK); }
+
+void clients_answer_checks(const char *problem)
+{
+    char message[MESSAGE_MAX] = ASLEEP_WORDS;
+    if (problem) snprintf(message, sizeof message, "asleep, and cannot wake: %s", problem);
+    for (int i = 0; i < count; i++)
+        if (clients[i].kind == CHECK) answer(&clients[i], problem ? CANNOT_CONNECT_NOW : ASLEEP, message);
+    close_gaps();
+}
+
+bool clients_want_server(void) { return has(WAITING); }
 
 static bool may_pass(const struct client *client, bool is_open) { return client->kind == OWN || (is_open && client->kind != REFUSED); }
 

@@ -21,7 +21,11 @@ void clients_accept(int listener, pid_t daemon);
 int clients_watch(struct pollfd *entries, int *timeout_ms);
 /* Acts on the events of these entries, and on deadlines. No client may have come or gone since clients_watch. */
 void clients_serve(const struct pollfd *entries);
-/* Answers health checks, and returns whether a client waits for a server. */
+/* Whether a health check waits for its answer. */
+bool clients_check(void);
+/* Answers the health checks; `problem`: why a wake would fail, or NULL. */
+void clients_answer_checks(const char *problem);
+/* Whether a client waits for a server. */
 bool clients_want_server(void);
 /* Whether there are clients for the postmaster. */
 bool clients_may_pass(bool is_open);

@@ -27,6 +27,8 @@
 /* Time for a refused client to send its packet; less when the door is about to end. */
 #define REFUSED_MS 60000
 #define GOODBYE_MS 500
+/* Pause between a failed start and the next one that a health check causes. */
+#define RETRY_MS 10000
 
 static char **command;
 static const char *own_path, *control_path;
@@ -48,6 +50,7 @@ static struct {
     char orders[ORDER_MAX];
 } daemon_ = {.link = -1};
 static int deaths;
+static long long asleep_since_ms;
 
 static pid_t postmaster;
 /* The daemon's wish, and whether the postmaster accepts clients at present. */
@@ -122,6 +125,7 @@ static void fall_asleep(void)
 {
     pages.is_asleep = true;
     clock_gettime(CLOCK_REALTIME, &pages.since);
+    asleep_since_ms = now_ms();
     deaths = 0;
     real.unlink(control_path);
     if (symlink(basename(own_path), control_path) < 0) log_line("warn", "could not take the place of the control socket");
@@ -134,7 +138,8 @@ static void become_daemon(int link, pid_t door)
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
     prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (getppid() == door && real.dup2(link, LINK_FD) >= 0 && fcntl(LINK_FD, F_SETFD, 0) == 0) execv(command[0], command);
+    command[0] = (char *) daemon_program(&pages);
+    if (command[0] && getppid() == door && real.dup2(link, LINK_FD) >= 0 && fcntl(LINK_FD, F_SETFD, 0) == 0) execv(command[0], command);
     log_line("error", "could not run the daemon's program");
     _exit(1);
 }
@@ -177,6 +182,7 @@ static void obey(char *order)
         ring();
     } else if (strcmp(order, "status") == 0) keep(&pages.status, text);
     else if (strcmp(order, "metrics") == 0) keep(&pages.metrics, text);
+    else if (strcmp(order, "needs") == 0) keep(&pages.needs, text);
     else if (strcmp(order, "note") == 0) setenv("AURORA_WOKEN", text, 1);
     else if (strcmp(order, "refuse") == 0) refuse(text);
     else if (strcmp(order, "asleep") == 0) daemon_.verdict = SLEEPS;
@@ -210,7 +216,9 @@ static void daemon_ended(void)
     }
     if (daemon_.verdict != SLEEPS) {
         char reason[1024];
-        snprintf(reason, sizeof reason, "%s", daemon_.verdict == FAILS && pages.problem ? pages.problem : "its daemon dies at each start (see \"aurora logs\")");
+        if (daemon_.verdict != FAILS) keep(&pages.problem, NULL);
+        const char *known = pages.problem ? pages.problem : wake_problem(&pages);
+        snprintf(reason, sizeof reason, "%s", known ? known : "its daemon dies at each start (see \"aurora logs\")");
         refuse(reason);
     }
     fall_asleep();
@@ -242,6 +250,9 @@ static void read_signal(void)
 
 // ---- callers: the postmaster, commands, health checks ----
 
+/* A load balancer sends no client while its check fails, so after a failed start the check itself has to cause the next. */
+static void was_checked(void) { is_wanted |= pages.is_asleep && pages.problem && now_ms() - asleep_since_ms >= RETRY_MS; }
+
 static void answer_rung(int fd, struct passed *brought)
 {
     struct passed clients;
@@ -266,6 +277,7 @@ static void answer_caller(struct caller *caller)
     int fd = caller->fd;
     ssize_t n = passing_receive(fd, request, sizeof request - 1, &brought);
     request[n > 0 ? n : 0] = '\0';
+    if (is_route(request, "GET /healthz")) was_checked();
     if (!caller->is_control) pages_answer(fd, request, &pages, false);
     else if (request[0] == CALL_TAKE) {
         shut_for(peer_of(fd));
@@ -321,7 +333,12 @@ static void turn(void)
     if (entries[AT_SIGNALS].revents) read_signal();
     if (entries[AT_LINK].revents) read_orders();
     if (clients_may_pass(is_open)) ring();
-    if (daemon_.pid != 0 || is_stopping || !(clients_want_server() || is_wanted)) return;
+    if (daemon_.pid != 0 || is_stopping) return;
+    if (clients_check()) {
+        was_checked();
+        clients_answer_checks(wake_problem(&pages));
+    }
+    if (!clients_want_server() && !is_wanted) return;
     log_line("info", is_wanted ? "waking on request" : "waking for a client");
     wake();
 }
@@ -377,6 +394,7 @@ static void leave(void)
 int door_main(char **daemon_command)
 {
     command = daemon_command;
+    pages.program = command[0];
     if (!prepare()) {
         log_line("error", strerror(errno));
         return 1;

@@ -9,6 +9,7 @@
  *   open N PID, shut N PID   for this postmaster; the door answers with the line N when that has taken effect
  *   status, metrics TEXT     its pages while there is no daemon (pages.h)
  *   note TEXT                for the next daemon, as AURORA_WOKEN
+ *   needs PATHS              files without which no daemon can start, one a line: health checks fail while one is missing
  *   refuse REASON            an attempt to start has failed, and waiting clients get the reason
  *   asleep, failed REASON, end STATUS   the last one before the daemon exits. A daemon that exits without it is started again.
  */

@@ -1,7 +1,9 @@
 #define _GNU_SOURCE
 #include "pages.h"
 
+#include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +14,7 @@
 #include "clients.h"
 
 #define TEXT_MAX 4096
+#define UP_METRIC "aurora_compute_up "
 
 /* A JSON string, or null; it holds until the next call. */
 static const char *quoted(const char *text)
@@ -35,6 +38,39 @@ static const char *moment(struct timespec at)
     size_t n = strftime(json, sizeof json, "\"%FT%T", gmtime(&at.tv_sec));
     snprintf(json + n, sizeof json - n, ".%03dZ\"", (int) (at.tv_nsec / 1000000));
     return json;
+}
+
+const char *daemon_program(const struct pages *pages)
+{
+    static char path[PATH_MAX];
+    if (faccessat(AT_FDCWD, pages->program, X_OK, 0) == 0) return pages->program;
+    for (const char *next = getenv("PATH"); next && *next;) {
+        int length = strcspn(next, ":");
+        snprintf(path, sizeof path, "%.*s/%s", length, next, basename(pages->program));
+        if (path[0] == '/' && length > 0 && faccessat(AT_FDCWD, path, X_OK, 0) == 0) return path;
+        next += length + (next[length] == ':');
+    }
+    return NULL;
+}
+
+static const char *lacking(const char *path)
+{
+    static char problem[PATH_MAX + 128];
+    snprintf(problem, sizeof problem, "could not access \"%s\": %s", path, strerror(errno));
+    return problem;
+}
+
+const char *wake_problem(const struct pages *pages)
+{
+    char path[PATH_MAX];
+    if (!daemon_program(pages)) return lacking(pages->program);
+    for (const char *next = pages->needs; next && *next;) {
+        int length = strcspn(next, "\n");
+        snprintf(path, sizeof path, "%.*s", length, next);
+        if (faccessat(AT_FDCWD, path, R_OK, 0) < 0) return lacking(path);
+        next += length + (next[length] == '\n');
+    }
+    return pages->problem;
 }
 
 bool is_route(const char *request, const char *route)
@@ -70,15 +106,19 @@ void pages_answer(int fd, const char *request, const struct pages *pages, bool i
 {
     static const char error[] = "{\"error\":{\"code\":\"%s\",\"message\":\"%s\"}}";
     bool is_asleep = pages->is_asleep;
+    const char *problem = is_asleep ? wake_problem(pages) : pages->problem;
     if (is_route(request, "GET /healthz")) {
-        if (is_asleep) send_json(fd, 200, "{\"status\":\"ok\",\"reasons\":[],\"state\":\"asleep\",\"answer\":\"" ASLEEP_WORDS "\"}");
+        if (is_asleep && problem) send_json(fd, 503, "{\"status\":\"unavailable\",\"reasons\":[%s],\"state\":\"asleep\"}", quoted(problem));
+        else if (is_asleep) send_json(fd, 200, "{\"status\":\"ok\",\"reasons\":[],\"state\":\"asleep\",\"answer\":\"" ASLEEP_WORDS "\"}");
         else send_json(fd, 503, "{\"status\":\"unavailable\",\"reasons\":[\"starting\"],\"state\":\"starting\"}");
-    } else if (pages->metrics && is_route(request, "GET /metrics"))
+    } else if (pages->metrics && is_route(request, "GET /metrics")) {
+        char *up = strstr(pages->metrics, "\n" UP_METRIC);
+        if (up) up[sizeof UP_METRIC] = problem ? '0' : '1';
         send_page(fd, 200, "text/plain; version=0.0.4; charset=utf-8", pages->metrics);
-    else if (!is_control) send_json(fd, 404, error, "USAGE_NO_ROUTE", "there are /metrics and /healthz");
+    } else if (!is_control) send_json(fd, 404, error, "USAGE_NO_ROUTE", "there are /metrics and /healthz");
     else if (pages->status && is_route(request, "GET /status"))
         send_json(fd, 200, "{\"pid\":%d,\"state\":\"%s\",\"asleepSince\":%s,\"problem\":%s,%s", getpid(), is_asleep ? "asleep" : "starting",
-                  is_asleep ? moment(pages->since) : "null", quoted(pages->problem), pages->status + 1);
+                  is_asleep ? moment(pages->since) : "null", quoted(problem), pages->status + 1);
     else if (is_asleep) send_json(fd, 400, error, "COMPUTE_ASLEEP", "the compute is asleep");
     else send_json(fd, 500, error, "COMPUTE_NOT_READY", "the compute is waking, or going to sleep");
 }

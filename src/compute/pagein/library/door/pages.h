@@ -12,9 +12,17 @@ struct pages {
     char *status, *metrics;
     /* The reason why the last start failed, or NULL. */
     char *problem;
+    /* The files that a wake needs, one a line, and the program that runs the daemon. */
+    char *needs;
+    const char *program;
     bool is_asleep;
     struct timespec since;
 };
+
+/* The program by which to start a daemon: the first one's, or, when that was removed, the one of its name on the PATH. NULL: there is none. */
+const char *daemon_program(const struct pages *pages);
+/* Why a wake would fail, as far as is known, or NULL. It holds until the next call. */
+const char *wake_problem(const struct pages *pages);
 
 /* Whether the request is for this method and path, such as "GET /status". */
 bool is_route(const char *request, const char *route);

@@ -1,0 +1,112 @@
+/** The reasons to stay awake that only a session in the database can see. It is asked when the compute is idle otherwise. */
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import { printable } from '../../engine/printable.js';
+import { databaseDir } from '../../engine/wal/relation-path.js';
+import { untilStopped } from '../../net/time/waiting.js';
+import type { VolumeSessions } from '../postgres/sessions.js';
+
+const QUERY_MS = 30_000;
+/** Autovacuum visits each database once in autovacuum_naptime; the second is for workers that are all busy. */
+const NAPS_TO_WAIT = 2;
+/** A table that was vacuumed within this many naps is not waited for: vacuum may be unable to remove its rows. */
+const NAPS_SINCE_VACUUM = 10;
+
+const DATABASES = `select oid, dattablespace, datname,
+    age(datfrozenxid) > current_setting('autovacuum_freeze_max_age')::int
+      or mxid_age(datminmxid) > current_setting('autovacuum_multixact_freeze_max_age')::int as is_old,
+    extract(epoch from current_setting('autovacuum_naptime')::interval)::float8 * 1000 as nap_ms
+  from pg_database where datallowconn and datconnlimit <> -2`;
+
+/** A session's temporary schema is named after its number, and stays when the session has ended. */
+const WOULD_BE_LOST = `select coalesce(
+    (select 'session ' || pg_stat_get_backend_pid(id) || ' has temporary objects'
+      from pg_stat_get_backend_idset() id join pg_namespace n on nspname = 'pg_temp_' || id
+      where pg_stat_get_backend_dbid(id) = (select oid from pg_database where datname = current_database())
+        and exists (select from pg_depend where refclassid = 'pg_namespace'::regclass and refobjid = n.oid) limit 1),
+    (select 'unlogged ' || case relkind when 'S' then 'sequence ' else 'table ' end || oid::regclass || ' is not empty'
+      from pg_class where case when relpersistence <> 'u' then false
+        when relkind = 'S' then pg_sequence_last_value(oid) is not null
+        when relkind = 'r' then pg_relation_size(oid) > 0 end limit 1)
+  ) as reason`;
+
+/** A table's storage parameter, or else the server's setting of the same name. */
+const parameter = (name: string): string =>
+  `coalesce((options->>'autovacuum_${name}')::float8, current_setting('autovacuum_${name}')::float8)`;
+const notLately = (what: 'vacuum' | 'analyze'): string =>
+  `coalesce(pg_stat_get_last_auto${what}_time(oid), '-infinity')
+    < now() - ${NAPS_SINCE_VACUUM} * current_setting('autovacuum_naptime')::interval`;
+
+/** The thresholds of "The Autovacuum Daemon" in PostgreSQL's manual. A TOAST table without parameters has its table's. */
+const DUE = `with changed as materialized (
+    select oid, relkind, reloptions, greatest(reltuples, 0) as tuples, pg_stat_get_dead_tuples(oid) as dead,
+      pg_stat_get_ins_since_vacuum(oid) as inserted, pg_stat_get_mod_since_analyze(oid) as modified,
+      1 - least(relallfrozen, relpages)::float8 / greatest(relpages, 1) as unfrozen
+    from pg_class where relkind in ('r', 'm', 't') and relpersistence <> 't' and current_setting('autovacuum')::bool
+  ), tables as (
+    select c.*, (select jsonb_object_agg(option_name, option_value)
+      from pg_options_to_table(coalesce(c.reloptions, owner.reloptions))) as options
+    from changed c left join pg_class owner on owner.reltoastrelid = c.oid where dead + inserted + modified > 0
+  )
+  select 'autovacuum is due for ' || oid::regclass as reason from tables
+  where coalesce((options->>'autovacuum_enabled')::bool, true) and (
+    ${notLately('vacuum')} and (
+      dead > least(${parameter('vacuum_threshold')} + ${parameter('vacuum_scale_factor')} * tuples,
+        nullif(${parameter('vacuum_max_threshold')}, -1))
+      or inserted > nullif(${parameter('vacuum_insert_threshold')}, -1)
+        + ${parameter('vacuum_insert_scale_factor')} * tuples * unfrozen)
+    or ${notLately('analyze')} and relkind <> 't' and oid <> 'pg_statistic'::regclass
+      and modified > ${parameter('analyze_threshold')} + ${parameter('analyze_scale_factor')} * tuples)
+  limit 1`;
+
+interface Database {
+  oid: number;
+  dattablespace: number;
+  datname: string;
+  is_old: boolean;
+  nap_ms: number;
+}
+
+/** The looks into the databases of one primary. All throw PostgreSQL's error, COMPUTE_STOPPED. */
+export class DatabaseProbe {
+  constructor(
+    private readonly sessions: Pick<VolumeSessions, 'run'>,
+    private readonly dataDir: string,
+  ) {}
+
+  /** Names data that a sleep would destroy: temporary objects, and the contents of unlogged relations. */
+  async wouldBeLost(): Promise<string | null> {
+    return this.firstReason(await this.databases(), WOULD_BE_LOST);
+  }
+
+  /** How long autovacuum needs to come by every database. */
+  async vacuumPatienceMs(): Promise<number> {
+    return NAPS_TO_WAIT * ((await this.databases())[0]?.nap_ms ?? 0);
+  }
+
+  /** Names a table or database that autovacuum will process at its next visit. */
+  async vacuumDue(): Promise<string | null> {
+    const databases = await this.databases();
+    const old = databases.find(({ is_old }) => is_old);
+    if (old) return `database "${printable(old.datname)}" needs a vacuum to prevent wraparound`;
+    return this.firstReason(databases, DUE);
+  }
+
+  private databases(): Promise<Database[]> {
+    return this.ask<Database>(DATABASES);
+  }
+
+  /** A database gets its directory at its first use: one without has not changed since the start. */
+  private async firstReason(databases: readonly Database[], sql: string): Promise<string | null> {
+    for (const { oid, dattablespace, datname } of databases) {
+      if (!existsSync(path.join(this.dataDir, databaseDir(dattablespace, oid)))) continue;
+      const [row] = await this.ask<{ reason: string | null }>(sql, datname);
+      if (row?.reason) return printable(`${row.reason} in database "${datname}"`);
+    }
+    return null;
+  }
+
+  private async ask<Row>(sql: string, database?: string): Promise<Row[]> {
+    return (await untilStopped(this.sessions.run(sql, database), AbortSignal.timeout(QUERY_MS))) as Row[];
+  }
+}
