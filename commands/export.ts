@@ -1,6 +1,6 @@
 import path from 'node:path';
 import { Flags } from '@oclif/core';
-import { AuroraCommand } from '../src/cli/command.js';
+import { AuroraCommand, branchFlag } from '../src/cli/command.js';
 import { silentFlag } from '../src/cli/flags.js';
 import { Interrupt } from '../src/cluster/daemons/interrupt.js';
 import { shellWord } from '../src/cluster/shell-word.js';
@@ -39,6 +39,7 @@ With --for-recovery PostgreSQL does not start at once, but replays the cluster's
       env: 'AURORA_HOME',
       helpValue: 'DIR',
     }),
+    ...branchFlag,
     'as-of': Flags.string({
       description: 'a moment of the past: a time, an age or an LSN (default: now)',
       helpValue: 'MOMENT',

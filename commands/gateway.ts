@@ -1,6 +1,7 @@
+import { existsSync } from 'node:fs';
 import { Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
-import { accessByFlags, accessByFolder } from '../src/cli/gateway-access.js';
+import { accessByFlags, accessByFolder, withDirectory } from '../src/cli/gateway-access.js';
 import { secondsFlag } from '../src/cli/inspect-flags.js';
 import { silentFlag } from '../src/cli/flags.js';
 import { givenTls } from '../src/cli/new-cluster-flags.js';
@@ -11,6 +12,7 @@ import { runGateway } from '../src/gateway/run.js';
 import { GatewayNote } from '../src/gateway/note.js';
 import { superviseGateway, workerRestarts } from '../src/gateway/supervisor.js';
 import { isRestartOn } from '../src/net/restart-policy.js';
+import { FollowedBranch } from '../src/cluster/branches/follow.js';
 import { clusterLayout } from '../src/cluster/folder/layout.js';
 
 /** Beside computes and storage nodes on the same host, whose ports begin at 5432. */
@@ -101,9 +103,13 @@ It asks the storage nodes where the computes are: the nodes of a cluster's direc
     const { flags } = await this.parse(Gateway);
     if (workerRestarts() === null && isRestartOn()) {
       const warn = (line: string): void => this.note(timed(`warning: ${line}`));
-      const run = flags.join === undefined ? clusterLayout(this.requireCluster(flags.pgdata)).run : null;
-      const note = run === null ? null : new GatewayNote(run, { host: flags.listen, port: flags.port }, warn);
-      process.exitCode = await superviseGateway(['gateway', ...this.argv], note, warn);
+      const dir = flags.join === undefined ? this.requireCluster(flags.pgdata) : null;
+      const branch = dir !== null && existsSync(clusterLayout(dir).manifest) ? FollowedBranch.at(dir) : null;
+      const dirNow = (): string => branch?.current?.root ?? dir!;
+      const address = { host: flags.listen, port: flags.port };
+      const note = dir === null ? null : new GatewayNote(() => clusterLayout(dirNow()).run, address, warn);
+      const args = (): string[] => ['gateway', ...(branch ? withDirectory(this.argv, dirNow()) : this.argv)];
+      process.exitCode = await superviseGateway(args, note, warn);
       return;
     }
     const access =

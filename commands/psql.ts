@@ -102,8 +102,15 @@ export default class Psql extends AuroraCommand {
 
   async run(): Promise<void> {
     const { rawArguments } = await import('../src/psql/text/raw-arguments.js');
-    const { runPsqlOn } = await import('../src/cli/run-psql.js');
-    const status = await runPsqlOn(process.env['AURORA_HOME'], rawArguments(this.argv));
+    const { branchIn, runPsqlOn } = await import('../src/cli/run-psql.js');
+    const argv = rawArguments(this.argv);
+    const branch = await branchIn(argv);
+    let root = process.env['AURORA_HOME'];
+    if (root && branch !== undefined) {
+      const { ensureRunning } = await import('../src/cluster/branches/start.js');
+      root = await ensureRunning(root, branch, (found) => this.hintAt(found));
+    }
+    const status = await runPsqlOn(root, argv, (line) => this.forBranch(line));
     process.stdin.destroy(); // an open pipe would keep the process waiting
     if (status !== 0) this.exit(status);
   }

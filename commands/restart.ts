@@ -14,7 +14,7 @@ import { parseServerOptions } from '../src/cli/server-options.js';
 import { startCluster } from '../src/cluster/daemons/start.js';
 import { watchingStart } from '../src/cli/start-progress.js';
 import { warnOfStart } from '../src/cluster/computes/start-warning.js';
-import { runningBranches, stopCluster, type StopOptions } from '../src/cluster/daemons/stop.js';
+import { stopCluster, type StopOptions } from '../src/cluster/daemons/stop.js';
 
 export default class Restart extends AuroraCommand {
   static override summary = 'Stop a cluster and start it again.';
@@ -50,7 +50,6 @@ finished without waiting for it. --no-wait waits for the stop only, as pg_ctl's 
       interrupt.release();
     });
     try {
-      const branches = runningBranches(root);
       await this.stop({ root, mode: flags.mode, timeoutMs, wait: true, progress: say });
       const wait = flags.wait && !flags['dont-wait'];
       const options = {
@@ -64,8 +63,6 @@ finished without waiting for it. --no-wait waits for the stop only, as pg_ctl's 
         progress: say,
       };
       const started = await watchingStart(root, say, () => startCluster(options));
-      const start = { timeoutMs, wait, enough: enough.signal, settings: {}, progress: say };
-      await Promise.all(branches.map((branch) => startCluster({ root: branch, ...start })));
       interrupt.check(`The server is up on port ${started.port}.`);
       if (wait) await warnOfStart(root, (line) => this.note(line));
       say(wait ? `server started on port ${started.port}` : 'server starting');

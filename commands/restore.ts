@@ -1,7 +1,9 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../src/cli/command.js';
+import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
 import { passphrase } from '../src/cli/backup-flags.js';
 import { timeoutFlag } from '../src/cli/flags.js';
+import { MAIN } from '../src/cluster/branches/registry.js';
+import { restoreBranchInPlace } from '../src/cli/restore-branch.js';
 import { runInPlace } from '../src/cli/restore-in-place.js';
 import type { KeptState, RestoredInPlace } from '../src/cluster/restore/in-place.js';
 import { basesJson, basesText, type BasesJson } from '../src/cli/bases-text.js';
@@ -36,7 +38,7 @@ Unencrypted backups lack the files that settings name, such as keys. Encrypted b
     }),
   };
   static override flags = {
-    ...folderFlag,
+    ...clusterFlag,
     to: Flags.string({
       description: 'set the cluster back: to "10 minutes ago", "2026-02-01 10:00", an LSN, or a branch',
       helpValue: 'MOMENT|NAME',
@@ -73,6 +75,20 @@ Unencrypted backups lack the files that settings name, such as keys. Encrypted b
 
   async run(): Promise<RestoredCluster | RestoredInPlace | { kept: KeptState[] } | BasesJson> {
     const { args, flags, raw } = await this.parse(Restore);
+    if (
+      flags.branch !== undefined &&
+      (args.url !== undefined || (flags.branch !== MAIN && flags.to === undefined))
+    )
+      throw new DbError('USAGE_RESTORE', '--branch is for setting a branch back, and needs --to', {
+        hint: 'The previous states of branches are branches themselves: aurora branch list',
+      });
+    if (flags.branch !== undefined && flags.branch !== MAIN)
+      return restoreBranchInPlace(flags.branch, {
+        root: this.requireCluster(flags.pgdata),
+        to: flags.to!,
+        timeoutMs: flags.timeout * 1000,
+        say: (line) => this.log(line),
+      });
     if (args.url === undefined)
       return runInPlace({
         root: this.requireCluster(flags.pgdata),

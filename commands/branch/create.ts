@@ -1,12 +1,18 @@
 import { Flags } from '@oclif/core';
 import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
-import { branchArg, lifetimeFlag, startBranch } from '../../src/cli/branch-flags.js';
+import { branchArg, lifetimeFlag } from '../../src/cli/branch-flags.js';
 import { newPortFlag, silentFlag, suspendAfterFlag, timeoutFlag } from '../../src/cli/flags.js';
-import { createBranch } from '../../src/cluster/branches/create.js';
+import { createBranch, type CreatedBranch } from '../../src/cluster/branches/create.js';
 import { parseBranchAt } from '../../src/cluster/branches/branch-folder.js';
 import { MAIN, type Branch } from '../../src/cluster/branches/registry.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
 import { copyNotice } from '../../src/cluster/past/copy-notice.js';
+import { deleteBranch } from '../../src/cluster/branches/delete.js';
+import { startOrUndo } from '../../src/cluster/daemons/interrupt.js';
+import { defaultServer } from '../../src/cluster/default-server.js';
+import { ownSession } from '../../src/cluster/past/wire-sql.js';
+import { errorMessage, isDbError } from '../../src/engine/errors.js';
+import { SERVER_VARIABLES } from '../../src/psql/as-of.js';
 import { shellWord } from '../../src/cluster/shell-word.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 
@@ -58,11 +64,48 @@ and backups of its own: every command takes it with --branch NAME. Passwords and
       progress: (line) => this.note(line),
     });
     const notice = copyNotice(made.root, parseLsn(made.branch.lsn));
-    if (flags.compute || flags.psql) await startBranch(made.root, flags.timeout * 1000, () => undefined);
+    await this.hintAt(made.root);
+    if (flags.compute || flags.psql) await this.startOrDelete(made, flags.timeout * 1000);
     say(`branch "${name}" made of "${flags.parent}" as of ${made.branch.lsn}`);
     for (const line of await notice) this.note(line);
-    if (flags.psql) this.exit(await runPsqlOn(made.root, []));
-    say(`connect: aurora psql --branch ${shellWord(name)}, or port ${made.port}`);
+    if (flags.psql) {
+      for (const variable of SERVER_VARIABLES) delete process.env[variable];
+      this.exit(
+        await runPsqlOn(made.root, await databaseArguments(made.root), (line) => this.forBranch(line)),
+      );
+    }
+    const database =
+      process.env['PGDATABASE'] || defaultServer(made.root)!.user === 'postgres' ? '' : ' postgres';
+    say(`connect: aurora psql --branch ${shellWord(name)}${database}, or port ${made.port}`);
     return { ...made.branch, directory: made.root, port: made.port };
+  }
+
+  /** A command that fails leaves no branch, so that it can be repeated. A server that is only late continues to start. */
+  private async startOrDelete({ root, branch: { name } }: CreatedBranch, timeoutMs: number): Promise<void> {
+    try {
+      await startOrUndo({ root, timeoutMs, wait: true, settings: {} });
+    } catch (err) {
+      // A session may have started it first.
+      if (isDbError(err, 'CLUSTER_RUNNING')) return;
+      if (!isDbError(err, 'CLUSTER_TIMEOUT'))
+        await deleteBranch({ root, name, progress: (line) => this.note(line) }).catch((left: unknown) =>
+          this.note(`warning: "aurora branch delete ${name}" removes its remains: ${errorMessage(left)}`),
+        );
+      throw err;
+    }
+  }
+}
+
+/** Names the database "postgres", unless psql's own default exists: PGDATABASE, or the database of the user's name. */
+async function databaseArguments(root: string): Promise<string[]> {
+  const server = defaultServer(root)!;
+  const user = process.env['PGUSER'] || server.user;
+  if (process.env['PGDATABASE'] || user === 'postgres') return [];
+  try {
+    await (await ownSession(server, user)).close();
+    return [];
+  } catch (err) {
+    if (!isDbError(err, 'PSQL_CONNECT')) throw err;
+    return ['postgres'];
   }
 }

@@ -4,7 +4,7 @@ import { branchArg, setBack, setBackFlags } from '../../src/cli/branch-flags.js'
 export default class BranchReset extends AuroraCommand {
   static override summary = 'Reset a branch to the present state of its parent.';
   static override description =
-    'Its changes are lost, unless --preserve-under-name keeps them. The branch keeps its name and its port; its sessions are ended.';
+    'Its changes are lost, unless --preserve-under-name keeps them. The branch keeps its name, ports, replicas, idle time, history window, backups, and the settings of "aurora config set"; its sessions are ended.';
   static override examples = ['<%= config.bin %> branch reset dev -D ./aurora-data'];
   static override args = branchArg;
   static override flags = {
@@ -22,7 +22,7 @@ export default class BranchReset extends AuroraCommand {
       args.name,
       { name: '^parent', moment: null },
       flags,
-      say,
+      { progress: say, onDirectory: (root) => this.hintAt(root) },
     );
     say(`branch "${branch.name}" is as of ${branch.lsn} of its parent, "${from}"`);
   }

@@ -5,7 +5,7 @@ import { parseBranchAt } from '../../src/cluster/branches/branch-folder.js';
 
 export default class BranchRestore extends AuroraCommand {
   static override summary = 'Restore a branch to a moment of itself, its parent or another branch.';
-  static override description = `It keeps its name and its port; its sessions are ended. Its previous state is kept as a branch when it is restored to a moment of its own past, or with
+  static override description = `It keeps all that a reset keeps; its sessions are ended. Its previous state is kept as a branch when it is restored to a moment of its own past, or with
 --preserve-under-name. The main branch is set back with "aurora restore --to".`;
   static override examples = [
     '<%= config.bin %> branch restore dev "^self@10 minutes ago" -D ./aurora-data',
@@ -33,7 +33,7 @@ export default class BranchRestore extends AuroraCommand {
       args.name,
       parseBranchAt(args.source),
       flags,
-      say,
+      { progress: say, onDirectory: (root) => this.hintAt(root) },
     );
     say(`branch "${branch.name}" is as of ${branch.lsn}`);
   }

@@ -7,7 +7,7 @@ import { localTime } from '../../src/cluster/past/start.js';
 export default class BranchSetExpiration extends AuroraCommand {
   static override summary = 'Set the time at which a branch is deleted.';
   static override description =
-    'The next command that lists, makes or deletes branches after that time deletes it.';
+    'It is deleted within seconds of that time while the cluster runs, unless it is protected or other branches share its pages.';
   static override examples = [
     '<%= config.bin %> branch set-expiration dev 7d -D ./aurora-data',
     '<%= config.bin %> branch set-expiration dev never -D ./aurora-data',
@@ -15,7 +15,7 @@ export default class BranchSetExpiration extends AuroraCommand {
   static override args = {
     ...branchArg,
     time: Args.custom<Date | null>({
-      description: 'lifetime from now: 8h, 7d, 2w, or "never"',
+      description: 'lifetime from now (30m, 8h, 7d, 2w), a date, or "never"',
       required: true,
       parse: async (input) => parseLifetime(input),
     })(),

@@ -5,7 +5,7 @@ import { setSuspendAfter } from '../../src/cluster/computes/sleep.js';
 export default class ComputeSet extends AuroraCommand {
   static override summary = 'Set the idle time after which a compute sleeps.';
   static override description = `Asleep, PostgreSQL and its daemon are gone and the port stays open: the next client wakes it. The time holds at once, and for later starts.
-Replicas sleep with their primary; a replica's own time counts once it is the primary.`;
+Replicas sleep with their primary; a replica's own time counts once it is the primary. It has that of the primary on its host, until it is given another.`;
   static override examples = [
     '<%= config.bin %> compute set primary --suspend-after 5m --branch dev',
     '<%= config.bin %> compute set primary --suspend-after never',

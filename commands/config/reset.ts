@@ -1,5 +1,6 @@
 import { Args } from '@oclif/core';
 import { ConfigCommand, configFlags } from '../../src/cli/config-command.js';
+import { noteSettings } from '../../src/cluster/branches/settings.js';
 import { resetAtNextStart } from '../../src/cluster/computes/settings.js';
 
 export default class ConfigReset extends ConfigCommand {
@@ -20,13 +21,14 @@ export default class ConfigReset extends ConfigCommand {
   async run(): Promise<{ changed: string[]; restart: string[] }> {
     const { argv, flags } = await this.parse(ConfigReset);
     const names = this.words(argv);
+    const changes = names.map((name) => ({ name, value: null }));
     const stopped = await this.stoppedCluster(flags);
     if (stopped !== null) {
       await resetAtNextStart(stopped, names);
+      await noteSettings(stopped, changes);
       this.log(`the cluster is stopped: ${names.join(', ')} will be reset with its next start`);
       return { changed: names, restart: [] };
     }
-    const changes = names.map((name) => ({ name, value: null }));
     const { restart } = await this.change(flags, changes);
     return { changed: names, restart };
   }

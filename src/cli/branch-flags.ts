@@ -1,10 +1,14 @@
 /** Flags, arguments, steps and table columns that the branch commands share. */
 import { Args, Flags } from '@oclif/core';
-import { startOrUndo } from '../cluster/daemons/interrupt.js';
-import type { startCluster } from '../cluster/daemons/start.js';
+import { isDbError } from '../engine/errors.js';
+import { parseMoment } from '../engine/moment.js';
 import type { ListedBranch } from '../cluster/branches/list.js';
 import type { BranchAt } from '../cluster/branches/branch-folder.js';
-import { restoreBranch, type RestoredBranch } from '../cluster/branches/restore.js';
+import {
+  restoreBranch,
+  type RestoreBranchOptions,
+  type RestoredBranch,
+} from '../cluster/branches/restore.js';
 import { asleepText } from './compute-table.js';
 import { silentFlag, timeoutFlag } from './flags.js';
 import { localTime } from '../cluster/past/start.js';
@@ -12,6 +16,7 @@ import { shortBytes } from '../terminal/units.js';
 import type { Column } from '../terminal/table.js';
 
 const UNIT_MS: Readonly<Record<string, number>> = {
+  m: 60_000,
   min: 60_000,
   h: 3_600_000,
   d: 86_400_000,
@@ -25,19 +30,35 @@ export const branchArg = {
 
 /** When a branch ends; null: never. */
 export const lifetimeFlag = Flags.custom<Date | null>({
-  description: 'delete it after this time, e.g. 8h or 7d (default: never)',
+  description:
+    'delete it after this time or at this date, e.g. 30m, 7d or "2026-02-01 10:00" (default: never)',
   helpValue: 'TIME',
   parse: async (input) => parseLifetime(input),
 });
 
 /** Parses a lifetime into its end. oclif prints a thrown message after the name of the flag or argument. */
-export function parseLifetime(input: string): Date | null {
+export function parseLifetime(input: string, now = new Date()): Date | null {
   if (input === NEVER) return null;
-  const [, count, unit = ''] = /^(\d+(?:\.\d+)?) ?(min|h|d|w)$/.exec(input.trim()) ?? [];
-  const ms = Math.round(Number(count) * UNIT_MS[unit]!);
-  if (!(ms >= UNIT_MS['min']! && ms <= 3660 * UNIT_MS['d']!))
-    throw new Error(`invalid lifetime "${input}": use 8h, 7d, 2w or ${NEVER}`);
-  return new Date(Date.now() + ms);
+  const [, count, unit] = /^(\d+(?:\.\d+)?) ?(m|min|h|d|w)$/.exec(input.trim()) ?? [];
+  const ms =
+    unit === undefined ? timeOf(input, now) - now.getTime() : Math.round(Number(count) * UNIT_MS[unit]!);
+  if (unit === undefined && ms <= 0) throw new Error(`invalid lifetime "${input}": that time has passed`);
+  if (!(ms >= (unit === undefined ? 0 : UNIT_MS['min']!) && ms <= 3660 * UNIT_MS['d']!))
+    throw new Error(
+      `invalid lifetime "${input}": use 30m, 8h, 7d, 2w, a time such as "2026-02-01 10:00", or ${NEVER}`,
+    );
+  return new Date(now.getTime() + ms);
+}
+
+/** In milliseconds; NaN for a text that is no time. */
+function timeOf(text: string, now: Date): number {
+  try {
+    const moment = parseMoment(text, now);
+    return moment.kind === 'time' ? Number(moment.micros / 1000n) : NaN;
+  } catch (err) {
+    if (isDbError(err)) return NaN;
+    throw err;
+  }
 }
 
 /** Flags of the commands that set a branch back. */
@@ -51,27 +72,23 @@ export const setBackFlags = {
 };
 
 /** Sets a branch back, and starts its server again if it ran. */
-export async function setBack(
+export function setBack(
   root: string,
   name: string,
   source: BranchAt,
   flags: { 'preserve-under-name'?: string | undefined; timeout: number },
-  progress: (line: string) => void,
+  { progress, onDirectory }: Pick<RestoreBranchOptions, 'progress' | 'onDirectory'>,
 ): Promise<RestoredBranch> {
   const preserveAs = flags['preserve-under-name'] ?? null;
-  const restored = await restoreBranch({ root, name, source, preserveAs, progress });
-  if (restored.ran) await startBranch(restored.root, flags.timeout * 1000, () => undefined);
-  return restored;
-}
-
-/** Starts the computes of a branch. A signal undoes the start. */
-export async function startBranch(
-  root: string,
-  timeoutMs: number,
-  progress: (line: string) => void,
-): Promise<number | null> {
-  const options: Parameters<typeof startCluster>[0] = { root, timeoutMs, wait: true, settings: {}, progress };
-  return (await startOrUndo(options)).port;
+  return restoreBranch({
+    root,
+    name,
+    source,
+    preserveAs,
+    timeoutMs: flags.timeout * 1000,
+    progress,
+    onDirectory,
+  });
 }
 
 /** The parent id of a branch that was main before a restore: it was not made from another branch. */

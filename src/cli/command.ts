@@ -3,8 +3,10 @@ import { accessSync, closeSync, constants, existsSync, openSync } from 'node:fs'
 import path from 'node:path';
 import { Command, Errors, Flags, type Interfaces } from '@oclif/core';
 import { clusterDenied, clusterLayout } from '../cluster/folder/layout.js';
+import type { VolumeInfo } from '../cluster/folder/manifest.js';
 import { DbError, ERRNO_WORDS, errnoWords, errorMessage } from '../engine/errors.js';
 import { jsonText, printable } from '../engine/printable.js';
+import { withBranch, withHintFields, type HintedBranch } from './branch-hints.js';
 
 /** -D of every cluster command; AURORA_HOME stands in for it, as PGDATA does for pg_ctl. */
 export const folderFlag = {
@@ -33,6 +35,9 @@ const SIGNAL_STATUS: Readonly<Record<string, number>> = { SIGHUP: 129, SIGINT: 1
 /** Flag values by name, as the framework gives them. */
 type Values = Interfaces.OutputFlags<Interfaces.FlagInput>;
 
+/** Commands whose standard output has users' text, such as statements and settings, and no hints. */
+const PRINTS_DATA = /^(inspect:|logs$|top$|config:(get|list)$|createdb$|dropdb$)/;
+
 const PARSING = /^Parsing (--[\w-]+)\s+/;
 
 /**
@@ -42,6 +47,9 @@ const PARSING = /^Parsing (--[\w-]+)\s+/;
 export abstract class AuroraCommand extends Command {
   /** Exit status for failures without one of their own. */
   protected failureStatus = 1;
+
+  /** Null unless the command is about a branch other than main. */
+  private hinted: HintedBranch | null = null;
 
   /** The program name in messages: "aurora createdb". */
   protected get program(): string {
@@ -64,27 +72,62 @@ export abstract class AuroraCommand extends Command {
     const parsed = await super.parse(options, argv);
     const flags = parsed.flags as {
       pgdata?: string;
+      cluster?: string;
       branch?: string;
       host?: string;
       'maintenance-db'?: string;
     };
+    // Where -D names something else, such as the result of an export, --cluster names the cluster.
+    const where = 'cluster' in (this.ctor.flags ?? {}) ? 'cluster' : 'pgdata';
+    const dir = flags[where] ?? process.env['AURORA_HOME'];
     if (flags.branch !== undefined) {
-      const { assertNoServer, SERVER_VARIABLES } = await import('../psql/as-of.js');
+      const { assertNoServer } = await import('../psql/as-of.js');
       assertNoServer('--branch', { host: flags.host, dbname: flags['maintenance-db'] });
-      // A command for a branch must not reach the server that the shell's environment names.
-      for (const name of SERVER_VARIABLES) delete process.env[name];
-      const { homeOf, rootOfBranch } = await import('../cluster/branches/branch-folder.js');
-      const { followBranches } = await import('../cluster/branches/hosts.js');
-      const home = this.requireCluster(flags.pgdata ?? process.env['AURORA_HOME']);
-      await followBranches(homeOf(home));
-      flags.pgdata = rootOfBranch(home, flags.branch);
-    } else if (flags.pgdata !== undefined && (await hasHosts(flags.pgdata)))
+      if (dir || where === 'pgdata') flags[where] = await this.enterBranch(dir, flags.branch);
+    } else if (
+      dir !== undefined &&
+      path.basename(path.dirname(path.resolve(dir))) === 'branches' &&
+      (await volumeIn(dir))?.isBranch
+    )
+      await this.hintAt(dir);
+    else if (flags.pgdata !== undefined && (await volumeIn(flags.pgdata))?.network)
       await (await import('../cluster/branches/hosts.js')).followMain(flags.pgdata);
     return parsed;
   }
 
+  /** Gives the directory of the branch that --branch names. Throws USAGE_NO_CLUSTER, BRANCH_UNKNOWN, BRANCH_UNFINISHED. */
+  protected async enterBranch(dir: string | undefined, name: string): Promise<string> {
+    const { SERVER_VARIABLES } = await import('../psql/as-of.js');
+    // A command for a branch must not reach the server that the shell's environment names.
+    for (const variable of SERVER_VARIABLES) delete process.env[variable];
+    const { homeOf, rootOfBranch } = await import('../cluster/branches/branch-folder.js');
+    const { followBranches } = await import('../cluster/branches/hosts.js');
+    const home = this.requireCluster(dir);
+    await followBranches(homeOf(home));
+    const root = rootOfBranch(home, name);
+    await this.hintAt(root);
+    return root;
+  }
+
+  /** From now on, hints name the branch of this directory. */
+  protected async hintAt(dir: string): Promise<void> {
+    const { homeOf, nameOfRoot } = await import('../cluster/branches/branch-folder.js');
+    const [root, home] = [path.resolve(dir), homeOf(dir)];
+    this.hinted = root === home ? null : { name: nameOfRoot(root), root, home };
+  }
+
+  /** Adds --branch to the commands in a text, if this command is about a branch. */
+  protected forBranch(text: string): string {
+    return this.hinted ? withBranch(text, this.hinted, this.config.commands) : text;
+  }
+
+  override log(message = '', ...args: unknown[]): void {
+    super.log(PRINTS_DATA.test(this.id ?? '') ? message : this.forBranch(message), ...args);
+  }
+
   protected override logJson(json: unknown): void {
-    process.stdout.write(`${jsonText(json, 2)}\n`);
+    const report = this.hinted ? withHintFields(json, (text) => this.forBranch(text)) : json;
+    process.stdout.write(`${jsonText(report, 2)}\n`);
   }
 
   protected requireCluster(dir: string | undefined): string {
@@ -113,7 +156,7 @@ export abstract class AuroraCommand extends Command {
 
   /** Writes a line to standard error, so that standard output has only the result that scripts read. */
   protected note(line: string): void {
-    process.stderr.write(`${line}\n`);
+    process.stderr.write(`${this.forBranch(line)}\n`);
   }
 
   protected override async catch(
@@ -124,7 +167,7 @@ export abstract class AuroraCommand extends Command {
     if (process.env['DEBUG']) process.stderr.write(`${err.stack ?? errorMessage(err)}\n`);
     // A flag's own parser may throw anything; the framework then puts the flag in front of the message.
     const usage = PARSING.test(err.message) || (!(err instanceof DbError) && err.oclif !== undefined);
-    const message = usage ? usageMessage(err) : failureMessage(err);
+    const message = usage ? usageMessage(err) : this.forBranch(failureMessage(err));
     if (this.jsonEnabled()) {
       process.stdout.write(
         `${JSON.stringify({ error: { code: err instanceof DbError ? err.code : usage ? 'USAGE' : 'INTERNAL', message } })}\n`,
@@ -134,7 +177,7 @@ export abstract class AuroraCommand extends Command {
     const say = (what: string, text: string): void =>
       void process.stderr.write(`${this.program}: ${what}: ${printable(text, '\n\t')}\n`);
     say('error', message);
-    if (err instanceof DbError && err.hint) say('hint', err.hint);
+    if (err instanceof DbError && err.hint) say('hint', this.forBranch(err.hint));
     if (usage) say('hint', `Try "${this.program} --help" for more information.`);
     const signal =
       err instanceof DbError && err.code === 'INTERRUPTED' ? /SIG\w+/.exec(message)?.[0] : undefined;
@@ -178,14 +221,14 @@ function assertOurs(dir: string): string {
   return dir;
 }
 
-/** False for a folder that is not a readable cluster: the command itself reports that, with its own exit status. */
-async function hasHosts(dir: string): Promise<boolean> {
-  if (!existsSync(clusterLayout(dir).manifest)) return false;
+/** Null for a folder that is not a readable cluster: the command itself reports that, with its own exit status. */
+async function volumeIn(dir: string): Promise<VolumeInfo | null> {
+  if (!existsSync(clusterLayout(dir).manifest)) return null;
   const { Cluster } = await import('../cluster/folder/cluster.js');
   try {
-    return Cluster.use(dir, ({ manifest }) => manifest.volume.network !== undefined);
+    return Cluster.use(dir, ({ manifest }) => manifest.volume);
   } catch {
-    return false;
+    return null;
   }
 }
 

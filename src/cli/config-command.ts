@@ -9,6 +9,7 @@ import { isDbError } from '../engine/errors.js';
 import { resolveConnection } from '../psql/connection/options.js';
 import { clientFlags, connectWith } from './client-flags.js';
 import { AuroraCommand, clusterFlag } from './command.js';
+import { noteSettings } from '../cluster/branches/settings.js';
 import { defaultServer } from '../cluster/default-server.js';
 import {
   assertPrimary,
@@ -77,6 +78,7 @@ export abstract class ConfigCommand extends AuroraCommand {
       if (!isLibraryMissing(err)) throw err;
       return changed(WITHOUT_LIBRARIES);
     });
+    if (root !== null) await noteSettings(root, changes);
     if (root !== null) await reloadReplicas(root, lsn, (line) => this.note(line));
     if (unchecked.length > 0)
       this.note(`note: no loaded library defines ${unchecked.join(', ')}: set without a check`);

@@ -1,12 +1,13 @@
 /** A gateway's access to a volume (id, secret, TLS, nodes): from a cluster's folder, a storage node's, or flags. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
+import { FollowedBranch } from '../cluster/branches/follow.js';
 import { Cluster } from '../cluster/folder/cluster.js';
 import { clusterLayout } from '../cluster/folder/layout.js';
 import { isLoneNode, readLoneNode } from '../cluster/hosts/members/standalone-node.js';
 import { toolAccess } from '../cluster/tls/access.js';
 import { doorSocketPath } from '../compute/dirs.js';
-import { DbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../engine/errors.js';
 import type { VolumeAccess } from '../gateway/nodes.js';
 import { loadSecret } from '../net/secret.js';
 import { isLoopback, TlsCredentials, type TlsFiles } from '../net/tls.js';
@@ -36,21 +37,42 @@ export function accessByFolder(dir: string): VolumeAccess {
   return Cluster.use(dir, ({ manifest }) => {
     const { volumeId, secret, tls } = toolAccess(layout, manifest.volume);
     const ownHost = manifest.storageNodes.find((node) => node.dir !== '')?.host;
-    const { socketDir, network } = manifest.volume;
-    const host = network?.advertise ?? '127.0.0.1';
-    const primary = manifest.computes.find(({ role }) => role === 'primary');
+    const branch = FollowedBranch.at(dir);
     return {
       volumeId,
       secret,
       tls,
       ownHost,
-      sleeper: () =>
-        primary && existsSync(doorSocketPath(socketDir, primary.name))
-          ? { name: primary.name, host, port: primary.port }
-          : null,
+      sleeper: () => sleeperOf(branch?.current?.root ?? dir),
+      ...(branch && { branchVolume: (isUrgent: boolean) => branch.volumeId(isUrgent) }),
       nodes: manifest.storageNodes.map(({ host, port }) => ({ host, port })),
     };
   });
+}
+
+/** Finds the primary of a directory, if it has a door. */
+function sleeperOf(dir: string): { name: string; host: string; port: number } | null {
+  try {
+    return Cluster.use(dir, ({ manifest: { volume, computes } }) => {
+      const primary = computes.find(({ role }) => role === 'primary');
+      if (!primary || !existsSync(doorSocketPath(volume.socketDir, primary.name))) return null;
+      return { name: primary.name, host: volume.network?.advertise ?? '127.0.0.1', port: primary.port };
+    });
+  } catch (err) {
+    if (isDbError(err, 'CLUSTER_MISSING')) return null; // the branch was deleted
+    throw err;
+  }
+}
+
+/** Replaces -D and --branch in a gateway's arguments by the directory that its branch has now. */
+export function withDirectory(argv: readonly string[], dir: string): string[] {
+  const takesNext = (word = ''): boolean => /^(-D|--pgdata|--dir|--branch)$/.test(word);
+  const isJoined = (word: string): boolean => /^(-D|--(pgdata|dir|branch)=)/.test(word);
+  return [
+    ...argv.filter((word, i) => !takesNext(word) && !takesNext(argv[i - 1]) && !isJoined(word)),
+    '-D',
+    dir,
+  ];
 }
 
 /** Throws USAGE_JOIN, USAGE_ADDRESS, USAGE_SECRET, USAGE_TLS. */

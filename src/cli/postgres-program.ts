@@ -4,22 +4,24 @@ import { once } from 'node:events';
 import os from 'node:os';
 import path from 'node:path';
 import { defaultServer } from '../cluster/default-server.js';
-import { Cluster } from '../cluster/folder/cluster.js';
-import { findPostgres } from '../compute/postgres/install.js';
-import { installAdvice, installedPostgres, isProgram } from '../compute/postgres/machine.js';
-import { lastInstall } from '../compute/term/tried-postgres.js';
+import { findProgram } from '../cluster/client-program.js';
+import { installedPostgres } from '../compute/postgres/machine.js';
 import { DbError } from '../engine/errors.js';
-import { AuroraCommand } from './command.js';
+import { AuroraCommand, branchFlag } from './command.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 /** An argument that names a server: -h, a URI with a host, or a connection string with one. */
 const NAMES_SERVER =
   /^(-h|--host(=|$))|^(-d|--[\w-]+=)?(postgres(ql)?:\/\/([^@/]*@)?[^@/?]+([/?]|$)|(.*[\s?&])?(host|hostaddr|service)\s*=)/;
 
+const NAMES_PORT = /^(-p\d*$|--port(=|$))/;
+
 export abstract class PostgresProgram extends AuroraCommand {
   static override description =
-    'Runs the program of this name that lies beside the server, with all arguments as they are (--help too), and ends as it ends. Without -h, and without PGHOST, it connects to the cluster of AURORA_HOME, as its superuser. -D does not name the cluster here: it means what it means to the program.';
+    'Runs the program of this name that lies beside the server, with all arguments but --branch as they are (--help too), and ends as it ends. Without -h, and without PGHOST, it connects to the cluster of AURORA_HOME, as its superuser. -D does not name the cluster here: it means what it means to the program.';
   static override strict = false;
+  /** For the help and for completion: run() reads the command line itself. */
+  static override flags = { ...branchFlag };
 
   /** Also -V is the program's. */
   protected override async init(): Promise<void> {}
@@ -31,8 +33,9 @@ export abstract class PostgresProgram extends AuroraCommand {
 
   async run(): Promise<void> {
     const name = this.id!;
-    const args = this.argv.slice(1); // behind the "--" of run-command.ts
-    const home = process.env['AURORA_HOME'];
+    const { branch, args } = branchApart(this.argv.slice(1)); // behind the "--" of run-command.ts
+    let home = process.env['AURORA_HOME'];
+    if (branch !== undefined && this.connects(args)) home = await this.runningBranch(home, branch, args);
     const isNamed =
       ['PGHOST', 'PGHOSTADDR', 'PGSERVICE'].some((variable) => process.env[variable]) ||
       args.some((word) => NAMES_SERVER.test(word));
@@ -48,6 +51,24 @@ export abstract class PostgresProgram extends AuroraCommand {
     await runToItsEnd(program, args, env);
   }
 
+  /** Gives the branch's directory, and starts its server as psql does. Throws USAGE_CONNECTION, and as ensureRunning. */
+  private async runningBranch(
+    home: string | undefined,
+    branch: string,
+    args: readonly string[],
+  ): Promise<string> {
+    if (args.some((word) => NAMES_SERVER.test(word) || NAMES_PORT.test(word)))
+      throw new DbError(
+        'USAGE_CONNECTION',
+        '--branch shows the cluster of AURORA_HOME: name no other server',
+        {
+          reaction: 'usage',
+        },
+      );
+    const root = await this.enterBranch(this.clusterOf(home, this.id!), branch);
+    return (await import('../cluster/branches/start.js')).ensureRunning(root, branch);
+  }
+
   /** Without a cluster the program would work on libpq's default server, which is another one. Throws USAGE_NO_CLUSTER. */
   private clusterOf(home: string | undefined, name: string): string {
     if (home) return this.requireCluster(home);
@@ -59,23 +80,20 @@ export abstract class PostgresProgram extends AuroraCommand {
   }
 }
 
-/** Finds the program beside the cluster's server, or any PostgreSQL 18. Throws CLUSTER_NO_PROGRAM, and as findPostgres. */
-async function findProgram(name: string, home: string | undefined): Promise<string> {
-  const volume = home === undefined ? null : Cluster.use(home, ({ manifest }) => manifest.volume);
-  const { bindir } =
-    (volume && lastInstall(volume)) ??
-    (await findPostgres({
-      bindir: volume?.pgBindir ?? undefined,
-      user: volume?.runAs ?? undefined,
-      progress: (line) => void process.stderr.write(`${line}\n`),
-    }));
-  if (isProgram(path.join(bindir, name))) return path.join(bindir, name);
-  // The npm package of earlier releases had only the server.
-  const other = installedPostgres();
-  if (other !== null && isProgram(path.join(other, name))) return path.join(other, name);
-  throw new DbError('CLUSTER_NO_PROGRAM', `the PostgreSQL in ${bindir} has no ${name}`, {
-    hint: `Install one with its client programs. ${installAdvice({ postgres: true })}`,
-  });
+/** Takes --branch out of a program's arguments. Throws USAGE_OPTION. */
+function branchApart(words: readonly string[]): { branch: string | undefined; args: string[] } {
+  const args: string[] = [];
+  let branch: string | undefined;
+  for (let i = 0; i < words.length; i++) {
+    const word = words[i]!;
+    if (word === '--') return { branch, args: [...args, ...words.slice(i)] };
+    if (!/^--branch(=|$)/.test(word)) args.push(word);
+    else {
+      branch = word === '--branch' ? words[++i] : word.slice('--branch='.length);
+      if (!branch) throw new DbError('USAGE_OPTION', 'option "--branch" requires an argument');
+    }
+  }
+  return { branch, args };
 }
 
 /** Passes signals on to the program, and takes its exit status or the signal that ended it. */

@@ -1,9 +1,16 @@
 /** Runs psql against the cluster of a folder. Modules are loaded on demand, so that a session starts at once. */
 
-/** `home`: the cluster to use when no server is named; empty: none. Gives psql's exit status. */
-export async function runPsqlOn(home: string | undefined, argv: string[]): Promise<number> {
-  // Abbreviated, too, as psql takes its options.
-  const root = home && argv.some((text) => text.startsWith('--b')) ? await rootOf(home, argv) : home;
+import { withHintFields } from './branch-hints.js';
+
+/**
+ * `root`: the cluster or branch to use when no server is named; empty: none. `forBranch`: rewrites hints. Gives psql's
+ * exit status.
+ */
+export async function runPsqlOn(
+  root: string | undefined,
+  argv: string[],
+  forBranch: (text: string) => string,
+): Promise<number> {
   const past =
     root && argv.some((text) => text.startsWith('--a'))
       ? await (await import('../cluster/past/start.js')).pastStarter(root, argv)
@@ -12,16 +19,16 @@ export async function runPsqlOn(home: string | undefined, argv: string[]): Promi
   const { processIo } = await import('../psql/io.js');
   if (!root) return runPsql(argv, processIo(), () => null);
   const { defaultServer } = await import('../cluster/default-server.js');
-  const cluster = async () => (await import('../cluster/status/status.js')).clusterStatus(root);
+  const cluster = async () =>
+    withHintFields(await (await import('../cluster/status/status.js')).clusterStatus(root), forBranch);
   return runPsql(argv, processIo(), () => defaultServer(root), cluster, past);
 }
 
-/** Finds the folder of the branch that --branch names, and starts its server if needed. */
-async function rootOf(home: string, argv: string[]): Promise<string> {
+/** Gives the value of --branch in psql's arguments. */
+export async function branchIn(argv: string[]): Promise<string | undefined> {
+  // Abbreviated, too, as psql takes its options.
+  if (!argv.some((text) => text.startsWith('--b'))) return undefined;
   const { parseCommandLine } = await import('../psql/options.js');
   const parsed = parseCommandLine(argv);
-  const branch = 'options' in parsed && parsed.options.findLast(([name]) => name === 'branch')?.[1];
-  if (!branch) return home;
-  const { ensureRunning } = await import('../cluster/branches/start.js');
-  return ensureRunning(home, branch);
+  return ('options' in parsed && parsed.options.findLast(([name]) => name === 'branch')?.[1]) || undefined;
 }

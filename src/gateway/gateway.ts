@@ -87,12 +87,18 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   /** The last time that a read quorum of storage nodes answered, and whether its absence was reported. */
   private answeredMs = performance.now();
   private isBlind = false;
+  private lookupProblem = '';
 
   private constructor(private readonly options: GatewayOptions) {
     super();
     setMaxListeners(0, this, this.stopping.signal); // each client that waits listens
     this.nodes = new StorageNodes(options.access);
-    this.nodes.on('news', () => this.reroute());
+    this.nodes.on('news', () => {
+      this.reroute();
+      this.nodes
+        .followBranch(this.clients.size > this.sessions.size)
+        .catch((err: unknown) => this.reportLookup(errorMessage(err)));
+    });
   }
 
   /** Returns when it listens; the storage nodes may still be unknown. Throws CLUSTER_PORT_IN_USE, GATEWAY_LISTEN. */
@@ -168,6 +174,11 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     await once(this, event, { signal }).catch((err: unknown) => {
       if (!signal.aborted) throw err;
     });
+  }
+
+  private reportLookup(problem: string): void {
+    if (problem !== this.lookupProblem) this.options.say(`could not look up the branch: ${problem}`);
+    this.lookupProblem = problem;
   }
 
   /** Reports when too few storage nodes answer for routing, and when enough do again. */

@@ -15,6 +15,8 @@ const ASK_MS = 250;
 const ANSWER_MS = 1000;
 /** Every so often, counted in polls, a node is also asked for the volume's members. */
 const MEMBERS_EVERY = 8;
+/** Pause between two lookups of a branch's volume. */
+const BRANCH_MS = 1000;
 
 /** Addresses and credentials of a volume. */
 export interface VolumeAccess {
@@ -27,6 +29,8 @@ export interface VolumeAccess {
   readonly ownHost?: string | undefined;
   /** Finds a primary of this host that may be asleep: nodes forget it when they restart, or close an idle branch. */
   readonly sleeper?: (() => (Endpoint & { readonly name: string }) | null) | undefined;
+  /** Finds the present volume of a branch, which a reset or restore changes. `isUrgent`: clients wait. Null: not known. */
+  readonly branchVolume?: ((isUrgent: boolean) => Promise<string | null>) | undefined;
 }
 
 interface Answer {
@@ -66,6 +70,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
   /** Whether a node has ever named that volume as main. The gateway of any other branch stays with its branch. */
   private isMain = false;
   private timer: NodeJS.Timeout | null = null;
+  private branchLookupMs = -Infinity;
 
   constructor(private readonly access: VolumeAccess) {
     super();
@@ -80,8 +85,22 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     }, ASK_MS);
   }
 
+  /** Connects to the new volume of a branch that was reset or restored. Does nothing if it was called just now. */
+  async followBranch(isUrgent: boolean): Promise<void> {
+    const { branchVolume } = this.access;
+    if (!branchVolume || this.isMain || performance.now() - this.branchLookupMs < BRANCH_MS) return;
+    this.branchLookupMs = Infinity;
+    try {
+      const volumeId = await branchVolume(isUrgent);
+      if (this.timer && volumeId !== null && volumeId !== this.main.volumeId) this.changeVolume(volumeId);
+    } finally {
+      this.branchLookupMs = performance.now();
+    }
+  }
+
   async close(): Promise<void> {
     if (this.timer) clearInterval(this.timer);
+    this.timer = null;
     await Promise.all([...this.keepers.values()].map((keeper) => keeper.close()));
   }
 
@@ -135,10 +154,13 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     this.isMain ||= reported.volumeId === this.main.volumeId;
     this.main.report(nodeId, reported);
     const next = this.main.successor(this.readQuorum);
-    if (!this.isMain || !next) return;
+    if (this.isMain && next) this.changeVolume(next.volumeId);
+  }
+
+  private changeVolume(volumeId: string): void {
     const nodes = this.configuration?.members ?? this.access.nodes;
     this.follow([]);
-    this.main = new MainFollower(next.volumeId, 'any');
+    this.main = new MainFollower(volumeId, 'any');
     this.configuration = null;
     for (const known of [this.answers, this.clients]) known.clear();
     this.follow(nodes);

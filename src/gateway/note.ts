@@ -16,14 +16,16 @@ export interface GatewayReport {
 }
 
 export class GatewayNote {
-  private readonly file: string;
-
   constructor(
-    runDir: string,
+    /** A reset gives a branch another one. */
+    private readonly runDir: () => string,
     private readonly address: Pick<GatewayReport, 'host' | 'port'>,
     private readonly warn: (line: string) => void,
-  ) {
-    this.file = path.join(runDir, `gateway-${encodeURIComponent(address.host)}-${address.port}.json`);
+  ) {}
+
+  private get file(): string {
+    const { host, port } = this.address;
+    return path.join(this.runDir(), `gateway-${encodeURIComponent(host)}-${port}.json`);
   }
 
   /** Continues the count of a supervisor that was killed, and so left its note. */
@@ -49,10 +51,18 @@ export class GatewayNote {
 
 /** Lists the gateways that run with this folder. */
 export function runningGateways(runDir: string): GatewayReport[] {
-  return (existsSync(runDir) ? readdirSync(runDir) : [])
-    .filter((name) => /^gateway-.*\.json$/.test(name))
+  return notesIn(runDir)
     .flatMap((name) => read(path.join(runDir, name)) ?? [])
     .filter(({ pid }) => runsWith(pid, (word) => word === 'gateway'));
+}
+
+/** Moves all notes to the new directory of a branch. */
+export function moveGatewayNotes(from: string, to: string): void {
+  for (const name of notesIn(from)) renameSync(path.join(from, name), path.join(to, name));
+}
+
+function notesIn(runDir: string): string[] {
+  return (existsSync(runDir) ? readdirSync(runDir) : []).filter((name) => /^gateway-.*\.json$/.test(name));
 }
 
 function read(file: string): GatewayReport | null {

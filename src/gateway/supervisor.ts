@@ -29,7 +29,7 @@ export function workerRestarts(): Restarts | null {
 
 /** Runs workers until one ends on purpose, and gives the exit status. `note`: null without a cluster's folder. */
 export async function superviseGateway(
-  args: readonly string[],
+  args: () => readonly string[],
   note: GatewayNote | null,
   warn: (line: string) => void,
 ): Promise<number> {
@@ -48,7 +48,7 @@ export async function superviseGateway(
     for (let deaths = 1; !stop.signal.aborted; deaths++) {
       const begun = performance.now();
       const env = { ...process.env, [WORKER_VARIABLE]: JSON.stringify(restarts) };
-      worker = fork(process.argv[1]!, args, { env });
+      worker = fork(process.argv[1]!, args(), { env });
       worker.on('message', (message: WorkerMessage) => {
         state = message;
         if (message === 'listening') note?.write(worker!.pid!, restarts);

@@ -22,6 +22,7 @@ import { loadStorageConfig } from './config.js';
 import { StorageNode } from './node/node.js';
 import { isRestartOn } from '../net/restart-policy.js';
 import { IDENTITY_FILE } from './identity.js';
+import { ExpiryAlarm } from './node/expiry-alarm.js';
 import { countStart } from './node/restart-count.js';
 import { deathsBefore, Successor, takeOver } from './node/successor.js';
 
@@ -75,8 +76,9 @@ export async function run(args: readonly string[]): Promise<number> {
     });
     return code.startsWith('USAGE_') ? 2 : 1;
   }
+  const alarm = pidFile === undefined ? null : new ExpiryAlarm(path.dirname(pidFile), logger);
   try {
-    logger.info(`stopping on ${await Promise.race([signal, node.failure])}`);
+    logger.info(`stopping on ${await Promise.race([signal, node.failure]).finally(() => alarm?.stop())}`);
     await successor?.dismiss();
     await node.stop();
     return 0;

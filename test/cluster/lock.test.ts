@@ -74,12 +74,18 @@ describe("the locks of a cluster's folder", () => {
     assert.deepEqual(log, ['first begins']);
   });
 
-  it('make a change of members wait neither for a start nor for another change', async () => {
+  it('make changes wait for each other, for a limited time', async () => {
+    const steps: string[] = [];
+    let second: Promise<unknown> | undefined;
     await whileChanging(layout, async () => {
+      second = whileChanging(layout, () => Promise.resolve(steps.push('second')));
       await assert.rejects(
-        whileChanging(layout, () => Promise.resolve()),
+        whileChanging(layout, () => Promise.resolve(steps.push('impatient')), 60),
         (err) => isDbError(err, 'CLUSTER_BUSY'),
       );
+      steps.push('first');
     });
+    await second;
+    assert.deepEqual(steps, ['first', 'second']);
   });
 });

@@ -13,12 +13,13 @@ import { parseMoment, type Moment } from '../../engine/moment.js';
 import type { Configuration } from '../../engine/quorum/index.js';
 import { stopCluster } from '../daemons/stop.js';
 import { Cluster } from '../folder/cluster.js';
+import { unassignedPort } from '../folder/cluster-ports.js';
 import { makeComputeFolders } from '../folder/compute-folders.js';
 import { branchFolder, clusterLayout, homeOfBranch, type ClusterLayout } from '../folder/layout.js';
 import { Manifest, type VolumeInfo } from '../folder/manifest.js';
+import { unlinkSockets } from '../folder/socket-links.js';
 import type { VolumeRecord } from '../folder/volume-record.js';
 import { nameOfHost } from '../network.js';
-import { freePort } from '../ports.js';
 import { BranchRegistry, MAIN } from './registry.js';
 
 const STOP_MS = 30_000;
@@ -79,7 +80,7 @@ export async function makeFolder(
   await copyFirstReads(volume.socketDir, folders.sockets);
   const { generation, members, writeQuorum, readQuorum } = configuration;
   const { systemId, superuser, cacheBytes } = volume;
-  const taken = port ?? (await freePort());
+  const taken = port ?? (await unassignedPort(home));
   Manifest.create(
     layout,
     {
@@ -124,8 +125,10 @@ async function linkToHome(layout: ClusterLayout, home: string): Promise<void> {
 /** Removes a branch's folder. No daemon may run in it. */
 export async function removeFolder(root: string): Promise<void> {
   if (existsSync(clusterLayout(root).manifest)) {
+    const socketDir = Cluster.use(root, ({ manifest }) => manifest.volume.socketDir);
+    unlinkSockets(clusterLayout(root), socketDir);
     // A private folder where the branch's path is too long for sockets.
-    const sockets = Cluster.use(root, ({ manifest }) => path.dirname(manifest.volume.socketDir));
+    const sockets = path.dirname(socketDir);
     if (sockets !== clusterLayout(root).root) await fs.rm(sockets, { recursive: true, force: true });
   }
   await fs.rm(root, { recursive: true, force: true });

@@ -9,10 +9,12 @@ import type { Moment } from '../../engine/moment.js';
 import { BRANCH_FEATURE, lacking } from '../../net/features.js';
 import { spareVolume } from '../daemons/spare.js';
 import { Cluster } from '../folder/cluster.js';
+import { assertUnassigned } from '../folder/cluster-ports.js';
 import { whileChanging } from '../folder/lock.js';
+import { assertPortFree } from '../ports.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
 import { homeOf, makeFolder, originOf, rootOfBranch, type BranchAt } from './branch-folder.js';
-import { discardBranch } from './delete.js';
+import { discardBranch, removeExpired } from './delete.js';
 import { inHistory } from './former.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, type Branch } from './registry.js';
@@ -51,7 +53,16 @@ export interface CreatedBranch {
 export async function createBranch(options: CreateBranchOptions): Promise<CreatedBranch> {
   const home = homeOf(options.root);
   await followBranches(home);
-  return Cluster.use(home, ({ layout }) => whileChanging(layout, () => makeBranch(home, options)));
+  return Cluster.use(home, ({ layout }) =>
+    whileChanging(layout, async () => {
+      const { name, port, isAwaited } = options;
+      await removeExpired(home, options.progress);
+      BranchRegistry.use(home, (registry) => registry.assertFree(name));
+      if (port !== undefined) assertUnassigned(home, port);
+      if (port !== undefined && isAwaited) await assertPortFree(port, 'Choose another one with -p.');
+      return makeBranch(home, options);
+    }),
+  );
 }
 
 /** As createBranch, for a caller that holds the lock of changes. */

@@ -6,7 +6,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import { StorageLinks } from '../../compute/nodes/links.js';
 import { beginEpoch, type BegunEpoch } from '../../compute/primary/epoch.js';
 import { writeOn } from '../../compute/primary/write-on.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { databaseDrop } from '../../engine/pages/effects/clusterwide.js';
 import type { DataDirManifest } from '../../engine/pages/types.js';
 import { Rmgr } from '../../engine/wal/types.js';
@@ -15,7 +15,7 @@ import { loadSecret } from '../../net/secret.js';
 import { TlsCredentials } from '../../net/tls.js';
 import { Cluster } from '../folder/cluster.js';
 import { clusterLayout } from '../folder/layout.js';
-import { whileChanging } from '../folder/lock.js';
+import { whileChanging, whileNaming } from '../folder/lock.js';
 import { whileAwake } from '../computes/sleep.js';
 import { computePid } from '../folder/running.js';
 import { configureHistory } from '../hosts/members/history-window.js';
@@ -23,10 +23,13 @@ import { assertHere, withComputes } from '../status/all-computes.js';
 import { withNodes, type NodeClients } from '../status/node-clients.js';
 import { memberTls } from '../tls/access.js';
 import { homeOf, removeFolder, stopComputes } from './branch-folder.js';
+import { expiring, noteNextExpiry } from './expiry.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, MAIN, type Branch } from './registry.js';
 
 const DROP_MS = 30_000;
+/** A list is not worth a long wait for another command. */
+const EXPIRY_WAIT_MS = 10_000;
 
 export interface DeleteBranchOptions {
   readonly root: string;
@@ -39,7 +42,7 @@ export interface DeleteBranchOptions {
  * restore has kept is deleted even while others share its pages, as main does. Throws BRANCH_UNKNOWN,
  * BRANCH_PROTECTED, BRANCH_HAS_CHILDREN, CLUSTER_BUSY, INSPECT_NO_NODE.
  */
-export async function deleteBranch({ root, name }: DeleteBranchOptions): Promise<Branch> {
+export async function deleteBranch({ root, name, progress }: DeleteBranchOptions): Promise<Branch> {
   const home = homeOf(root);
   await followBranches(home);
   return Cluster.use(home, ({ layout }) =>
@@ -53,9 +56,42 @@ export async function deleteBranch({ root, name }: DeleteBranchOptions): Promise
       });
       await assertUnused(BranchRegistry.use(home, (registry) => registry.folder(branch)));
       await (isShared ? emptyBranch(home, branch) : removeBranch(home, branch));
+      await removeExpired(home, progress);
       return branch;
     }),
   );
+}
+
+/** Deletes the branches that have expired. A failure is a warning. */
+export async function deleteExpired(home: string, warn: (line: string) => void): Promise<void> {
+  const layout = clusterLayout(home);
+  try {
+    if (expired(home).length > 0)
+      await whileChanging(layout, () => removeExpired(home, warn), EXPIRY_WAIT_MS);
+    // Older releases keep no note.
+    await whileNaming(layout, async () => noteNextExpiry(home));
+  } catch (err) {
+    warn(`warning: expired branches are not deleted: ${errorMessage(err)}`);
+  }
+}
+
+/** As deleteExpired, for a caller that holds the lock of changes. */
+export async function removeExpired(home: string, warn: (line: string) => void): Promise<void> {
+  const tried = new Set<string>();
+  for (;;) {
+    // The deletion of one may free its parent.
+    const branch = expired(home).find(({ volumeId }) => !tried.has(volumeId));
+    if (!branch) return;
+    tried.add(branch.volumeId);
+    await removeBranch(home, branch).catch((err: unknown) =>
+      warn(`warning: expired branch "${branch.name}" is not deleted: ${errorMessage(err)}`),
+    );
+  }
+}
+
+function expired(home: string): Branch[] {
+  const now = new Date().toISOString();
+  return BranchRegistry.use(home, expiring).filter(({ expiresAt }) => expiresAt <= now);
 }
 
 /** Throws CLUSTER_ELSEWHERE when another host has a compute of it that runs or sleeps. */
@@ -149,8 +185,12 @@ async function change(root: string, name: string, wanted: Partial<Branch>): Prom
     });
   const home = homeOf(root);
   await followBranches(home);
-  await changeBranches(home, (registry) =>
-    registry.change([{ volumeId: registry.get(name).volumeId, ...wanted }]),
+  await Cluster.use(home, ({ layout }) =>
+    whileChanging(layout, () =>
+      changeBranches(home, (registry) =>
+        registry.change([{ volumeId: registry.get(name).volumeId, ...wanted }]),
+      ),
+    ),
   );
 }
 

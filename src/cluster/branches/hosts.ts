@@ -9,10 +9,14 @@ import { MainFollower } from '../../net/main-follower.js';
 import { checkBranchId } from '../../storage/branch-row.js';
 import { changeDocument, readDocument, type DocumentAccess } from '../hosts/document.js';
 import { Cluster } from '../folder/cluster.js';
+import { clusterLayout } from '../folder/layout.js';
+import { whileNaming } from '../folder/lock.js';
 import { sameMembers } from '../folder/members-document.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import { ensureFolder, removeFolder, stopComputes } from './branch-folder.js';
-import { BranchRegistry, MAIN, type Branch, type Difference } from './registry.js';
+import { copyComputes, retireComputes } from './carry-over.js';
+import { noteNextExpiry } from './expiry.js';
+import { BranchRegistry, identityOf, MAIN, type Branch, type Difference } from './registry.js';
 
 interface WithBranches extends MembersDocument {
   /** Absent: no host has announced any. */
@@ -26,8 +30,13 @@ interface WithBranches extends MembersDocument {
 export async function followBranches(home: string): Promise<void> {
   await withDocument(home, async (access) => {
     try {
-      const { document, isKept } = await readDocument(access);
-      if (isKept) await takeOver(home, access, branchesIn(document));
+      // Most often nothing has changed. Commands then need not take turns, which is slow while a node is silent.
+      const first = await readDocument(access);
+      if (!first.isKept || isCurrent(home, branchesIn(first.document))) return;
+      await whileNaming(access.layout, async () => {
+        const { document, isKept } = await readDocument(access);
+        if (isKept) await takeOver(home, access, branchesIn(document));
+      });
     } catch (err) {
       if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err;
     }
@@ -61,7 +70,11 @@ export async function followMain(root: string): Promise<void> {
 }
 
 /** Changes the table here and on all hosts, or nowhere. Throws as `work`, BRANCH_EXISTS, DOCUMENT_*. */
-export async function changeBranches(home: string, work: (registry: BranchRegistry) => void): Promise<void> {
+export function changeBranches(home: string, work: (registry: BranchRegistry) => void): Promise<void> {
+  return whileNaming(clusterLayout(home), () => changeEverywhere(home, work));
+}
+
+async function changeEverywhere(home: string, work: (registry: BranchRegistry) => void): Promise<void> {
   const { before, after } = BranchRegistry.use(home, (registry) => {
     const before = registry.volumes;
     work(registry);
@@ -73,6 +86,16 @@ export async function changeBranches(home: string, work: (registry: BranchRegist
     BranchRegistry.use(home, (registry) => registry.apply(differenceOf(after, before)));
     throw err;
   }
+  noteNextExpiry(home);
+}
+
+function isCurrent(home: string, announced: readonly Branch[]): boolean {
+  const here = BranchRegistry.use(home, (registry) => registry.volumes);
+  const { put, gone } = differenceOf(
+    here,
+    announced.map((branch) => ({ ...branch, isTold: true })),
+  );
+  return put.length + gone.length === 0;
 }
 
 /**
@@ -91,17 +114,29 @@ async function takeOver(home: string, access: DocumentAccess, announced: readonl
         ? { ...branch, name: `${branch.name.slice(0, 54)}_${branch.volumeId.slice(0, 8)}` }
         : branch,
     );
+  for (const branch of announced) {
+    if (!here.some(({ volumeId }) => volumeId === branch.volumeId)) await ensureFolder(home, branch.volumeId);
+    const previous = here.find((one) => identityOf(one) === identityOf(branch));
+    if (!previous || previous.volumeId === branch.volumeId) continue;
+    // Another host has reset or restored the branch.
+    const [from, to] = [
+      await ensureFolder(home, previous.volumeId),
+      await ensureFolder(home, branch.volumeId),
+    ];
+    await stopComputes(from);
+    await copyComputes(from, to);
+    await retireComputes(from, to);
+  }
   for (const branch of here) {
     if (!branch.isTold || isAnnounced(branch)) continue;
     const root = BranchRegistry.use(home, (registry) => registry.folder(branch));
     await stopComputes(root);
     await removeFolder(root);
   }
-  for (const branch of announced)
-    if (!here.some(({ volumeId }) => volumeId === branch.volumeId)) await ensureFolder(home, branch.volumeId);
   const change = differenceOf(here, [...announced.map((branch) => ({ ...branch, isTold: true })), ...own]);
   if (change.put.length + change.gone.length > 0)
     BranchRegistry.use(home, (registry) => registry.apply(change));
+  noteNextExpiry(home);
   await announce(home, access, { put: own, gone: [] });
 }
 

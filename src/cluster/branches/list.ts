@@ -1,13 +1,11 @@
-/** The list of branches, and the deletion of expired ones. */
-import { errorMessage } from '../../engine/errors.js';
+/** The list of branches, with their servers and sizes. */
 import type { BranchStatus } from '../../net/node-status.js';
 import { asleepSince } from '../computes/sleep.js';
 import { Cluster } from '../folder/cluster.js';
 import { clusterLayout } from '../folder/layout.js';
-import { whileChanging } from '../folder/lock.js';
 import { computePid } from '../folder/running.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
-import { assertGivenUp, removeBranch } from './delete.js';
+import { deleteExpired } from './delete.js';
 import { followBranches } from './hosts.js';
 import { homeOf } from './branch-folder.js';
 import { BranchRegistry, MAIN, type Branch } from './registry.js';
@@ -57,9 +55,26 @@ export async function showBranch(
   name: string,
   warn: (line: string) => void,
 ): Promise<ListedBranch> {
+  if (name === MAIN) return showMain(homeOf(root));
   const found = (await listBranches(root, warn)).find((branch) => branch.name === name);
   if (found) return found;
   throw BranchRegistry.use(homeOf(root), (registry) => registry.unknown(name));
+}
+
+async function showMain(home: string): Promise<ListedBranch> {
+  await followBranches(home);
+  const { main, parent } = BranchRegistry.use(home, ({ main, all }) => ({
+    main,
+    parent: all.find(({ volumeId }) => volumeId === main.parentId)?.name ?? null,
+  }));
+  const answers = await withNodes(home, 'branch get', (nodes) =>
+    nodes.look((client) => client.status(ASK_TIMEOUT_MS)),
+  );
+  const sizes = answers.flatMap(({ value }) =>
+    value?.vacuum.disk ? value.vacuum.disk.logBytes + value.vacuum.disk.pagesBytes : [],
+  );
+  const bytes = sizes.length === 0 ? null : Math.max(...sizes);
+  return { ...main, parent, directory: home, bytes, ...(await primaryOf(home)) };
 }
 
 const NO_PRIMARY = { pid: null, port: null, asleepSince: null };
@@ -86,22 +101,4 @@ async function sizesOf(home: string): Promise<Map<string, number>> {
     for (const { volumeId, bytes } of states) sizes.set(volumeId, Math.max(bytes, sizes.get(volumeId) ?? 0));
     return sizes;
   });
-}
-
-/** Deletes expired branches, except protected ones and those that others were made from. */
-async function deleteExpired(home: string, warn: (line: string) => void): Promise<void> {
-  const now = new Date().toISOString();
-  const isOver = ({ expiresAt }: Branch): boolean => expiresAt !== null && expiresAt <= now;
-  const due = BranchRegistry.use(home, (registry) => registry.all.filter(isOver));
-  if (due.length === 0) return;
-  await Cluster.use(home, ({ layout }) =>
-    whileChanging(layout, async () => {
-      // The youngest first: the others may be their parents.
-      for (const { name } of due.sort((a, b) => (a.createdAt < b.createdAt ? 1 : -1)))
-        await removeBranch(
-          home,
-          BranchRegistry.use(home, (registry) => assertGivenUp(registry, registry.get(name))),
-        );
-    }),
-  ).catch((err: unknown) => warn(`warning: an expired branch is not deleted: ${errorMessage(err)}`));
 }

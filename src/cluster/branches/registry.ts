@@ -19,7 +19,7 @@ export interface Branch {
   /** The latest commit in that, ISO 8601; null when none is known. */
   readonly committedAt: string | null;
   readonly createdAt: string;
-  /** From then on it is deleted by the next command that looks at branches; null: never. */
+  /** It is deleted at this time (expiry.ts); null: never. */
   readonly expiresAt: string | null;
   /** Cannot be deleted, reset or restored. */
   readonly isProtected: boolean;
@@ -31,6 +31,10 @@ export interface Branch {
   readonly keptAt?: string | undefined;
   /** Shared with its former states, if it was set back to its own past; absent: it never was. */
   readonly lineId?: string | undefined;
+  /** Stays with the branch when a reset or restore gives it another volume; absent: `volumeId`. */
+  readonly identity?: string | undefined;
+  /** The values of `aurora config set`, and null for `config reset`: a reset or restore repeats them. */
+  readonly settings?: Readonly<Record<string, string | null>> | undefined;
   /** It has no name any more, and is there for the branches alone that share its pages (delete.ts). */
   readonly isGivenUp?: boolean;
 }
@@ -43,6 +47,7 @@ export interface Difference {
 
 type Change = Partial<Omit<Branch, 'volumeId'>>;
 
+export const NAME_LENGTH_MAX = 63;
 /** 1 to 63 characters; names of branches in Git can be taken over. */
 const NAME = /^[A-Za-z0-9_](?:[A-Za-z0-9_./-]{0,61}[A-Za-z0-9_])?$/;
 
@@ -215,7 +220,8 @@ export class BranchRegistry {
     return branchFolder(this.layout, volumeId);
   }
 
-  private assertFree(name: string, except: readonly string[] = []): void {
+  /** Throws USAGE_BRANCH_NAME, BRANCH_EXISTS. */
+  assertFree(name: string, except: readonly string[] = []): void {
     if (!NAME.test(name) || name.includes('..') || name.includes('//'))
       throw new DbError('USAGE_BRANCH_NAME', `invalid branch name "${name}"`, {
         reaction: 'usage',
@@ -243,6 +249,11 @@ export function parentOf(volumes: readonly Branch[], branch: Branch, mainId: str
   if (isOfLine(branch, parent)) return parentOf(volumes, parent, mainId);
   if (parent.keptAt !== undefined && branch.createdAt < parent.keptAt) return MAIN;
   return parent.isGivenUp ? null : parent.name;
+}
+
+/** Identifies a branch across renames, resets and restores. */
+export function identityOf({ identity, volumeId }: Branch): string {
+  return identity ?? volumeId;
 }
 
 /** Tells whether one branch is a former state of the other. */

@@ -1,17 +1,30 @@
 /**
- * Restore of a branch to a moment of itself, its parent or another branch. The result is a new branch, which takes
- * over name, port and idle time. The previous state is deleted, or kept under another name so that a wrong restore can be undone.
+ * Restore of a branch to a moment of itself, its parent or another branch. The result is a new volume, which takes over
+ * all that is not data: name, computes, ports, settings, history window and backups. The previous state is deleted, or
+ * kept under another name so that a wrong restore can be undone.
  */
+import { randomUUID } from 'node:crypto';
 import { DbError } from '../../engine/errors.js';
+import { startOrUndo } from '../daemons/interrupt.js';
 import { Cluster } from '../folder/cluster.js';
 import { whileChanging } from '../folder/lock.js';
 import { computePid } from '../folder/running.js';
-import { freePort } from '../ports.js';
+import { copyNodeSettings } from '../hosts/members/node-settings.js';
 import { makeBranch } from './create.js';
 import { homeOf, stopComputes, type BranchAt } from './branch-folder.js';
-import { assertGivenUp, removeBranch } from './delete.js';
+import { copyComputes, retireComputes } from './carry-over.js';
+import { assertGivenUp, assertUnused, removeBranch } from './delete.js';
 import { changeBranches, followBranches } from './hosts.js';
-import { BranchRegistry, isOfLine, MAIN, parentOf, type Branch } from './registry.js';
+import {
+  BranchRegistry,
+  identityOf,
+  isOfLine,
+  MAIN,
+  NAME_LENGTH_MAX,
+  parentOf,
+  type Branch,
+} from './registry.js';
+import { applySettings } from './settings.js';
 
 export interface RestoreBranchOptions {
   readonly root: string;
@@ -20,16 +33,24 @@ export interface RestoreBranchOptions {
   readonly source: BranchAt;
   /** The previous state is kept under this name; null: it is deleted. */
   readonly preserveAs: string | null;
+  /** Keep it also without `preserveAs`, under a name that is chosen here. */
+  readonly keeps?: boolean;
+  /** For each start of its server. */
+  readonly timeoutMs: number;
   readonly progress: (line: string) => void;
+  /** Gets the branch's directory when that is known, and again when it has changed. */
+  readonly onDirectory?: ((root: string) => Promise<void>) | undefined;
 }
 
 export interface RestoredBranch {
   readonly branch: Branch;
   /** The name of the branch that it was restored from. */
   readonly from: string;
+  /** The name of the previous state; null: it was deleted. */
+  readonly keptAs: string | null;
   /** For -D. */
   readonly root: string;
-  /** Its compute ran before; starting it again is the caller's. */
+  /** Its server ran before, and so runs again. */
   readonly ran: boolean;
 }
 
@@ -45,8 +66,9 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
 async function exchange(
   home: string,
   mainId: string,
-  { name, source, preserveAs, progress }: RestoreBranchOptions,
+  options: RestoreBranchOptions,
 ): Promise<RestoredBranch> {
+  const { name, source, preserveAs, timeoutMs, progress } = options;
   if (name === MAIN)
     throw new DbError('BRANCH_PROTECTED', `"${MAIN}" is the cluster itself`, {
       reaction: 'usage',
@@ -54,52 +76,81 @@ async function exchange(
     });
   const { old, from, oldRoot, isOwnPast } = BranchRegistry.use(home, (registry) => {
     const branch = registry.get(name);
+    if (preserveAs !== null) registry.assertFree(preserveAs);
     const origin = sourceOf(registry, branch, mainId, source);
     const other = registry.find(origin.name);
     const isOwnPast = origin.name === name || (other !== undefined && isOfLine(branch, other));
     return { old: branch, from: origin, oldRoot: registry.folder(branch), isOwnPast };
   });
   // The new one would share pages with it.
-  const aside = preserveAs ?? (from.name === name ? `${name.slice(0, 45)}_old_${stamp()}` : null);
-  if (aside === null || old.isProtected) BranchRegistry.use(home, (registry) => assertGivenUp(registry, old));
-  const { port, suspendAfterMs, ran } = Cluster.use(oldRoot, ({ layout, manifest }) => ({
-    port: manifest.computes[0]?.port,
-    suspendAfterMs: manifest.computeOptions(manifest.computes[0]?.name ?? '').suspendAfterMs,
-    ran: manifest.computes.some((compute) => computePid(layout, compute.name) !== null),
+  const isKept = preserveAs !== null || options.keeps === true || from.name === name;
+  if (!isKept || old.isProtected) BranchRegistry.use(home, (registry) => assertGivenUp(registry, old));
+  await options.onDirectory?.(oldRoot);
+  await assertUnused(oldRoot);
+  const { autostart, ran } = Cluster.use(oldRoot, ({ layout, manifest: { volume, computes } }) => ({
+    autostart: volume.autostart,
+    ran: computes.some((compute) => computePid(layout, compute.name) !== null),
   }));
+  const start = async (root: string): Promise<void> => {
+    if (ran)
+      await startOrUndo({
+        root,
+        timeoutMs,
+        wait: true,
+        settings: autostart?.settings ?? {},
+        progress: warnings(progress),
+      });
+  };
   const made = await makeBranch(home, {
     root: home,
-    name: `${name.slice(0, 45)}_new_${stamp()}`,
+    name: freeName(home, name, 'new'),
     from,
     expiresAt: old.expiresAt === null ? null : new Date(old.expiresAt),
-    port,
-    suspendAfterMs,
     progress,
   });
   const lineId = isOwnPast ? (old.lineId ?? old.volumeId) : undefined;
-  const oldName = aside ?? `${name.slice(0, 45)}_old_${stamp()}`;
+  const oldName = preserveAs ?? freeName(home, name, 'old');
+  let isStopped = false;
   try {
+    await copyComputes(oldRoot, made.root);
+    await applySettings(made.root, old.settings, options);
+    await copyNodeSettings(made.root, old.volumeId);
     await stopComputes(oldRoot);
-    const otherPort = await freePort('127.0.0.1', port === undefined ? [] : [port]);
-    Cluster.use(oldRoot, ({ manifest }) => {
-      const [compute] = manifest.computes;
-      if (compute) manifest.setComputePort(compute.name, otherPort);
-    });
+    isStopped = true;
+    // A failover, or a command, may have changed them meanwhile.
+    await copyComputes(oldRoot, made.root);
     await changeBranches(home, (registry) =>
       registry.change([
-        { volumeId: old.volumeId, name: oldName, lineId: lineId ?? old.lineId },
-        { volumeId: made.branch.volumeId, name, lineId },
+        { volumeId: old.volumeId, name: oldName, lineId: lineId ?? old.lineId, identity: randomUUID() },
+        { volumeId: made.branch.volumeId, name, lineId, identity: identityOf(old), settings: old.settings },
       ]),
     );
   } catch (err) {
-    await removeBranch(home, made.branch);
+    try {
+      await removeBranch(home, made.branch);
+    } finally {
+      if (isStopped) await start(oldRoot);
+    }
     throw err;
   }
+  await retireComputes(oldRoot, made.root);
+  await options.onDirectory?.(made.root);
   // The source's history may have led to the old one, whose pages are shared then.
-  if (aside === null && made.branch.parentId !== old.volumeId)
-    await removeBranch(home, { ...old, name: oldName });
-  else progress(`the previous state is kept as branch "${oldName}"`);
-  return { branch: { ...made.branch, name }, from: from.name, root: made.root, ran };
+  const keptAs = isKept || made.branch.parentId === old.volumeId ? oldName : null;
+  try {
+    await start(made.root);
+  } finally {
+    if (keptAs === null) await removeBranch(home, { ...old, name: oldName });
+    else progress(`the previous state is kept as branch "${oldName}"`);
+  }
+  return { branch: { ...made.branch, name }, from: from.name, keptAs, root: made.root, ran };
+}
+
+/** Passes on only the warnings of a start, such as that of a replica that failed. */
+function warnings(progress: (line: string) => void): (line: string) => void {
+  return (line) => {
+    if (line.startsWith('warning:')) progress(line);
+  };
 }
 
 /** Throws BRANCH_UNKNOWN, BRANCH_NO_PARENT. */
@@ -118,7 +169,13 @@ function sourceOf(
   });
 }
 
-/** Gives the present time for a name: 20261221_101503. */
-function stamp(): string {
-  return new Date().toISOString().replace(/\..*/, '').replace(/[-:]/g, '').replace('T', '_');
+/** Gives an unused name with the present time: dev_old_20261221_101503. */
+function freeName(home: string, name: string, label: 'old' | 'new'): string {
+  const stamp = new Date().toISOString().replace(/\..*/, '').replace(/[-:]/g, '').replace('T', '_');
+  const taken = new Set(BranchRegistry.use(home, ({ all }) => all.map((branch) => branch.name)));
+  for (let n = 1; ; n++) {
+    const suffix = `_${label}_${stamp}${n === 1 ? '' : `_${n}`}`;
+    const candidate = name.slice(0, NAME_LENGTH_MAX - suffix.length) + suffix;
+    if (!taken.has(candidate)) return candidate;
+  }
 }

@@ -8,18 +8,25 @@ import { homeOf, rootOfBranch } from './branch-folder.js';
 
 const START_MS = 60_000;
 
-/** Gives the branch's folder. The main branch is for `aurora start`. Throws BRANCH_UNKNOWN, and as startCluster. */
-export async function ensureRunning(home: string, name: string): Promise<string> {
+/**
+ * Gives the branch's folder, which `onFound` gets before the start. The main branch is for `aurora start`. Throws
+ * BRANCH_UNKNOWN, and as startCluster.
+ */
+export async function ensureRunning(
+  home: string,
+  name: string,
+  onFound?: (root: string) => Promise<void>,
+): Promise<string> {
   await followBranches(homeOf(home));
   const root = rootOfBranch(home, name);
-  const isDown = Cluster.use(
-    root,
-    ({ layout, manifest: { volume, computes } }) =>
-      Boolean(volume.isBranch) && computes.every((compute) => computePid(layout, compute.name) === null),
-  );
+  await onFound?.(root);
+  const { isDown, settings } = Cluster.use(root, ({ layout, manifest: { volume, computes } }) => ({
+    isDown: Boolean(volume.isBranch) && computes.every(({ name }) => computePid(layout, name) === null),
+    settings: volume.autostart?.settings ?? {},
+  }));
   if (!isDown) return root;
   try {
-    await startOrUndo({ root, timeoutMs: START_MS, wait: true, settings: {} });
+    await startOrUndo({ root, timeoutMs: START_MS, wait: true, settings });
   } catch (err) {
     // Another session was faster.
     if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;

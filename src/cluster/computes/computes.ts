@@ -7,7 +7,8 @@ import { endDaemon } from '../daemons/daemon-process.js';
 import type { StartHooks } from '../folder/lock.js';
 import { type ComputeInfo, type ComputeOptions } from '../folder/manifest.js';
 import { whileStartingHere } from '../folder/new-place.js';
-import { freePort, portIsFree } from '../ports.js';
+import { assertUnassigned, unassignedPort } from '../folder/cluster-ports.js';
+import { portIsFree } from '../ports.js';
 import { startCompute } from '../daemons/start.js';
 import { assertHere, computeNamed, withComputes } from '../status/all-computes.js';
 import { stopCompute } from '../daemons/stop.js';
@@ -58,16 +59,19 @@ export async function addReplica(options: AddReplicaOptions): Promise<{ port: nu
         throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${layout.root}" is not running`, {
           hint: 'Start it with "aurora start", or add the replica with --no-start.',
         });
-      const port = options.port ?? (await freePort());
+      const port = options.port ?? (await unassignedPort(layout.root));
       if (computes.some((compute) => compute.port === port) || !(await portIsFree(port)))
         throw new DbError('CLUSTER_PORT_IN_USE', `port ${port} on 127.0.0.1 is already in use`, {
           hint: 'Choose another one with -p, or none: then any that is free is taken.',
         });
+      assertUnassigned(layout.root, port);
       const dir = path.join(computesFolder(volume, computes), name);
       const compute: ComputeInfo = { name, role: 'replica', port, dir };
       await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o711 });
       await fs.mkdir(dir, { mode: 0o711 });
-      manifest.addReplica(compute, { failover, priority, settings, cacheBytes });
+      // It sleeps as the primary does, also once it has taken over.
+      const { suspendAfterMs } = manifest.computeOptions(computes[0]?.name ?? '');
+      manifest.addReplica(compute, { failover, priority, settings, cacheBytes, suspendAfterMs });
       if (!options.start) return { port, pid: null };
       try {
         options.progress?.('starting the replica: making a data directory from storage');
@@ -198,6 +202,7 @@ export async function startComputeNamed(options: {
             : err;
         },
       );
+      manifest.setAutostart(manifest.volume.autostart ?? { settings: {} });
       return compute;
     }),
   );
@@ -225,6 +230,8 @@ export async function stopComputeNamed(options: {
     if (manifest.volume.network && !manifest.computes.some(({ name }) => name === options.name))
       return stopElsewhere({ layout, manifest }, options);
     const compute = computeNamed(manifest.computes, options.name);
+    if (manifest.computes.every(({ name }) => name === compute.name || computePid(layout, name) === null))
+      manifest.setAutostart(undefined);
     if (!(await stopCompute(layout, manifest.volume, compute, { ...options, wait: true })))
       throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running`);
   });

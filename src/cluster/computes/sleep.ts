@@ -40,7 +40,8 @@ export async function asleepSince(place: Place, name: string): Promise<string | 
 }
 
 /**
- * Stores a compute's idle time (null: never), which holds at once if it runs. Returns the compute. Throws
+ * Stores a compute's idle time (null: never), which holds at once if it runs. Replicas of this host that had the same
+ * time as their primary keep following it, so that it holds after a switchover. Returns the compute. Throws
  * CLUSTER_NO_COMPUTE, CLUSTER_ELSEWHERE, and its daemon's error.
  */
 export function setSuspendAfter(root: string, name: string, ms: number | null): Promise<AnyCompute> {
@@ -48,17 +49,35 @@ export function setSuspendAfter(root: string, name: string, ms: number | null): 
     withComputes(cluster, async (computes, all) => {
       const compute = computeNamed(all, name);
       assertHere(compute, 'Set');
-      cluster.manifest.setSuspendAfter(compute.name, ms);
-      if (!compute.isRunning) return compute;
-      // The daemons that its door starts read this file.
-      const file = configFile(cluster.layout.run, computeDaemonName(compute.name));
-      const config = { ...(JSON.parse(readFileSync(file, 'utf8')) as object), suspendAfterMs: ms };
-      writeFileSync(`${file}.${process.pid}`, JSON.stringify(config, null, 2), { mode: 0o600 });
-      renameSync(`${file}.${process.pid}`, file);
-      await order(computes, compute, `/suspend-after?ms=${ms ?? 'never'}`, WAKE_MS);
+      const timeOf = (one: AnyCompute): number | undefined =>
+        cluster.manifest.computeOptions(one.name).suspendAfterMs;
+      const followers = all.filter(
+        (other) =>
+          compute.role === 'primary' &&
+          other.role === 'replica' &&
+          other.isHere &&
+          timeOf(other) === timeOf(compute),
+      );
+      for (const one of [...followers, compute]) await setIdleTime(cluster, computes, one, ms);
       return compute;
     }),
   );
+}
+
+async function setIdleTime(
+  { layout, manifest }: Opened,
+  computes: Computes,
+  compute: AnyCompute,
+  ms: number | null,
+): Promise<void> {
+  manifest.setSuspendAfter(compute.name, ms);
+  if (!compute.isRunning) return;
+  // The daemons that its door starts read this file.
+  const file = configFile(layout.run, computeDaemonName(compute.name));
+  const config = { ...(JSON.parse(readFileSync(file, 'utf8')) as object), suspendAfterMs: ms };
+  writeFileSync(`${file}.${process.pid}`, JSON.stringify(config, null, 2), { mode: 0o600 });
+  renameSync(`${file}.${process.pid}`, file);
+  await order(computes, compute, `/suspend-after?ms=${ms ?? 'never'}`, WAKE_MS);
 }
 
 /**

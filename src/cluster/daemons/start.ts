@@ -24,6 +24,9 @@ import { addressText } from '../../net/routes.js';
 import type { TlsFiles } from '../../net/tls.js';
 import { storageDaemonName, computeDaemonName, computePid, storagePid } from '../folder/running.js';
 import { Cluster } from '../folder/cluster.js';
+import { assertUnassigned } from '../folder/cluster-ports.js';
+import { linkSocket } from '../folder/socket-links.js';
+import { autostartBranches } from './autostart.js';
 
 export interface StartOptions {
   root: string;
@@ -60,15 +63,40 @@ export interface Started {
 }
 
 /**
- * Starts whatever of the local cluster does not run: storage nodes first, then the compute. On failure the
- * daemons started here are ended again. Throws CLUSTER_MISSING, CLUSTER_BUSY, CLUSTER_PORT_IN_USE,
+ * Starts whatever of the local cluster does not run: storage nodes first, then the computes, then
+ * the branches that ran before (autostart.ts). On failure the daemons started here are ended again. Throws CLUSTER_MISSING, CLUSTER_BUSY, CLUSTER_PORT_IN_USE,
  * CLUSTER_RUNNING (when nothing is missing), and a daemon's error; CLUSTER_TIMEOUT when the server is not
  * up in time: everything is started then, and comes up by itself, as with pg_ctl.
  */
 export async function startCluster(options: StartOptions): Promise<Started> {
   return Cluster.use(options.root, async ({ layout, manifest }) => {
-    if (manifest.volume.isBranch) assertHomeRuns(layout);
-    return await whileStartingHere(layout, options, () => startMissing(layout, manifest, options));
+    const start = (): Promise<Started> =>
+      whileStartingHere(layout, options, () => startMissing(layout, manifest, options));
+    if (manifest.volume.isBranch) {
+      assertHomeRuns(layout);
+      return start();
+    }
+    const { timeoutMs, enough, progress } = options;
+    const startBranches = (wait: boolean): Promise<boolean> =>
+      autostartBranches(manifest, { wait, progress, signal: options.hooks?.signal }, (root, settings) =>
+        startCluster({ root, settings, timeoutMs, enough, wait }),
+      );
+    let started: Started;
+    try {
+      started = await start();
+    } catch (err) {
+      if (isDbError(err, 'CLUSTER_TIMEOUT')) await startBranches(false);
+      if (
+        !isDbError(err, 'CLUSTER_RUNNING') ||
+        manifest.standing !== 'here' ||
+        !(await startBranches(options.wait))
+      )
+        throw err;
+      const [primary] = manifest.computes;
+      return { port: primary?.port ?? null, computePid: primary ? computePid(layout, primary.name) : null };
+    }
+    await startBranches(options.wait);
+    return started;
   });
 }
 
@@ -119,7 +147,11 @@ async function startMissing(
       port,
       'Stop the server that uses it, or start with another port: aurora start -p PORT',
     );
-    if (port !== compute.port) manifest.setComputePort(compute.name, port);
+    if (port !== compute.port) {
+      assertUnassigned(layout.root, port);
+      manifest.setComputePort(compute.name, port);
+    }
+    linkSocket(layout, volume, port);
     const inTime = (await startStorage(layout, manifest, volume, options, started)) !== 'late';
     options.progress?.('starting the compute: electing an epoch, making a data directory from storage');
     const name = computeDaemonName(compute.name);
@@ -133,15 +165,18 @@ async function startMissing(
       config,
     } as const;
     const waits = options.wait && inTime;
+    const autostart = { settings: options.settings ?? {} };
     let pid: number;
     try {
       ({ pid } = await startDaemon(spec, options.timeoutMs, waits ? 'ready' : 'spawned', options.enough));
       if (options.wait && !inTime) throw notInTime(layout);
     } catch (err) {
       if (!isDbError(err, 'CLUSTER_TIMEOUT')) throw err;
+      manifest.setAutostart(autostart);
       await startReplicas(layout, manifest, volume, { ...options, wait: false });
       throw notInTime(layout);
     }
+    manifest.setAutostart(autostart);
     if (waits && superuser !== manifest.volume.superuser) manifest.setSuperuser(superuser);
     await startReplicas(layout, manifest, volume, options);
     return { port, computePid: pid };
@@ -194,6 +229,7 @@ export async function startCompute(
   const { current } = computeDirs(compute.dir, volume.socketDir, compute.name);
   await evictFormerPostgres(current, volume.socketDir, compute.port, { info: () => undefined });
   await assertPortFree(compute.port, `Stop the server that uses it; compute "${compute.name}" needs it.`);
+  linkSocket(layout, volume, compute.port);
   const name = computeDaemonName(compute.name);
   const tls = await memberTls(layout, volume, `compute:${compute.name}`);
   const config = computeConfig(layout, manifest, volume, compute, tls, options);

@@ -4,6 +4,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
+import { noteAutostart } from './autostart.js';
 import { controlRequest } from './control-client.js';
 import { endDaemon, signalTo } from './daemon-process.js';
 import { clusterLayout, type ClusterLayout } from '../folder/layout.js';
@@ -40,12 +41,19 @@ export interface StopOptions {
  * nodes. Throws CLUSTER_NOT_RUNNING when nothing runs, CLUSTER_TIMEOUT when the
  * server does not shut down in time (it then goes on stopping, as with pg_ctl).
  */
-export async function stopCluster(options: StopOptions): Promise<void> {
+export function stopCluster(options: StopOptions): Promise<void> {
+  return stopDaemons(options, false);
+}
+
+/** `isWithCluster`: this is a branch, and starts again with its cluster. */
+async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promise<void> {
   return Cluster.use(options.root, async ({ layout, manifest }) => {
     const volume = manifest.volume;
+    if (isWithCluster) await noteAutostart(manifest);
+    else manifest.setAutostart(undefined);
     // They are waited for in any case: the storage nodes, which end next, must outlive them.
     for (const branch of runningBranches(layout.root))
-      await stopCluster({ ...options, root: branch, wait: true });
+      await stopDaemons({ ...options, root: branch, wait: true }, true);
     const past = pastComputes(layout);
     const running = [...manifest.computes, ...past].filter(({ name }) => computePid(layout, name) !== null);
     const found = running.length > 0;
@@ -133,7 +141,7 @@ async function hurryWithoutQuorum(
 }
 
 /** Folders of the cluster's branches that have a compute which runs: they need the cluster's storage nodes. */
-export function runningBranches(root: string): string[] {
+function runningBranches(root: string): string[] {
   const folder = path.join(root, 'branches');
   const branches = existsSync(folder) ? readdirSync(folder).map((name) => path.join(folder, name)) : [];
   return branches.filter((branch) => {

@@ -42,6 +42,8 @@ export interface VolumeInfo {
   readonly storageFolder?: string;
   /** A branch: its storage nodes, secret and certificates are those of the cluster whose folder this one is in. */
   readonly isBranch?: boolean;
+  /** Stored in a branch's file only. Absent: it was never started, or was stopped by itself. */
+  readonly autostart?: Autostart | undefined;
   /** Stored in a cluster's file only: the volume that is main since a restore; absent: `volumeId`. */
   readonly mainId?: string;
   /**
@@ -49,6 +51,14 @@ export interface VolumeInfo {
    * it.
    */
   readonly isOfNodes?: boolean;
+}
+
+/** How a start of the cluster starts a branch. */
+export interface Autostart {
+  /** For PostgreSQL's command line, from the branch's last start. */
+  readonly settings: Readonly<Record<string, string>>;
+  /** It was asleep when the cluster stopped. */
+  readonly isAsleep?: boolean;
 }
 
 /** The members of a volume, without addresses: these are stored with the storage nodes. */

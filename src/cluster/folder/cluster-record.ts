@@ -2,6 +2,8 @@
  * The record of a cluster, which all of its branches share: storage nodes, network, certificates, and which volume is
  * main. It leads to the record of each volume. The names of branches are in the same file (branches/registry.ts).
  */
+import { existsSync } from 'node:fs';
+import { MAIN } from '../../storage/branch-row.js';
 import type { StorageNodeInfo, VolumeInfo } from './cluster-info.js';
 import { branchFolder, clusterLayout } from './layout.js';
 import { RecordFile } from './record-file.js';
@@ -41,6 +43,20 @@ export class ClusterRecord {
    */
   get firstVolume(): VolumeRecord {
     return new VolumeRecord(this.file, this.file);
+  }
+
+  /** The branches other than main that can have a server on this host, with their directories. */
+  get branches(): { name: string; root: string }[] {
+    if (!this.file.hasTable('branch')) return [];
+    const rows = this.file.db
+      .prepare(
+        `select name, volume_id as id from branch
+         where name <> ? and info ->> 'state' = 'ready' and info ->> 'isGivenUp' is not 1 order by name`,
+      )
+      .all(MAIN) as { name: string; id: string }[];
+    return rows
+      .map(({ name, id }) => ({ name, root: branchFolder(this.file.layout, id) }))
+      .filter(({ root }) => existsSync(clusterLayout(root).manifest));
   }
 
   /** Throws as RecordFile.open when this host has no folder of that volume. */

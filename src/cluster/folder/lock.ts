@@ -1,4 +1,4 @@
-/** Locks of a cluster's folder: one start at a time, one change of members at a time. */
+/** Locks of a cluster's folder: one start at a time, one change of members or branches at a time. */
 import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type Database from 'better-sqlite3';
@@ -8,6 +8,8 @@ import type { ClusterLayout } from './layout.js';
 import { shellWord } from '../shell-word.js';
 
 const RETRY_MS = 25;
+/** Enough for dozens of commands about branches; the rebuild of a storage node may take longer. */
+const CHANGE_WAIT_MS = 120_000;
 
 /** Hooks of a command that starts daemons. */
 export interface StartHooks {
@@ -56,9 +58,38 @@ export async function whileStarting<T>(
   );
 }
 
-/** Runs `work` while no other command changes the volume's members. Throws CLUSTER_BUSY. */
-export function whileChanging<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
-  return whileAlone(layout, 'change.lock', 'has its storage nodes changed by another command', work);
+/** Runs `work` while no other command changes members or branches. Throws CLUSTER_BUSY after waiting for `waitMs`. */
+export function whileChanging<T>(
+  layout: ClusterLayout,
+  work: () => Promise<T>,
+  waitMs = CHANGE_WAIT_MS,
+): Promise<T> {
+  return whileAlone(
+    layout,
+    'change.lock',
+    'has its storage nodes or branches changed by another command',
+    work,
+    retryFor(waitMs),
+  );
+}
+
+/**
+ * Runs `work` while no other process of this host exchanges the names of branches with the other hosts: one that had
+ * read them earlier would undo the change of another. Throws CLUSTER_BUSY.
+ */
+export function whileNaming<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
+  return whileAlone(
+    layout,
+    'names.lock',
+    'has its branches changed by another command',
+    work,
+    retryFor(CHANGE_WAIT_MS),
+  );
+}
+
+function retryFor(waitMs: number): () => Promise<boolean> {
+  const deadline = performance.now() + waitMs;
+  return async () => performance.now() < deadline && setTimeout(RETRY_MS, true);
 }
 
 async function whileAlone<T>(
@@ -66,7 +97,7 @@ async function whileAlone<T>(
   file: string,
   otherwise: string,
   work: () => Promise<T>,
-  mayRetry: () => Promise<boolean> = () => Promise.resolve(false),
+  mayRetry: () => Promise<boolean>,
 ): Promise<T> {
   const db = openSqlite(path.join(layout.run, file), { timeout: 0 });
   try {

@@ -8,6 +8,7 @@ import type { Configuration } from '../../engine/quorum/index.js';
 import { isDiskFull } from '../../engine/sqlite.js';
 import type { Network } from '../network.js';
 import type {
+  Autostart,
   ClusterTls,
   ComputeInfo,
   ComputeOptions,
@@ -130,6 +131,29 @@ export class Manifest {
       db.prepare(`insert into compute values (@name, 'replica', @port, @dir)`).run(compute);
       this.storeOptions(compute.name, options);
     });
+  }
+
+  /** Replaces all computes, in one transaction. */
+  setComputes(computes: readonly (ComputeInfo & { readonly options: ComputeOptions })[]): void {
+    this.file.atomically(() => {
+      for (const { name } of this.computes) this.removeCompute(name);
+      for (const { options, ...compute } of computes) {
+        this.file.db.prepare('insert into compute values (@name, @role, @port, @dir)').run(compute);
+        this.storeOptions(compute.name, options);
+      }
+    });
+  }
+
+  /** Does nothing in a cluster's own directory. Undefined: the branch stays stopped. */
+  setAutostart(autostart: Autostart | undefined): void {
+    const { isBranch, autostart: before } = this.file.info;
+    if (!isBranch || JSON.stringify(before) === JSON.stringify(autostart)) return;
+    try {
+      this.file.atomically(() => this.file.update({ autostart }));
+    } catch (err) {
+      // A stop must work on a full disk.
+      if (!isDiskFull(err)) throw err;
+    }
   }
 
   /** Null: never. */

@@ -29,6 +29,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { renewSecret } from '../../net/secret.js';
 import { isOfThisHost } from '../network.js';
 import { freePort, portIsFree } from '../ports.js';
+import { unassignedPort } from './cluster-ports.js';
 import { makeComputeFolders } from './compute-folders.js';
 import { clusterLayout, type ClusterLayout } from './layout.js';
 import { whileStarting, type StartTurn } from './lock.js';
@@ -109,6 +110,7 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
       ...programs,
       socketDir: folders.sockets,
       computes: await computesHere(
+        layout,
         computes,
         folders.computes,
         original !== null,
@@ -223,6 +225,7 @@ async function emptyBut(dir: string, kept: readonly string[]): Promise<void> {
  * The user chooses the primary's, as with PostgreSQL; a branch's port is chosen here, because users need not know it.
  */
 async function computesHere(
+  layout: ClusterLayout,
   computes: readonly ComputeInfo[],
   folder: string,
   besideOriginal: boolean,
@@ -234,7 +237,7 @@ async function computesHere(
   for (const { name, role, port: before } of computes) {
     let port = before;
     if ((role === 'replica' || isBranch) && (besideOriginal || !(await portIsFree(port)))) {
-      port = await freePort('127.0.0.1', taken);
+      port = await unassignedPort(layout.root, taken);
       taken.add(port);
       say(`${isBranch ? 'compute' : 'replica'} "${name}" listens on port ${port} here`);
     }

@@ -1,5 +1,5 @@
 /** Connections of a tool to a cluster's storage nodes, kept from one question to the next. */
-import { clusterLayout, type ClusterLayout } from '../folder/layout.js';
+import { clusterLayout, homeOfBranch, type ClusterLayout } from '../folder/layout.js';
 import { type StorageNodeInfo, type VolumeInfo } from '../folder/manifest.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { shellWord } from '../shell-word.js';
@@ -80,11 +80,12 @@ export class NodeClients {
 
   /** INSPECT_NO_NODE; `first`: an answer that says why. */
   noNode(first?: NodeAnswer<unknown>): DbError {
+    const home = this.members().volume.isBranch ? homeOfBranch(this.layout) : this.layout.root;
     const which = this.node === undefined ? 'no storage node' : `storage node ${this.node}`;
     return new DbError(
       'INSPECT_NO_NODE',
       `${which} of cluster "${this.layout.root}" ${this.node === undefined ? 'can' : 'cannot'} be reached (${first?.problem ?? 'all connections are lost'})`,
-      { hint: `Start the cluster with: aurora start -D ${shellWord(this.layout.root)}` },
+      { hint: `Start the cluster with: aurora start -D ${shellWord(home)}` },
     );
   }
 

@@ -8,6 +8,8 @@ import { pastLease } from '../../compute/past/moment.js';
 import { errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { electQuorumOf } from '../../engine/quorum/index.js';
+import { clientSocketDir } from '../folder/socket-links.js';
+import { addressText } from '../../net/routes.js';
 import { runningGateways, type GatewayReport } from '../../gateway/note.js';
 import { nodeHealth, nodeProblems, problemText, type NodeHealth } from '../../net/node-problems.js';
 import type { DiskUse, NodeStatus, ScrubFinding, ScrubStatus } from '../../net/node-status.js';
@@ -268,7 +270,11 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     backup: backupReport(live),
     endpoints: endpoints({
       superuser: volume.superuser,
-      socketDir: volume.socketDir,
+      socketDir: clientSocketDir(
+        layout,
+        volume,
+        computeReports.flatMap(({ pid, port }) => (pid === null ? [] : port)),
+      ),
       computes: computeReports,
       isOpen: volume.network !== undefined,
     }),
@@ -557,8 +563,14 @@ const KEEP_ALIVE = 'keepalives_idle=5&keepalives_interval=2&keepalives_count=5&t
 
 /** With one compute there is nothing to choose from: all three are the same, plain, string. */
 export function endpoints({ superuser, socketDir, computes, isOpen }: EndpointOptions): Endpoints {
-  const base = `postgresql://${encodeURIComponent(superuser)}@/postgres`;
+  const user = `postgresql://${encodeURIComponent(superuser)}@`;
+  const base = `${user}/postgres`;
   const all = computes.length === 0 ? [{ host: '127.0.0.1', port: 5432 }] : computes;
+  if (isOpen && all.length === 1) {
+    // Drivers that parse the string as a URL need the host before the path, and send libpq's other options to the server.
+    const url = `${user}${addressText(all[0]!)}/postgres?connect_timeout=${CONNECT_SECONDS}`;
+    return { writer: url, reader: url, any: url };
+  }
   const places = all.map(({ host }) => encodeURIComponent(isOpen ? host : socketDir)).join(',');
   const timeout = isOpen ? `&connect_timeout=${CONNECT_SECONDS}&${KEEP_ALIVE}` : '';
   const hosts = `?host=${places}&port=${all.map(({ port }) => port).join(',')}${timeout}`;

@@ -1,0 +1,68 @@
+/**
+ * A branch's own settings. PostgreSQL's settings are in the volume, and so are replaced with the data. Those that
+ * `aurora config` has changed in a branch are also in its registry entry, and are set again in each new volume.
+ */
+import { sessionOptions, WITHOUT_LIBRARIES } from '../../compute/postgres/session-settings.js';
+import { errorMessage, isDbError } from '../../engine/errors.js';
+import { connect } from '../../psql/connection/connect.js';
+import { resolveConnection } from '../../psql/connection/options.js';
+import { changeSettings, type SettingChange } from '../computes/settings.js';
+import { startCompute } from '../daemons/start.js';
+import { stopCompute } from '../daemons/stop.js';
+import { Cluster } from '../folder/cluster.js';
+import { unassignedPort } from '../folder/cluster-ports.js';
+import { clusterLayout } from '../folder/layout.js';
+import { homeOf } from './branch-folder.js';
+import { changeBranches } from './hosts.js';
+import type { Branch } from './registry.js';
+
+/** Notes changes that were made in the branch of the directory `root`. Does nothing for main. Throws DOCUMENT_*. */
+export async function noteSettings(root: string, changes: readonly SettingChange[]): Promise<void> {
+  const home = homeOf(root);
+  const dir = clusterLayout(root).root;
+  if (home === dir) return;
+  const changed = Object.fromEntries(changes.map(({ name, value }) => [name.toLowerCase(), value]));
+  await changeBranches(home, (registry) => {
+    const branch = registry.all.find((one) => registry.folder(one) === dir);
+    if (branch)
+      registry.change([{ volumeId: branch.volumeId, settings: { ...branch.settings, ...changed } }]);
+  });
+}
+
+/**
+ * Stores settings in the stopped branch of `root`. Its primary runs for this on a port that no client knows, so that
+ * the first client finds all of them in effect. A setting that PostgreSQL refuses is a warning. Throws as startCompute.
+ */
+export async function applySettings(
+  root: string,
+  settings: Branch['settings'],
+  { timeoutMs, progress }: { readonly timeoutMs: number; readonly progress: (line: string) => void },
+): Promise<void> {
+  const changes = Object.entries(settings ?? {}).map(([name, value]) => ({ name, value }));
+  if (changes.length === 0) return;
+  await Cluster.use(root, async ({ layout, manifest }) => {
+    const { volume } = manifest;
+    const compute = { ...manifest.computes[0]!, port: await unassignedPort(root) };
+    await startCompute(layout, manifest, volume, compute, { timeoutMs, wait: true });
+    const options = {
+      host: volume.socketDir,
+      port: compute.port,
+      user: volume.superuser,
+      dbname: 'postgres',
+      applicationName: 'aurora config',
+      sessionOptions: sessionOptions(WITHOUT_LIBRARIES),
+      neverPassword: true,
+    };
+    const client = await connect(resolveConnection(options, {}, null), options);
+    try {
+      for (const change of changes)
+        await changeSettings(client, [change]).catch((err: unknown) => {
+          if (!isDbError(err, 'USAGE_SETTING') && !isDbError(err, 'SQL_FAILED')) throw err;
+          progress(`warning: the branch loses its setting "${change.name}": ${errorMessage(err)}`);
+        });
+    } finally {
+      await client.end();
+    }
+    await stopCompute(layout, volume, compute, { mode: 'fast', timeoutMs, wait: true });
+  });
+}

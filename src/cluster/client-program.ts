@@ -1,0 +1,26 @@
+/** Where PostgreSQL's client programs, such as pg_dump, are for a cluster. */
+import path from 'node:path';
+import { findPostgres } from '../compute/postgres/install.js';
+import { installAdvice, installedPostgres, isProgram } from '../compute/postgres/machine.js';
+import { lastInstall } from '../compute/term/tried-postgres.js';
+import { DbError } from '../engine/errors.js';
+import { Cluster } from './folder/cluster.js';
+
+/** Finds the program beside the cluster's server, or any PostgreSQL 18. Throws CLUSTER_NO_PROGRAM, and as findPostgres. */
+export async function findProgram(name: string, home: string | undefined): Promise<string> {
+  const volume = home === undefined ? null : Cluster.use(home, ({ manifest }) => manifest.volume);
+  const { bindir } =
+    (volume && lastInstall(volume)) ??
+    (await findPostgres({
+      bindir: volume?.pgBindir ?? undefined,
+      user: volume?.runAs ?? undefined,
+      progress: (line) => void process.stderr.write(`${line}\n`),
+    }));
+  if (isProgram(path.join(bindir, name))) return path.join(bindir, name);
+  // The npm package of earlier releases had only the server.
+  const other = installedPostgres();
+  if (other !== null && isProgram(path.join(other, name))) return path.join(other, name);
+  throw new DbError('CLUSTER_NO_PROGRAM', `the PostgreSQL in ${bindir} has no ${name}`, {
+    hint: `Install one with its client programs. ${installAdvice({ postgres: true })}`,
+  });
+}

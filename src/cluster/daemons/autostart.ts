@@ -1,0 +1,78 @@
+/**
+ * The start of branches with their cluster. A branch's manifest notes each start, and only a stop of the branch itself
+ * removes the note. So whatever ran or slept when the cluster stopped, or its host went down, comes back.
+ */
+import { controlSocketPath } from '../../compute/control/status.js';
+import { errorMessage, isDbError } from '../../engine/errors.js';
+import { Cluster } from '../folder/cluster.js';
+import type { Autostart, Manifest } from '../folder/manifest.js';
+import { computePid } from '../folder/running.js';
+import { computeStatus, controlRequest } from './control-client.js';
+
+/** More starts at once would only make each one slower, and take more memory. */
+const STARTS_AT_ONCE = 4;
+const SUSPEND_MS = 30_000;
+
+export interface AutostartOptions {
+  /** False: `start` returns before the server is up. */
+  readonly wait: boolean;
+  readonly progress?: ((line: string) => void) | undefined;
+  /** No further branch is started once it fires. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Starts the branches that should run and do not. A failure is a warning. False: none was started. */
+export async function autostartBranches(
+  home: Manifest,
+  { wait, progress, signal }: AutostartOptions,
+  start: (root: string, settings: Autostart['settings']) => Promise<unknown>,
+): Promise<boolean> {
+  const queue = home.cluster.branches;
+  let hasStarted = false;
+  const work = async (): Promise<void> => {
+    for (let branch = queue.shift(); branch && !signal?.aborted; branch = queue.shift())
+      try {
+        const autostart = missingStart(branch.root);
+        if (!autostart) continue;
+        progress?.(`starting branch "${branch.name}"`);
+        await start(branch.root, autostart.settings);
+        hasStarted = true;
+        if (wait && autostart.isAsleep) await suspendIfIdle(branch.root);
+      } catch (err) {
+        // Another command may have started it meanwhile.
+        if (!isDbError(err, 'CLUSTER_RUNNING'))
+          progress?.(`warning: branch "${branch.name}": ${errorMessage(err)}`);
+      }
+  };
+  await Promise.all(Array.from({ length: STARTS_AT_ONCE }, work));
+  return hasStarted;
+}
+
+function missingStart(root: string): Autostart | undefined {
+  return Cluster.use(root, ({ layout, manifest: { volume, computes } }) =>
+    computes.some(({ name }) => computePid(layout, name) === null) ? volume.autostart : undefined,
+  );
+}
+
+function suspendIfIdle(root: string): Promise<void> {
+  return Cluster.use(root, async ({ manifest: { volume, computes } }) => {
+    const socket = controlSocketPath(volume.socketDir, computes[0]!.name);
+    await controlRequest(socket, 'POST', '/suspend', SUSPEND_MS).catch((err: unknown) => {
+      // A client was faster, or another host has the primary by now.
+      if (!['COMPUTE_BUSY', 'COMPUTE_ASLEEP', 'USAGE_ROLE'].some((code) => isDbError(err, code))) throw err;
+    });
+  });
+}
+
+/** Notes how a branch that stops with its cluster is to come back. */
+export async function noteAutostart(manifest: Manifest): Promise<void> {
+  const { volume, computes } = manifest;
+  const status = await computeStatus(volume, computes[0]!.name).catch((err: unknown) => {
+    if (!isDbError(err)) throw err;
+    return null; // only its replicas run, or it hangs: the stop deals with that
+  });
+  manifest.setAutostart({
+    settings: volume.autostart?.settings ?? {},
+    ...(status?.state === 'asleep' && { isAsleep: true }),
+  });
+}

@@ -1,0 +1,60 @@
+/**
+ * Links to the sockets of branches, in the cluster's own socket directory. A reset gives a branch a new directory, so
+ * connection strings name the cluster's, where the port alone selects the server.
+ */
+import { existsSync, readdirSync, readlinkSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import path from 'node:path';
+import { Cluster } from './cluster.js';
+import { homeOfBranch, type ClusterLayout } from './layout.js';
+import type { VolumeInfo } from './manifest.js';
+
+const SOCKET_PREFIX = '.s.PGSQL.';
+
+const socketIn = (dir: string, port: number): string => path.join(dir, `${SOCKET_PREFIX}${port}`);
+
+function sharedDir(branch: ClusterLayout): string {
+  return Cluster.use(homeOfBranch(branch), ({ manifest }) => manifest.volume.socketDir);
+}
+
+/** Links the socket of a branch's compute that is about to start. Its TCP port must be known to be free. */
+export function linkSocket(layout: ClusterLayout, { isBranch, socketDir }: VolumeInfo, port: number): void {
+  const shared = isBranch ? sharedDir(layout) : null;
+  if (shared === null || !existsSync(shared)) return;
+  const draft = path.join(shared, `.link-${process.pid}`);
+  rmSync(draft, { force: true });
+  symlinkSync(socketIn(socketDir, port), draft);
+  renameSync(draft, socketIn(shared, port));
+}
+
+/** Removes the links into a branch's socket directory. */
+export function unlinkSockets(branch: ClusterLayout, socketDir: string): void {
+  const shared = sharedDir(branch);
+  for (const name of existsSync(shared) ? readdirSync(shared) : []) {
+    const link = path.join(shared, name);
+    if (name.startsWith(SOCKET_PREFIX) && targetOf(link) === path.join(socketDir, name))
+      rmSync(link, { force: true });
+  }
+}
+
+/** Gives the directory for connection strings. `running`: ports of servers, which an older release may have started. */
+export function clientSocketDir(
+  layout: ClusterLayout,
+  { isBranch, socketDir }: VolumeInfo,
+  running: readonly number[],
+): string {
+  if (!isBranch) return socketDir;
+  const shared = sharedDir(layout);
+  return running.every((port) => targetOf(socketIn(shared, port)) === socketIn(socketDir, port))
+    ? shared
+    : socketDir;
+}
+
+/** Null unless the file is a link. */
+function targetOf(file: string): string | null {
+  try {
+    return readlinkSync(file);
+  } catch (err) {
+    if (['ENOENT', 'EINVAL'].includes((err as NodeJS.ErrnoException).code ?? '')) return null;
+    throw err;
+  }
+}

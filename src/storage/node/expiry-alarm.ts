@@ -1,0 +1,87 @@
+/**
+ * The alarm that deletes expired branches. Storage nodes are the only processes that always run, but a deletion also
+ * stops computes and changes the registry. So commands note the time of the next expiry in the cluster's run/
+ * directory, and at that time a node runs `aurora branch list`, which deletes what has expired.
+ */
+import { execFile, type ChildProcess } from 'node:child_process';
+import { existsSync, renameSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import type { Logger } from 'pino';
+import { errorMessage } from '../../engine/errors.js';
+import { packageRoot } from '../../engine/package-root.js';
+import { readIfThere } from '../../net/pid-file.js';
+
+const NEVER = 'never';
+/** The note is read after one to two times this, at random, so that one node of a host usually acts alone. */
+const CHECK_MS = 5000;
+/** Bounds of the pause after a run that left an expired branch. It doubles each time. */
+const RETRY_MS_MIN = 30_000;
+const RETRY_MS_MAX = 3_600_000;
+const COMMAND_MS = 900_000;
+
+const noteFile = (runDir: string): string => path.join(runDir, 'next-expiry');
+
+/** `at`: ISO 8601; null: no branch expires. The note is not synced: a node runs the command once if it cannot read it. */
+export function writeExpiryNote(runDir: string, at: string | null): void {
+  const file = noteFile(runDir);
+  if (readIfThere(file) === (at ?? NEVER)) return;
+  writeFileSync(`${file}.${process.pid}`, at ?? NEVER, { mode: 0o600 });
+  renameSync(`${file}.${process.pid}`, file);
+}
+
+export class ExpiryAlarm {
+  private timer: NodeJS.Timeout | undefined;
+  private command: ChildProcess | undefined;
+  /** The note at the last run, and the pause before the same note causes another. */
+  private last: { readonly note: string | null; readonly atMs: number; readonly pauseMs: number } | null =
+    null;
+
+  /** `runDir`: of the cluster whose command started this node. */
+  constructor(
+    private readonly runDir: string,
+    private readonly logger: Logger,
+  ) {
+    this.schedule();
+  }
+
+  /** The next command resumes a deletion that this interrupts. */
+  stop(): void {
+    clearTimeout(this.timer);
+    this.command?.kill();
+  }
+
+  private schedule(): void {
+    this.timer = setTimeout(
+      () => {
+        this.schedule();
+        try {
+          this.check();
+        } catch (err) {
+          this.logger.warn(`could not check for expired branches: ${errorMessage(err)}`);
+        }
+      },
+      CHECK_MS * (1 + Math.random()),
+    ).unref();
+  }
+
+  private check(): void {
+    const home = path.dirname(this.runDir);
+    if (this.command || !existsSync(path.join(home, 'branches'))) return;
+    const note = readIfThere(noteFile(this.runDir));
+    if (note === NEVER || Date.parse(note ?? '') > Date.now()) return;
+    const last = this.last?.note === note ? this.last : null;
+    if (last && performance.now() - last.atMs < last.pauseMs) return;
+    this.last = {
+      note,
+      atMs: performance.now(),
+      pauseMs: last ? Math.min(last.pauseMs * 2, RETRY_MS_MAX) : RETRY_MS_MIN,
+    };
+    this.logger.info({ due: note }, 'deleting expired branches');
+    const args = [path.join(packageRoot(), 'bin', 'run.js'), 'branch', 'list', '-D', home];
+    this.command = execFile(process.execPath, args, { timeout: COMMAND_MS }, (err, _, stderr) => {
+      this.command = undefined;
+      if (err || stderr !== '')
+        this.logger.warn(`deleting expired branches: ${stderr.trim() || errorMessage(err)}`);
+    });
+  }
+}
