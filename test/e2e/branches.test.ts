@@ -99,13 +99,22 @@ describe('branches', function () {
   });
 
   it('show how their schemas differ', async () => {
-    await sql('rescue', 'alter table item add price numeric not null default 0; create index on item (v)');
+    await sql(
+      'rescue',
+      `alter table item add price numeric; create index on item (v); grant select (v) on item to pg_monitor;
+       alter table item force row level security; alter database postgres set lock_timeout = '1h'`,
+    );
     const patch = await run('branch', 'schema-diff', 'dev', 'rescue');
-    const changed = patch.split('\n').filter((line) => /^[+-] /.test(line));
-    assert.deepEqual(changed, [
-      '+  price numeric not null default 0',
-      '+  CREATE INDEX item_v_idx ON public.item USING btree (v)',
-    ]);
+    for (const line of [
+      '+    price numeric',
+      '+CREATE INDEX item_v_idx ON public.item USING btree (v);',
+      '+GRANT SELECT(v) ON TABLE public.item TO pg_monitor;',
+      '+ALTER TABLE ONLY public.item FORCE ROW LEVEL SECURITY;',
+      "+ALTER DATABASE postgres SET lock_timeout TO '1h';",
+    ])
+      assert.ok(patch.split('\n').includes(line), `${line} in\n${patch}`);
+    assert.equal(await run('branch', 'schema-diff', 'dev@now', 'dev', '-d', 'postgres'), '');
+    assert.match(await run('pg_dump', '--branch', 'rescue', '-s', 'postgres'), /price numeric/);
   });
 
   it('are reset and restored under their name and port, and a wrong restore is undone', async () => {

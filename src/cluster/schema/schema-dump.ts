@@ -1,0 +1,51 @@
+/** The schema of one database as text, from pg_dump: it knows every kind of object and property. */
+import { execFile } from 'node:child_process';
+import { constants } from 'node:buffer';
+import { promisify } from 'node:util';
+import { DbError, errorMessage } from '../../engine/errors.js';
+import { serverEnvironment } from '../../net/environment.js';
+import type { DefaultServer } from '../../psql/connection/options.js';
+
+const OPTIONS = [
+  '--schema-only',
+  // The database's own privileges and settings.
+  '--create',
+  '--encoding=UTF8',
+  '--no-password',
+  // A migration may hold a lock for long, and a prepared transaction of the past does so for ever.
+  '--lock-wait-timeout=30s',
+  // By default the key is random, and so differs. It protects those who run a dump; this text is only compared.
+  '--restrict-key=diff',
+];
+
+/** The comment before each object, which repeats its statement. */
+const HEADING = /^--\n-- Name: .*; Type: .*; Schema: .*; Owner: .*\n--\n\n/gm;
+
+/** Throws SQL_FAILED in pg_dump's words. */
+export async function dumpSchema(
+  pgDump: string,
+  { host, port, user }: DefaultServer,
+  database: string,
+): Promise<string> {
+  // As an argument, a name with "=" in it would be taken for a connection string.
+  const env = {
+    ...serverEnvironment(),
+    PGHOST: host,
+    PGPORT: String(port),
+    PGUSER: user,
+    PGDATABASE: database,
+  };
+  try {
+    const { stdout } = await promisify(execFile)(pgDump, OPTIONS, {
+      env,
+      maxBuffer: constants.MAX_STRING_LENGTH,
+    });
+    return stdout.replace(HEADING, '');
+  } catch (cause) {
+    const reason = (cause as { stderr?: string }).stderr?.trim() || errorMessage(cause);
+    throw new DbError('SQL_FAILED', `could not read the schema of database "${database}": ${reason}`, {
+      reaction: 'usage',
+      cause,
+    });
+  }
+}
