@@ -2,7 +2,7 @@
  * A branch's own settings. PostgreSQL's settings are in the volume, and so are replaced with the data. Those that
  * `aurora config` has changed in a branch are also in its registry entry, and are set again in each new volume.
  */
-import { sessionOptions, WITHOUT_LIBRARIES } from '../../compute/postgres/session-settings.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
 import { connect } from '../../psql/connection/connect.js';
 import { resolveConnection } from '../../psql/connection/options.js';
@@ -50,7 +50,7 @@ export async function applySettings(
       user: volume.superuser,
       dbname: 'postgres',
       applicationName: 'aurora config',
-      sessionOptions: sessionOptions(WITHOUT_LIBRARIES),
+      sessionOptions: sessionOptions(SUPERUSER_SESSION_SETTINGS),
       neverPassword: true,
     };
     const client = await connect(resolveConnection(options, {}, null), options);
