@@ -7,7 +7,7 @@
  *   node bin/quickstart.js [DIR]     DIR: directory of the cluster (default: ./aurora-data)
  */
 import { spawnSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -17,11 +17,12 @@ import {
   installedPostgres,
   lacksPostgres,
 } from '../src/compute/postgres/machine.js';
+import { platformProblem } from '../src/compute/postgres/platform.js';
+import { BUILD_SQLITE, dependenciesComplete, INSTALL, sqliteWorks } from './dependencies.js';
 
 const PACKAGE = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const DATABASE = 'mydb';
 const PORT = 5432;
-const NODE_MIN = [20, 19];
 
 const dir = path.resolve(process.argv[2] ?? 'aurora-data');
 const shown = path.relative(process.cwd(), dir).startsWith('..')
@@ -52,8 +53,7 @@ function run(program, args, what) {
 
 /** Runs an `aurora` command on the cluster; `quiet` keeps its output for the caller. */
 function aurora(args, { quiet = false, mayFail = false } = {}) {
-  const home = args.includes('-D') ? '' : `AURORA_HOME=${word(shown)} `;
-  if (!quiet) console.log(`$ ${home}npx aurora ${args.map(word).join(' ')}`);
+  if (!quiet) console.log(`$ aurora ${args.map(word).join(' ')}`);
   const { status, stdout, stderr } = spawnSync(
     process.execPath,
     [path.join(PACKAGE, 'bin/run.js'), ...args],
@@ -74,16 +74,10 @@ function aurora(args, { quiet = false, mayFail = false } = {}) {
   return { status, stdout };
 }
 
-function checkNode() {
-  const [major, minor] = process.versions.node.split('.').map(Number);
-  if (major > NODE_MIN[0] || (major === NODE_MIN[0] && minor >= NODE_MIN[1])) return;
-  fail(`Node.js ${NODE_MIN.join('.')} or newer is needed, this is ${process.versions.node}`);
-}
-
 /** Ends with one command to paste when PostgreSQL or a compiler is missing: the installation takes minutes. */
 function checkMachine() {
-  if (process.platform !== 'linux')
-    fail(`a compute needs Linux, and this is ${process.platform}`, 'A container or virtual machine will do.');
+  const unsupported = platformProblem();
+  if (unsupported) fail(unsupported.reason, unsupported.advice);
   // A cluster may know a PostgreSQL of its own (--pg-bindir).
   const isNew = !existsSync(path.join(dir, 'cluster.db'));
   const named = process.env.AURORA_PG_BINDIR;
@@ -94,20 +88,6 @@ function checkMachine() {
   const problems = [postgres && 'there is no PostgreSQL 18 on this machine', compiler].filter(Boolean);
   if (problems.length > 0)
     fail(problems.join('; '), installAdvice({ postgres, compiler: compiler !== null }));
-}
-
-/** Whether every package that the lock file demands here is unpacked in its version. */
-function dependenciesComplete() {
-  const lock = JSON.parse(readFileSync(path.join(PACKAGE, 'package-lock.json'), 'utf8'));
-  return Object.entries(lock.packages).every(([place, wanted]) => {
-    if (place === '' || wanted.optional || wanted.link) return true;
-    try {
-      const found = JSON.parse(readFileSync(path.join(PACKAGE, place, 'package.json'), 'utf8'));
-      return found.version === wanted.version;
-    } catch {
-      return false; // missing, or half unpacked
-    }
-  });
 }
 
 function portIsFree(port) {
@@ -124,15 +104,23 @@ async function choosePort() {
   return fail(`no free port between ${PORT} and ${PORT + 99}`);
 }
 
-checkNode();
 checkMachine();
-if (dependenciesComplete()) {
-  step('Building (npm run build)');
-  run('npm', ['run', '--silent', 'build'], 'the build');
-} else {
-  step('Installing dependencies and building (npm ci)');
-  run('npm', ['ci', '--no-audit', '--no-fund'], 'npm ci');
+if (!dependenciesComplete()) {
+  step('Installing dependencies (npm ci)');
+  run('npm', INSTALL, 'npm ci');
 }
+if (!sqliteWorks()) {
+  step("Downloading SQLite's binary, or compiling it, which takes minutes (npm rebuild)");
+  spawnSync('npm', BUILD_SQLITE, { cwd: PACKAGE, stdio: 'inherit', env: { JOBS: 'max', ...process.env } });
+  // npm's exit status says nothing about an optional package.
+  if (!sqliteWorks())
+    fail(
+      'the binary of better-sqlite3 could be neither downloaded nor compiled',
+      'Install a C++ compiler, make and python3. Or use Node.js 22.14 or later, which needs none of them.',
+    );
+}
+step('Building (npm run build)');
+run('npm', ['run', '--silent', 'build'], 'the build');
 
 if (existsSync(path.join(dir, 'cluster.db'))) {
   step(`Using the cluster in ${shown}`);
@@ -173,11 +161,15 @@ aurora(['status', '-D', shown]);
 
 const dsn = `postgresql://${encodeURIComponent(superuser)}@/${DATABASE}?host=${encodeURIComponent(socketDir)}&port=${computes[0].port}`;
 console.log(`
-Connect:  AURORA_HOME=${word(shown)} npx aurora psql ${DATABASE}
+The cluster is running. To use it from this shell, in any directory:
+
+    export PATH=${word(path.join(PACKAGE, 'bin'))}:"$PATH" AURORA_HOME=${word(dir)}
+
+Connect:  aurora psql ${DATABASE}
           ${dsn}
-Look at:  npx aurora inspect wal -D ${word(shown)} --follow
-          npx aurora inspect page -D ${word(shown)} --db ${DATABASE} account 0
-Stop:     npx aurora stop -D ${word(shown)}
+Learn:    docs/TUTORIAL.md takes 15 minutes
+Stop:     aurora stop             ("aurora start" starts it again)
+Remove:   aurora stop && rm -r ${word(dir)}
 `);
 
 /** From the first UPDATE of a user's table (its file number is 16384 or more) to the commit that follows. */

@@ -29,8 +29,8 @@ function loadBundle() {
     // Only a clone has the sources' settings; an installation
     // without a program was made without npm's scripts.
     const way = existsSync(path.join(root, 'tsconfig.json'))
-      ? `cd '${root}' && npm ci`
-      : 'install it again, with npm install --ignore-scripts=false';
+      ? `cd '${root}' && npm ci --ignore-scripts=false --include=dev`
+      : 'install the file that "npm pack" makes instead: see docs/INSTALL.md';
     console.error(`aurora: error: the program in '${root}' has not been built\naurora: hint: ${way}`);
     return process.exit(1);
   }

@@ -6,10 +6,12 @@
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statfsSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statfsSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { platformProblem } from '../src/compute/postgres/platform.js';
+import { BUILD_SQLITE, dependenciesComplete, INSTALL, sqliteWorks } from './dependencies.js';
 
 const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const bin = (name) => path.join(root, 'node_modules', '.bin', name);
@@ -176,18 +178,19 @@ async function clientsFirst() {
   ['psql', 'pgbench'].forEach(need);
 }
 
+const unsupported = platformProblem();
+if (unsupported) {
+  console.error(`npm test: ${unsupported.reason}\n${unsupported.advice}`);
+  process.exit(1);
+}
 need('cc');
-const modules = path.join(root, 'node_modules');
-if (!existsSync(path.join(modules, '.package-lock.json')))
-  await succeed([step('install', 'npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund'])]);
+if (!dependenciesComplete()) await succeed([step('install', 'npm', INSTALL)]);
 /**
- * The install scripts of packages. Where better-sqlite3's binary cannot be downloaded it is compiled: beside the
- * rest, and without optimizations, which take most of the time and which a cluster's few rows do not need.
+ * Where better-sqlite3's binary is needed and cannot be downloaded, it is compiled: beside the rest, and without
+ * optimizations, which take most of the time and which a cluster's few rows do not need.
  */
 const QUICKLY = { JOBS: 'max', CFLAGS: '-O0', CXXFLAGS: '-O0' };
-const native = existsSync(path.join(modules, 'better-sqlite3', 'build', 'Release', 'better_sqlite3.node'))
-  ? []
-  : [['native', 'npm', ['rebuild', '--foreground-scripts'], QUICKLY]];
+const native = sqliteWorks() ? [] : [['native', 'npm', BUILD_SQLITE, QUICKLY]];
 
 const script = (name) => [name, 'npm', ['run', '--silent', name]];
 const chosen = process.argv.slice(2);

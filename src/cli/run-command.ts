@@ -2,18 +2,17 @@
  * The command line before any command is loaded: PostgreSQL's spellings of help and version, colours, failing output,
  * and hints for unknown commands.
  */
-import type { execute, Hook } from '@oclif/core';
+import type { Hook, Interfaces } from '@oclif/core';
 import { errnoWords } from '../engine/errors.js';
+import { ownRelease } from '../engine/package-root.js';
 import { printable } from '../engine/printable.js';
 import { proposal } from './proposal.js';
-
-type Options = NonNullable<Parameters<typeof execute>[0]>;
 
 /** Commands that run PostgreSQL's program of their name (postgres-program.ts). */
 const PROGRAMS =
   /^(pg_(dump|dumpall|restore|basebackup|amcheck)|pgbench|(create|drop)user|(vacuum|reindex|cluster)db)$/;
 
-export async function runCommand(options: Options): Promise<void> {
+export async function runCommand({ loadOptions }: { loadOptions: Interfaces.Options }): Promise<void> {
   const argv = process.argv.slice(2);
   // The colour packages know this option but not the variable, and read it when they are loaded.
   if (process.env['NO_COLOR']) process.argv.splice(2, 0, '--no-color');
@@ -24,7 +23,7 @@ export async function runCommand(options: Options): Promise<void> {
   delete process.env['OCLIF_DISABLE_ENGINE_WARNING'];
   // psql writes its results itself and reports its own write errors.
   if (argv[0] !== 'psql') guardOutput();
-  await oclif.execute({ ...options, args: asOclif(argv) });
+  await oclif.execute({ loadOptions: { ...loadOptions, version: ownRelease() }, args: asOclif(argv) });
 }
 
 /** Translates `-h`, `-?`, `-V`, `help CMD` and `CMD -?` into oclif's spelling. */

@@ -10,8 +10,15 @@ export function packageRoot(): string {
   return dir;
 }
 
-/** The version in package.json. Call it at a daemon's start: an upgrade replaces the file under running daemons. */
+/**
+ * The version and the commit that was built, as "0.2.0+2d8c38b4"; only the version if the commit is unknown. Call it
+ * at a daemon's start: an upgrade replaces the files under running daemons.
+ */
 export function ownRelease(): string {
-  return (JSON.parse(readFileSync(path.join(packageRoot(), 'package.json'), 'utf8')) as { version: string })
-    .version;
+  const root = packageRoot();
+  const { version } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8')) as {
+    version: string;
+  };
+  const commit = path.join(root, 'dist', 'commit');
+  return existsSync(commit) ? `${version}+${readFileSync(commit, 'utf8').trim()}` : version;
 }

@@ -12,7 +12,9 @@ labels:
   - pairs: { app.kubernetes.io/name: openaurora }
     includeSelectors: true
 images:
-  # Made with templates/container/Dockerfile.
+  # Built with templates/container/Dockerfile; no public registry has it. Either load it into the nodes
+  # ("kind load docker-image openaurora", "minikube image load openaurora"), or push it to your registry and name it here,
+  # with a new tag for each release.
   - name: openaurora
     newName: openaurora
     newTag: latest

@@ -37,6 +37,8 @@ spec:
       containers:
         - name: member
           image: openaurora
+          # With the tag "latest" the default is Always, which ignores an image that was loaded into the nodes.
+          imagePullPolicy: IfNotPresent
           env:
             - name: MEMBER_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

@@ -27,7 +27,7 @@ const HEAVY = {
     'dist/src/terminal/live.js',
   ],
   pages: ['node_modules/@nxtedition', 'src/engine/pages/store.ts', 'src/engine/redo'],
-  manifest: ['node_modules/better-sqlite3'],
+  manifest: ['node_modules/better-sqlite3', 'node_modules/better-sqlite3-13'],
   client: ['node_modules/pg', 'node_modules/pg-protocol', 'src/psql'],
   network: ['node_modules/ws', 'src/net'],
   certificates: ['node_modules/@peculiar', 'node_modules/reflect-metadata'],
@@ -139,7 +139,7 @@ describe('the modules that a command loads', function () {
     'a command of a cluster that is not there': {
       args: () => ['controldata', '-D', path.join(dir, 'none')],
       unused: but('manifest', 'network'),
-      files: 17, // SQLite has 13
+      files: 19, // SQLite has 13 or 15, by its release
       modules: 220,
       status: 1,
       says: /not an OpenAurora cluster/,

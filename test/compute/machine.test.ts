@@ -16,7 +16,7 @@ const BOTH = { postgres: true, compiler: true };
 const DEBIAN = 'ID=debian\nVERSION_CODENAME=bookworm\n';
 
 function system(release: string, other: Partial<System> = {}): System {
-  return { release: parseRelease(release), arch: 'x64', sudo: 'sudo ', hasBrew: false, ...other };
+  return { release: parseRelease(release), arch: 'x64', sudo: 'sudo ', hasBrew: false, lacks: [], ...other };
 }
 
 describe('a fresh machine', function () {
@@ -50,6 +50,11 @@ describe('a fresh machine', function () {
       'Arch with Homebrew',
       system('ID=arch', { hasBrew: true }),
       /^sudo pacman .* gcc && brew install postgresql@18$/,
+    ],
+    [
+      'a minimal SUSE',
+      system('ID=opensuse-leap\nID_LIKE="suse opensuse"', { lacks: ['curl', 'bzip2'] }),
+      /^sudo zypper install -y gcc curl bzip2 && .*micromamba/,
     ],
     ['an unknown system', system(''), /micromamba\/linux-64\//],
   ];

@@ -1,49 +1,57 @@
 /**
- * The program as npm installs it: from the packed file and from a git address, for everybody
- * and as an ordinary user, and what it says when npm's scripts were off. The native part of
- * better-sqlite3 is the one that this clone has compiled, given to npm as a prebuilt file.
+ * The program as npm installs it from the packed file, in the hands of an ordinary user: the README and the tutorial, the
+ * library, and what it says when SQLite's binary is missing. versions.ts has the other ways, and other versions of npm.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { existsSync, promises as fs, readFileSync } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
+import { ownRelease } from '../../src/engine/package-root.js';
 import { aurora, tempFolder, type CliResult } from '../commands/cli.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
+import { missingLine } from './transcript.js';
+import {
+  auroraOf,
+  followPage,
+  mainJob,
+  ordinaryUser,
+  releaseOf,
+  ROOT,
+  sqliteWithoutCompiling,
+} from './user.js';
 
 const run = promisify(execFile);
-const ROOT = fileURLToPath(new URL('../../', import.meta.url));
-/** An account that owns nothing. */
-const NOBODY = 65534;
-const asNobody = process.getuid?.() === 0 ? { uid: NOBODY } : {};
+/** Whether this Node.js uses better-sqlite3 12, whose binary comes from an install script. */
+const NEEDS_SCRIPT = Number(process.versions['napi']) < 10;
+const NODE_BIN = path.dirname(process.execPath);
 
 describe('installed by npm', function () {
   this.timeout(600_000);
   let dir: string;
   let remove: () => Promise<void>;
   let env: NodeJS.ProcessEnv;
+  let packed: string;
+  /** Has `aurora`, installed for all users. */
+  let bin: string;
 
   before(async () => {
     ({ dir, remove } = await tempFolder());
     const authorities = process.env['OA_TEST_AUTHORITIES'] ?? process.env['NODE_EXTRA_CA_CERTS'];
-    env = { ...process.env, NODE_EXTRA_CA_CERTS: authorities, ...(await nativePart()) };
+    env = {
+      ...process.env,
+      NODE_EXTRA_CA_CERTS: authorities,
+      ...(await sqliteWithoutCompiling(dir, NEEDS_SCRIPT)),
+    };
+    const { stdout } = await run('npm', ['pack', '--ignore-scripts', '--pack-destination', dir], {
+      cwd: ROOT,
+    });
+    packed = path.join(dir, stdout.trim().split('\n').at(-1)!);
+    await install('all', ['--global', packed]);
+    bin = path.join(dir, 'all/bin');
   });
   after(() => remove());
-
-  /** The compiled binding as prebuild-install, which better-sqlite3's install script runs, looks for it. */
-  async function nativePart(): Promise<NodeJS.ProcessEnv> {
-    const sqlite = path.join(ROOT, 'node_modules/better-sqlite3');
-    const { version } = JSON.parse(readFileSync(path.join(sqlite, 'package.json'), 'utf8')) as {
-      version: string;
-    };
-    const platform = `${process.platform}-${process.arch}`;
-    const name = `better-sqlite3-v${version}-node-v${process.versions.modules}-${platform}.tar.gz`;
-    await run('tar', ['-czf', path.join(dir, name), '-C', sqlite, 'build/Release/better_sqlite3.node']);
-    return { npm_config_better_sqlite3_local_prebuilds: dir };
-  }
 
   /** Runs npm install in a folder of its own. Returns the program that it installed there. */
   async function install(folder: string, args: readonly string[]): Promise<string> {
@@ -66,7 +74,7 @@ describe('installed by npm', function () {
    * The package as npm leaves it when it runs no scripts. In short that is the first installation without
    * what they made there: npm needs half a minute for another one.
    */
-  async function withoutScripts(packed: string): Promise<string> {
+  async function withoutScripts(): Promise<string> {
     if (THOROUGH) return install('scripts-off', ['--ignore-scripts', packed]);
     const copy = path.join(dir, 'scripts-off');
     await run('cp', ['-al', path.join(dir, 'all/lib/node_modules/openaurora'), copy]);
@@ -79,36 +87,33 @@ describe('installed by npm', function () {
     return ran.stdout;
   };
 
-  /** A cluster from nothing to a row that outlives a restart, by an account that owns only its folder. */
-  async function mainJob(program: string, home: string): Promise<void> {
-    await fs.mkdir(home, { mode: 0o755 });
-    if (asNobody.uid !== undefined) await fs.chown(home, NOBODY, NOBODY);
-    const AURORA_HOME = path.join(home, 'data');
-    // There is no compiler for it: the page-in library comes with the package.
-    const CC_MISSING = {
-      PATH: path.dirname(process.execPath),
-      AURORA_PG_BINDIR: (await findPostgres()).bindir,
-    };
-    const call = async (...args: string[]): Promise<string> =>
-      ok(await aurora(args, { program, ...asNobody, env: { AURORA_HOME, HOME: home, ...CC_MISSING } }));
-    await call('initdb', '--storage-nodes', THOROUGH ? '3' : '1', '-p', String(await freePort()));
-    await call('start');
-    try {
-      await call('createdb', 'shop');
-      await call('psql', '-c', 'create table t as select 42 as n', 'shop');
-      await call('restart');
-      assert.equal(await call('psql', '-Atc', 'select n from t', 'shop'), '42\n');
-    } finally {
-      await call('stop', '-m', 'immediate');
-    }
-  }
+  it('an ordinary user runs a cluster without a compiler, and sees the commit that was packed', async () => {
+    const user = await ordinaryUser(path.join(dir, 'home'), [bin, NODE_BIN]);
+    await mainJob(user, THOROUGH ? 3 : 1);
+    assert.equal(await releaseOf(user), ownRelease());
+    if (existsSync(path.join(ROOT, '.git'))) assert.match(ownRelease(), /^\d+\.\d+\.\d+\+[0-9a-f]{8}/);
+  });
 
-  it('from the packed file, for all users: an ordinary user runs a cluster, without a compiler', async () => {
-    const { stdout } = await run('npm', ['pack', '--ignore-scripts', '--pack-destination', dir], {
-      cwd: ROOT,
-    });
-    const packed = path.join(dir, stdout.trim().split('\n').at(-1)!);
-    await mainJob(await install('all', ['--global', packed]), path.join(dir, 'home'));
+  it("an ordinary user follows the README's transcript", async () => {
+    const user = await ordinaryUser(path.join(dir, 'readme'), [bin, NODE_BIN, '/usr/bin', '/bin']);
+    // As the quick start leaves it. That builds the clone, so only versions.ts runs it.
+    await auroraOf(user, 'initdb', '-D', 'aurora-data', '-p', String(await freePort()));
+    await auroraOf(user, 'start', '-D', 'aurora-data');
+    await followPage(user, await fs.readFile(path.join(ROOT, 'README.md'), 'utf8'), 'aurora-data');
+  });
+
+  it('an ordinary user follows the tutorial', async () => {
+    const user = await ordinaryUser(path.join(dir, 'tutorial'), [bin, NODE_BIN, '/usr/bin', '/bin']);
+    let page = await fs.readFile(path.join(ROOT, 'docs/TUTORIAL.md'), 'utf8');
+    for (const port of [/\b5544\b/g, /\b5545\b/g]) page = page.replace(port, String(await freePort()));
+    await followPage(user, page, 'aurora-tutorial');
+  });
+
+  it('a page that shows other output than is printed would fail', () => {
+    const output = 'pid  21634 at 0/15256B8\nINSERT 0 1\n2\n';
+    assert.equal(missingLine(['pid 999 at 0/1', 'INSERT ...', '2'], output), undefined);
+    assert.equal(missingLine(['INSERT 0 2'], output), 'INSERT 0 2');
+    assert.equal(missingLine(['2', 'INSERT 0 1'], output), 'INSERT 0 1');
   });
 
   it('as a library: the import works beside it, with types, and so does the example', async () => {
@@ -134,9 +139,9 @@ describe('installed by npm', function () {
     );
   });
 
-  it("from a file, without npm's scripts: the first command that needs it says what to run, and that helps", async () => {
-    const packed = (await fs.readdir(dir)).find((name) => name.endsWith('.tgz'))!;
-    const program = await withoutScripts(path.join(dir, packed));
+  it("from a file, without npm's scripts: the first command that needs it says what to run, and that helps", async function () {
+    if (!NEEDS_SCRIPT) this.skip();
+    const program = await withoutScripts();
     const initdb = [
       'initdb',
       '-D',
@@ -157,9 +162,31 @@ describe('installed by npm', function () {
     ok(await aurora(initdb, { program }));
   });
 
+  it('without its optional packages: the first command that needs SQLite says to install again', async () => {
+    const copy = path.join(dir, 'optional-off');
+    await run('cp', ['-al', path.join(dir, 'all/lib/node_modules/openaurora'), copy]);
+    for (const name of ['better-sqlite3', 'better-sqlite3-13'])
+      await fs.rm(path.join(copy, 'node_modules', name), { recursive: true, force: true });
+    const args = [
+      'initdb',
+      '-D',
+      path.join(dir, 'never'),
+      '--storage-nodes',
+      '1',
+      '-p',
+      String(await freePort()),
+    ];
+    const { status, stderr } = await aurora(args, { program: path.join(copy, 'bin/run.js') });
+    assert.equal(status, 1);
+    assert.match(
+      stderr,
+      /better-sqlite3 is missing.*\n.*hint: Install OpenAurora again .* without --omit=optional/,
+    );
+  });
+
   thorough('from a git address: npm builds it', async function () {
     if (!existsSync(path.join(ROOT, '.git'))) this.skip(); // a package's sources without their history
-    const program = await install('git', [`git+file://${ROOT}`]);
+    const program = await install('git', ['--allow-git=root', `git+file://${ROOT}`]);
     assert.match(ok(await aurora(['--version'], { program })), /^openaurora\//);
     const { stdout } = await run('git', ['ls-files', 'templates'], { cwd: ROOT });
     const there = stdout
@@ -172,6 +199,17 @@ describe('installed by npm', function () {
     );
   });
 
+  it('in a built clone, "npx aurora" does not build again', async () => {
+    const tools = path.join(dir, 'tools');
+    await fs.mkdir(tools);
+    await fs.writeFile(path.join(tools, 'npm'), '#!/bin/sh\necho built\n', { mode: 0o755 });
+    const prepare = async (command: string): Promise<string> => {
+      const options = { env: { PATH: tools, npm_command: command } };
+      return (await run(process.execPath, [path.join(ROOT, 'bin/prepare.js')], options)).stdout;
+    };
+    assert.deepEqual([await prepare('exec'), await prepare('ci')], ['', 'built\n']);
+  });
+
   it('a program that was never built says so in a line', async () => {
     const folder = path.join(dir, 'unbuilt');
     await fs.cp(path.join(ROOT, 'bin'), path.join(folder, 'bin'), { recursive: true });
@@ -179,7 +217,7 @@ describe('installed by npm', function () {
     assert.deepEqual(ran, {
       status: 1,
       stdout: '',
-      stderr: `aurora: error: the program in '${folder}' has not been built\naurora: hint: install it again, with npm install --ignore-scripts=false\n`,
+      stderr: `aurora: error: the program in '${folder}' has not been built\naurora: hint: install the file that "npm pack" makes instead: see docs/INSTALL.md\n`,
     });
   });
 });

@@ -11,7 +11,12 @@ import { bundlesOf } from '../../compute/files/volume-bundles.js';
 import { assertPageinAvailable, usablePagein } from '../../compute/pagein/build.js';
 import { refuseCustomRmgrs } from '../../compute/postgres/custom-rmgr.js';
 import { runInitdb } from '../../compute/postgres/initdb.js';
-import { findPostgres, giveTo, type PgInstall } from '../../compute/postgres/install.js';
+import {
+  assertSupportedPlatform,
+  findPostgres,
+  giveTo,
+  type PgInstall,
+} from '../../compute/postgres/install.js';
 import { refuseNewInFile } from '../../compute/postgres/refused-settings.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
@@ -163,6 +168,7 @@ export async function buildCluster(
   const layout = clusterLayout(options.root);
   assertEmpty(layout.root);
   const quorum = chooseQuorum(options);
+  assertSupportedPlatform();
   await assertPageinAvailable(options.pgBindir);
   const install = await findPostgres({
     bindir: options.pgBindir,

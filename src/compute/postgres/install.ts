@@ -25,6 +25,7 @@ import {
   systemFolders,
   userCache,
 } from './machine.js';
+import { platformProblem } from './platform.js';
 
 /** A usable PostgreSQL 18: where its programs are and whom they run as. */
 export interface PgInstall {
@@ -43,6 +44,13 @@ export interface FindOptions {
   user?: string | undefined;
   /** Receives a line for each step that takes long. */
   progress?: ((line: string) => void) | undefined;
+}
+
+/** Throws INSTALL_PLATFORM if this machine cannot run both a storage node and a compute. */
+export function assertSupportedPlatform(): void {
+  const problem = platformProblem();
+  if (problem !== null)
+    throw new DbError('INSTALL_PLATFORM', problem.reason, { reaction: 'usage', hint: problem.advice });
 }
 
 const unknown: Known = () => null;

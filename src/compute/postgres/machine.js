@@ -7,6 +7,7 @@ import { accessSync, constants, existsSync, readFileSync, realpathSync, statSync
 import os from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
+import { CONTAINER_ADVICE, thisPlatform } from './platform.js';
 
 /** PG_MAJOR of the engine, which cannot be imported before the build. */
 const MAJOR = 18;
@@ -137,7 +138,11 @@ export function compilerProblem() {
  * @property {string} arch As process.arch.
  * @property {string | null} sudo The prefix of commands that need root: "" for root; null: this account has no sudo.
  * @property {boolean} hasBrew
+ * @property {string[]} lacks Those of DOWNLOAD_TOOLS that are not installed.
  */
+
+/** The programs that download and unpack micromamba. Minimal systems lack them; their packages have these names. */
+const DOWNLOAD_TOOLS = ['curl', 'tar', 'bzip2'];
 
 /** @returns {System} */
 export function thisSystem() {
@@ -148,6 +153,7 @@ export function thisSystem() {
     arch: process.arch,
     sudo: process.getuid?.() === 0 ? '' : onPath('sudo') && 'sudo ',
     hasBrew: onPath('brew') !== null,
+    lacks: DOWNLOAD_TOOLS.filter((name) => onPath(name) === null),
   };
 }
 
@@ -165,10 +171,11 @@ const RPMS = 'https://download.postgresql.org/pub/repos/yum/reporpms';
 const RPM_SERVER = `dnf install -y postgresql${MAJOR}-server postgresql${MAJOR}-contrib`;
 
 /**
- * The commands, all for root, by ID and ID_LIKE of os-release. `prepare` comes before the others. `postgres` uses the
+ * The commands, all for root, by ID and ID_LIKE of os-release. `prepare` comes before the others.
+ * `install` takes names of packages, such as those of `compiler`. `postgres` uses the
  * repositories of PostgreSQL's makers, and gives null for a release that those do not serve.
  * @type {{
- *   ids: string[], prepare?: string, compiler: string,
+ *   ids: string[], prepare?: string, install: string, compiler: string,
  *   postgres?: (release: Record<string, string>, machine: string) => string[] | null
  * }[]}
  */
@@ -176,7 +183,8 @@ const FAMILIES = [
   {
     ids: ['debian', 'ubuntu'],
     prepare: 'apt-get update',
-    compiler: 'apt-get install -y gcc libc6-dev',
+    install: 'apt-get install -y',
+    compiler: 'gcc libc6-dev',
     postgres({ ID, VERSION_CODENAME, UBUNTU_CODENAME, DEBIAN_CODENAME }) {
       // A derived distribution has code names of its own.
       const codename = UBUNTU_CODENAME ?? DEBIAN_CODENAME ?? (ID === 'debian' ? VERSION_CODENAME : undefined);
@@ -190,7 +198,8 @@ const FAMILIES = [
   },
   {
     ids: ['rhel', 'centos', 'ol', 'fedora'],
-    compiler: 'dnf install -y gcc',
+    install: 'dnf install -y',
+    compiler: 'gcc',
     postgres({ ID, VERSION_ID = '', PLATFORM_ID = '' }, machine) {
       if (ID === 'fedora')
         return [
@@ -207,8 +216,8 @@ const FAMILIES = [
       ];
     },
   },
-  { ids: ['suse'], compiler: 'zypper install -y gcc' },
-  { ids: ['arch'], compiler: 'pacman -S --needed --noconfirm gcc' },
+  { ids: ['suse'], install: 'zypper install -y', compiler: 'gcc' },
+  { ids: ['arch'], install: 'pacman -S --needed --noconfirm', compiler: 'gcc' },
 ];
 
 /**
@@ -217,19 +226,30 @@ const FAMILIES = [
  * @param {{ postgres?: boolean, compiler?: boolean }} missing
  * @param {System} system
  */
-export function installCommand({ postgres, compiler }, { release, arch, sudo, hasBrew } = thisSystem()) {
+export function installCommand(
+  { postgres, compiler },
+  { release, arch, sudo, hasBrew, lacks } = thisSystem(),
+) {
   const ids = `${release['ID']} ${release['ID_LIKE']}`.split(' ');
   const family = FAMILIES.find((one) => one.ids.some((id) => ids.includes(id)));
   const isArm = arch === 'arm64';
   const packages =
     postgres && sudo !== null ? family?.postgres?.(release, isArm ? 'aarch64' : 'x86_64') : null;
-  const asRoot = [...(compiler && family ? [family.compiler] : []), ...(packages ?? [])];
+  const usesBrew = hasBrew || ids.includes('macos');
+  const tools = [
+    ...(compiler && family ? [family.compiler] : []),
+    ...(postgres && !packages && !usesBrew ? lacks : []),
+  ];
+  const asRoot = [
+    ...(family && tools.length > 0 ? [`${family.install} ${tools.join(' ')}`] : []),
+    ...(packages ?? []),
+  ];
   if (asRoot.length > 0 && family?.prepare) asRoot.unshift(family.prepare);
   const steps = asRoot.map((step) => `${sudo ?? ''}${step}`);
   if (sudo === null && steps.length > 0) steps.splice(0, Infinity, `su -c '${asRoot.join(' && ')}'`);
   if (postgres && !packages)
     steps.push(
-      ...(hasBrew || ids.includes('macos')
+      ...(usesBrew
         ? [`brew install postgresql@${MAJOR}`]
         : [
             'mkdir -p ~/.local',
@@ -245,6 +265,8 @@ export function installCommand({ postgres, compiler }, { release, arch, sudo, ha
  * @param {{ postgres?: boolean, compiler?: boolean }} missing
  */
 export function installAdvice(missing) {
+  // No package helps there: computes need glibc, as do the programs from conda-forge.
+  if (thisPlatform().isMusl) return CONTAINER_ADVICE;
   const command = installCommand(missing);
   if (command === null) return "Your system's packages have gcc and the headers of the C library.";
   const port = command.includes(`apt-get install -y postgresql-${MAJOR}`)

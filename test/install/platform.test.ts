@@ -1,0 +1,74 @@
+/** A platform that cannot run a cluster is refused with the reason and a way out, before anything is installed or built. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { platformProblem, thisPlatform, type Platform } from '../../src/compute/postgres/platform.js';
+
+const ROOT = path.resolve(import.meta.dirname, '../..');
+const DEBIAN: Platform = {
+  os: 'linux',
+  arch: 'x64',
+  node: '20.19.0',
+  isMusl: false,
+  hasGlibc: true,
+  hasGlibcxx: true,
+  cpuFlags: ['sse2', 'avx', 'avx2', 'bmi2'],
+};
+
+describe('the platform', function () {
+  this.timeout(60_000);
+
+  const refused: [string, Partial<Platform>, RegExp, RegExp][] = [
+    ['macOS', { os: 'darwin', arch: 'arm64' }, /Linux, and this is macOS/, /docker build/],
+    ['Windows', { os: 'win32' }, /Linux, and this is Windows/, /docker build/],
+    ['Alpine', { isMusl: true, hasGlibc: null }, /musl/, /docker build/],
+    ['Debian 11', { hasGlibc: false, hasGlibcxx: false }, /glibc 2\.34/, /docker build/],
+    ['RHEL 9', { hasGlibcxx: false }, /GLIBCXX_3\.4\.30/, /docker build/],
+    ['32-bit ARM', { arch: 'arm' }, /x64 or arm64/, /64-bit/],
+    ['a baseline virtual machine', { cpuFlags: ['sse2'] }, /AVX2 and BMI2/, /-cpu host/],
+    ['Node.js 20.18', { node: '20.18.3' }, /Node\.js 20\.19 or later/, /later Node\.js/],
+    ['Node.js 20 on arm64', { arch: 'arm64' }, /Node\.js 22\.18 or later on arm64/, /later Node\.js/],
+  ];
+  for (const [name, other, reason, advice] of refused)
+    it(`is refused: ${name}`, () => {
+      const problem = platformProblem({ ...DEBIAN, ...other });
+      assert.match(problem?.reason ?? '', reason);
+      assert.match(problem?.advice ?? '', advice);
+    });
+
+  it('is accepted if it is supported, or if nothing is known against it', () => {
+    const accepted: Partial<Platform>[] = [
+      {},
+      { node: '26.0.0' },
+      { arch: 'arm64', node: '22.18.0', cpuFlags: [] },
+      { hasGlibc: null, hasGlibcxx: null, cpuFlags: null },
+    ];
+    for (const other of accepted) assert.equal(platformProblem({ ...DEBIAN, ...other }), null);
+  });
+
+  it('is read from the libraries of this process', function () {
+    if (process.platform !== 'linux') this.skip();
+    const { isMusl, hasGlibc } = thisPlatform();
+    assert.deepEqual({ isMusl, hasGlibc }, { isMusl: false, hasGlibc: true });
+  });
+
+  for (const script of ['quickstart.js', 'test.js', 'prepare.js'])
+    it(`is checked by bin/${script} before npm runs`, () => {
+      const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-platform-'));
+      try {
+        writeFileSync(path.join(dir, 'npm'), `#!/bin/sh\n: > ${dir}/ran\nexit 1\n`, { mode: 0o755 });
+        const pretend = 'data:text/javascript,Object.defineProperty(process,"platform",{value:"freebsd"})';
+        const args = ['--import', pretend, path.join(ROOT, 'bin', script)];
+        const { status, stderr } = spawnSync(process.execPath, args, {
+          env: { PATH: dir },
+          encoding: 'utf8',
+        });
+        assert.match(stderr, /needs Linux, and this is freebsd\n.*container.*\n {4}docker build /);
+        assert.deepEqual([status, existsSync(path.join(dir, 'ran'))], [1, false]);
+      } finally {
+        rmSync(dir, { recursive: true });
+      }
+    });
+});

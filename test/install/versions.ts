@@ -1,0 +1,122 @@
+/**
+ * npm run test:install [-- NODE:NPM ... FORM ...]: installs the last commit in each way that docs/INSTALL.md offers, with
+ * each Node.js from conda-forge and a matching npm, and runs a cluster with SQL as an ordinary user.
+ * For example, `npm run test:install -- 24:12 clone global`.
+ */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import { promisify } from 'node:util';
+import { condaTool } from '../../src/compute/postgres/machine.js';
+import { tempFolder } from '../commands/cli.js';
+import { mainJob, ordinaryUser, releaseOf, ROOT, sqliteWithoutCompiling } from './user.js';
+
+const run = promisify(execFile);
+/** Major versions of Node.js and npm. arm64 needs Node.js 22. */
+const PAIRS = [...(process.arch === 'x64' ? ['20:10'] : []), '22:11', '24:12', '26:12'];
+
+/** One Node.js with one npm, and a directory to install in. */
+interface Machine {
+  dir: string;
+  /** Runs a command line in a directory below `dir`, which is created if necessary. */
+  sh: (where: string, line: string) => Promise<string>;
+}
+
+/** Each way installs, and returns the directory that has `aurora`. The others install the file that the first packs. */
+const FORMS: Readonly<Record<string, (machine: Machine) => Promise<string>>> = {
+  async clone({ dir, sh }) {
+    await sh('clone', 'git clone --quiet "$REPOSITORY" .');
+    try {
+      assert.match(await sh('clone', 'npm run quickstart'), /1000 \| 100000\.00/);
+    } finally {
+      await sh('clone', '[ ! -e aurora-data/run ] || bin/aurora stop -D aurora-data');
+    }
+    await sh('clone', 'npm pack --ignore-scripts --pack-destination ..');
+    return path.join(dir, 'clone/bin');
+  },
+  async global({ dir, sh }) {
+    await sh('global', 'npm install --global --prefix . ../openaurora-*.tgz');
+    return path.join(dir, 'global/bin');
+  },
+  async local({ dir, sh }) {
+    await sh('local', 'npm init --yes && npm install ../openaurora-*.tgz');
+    return path.join(dir, 'local/node_modules/.bin');
+  },
+  async git({ dir, sh }) {
+    await sh('git', 'npm init --yes && npm install --allow-git=root "git+file://$REPOSITORY"');
+    return path.join(dir, 'git/node_modules/.bin');
+  },
+};
+
+async function check(pair: string, forms: readonly string[], dir: string): Promise<void> {
+  const [node, npm] = pair.split(':');
+  const conda = condaTool();
+  assert.ok(conda, 'micromamba, mamba or conda is needed, to get Node.js');
+  const prefix = path.join(dir, 'node');
+  const nodeBin = path.join(prefix, 'bin');
+  await run(conda, [
+    'create',
+    '-qy',
+    '-p',
+    prefix,
+    '--override-channels',
+    '-c',
+    'conda-forge',
+    `nodejs=${node}`,
+  ]);
+  const env = {
+    // Without what "npm run" has set, which belongs to another npm.
+    ...Object.fromEntries(
+      Object.entries(process.env).filter(
+        ([name]) => !/^npm_(?!config_(registry|cache|cafile)$)|^NODE$/.test(name),
+      ),
+    ),
+    ...(await sqliteWithoutCompiling(dir, node === '20')),
+    PATH: [path.join(dir, 'npm/node_modules/.bin'), nodeBin, process.env['PATH']].join(path.delimiter),
+    REPOSITORY: ROOT,
+    npm_config_nodedir: prefix,
+    npm_config_prefer_offline: 'true',
+    npm_config_audit: 'false',
+  };
+  const sh: Machine['sh'] = async (where, line) => {
+    const cwd = path.join(dir, where);
+    await fs.mkdir(cwd, { recursive: true });
+    return (await run('sh', ['-c', line], { cwd, env, maxBuffer: 64 * 1024 ** 2 })).stdout.trim();
+  };
+  await sh('npm', `npm install --prefix . npm@${npm}`);
+  const versions = await sh('.', 'echo Node.js $(node --version), npm $(npm --version)');
+  assert.match(versions, new RegExp(`^Node.js v${node}\\..*, npm ${npm}\\.`));
+  const commit = await sh('.', 'git -C "$REPOSITORY" rev-parse HEAD');
+
+  for (const form of forms) {
+    const begun = Date.now();
+    const user = await ordinaryUser(path.join(dir, `${form}-user`), [
+      await FORMS[form]!({ dir, sh }),
+      nodeBin,
+    ]);
+    assert.equal((await releaseOf(user)).split('+')[1], commit.slice(0, 8));
+    // The quick start has run a cluster already.
+    if (form !== 'clone') await mainJob(user, 1);
+    console.log(`ok  ${versions}, ${form} (${Math.round((Date.now() - begun) / 1000)} s)`);
+  }
+}
+
+const args = process.argv.slice(2);
+const pairs = args.filter((word) => /^\d+:\d+$/.test(word));
+const named = args.filter((word) => Object.hasOwn(FORMS, word));
+if (pairs.length + named.length < args.length) {
+  console.error(`usage: npm run test:install -- [NODE:NPM ...] [${Object.keys(FORMS).join('|')} ...]`);
+  process.exit(2);
+}
+const forms = Object.keys(FORMS).filter(
+  (form) => named.length === 0 || form === 'clone' || named.includes(form),
+);
+for (const pair of pairs.length > 0 ? pairs : PAIRS) {
+  const { dir, remove } = await tempFolder();
+  try {
+    await check(pair, forms, dir);
+  } finally {
+    await remove();
+  }
+}
