@@ -96,16 +96,9 @@ export const stopModeFlag = Flags.custom<StopMode>({
     'smart (wait for sessions to end), fast (end sessions, write out statistics), immediate (just stop)',
   helpValue: 'MODE',
   parse: async (input) => {
-    const modes: Record<string, StopMode> = {
-      s: 'smart',
-      f: 'fast',
-      i: 'immediate',
-      smart: 'smart',
-      fast: 'fast',
-      immediate: 'immediate',
-    };
-    const mode = modes[input];
-    if (!mode) throw new Error(`unrecognized shutdown mode "${input}"`);
+    const modes: readonly StopMode[] = ['smart', 'fast', 'immediate'];
+    const mode = modes.find((name) => input === name || input === name[0]);
+    if (!mode) throw new Error(`unrecognized shutdown mode "${input}": use smart, fast or immediate`);
     return mode;
   },
 });

@@ -5,7 +5,7 @@ const KINDS: readonly (readonly string[])[] = [
   ['add', 'create', 'new', 'make'],
   ['status', 'show', 'get', 'list', 'info', 'describe', 'state'],
   ['list', 'ls'],
-  ['start', 'run', 'up'],
+  ['start', 'run', 'up', 'now'],
 ];
 
 /** Last words of commands that remove, overwrite or stop something, and other words for those. */

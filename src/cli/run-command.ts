@@ -26,12 +26,30 @@ export async function runCommand({ loadOptions }: { loadOptions: Interfaces.Opti
   await oclif.execute({ loadOptions: { ...loadOptions, version: ownRelease() }, args: asOclif(argv) });
 }
 
-/** Translates `-h`, `-?`, `-V`, `help CMD` and `CMD -?` into oclif's spelling. */
-export function asOclif(argv: readonly string[]): string[] {
+/** pg_ctl takes its options before these words, too. */
+const PG_CTL_VERB = /^(start|stop|restart|reload|status|promote)$/;
+
+/** Moves the command to the front of `-D DIR COMMAND ...`, and of pg_ctl's `OPTIONS VERB`. */
+function commandFirst(argv: readonly string[]): readonly string[] {
+  const [first = ''] = argv;
+  const directoryWords = /^(-D|--pgdata)$/.test(first) ? 2 : /^(-D|--pgdata=)/.test(first) ? 1 : 0;
+  const rest = argv.slice(directoryWords);
+  const words = commandWords(rest);
+  // For PostgreSQL's programs, -D does not name the cluster.
+  if (words.length > 0)
+    return PROGRAMS.test(words[0]!)
+      ? argv
+      : [...words, ...argv.slice(0, directoryWords), ...rest.slice(words.length)];
+  return PG_CTL_VERB.test(rest.at(-1) ?? '') ? [argv.at(-1)!, ...argv.slice(0, -1)] : argv;
+}
+
+/** Translates `-h`, `-?`, `-V`, `version`, `help CMD`, `CMD -?` and options before the command into oclif's spelling. */
+export function asOclif(given: readonly string[]): string[] {
+  const argv = commandFirst(given);
   const [first, ...rest] = argv;
   if (first === 'help') return [...commandWords(rest), '--help'];
   if (first === '-h' || first === '-?') return ['--help'];
-  if (first === '-V') return ['--version'];
+  if (first === '-V' || first === 'version') return ['--version'];
   // All options are the program's, --help too.
   if (first !== undefined && PROGRAMS.test(first)) return [first, '--', ...rest];
   const words = commandWords(argv).length;
@@ -94,6 +112,12 @@ export const commandNotFound: Hook<'command_not_found'> = async ({ id, config })
       'aurora',
       `"${first}" is a program of PostgreSQL's, not a command of aurora`,
       `Here it is: aurora ${OURS[first]}.`,
+    );
+  else if (/^(failover|switchover)$/.test(first))
+    say(
+      'aurora',
+      `unknown command "${wanted}"`,
+      'To make a replica the primary, see "aurora promote --help".',
     );
   else {
     const near = proposal(wanted, names);

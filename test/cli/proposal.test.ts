@@ -21,6 +21,7 @@ describe('the proposal for an unknown command', () => {
       'storage ls': 'storage list',
       'replica status': 'replica list',
       'backup status': 'backup show',
+      'backup now': 'backup start',
       show: 'status',
       strat: 'start',
       'replicas list': 'replica list',

@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { asOclif } from '../../src/cli/run-command.js';
 import { hasTerminal, playTerminal } from '../helpers/terminal.js';
 import { aurora, PROGRAM } from './cli.js';
 
@@ -33,12 +34,28 @@ describe('the command line', function () {
     }
   });
 
+  it('takes -D before the command, and all options before the commands of pg_ctl', () => {
+    const expected = {
+      '-D c status': 'status -D c',
+      '-Dc storage stop 1 -m fast': 'storage stop 1 -Dc -m fast',
+      '--pgdata=c -m fast stop': 'stop --pgdata=c -m fast',
+      '-l start -D c restart': 'restart -l start -D c',
+      '-D status': '-D status',
+      '-D c pg_basebackup': '-D c pg_basebackup',
+      'psql -d start': 'psql -d start',
+      version: '--version',
+    };
+    const given = Object.keys(expected).map((line) => [line, asOclif(line.split(' ')).join(' ')]);
+    assert.deepEqual(Object.fromEntries(given), expected);
+  });
+
   const unknown: [string, RegExp, RegExp][] = [
     ['strat', /unknown command "strat"/, /Perhaps you meant "aurora start"/],
     ['storage ad 4', /unknown command "storage ad 4"/, /"aurora storage add"/],
     ['xyzzy', /unknown command "xyzzy"/, /--help/],
     ['replica create r1', /unknown command "replica create r1"/, /"aurora replica add"/],
     ['storage stpo 1', /unknown command "storage stpo 1"/, /Try "aurora storage --help"/],
+    ['failover', /unknown command "failover"/, /"aurora promote --help"/],
     ['pg_ctl start', /"pg_ctl" is a program/, /aurora start, stop/],
   ];
   for (const [line, says, hint] of unknown)

@@ -83,7 +83,7 @@ describe('wrong input to the commands', function () {
     'an unknown shutdown mode': () => ({
       args: ['stop', '-D', at('none'), '-m', 'silly'],
       status: 1,
-      says: /--mode: unrecognized shutdown mode "silly"/,
+      says: /--mode: unrecognized shutdown mode "silly": use smart, fast or immediate/,
     }),
     'too many arguments': () => ({
       args: ['dropdb', '-i', 'a', 'b'],

@@ -8,6 +8,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
+import { errorMessage } from '../../src/engine/errors.js';
 import { ownRelease } from '../../src/engine/package-root.js';
 import { aurora, tempFolder, type CliResult } from '../commands/cli.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
@@ -137,6 +138,17 @@ describe('installed by npm', function () {
       run(process.execPath, [example], { cwd: project }),
       /no WAL segment files in pg_wal/,
     );
+  });
+
+  it('a copy of an example that cannot import the library is told how to get it, and that helps', async () => {
+    const user = await ordinaryUser(path.join(dir, 'lab'), [bin, NODE_BIN, '/usr/bin', '/bin']);
+    await fs.copyFile(path.join(ROOT, 'examples/balancing-policy.mjs'), path.join(user.cwd, 'mine.mjs'));
+    const experiment = (): Promise<string> => auroraOf(user, 'lab', 'run', './mine.mjs', '--quick');
+    const refusal = await experiment().catch(errorMessage);
+    const [command] = /npm install .*/.exec(refusal) ?? [];
+    assert.ok(command, refusal);
+    await run('sh', ['-c', `${command} --offline`], user);
+    assert.match(await experiment(), /report\.html/);
   });
 
   it("from a file, without npm's scripts: the first command that needs it says what to run, and that helps", async function () {

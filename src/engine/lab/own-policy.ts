@@ -2,17 +2,31 @@
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { DbError, errorMessage } from '../errors.js';
+import { packageRoot } from '../package-root.js';
 
 /**
  * Returns the exports of a user's module. It uses require(), which in Node.js loads ES modules too, and which
- * works in a bundle. Throws the error that `bad` makes.
+ * works in a bundle. Throws the error that `bad` makes, or INSTALL_LIBRARY.
  */
 export function loadModule(file: string, bad: (why: string, cause: unknown) => DbError): unknown {
   try {
     return createRequire(import.meta.url)(path.resolve(file));
   } catch (cause) {
+    if (/^Cannot find (package|module) 'openaurora'/.test(errorMessage(cause))) throw noLibrary(file, cause);
     throw bad(errorMessage(cause).split('\n')[0]!, cause);
   }
+}
+
+/** Node.js looks for packages only in and above a module's directory, never in a global installation. */
+function noLibrary(file: string, cause: unknown): DbError {
+  const [beside, ours] = [path.dirname(path.resolve(file)), packageRoot()].map(
+    (dir) => `'${dir.replaceAll("'", "'\\''")}'`,
+  );
+  return new DbError('INSTALL_LIBRARY', `${file} imports "openaurora", which is not installed beside it`, {
+    reaction: 'usage',
+    hint: `Link this installation there: npm install --prefix ${beside} --no-save --no-bin-links --ignore-scripts ${ours}`,
+    cause,
+  });
 }
 
 /**
