@@ -145,7 +145,7 @@ export class ComputeDaemon {
     answerQuestions(daemon.control, links, context.features, log);
     await daemon.control.listenOnSocket(controlSocketPath(config.socketDir, config.name));
     if (config.metricsPort !== null)
-      await daemon.control.listenOnPort(config.metricsHost, config.metricsPort);
+      await daemon.control.listenOnPort(config.metricsHost, config.metricsPort, log);
     return daemon;
   }
 

@@ -67,7 +67,7 @@ export class PastDaemon {
     );
     const daemon: PastDaemon = new PastDaemon(context, past, configFile, control);
     await control.listenOnSocket(controlSocketPath(config.socketDir, config.name));
-    if (config.metricsPort !== null) await control.listenOnPort(config.metricsHost, config.metricsPort);
+    if (config.metricsPort !== null) await control.listenOnPort(config.metricsHost, config.metricsPort, log);
     return daemon;
   }
 

@@ -234,6 +234,14 @@ describe('commands at a running cluster, given wrong input or interrupted,', fun
     assert.deepEqual(left, [], 'notes of replicas that are gone');
   });
 
+  it('start a compute whose port for metrics is taken, and log that', async () => {
+    const env = { ...here().env, AURORA_COMPUTE_SETTINGS: `{"metricsPort": ${taken()}}` };
+    const added = await aurora(['replica', 'add', 'unscraped'], { env });
+    assert.equal(added.status, 0, added.stderr);
+    assert.match((await aurora(['logs'], here())).stdout, /metricsPort is in use/);
+    assert.equal((await aurora(['replica', 'remove', 'unscraped'], here())).status, 0);
+  });
+
   it('report ^C while a storage node is added, and the node can be removed', async () => {
     const result = await aurora(['storage', 'add', '4'], {
       ...here(),

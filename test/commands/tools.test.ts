@@ -40,6 +40,14 @@ describe('tools at a running cluster', function () {
       assert.equal(text.split('STORAGE').length, 2);
     });
 
+    it('does not count its own queries as commits', async () => {
+      // Autovacuum and other sessions commit at times, but not during every report.
+      await eventually('a report without commits', async () => {
+        const report = JSON.parse(await ok('top', '--once', '--json', '-i', '1.1')) as TopReport;
+        return report.computes[0]!.commitsPerSecond === 0;
+      });
+    });
+
     it('--json prints a report a line, with rates; ^C ends it in order', async () => {
       const client = await cluster.client();
       await client.query('create table busy (n int)');

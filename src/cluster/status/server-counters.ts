@@ -19,7 +19,8 @@ const QUERY_MS = 2000;
 
 /**
  * flush_lag is the time from the local flush to the synchronous
- * standby's acknowledgement, and that standby is the write quorum.
+ * standby's acknowledgement, and that standby is the write quorum. The forced flush makes
+ * each sample's own commit appear in the next sample, from which it is subtracted.
  */
 const QUERY = `
   select sum(xact_commit)::float8 as commits, sum(xact_rollback)::float8 as rollbacks, sum(blks_hit)::float8 as "blocksHit",
@@ -28,13 +29,16 @@ const QUERY = `
          (select count(*)::int from pg_catalog.pg_stat_activity
           where backend_type = 'client backend' and pid <> pg_backend_pid() and state = 'active') as "activeSessions",
          (select (extract(epoch from max(flush_lag)) * 1000)::float8 from pg_catalog.pg_stat_replication
-          where sync_state in ('sync', 'quorum')) as "commitLatencyMs"
+          where sync_state in ('sync', 'quorum')) as "commitLatencyMs",
+         pg_catalog.pg_stat_force_next_flush()
   from pg_catalog.pg_stat_database`;
 
 /** One session, kept from one sample to the next. */
 export class ServerSampler {
   private client: pg.Client | null = null;
   private closed = false;
+  /** PostgreSQL counts a commit for each of this sampler's logins and samples. */
+  private ownCommits = 0;
 
   /** `program`: the session's application_name. */
   constructor(private readonly program: string) {}
@@ -45,9 +49,10 @@ export class ServerSampler {
       this.client ??= await this.connect(server);
       if (this.closed) throw new Error('closed meanwhile');
       const { rows } = await this.client.query<ServerSample>(QUERY);
+      const ownCommits = this.ownCommits++;
       // It would be in the way of CREATE DATABASE in a template, and of DROP DATABASE in any other.
       if (this.client.database !== 'postgres') await this.drop();
-      return rows[0] ?? null;
+      return rows[0] ? { ...rows[0], commits: rows[0].commits - ownCommits } : null;
     } catch {
       await this.drop();
       return null;
@@ -81,6 +86,7 @@ export class ServerSampler {
       const client = new postgres.Client({ ...address, database, options });
       client.on('error', () => void this.drop()); // the server has ended: the next sample connects again
       await client.connect();
+      this.ownCommits++;
       return client;
     };
     return inSomeDatabase(connect, () => openDatabase(address));

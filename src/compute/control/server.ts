@@ -75,8 +75,14 @@ export class ControlServer {
     await fs.chmod(path, 0o600);
   }
 
-  async listenOnPort(host: string, port: number): Promise<void> {
-    await this.listen({ port, host }, false);
+  /** A port that is in use only causes a warning: computes that are started together get the same one. */
+  async listenOnPort(host: string, port: number, log: Logger): Promise<void> {
+    try {
+      await this.listen({ port, host }, false);
+    } catch (err) {
+      if (((err as DbError).cause as NodeJS.ErrnoException | undefined)?.code !== 'EADDRINUSE') throw err;
+      log.warn({ host, port }, 'metricsPort is in use, perhaps by another compute: running without it');
+    }
   }
 
   async close(): Promise<void> {
