@@ -3,9 +3,10 @@ import type pg from 'pg';
 import {
   sessionOptions,
   OUR_SESSION_SETTINGS,
-  SUPERUSER_SESSION_SETTINGS as WITHOUT_LIBRARIES,
+  SUPERUSER_SESSION_SETTINGS,
 } from '../compute/postgres/session-settings.js';
-import { isDbError } from '../engine/errors.js';
+import { inSomeDatabase, openDatabase, sqlstateOf } from '../compute/postgres/some-database.js';
+import { errorMessage, isDbError } from '../engine/errors.js';
 import { resolveConnection } from '../psql/connection/options.js';
 import { clientFlags, connectWith } from './client-flags.js';
 import { AuroraCommand, clusterFlag } from './command.js';
@@ -21,6 +22,11 @@ import {
 import { reloadReplicas } from '../cluster/computes/reload.js';
 import { restartAdvice } from '../cluster/computes/restart-advice.js';
 
+type Flags = Parameters<typeof connectWith>[0];
+
+const PROGRAM = 'aurora config';
+const INSUFFICIENT_PRIVILEGE = '42501';
+
 /** -D and the connection flags. */
 export const configFlags = { ...clusterFlag, ...clientFlags };
 
@@ -35,21 +41,32 @@ export function clusterOf(flags: { pgdata?: string | undefined }, { host, port }
 export abstract class ConfigCommand extends AuroraCommand {
   static override enableJsonFlag = true;
 
+  /**
+   * Runs `use` in a session with `settings`. If a default of the server, the role or the database is in its way, it
+   * runs again in one that overrides all of these, so that such a default can be found and undone.
+   */
   protected async inSession<T>(
-    flags: Parameters<typeof connectWith>[0],
+    flags: Flags,
     use: (client: pg.Client) => Promise<T>,
-    options?: string,
+    settings: readonly string[] = [],
   ): Promise<T> {
-    const client = await connectWith(flags, 'postgres', 'aurora config', options);
     try {
-      return await use(client);
-    } finally {
-      await client.end();
+      return await withSettings(flags, use, settings);
+    } catch (err) {
+      if (!mayBeDueToDefaults(err)) throw err;
+      const result = await withSettings(flags, use, SUPERUSER_SESSION_SETTINGS).catch((again: unknown) =>
+        Promise.reject(sqlstateOf(again) === INSUFFICIENT_PRIVILEGE ? err : again),
+      );
+      if (settings.length === 0)
+        this.note(
+          `note: settings whose source is "client" are overridden in this session, because of: ${errorMessage(err)}`,
+        );
+      return result;
     }
   }
 
   /** The cluster of -D or AURORA_HOME, if that is where `flags` lead, and it is stopped. */
-  protected async stoppedCluster(flags: Parameters<typeof connectWith>[0]): Promise<string | null> {
+  protected async stoppedCluster(flags: Flags): Promise<string | null> {
     const root = flags.pgdata ?? process.env['AURORA_HOME'];
     const ours = defaultServer(root);
     if (!root || !ours) return null;
@@ -62,22 +79,13 @@ export abstract class ConfigCommand extends AuroraCommand {
    * Changes settings on the primary; replicas of the cluster named
    * by -D or AURORA_HOME, if it is that one, take them as well.
    */
-  protected async change(
-    flags: Parameters<typeof connectWith>[0],
-    changes: readonly SettingChange[],
-  ): Promise<{ restart: string[] }> {
+  protected async change(flags: Flags, changes: readonly SettingChange[]): Promise<{ restart: string[] }> {
     const change = async (client: pg.Client): Promise<ChangedSettings & { root: string | null }> => {
       const root = clusterOf(flags, client);
       await assertPrimary(client, root);
       return { ...(await changeSettings(client, changes)), root };
     };
-    // Our own session settings override the cluster's, so a setting that blocks all other sessions can be undone.
-    const changed = (settings: readonly string[]): ReturnType<typeof change> =>
-      this.inSession(flags, change, sessionOptions(settings));
-    const { restart, unchecked, lsn, root } = await changed(OUR_SESSION_SETTINGS).catch((err: unknown) => {
-      if (!isLibraryMissing(err)) throw err;
-      return changed(WITHOUT_LIBRARIES);
-    });
+    const { restart, unchecked, lsn, root } = await this.inSession(flags, change, OUR_SESSION_SETTINGS);
     if (root !== null) await noteSettings(root, changes);
     if (root !== null) await reloadReplicas(root, lsn, (line) => this.note(line));
     if (unchecked.length > 0)
@@ -92,7 +100,33 @@ export abstract class ConfigCommand extends AuroraCommand {
   }
 }
 
-/** No session can begin: session_preload_libraries names a file that is not there (undefined_file). */
-function isLibraryMissing(err: unknown): boolean {
-  return isDbError(err, 'PSQL_CONNECT') && (err.cause as { code?: string } | undefined)?.code === '58P01';
+async function withSettings<T>(
+  flags: Flags,
+  use: (client: pg.Client) => Promise<T>,
+  settings: readonly string[],
+): Promise<T> {
+  const lookUp = async (): Promise<string> => {
+    const named = { host: flags.host, port: flags.port, user: flags.username };
+    const ours = defaultServer(flags.pgdata ?? process.env['AURORA_HOME']);
+    const { host, port, user } = resolveConnection(named, process.env, ours);
+    return openDatabase({ host, port, user, application_name: PROGRAM });
+  };
+  const options = sessionOptions(settings);
+  const client = await inSomeDatabase((database) => connectWith(flags, database, PROGRAM, options), lookUp);
+  client.on('error', () => undefined); // the statement that it breaks throws
+  try {
+    return await use(client);
+  } finally {
+    await client.end();
+  }
+}
+
+/** A login can fail in any way, by a trigger; a statement by a timeout, another role, or an isolation level. */
+function mayBeDueToDefaults(err: unknown): boolean {
+  const state = sqlstateOf(err);
+  // A timeout of an idle session ends it between two statements, which the driver reports without a code.
+  if (state === null) return !isDbError(err);
+  return isDbError(err, 'PSQL_CONNECT')
+    ? !/^(28|08|53300|57P03)/.test(state)
+    : /^(57|25|42501|0A)/.test(state);
 }

@@ -12,10 +12,13 @@ import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { controlRequest } from '../../src/cluster/daemons/control-client.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { resetAtNextStart } from '../../src/cluster/computes/settings.js';
+import { suspendCompute } from '../../src/cluster/computes/sleep.js';
+import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
 import { controlSocketPath } from '../../src/compute/control/status.js';
 import { ReplicationClient } from '../../src/compute/replication/client.js';
 import { isDbError } from '../../src/engine/errors.js';
+import { aurora } from '../commands/cli.js';
 import { auditBank, createBank, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
@@ -417,6 +420,56 @@ describe('e2e: stop and start', function () {
     assert.equal(await setting('work_mem'), '7000');
     await audit();
     await cluster.amcheck();
+  });
+
+  it('starts, stores settings and sleeps whatever the defaults of sessions are, and commands can undo them', async () => {
+    const run = (...args: string[]): ReturnType<typeof aurora> =>
+      aurora([...args, '-D', cluster.layout.root]);
+    const defaults = Object.entries({
+      statement_timeout: '1',
+      lock_timeout: '1',
+      transaction_timeout: '1',
+      idle_session_timeout: '1',
+      idle_in_transaction_session_timeout: '1',
+      search_path: 'trap, pg_catalog',
+      default_transaction_read_only: 'on',
+      default_transaction_isolation: 'serializable',
+      default_transaction_deferrable: 'on',
+      DateStyle: 'German',
+      IntervalStyle: 'iso_8601',
+      client_encoding: 'SJIS',
+      standard_conforming_strings: 'off',
+      debug_parallel_query: 'on',
+      session_preload_libraries: 'not_there',
+      local_preload_libraries: 'not_there',
+    });
+    const me = `"${cluster.superuser}"`;
+    await cluster.sql('create database last');
+    const session = await cluster.client('last');
+    await assert.rejects(session.query(`alter role ${me} nologin`), /must keep LOGIN/);
+    await session.query(`create role nobody login; alter role nobody nologin;
+      create schema trap; create view trap.pg_settings as select 1 / 0;
+      create function trap.refuse() returns event_trigger language plpgsql as 'begin raise ''no login''; end';
+      create event trigger refuse on login execute function trap.refuse();
+      alter role ${me} connection limit 0; alter role ${me} set role = nobody; alter database last connection limit 0;
+      alter database postgres rename to former`);
+    const { rows } = await session.query<{ datname: string }>(
+      `select datname from pg_database where datname <> 'last'`,
+    );
+    for (const { datname } of rows) await session.query(`alter database ${datname} allow_connections false`);
+    for (const [name, value] of defaults)
+      for (const level of ['system', `role ${me}`, 'database last'])
+        await session.query(`alter ${level} set ${name} = ${value}`);
+    await stopCompute();
+    await cluster.start();
+    const changed = await run('config', 'set', 'work_mem=7777kB');
+    assert.equal(changed.status, 0, changed.stderr);
+    await suspendCompute(cluster.layout.root, 'primary', PATIENCE_MS);
+    assert.equal((await run('config', 'get', 'work_mem')).stdout, '7777kB\n');
+    const { computes } = JSON.parse((await run('status', '--json')).stdout) as ClusterReport;
+    assert.deepEqual([computes[0]!.problem, typeof computes[0]!.cacheHitRatio], [null, 'number']);
+    const undone = await run('config', 'reset', ...defaults.map(([name]) => name));
+    assert.equal(undone.status, 0, undone.stderr);
   });
 
   it('leaves nothing behind when it is destroyed', async () => {
