@@ -3,6 +3,7 @@
  * `aurora config` has changed in a branch are also in its registry entry, and are set again in each new volume.
  */
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
+import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
 import { connect } from '../../psql/connection/connect.js';
 import { resolveConnection } from '../../psql/connection/options.js';
@@ -44,16 +45,17 @@ export async function applySettings(
     const { volume } = manifest;
     const compute = { ...manifest.computes[0]!, port: await unassignedPort(root) };
     await startCompute(layout, manifest, volume, compute, { timeoutMs, wait: true });
+    const server = { host: volume.socketDir, port: compute.port, user: volume.superuser };
     const options = {
-      host: volume.socketDir,
-      port: compute.port,
-      user: volume.superuser,
-      dbname: 'postgres',
+      ...server,
       applicationName: 'aurora config',
       sessionOptions: sessionOptions(SUPERUSER_SESSION_SETTINGS),
       neverPassword: true,
     };
-    const client = await connect(resolveConnection(options, {}, null), options);
+    const client = await inSomeDatabase(
+      (database) => connect({ ...resolveConnection(options, {}, null), database }, options),
+      () => openDatabase(server),
+    );
     try {
       for (const change of changes)
         await changeSettings(client, [change]).catch((err: unknown) => {

@@ -1,5 +1,6 @@
 /** Schema diff: the schemas of two branches as pg_dump prints them, and the patch from the first to the second. */
 import { createTwoFilesPatch } from 'diff';
+import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import { followBranches } from '../branches/hosts.js';
@@ -24,7 +25,6 @@ export interface Side {
 }
 
 const START_MS = 60_000;
-const MAINTENANCE = 'postgres';
 
 /** `database`: null for all. Throws BRANCH_UNKNOWN, SQL_FAILED, MOMENT_*, CLUSTER_NOT_RUNNING, CLUSTER_NO_PROGRAM. */
 export async function schemaDiff(
@@ -35,7 +35,7 @@ export async function schemaDiff(
 ): Promise<DiffedDatabase[]> {
   const pgDump = await findProgram('pg_dump', home);
   const servers = await Promise.all(sides.map((side) => serverOf(home, side, warn)));
-  const lists = await Promise.all(servers.map((server) => withSession(server, MAINTENANCE, databasesOf)));
+  const lists = await Promise.all(servers.map((server) => withSession(server, databasesOf)));
   const names = database === null ? [...new Set(lists.flat())].sort() : [database];
   const diffs: DiffedDatabase[] = [];
   for (const name of names) {
@@ -75,10 +75,12 @@ async function serverOf(
 
 async function withSession<T>(
   server: DefaultServer,
-  database: string,
   work: (wire: Awaited<ReturnType<typeof ownSession>>) => Promise<T>,
 ): Promise<T> {
-  const wire = await ownSession(server, database);
+  const wire = await inSomeDatabase(
+    (database) => ownSession(server, database),
+    () => openDatabase(server),
+  );
   try {
     return await work(wire);
   } finally {
