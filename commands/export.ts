@@ -89,6 +89,7 @@ With --for-recovery PostgreSQL does not start at once, but replays the cluster's
         },
       });
       progress.end();
+      for (const line of exported.notice) this.note(line);
       if (!flags.silent) this.log(nextStep(exported));
       return exported;
     } finally {

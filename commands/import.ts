@@ -15,6 +15,7 @@ import { printable } from '../src/engine/printable.js';
 import { isConnectionString } from '../src/psql/connection/connection-string.js';
 import { resolveConnection } from '../src/psql/connection/options.js';
 import { promptPassword } from '../src/terminal/progress.js';
+import { importNotice } from '../src/cluster/create/import-notice.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { clusterOptions, createOrUndo, newClusterFlags } from '../src/cli/new-cluster-flags.js';
 
@@ -75,6 +76,7 @@ while pages are read, and are off in the new cluster: storage nodes have their o
         'hint: Every start resets them. To keep one, run ALTER TABLE ... SET LOGGED in the original and import again.',
       );
     }
+    for (const line of await importNotice(options.pgdata)) this.note(line);
     this.log(
       `\nSuccess. You can now start the database server using:\n\n    aurora start -D ${shellWord(root)}\n`,
     );

@@ -12,6 +12,7 @@ import { openCatalog, type RestoreTarget } from '../src/archive/catalog.js';
 import { surveyBackups } from '../src/archive/survey.js';
 import { restoreCluster, type RestoredCluster, type RestoreOptions } from '../src/cluster/create/restore.js';
 import { shellWord } from '../src/cluster/shell-word.js';
+import { timelineNotice } from '../src/engine/copies/timeline.js';
 import { DbError } from '../src/engine/errors.js';
 import { parseLsn } from '../src/engine/lsn.js';
 import { microsOf, parseMoment } from '../src/engine/moment.js';
@@ -131,6 +132,8 @@ Unencrypted backups lack the files that settings name, such as keys. Encrypted b
     if (made.clockWarning !== null) this.note(`warning: ${made.clockWarning}`);
     if (!made.reached) this.note(`note: the backups end before that time, and so does the cluster`);
     this.log(`\nRestored up to ${made.lsn}${newest}.`);
+    this.log(timelineNotice(made.timeline));
+    for (const line of made.notice) this.note(line);
     this.log(
       `\nSuccess. You can now start the database server using:\n\n    aurora start -D ${shellWord(root)}\n`,
     );

@@ -6,7 +6,7 @@ import { createBranch, type CreatedBranch } from '../../src/cluster/branches/cre
 import { parseBranchAt } from '../../src/cluster/branches/branch-folder.js';
 import { MAIN, type Branch } from '../../src/cluster/branches/registry.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
-import { copyNotice } from '../../src/cluster/past/copy-notice.js';
+import { copyNotice } from '../../src/cluster/branches/copy-notice.js';
 import { deleteBranch } from '../../src/cluster/branches/delete.js';
 import { startOrUndo } from '../../src/cluster/daemons/interrupt.js';
 import { defaultServer } from '../../src/cluster/default-server.js';

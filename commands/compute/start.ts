@@ -22,7 +22,7 @@ import {
 import { parseServerOptions } from '../../src/cli/server-options.js';
 import { warnOfStart } from '../../src/cluster/computes/start-warning.js';
 import { watchingStart } from '../../src/cli/start-progress.js';
-import { copyNotice } from '../../src/cluster/past/copy-notice.js';
+import { copyNotice } from '../../src/cluster/branches/copy-notice.js';
 import { DbError } from '../../src/engine/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 

@@ -41,6 +41,8 @@ export interface OwnVolume {
   readonly volumeId: string;
   readonly systemIdentifier: string | undefined;
   readonly key: Buffer | null;
+  /** The timeline in the names of its segments. */
+  readonly timeline: number;
   /** The copy of volume.json in the settings; after a restore in place it is the former volume's. */
   readonly copy: VolumeFacts | undefined;
 }
@@ -51,11 +53,11 @@ export interface OwnVolume {
  * folder below a disk that is not mounted. Throws as ObjectStore.
  */
 export async function recoverVolumeFacts(store: ObjectStore, own: OwnVolume): Promise<VolumeFacts | null> {
-  const { volumeId, copy } = own;
+  const { volumeId, timeline, copy } = own;
   const there = await readableFacts(store, volumeId);
   if (there) return there;
   const model = copy && (await firstObject(store, `${volumeId}/`)) ? copy : await relativeOf(store, own);
-  return model && writeVolumeFacts(store, { ...model, volumeId });
+  return model && writeVolumeFacts(store, { ...model, volumeId, timeline });
 }
 
 /** Makes the error for a place that was configured, and lacks the volume. */

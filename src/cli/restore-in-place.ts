@@ -48,6 +48,7 @@ async function restore({
       stop: interrupt.signal,
       progress: say,
     });
+    restored.notice?.forEach((line) => say(line));
     say(`\nRestored. To go back to the previous state:\n\n    aurora restore --to ${restored.keptAs}\n`);
     return restored;
   } finally {

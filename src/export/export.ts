@@ -5,8 +5,11 @@ import { inHistory } from '../cluster/branches/former.js';
 import { findPostgres, reachableBy, type PgInstall } from '../compute/postgres/install.js';
 import { DataDirFiles, writeDatabases, writeFrame } from '../compute/term/data-dir.js';
 import { ALTERED_FILE } from '../compute/files/volume-files.js';
+import { catalogsAt } from '../compute/nodes/catalogs.js';
+import { inheritedNotice, withoutCronJobs } from '../engine/copies/inherited.js';
+import { subscriptionCatalog } from '../engine/copies/subscriptions.js';
 import { DbError, errnoWords } from '../engine/errors.js';
-import { formatLsn } from '../engine/lsn.js';
+import { formatLsn, type Lsn } from '../engine/lsn.js';
 import type { Moment } from '../engine/moment.js';
 import { BLCKSZ } from '../engine/page/constants.js';
 import { databaseDir } from '../engine/wal/relation-path.js';
@@ -19,6 +22,7 @@ import { ExportSource } from './source.js';
 
 /** Left free on the disk: for PostgreSQL to start in. */
 const SPARE_BYTES = 64 * 1024 * 1024;
+const NO_WORKERS = `warning: replay may enable subscriptions, so ${ALTERED_FILE} sets max_logical_replication_workers = 0. Remove that line once those that must not run are disabled.`;
 
 export interface ExportOptions {
   /** The cluster's folder. */
@@ -47,6 +51,8 @@ export interface Exported {
   readonly replayFrom: string | null;
   readonly files: number;
   readonly bytes: number;
+  /** Lines about subscriptions and jobs that are disabled in it. */
+  readonly notice: readonly string[];
 }
 
 /**
@@ -89,7 +95,11 @@ async function fill(
   const point = await makePoint(source, options.moment, options.checksums);
   const { lsn: at, state } = point;
   const manifest = await source.read('the list of relations', (node) => node.manifest({ lsn: at }));
-  const frame = { ...point, manifest: { ...manifest, files: await plainFiles(manifest.files, warn) } };
+  const copy = { catalogs: catalogsAt(source, manifest), files: manifest.files, state };
+  const frame = { ...point, manifest: { ...manifest, files: await plainFiles(withoutCronJobs(copy), warn) } };
+  const notice = await inheritedNotice(copy);
+  // The WAL that it replays may enable a subscription again, or bring a new one.
+  const mayEnable = point.wanted !== null && (await hasSubscriptions(source, [at, point.wanted]));
 
   const files = [...pageFiles(source, frame, at)];
   const total = files.reduce((sum, { pages }) => sum + pages, 0);
@@ -108,7 +118,11 @@ async function fill(
   };
   // Without it PostgreSQL takes them for damage when it recovers.
   const inPlace = manifest.tablespaces.length === 0 ? '' : 'allow_in_place_tablespaces = on\n';
-  await fs.appendFile(path.join(dir, ALTERED_FILE), inPlace + (await settingsForRoom(install, dir, room)));
+  const noWorkers = mayEnable ? 'max_logical_replication_workers = 0\n' : '';
+  await fs.appendFile(
+    path.join(dir, ALTERED_FILE),
+    inPlace + noWorkers + (await settingsForRoom(install, dir, room)),
+  );
   await sync(dir, true);
 
   let done = 0;
@@ -134,7 +148,17 @@ async function fill(
     replayFrom: point.replayFrom,
     files: writer.files + files.length,
     bytes: total * BLCKSZ,
+    notice: mayEnable ? [...notice, NO_WORKERS] : notice,
   };
+}
+
+/** Whether pg_subscription has any page at one of these LSNs. */
+async function hasSubscriptions(source: ExportSource, lsns: readonly Lsn[]): Promise<boolean> {
+  for (const lsn of lsns) {
+    const frame = await source.read('the list of databases', (node) => node.manifest({ lsn }));
+    if ((await catalogsAt(source, frame).pages(subscriptionCatalog(frame.relmaps))).length > 0) return true;
+  }
+  return false;
 }
 
 async function requireSpace(dir: string, bytes: number): Promise<void> {

@@ -9,6 +9,8 @@ import type { Lsn } from '../engine/lsn.js';
 import { setChecksum } from '../engine/page/checksum.js';
 import { BLCKSZ, RELSEG_SIZE } from '../engine/page/constants.js';
 import type { DataDirManifest, RelationFork } from '../engine/pages/types.js';
+import { splitPages } from '../engine/copies/catalog.js';
+import { disableOnPage, subscriptionCatalog } from '../engine/copies/subscriptions.js';
 import { relationPath, segmentPath } from '../engine/wal/relation-path.js';
 import { ForkNumber } from '../engine/wal/types.js';
 import type { ExportSource } from './source.js';
@@ -38,9 +40,11 @@ export function* pageFiles(
 ): Generator<PageFile> {
   const { relations } = input.manifest;
   const isUnlogged = unloggedAmong(relations.filter((fork) => fork.fork === ForkNumber.init));
+  const subscriptions = relationPath(subscriptionCatalog(input.manifest.relmaps), ForkNumber.main);
   for (const fork of relations) {
     if (isUnlogged(fork) && fork.fork !== ForkNumber.init) continue;
-    yield* segments(source, fork, fork.fork, at);
+    for (const file of segments(source, fork, fork.fork, at))
+      yield file.path === subscriptions ? disabled(file) : file;
     if (fork.fork === ForkNumber.init) yield* segments(source, fork, ForkNumber.main, at);
   }
   for (const { path: file, slru, firstPage, pages } of slruFiles(input))
@@ -53,6 +57,18 @@ export function* pageFiles(
           node.getSlruPages({ slru, pageno: firstPage + first, count, lsn: at }),
         ),
     };
+}
+
+/** The file of pg_subscription, with all subscriptions disabled: they would consume the cluster's slots. */
+function disabled(file: PageFile): PageFile {
+  return {
+    ...file,
+    async read(first, count) {
+      const pages = await file.read(first, count);
+      splitPages(pages).forEach(disableOnPage);
+      return pages;
+    },
+  };
 }
 
 /** The segment files of a fork, under the name of `as`. */

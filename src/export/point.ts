@@ -21,6 +21,8 @@ export interface ExportPoint extends Omit<FrameInput, 'manifest'> {
   readonly room: Readonly<Record<string, number>>;
   /** See Exported. */
   readonly replayFrom: string | null;
+  /** The moment that was asked for, if replay has to reach it. */
+  readonly wanted: Lsn | null;
 }
 
 /**
@@ -45,7 +47,16 @@ export async function stoppedPoint(
     throw err;
   });
   const walSegments = [{ name: segmentAt(state, begin), parts: [checkpoint.bytes] }];
-  return { lsn: at, state, controlFile, walSegments, keepStatistics, room: {}, replayFrom: null };
+  return {
+    lsn: at,
+    state,
+    controlFile,
+    walSegments,
+    keepStatistics,
+    room: {},
+    replayFrom: null,
+    wanted: null,
+  };
 }
 
 /**
@@ -85,6 +96,7 @@ export async function recoveringPoint(
     keepStatistics: false,
     room: Object.fromEntries(settings.map(([name, value]) => [name, Number(value)])),
     replayFrom: segmentAt(state, redo),
+    wanted,
   };
 }
 

@@ -52,6 +52,9 @@ export const REST_FEATURE = 'rest';
 /** OpenLane: the node's log thread takes appends by a connection of their own (lane.ts). */
 export const LANE_FEATURE = 'lane';
 
+/** The node writes volume.json with the timeline of its own backup settings, not that of the volume it replaces. */
+export const TIMELINES_FEATURE = 'timelines';
+
 /** Names are never changed, nor taken away while a release that asks for them can be around. */
 export const FEATURES: readonly Feature[] = [
   BLOCKS_FEATURE,
@@ -70,6 +73,7 @@ export const FEATURES: readonly Feature[] = [
   REST_FEATURE,
   RELEASES_FEATURE,
   LANE_FEATURE,
+  TIMELINES_FEATURE,
 ];
 
 /** Any string, because a peer's feature may be newer than this file. */

@@ -230,12 +230,21 @@ describe('commands that show the past', function () {
         where conrelid = '"My Shop"."${name}"'::regclass and contype <> 'f' order by 1`);
     const before = await constraints('Ord ers');
     const at = await momentBefore('delete from "My Shop"."Ord ers" where id > 3');
+    await cluster.sql('create publication "Shop" for tables in schema "My Shop"; create publication other');
 
     const restored = JSON.parse(
       await said(run(['table', 'restore', 'postgres', '"My Shop"."Ord ers"', '--as-of', at, '--json'])),
     ) as RestoredTable;
     assert.equal(restored.table, '"My Shop"."Ord ers_restored"');
     assert.deepEqual([restored.rows, restored.leftOut], [2000, ['1 foreign key']]);
+    assert.deepEqual(restored.publications, ['"Shop"']);
+    await cluster.sql('drop publication "Shop", other');
+    assert.deepEqual(
+      await cluster.sql(
+        `select relname from pg_class where relname like 'Ord ers%' and relpersistence <> 'p'`,
+      ),
+      [],
+    );
     assert.deepEqual(await cluster.sql(`${digest} "My Shop"."Ord ers_restored" t`), expected);
     assert.deepEqual(await constraints('Ord ers_restored'), before);
     const [indexes] = await cluster.sql(

@@ -47,7 +47,13 @@ export async function configureBackup(
     const { passphrase = null, schedule = before ? before.schedule : SCHEDULE } = choice;
     let { encrypt = false } = choice;
     if (before?.place && openStore(before.place).url === store.url) {
-      const own = { volumeId, systemIdentifier, key: keyOf(before), copy: before.volume };
+      const own = {
+        volumeId,
+        systemIdentifier,
+        key: keyOf(before),
+        timeline: before.form.timeline,
+        copy: before.volume,
+      };
       const isThere = (await recoverVolumeFacts(store, own)) !== null;
       // Only --to begins anew in an empty place, and encrypted backups stay so.
       if (!isThere && choice.to === undefined) throw volumeGone(store, volumeId);
@@ -62,7 +68,8 @@ export async function configureBackup(
       version: before?.version ?? 0,
       place,
       key: key && key.toString('hex'),
-      form,
+      // An archive that exists keeps the names of its segments.
+      form: { segmentSize, timeline: facts.timeline },
       volume: facts,
       schedule,
       retentionMs: choice.retentionMs ?? before?.retentionMs ?? RETENTION_MS,

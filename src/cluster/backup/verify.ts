@@ -89,6 +89,7 @@ export async function tryRestore(
       runAs,
       progress,
     });
+    if (made.notice.length > 0) progress('its subscriptions and pg_cron jobs are disabled for this trial');
     progress('starting PostgreSQL on it');
     await startCluster({ root, timeoutMs: START_MS, wait: true, settings: {} });
     progress('checking all tables and indexes');

@@ -10,6 +10,7 @@ import { Cluster } from '../folder/cluster.js';
 import { whileChanging } from '../folder/lock.js';
 import { computePid } from '../folder/running.js';
 import { copyNodeSettings } from '../hosts/members/node-settings.js';
+import { putAside, takeOver, type TakenOver } from './take-over.js';
 import { makeBranch } from './create.js';
 import { homeOf, stopComputes, type BranchAt } from './branch-folder.js';
 import { copyComputes, retireComputes } from './carry-over.js';
@@ -110,13 +111,18 @@ async function exchange(
   });
   const lineId = isOwnPast ? (old.lineId ?? old.volumeId) : undefined;
   const oldName = preserveAs ?? freeName(home, name, 'old');
+  // The source's history may have led to the old one, whose pages are shared then.
+  const keptAs = isKept || made.branch.parentId === old.volumeId ? oldName : null;
   let isStopped = false;
+  let taken: TakenOver;
   try {
+    taken = await takeOver({ home, next: made.branch, replacedId: old.volumeId, timeoutMs });
     await copyComputes(oldRoot, made.root);
     await applySettings(made.root, old.settings, options);
     await copyNodeSettings(made.root, old.volumeId);
     await stopComputes(oldRoot);
     isStopped = true;
+    if (keptAs !== null) await putAside(oldRoot, timeoutMs, progress);
     // A failover, or a command, may have changed them meanwhile.
     await copyComputes(oldRoot, made.root);
     await changeBranches(home, (registry) =>
@@ -135,8 +141,7 @@ async function exchange(
   }
   await retireComputes(oldRoot, made.root);
   await options.onDirectory?.(made.root);
-  // The source's history may have led to the old one, whose pages are shared then.
-  const keptAs = isKept || made.branch.parentId === old.volumeId ? oldName : null;
+  for (const line of taken.notice) progress(line);
   try {
     await start(made.root);
   } finally {

@@ -2,17 +2,10 @@
 import { createReadStream, existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { parseRelmap } from '../../engine/control/index.js';
+import { isCurrent, nameAt } from '../../engine/copies/catalog.js';
 import { DbError } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
-import {
-  HEAP_XMAX_COMMITTED,
-  HEAP_XMAX_INVALID,
-  HEAP_XMAX_IS_MULTI,
-  HEAP_XMAX_LOCK_ONLY,
-  HEAP_XMIN_COMMITTED,
-  heapItems,
-  type HeapTuple,
-} from '../../engine/page/heap.js';
+import { heapItems } from '../../engine/page/heap.js';
 import { readOptional } from '../../storage/import/import-source.js';
 
 export const RELMAP_FILE = 'pg_filenode.map';
@@ -58,21 +51,20 @@ export class CatalogFiles {
   private async rowsOfPage(page: Buffer): Promise<NamedRow[]> {
     const rows: NamedRow[] = [];
     for (const { tuple } of heapItems(page)) {
-      if (!tuple || tuple.data.length < 4 + NAME_BYTES || !(await this.isCurrent(tuple))) continue;
+      if (
+        !tuple ||
+        tuple.data.length < 4 + NAME_BYTES ||
+        !(await isCurrent(tuple, (xid) => this.isCommitted(xid)))
+      )
+        continue;
       const { data } = tuple;
       rows.push({
         oid: data.readUInt32LE(0),
-        name: data.toString('utf8', 4, 4 + NAME_BYTES).split('\0')[0]!,
+        name: nameAt(data, 4),
         data,
       });
     }
     return rows;
-  }
-
-  private async isCurrent({ infomask, xmin, xmax }: HeapTuple): Promise<boolean> {
-    if (!(infomask & HEAP_XMIN_COMMITTED) && !(await this.isCommitted(xmin))) return false;
-    if (infomask & (HEAP_XMAX_INVALID | HEAP_XMAX_LOCK_ONLY | HEAP_XMAX_IS_MULTI)) return true;
-    return !(infomask & HEAP_XMAX_COMMITTED) && !(await this.isCommitted(xmax));
   }
 
   private async isCommitted(xid: number): Promise<boolean> {

@@ -39,6 +39,10 @@ export interface RestoredCluster extends CreatedCluster {
   reached: boolean;
   /** Null unless a wrong clock bears on the wanted time. */
   clockWarning: string | null;
+  /** The timeline that it begins. */
+  timeline: number;
+  /** Lines about subscriptions and jobs that are disabled in it. */
+  notice: readonly string[];
 }
 
 /** Restores from the newest base that is whole. Throws BACKUP_*, CLUSTER_NOT_EMPTY, USAGE_*. */
@@ -96,7 +100,7 @@ async function restoreFrom(
       },
     }),
   }));
-  const { lsn, committedAt, reached } = first! as Restored;
+  const { lsn, committedAt, reached, timeline, notice } = first! as Restored;
   return {
     ...created,
     base: base.id,
@@ -105,5 +109,7 @@ async function restoreFrom(
     committedAt: committedAt === 0 ? null : formatMicros(BigInt(committedAt)),
     reached: reached && !endsBefore,
     clockWarning,
+    timeline,
+    notice,
   };
 }

@@ -181,7 +181,12 @@ export class Manifest {
 
   /** Marks the format, durably, before the secret gets a second line: older releases refuse the cluster from now on. */
   markSecrets(): void {
-    this.file.db.prepare('update volume set format = max(format, ?)').run(FORMAT_SECRETS);
+    this.markFormat(FORMAT_SECRETS);
+  }
+
+  /** Marks the format, durably, before a feature is first used that older releases would misread. */
+  markFormat(format: number): void {
+    this.file.db.prepare('update volume set format = max(format, ?)').run(format);
   }
 
   /** Stores the ports and folders that hold in the present place, in one transaction. */

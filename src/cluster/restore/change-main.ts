@@ -16,6 +16,7 @@ import { branchFolder } from '../folder/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../folder/running.js';
 import { copyNodeSettings } from './node-settings.js';
 import { OtherHosts } from './other-hosts.js';
+import { putAside, takeOver, type TakenOver } from '../branches/take-over.js';
 
 const STOP_MS = 30_000;
 
@@ -29,10 +30,13 @@ export interface MainOptions {
 }
 
 /**
- * The caller holds the lock of changes. Returns whether the server ran, and so runs again.
+ * The caller holds the lock of changes. `running`: the server ran, and so runs again.
  * Throws CLUSTER_*, RESTORE_HOSTS, RESTORE_TOO_FEW, and as startCluster.
  */
-export async function changeMain(cluster: Cluster, options: MainOptions): Promise<boolean> {
+export async function changeMain(
+  cluster: Cluster,
+  options: MainOptions,
+): Promise<TakenOver & { running: boolean }> {
   const { next, aside, timeoutMs, progress } = options;
   const { layout, manifest } = cluster;
   const { root } = layout;
@@ -42,6 +46,7 @@ export async function changeMain(cluster: Cluster, options: MainOptions): Promis
   await assertUnused(nextFolder);
   const others = await OtherHosts.find(cluster);
   await stopComputes(nextFolder);
+  const taken = await takeOver({ home: root, next, replacedId: volume.volumeId, timeoutMs });
   const running = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
   if (running.length > 0) progress('stopping the server');
   const mode = { mode: 'fast', timeoutMs, wait: true } as const;
@@ -50,6 +55,8 @@ export async function changeMain(cluster: Cluster, options: MainOptions): Promis
     if (running.length > 0) await startCluster({ root, timeoutMs, wait: true, settings: {}, progress });
   };
 
+  // Before it is a branch that anybody can start. On several hosts its primary may still run.
+  if (!others) await putAside(asideFolder, timeoutMs, progress);
   try {
     await changeBranches(root, (registry) => registry.setMain(next, aside));
   } catch (err) {
@@ -67,12 +74,29 @@ export async function changeMain(cluster: Cluster, options: MainOptions): Promis
       await restartNodes(cluster, timeoutMs);
     }
   } finally {
+    if (others) await putAside(asideFolder, timeoutMs, progress);
     // Also after a failed start: main has changed, and must not go on without backups.
     await copyNodeSettings(root, volume.volumeId).catch((err: unknown) =>
       progress(`warning: the settings of history and backups were not copied: ${errorMessage(err)}`),
     );
   }
-  return running.length > 0 || others?.isRunning === true;
+  return { ...taken, running: running.length > 0 || others?.isRunning === true };
+}
+
+/** Runs `work` with this host's storage nodes. Those of a stopped cluster are started for it, and stopped again. */
+export async function withStorage<T>(
+  { layout, manifest }: Cluster,
+  timeoutMs: number,
+  work: () => Promise<T>,
+): Promise<T> {
+  const here = manifest.storageNodes.filter(({ dir }) => dir !== '');
+  if (here.some(({ id }) => storagePid(layout, id) !== null)) return work();
+  try {
+    for (const node of here) await startStorageNode(layout, manifest, manifest.volume, node, timeoutMs);
+    return await work();
+  } finally {
+    for (const { id } of here) await endDaemon(layout.run, storageDaemonName(id), 'SIGTERM', STOP_MS);
+  }
 }
 
 /**

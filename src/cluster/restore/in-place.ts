@@ -4,7 +4,7 @@
  */
 import { makeBranch, type CreatedBranch } from '../branches/create.js';
 import { deleteBranch, removeBranch } from '../branches/delete.js';
-import { changeMain } from './change-main.js';
+import { changeMain, withStorage } from './change-main.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry.js';
 import { Cluster } from '../folder/cluster.js';
 import { KeptVolumes } from '../folder/kept-volumes.js';
@@ -35,6 +35,10 @@ export interface RestoredInPlace {
   readonly running: boolean;
   /** Absent unless a wrong clock bears on the time that was asked for. */
   readonly clockWarning?: string;
+  /** The timeline that begins. Absent for a state that a release without branches has kept. */
+  readonly timeline?: number;
+  /** Lines about the timeline, and about subscriptions and jobs that are disabled. */
+  readonly notice?: readonly string[];
 }
 
 export interface KeptState {
@@ -62,8 +66,10 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
         : await branchAt(home, to as Moment, keptAs, progress);
       try {
         stop.throwIfAborted();
-        const running = await changeMain(cluster, { next, aside: keptAs, timeoutMs, progress });
-        return { lsn: found ? null : next.lsn, keptAs, running, ...(clockWarning && { clockWarning }) };
+        const changed = await withStorage(cluster, timeoutMs, () =>
+          changeMain(cluster, { next, aside: keptAs, timeoutMs, progress }),
+        );
+        return { lsn: found ? null : next.lsn, keptAs, ...changed, ...(clockWarning && { clockWarning }) };
       } catch (err) {
         if (!found && cluster.manifest.cluster.mainId !== next.volumeId) await removeBranch(home, next);
         throw err;

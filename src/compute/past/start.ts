@@ -5,6 +5,7 @@
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { splitPages } from '../../engine/copies/catalog.js';
+import { withoutCronJobs } from '../../engine/copies/inherited.js';
 import { disableOnPage, subscriptionCatalog } from '../../engine/copies/subscriptions.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -173,12 +174,13 @@ async function makeDataDir(
   const { config, install, reader } = context;
   const { lsn, point, contents, isStandby } = at;
   const { frame, relations } = contents;
+  const files = isStandby ? frame.files : withoutCronJobs({ files: frame.files, state: point.state });
   const signal = isStandby ? [{ name: 'standby.signal', content: Buffer.alloc(0) }] : [];
   const folders = await onDisk(context, () =>
     synthesizeDataDir({
       dirs,
       runAs: install.runAs,
-      manifest: { ...frame, files: [...singleFiles(frame.files), ...signal] },
+      manifest: { ...frame, files: [...singleFiles(files), ...signal] },
       relations,
       state: point.state,
       controlFile: point.controlFile,

@@ -1,12 +1,14 @@
 /**
  * The first start of PostgreSQL on a volume. Every new volume is a copy of something (a branch, a restored backup,
- * an imported directory), so it must not run the subscriptions that it has inherited.
+ * an imported directory), so it must not run the subscriptions and jobs that it has inherited.
  *
- * No marker says that this was done. A volume is unused as long as its own WAL has only the records that are written
- * here and at the beginning of an epoch. So a start that crashes half way is repeated, and once a user has written
+ * No marker says that this was done. A volume is unused as long as its own WAL has only shutdown checkpoints
+ * and page images; a settings file, if one is written here, comes last. So a start that crashes half way is repeated, and once a user has written
  * anything, such as ALTER SUBSCRIPTION ... ENABLE, no start changes a subscription again.
  */
-import { disablingRecords, XLOG_FPI } from '../../engine/copies/subscriptions.js';
+import { isolatingRecords } from '../../engine/copies/inherited.js';
+import { XLOG_FPI } from '../../engine/copies/subscriptions.js';
+import { XLOG_CHECKPOINT_SHUTDOWN } from '../../engine/copies/timeline.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import type { EpochHistory } from '../../engine/quorum/types.js';
@@ -17,7 +19,7 @@ import { nodeLogs } from '../slots/old-log.js';
 import type { TermContext } from '../term/context.js';
 import type { EndOfCrash } from './end-of-crash.js';
 import type { BegunEpoch } from './epoch.js';
-import { XLOG_CHECKPOINT_SHUTDOWN, type ReadLog } from './start-point.js';
+import type { ReadLog } from './start-point.js';
 import { writeOn } from './write-on.js';
 
 /** More WAL than the images of pg_subscription can take: it has about 40 rows on a page. */
@@ -29,7 +31,7 @@ const PIECE_BYTES = 64 * 1024;
  * epoch's start point. Throws NODE_NONE_READABLE, and as VolumeWriter.committed().
  */
 export async function disableInherited(
-  { config, links, reader, log }: Pick<TermContext, 'config' | 'links' | 'reader' | 'log'>,
+  { config, links, reader, secret, log }: Pick<TermContext, 'config' | 'secret' | 'links' | 'reader' | 'log'>,
   epoch: BegunEpoch,
   frame: DataDirFrame,
 ): Promise<EndOfCrash> {
@@ -37,7 +39,10 @@ export async function disableInherited(
   const same = { point, recoveryLsn };
   const begin = ownWalBegin(core.history);
   if (recoveryLsn - begin > UNUSED_BYTES_MAX) return same;
-  const records = await disablingRecords(catalogsAt(reader, frame));
+  const records = await isolatingRecords(
+    { catalogs: catalogsAt(reader, frame), files: frame.files, state },
+    secret,
+  );
   if (records.length === 0) return same;
   const kept = await nodeLogs(links);
   // Nodes remove only segments that later WAL has left behind.
@@ -46,7 +51,7 @@ export async function disableInherited(
     return same;
   const next = writeOn(epoch, records);
   await writer.committed(next.point.lsn, config.electTimeoutMs);
-  log.warn('the subscriptions that this copy has inherited are disabled');
+  log.warn('the subscriptions and pg_cron jobs that this copy has inherited are disabled');
   return next;
 }
 

@@ -6,6 +6,7 @@ import {
   type ControlState,
 } from '../../engine/control/index.js';
 import { walFileName } from '../../engine/control/names.js';
+import { XLOG_CHECKPOINT_SHUTDOWN } from '../../engine/copies/timeline.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
@@ -13,8 +14,6 @@ import { Rmgr } from '../../engine/wal/types.js';
 import { encodeRecord, placeRecord, recordStartAt, type PlacedRecord } from '../../engine/wal/writer.js';
 import { STATISTICS_FILE } from '../files/volume-files.js';
 import type { WalSegment } from '../term/data-dir.js';
-
-export const XLOG_CHECKPOINT_SHUTDOWN = 0x00;
 
 /**
  * Where and from what a PostgreSQL is started: a shutdown checkpoint

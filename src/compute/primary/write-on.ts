@@ -7,10 +7,11 @@ import path from 'node:path';
 import { crc32c } from '@node-rs/crc32';
 import { appendRecord, passRecords, type NewRecord } from '../../engine/control/append.js';
 import { walFileName } from '../../engine/control/names.js';
+import { appendSwitch } from '../../engine/copies/timeline.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_BLCKSZ } from '../../engine/page/constants.js';
 import { writePageHeader } from '../../engine/wal/page-header.js';
-import { recordStartAt } from '../../engine/wal/writer.js';
+import { recordStartAt, type PlacedRecord } from '../../engine/wal/writer.js';
 import type { RunAs } from '../postgres/install.js';
 import type { BegunEpoch } from './epoch.js';
 import { makeStartPoint, type StartPoint } from './start-point.js';
@@ -18,20 +19,23 @@ import { makeStartPoint, type StartPoint } from './start-point.js';
 /** An epoch in which nothing is written yet but its first checkpoint. */
 export type Beginning = Pick<BegunEpoch, 'writer' | 'state' | 'point' | 'recoveryLsn'>;
 
-/** Appends the records and another checkpoint; the caller waits until that is committed. */
+/** Appends the records, the switch to `timeline` if one is given, and another checkpoint; the caller waits until that is committed. */
 export function writeOn(
   { writer, state, point, recoveryLsn }: Beginning,
   records: readonly NewRecord[],
+  timeline?: number,
 ): { readonly point: StartPoint; readonly recoveryLsn: Lsn } {
   const after = structuredClone(state);
   passRecords(after, recoveryLsn, point.checkpoint.bytes);
   let end = point.lsn;
-  for (const record of records) {
-    const { bytes, endLsn } = appendRecord(after, end, record);
+  const send = ({ bytes, endLsn }: PlacedRecord): void => {
     writer.sendLog(end, bytes);
     end = endLsn;
-  }
-  const next = makeStartPoint(after, end, Math.floor(Date.now() / 1000));
+  };
+  const nowSeconds = Math.floor(Date.now() / 1000);
+  for (const record of records) send(appendRecord(after, end, record));
+  if (timeline !== undefined) send(appendSwitch(after, end, timeline, nowSeconds));
+  const next = makeStartPoint(after, end, nowSeconds);
   writer.sendLog(end, next.checkpoint.bytes);
   return { point: next, recoveryLsn: end };
 }

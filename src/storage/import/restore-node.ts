@@ -1,6 +1,6 @@
 /**
  * Makes a new storage node from backups: the pages of a base, then the archived log up to the wanted moment. The
- * result is like a node that has lost all later writes, and a compute starts on it as after a crash.
+ * result is like a node that has lost all later writes and begun a timeline, and a compute starts on it as after a crash.
  */
 import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
@@ -11,6 +11,11 @@ import { BaseReader } from '../../archive/base/base-reader.js';
 import { logBegin, type BaseManifest } from '../../archive/base/page-index.js';
 import type { Catalog, RestoreTarget } from '../../archive/catalog.js';
 import { endTimeOf } from '../../engine/control/xact-record.js';
+import { appendRecord, passRecords } from '../../engine/control/append.js';
+import type { CatalogSource } from '../../engine/copies/catalog.js';
+import { fileMessageRecord, inheritedNotice } from '../../engine/copies/inherited.js';
+import { appendSwitch, historyFile, nextTimeline, timelineOf } from '../../engine/copies/timeline.js';
+import { BLCKSZ } from '../../engine/page/constants.js';
 import { DbError } from '../../engine/errors.js';
 import { LogClock, newestTime } from '../../engine/log-clock.js';
 import { LogStore } from '../../engine/log/index.js';
@@ -21,7 +26,7 @@ import { Ingester } from '../../engine/pages/ingest.js';
 import { PageStore } from '../../engine/pages/store.js';
 import { PageRebuild } from '../../engine/pages/upkeep/rebuild.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
-import { Rmgr, type WalRecord } from '../../engine/wal/types.js';
+import { ForkNumber, Rmgr, type WalRecord } from '../../engine/wal/types.js';
 import { encodeLogicalMessage } from '../../engine/wal/writer.js';
 import { LOG_FOLDER, PAGES_FOLDER } from '../folders.js';
 import { Identity } from '../identity.js';
@@ -38,6 +43,14 @@ export interface Restored {
   readonly pages: number;
   /** The end of the archived log when it was replayed. */
   readonly logEnd: Lsn;
+  /** The timeline that the new volume is on. */
+  readonly timeline: number;
+  /** Its first WAL, from `lsn` on, which begins that timeline. */
+  readonly newWal: Buffer;
+  /** The start of the last record before `lsn`. */
+  readonly lastRecordLsn: Lsn;
+  /** Lines about what its first start disables. */
+  readonly notice: readonly string[];
 }
 
 export interface NodeBirth {
@@ -65,16 +78,19 @@ export function restoreNode(
       const files = base.fileSecret === null ? new NotedFiles(await FileNotes.open(catalog.store)) : null;
       const replay = new Replay(store, base, target, files);
       await replay.run(log);
-      const at = store.appliedLsn;
-      await finish(partial, birth, log, at, store.lastRecordLsn, catalog.volume.segmentSize);
-      return {
+      const { appliedLsn: at, lastRecordLsn } = store;
+      const restored = {
         dir: birth.dir,
         lsn: at,
+        lastRecordLsn,
         committedAt: replay.committedAt,
         reached: replay.reached,
         pages,
         logEnd: log.end,
+        ...(await replay.beginTimeline()),
       };
+      await finish(partial, birth, log, restored, catalog.volume.segmentSize);
+      return restored;
     } finally {
       await store.close();
     }
@@ -95,11 +111,8 @@ export function copyRestored(
       mode: fs.constants.COPYFILE_FICLONE,
     });
     for (const name of await fs.readdir(pages)) await syncFile(path.join(pages, name));
-    const copy = await PageStore.open(pages);
-    const { lastRecordLsn } = copy;
-    await copy.close();
     const log = await ArchivedLog.open(store, volume, logBegin(base));
-    await finish(partial, birth, log, from.lsn, lastRecordLsn, volume.segmentSize);
+    await finish(partial, birth, log, from, volume.segmentSize);
   });
 }
 
@@ -123,8 +136,7 @@ async function finish(
   dir: string,
   { nodeId, volumeId }: NodeBirth,
   archived: ArchivedLog,
-  end: Lsn,
-  lastRecordLsn: Lsn,
+  { lsn: end, lastRecordLsn, newWal }: Restored,
   segmentSize: number,
 ): Promise<void> {
   const last = Math.min(lastRecordLsn || end, end);
@@ -139,10 +151,12 @@ async function finish(
       at = lsn(at + bytes.length);
       await log.sync();
     }
+    log.append(end, newWal);
+    await log.sync();
   } finally {
     await log.close();
   }
-  Identity.create(dir, { nodeId, volumeId, importLsn: end }, false);
+  Identity.create(dir, { nodeId, volumeId, importLsn: lsn(end + newWal.length) }, false);
 }
 
 /** Replays log onto the pages of a base, up to the target. */
@@ -151,6 +165,7 @@ class Replay {
   private readonly clock: LogClock;
   private readonly ingester: Ingester;
   private readonly decoder: WalStreamDecoder;
+  private readonly secret: Buffer;
 
   constructor(
     private readonly store: PageStore,
@@ -160,8 +175,8 @@ class Replay {
     private readonly files: NotedFiles | null,
   ) {
     this.clock = new LogClock(base.committedAt);
-    const secret = files ? files.secret : Buffer.from(base.fileSecret!, 'hex');
-    this.ingester = new Ingester(store, { secret });
+    this.secret = files ? files.secret : Buffer.from(base.fileSecret!, 'hex');
+    this.ingester = new Ingester(store, { secret: this.secret });
     const { segmentSize, systemIdentifier, lastRecordLsn } = base.control;
     const systemId = BigInt(systemIdentifier);
     this.decoder = new WalStreamDecoder({ startLsn: base.lsn, segmentSize, systemId, lastRecordLsn });
@@ -186,6 +201,24 @@ class Replay {
         reaction: 'usage',
       });
     if (target.kind !== 'time') this.reached = true;
+  }
+
+  /** Ends the replay as PostgreSQL ends a recovery: a timeline begins behind the last record. */
+  async beginTimeline(): Promise<Pick<Restored, 'timeline' | 'newWal' | 'notice'>> {
+    const { store, ingester } = this;
+    const at = store.appliedLsn;
+    const before = ingester.controlState;
+    const { files, relmaps } = store.manifest(at);
+    const own = timelineOf(before, files);
+    const timeline = nextTimeline(own, own, at);
+    const state = structuredClone(before);
+    const history = appendRecord(state, at, fileMessageRecord(this.secret, historyFile(timeline)));
+    const checkpoint = appendSwitch(state, history.endLsn, timeline.id, Math.floor(Date.now() / 1000));
+    const newWal = Buffer.concat([history.bytes, checkpoint.bytes]);
+    const notice = await inheritedNotice({ catalogs: catalogsIn(store, relmaps, at), files, state });
+    ingester.ingestBatch(passRecords(structuredClone(before), at, newWal));
+    ingester.write();
+    return { timeline: timeline.id, newWal, notice };
   }
 
   private async records(): Promise<void> {
@@ -228,6 +261,18 @@ class Replay {
     this.ingester.put([rec]);
     this.ingester.write();
   }
+}
+
+function catalogsIn(store: PageStore, relmaps: CatalogSource['relmaps'], at: Lsn): CatalogSource {
+  const fork = ForkNumber.main;
+  return {
+    relmaps,
+    pages: async (rel) =>
+      Array.from({ length: store.relationSize(rel, fork, at) ?? 0 }, (_, blkno) =>
+        Buffer.from(store.getPage({ ...rel, fork, blkno }, at)),
+      ),
+    xactPage: async (pageno) => store.getSlruPage('xact', pageno, at) ?? Buffer.alloc(BLCKSZ),
+  };
 }
 
 async function syncFile(file: string): Promise<void> {

@@ -1,6 +1,7 @@
 /** The settings of history and backups, which storage nodes keep per volume: a restore copies them to the new volume. */
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
 import type { HistoryWindow } from '../../../net/node-status.js';
+import { newArchiveForm } from '../../backup/segment-names.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
 
 interface NodeSettings {
@@ -18,6 +19,7 @@ export async function copyNodeSettings(root: string, fromId: string): Promise<vo
     const before = await readNodeSettings(nodes);
     const after = (version: number, other = 0): number => Math.max(version, other + 1);
     const now = Date.now();
+    const form = backups && (before.backups?.form ?? (await newArchiveForm(nodes, backups.form)));
     await nodes.ask(async (client) => {
       if (window)
         await client.configureHistory(
@@ -25,9 +27,9 @@ export async function copyNodeSettings(root: string, fromId: string): Promise<vo
           ASK_TIMEOUT_MS,
         );
       // Each volume has backups of its own, which begin with a base.
-      if (backups)
+      if (backups && form)
         await client.configureBackup(
-          { ...backups, version: after(now, before.backups?.version), baseAfterMs: now },
+          { ...backups, form, version: after(now, before.backups?.version), baseAfterMs: now },
           ASK_TIMEOUT_MS,
         );
       return true;

@@ -82,7 +82,7 @@ export class BackupRun {
     private readonly stopping: AbortController,
     private readonly logger: Logger,
   ) {
-    this.holdings = new Holdings(opened.store, settings.form, opened.archive, logger);
+    this.holdings = new Holdings(opened.store, opened.volume, opened.archive, logger);
   }
 
   /** Finds the end of the archive. Throws BACKUP_NONE, and as VolumeStore. */
@@ -92,7 +92,7 @@ export class BackupRun {
     const place = openStore(settings.place!, { signal: stopping.signal, marker });
     const volume = await requireVolume(place, parts, settings);
     const store = new VolumeStore(place, parts.volumeId, keyOf(settings));
-    const archive = await LogArchive.open(store, settings.form, {
+    const archive = await LogArchive.open(store, volume, {
       begin: () => parts.log.startLsn,
       wanted: () => firstWanted(parts.pages),
       end: () => parts.committedLsn(),
@@ -240,8 +240,8 @@ export class BackupRun {
   }
 
   private async removeOld(): Promise<void> {
-    const { form, retentionMs } = this.settings;
-    const removed = await applyRetention(this.opened.store, form, { retentionMs, now: new Date() });
+    const { retentionMs } = this.settings;
+    const removed = await applyRetention(this.opened.store, this.volume, { retentionMs, now: new Date() });
     this.isRetentionDue = false;
     if (removed.objects > 0) this.logger.info({ ...removed }, 'old backups removed');
   }
@@ -282,6 +282,7 @@ async function requireVolume(
     volumeId,
     systemIdentifier,
     key: keyOf(settings),
+    timeline: settings.form.timeline,
     copy: settings.volume,
   });
   if (!facts) throw volumeGone(place, volumeId);

@@ -1,11 +1,10 @@
 /** What a command says about a copy that it has made. It is read from the storage nodes, so no compute has to run. */
 import { catalogsAt } from '../../compute/nodes/catalogs.js';
 import type { ReadRouter } from '../../compute/nodes/read-router.js';
-import type { CatalogSource } from '../../engine/copies/catalog.js';
-import { listSubscriptions, subscriptionNotice } from '../../engine/copies/subscriptions.js';
+import type { ControlState } from '../../engine/control/index.js';
+import { inheritedNotice, type Copy } from '../../engine/copies/inherited.js';
 import { errorMessage } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
-import type { DataDirFrame } from '../../engine/pages/types.js';
 import { withNodes, type NodeClients } from '../status/node-clients.js';
 
 const APPLIED_MS = 60_000;
@@ -14,13 +13,14 @@ const APPLIED_MS = 60_000;
 export async function readCopy(
   nodes: NodeClients,
   lsn: Lsn,
-): Promise<{ frame: DataDirFrame; catalogs: CatalogSource }> {
+  timeoutMs = APPLIED_MS,
+): Promise<Copy & { state: ControlState }> {
   const reader: Pick<ReadRouter, 'read'> = { read: (_, question) => nodes.askOne(question, () => true) };
-  const frame = await reader.read('the list of databases', async (node) => {
-    await node.waitApplied({ lsn, timeoutMs: APPLIED_MS });
-    return node.dataDirFrame({ lsn });
+  const [frame, state] = await reader.read('the list of databases', async (node) => {
+    await node.waitApplied({ lsn, timeoutMs });
+    return Promise.all([node.dataDirFrame({ lsn }), node.controlState({ lsn })]);
   });
-  return { frame, catalogs: catalogsAt(reader, frame) };
+  return { catalogs: catalogsAt(reader, frame), files: frame.files, state };
 }
 
 /**
@@ -29,9 +29,7 @@ export async function readCopy(
  */
 export async function copyNotice(root: string, lsn: Lsn): Promise<string[]> {
   try {
-    return await withNodes(root, 'copy', async (nodes) =>
-      subscriptionNotice(await listSubscriptions((await readCopy(nodes, lsn)).catalogs)),
-    );
+    return await withNodes(root, 'copy', async (nodes) => inheritedNotice(await readCopy(nodes, lsn)));
   } catch (err) {
     return [`warning: any subscriptions are disabled here, but could not be listed: ${errorMessage(err)}`];
   }

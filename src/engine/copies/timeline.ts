@@ -1,0 +1,90 @@
+/**
+ * A new timeline, begun as PostgreSQL begins one at the end of a recovery: a history file, and a shutdown checkpoint
+ * that names the old timeline and the new. By it standbys and WAL archives tell a restored state from the one that
+ * they have followed.
+ */
+import { appendRecord } from '../control/append.js';
+import { encodeCheckpoint, shutdownCheckpoint } from '../control/checkpoint.js';
+import type { ControlState } from '../control/state.js';
+import { formatLsn, lsn, parseLsn, type Lsn } from '../lsn.js';
+import type { DataDirFrame } from '../pages/types.js';
+import { historyFileName, parseHistoryFileName } from '../wal/segments.js';
+import { Rmgr } from '../wal/types.js';
+import { recordStartAt, type PlacedRecord } from '../wal/writer.js';
+
+export const XLOG_CHECKPOINT_SHUTDOWN = 0x00;
+const WAL_DIR = 'pg_wal/';
+
+type VolumeFiles = DataDirFrame['files'];
+
+/** A line of a history file: an ancestor, and where the next timeline forks off it. */
+export interface Ancestor {
+  readonly timeline: number;
+  readonly end: Lsn;
+  readonly reason: string;
+}
+
+export interface Timeline {
+  readonly id: number;
+  /** The oldest first. */
+  readonly ancestors: readonly Ancestor[];
+}
+
+/** The timeline of a volume in this state. An imported one may lack its history file, and has no ancestors then. */
+export function timelineOf({ checkpoint }: ControlState, files: VolumeFiles): Timeline {
+  const id = checkpoint.thisTimeLineId;
+  const text = files.find(({ name }) => name === WAL_DIR + historyFileName(id))?.content.toString() ?? '';
+  const lines = text.matchAll(/^[ \t]*(\d+)[ \t]+([0-9A-F]+\/[0-9A-F]+)[ \t]*(.*)$/gim);
+  const ancestors = [...lines].map(([, timeline, end, reason]) => ({
+    timeline: Number(timeline),
+    end: parseLsn(end!),
+    reason: reason!,
+  }));
+  return { id, ancestors };
+}
+
+/**
+ * The timeline on which a volume continues when it takes the place of another. The WAL of both is the same up to
+ * `shared`. Branches write different WAL under their parent's timeline, so the history must not lead a follower of
+ * the replaced volume, or of one that this has replaced, beyond the WAL that it has in common with the new one.
+ */
+export function nextTimeline(own: Timeline, replaced: Timeline, shared: Lsn): Timeline {
+  const all = [...own.ancestors, { timeline: own.id, end: shared, reason: 'restored' }];
+  const ends = all.map(({ timeline, end }) =>
+    Math.min(end, replaced.ancestors.find((other) => other.timeline === timeline)?.end ?? end),
+  );
+  // No timeline forks off later than its successor.
+  const ancestors = all.map((ancestor, i) => ({ ...ancestor, end: lsn(Math.min(...ends.slice(i))) }));
+  return { id: Math.max(own.id, replaced.id) + 1, ancestors };
+}
+
+/** The timeline's history, as a file of the volume. */
+export function historyFile({ id, ancestors }: Timeline): VolumeFiles[number] {
+  const lines = ancestors.map(({ timeline, end, reason }) => `${timeline}\t${formatLsn(end)}\t${reason}\n`);
+  return { name: WAL_DIR + historyFileName(id), content: Buffer.from(lines.join('')) };
+}
+
+/**
+ * Whether a file of the volume is the history of a timeline after `current`. The file is written before the switch,
+ * and a standby that found it too early would look for its checkpoint on that timeline.
+ */
+export function isLaterHistory(name: string, current: number): boolean {
+  return name.startsWith(WAL_DIR) && (parseHistoryFileName(name.slice(WAL_DIR.length)) ?? 0) > current;
+}
+
+/** Lays out the checkpoint that switches to `timeline` at `at`, and moves `state` past it. */
+export function appendSwitch(
+  state: ControlState,
+  at: Lsn,
+  timeline: number,
+  timeSeconds: number,
+): PlacedRecord {
+  const checkpoint = shutdownCheckpoint(state, recordStartAt(at, state.segmentSize), timeSeconds);
+  const mainData = encodeCheckpoint({ ...checkpoint, thisTimeLineId: timeline });
+  return appendRecord(state, at, { rmid: Rmgr.XLOG, info: XLOG_CHECKPOINT_SHUTDOWN, xid: 0, mainData });
+}
+
+/** What a restore says about its timeline. */
+export function timelineNotice(timeline: number): string {
+  return `timeline ${timeline} begins: a standby or pg_receivewal that is past the restored state needs a new base backup, and replication slots have to be created again`;
+}
