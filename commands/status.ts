@@ -43,7 +43,7 @@ const ZONE_COLUMN: Column<Node> = { title: 'zone', cell: ({ zone }) => zone };
 export default class Status extends AuroraCommand {
   static override summary = 'Show whether a cluster runs, and the state of its nodes and computes.';
   static override description =
-    'Exit status: 0 running, 3 not running, 4 no cluster in that directory. With --check, 1 when it runs but a copy is missing or commits are not possible.';
+    'Exit status: 0 running, 3 not running, 4 no cluster in that directory. With --check, 1 when it runs but a copy is missing, commits are not possible, or a page cannot be read.';
   static override examples = [
     '<%= config.bin %> status -D ./aurora-data',
     '<%= config.bin %> status -D ./aurora-data --json',
@@ -52,7 +52,8 @@ export default class Status extends AuroraCommand {
   static override flags = {
     ...clusterFlag,
     check: Flags.boolean({
-      description: 'exit with status 1 when a copy is missing, or commits are not possible',
+      description:
+        'exit with status 1 when a copy is missing, commits are not possible, or a page cannot be read',
     }),
     dsn: Flags.boolean({ description: 'print only the connection string' }),
     to: Flags.option({
@@ -79,7 +80,10 @@ export default class Status extends AuroraCommand {
       await askCacheHits(report, report.computes);
       this.print(report);
     }
-    const isWell = report.cannotCommit === null && report.missingCopies.length === 0;
+    const isWell =
+      report.cannotCommit === null &&
+      report.missingCopies.length === 0 &&
+      report.computes.every(({ unreadable }) => unreadable === null);
     process.exitCode = !report.running ? EXIT_NOT_RUNNING : flags.check && !isWell ? EXIT_CHECK_FAILED : 0;
     return report;
   }

@@ -14,7 +14,11 @@ import { ensurePagein, probePagein } from '../../src/compute/pagein/build.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { ReadAhead } from '../../src/compute/pagein/readahead.js';
 import { createRemoteFile, MapFiles, type RemoteMaps } from '../../src/compute/pagein/files.js';
-import { isDbError } from '../../src/engine/errors.js';
+import { VolumeSource } from '../../src/compute/pagein/volume-source.js';
+import { ReadRouter } from '../../src/compute/nodes/read-router.js';
+import { DbError, isDbError } from '../../src/engine/errors.js';
+import { lsn } from '../../src/engine/lsn.js';
+import type { StorageClient } from '../../src/net/storage-client.js';
 import { spreadFolders } from '../../src/compute/dirs.js';
 
 const BLOCK = 8192;
@@ -118,6 +122,44 @@ describe('demand paging in the daemon', () => {
         assert.equal(got[2]!.payload.length, 0);
       }
       assert.deepEqual(source.put, Array(3).fill('postgresql.auto.conf=a = 1'));
+    });
+
+    it('fails a read at once, and reports it, only if most nodes can never serve it', async () => {
+      const router = new ReadRouter({ copies: () => 3 });
+      const codes = new Map<string, string | null>();
+      const asked: number[] = [];
+      const answer = (nodeId: string, code: string | null): void => {
+        codes.set(nodeId, code);
+        const getPages = ({ lsn: at }: { lsn: number }): Promise<Buffer> => {
+          asked.push(at);
+          const now = codes.get(nodeId);
+          return now
+            ? Promise.reject(new DbError(now, `node says ${now}`, { reaction: 'retry' }))
+            : Promise.resolve(pagesOf(0, 1));
+        };
+        router.add({ nodeId, isOpen: true, getPages } as unknown as StorageClient);
+      };
+      await agent.close();
+      const volume = new VolumeSource(router, lsn(100), () => Promise.resolve(), { reached: lsn(900) });
+      agent = new PageAgent(volume, { socketPath: path.join(root, 'agent') });
+      await agent.start();
+      const outcome = async (): Promise<unknown[]> => {
+        asked.length = 0;
+        const [reply] = await exchange(request(1, FILE, 0, 1), 1);
+        return [['ok', 'retry', 'failed'][reply!.status], agent.unreadable !== null, ...new Set(asked)];
+      };
+
+      answer('a', 'INGEST_STOPPED');
+      assert.deepEqual(await outcome(), ['retry', false, 100]);
+      answer('b', 'NODE_BEHIND');
+      assert.deepEqual(await outcome(), ['retry', false, 100]);
+      answer('b', 'REDO_BAD_RECORD');
+      assert.deepEqual(await outcome(), ['failed', true, 100]);
+      answer('c', 'PAGE_GONE_BY_GC');
+      assert.deepEqual(await outcome(), ['failed', true, 100, 900]);
+      assert.match(agent.unreadable!, /^no storage node could serve base\/5\/100: node says /);
+      answer('c', null);
+      assert.deepEqual(await outcome(), ['ok', false, 100]);
     });
 
     it('refuses blocks that no data directory holds, and says why', async () => {

@@ -146,6 +146,8 @@ export interface ComputeReport {
   cacheHitRatio: number | null;
   /** The moment that a compute of the past shows; else null. */
   past: PastStatus | null;
+  /** A read that the storage nodes cannot serve, however long one waits; null when there is none. */
+  unreadable: string | null;
   problem: string | null;
   /** The command that helps, while the cluster runs. */
   hint: string | null;
@@ -449,6 +451,7 @@ async function askCompute(
     leaseLsn: null,
     cacheHitRatio: null,
     past: null,
+    unreadable: null,
     problem:
       isHere || isRunning
         ? null
@@ -478,6 +481,7 @@ async function askCompute(
       replica,
       past,
       slots: status.slots ?? [],
+      unreadable: status.unreadable ?? null,
       problem,
     });
   } catch (err) {

@@ -86,12 +86,14 @@ export function statusReport(context: TermContext, present: Present | PresentPas
     replica: replica ? replicaStatus(context, replica) : null,
     past: pastStatus(context, past),
     slots: parts?.slotWatch.slots ?? [],
+    unreadable: agent?.unreadable ?? null,
     problem: stalled
       ? `${up} of ${voters.length} storage nodes are connected, ${writeQuorum} ${tooFew ? 'are needed' : 'must hold the log, and fewer do'}: commits wait`
       : throttled
         ? `the storage nodes are ${mib(lag)} behind with their pages: the log grows by ${mib(rate)} a second at most`
         : (present.problem ??
-          ([parts?.slotWatch.problem, context.notes.text].filter(Boolean).join('; ') || null)),
+          ([agent?.unreadable, parts?.slotWatch.problem, context.notes.text].filter(Boolean).join('; ') ||
+            null)),
   };
 }
 

@@ -59,6 +59,8 @@ export interface ComputeStatus {
   slots?: readonly SlotStatus[];
   /** ISO 8601; null unless it is asleep. Absent from older releases. */
   asleepSince?: string | null;
+  /** A read that storage cannot serve, however long one waits. Absent from older releases. */
+  unreadable?: string | null;
   problem: string | null;
 }
 

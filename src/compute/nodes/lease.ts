@@ -22,7 +22,7 @@ const GRACE_MS = 50;
  * there. Afterwards it lets history go on to the commit LSN. From then on it reads only blocks that are still
  * absent: nothing changed them since the start, nor truncated or dropped them, or they would be present or
  * their file gone; and such a page the nodes serve exactly at the start LSN wherever the horizon is
- * (engine/pages/past.ts).
+ * (engine/pages/past.ts), or else at the lease's LSN (unchanged.ts).
  */
 export class LeaseKeeper {
   private cancelRenewal: Cancel | undefined;
@@ -68,6 +68,11 @@ export class LeaseKeeper {
         `no storage node has history from ${formatLsn(at)} on any more`,
         { reaction: 'retry' },
       );
+  }
+
+  /** The LSN from which the lease keeps history: the compute has written or replayed all WAL before it. */
+  get reached(): Lsn {
+    return this.needed();
   }
 
   /** From now on `needed` gives the LSN from which history must be kept. */

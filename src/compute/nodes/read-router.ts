@@ -62,6 +62,8 @@ export interface ReadRouterOptions {
   hedges?: boolean;
   /** Whether the storage nodes' gossip is fetched and counts in the choice. Default false. */
   gossip?: boolean;
+  /** The number of nodes that have pages, connected or not. Default: those that are connected. */
+  copies?: () => number;
 }
 
 export interface ReadShare {
@@ -90,6 +92,7 @@ export class ReadRouter {
   private readonly random: () => number;
   private readonly now: () => number;
   private readonly hedges: boolean;
+  private readonly copies: () => number;
   private gossipDueMs: number;
   private gossipTurn = 0;
 
@@ -97,6 +100,7 @@ export class ReadRouter {
     this.random = options.random ?? Math.random;
     this.now = options.now ?? ((): number => performance.now());
     this.hedges = options.hedges ?? true;
+    this.copies = options.copies ?? ((): number => this.nodes.size);
     this.gossipDueMs = options.gossip ? -Infinity : Infinity;
   }
 
@@ -155,7 +159,7 @@ export class ReadRouter {
     const tried = new Set<Candidate>();
     const running = new Map<Attempt, Promise<Outcome<T>>>();
     let timer: NodeJS.Timeout | undefined;
-    let last: unknown;
+    const failures: unknown[] = [];
     const begunMs = this.now();
     if (begunMs >= this.gossipDueMs) void this.fetchGossip();
     if (hedged) this.hedgesLeft = Math.min(HEDGES_SAVED, this.hedgesLeft + HEDGE_SHARE);
@@ -170,7 +174,7 @@ export class ReadRouter {
     };
     try {
       for (;;) {
-        if (running.size === 0 && !ask(false)) throw noneReadable(what, last);
+        if (running.size === 0 && !ask(false)) throw noneReadable(what, failures, this.copies());
         const contenders: Promise<Outcome<T> | null>[] = [...running.values()];
         if (hedged && running.size === 1 && this.hasOther(tried)) {
           const afterMs = this.hedgeAfterMs();
@@ -190,7 +194,7 @@ export class ReadRouter {
           // The caller's own mistake would fail on every node alike.
           if (isDbError(outcome.error) && outcome.error.reaction === 'usage') throw outcome.error;
           running.delete(outcome.attempt);
-          last = outcome.error;
+          failures.push(outcome.error);
         }
       }
     } finally {
@@ -303,11 +307,18 @@ function loadOf(node: Candidate, now: number): number {
   return gossipOf(node, now)?.load ?? 0;
 }
 
-function noneReadable(what: string, last: unknown): DbError {
+/** Errors that a node will repeat: the history is gone, or the WAL cannot be replayed. */
+const LASTING = /^(PAGE_GONE_BY_GC$|INGEST_STOPPED$|REDO_|PAGE_BAD_)/;
+
+function noneReadable(what: string, failures: readonly unknown[], copies: number): DbError {
+  const last = failures.at(-1);
+  const codes = failures.map((err) => (isDbError(err) ? err.code : ''));
+  // One node's word is not enough while most are away: they may have what it lacks.
+  const isLasting = codes.length > copies / 2 && codes.every((code) => LASTING.test(code));
   return new DbError(
     'NODE_NONE_READABLE',
     `no storage node could serve ${what}${last instanceof Error ? `: ${last.message}` : ': none is connected'}`,
-    { cause: last, hint: 'Look at the storage nodes with: aurora status' },
+    { cause: last, hint: 'Look at the storage nodes with: aurora status', details: { codes, isLasting } },
   );
 }
 
@@ -339,4 +350,15 @@ export class RecentLatencies {
 /** Whether a read failed for good, because the storage nodes no longer keep the history that it needs. */
 export function isGone(err: unknown): err is DbError {
   return isDbError(err) && (err.code === 'PAGE_GONE_BY_GC' || (err.cause !== undefined && isGone(err.cause)));
+}
+
+/** Whether a read failed on every node, and on one of them with this code. */
+export function answeredWith(err: unknown, code: string): boolean {
+  const codes = isDbError(err, 'NODE_NONE_READABLE') ? err.details?.['codes'] : undefined;
+  return Array.isArray(codes) && codes.includes(code);
+}
+
+/** Whether a read failed in a way that waiting does not heal. */
+export function isLasting(err: unknown): err is DbError {
+  return isDbError(err, 'NODE_NONE_READABLE') && err.details?.['isLasting'] === true;
 }

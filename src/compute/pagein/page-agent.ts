@@ -18,6 +18,7 @@ import net from 'node:net';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
+import { isLasting } from '../nodes/read-router.js';
 import type { DatabaseFolders } from './database-folders.js';
 import { parseDataPath } from './page-path.js';
 import { ReadAhead, type ReadAheadCounters, type ReadAheadOptions } from './readahead.js';
@@ -29,7 +30,7 @@ export interface PageSource {
   /**
    * `count` pages (count * 8192 bytes) of a file of the data directory, from its block `firstBlock` on. `path`
    * is relative, with the segment suffix, and blocks are counted within that file. A DbError with the reaction
-   * `retry` makes the reader try again until its timeout; any other error fails the read.
+   * `retry` makes the reader try again until its timeout, unless it isLasting(); any other error fails the read.
    */
   fetch(path: string, firstBlock: number, count: number): Promise<Buffer>;
   /** Makes a settings file's content durable in the volume; resolves when it is. */
@@ -111,6 +112,8 @@ const PENDING_MAX = 64;
 const UNSENT_BYTES_MAX = 4 * 1024 * 1024;
 /** Errors that say that the request was wrong, so that a retry would not help. */
 const REFUSALS: ReadonlySet<string> = new Set(['COMPUTE_AGENT_REQUEST', 'COMPUTE_BAD_PATH']);
+/** How long a read that failed for good is reported, unless it is repeated: its table may have been dropped. */
+const UNREADABLE_MS = 3_600_000;
 const SETTINGS_FILE = 'postgresql.auto.conf';
 
 interface Request {
@@ -126,6 +129,8 @@ export class PageAgent {
   private readonly server: net.Server;
   private readonly sockets = new Set<net.Socket>();
   private readonly readAhead: ReadAhead;
+  /** The newest read that failed for good. */
+  private failed: { name: string; first: number; text: string; atMs: number } | null = null;
   private readonly own = {
     requests: 0,
     blocksServed: 0,
@@ -150,6 +155,12 @@ export class PageAgent {
 
   get counters(): PageAgentCounters {
     return { connections: this.sockets.size, ...this.own, ...this.readAhead.counters };
+  }
+
+  /** Describes a read that storage cannot serve, until the same read succeeds; null: there is none. */
+  get unreadable(): string | null {
+    const { failed } = this;
+    return failed && performance.now() - failed.atMs < UNREADABLE_MS ? failed.text : null;
   }
 
   /** To be called when the source has moved on to newer pages. */
@@ -227,6 +238,7 @@ export class PageAgent {
     let status: number = STATUS.ok;
     let parts: Buffer[];
     let flags = 0;
+    const { name, first } = request;
     try {
       if (request.op === OP.fetch) {
         flags = this.keeps(request) ? 0 : PASS;
@@ -235,8 +247,10 @@ export class PageAgent {
       else if (request.op === OP.copied) parts = this.copied(request);
       else if (request.op === OP.putFile) parts = await this.putFile(request);
       else parts = await this.forSlots(request);
+      if (this.failed?.name === name && this.failed.first === first) this.failed = null;
     } catch (err) {
       this.own.errors++;
+      if (isLasting(err)) this.failed = { name, first, text: err.message, atMs: performance.now() };
       if (isDbError(err) && REFUSALS.has(err.code)) this.options.onRefused?.(err);
       else this.options.onError?.(err);
       status = statusOf(err);
@@ -324,7 +338,7 @@ export class PageAgent {
 function statusOf(err: unknown): number {
   if (isDbError(err, 'COMPUTE_READ_ONLY')) return STATUS.readOnly;
   if (isDbError(err, 'PAST_GONE') || isDbError(err, 'LOG_GONE')) return STATUS.gone;
-  return isDbError(err) && err.reaction === 'retry' ? STATUS.retry : STATUS.failed;
+  return isDbError(err) && err.reaction === 'retry' && !isLasting(err) ? STATUS.retry : STATUS.failed;
 }
 
 /** Throws COMPUTE_BAD_PATH or COMPUTE_AGENT_REQUEST for blocks that no data directory holds. */

@@ -6,6 +6,7 @@ import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { ReadRouter } from '../nodes/read-router.js';
+import type { Position } from '../nodes/unchanged.js';
 import { isCatalog } from './disk-cache.js';
 import { FirstReads } from './first-reads.js';
 import { VolumeSource } from './volume-source.js';
@@ -32,8 +33,9 @@ export class PrimarySource extends VolumeSource {
     noteDir: string,
     private readonly log: Logger,
     isWoken = false,
+    position: Position | null = null,
   ) {
-    super(reader, lsn, storeFile);
+    super(reader, lsn, storeFile, position);
     const fetch = (...blocks: Parameters<VolumeSource['fetch']>): Promise<Buffer> => super.fetch(...blocks);
     this.first = new FirstReads(noteDir, fetch, {
       noteMs: NOTED_MS,

@@ -4,6 +4,7 @@ import { ForkNumber } from '../../engine/wal/types.js';
 import type { PageSource } from './page-agent.js';
 import { parseDataPath } from './page-path.js';
 import type { ReadRouter } from '../nodes/read-router.js';
+import { readUnchanged, type Position } from '../nodes/unchanged.js';
 
 /**
  * Answers the page agent from the volume, at the LSN that the data directory was made for. That LSN is right
@@ -18,6 +19,7 @@ export class VolumeSource implements PageSource {
     /** A block still absent here has not changed since this LSN, so its bytes there are its bytes now. */
     private readonly lsn: Lsn,
     private readonly storeFile: (name: string, content: Buffer) => Promise<void>,
+    private readonly position: Position | null = null,
   ) {
     this.mainLsn = lsn;
   }
@@ -35,14 +37,14 @@ export class VolumeSource implements PageSource {
   async fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
     const file = parseDataPath(path);
     const at = file.firstBlock + firstBlock;
-    const lsn =
+    const since =
       file.kind === 'relation' && file.fork === ForkNumber.main ? this.lsnOf(file.rel.dbOid) : this.lsn;
-    if (file.kind === 'slru')
-      return this.reader.readPages(path, (node) =>
-        node.getSlruPages({ slru: file.slru, pageno: at, count, lsn }),
-      );
-    return this.reader.readPages(path, (node) =>
-      node.getPages({ ...file.rel, fork: file.fork, blkno: at, count, lsn }),
+    return readUnchanged(since, this.position, (lsn) =>
+      this.reader.readPages(path, (node) =>
+        file.kind === 'slru'
+          ? node.getSlruPages({ slru: file.slru, pageno: at, count, lsn })
+          : node.getPages({ ...file.rel, fork: file.fork, blkno: at, count, lsn }),
+      ),
     );
   }
 

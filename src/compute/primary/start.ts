@@ -161,7 +161,7 @@ export async function startTerm(
       writeQuorum: () => knownQuorum(context).writeQuorum,
     });
     const alter: PageSource['putFile'] = (name, content) => files.alter(name, content);
-    const source = new PrimarySource(reader, point.lsn, alter, socketDir, log, context.hasDoor);
+    const source = new PrimarySource(reader, point.lsn, alter, socketDir, log, context.hasDoor, lease);
     onFailure(() => source.close());
     const cache = await makeDiskCache(context, dirs, source, onFailure);
     const agent = await startAgent(

@@ -6,6 +6,7 @@ import { relaySocketDir, type TermDirs } from '../dirs.js';
 import { setEditsAside } from '../settings/take-edits.js';
 import { isGone } from '../nodes/read-router.js';
 import type { LeaseKeeper } from '../nodes/lease.js';
+import { readUnchanged } from '../nodes/unchanged.js';
 import { LogRelay } from './log-relay.js';
 import type { DiskCache } from '../pagein/disk-cache.js';
 import type { DatabaseFolders } from '../pagein/database-folders.js';
@@ -87,7 +88,7 @@ export async function startReplica(
     const room = roomWith(context.standbyRoom.with(point.room), config.settings);
     const socketDir = relaySocketDir(config.socketDir);
     const settings = standbySettings(config, dirs, { socketDir, port: config.port }, room);
-    const folders = await makeStandbyDir(context, dirs, point, stop);
+    const folders = await makeStandbyDir(context, dirs, point, lease, stop);
     const madeMs = performance.now() - begun;
     await onDisk(context, () => setEditsAside(context, dirs, settings, 'start'));
     const relay = new LogRelay(links, log);
@@ -103,7 +104,7 @@ export async function startReplica(
     options.onServer(server, relay, point, lease);
     await server.start();
     onFailure(() => server.close());
-    const source = new VolumeSource(reader, point.lsn, refuseToStore);
+    const source = new VolumeSource(reader, point.lsn, refuseToStore, lease);
     const cache = await makeDiskCache(context, dirs, source, onFailure);
     const agent = await startAgent(context, dirs, { source: cache ?? source, folders }, onFailure, (err) => {
       if (isGone(err)) options.onGone(err);
@@ -145,11 +146,12 @@ async function makeStandbyDir(
   context: TermContext,
   dirs: TermDirs,
   { lsn, state, controlFile }: ReplicaPoint,
+  lease: LeaseKeeper,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseFolders> {
   const { config, install, reader, log } = context;
   const [{ frame, relations }, settings] = await untilStopped(
-    Promise.all([readContents(context, lsn), newestFiles(context, lsn)]),
+    Promise.all([readContents(context, lsn, lease), newestFiles(context, lsn)]),
     stop,
   );
   const signal = { name: 'standby.signal', content: Buffer.alloc(0) };
@@ -164,7 +166,7 @@ async function makeStandbyDir(
       // All of the log comes from the relay, from the beginning of the segment on.
       walSegments: [],
       keepStatistics: false,
-      readFork: (fork) => readWholeFork(reader, fork, lsn),
+      readFork: (fork) => readUnchanged(lsn, lease, (at) => readWholeFork(reader, fork, at)),
     }),
   );
   await onDisk(context, () => writeManagedFiles(config, dirs, install));

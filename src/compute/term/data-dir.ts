@@ -22,6 +22,7 @@ import { DatabaseFolders, SHARED_FOLDER, type DatabaseFoldersOptions } from '../
 import { LocalFiles, RemoteFiles } from '../pagein/files.js';
 import { slruSegmentPath } from '../pagein/page-path.js';
 import type { RunAs } from '../postgres/install.js';
+import { readUnchanged, type Position } from '../nodes/unchanged.js';
 import type { TermContext } from './context.js';
 
 /** Directories of an empty PostgreSQL 18 data directory (initdb.c subdirs). */
@@ -206,7 +207,11 @@ type Context = Pick<TermContext, 'reader' | 'features'>;
 const SHARED: DatabaseEntry = { spcOid: GLOBAL_TABLESPACE, dbOid: 0 };
 
 /** Throws NODE_NONE_READABLE. */
-export async function readContents(context: Context, lsn: Lsn): Promise<VolumeContents> {
+export async function readContents(
+  context: Context,
+  lsn: Lsn,
+  position: Position | null = null,
+): Promise<VolumeContents> {
   const { reader, features } = context;
   const frame = await reader.read('the list of databases', async (node) =>
     (await features.has(node, RELATIONS_FEATURE)) ? node.dataDirFrame({ lsn }) : node.packedManifest({ lsn }),
@@ -217,10 +222,12 @@ export async function readContents(context: Context, lsn: Lsn): Promise<VolumeCo
   return {
     frame: { ...frame, databases: distinct([SHARED, ...frame.databases]) },
     relations: (place) =>
-      reader.read('the relations of a database', async (node) =>
-        (await features.has(node, RELATIONS_FEATURE))
-          ? node.relations({ ...place, lsn })
-          : among((await node.packedManifest({ lsn })).relations, place),
+      readUnchanged(lsn, position, (at) =>
+        reader.read('the relations of a database', async (node) =>
+          (await features.has(node, RELATIONS_FEATURE))
+            ? node.relations({ ...place, lsn: at })
+            : among((await node.packedManifest({ lsn: at })).relations, place),
+        ),
       ),
   };
 }

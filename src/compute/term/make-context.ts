@@ -15,7 +15,7 @@ import { ReadRouter } from '../nodes/read-router.js';
 import { evictFormerPostgres } from '../postgres/former.js';
 import { StandbyRoom } from '../postgres/standby-limits.js';
 import { SettingsNotes } from '../settings/trial.js';
-import type { TermContext } from './context.js';
+import { knownQuorum, type TermContext } from './context.js';
 import { triedPostgres } from './tried-postgres.js';
 
 /**
@@ -38,7 +38,8 @@ export async function makeContext(
     { secret, tls, volumeId, role, clientId, routes, wayTo: (id) => distances.to(id), log },
     configuration,
   );
-  const reader = new ReadRouter({ hedges: switches.hedgedReads, gossip: true });
+  const copies = (): number => knownQuorum({ config, links }).voters.length;
+  const reader = new ReadRouter({ hedges: switches.hedgedReads, gossip: true, copies });
   // A node without a vote yet may have no pages.
   const serves = (id: string): boolean =>
     links.configuration?.members.some((member) => member.id === id && member.voter) ?? true;

@@ -1,0 +1,33 @@
+/**
+ * Reads of pages and lists that a compute has not touched since its data directory was made.
+ *
+ * Storage serves those as of that LSN for ever, unless it has made a version of its own that history has since passed:
+ * of a visibility map page whose bits were clear already, of a free space map that the primary logged, of a page
+ * that PostgreSQL has changed only in its buffers and that is read ahead. Since the compute has not written the block,
+ * every LSN up to the compute's own position gives one that is as good. So the read is repeated at that position,
+ * which its lease keeps. Storage cannot choose that LSN: its horizon may be beyond a replica's replay.
+ */
+import { isDbError } from '../../engine/errors.js';
+import type { Lsn } from '../../engine/lsn.js';
+import { answeredWith } from './read-router.js';
+
+/** How far a compute has got: a primary's commit LSN, a replica's replay. LeaseKeeper is one. */
+export interface Position {
+  readonly reached: Lsn;
+}
+
+/** `position` null: the compute stays at `lsn`. Throws as `read`. */
+export async function readUnchanged<T>(
+  lsn: Lsn,
+  position: Position | null,
+  read: (lsn: Lsn) => Promise<T>,
+): Promise<T> {
+  try {
+    return await read(lsn);
+  } catch (err) {
+    // A list that was read at a later LSN may name a free space map that did not exist at first.
+    const isTooEarly = answeredWith(err, 'PAGE_GONE_BY_GC') || isDbError(err, 'PAGE_NO_RELATION');
+    if (!isTooEarly || position === null || position.reached <= lsn) throw err;
+    return read(position.reached);
+  }
+}
