@@ -2,8 +2,10 @@
  * npm run bench:size: the costs of a cluster at one and at ten times of the data, of the relations and of the
  * databases. Each row of the table is a cluster of its own with three storage nodes. MB ("50": of data, once),
  * RELATIONS ("1000"), DATABASES ("10"), FACTOR ("10"), ONLY ("data,relations,databases"; "" for the first row
- * alone). Prints Markdown for docs/results/benchmarks.md.
+ * alone). The part with 100,000 relations: RELATIONS=100000 MB=5 DATABASES=0 ONLY="". It fails if a storage node's
+ * event loop was held for longer than DELAY_MS ("500"). Prints Markdown for docs/results/benchmarks.md.
  */
+import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parseLsn } from '../../src/engine/lsn.js';
@@ -33,6 +35,9 @@ const once = {
 type Size = typeof once;
 const factor = numberSetting('FACTOR', 10);
 const more = listSetting('ONLY', 'data,relations,databases') as (keyof Size)[];
+
+/** A quarter of the silence after which a compute gives a node up. On a busy machine the wait for a processor counts too. */
+const delayMsMax = numberSetting('DELAY_MS', 500);
 
 const TIMEOUT_MS = 300_000;
 /** Relations made in one transaction, which needs a lock for each. */
@@ -80,6 +85,24 @@ function vacuumMs(cluster: AuroraCluster, lsn: string, signal: AbortSignal): Pro
   );
 }
 
+/** The longest delay of the event loop on any storage node since its start. */
+async function loopDelayMs(cluster: AuroraCluster): Promise<number> {
+  const delays = cluster.nodes().map(async ({ host, port }) => {
+    const page = await (await fetch(`http://${host}:${port}/metrics`)).text();
+    return 1000 * Number(/^aurora_storage_event_loop_delay_max_seconds\S* (\S+)$/m.exec(page)![1]);
+  });
+  return Math.max(...(await Promise.all(delays)));
+}
+
+/** Each is one record of WAL that changes all relations. */
+async function copyAndDrop(cluster: AuroraCluster): Promise<void> {
+  await sql(cluster, 'create database whole_copy template postgres');
+  await sql(cluster, 'drop database whole_copy');
+  await cluster.caughtUp();
+}
+
+const delays: number[] = [];
+
 /** Returns a row of the table. */
 async function measure(bench: LabBench, name: string, size: Size): Promise<string[]> {
   const { signal } = bench;
@@ -99,6 +122,8 @@ async function measure(bench: LabBench, name: string, size: Size): Promise<strin
   const { daemon, postmaster } = cluster.computePids();
   const memory = [cluster.nodes()[0]!.pid, daemon, postmaster].map(residentBytes);
   const { logBytes } = (await cluster.status()).storage[0]!.disk!;
+  await copyAndDrop(cluster);
+  const delayBeforeMs = await loopDelayMs(cluster);
   await cluster.killNode('1', 'SIGTERM');
   const nodeMs = await timed(() => cluster.startNode('1'));
   const hasTakenOver = async (): Promise<boolean> =>
@@ -110,7 +135,11 @@ async function measure(bench: LabBench, name: string, size: Size): Promise<strin
     await until(hasTakenOver, { failure: 'the replica has not taken over', timeoutMs: TIMEOUT_MS, signal });
     await sql(heir, 'create table written_by_heir ()');
   });
-  const times = [startMs, heir.createdMs, failoverMs, nodeMs, vacuum.ms].map((ms) => `${secondsText(ms)} s`);
+  const delayMs = Math.max(delayBeforeMs, await loopDelayMs(cluster));
+  delays.push(delayMs);
+  const times = [startMs, heir.createdMs, failoverMs, nodeMs, vacuum.ms, delayMs].map(
+    (ms) => `${secondsText(ms)} s`,
+  );
   const row = [name, ...times, ...[logBytes, ...memory].map(mbText)];
   say(row.join(' | '));
   return row;
@@ -132,6 +161,7 @@ print(
       'Failover',
       "Storage node's restart",
       'Vacuum',
+      'Longest event loop delay',
       'Log on disk',
       'Memory: storage node',
       "compute's daemon",
@@ -140,3 +170,5 @@ print(
     rows,
   ),
 );
+const longestMs = Math.round(Math.max(...delays));
+assert.ok(longestMs <= delayMsMax, `a storage node's event loop was held for ${longestMs} ms`);

@@ -7,19 +7,19 @@ import { PACKED_FORK } from '../engine/pages/rows/packed-forks.js';
 import type { PackedManifest } from '../engine/pages/types.js';
 import type { BaseRow } from '../engine/pages/upkeep/base.js';
 import type { LearnerReason } from '../engine/quorum/types.js';
+import { decodeLongList, encodeLongList } from './long-list.js';
 import { DetailedGossip, Gossip, isFrameOf, type BodyOf, type Frame } from './messages.js';
 import { bytes, foreignLsn, list, lsn, str, struct, u32, u64 } from './wire.js';
 
 const row = struct('BaseRow', { key: bytes, value: bytes });
-const rows = struct('BaseRows', { rows: list(row) });
 
-export function encodeBaseRows(value: readonly BaseRow[]): Buffer {
-  return rows.encode({ rows: [...value] });
+export function encodeBaseRows(value: readonly BaseRow[]): Promise<Buffer> {
+  return encodeLongList(row, value);
 }
 
 /** Buffers in the result are views into `buf`. Throws WIRE_*. */
-export function decodeBaseRows(buf: Buffer): BaseRow[] {
-  return rows.decode(buf).rows;
+export function decodeBaseRows(buf: Buffer): Promise<BaseRow[]> {
+  return decodeLongList(row, buf);
 }
 
 /**

@@ -352,6 +352,7 @@ describe('storage: three nodes', function () {
     assert.equal(value('applied_lsn_bytes'), volume.recording.end);
     assert.ok(value('log_syncs_total') > 3 && value('pages_served_total') > 1000);
     assert.equal(value('ingest_stopped'), 1);
+    assert.ok(value('event_loop_delay_max_seconds') > 0 && value('event_loop_delay_seconds') >= 0);
     assert.equal((await fetch(`http://${host}:${port}/healthz`)).status, 200);
   });
 

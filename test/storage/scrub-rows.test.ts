@@ -7,7 +7,7 @@ import { pino } from 'pino';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import { finish } from '../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
-import { baseRows } from '../../src/engine/pages/upkeep/base.js';
+import { baseRowsInSteps } from '../../src/engine/pages/upkeep/base.js';
 import { PageScrub } from '../../src/engine/pages/upkeep/scrub.js';
 import { Vacuum } from '../../src/engine/pages/upkeep/vacuum.js';
 import type { Peers } from '../../src/storage/volume/members/peers.js';
@@ -43,7 +43,7 @@ describe('scrub of relations and facts', () => {
     const scrub = new PageScrub(store);
     const client = {
       rowsDigest: async ({ lsn }: { lsn: number }) => finish(scrub.rowsInSteps(lsn as never)),
-      baseRows: async ({ lsn }: { lsn: number }) => baseRows(store, lsn as never),
+      baseRows: async ({ lsn }: { lsn: number }) => finish(baseRowsInSteps(store, lsn as never)),
       pageDigests: async (...run: Parameters<PageScrub['digest']>) => scrub.digest(run[0], run[1]),
       renewLease: async () => undefined,
       releaseLease: async () => undefined,

@@ -67,7 +67,7 @@ export class BaseWriter {
    */
   async write(): Promise<BaseManifest> {
     const { source, store, id } = this;
-    const rows = await store.write(`${BASES}${id}/rows`, encodeBaseRows(await source.rows()));
+    const rows = await store.write(`${BASES}${id}/rows`, await encodeBaseRows(await source.rows()));
     const former = await Former.open(store, this.previous);
     const parts = inOrder(await source.parts());
     this.pagesTotal = parts.reduce((pages, { count }) => pages + count, 0);

@@ -15,6 +15,7 @@ import { DbError } from '../../engine/errors.js';
 import { lsn, readLsn, writeLsn, type Lsn } from '../../engine/lsn.js';
 import type { BaseImage } from '../../engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
+import { decodeLongList, encodeLongList } from '../../net/long-list.js';
 import { bytes, list, lsn as lsnField, str, struct, u32 } from '../../net/wire.js';
 import { baseLsn, BASES, PACKS } from '../format/names.js';
 import type { VolumeStore, Written } from '../format/volume.js';
@@ -25,11 +26,10 @@ const ENTRY = 20;
 const OBJECT_BYTES = 4 * 1024 * 1024;
 /** Objects kept in memory. */
 const KEPT = 4;
-/** After a chunk with more entries than this, the event loop gets a turn. */
-const MANY = 10_000;
+/** After this many entries or chunks, the event loop gets a turn. */
+const MANY = 4096;
 
 const chunk = struct('IndexChunk', { name: str, entries: bytes });
-const chunks = struct('IndexChunks', { chunks: list(chunk) });
 
 export interface PageEntry {
   readonly blkno: number;
@@ -78,7 +78,7 @@ export class IndexWriter {
   async flush(): Promise<void> {
     const [first] = this.waiting;
     if (!first) return;
-    const body = chunks.encode({ chunks: this.waiting });
+    const body = await encodeLongList(chunk, this.waiting);
     this.waiting = [];
     this.waitingBytes = 0;
     const written = await this.store.write(`${this.folder}/index-${this.objects.length}`, body);
@@ -105,6 +105,7 @@ export class IndexReader {
   /** Counts the pages in use in each pack. */
   async packUse(): Promise<Map<number, number>> {
     const use = new Map<number, number>();
+    let seen = 0;
     for (let object = 0; object < this.objects.length; object++)
       for (const encoded of (await this.object(object)).values()) {
         const entries = new PageEntries(encoded);
@@ -112,7 +113,10 @@ export class IndexReader {
           const { pack } = entries.at(i);
           use.set(pack, (use.get(pack) ?? 0) + 1);
         }
-        if (entries.length > MANY) await turn();
+        seen += entries.length;
+        if (seen < MANY) continue;
+        seen = 0;
+        await turn();
       }
     return use;
   }
@@ -122,7 +126,9 @@ export class IndexReader {
     if (kept) return kept;
     const written = this.objects[at]!;
     const body = await this.store.read(written.name, written);
-    const made = new Map(chunks.decode(body).chunks.map(({ name, entries }) => [name, entries]));
+    const made = new Map<string, Buffer>();
+    for (const { name, entries } of await decodeLongList(chunk, body))
+      if (made.set(name, entries).size % MANY === 0) await turn();
     this.kept.set(at, made);
     if (this.kept.size > KEPT) this.kept.delete(this.kept.keys().next().value!);
     return made;

@@ -22,8 +22,7 @@ import { BatchBytes } from './versions/pending-versions.js';
 import { CoalesceQueue, type DuePage } from './writing/image-queue.js';
 import { coalesce } from './image-writer.js';
 import { EffectWriter } from './writing/effect-writer.js';
-import { DatabaseCopy } from './writing/database-copy.js';
-import { copiesDatabase } from './effects/clusterwide.js';
+import { LongRecord, mayBeLong } from './writing/long-record.js';
 import { effectsOf, type Effect, type EffectContext } from './effects/index.js';
 import { EMPTY_ID, FactClass } from './rows/facts.js';
 import type { RocksBatch } from './rows/rocks.js';
@@ -48,7 +47,7 @@ export interface PutRecords {
   readonly count: number;
   /** The decoder needs more bytes. */
   readonly isDrained: boolean;
-  /** The record that comes next, if it copies a database. The decoder is past it. */
+  /** The record that comes next, if it may be a long one. The decoder is past it. */
   readonly copy: WalRecord | null;
 }
 
@@ -99,6 +98,8 @@ export class Ingester {
   private readonly unwritten: number[] = [];
   private unwrittenBytes = 0;
   private readonly ends = new TransactionEnds();
+  /** The work that was begun for the next record. */
+  private ahead: LongRecord | null = null;
 
   constructor(
     private readonly store: PageStore,
@@ -115,7 +116,7 @@ export class Ingester {
       const { checkpoint } = this.loadedControl();
       checkpoint.nextXid = nextXidPast(checkpoint.nextXid, xid);
     });
-    this.effects = new EffectWriter(store.parts, this.batch, this.pages, () => this.writeBatch());
+    this.effects = new EffectWriter(store.parts, this.batch, this.pages);
     this.lastRecordLsn = store.lastRecordLsn;
     this.endLsn = store.appliedLsn;
     store.onBuilt = (key, deltas) => {
@@ -168,7 +169,7 @@ export class Ingester {
 
   /**
    * As put(), with about `max` of the decoder's next records; quicker, because most need no decoding. It stops
-   * at a record that copies a database, and returns that without putting it: see copyAhead(). Throws also what the
+   * at a record that may be a long one, and returns that without putting it: see copyAhead(). Throws also what the
    * decoder does.
    */
   putFrom(decoder: WalStreamDecoder, max: number): PutRecords {
@@ -177,7 +178,7 @@ export class Ingester {
     while (count < max) {
       count += this.putPlain(decoder);
       rec = decoder.next();
-      if (rec === null || copiesDatabase(rec)) break;
+      if (rec === null || mayBeLong(rec)) break;
       try {
         this.ingest(rec);
       } catch (err) {
@@ -187,7 +188,7 @@ export class Ingester {
       count++;
     }
     if (this.check) this.write();
-    return { count, isDrained: rec === null, copy: rec && copiesDatabase(rec) ? rec : null };
+    return { count, isDrained: rec === null, copy: rec && mayBeLong(rec) ? rec : null };
   }
 
   /** Puts the plain records that come next; returns their number. */
@@ -215,19 +216,21 @@ export class Ingester {
   }
 
   /**
-   * Prepares the copy for the next record, if that copies a database (copiesDatabase()). Writes all earlier
-   * records; the caller runs the steps of the result, then puts the record, which finds the pages in place,
+   * Prepares the work of the next record, if that may be a long one (long-record.ts). Writes all earlier
+   * records; the caller runs the steps of the result, then puts the record, which finds the work done,
    * and writes at once. No vacuum may run in between. Throws as write(), and the error of a record that
    * cannot be replayed.
    */
-  copyAhead(rec: WalRecord): DatabaseCopy | null {
-    if (rec.endLsn <= this.endLsn) return null;
+  copyAhead(rec: WalRecord): LongRecord | null {
+    if (rec.endLsn <= this.endLsn || !mayBeLong(rec)) return null;
     this.write();
     this.loadedControl();
-    const effect = this.replayable(rec).effects.find(({ kind }) => kind === 'dbCreate');
-    if (effect?.kind !== 'dbCreate' || !effect.copyFrom) return null;
-    const { parts } = this.store;
-    return (this.effects.copied = new DatabaseCopy(parts, effect.copyFrom, effect, rec.endLsn));
+    return (this.ahead = new LongRecord(
+      this.store.parts,
+      this.replayable(rec).effects,
+      this.endLsn,
+      rec.endLsn,
+    ));
   }
 
   /** Whether the policy writes images with the batch that made them due, however many there are. */
@@ -324,12 +327,13 @@ export class Ingester {
       );
     }
     const control = this.loadedControl();
-    this.store.parts.forks.unwritten = true;
     const { rec, effects } = this.replayable(record);
     const writeAfter = this.check?.record(rec) ?? false;
-    // An effect may write the batch so far. The record then begins the next batch, so this order is only for
-    // records without blocks.
-    if (effects.length > 0 && rec.blocks.length === 0) this.effects.put(effects, rec.endLsn);
+    const isLong = mayBeLong(rec);
+    if (isLong) this.writeBatch();
+    this.store.parts.forks.unwritten = true;
+    const long = isLong ? this.putLong(effects, rec.endLsn) : null;
+    if (!isLong && effects.length > 0 && rec.blocks.length === 0) this.effects.put(effects, rec.endLsn);
     const raw = this.bytes.put(rec.raw);
     this.pages.blocks(rec, raw);
     if (effects.length > 0 && rec.blocks.length > 0) this.effects.put(effects, rec.endLsn);
@@ -342,7 +346,21 @@ export class Ingester {
     this.store.parts.counters.recordsIngested++;
     this.unwritten.push(raw, rec.raw.length, rec.startLsn, rec.endLsn);
     this.unwrittenBytes += rec.raw.length;
-    if (writeAfter) this.writeBatch();
+    if (writeAfter || long?.bypassesMemory) this.writeBatch();
+    if (long?.bypassesMemory) this.forget();
+  }
+
+  /** Such records have no blocks. All earlier ones must be written. */
+  private putLong(effects: readonly Effect[], at: Lsn): LongRecord {
+    const long =
+      this.ahead?.at === at ? this.ahead : new LongRecord(this.store.parts, effects, this.endLsn, at);
+    this.ahead = null;
+    long.put(this.batch, this.pages);
+    this.effects.put(
+      effects.filter(({ kind }) => kind !== 'relDrop'),
+      at,
+    );
+    return long;
   }
 
   /**
@@ -360,7 +378,7 @@ export class Ingester {
     }
   }
 
-  /** Writes the batch, as of the last record. Effects that need to read the store call it, too. */
+  /** Writes the batch, as of the last record. */
   private writeBatch(): void {
     if (this.endLsn === this.store.appliedLsn) return;
     this.pages.flush();
@@ -405,6 +423,7 @@ export class Ingester {
     this.pages.forget();
     this.plain.forget();
     this.effects.forget();
+    this.ahead = null;
     this.queue.forget();
     this.check?.forget();
     this.store.parts.forks.forget();

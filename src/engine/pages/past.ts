@@ -22,9 +22,6 @@ import type { StoreParts } from './parts.js';
 import type { PageKey, RelationFork } from './types.js';
 import type { SlruName } from '../page/slru.js';
 
-/** Forks checked in one step: less than a millisecond. */
-const FORKS_PER_STEP = 64;
-
 /** A fork as of the horizon, for reads before it. */
 interface PastFork {
   readonly version: ForkVersion;
@@ -74,12 +71,11 @@ export function* pastForksInSteps(
   at: Lsn,
   horizon: Lsn,
 ): Generator<void, RelationFork[]> {
-  const forks = yield* parts.forks.listInSteps(horizon, spcOid, dbOid);
-  let looked = 0;
-  for (const fork of forks) {
-    pastSize(parts, fork, fork.fork, at, horizon);
-    if (++looked % FORKS_PER_STEP === 0) yield;
-  }
+  const forks: RelationFork[] = [];
+  yield* parts.forks.eachInSteps(horizon, { spcOid, dbOid }, (fork, changedAt) => {
+    if (changedAt > at) throw goneError(`the size of ${forkText(fork, fork.fork)}`, at, horizon);
+    forks.push(fork);
+  });
   return forks;
 }
 

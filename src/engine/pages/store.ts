@@ -29,7 +29,7 @@ import {
   type Marker,
   type Position,
 } from './rows/header.js';
-import { packForks, unpackForks } from './rows/packed-forks.js';
+import { packForksInSteps, unpackForks } from './rows/packed-forks.js';
 import { BaseImporter } from './writing/import.js';
 import { FORMAT_KEY, markerKey, OLDEST, PageVersionKey, SlruVersionKey } from './rows/keys.js';
 import { ChangeList } from './rows/changes.js';
@@ -317,7 +317,7 @@ export class PageStore implements PageReader {
   *relationsInSteps(lsn: Lsn, spcOid: number, dbOid: number): Generator<void, Buffer> {
     this.assertApplied(lsn);
     if (this.isPast(lsn))
-      return packForks(yield* pastForksInSteps(this.parts, spcOid, dbOid, lsn, this.kept));
+      return yield* packForksInSteps(yield* pastForksInSteps(this.parts, spcOid, dbOid, lsn, this.kept));
     const relations = yield* this.parts.relations.listInSteps(lsn, () => this.appliedLsn, spcOid, dbOid);
     this.assertApplied(lsn);
     this.assertKept('the list of relations', lsn);
@@ -539,29 +539,29 @@ function* readManifest(
   applied: (() => Lsn) | null,
 ): Generator<void, PackedManifest> {
   const relations = applied === null ? Buffer.alloc(0) : yield* parts.relations.listInSteps(at, applied);
-  const list = (factClass: number) => parts.facts.list(factClass, at);
+  const list = (factClass: number) => parts.facts.listInSteps(factClass, at);
   return {
     lsn: at,
     relations,
-    databases: list(FactClass.database).map(({ id }) => ({
+    databases: (yield* list(FactClass.database)).map(({ id }) => ({
       dbOid: id.readUInt32BE(0),
       spcOid: id.readUInt32BE(4),
     })),
-    tablespaces: list(FactClass.tablespace).map(({ id }) => id.readUInt32BE(0)),
-    relmaps: list(FactClass.relmap).map(({ id, data }) => ({
+    tablespaces: (yield* list(FactClass.tablespace)).map(({ id }) => id.readUInt32BE(0)),
+    relmaps: (yield* list(FactClass.relmap)).map(({ id, data }) => ({
       spcOid: id.readUInt32BE(0),
       dbOid: id.readUInt32BE(4),
       data,
     })),
     slrus: parts.facts.allSlruPages(at),
-    twoPhase: list(FactClass.twoPhase).map(({ data }) => ({
+    twoPhase: (yield* list(FactClass.twoPhase)).map(({ data }) => ({
       fullXid: readLsn(data, 0),
       data: data.subarray(8),
     })),
-    origins: list(FactClass.origin).map(({ id, data }) => ({
+    origins: (yield* list(FactClass.origin)).map(({ id, data }) => ({
       id: id.readUInt32BE(0),
       remoteLsn: readForeignLsn(data, 0),
     })),
-    files: list(FactClass.file).map(({ id, data }) => ({ name: nameOfId(id), content: data })),
+    files: (yield* list(FactClass.file)).map(({ id, data }) => ({ name: nameOfId(id), content: data })),
   };
 }

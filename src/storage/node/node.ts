@@ -17,6 +17,7 @@ import { Volume, type NodeServices } from '../volume/volume.js';
 import { lowerCompaction } from './compaction-priority.js';
 import { DiskGuard } from './disk-guard.js';
 import { Invitations } from './invitations.js';
+import { LoopDelay } from './loop-delay.js';
 import { nodeRoutes } from './requests.js';
 import { NodeServer } from './server.js';
 import { metricsRegistry } from './status/metrics.js';
@@ -31,6 +32,7 @@ import { Volumes } from './volumes/volumes.js';
 export class StorageNode implements NodeServices, ReportingNode {
   port = 0;
   readonly pace = new Pace();
+  readonly loopDelay = new LoopDelay(this.pace);
   readonly disk: DiskGuard;
   readonly logThread: LogThread;
   readonly volumes: Volumes;
@@ -107,6 +109,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     }
     writeFileSync(node.pidFile, `${process.pid}\n`);
     node.pace.allowRest();
+    node.loopDelay.start();
     node.home.start();
     node.lowering = lowerCompaction(node.pace, node.stopping.signal, logger);
     node.branches.start();
@@ -175,6 +178,7 @@ export class StorageNode implements NodeServices, ReportingNode {
 
   private async shutDown(): Promise<void> {
     this.stopping.abort();
+    this.loopDelay.stop();
     this.server.drain();
     const upkeepEnded = this.upkeep.stop();
     await Promise.all([this.branches.stop(), this.volumes.stopOpening()]);

@@ -197,7 +197,7 @@ function repairRoutes({ base, ingest, scrub }: RequestParts): Route[] {
   };
   return [
     route(m.GetBaseRows, PEERS, async (body, reply) =>
-      reply.sendParts(encodeBaseRows(await base.rows(body.lsn))),
+      reply.sendParts(await encodeBaseRows(await base.rows(body.lsn))),
     ),
     route(m.GetBasePages, PEERS, async (body, reply) =>
       reply.send(m.BasePages, { images: await base.relation(body) }),

@@ -1,4 +1,5 @@
 /** The sessions of a volume: receives their frames, checks the sender's role, and calls the handler of each request. */
+import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import type { ComputeRegistry } from '../../engine/computes/registry.js';
 import { DbError, isDbError } from '../../engine/errors.js';
@@ -66,6 +67,8 @@ export function route<S extends Shape>(
 
 /** Limit of the requests under way on one connection; more are refused with NODE_BUSY. */
 const REQUESTS_MAX = 256;
+/** To copy and encrypt this much takes a millisecond or two. */
+const SENT_PART_BYTES = m.PART_BYTES / 4;
 /** Limit of the answers that a slow reader has not taken yet; its requests wait until it has. */
 const UNSENT_BYTES_MAX = 32 * 1024 * 1024;
 
@@ -294,9 +297,10 @@ export class Sessions {
       clientId: session.clientId,
       send: (message, body) => connection.send(message, body, frame.requestId),
       sendParts: async (bytes) => {
-        for (let at = 0, last = false; !last; at += m.PART_BYTES) {
-          last = at + m.PART_BYTES >= bytes.length;
-          connection.send(m.Part, { last, bytes: bytes.subarray(at, at + m.PART_BYTES) }, frame.requestId);
+        for (let at = 0, last = false; !last; at += SENT_PART_BYTES) {
+          if (at > 0) await turn();
+          last = at + SENT_PART_BYTES >= bytes.length;
+          connection.send(m.Part, { last, bytes: bytes.subarray(at, at + SENT_PART_BYTES) }, frame.requestId);
           await connection.drained(UNSENT_BYTES_MAX);
         }
       },

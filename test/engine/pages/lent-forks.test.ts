@@ -10,7 +10,7 @@ import { packForks, unpackForks } from '../../../src/engine/pages/rows/packed-fo
 import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { RelationFork } from '../../../src/engine/pages/types.js';
-import { baseRows } from '../../../src/engine/pages/upkeep/base.js';
+import { baseRowsInSteps } from '../../../src/engine/pages/upkeep/base.js';
 import { PageRebuild } from '../../../src/engine/pages/upkeep/rebuild.js';
 import { PageScrub } from '../../../src/engine/pages/upkeep/scrub.js';
 import { releasePoint } from '../../../src/engine/pages/upkeep/share.js';
@@ -103,7 +103,7 @@ describe('forks that a store reads from its parent', function () {
         const { relations } = listed(store, Number(i));
         const { spcOid, dbOid } = inDatabase(Number(i));
         assert.equal(relations.length, number, `database ${i}`);
-        assert.deepEqual(relations, store.parts.forks.list(store.appliedLsn, spcOid, dbOid));
+        assert.deepEqual(relations, finish(store.parts.forks.listInSteps(store.appliedLsn, spcOid, dbOid)));
       }
     };
     same();
@@ -113,7 +113,10 @@ describe('forks that a store reads from its parent', function () {
     same();
     // A request for all gets all, and they are kept as in any other store.
     const { relations } = store.manifest(store.appliedLsn);
-    assert.deepEqual(packForks(relations), packForks(store.parts.forks.list(store.appliedLsn)));
+    assert.deepEqual(
+      packForks(relations),
+      packForks(finish(store.parts.forks.listInSteps(store.appliedLsn))),
+    );
     assert.equal(relations.length, DATABASES * RELATIONS - 1);
     assert.equal(keysIn(store, KeySpace.listed), 0);
     assert.ok(store.parts.relations.isWhole);
@@ -161,7 +164,12 @@ describe('forks that a store reads from its parent', function () {
     log.flush();
     const at = store.appliedLsn;
     const copy = await folder.store(`volume-${count++}`);
-    const rebuild = PageRebuild.begin(copy, at, baseRows(store, at), store.controlSnapshot(at)!.state);
+    const rebuild = PageRebuild.begin(
+      copy,
+      at,
+      finish(baseRowsInSteps(store, at)),
+      store.controlSnapshot(at)!.state,
+    );
     for (const step of rebuild.steps(100)) rebuild.put(step, imagesFor(step, store, at));
     rebuild.finish();
     assert.deepEqual([forksIn(store), forksIn(copy)], [3, 58]);

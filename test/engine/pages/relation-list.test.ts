@@ -34,7 +34,7 @@ describe('list of relations', function () {
     unpackForks(finish(store.relationsInSteps(at, spcOid, dbOid)));
 
   function assertSame(store: PageStore, at: Lsn): void {
-    const all = store.parts.forks.list(at);
+    const all = finish(store.parts.forks.listInSteps(at));
     assert.deepEqual(store.manifest(at).relations, all);
     for (const dbOid of [5, 6])
       assert.deepEqual(
@@ -128,7 +128,7 @@ describe('list of relations', function () {
     };
     for (const what of ['made', 'read']) {
       const at = store.appliedLsn;
-      const expected = store.parts.forks.list(at);
+      const expected = finish(store.parts.forks.listInSteps(at));
       const steps = store.manifestInSteps(at);
       let step = steps.next();
       let count = 0;

@@ -14,7 +14,7 @@ import { unpackForks } from '../../../src/engine/pages/rows/packed-forks.js';
 import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
-import { baseRows, baseVersions } from '../../../src/engine/pages/upkeep/base.js';
+import { baseRowsInSteps, baseVersions } from '../../../src/engine/pages/upkeep/base.js';
 import { PageRebuild, partsInSteps } from '../../../src/engine/pages/upkeep/rebuild.js';
 import { pointAgain, releasePoint, retainPoint, shareFrom } from '../../../src/engine/pages/upkeep/share.js';
 import { PageScrub } from '../../../src/engine/pages/upkeep/scrub.js';
@@ -270,7 +270,7 @@ describe('stores that share pages, beside full copies', function () {
       let rebuild = PageRebuild.begin(
         store,
         at,
-        baseRows(source, at),
+        finish(baseRowsInSteps(source, at)),
         source.controlSnapshot(at)!.state,
         shared,
       );
@@ -289,7 +289,7 @@ describe('stores that share pages, beside full copies', function () {
         if (this.chance() > 0.1) continue;
         await folder.close(store);
         store = await this.open(volume.point, parent);
-        rebuild = PageRebuild.resume(store)!;
+        rebuild = finish(PageRebuild.resumeInSteps(store))!;
       }
       rebuild.finish();
       const ingester = new Ingester(store, { secret: null });

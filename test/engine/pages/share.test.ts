@@ -11,7 +11,7 @@ import { FORMAT_KEY, KeySpace, Kind, PageVersionKey } from '../../../src/engine/
 import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
-import { basePages, baseRows } from '../../../src/engine/pages/upkeep/base.js';
+import { basePages, baseRowsInSteps } from '../../../src/engine/pages/upkeep/base.js';
 import { PageRebuild } from '../../../src/engine/pages/upkeep/rebuild.js';
 import { PageScrub, type ScrubRun } from '../../../src/engine/pages/upkeep/scrub.js';
 import {
@@ -274,7 +274,7 @@ describe('stores that share pages', function () {
         const store = await folder.store(`volume-${count++}`, {}, parent.store);
         const control = child.store.controlSnapshot(at)!.state;
         const shared = pointAgain(parent.store, 'again', upTo);
-        return PageRebuild.begin(store, at, baseRows(child.store, at), control, shared);
+        return PageRebuild.begin(store, at, finish(baseRowsInSteps(child.store, at)), control, shared);
       };
       return { parent, child, begin };
     }
@@ -321,7 +321,7 @@ describe('stores that share pages', function () {
       store = await folder.store(path.basename(store.dir), {}, parent.store);
       assert.deepEqual([store.appliedLsn, store.horizon], [0, 0]);
       assert.equal(store.controlSnapshot(store.appliedLsn), null);
-      const rebuild = PageRebuild.resume(store)!;
+      const rebuild = finish(PageRebuild.resumeInSteps(store))!;
       copy(rebuild, child.store);
       rebuild.finish();
       assert.deepEqual([store.appliedLsn, store.horizon], [rebuild.lsn, rebuild.lsn]);

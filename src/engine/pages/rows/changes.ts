@@ -9,7 +9,7 @@
  *
  * An entry is the length of a name (u16, little-endian), the name, and ranges of pages. The name is the
  * prefix of that object's keys: up to the page's number, or up to the LSN of forks and facts, which have no
- * ranges. Each range is two varints, ascending: pages between it and the one before, plus 1; and pages in it.
+ * ranges; or any shorter prefix without ranges, for all that is under it. Each range is two varints, ascending: pages between it and the one before, plus 1; and pages in it.
  * 0 ends them.
  */
 import { INVALID_LSN, readLsnBE, writeLsnBE, type Lsn } from '../../lsn.js';
@@ -130,8 +130,15 @@ export class ChangeList {
   }
 }
 
-/** Calls `use` for each entry of a row. Names are views of the row. */
-export function eachChange(row: Buffer, use: (name: Buffer, ranges: readonly ChangedRange[]) => void): void {
+/**
+ * Calls `use` for each entry of a row that begins within its first `bytes`. Returns the rest of the row. Names are
+ * views of it.
+ */
+export function eachChange(
+  row: Buffer,
+  use: (name: Buffer, ranges: readonly ChangedRange[]) => void,
+  bytes = row.length,
+): Buffer {
   let at = 0;
   const varint = (): number => {
     let value = 0;
@@ -141,7 +148,7 @@ export function eachChange(row: Buffer, use: (name: Buffer, ranges: readonly Cha
       if (byte < 0x80) return value;
     }
   };
-  while (at < row.length) {
+  while (at < Math.min(row.length, bytes)) {
     const begin = at + ENTRY_HEAD;
     at = begin + row.readUInt16LE(at);
     const name = row.subarray(begin, at);
@@ -154,6 +161,7 @@ export function eachChange(row: Buffer, use: (name: Buffer, ranges: readonly Cha
     }
     use(name, ranges);
   }
+  return row.subarray(at);
 }
 
 /** Up to `rowsMax` of the oldest rows at or before `upTo`, of about `bytes` bytes or a single one. */

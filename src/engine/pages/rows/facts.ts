@@ -18,7 +18,7 @@ import {
   writeInvertedLsn,
 } from './keys.js';
 import type { RocksBatch, Rocks } from './rocks.js';
-import { newestOfEach } from './scan.js';
+import { newestInSteps } from './scan.js';
 import type { SlruPages } from '../types.js';
 import type { SlruName } from '../../page/slru.js';
 
@@ -87,9 +87,9 @@ export class Facts {
   }
 
   /** All facts of a class as of `at`, by id. */
-  list(factClass: number, at: Lsn): { id: Buffer; data: Buffer }[] {
+  *listInSteps(factClass: number, at: Lsn): Generator<void, { id: Buffer; data: Buffer }[]> {
     const found: { id: Buffer; data: Buffer }[] = [];
-    newestOfEach(this.db, factKey(factClass, EMPTY_ID, 0).subarray(0, ID_AT), at, (key, value) => {
+    yield* newestInSteps(this.db, factKey(factClass, EMPTY_ID, 0).subarray(0, ID_AT), at, (key, value) => {
       if (value[0] === GONE[0]) return;
       found.push({ id: key.subarray(ID_AT, key.length - LSN_BYTES), data: value.subarray(1) });
     });

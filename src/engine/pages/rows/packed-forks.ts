@@ -6,6 +6,8 @@ import type { RelFileLocator } from '../../wal/types.js';
 import type { RelationFork } from '../types.js';
 
 export const PACKED_FORK = 17;
+/** About a millisecond. */
+const FORKS_PER_STEP = 4096;
 
 /** A fork as it is now; `nblocks` null: it does not exist. */
 export interface ForkNow extends RelFileLocator {
@@ -66,6 +68,22 @@ export function packForks(forks: readonly RelationFork[]): Buffer {
   return out;
 }
 
+export function* packForksInSteps(forks: readonly RelationFork[]): Generator<void, Buffer> {
+  const out = Buffer.allocUnsafe(forks.length * PACKED_FORK);
+  for (let from = 0; from < forks.length; from += FORKS_PER_STEP) {
+    packForks(forks.slice(from, from + FORKS_PER_STEP)).copy(out, from * PACKED_FORK);
+    yield;
+  }
+  return out;
+}
+
+export function* unpackForksInSteps(packed: Buffer): Generator<void, RelationFork[]> {
+  const forks: RelationFork[] = [];
+  for (const fork = new ForkCursor(packed); fork.next();)
+    if (forks.push(fork.copy()) % FORKS_PER_STEP === 0) yield;
+  return forks;
+}
+
 /** `packed` must hold whole forks. */
 export function unpackForks(packed: Buffer): RelationFork[] {
   return Array.from({ length: packed.length / PACKED_FORK }, (_, i) => {
@@ -97,6 +115,24 @@ export function mergeForks(packed: Buffer, now: readonly ForkNow[]): Buffer {
   }
   end += packed.copy(out, end, from);
   return out.subarray(0, end);
+}
+
+/** As mergeForks(); `now` must be in the order of the keys. */
+export function* mergeForksInSteps(packed: Buffer, now: readonly ForkNow[]): Generator<void, Buffer> {
+  const parts: Buffer[] = [];
+  let [from, next] = [0, 0];
+  while (next < now.length) {
+    let [to, end] = [from, next];
+    for (let taken = 0; taken < FORKS_PER_STEP && end < now.length; taken++) {
+      const side = to < packed.length ? order(packed, to, now[end]!) : 1;
+      if (side <= 0) to += PACKED_FORK;
+      if (side >= 0) end++;
+    }
+    parts.push(mergeForks(packed.subarray(from, to), now.slice(next, end)));
+    [from, next] = [to, end];
+    yield;
+  }
+  return Buffer.concat([...parts, packed.subarray(from)]);
 }
 
 function putFork(out: Buffer, at: number, fork: RelFileLocator & { fork: number }, nblocks: number): number {

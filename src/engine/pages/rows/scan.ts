@@ -15,13 +15,8 @@ const MAX_CHUNK = 256;
  *
  * A range read where objects have few versions, a search where they have many: when a chunk ends within an id
  * that is done (or whose versions are too new), the next chunk starts past it, and chunks shrink; else they
- * grow.
+ * grow. A step has a few hundred keys: the caller decides when to take the next.
  */
-export function newestOfEach(...given: Parameters<typeof newestInSteps>): void {
-  finish(newestInSteps(...given));
-}
-
-/** As newestOfEach(), in steps of a few hundred keys: the caller decides when to take the next. */
 export function* newestInSteps(
   db: Rocks,
   prefix: Buffer,

@@ -21,7 +21,7 @@ import {
   SlruVersionKey,
   type VersionedKey,
 } from '../rows/keys.js';
-import { finish, newestInSteps } from '../rows/scan.js';
+import { newestInSteps } from '../rows/scan.js';
 import type { PageStore } from '../store.js';
 import type { PageKey } from '../types.js';
 import { EMPTY_VALUE, encodeImage } from '../rows/values.js';
@@ -49,28 +49,32 @@ const FACT_CLASS_AT = 5;
  * All forks and facts as of `at`, and the rows of those dropped after the horizon; not the control state.
  * Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, PAGE_PARENT_GONE.
  */
-export function baseRows(store: PageStore, at: Lsn): BaseRow[] {
-  return finish(baseRowsInSteps(store, at));
+export function* baseRowsInSteps(store: PageStore, at: Lsn): Generator<void, BaseRow[]> {
+  const rows: BaseRow[] = [];
+  yield* eachBaseRowInSteps(store, at, (row) => rows.push(row));
+  return rows;
 }
 
-/** As baseRows(): see newestInSteps(). */
-export function* baseRowsInSteps(store: PageStore, at: Lsn): Generator<void, BaseRow[]> {
+/** As baseRowsInSteps(), for a caller that keeps none. */
+export function* eachBaseRowInSteps(
+  store: PageStore,
+  at: Lsn,
+  use: (row: BaseRow) => void,
+): Generator<void, void> {
   assertReadable(store, at);
   const { db, forks } = store.parts;
   const { horizon } = store;
-  const rows: BaseRow[] = [];
   const take = (key: Buffer, value: Buffer): void => {
     // A drop at or before the horizon (not yet vacuumed, or hiding a parent's row) means the same as no row.
     const isOver = value[0] === 0 && readInvertedLsn(key, key.length - LSN_BYTES) <= horizon;
-    if (!isOver && !isControl(key)) rows.push({ key, value });
+    if (!isOver && !isControl(key)) use({ key, value });
   };
   yield* forks.rows.newestInSteps(spaceKey(KeySpace.fork), at, take);
   yield* newestInSteps(db, spaceKey(KeySpace.fact), at, take);
   assertReadable(store, at); // history may have been given up between the steps
-  return rows;
 }
 
-/** Throws PAGE_BAD_IMPORT unless it is a row that baseRows() at `at` may give. */
+/** Throws PAGE_BAD_IMPORT unless it is a row that baseRowsInSteps() at `at` may give. */
 export function checkBaseRow({ key, value }: BaseRow, at: Lsn): void {
   const known =
     (key[0] === KeySpace.fork && key.length === FORK_KEY) ||

@@ -60,21 +60,22 @@ export function* partsInSteps(
   { parts: { forks, facts } }: PageStore,
   at: Lsn,
 ): Generator<void, RebuildStep[]> {
-  const slrus = facts
+  const parts = facts
     .allSlruPages(at)
     .flatMap(({ slru, ranges }) =>
       ranges.map(([first, last]): RebuildStep => ({ kind: 'slru', slru, first, count: last - first + 1 })),
     );
-  const relations = (yield* forks.listInSteps(at))
-    .filter((rel) => rel.nblocks > 0)
-    .map((rel): RebuildStep => ({ kind: 'pages', rel, first: 0, count: rel.nblocks }));
-  return [...slrus, ...relations];
+  for (const rel of yield* forks.listInSteps(at))
+    if (
+      rel.nblocks > 0 &&
+      parts.push({ kind: 'pages', rel, first: 0, count: rel.nblocks }) % ROWS_PER_WRITE === 0
+    )
+      yield;
+  return parts;
 }
 
 export class PageRebuild {
   readonly pagesTotal: number;
-  /** Each fork and each range of SLRU pages, whole. */
-  private readonly parts: readonly RebuildStep[];
   private readonly pageKey = new PageVersionKey();
   private readonly slruKey = new SlruVersionKey();
 
@@ -82,8 +83,9 @@ export class PageRebuild {
     readonly store: PageStore,
     private readonly plan: Plan,
     private readonly cursor: Cursor,
+    /** Each fork and each range of SLRU pages, whole. */
+    private readonly parts: readonly RebuildStep[],
   ) {
-    this.parts = finish(partsInSteps(store, plan.lsn));
     this.pagesTotal = this.parts.reduce((pages, part) => pages + part.count, 0);
   }
 
@@ -92,25 +94,41 @@ export class PageRebuild {
    * `rows` and `control` must be of `at`; `parent`: the store whose pages are shared. Throws
    * PAGE_STORE_NOT_EMPTY, PAGE_BAD_IMPORT.
    */
-  static begin(
+  static begin(...given: Parameters<typeof PageRebuild.beginInSteps>): PageRebuild {
+    return finish(PageRebuild.beginInSteps(...given));
+  }
+
+  /** As begin(), in steps of a few milliseconds. */
+  static *beginInSteps(
     store: PageStore,
     at: Lsn,
     rows: readonly BaseRow[],
     control: ControlState,
     parent: SharedParent | null = null,
-  ): PageRebuild {
+  ): Generator<void, PageRebuild> {
     if (control.lastRecordEnd !== at)
       throw new DbError(
         'PAGE_BAD_IMPORT',
         `the control state is as of ${formatLsn(control.lastRecordEnd)}, the rest as of ${formatLsn(at)}`,
       );
-    for (const row of rows) checkBaseRow(row, at);
+    for (const [i, row] of rows.entries()) {
+      checkBaseRow(row, at);
+      if (i % ROWS_PER_WRITE === 0) yield;
+    }
     store.beginImport(at);
+    const { replacements } = store;
     const batch = store.parts.db.batch();
     for (const { key, value } of rows) {
       // Rows of dropped objects are not kept, as after a vacuum.
       if (value[0] !== 0) batch.put(key, value);
-      if (batch.length >= ROWS_PER_WRITE) batch.write(false);
+      if (batch.length < ROWS_PER_WRITE) continue;
+      batch.write(false);
+      yield;
+      if (store.replacements !== replacements)
+        throw new DbError(
+          'NODE_STORE_BUSY',
+          `the page store in ${store.dir} was replaced while it was being filled`,
+        );
     }
     const plan: Plan = { lsn: at, control };
     const cursor: Cursor = { part: 0, done: 0, pages: 0 };
@@ -128,19 +146,17 @@ export class PageRebuild {
     batch.write(false);
     origin.load();
     store.parts.forks.forget();
-    return new PageRebuild(store, plan, cursor);
+    return new PageRebuild(store, plan, cursor, yield* partsInSteps(store, at));
   }
 
   /** Resumes the rebuild that an earlier process left unfinished; null if there is none. */
-  static resume(store: PageStore): PageRebuild | null {
+  static *resumeInSteps(store: PageStore): Generator<void, PageRebuild | null> {
     const { db } = store.parts;
     const [plan, cursor] = [db.get(PLAN_KEY), db.get(CURSOR_KEY)];
     if (store.appliedLsn !== 0 || !plan || !cursor) return null;
-    return new PageRebuild(
-      store,
-      JSON.parse(plan.toString()) as Plan,
-      JSON.parse(cursor.toString()) as Cursor,
-    );
+    const planned = JSON.parse(plan.toString()) as Plan;
+    const parts = yield* partsInSteps(store, planned.lsn);
+    return new PageRebuild(store, planned, JSON.parse(cursor.toString()) as Cursor, parts);
   }
 
   /** All that is copied is as of this LSN. */

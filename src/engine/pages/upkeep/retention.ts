@@ -7,6 +7,7 @@ import { INVALID_LSN, lsn, type Lsn } from '../../lsn.js';
 import { EMPTY_ID, FactClass, nameOfId } from '../rows/facts.js';
 import { spaceKey, KeySpace } from '../rows/keys.js';
 import { SAMPLE_BYTES, type CommitTimes, type RecordEnd, type TransactionEnds } from '../rows/times.js';
+import { finish } from '../rows/scan.js';
 import type { PageStore } from '../store.js';
 
 interface Sample {
@@ -148,9 +149,9 @@ export class PastTimes {
 export function fileVersions({ parts: { facts }, appliedLsn }: PageStore, after: Lsn): Lsn[] {
   const found: Lsn[] = [];
   // No restore has slots, and these files change every few seconds.
-  const files = facts
-    .list(FactClass.file, appliedLsn)
-    .filter(({ id }) => ![SLOTS_FILE, MAPPINGS_FILE].includes(nameOfId(id)));
+  const files = finish(facts.listInSteps(FactClass.file, appliedLsn)).filter(
+    ({ id }) => ![SLOTS_FILE, MAPPINGS_FILE].includes(nameOfId(id)),
+  );
   for (const { id } of files)
     for (let at = appliedLsn; ;) {
       const version = facts.get(FactClass.file, id, at);

@@ -7,7 +7,7 @@ import { isDbError } from '../../errors.js';
 import { lsn, type Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';
-import { baseRowsInSteps, type BaseImage, type BaseRow } from './base.js';
+import { eachBaseRowInSteps, type BaseImage, type BaseRow } from './base.js';
 import { oldestVisible } from '../versions/forks.js';
 import { goneError } from '../rows/header.js';
 import {
@@ -60,7 +60,7 @@ const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 const VERSIONS_AT_ONCE = 1000;
 const AFTER = Buffer.from([0]);
 /** Rows handled in one step: some milliseconds. */
-const ROWS_PER_STEP = 4096;
+const ROWS_PER_STEP = 1024;
 
 /** Builds pages from the disk, bypassing the page cache. */
 export class PageScrub {
@@ -131,13 +131,10 @@ export class PageScrub {
    * unless `isThere` is set.
    */
   *rowsInSteps(at: Lsn, isThere = false): Generator<void, RowsDigest> {
-    const all = yield* baseRowsInSteps(this.store, at);
     const digest = { rows: 0, crc: 0 };
-    for (let from = 0; from < all.length; from += ROWS_PER_STEP) {
-      const some = all.slice(from, from + ROWS_PER_STEP);
-      addRows(digest, isThere ? some.filter(exists) : some);
-      yield;
-    }
+    yield* eachBaseRowInSteps(this.store, at, (row) => {
+      if (!isThere || exists(row)) addRow(digest, row);
+    });
     return digest;
   }
 
@@ -203,19 +200,22 @@ export class PageScrub {
   }
 }
 
-function addRows(digest: { rows: number; crc: number }, rows: readonly BaseRow[]): void {
-  for (const { key, value } of rows) digest.crc = crc32c(value, crc32c(key, digest.crc));
-  digest.rows += rows.length;
+function addRow(digest: { rows: number; crc: number }, { key, value }: BaseRow): void {
+  digest.crc = crc32c(value, crc32c(key, digest.crc));
+  digest.rows++;
 }
 
 function exists({ value }: BaseRow): boolean {
   return value[0] !== 0;
 }
 
-/** Digests rows of baseRows(), without those of dropped objects. */
-export function digestOfExisting(rows: readonly BaseRow[]): RowsDigest {
+/** Digests rows of baseRowsInSteps(), without those of dropped objects. */
+export function* digestOfExistingInSteps(rows: readonly BaseRow[]): Generator<void, RowsDigest> {
   const digest = { rows: 0, crc: 0 };
-  addRows(digest, rows.filter(exists));
+  for (const [i, row] of rows.entries()) {
+    if (exists(row)) addRow(digest, row);
+    if (i % ROWS_PER_STEP === 0) yield;
+  }
   return digest;
 }
 

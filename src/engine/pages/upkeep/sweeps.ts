@@ -166,28 +166,31 @@ type Changes = Map<string, ChangedRange[]>;
  * of them. They are removed when it is done: after a crash, the next pass repeats an unfinished piece.
  */
 export class ListedSweep extends WorkSweep {
+  /** Rows that were read, and what is left of them: a single row may list 100,000s of forks. */
+  private begun: { readonly keys: Buffer[]; readonly values: Buffer[] } | null = null;
+
   protected override nextWork(): Work | null {
     const { parts, horizon } = this.pass;
-    const { keys, values } = changeRows(parts.db, horizon, ROWS_MAX, ROWS_BYTES);
+    const { keys, values } = this.begun ?? changeRows(parts.db, horizon, ROWS_MAX, ROWS_BYTES);
     if (keys.length === 0) return null;
     const bySpace = new Map<number, Changes>();
-    for (const row of values)
-      eachChange(row, (name, ranges) => {
-        const space = name[0]!;
-        let changes = bySpace.get(space);
-        if (!changes) bySpace.set(space, (changes = new Map()));
-        const text = name.toString('latin1');
-        const known = changes.get(text);
-        if (known) for (const range of ranges) known.push(range);
-        else changes.set(text, [...ranges]);
-      });
+    const add = (name: Buffer, ranges: readonly ChangedRange[]): void => {
+      const space = name[0]!;
+      let changes = bySpace.get(space);
+      if (!changes) bySpace.set(space, (changes = new Map()));
+      const text = name.toString('latin1');
+      const known = changes.get(text);
+      if (known) for (const range of ranges) known.push(range);
+      else changes.set(text, [...ranges]);
+    };
+    const left = values.map((row) => eachChange(row, add, ROWS_BYTES)).filter((row) => row.length > 0);
+    this.begun = left.length > 0 ? { keys, values: left } : null;
     const keysOf = (space: number) => keyRanges(bySpace.get(space) ?? new Map<string, ChangedRange[]>());
-    return { rows: keys, sweeps: sweepsOf(this.pass, keysOf) };
+    return { rows: this.begun ? [] : keys, sweeps: sweepsOf(this.pass, keysOf) };
   }
 
   protected override done(rows: readonly Buffer[]): void {
-    const { batch } = this.pass;
-    removeChangeRows(batch, rows);
+    if (rows.length > 0) removeChangeRows(this.pass.batch, rows);
   }
 }
 

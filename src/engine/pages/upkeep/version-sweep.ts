@@ -50,6 +50,11 @@ const VERSION_SUFFIX = LSN_BYTES + 1;
 /** Rows of a chain that are removed one by one; a longer one goes all at once. */
 const CHAIN_MAX = 1024;
 /**
+ * A dropped fork with fewer versions needs no range deletion. RocksDB sorts all of those again for the first read
+ * after each new one, which takes seconds when a database of many small tables is dropped.
+ */
+const FEW_VERSIONS = 64;
+/**
  * A page that is still changing gets an image in place of this many deltas before the horizon. Ingest makes none for
  * a page that nobody reads, until its chain has several times the size of an image.
  */
@@ -275,7 +280,9 @@ function droppedFor(pass: Pass, name: Buffer): { readonly point: Lsn | null } | 
 
 /** Removes all pages whose keys begin with `name`. */
 function removeAtOnce(pass: Pass, name: Buffer): void {
-  pass.parts.db.deleteRange(name, prefixEnd(name), pass.failed);
+  const keys = pass.parts.db.keys(name, prefixEnd(name), FEW_VERSIONS);
+  if (keys.length < FEW_VERSIONS) for (const key of keys) pass.batch.delete(key);
+  else pass.parts.db.deleteRange(name, prefixEnd(name), pass.failed);
   pass.counters.forksRemoved++;
 }
 

@@ -19,14 +19,14 @@ import {
   FORK_KEY,
   KeySpace,
   PageVersionKey,
+  readInvertedLsn,
   REL_PREFIX,
   writeInvertedLsn,
   writeRelPrefix,
 } from '../rows/keys.js';
 import type { ForkNow } from '../rows/packed-forks.js';
 import type { RocksBatch } from '../rows/rocks.js';
-import { finish } from '../rows/scan.js';
-import type { RelationFork } from '../types.js';
+import type { DatabaseEntry, RelationFork } from '../types.js';
 import { ForkGaps, forkOrder, type ForkRows } from './fork-rows.js';
 import type { PageState, PageStates } from './pending-versions.js';
 import type { PageOwner } from './version-puts.js';
@@ -258,31 +258,52 @@ export class ForkTable {
     fork.written();
   }
 
-  /**
-   * Existing forks as of `at` whose key starts with the given
-   * leading oids (none: all; tablespace; tablespace and database).
-   */
-  list(at: Lsn, ...oids: [] | [spcOid: number] | [spcOid: number, dbOid: number]): RelationFork[] {
-    return finish(this.listInSteps(at, ...oids));
+  /** Puts a version that the table does not learn of: forget() must follow when it is applied. */
+  putAhead(batch: RocksBatch, rel: ForkNow, version: ForkVersion, at: Lsn): void {
+    writeRelPrefix(this.key, KeySpace.fork, rel, rel.fork);
+    writeInvertedLsn(this.key, at, REL_PREFIX);
+    batch.put(this.key, encodeFork(version));
   }
 
-  /** As list(): see newestInSteps(). */
+  /** Tells the vacuum of a drop that was put ahead. */
+  listDrop(rel: ForkNow): void {
+    writeRelPrefix(this.key, KeySpace.page, rel, rel.fork);
+    this.changes.pages(this.key, REL_PREFIX, 0, LAST_PAGE);
+    writeRelPrefix(this.key, KeySpace.fork, rel, rel.fork);
+    this.changes.thing(this.key.subarray(0, REL_PREFIX));
+  }
+
+  /**
+   * Existing forks as of `at` whose key starts with the given leading oids (none: all; tablespace; tablespace and
+   * database). See newestInSteps().
+   */
   *listInSteps(
     at: Lsn,
     ...oids: [] | [spcOid: number] | [spcOid: number, dbOid: number]
   ): Generator<void, RelationFork[]> {
     const found: RelationFork[] = [];
     yield* this.rows.newestInSteps(forkPrefix(oids), at, (key, value) => {
-      if (value[0] !== 0) found.push({ ...placeOf(key), nblocks: value.readUInt32LE(1) });
+      if (value[0] !== 0) found.push(forkOf(key, value.readUInt32LE(1)));
     });
     return found;
+  }
+
+  /** As listInSteps(), of one database. `use` also gets the LSN of each fork's last change. */
+  *eachInSteps(
+    at: Lsn,
+    database: DatabaseEntry,
+    use: (fork: RelationFork, changedAt: Lsn) => void,
+  ): Generator<void, void> {
+    yield* this.rows.newestInSteps(databasePrefix(KeySpace.fork, database), at, (key, value) => {
+      if (value[0] !== 0) use(forkOf(key, value.readUInt32LE(1)), readInvertedLsn(key, REL_PREFIX));
+    });
   }
 
   /** Lists this store's own forks of a database in a tablespace as of `at`, without a parent's. */
   *ownInSteps(at: Lsn, spcOid: number, dbOid: number): Generator<void, ForkNow[]> {
     const found: ForkNow[] = [];
     yield* this.rows.ownInSteps(forkPrefix([spcOid, dbOid]), at, (key, value) => {
-      found.push({ ...placeOf(key), nblocks: value[0] === 0 ? null : value.readUInt32LE(1) });
+      found.push(forkOf(key, value[0] === 0 ? null : value.readUInt32LE(1)));
     });
     return found;
   }
@@ -323,12 +344,18 @@ function forkPrefix(oids: readonly number[]): Buffer {
   return prefix;
 }
 
-function placeOf(key: Buffer): Omit<RelationFork, 'nblocks'> {
+/** The prefix of the keys of all pages, or all forks, of a database in a tablespace. */
+export function databasePrefix(space: number, { spcOid, dbOid }: DatabaseEntry): Buffer {
+  return forkPrefix([spcOid, dbOid]).fill(space, 0, 1);
+}
+
+function forkOf<N>(key: Buffer, nblocks: N): Omit<RelationFork, 'nblocks'> & { nblocks: N } {
   return {
     spcOid: key.readUInt32BE(5),
     dbOid: key.readUInt32BE(9),
     relNumber: key.readUInt32BE(13),
     fork: key[17]!,
+    nblocks,
   };
 }
 

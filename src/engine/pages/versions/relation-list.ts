@@ -16,11 +16,19 @@
  */
 import { isDbError } from '../../errors.js';
 import type { Lsn } from '../../lsn.js';
-import type { RelFileLocator } from '../../wal/types.js';
 import { spaceKey, KeySpace, prefixEnd } from '../rows/keys.js';
-import { mergeForks, packForks, unpackForks, type ForkNow } from '../rows/packed-forks.js';
+import {
+  mergeForks,
+  mergeForksInSteps,
+  PACKED_FORK,
+  packForks,
+  packForksInSteps,
+  unpackForksInSteps,
+  type ForkNow,
+} from '../rows/packed-forks.js';
 import type { Rocks, RocksBatch } from '../rows/rocks.js';
-import type { RelationFork } from '../types.js';
+import { finish } from '../rows/scan.js';
+import type { DatabaseEntry, RelationFork } from '../types.js';
 import type { Fork, ForkChange, ForkTable } from './forks.js';
 import type { Folder, KnownRelations } from './fork-rows.js';
 
@@ -31,8 +39,14 @@ const LISTED = spaceKey(KeySpace.listed);
 /** Limits of one step: a millisecond or two. */
 const STEP_BYTES = 1024 * 1024;
 const STEP_ROWS = 256;
-const STEP_FORKS = 8192;
-const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
+const STEP_FORKS = 4096;
+const STEP_MERGES = 16;
+/** Forks whose version is searched for one by one. */
+const STEP_SEARCHES = 64;
+/** A search costs as much as this many rows of a scan. */
+const SEARCH_ROWS = 4;
+/** A list that is being made follows ingest in steps this often; then it takes the rest in one. */
+const CATCH_UP_ROUNDS = 8;
 const NOTHING = Buffer.alloc(0);
 
 export class RelationList implements KnownRelations {
@@ -87,7 +101,7 @@ export class RelationList implements KnownRelations {
     if (known) return known;
     if (!this.has(folder) && !this.isMaking) yield* this.make(applied, wanted);
     const listed = this.has(folder) ? yield* this.read(at, folder) : null;
-    return listed ?? packForks(yield* this.forks.listInSteps(at, ...folder));
+    return listed ?? (yield* packForksInSteps(yield* this.forks.listInSteps(at, ...folder)));
   }
 
   *knownInSteps(at: Lsn, folder: Folder): Generator<void, Buffer | null> {
@@ -96,15 +110,34 @@ export class RelationList implements KnownRelations {
     const [spcOid, dbOid] = folder;
     if (parent === null || spcOid === undefined) return null;
     const lent = yield* parent.relations.knownInSteps(parent.at, folder);
-    return lent && mergeForks(lent, yield* this.forks.ownInSteps(at, spcOid, dbOid!));
+    return lent && (yield* mergeForksInSteps(lent, yield* this.forks.ownInSteps(at, spcOid, dbOid!)));
   }
 
-  /** Existing forks of one database in one tablespace. All that was put must be written. */
-  ofDatabase(spcOid: number, dbOid: number): RelationFork[] {
-    if (!this.has([spcOid, dbOid])) return this.forks.list(NEWEST, spcOid, dbOid);
-    const prefix = keyOf(PREFIX, [spcOid, dbOid]);
-    const rows = this.db.range(prefix, prefixEnd(prefix));
-    return rows.flatMap((row, i) => (i % 2 === 0 ? [] : unpackForks(row)));
+  /** Existing forks of one database in one tablespace. Makes no rows. */
+  *ofDatabaseInSteps(at: Lsn, { spcOid, dbOid }: DatabaseEntry): Generator<void, RelationFork[]> {
+    const listed = this.has([spcOid, dbOid]) ? yield* this.read(at, [spcOid, dbOid]) : null;
+    return yield* listed ? unpackForksInSteps(listed) : this.forks.listInSteps(at, spcOid, dbOid);
+  }
+
+  /**
+   * Prepares the rows for one record that ends at `at` and makes these changes, in this order. Returns the function
+   * that adds them to the record's batch. The changes are too many to remember, so earlier lists need a scan then.
+   */
+  *changeInSteps(
+    changes: readonly (readonly ForkNow[])[],
+    at: Lsn,
+  ): Generator<void, (batch: RocksBatch) => void> {
+    const state = (): string => `${this.life} ${this.isWhole} ${this.listed.size}`;
+    const begun = state();
+    const groups = new Map<string, Buffer>();
+    const has = ({ spcOid, dbOid }: ForkNow): boolean => this.has([spcOid, dbOid]);
+    for (const forks of changes) yield* mergeInSteps(groups, forks, (name) => this.row(name), has);
+    return (batch) => {
+      // A request may have made rows meanwhile.
+      if (state() !== begun) return finish(this.changeInSteps(changes, at))(batch);
+      putRows(batch, groups);
+      this.forks.recent.restart(at);
+    };
   }
 
   /** Whether the rows of a folder are whole. */
@@ -114,7 +147,7 @@ export class RelationList implements KnownRelations {
     );
   }
 
-  /** Returns null when the rows cannot answer, because of too many changes since `at`. */
+  /** Returns null when a scan must answer, because of too many changes since `at`. */
   private *read(at: Lsn, folder: Folder): Generator<void, Buffer | null> {
     const { recent } = this.forks;
     const { life } = this;
@@ -130,9 +163,13 @@ export class RelationList implements KnownRelations {
     }
     if (life !== this.life || !this.has(folder) || at < recent.since) return null;
     // Rows are as of the batches that were written before each step, and `at` may be earlier than all of them.
-    const before = byGroup(this.changedAfter(at, folder).map((fork) => this.asOf(fork, at)));
-    for (const [name, forks] of before) groups.set(name, mergeForks(groups.get(name) ?? NOTHING, forks));
-    if (before.size === 0) return Buffer.concat([...groups.values()]);
+    const changed = this.changedAfter(at, folder);
+    const listed = [...groups.values()].reduce((sum, row) => sum + row.length / PACKED_FORK, 0);
+    if (changed.length > Math.max(GROUP, listed / SEARCH_ROWS)) return null;
+    const before = yield* this.versionsInSteps(changed, at);
+    yield* mergeInSteps(groups, before, () => NOTHING);
+    if (life !== this.life) return null;
+    if (before.length === 0) return Buffer.concat([...groups.values()]);
     return Buffer.concat([...groups.keys()].sort().map((name) => groups.get(name)!));
   }
 
@@ -151,7 +188,7 @@ export class RelationList implements KnownRelations {
     // A running read of a database's rows must not return rows that are about to be removed.
     if (isOfAll) this.life++;
     const { life } = this;
-    const at = applied();
+    let at = applied();
     this.isMaking = true;
     try {
       const batch = this.db.batch();
@@ -177,14 +214,22 @@ export class RelationList implements KnownRelations {
         batch.write(false);
         yield;
       }
-      if (life !== this.life || at < recent.since) return;
-      const now = applied();
+      if (life !== this.life) return;
       // Write those rows first: the ones that have changed since are read again.
       batch.write(false);
-      this.putForks(
-        batch,
-        this.changedAfter(at, folder).map((fork) => this.asOf(fork, now)),
-      );
+      for (let round = 0; at < applied() && round < CATCH_UP_ROUNDS; round++) {
+        if (at < recent.since) return;
+        const [changed, now] = [this.changedAfter(at, folder), applied()];
+        if (changed.length <= STEP_ROWS) break;
+        const groups = new Map<string, Buffer>();
+        yield* mergeInSteps(groups, yield* this.versionsInSteps(changed, now), (name) => this.row(name));
+        if (life !== this.life) return;
+        putRows(batch, groups);
+        batch.write(false);
+        at = now;
+      }
+      if (at < recent.since) return;
+      this.putForks(batch, finish(this.versionsInSteps(this.changedAfter(at, folder), applied())));
       const name = keyOf(LISTED, folder);
       if (!isOfAll) batch.put(name, NOTHING);
       batch.write(false);
@@ -205,18 +250,55 @@ export class RelationList implements KnownRelations {
     this.listed.clear();
   }
 
-  private asOf({ spcOid, dbOid, relNumber, fork }: RelFileLocator & { fork: number }, at: Lsn): ForkNow {
-    const rel = { spcOid, dbOid, relNumber };
-    return { ...rel, fork, nblocks: this.forks.asOf(rel, fork, at)?.nblocks ?? null };
+  /** Bypasses the table of forks, which has only the newest versions. */
+  private *versionsInSteps(changed: readonly ForkChange[], at: Lsn): Generator<void, ForkNow[]> {
+    const forks: ForkNow[] = [];
+    for (const change of changed) {
+      const { spcOid, dbOid, relNumber, fork } = change;
+      const version = this.forks.rowAt(change, fork, at)?.version;
+      const nblocks = version?.exists ? version.nblocks : null;
+      if (forks.push({ spcOid, dbOid, relNumber, fork, nblocks }) % STEP_SEARCHES === 0) yield;
+    }
+    return forks;
+  }
+
+  private row(name: string): Buffer {
+    return this.db.get(Buffer.from(name, 'latin1')) ?? NOTHING;
   }
 
   private putForks(batch: RocksBatch, forks: readonly ForkNow[]): void {
-    for (const [name, changed] of byGroup(forks)) {
-      const key = Buffer.from(name, 'latin1');
-      const group = mergeForks(this.db.get(key) ?? NOTHING, changed);
-      if (group.length > 0) batch.put(key, group);
-      else batch.delete(key);
+    if (forks.length === 0) return;
+    const groups = new Map<string, Buffer>();
+    finish(mergeInSteps(groups, forks, (name) => this.row(name)));
+    putRows(batch, groups);
+  }
+}
+
+/**
+ * Updates the forks in `rows`. `stored` gives a row that is not in there yet. Rows of databases that are not
+ * `wanted` are left out.
+ */
+function* mergeInSteps(
+  rows: Map<string, Buffer>,
+  forks: readonly ForkNow[],
+  stored: (name: string) => Buffer,
+  wanted: (fork: ForkNow) => boolean = () => true,
+): Generator<void, void> {
+  for (let from = 0; from < forks.length; from += GROUP) {
+    let merged = 0;
+    for (const [name, some] of byGroup(forks.slice(from, from + GROUP))) {
+      if (wanted(some[0]!)) rows.set(name, mergeForks(rows.get(name) ?? stored(name), some));
+      if (++merged % STEP_MERGES === 0) yield;
     }
+    yield;
+  }
+}
+
+function putRows(batch: RocksBatch, rows: ReadonlyMap<string, Buffer>): void {
+  for (const [name, row] of rows) {
+    const key = Buffer.from(name, 'latin1');
+    if (row.length > 0) batch.put(key, row);
+    else batch.delete(key);
   }
 }
 

@@ -1,8 +1,6 @@
-/** Writes effects (see effects/types.ts) into the batch. */
+/** Writes effects (see effects/types.ts) into the batch. The forks of whole databases are left to long-record.ts. */
 import { readForeignLsn, type ForeignLsn, type Lsn } from '../../lsn.js';
 import { FactClass, nameId, numberId } from '../rows/facts.js';
-import type { DatabaseCopy } from './database-copy.js';
-import { copyDatabase, dropDatabase } from './database.js';
 import type { Effect } from '../effects/types.js';
 import type { StoreParts } from '../parts.js';
 import type { RocksBatch } from '../rows/rocks.js';
@@ -15,16 +13,11 @@ const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 export class EffectWriter {
   /** Progress of origins that the current batch moved: their facts are not in the store yet. */
   private readonly origins = new Map<number, ForeignLsn>();
-  /** Pages of a database that were written before its record. */
-  copied: DatabaseCopy | null = null;
 
-  /** `write` makes all that was put so far readable; the batch is empty then. */
   constructor(
     private readonly parts: StoreParts,
     private readonly batch: RocksBatch,
     private readonly pages: PageWriter,
-
-    private readonly write: () => void,
   ) {}
 
   put(effects: readonly Effect[], at: Lsn): void {
@@ -33,7 +26,6 @@ export class EffectWriter {
 
   forget(): void {
     this.origins.clear();
-    this.copied = null;
   }
 
   private putOne(effect: Effect, at: Lsn): void {
@@ -106,13 +98,13 @@ export class EffectWriter {
     return progress;
   }
 
+  /** Reads the store, so all earlier records must be written. */
   private dbCreate(effect: Extract<Effect, { kind: 'dbCreate' }>, at: Lsn): void {
     const target = { dbOid: effect.dbOid, spcOid: effect.spcOid };
-    this.write();
-    dropDatabase(this.parts, this.batch, this.pages, target, at);
+    this.dropFacts(target, at);
     const from = effect.copyFrom;
-    if (from) copyDatabase(this.parts, this.batch, this.pages, from, target, at, this.copied);
-    this.copied = null;
+    const relmap = from && this.parts.facts.get(FactClass.relmap, numberId(from.spcOid, from.dbOid), at);
+    if (relmap) this.fact(FactClass.relmap, numberId(target.spcOid, target.dbOid), at, relmap.data);
     if (!from || this.isDatabase(from, at))
       this.fact(FactClass.database, numberId(target.dbOid, target.spcOid), at, NOTHING);
   }
@@ -123,8 +115,15 @@ export class EffectWriter {
   }
 
   private dbDrop(dbOid: number, spcOids: readonly number[], at: Lsn): void {
-    this.write();
-    for (const spcOid of spcOids) dropDatabase(this.parts, this.batch, this.pages, { dbOid, spcOid }, at);
+    for (const spcOid of spcOids) this.dropFacts({ dbOid, spcOid }, at);
+  }
+
+  private dropFacts({ spcOid, dbOid }: DatabaseEntry, at: Lsn): void {
+    for (const [factClass, id] of [
+      [FactClass.relmap, numberId(spcOid, dbOid)],
+      [FactClass.database, numberId(dbOid, spcOid)],
+    ] as const)
+      if (this.parts.facts.get(factClass, id, NEWEST)) this.fact(factClass, id, at, null);
   }
 }
 

@@ -10,11 +10,13 @@ import type { VacuumService } from '../../volume/history/vacuum-service.js';
 import type { GossipService } from '../../volume/members/gossip-service.js';
 import type { Volume } from '../../volume/volume.js';
 import type { DiskGuard } from '../disk-guard.js';
+import type { LoopDelay } from '../loop-delay.js';
 import type { Branches } from '../volumes/branches.js';
 
 export interface MeasuredNode {
   readonly tls: TlsCredentials | null;
   readonly disk: DiskGuard;
+  readonly loopDelay: LoopDelay;
   readonly branches: Branches;
   readonly refusedConnections: number;
 }
@@ -89,6 +91,8 @@ const IN_STATUS: Readonly<Record<string, Metric<Measured, number>>> = {
   coalesceBacklog: gauge('coalesce_backlog_pages', 'Pages due for a new image', ({ volume }) => volume.pages.stats.coalesceBacklog),
   logUnsyncedBytes: gauge('log_unsynced_bytes', 'Log bytes not durable yet', ({ volume }) => volume.log.unsyncedBytes),
   logSyncSeconds: gauge('log_sync_seconds', 'Median time of the last syncs of the log; 0 if there were too few recently', ({ volume }) => volume.logService.pace.seconds),
+  eventLoopDelaySeconds: gauge('event_loop_delay_seconds', 'Longest time for which the node could answer no request, within the last one to two minutes', ({ node }) => node.loopDelay.recentMs / 1000),
+  eventLoopDelayMaxSeconds: gauge('event_loop_delay_max_seconds', 'Longest time for which the node could answer no request, since its start', ({ node }) => node.loopDelay.longestMs / 1000),
   diskFull: gauge('disk_full', '1 while this node takes no log for want of room on its disk', ({ node }) => node.disk.full ? 1 : 0),
   diskReserveBytes: gauge('disk_reserve_bytes', 'Free space below which this node takes no log', ({ volume }) => volume.config.disk.reserveBytes),
   versions: gauge('versions', 'Versions of pages, relation sizes and facts in the store, as RocksDB estimates', ({ volume }) => volume.pages.versionsEstimated),

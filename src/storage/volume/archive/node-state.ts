@@ -15,6 +15,8 @@ import type { BaseService } from '../pages/page-service.js';
 
 /** Pages examined before other work gets its turn. */
 const PAGES_PER_TURN = 64;
+/** A timer takes a millisecond at least, ten times the work on a small table: so those share a pause. */
+const PAUSE_MS_MIN = 2;
 
 export interface NodeStateOptions {
   readonly committedAt: number;
@@ -29,6 +31,7 @@ export class NodeState implements BaseSource {
   readonly committedAt: number;
   readonly fileSecret: string | null;
   readonly archived: () => Promise<void>;
+  private owedMs = 0;
 
   /** `lsn` must be applied, leased, and the last of its batch. Throws NODE_NO_PAGES. */
   constructor(
@@ -89,7 +92,10 @@ export class NodeState implements BaseSource {
     this.options.onStep();
     const begun = performance.now();
     const result = await work();
-    await sleep(performance.now() - begun);
+    this.owedMs += performance.now() - begun;
+    if (this.owedMs < PAUSE_MS_MIN) return result;
+    await sleep(this.owedMs);
+    this.owedMs = 0;
     return result;
   }
 }

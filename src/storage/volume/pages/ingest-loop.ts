@@ -84,7 +84,7 @@ export class IngestLoop {
   private sliceRecords = SLICE_RECORDS_MIN;
   /** When the oldest unwritten record was put. */
   private heldSinceMs = 0;
-  /** A record that copies a database, which comes next. */
+  /** A record that may be a long one, which comes next. */
   private copying: WalRecord | null = null;
   private stopping = false;
   private suspended = false;
@@ -231,14 +231,14 @@ export class IngestLoop {
     this.imagesRest = setTimeout(() => this.start(), Math.max(IMAGES_REST_MS_MIN, restMs));
   }
 
-  /** Whether pages of a database are being written ahead of their record. A vacuum would take them for leftovers. */
+  /** Whether pages or forks are being written ahead of their record. A vacuum would take them for leftovers. */
   get isCopying(): boolean {
     return this.copying !== null;
   }
 
   /**
-   * Ingests a record that copies a database, one with the work of a bulk load: its pages are
-   * written in slices before it. The log, reads and all else go on meanwhile. When the store
+   * Ingests a record that may have the work of a bulk load, such as the copy of a database: that is
+   * done in slices before it. The log, reads and all else go on meanwhile. When the store
    * is changed by others in between, the record comes again, and all of it is done again.
    */
   private async copyDatabase(rec: WalRecord, decoder: WalStreamDecoder): Promise<void> {

@@ -11,7 +11,7 @@ import type { PageStore } from '../../../engine/pages/store.js';
 import type { DatabaseEntry, PackedManifest, VersionInfo } from '../../../engine/pages/types.js';
 import {
   basePages,
-  baseRows,
+  baseRowsInSteps,
   baseSlruPages,
   type BaseImage,
   type BaseRow,
@@ -189,7 +189,7 @@ export class BaseService {
 
   async rows(at: Lsn): Promise<BaseRow[]> {
     await this.ingest.waitApplied(at, this.waitMs);
-    return baseRows(this.pages, at);
+    return takeSteps(baseRowsInSteps(this.pages, at));
   }
 
   /** `known`: versions of the run's pages that need not be given; see basePages(). */

@@ -39,6 +39,7 @@ import type { IngestLoop } from '../pages/ingest-loop.js';
 import type { LogService } from '../log/log-service.js';
 import type { ConnectedPeer, Peers } from '../members/peers.js';
 import { Registration } from './catch-up.js';
+import { takeSteps } from '../take-steps.js';
 import { noPeer, RebuildSource } from './rebuild-source.js';
 
 export interface RebuildOptions {
@@ -363,7 +364,7 @@ export class Rebuild {
   private async copy(): Promise<void> {
     const { pages, ingest } = this.parts;
     this.step = 'copying';
-    this.current ??= PageRebuild.resume(pages);
+    this.current ??= await takeSteps(PageRebuild.resumeInSteps(pages));
     if (this.current?.isOrphan) this.beginAnew('the pages that were going to be shared were given up');
     if (this.current)
       this.logger.info(this.progress(), `rebuild goes on as of ${formatLsn(this.current.lsn)}`);
@@ -402,7 +403,7 @@ export class Rebuild {
   private async begin(): Promise<PageRebuild> {
     const parent = this.parts.sharedParent();
     const { peer, at, rows, control } = await this.source.begin();
-    const begun = PageRebuild.begin(this.parts.pages, at, rows, control, parent);
+    const begun = await takeSteps(PageRebuild.beginInSteps(this.parts.pages, at, rows, control, parent));
     this.logger.warn(
       { peer, lsn: formatLsn(at), pages: begun.pagesTotal },
       `rebuild begins: ${begun.pagesTotal} pages of node ${peer} as of ${formatLsn(at)}`,

@@ -5,7 +5,7 @@ import { DbError, errorMessage } from '../../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BaseImage } from '../../../engine/pages/upkeep/base.js';
 import {
-  digestOfExisting,
+  digestOfExistingInSteps,
   imageCrc,
   judgePages,
   PageScrub,
@@ -236,7 +236,7 @@ export class ScrubService {
     if (judge().kind === 'equal') return;
     // A dropped relation leaves a row until the vacuum removes it, at a different time on each node.
     theirs = await answers(peers, async ({ client }) =>
-      digestOfExisting(await client.baseRows({ lsn: at }, ASK_MS)),
+      takeSteps(digestOfExistingInSteps(await client.baseRows({ lsn: at }, ASK_MS))),
     );
     own = await takeSteps(this.scrub.rowsInSteps(at, true));
     const verdict = judge();

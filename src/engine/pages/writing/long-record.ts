@@ -1,0 +1,150 @@
+/**
+ * A record whose work grows with a database: it creates, copies or drops one, or drops many relations. The work is
+ * done in steps before the record is put, and while no other record is.
+ *
+ * A few forks are changed in the record's batch, like any others. Many would make that batch take seconds, so their
+ * versions are written ahead, as a copy's pages are (database-copy.ts): they lie at the record's end LSN, where no
+ * reader sees them before the record is applied. After a crash the record comes again, reads only what lies before
+ * it, and writes the same rows.
+ */
+import type { Lsn } from '../../lsn.js';
+import { ForkNumber, Rmgr, type RelFileLocator, type WalRecord } from '../../wal/types.js';
+import type { Effect } from '../effects/types.js';
+import type { StoreParts } from '../parts.js';
+import { KeySpace } from '../rows/keys.js';
+import type { ForkNow } from '../rows/packed-forks.js';
+import type { RocksBatch } from '../rows/rocks.js';
+import type { DatabaseEntry, RelationFork } from '../types.js';
+import { databasePrefix } from '../versions/forks.js';
+import { copyPagesInSteps, isBehind } from './database-copy.js';
+import type { PageWriter } from './writer.js';
+
+/** Forks that one batch changes in some milliseconds: more than a new database has. */
+const FEW_FORKS = 1024;
+/** Each relation that a transaction drops takes 12 bytes of its last record. */
+const FEW_DROPS_BYTES = 12 * FEW_FORKS;
+/** About a millisecond. */
+const FORKS_PER_STEP = 64;
+/** The limit of a batch, in rows: 4 MiB of pages. */
+const ROWS_PER_WRITE = 512;
+const FORKS = Object.values(ForkNumber);
+
+/** Whether the record may be a long one. */
+export function mayBeLong(rec: WalRecord): boolean {
+  return (
+    rec.rmid === Rmgr.Database || (rec.rmid === Rmgr.Transaction && rec.mainData.length > FEW_DROPS_BYTES)
+  );
+}
+
+export class LongRecord {
+  /** All steps are taken. */
+  done = false;
+  private readonly batch: RocksBatch;
+  private readonly steps: Generator<void, void>;
+  private readonly dropped: (RelFileLocator & { fork: number })[] = [];
+  private readonly created: RelationFork[] = [];
+  /** Prefixes of the keys of whole databases that the vacuum must visit. */
+  private readonly changed: Buffer[] = [];
+  /** Set when the forks were written ahead. */
+  private putList: ((batch: RocksBatch) => void) | null = null;
+
+  /** `applied`: the store's LSN, where the record begins. `at`: where it ends. */
+  constructor(
+    private readonly parts: StoreParts,
+    effects: readonly Effect[],
+    private readonly applied: Lsn,
+    readonly at: Lsn,
+  ) {
+    this.batch = parts.db.batch();
+    this.steps = this.work(effects);
+  }
+
+  /** Whether a step now would be stalled by the writes of earlier ones. */
+  get mustWait(): boolean {
+    return isBehind(this.parts.db);
+  }
+
+  /** Whether the forks were written ahead, so that those in memory are out of date once the record is written. */
+  get bypassesMemory(): boolean {
+    return this.putList !== null;
+  }
+
+  /** Works until `over` says so, or a batch is full. */
+  step(over: () => boolean): void {
+    do this.done = this.steps.next().done === true;
+    while (!this.done && this.batch.length < ROWS_PER_WRITE && !over());
+    if (this.batch.length > 0) this.batch.write(false);
+  }
+
+  /** Takes the remaining steps, and puts the record's changes of forks into its batch. */
+  put(batch: RocksBatch, pages: PageWriter): void {
+    while (!this.done) this.step(() => false);
+    if (this.putList) {
+      this.putList(batch);
+      for (const prefix of this.changed) this.parts.changes.thing(prefix);
+      return;
+    }
+    for (const rel of this.dropped) pages.relDrop(rel, this.at);
+    for (const rel of this.created) pages.sized(rel, rel.fork, rel.nblocks, this.at);
+  }
+
+  private *work(effects: readonly Effect[]): Generator<void, void> {
+    let relations = 0;
+    for (const effect of effects) {
+      if (effect.kind === 'relDrop') {
+        this.dropRelation(effect.rel);
+        if (++relations % (FORKS_PER_STEP / FORKS.length) === 0) yield;
+      } else if (effect.kind === 'dbDrop') {
+        for (const spcOid of effect.spcOids) yield* this.dropDatabase({ spcOid, dbOid: effect.dbOid });
+      } else if (effect.kind === 'dbCreate') {
+        yield* this.dropDatabase(effect);
+        if (effect.copyFrom) yield* this.copyDatabase(effect.copyFrom, effect);
+      }
+    }
+    if (this.dropped.length + this.created.length > FEW_FORKS) yield* this.writeForks(relations > 0);
+  }
+
+  private dropRelation({ spcOid, dbOid, relNumber }: RelFileLocator): void {
+    for (const fork of FORKS) {
+      const rel = { spcOid, dbOid, relNumber, fork };
+      if (this.parts.forks.rowAt(rel, fork, this.applied)?.version.exists) this.dropped.push(rel);
+    }
+  }
+
+  private *dropDatabase(database: DatabaseEntry): Generator<void, void> {
+    const forks = yield* this.parts.relations.ofDatabaseInSteps(this.applied, database);
+    for (const fork of forks) this.dropped.push(fork);
+    if (forks.length > 0)
+      this.changed.push(databasePrefix(KeySpace.page, database), databasePrefix(KeySpace.fork, database));
+  }
+
+  private *copyDatabase(source: DatabaseEntry, target: DatabaseEntry): Generator<void, void> {
+    const { parts, batch, applied, at } = this;
+    const forks = yield* parts.relations.ofDatabaseInSteps(applied, source);
+    const { spcOid, dbOid } = target;
+    for (const from of forks) {
+      const to = { spcOid, dbOid, relNumber: from.relNumber, fork: from.fork, nblocks: from.nblocks };
+      yield* copyPagesInSteps(parts, batch, { from, to, applied, at });
+      this.created.push(to);
+    }
+    this.changed.push(databasePrefix(KeySpace.fork, target));
+  }
+
+  /** `listsEach`: the forks are not all of their databases, so the vacuum is told of each. */
+  private *writeForks(listsEach: boolean): Generator<void, void> {
+    const { parts, batch, applied, at } = this;
+    const gone: ForkNow[] = [];
+    for (const { spcOid, dbOid, relNumber, fork } of this.dropped) {
+      const rel = { spcOid, dbOid, relNumber, fork, nblocks: null };
+      const { since } = parts.forks.rowAt(rel, fork, applied)!.version;
+      parts.forks.putAhead(batch, rel, { exists: false, nblocks: 0, since, floors: [] }, at);
+      if (listsEach) parts.forks.listDrop(rel);
+      if (gone.push(rel) % FORKS_PER_STEP === 0) yield;
+    }
+    for (const [i, rel] of this.created.entries()) {
+      parts.forks.putAhead(batch, rel, { exists: true, nblocks: rel.nblocks, since: at, floors: [] }, at);
+      if (i % FORKS_PER_STEP === 0) yield;
+    }
+    this.putList = yield* parts.relations.changeInSteps([gone, this.created], at);
+  }
+}

@@ -1,0 +1,46 @@
+/** The delay of the node's event loop: how long a request may have had to wait for its turn. */
+import type { Cancel } from '../../net/time/clock.js';
+import type { Pace } from '../../net/time/pace.js';
+
+/** A delay is seen as the lateness of a timer, so up to one interval of it is missed. */
+const EVERY_MS = 20;
+/** Node's own monitor would wake an idle process all the time. */
+const AT_REST_MS = 1000;
+const MINUTE_MS = 60_000;
+
+export class LoopDelay {
+  /** The longest since start(). */
+  longestMs = 0;
+  private thisMinuteMs = 0;
+  private lastMinuteMs = 0;
+  private minute = 0;
+  private cancel: Cancel | undefined;
+
+  constructor(private readonly pace: Pace) {}
+
+  /** The longest of this minute and the one before, so that a scrape each minute misses none. */
+  get recentMs(): number {
+    return Math.max(this.thisMinuteMs, this.lastMinuteMs);
+  }
+
+  start(): void {
+    const { pace } = this;
+    const dueMs = pace.clock.now() + (pace.isResting ? AT_REST_MS : EVERY_MS);
+    this.cancel = pace.after(EVERY_MS, AT_REST_MS, () => {
+      this.note(pace.clock.now(), dueMs);
+      this.start();
+    });
+  }
+
+  stop(): void {
+    this.cancel?.();
+  }
+
+  private note(nowMs: number, dueMs: number): void {
+    const minute = Math.floor(nowMs / MINUTE_MS);
+    if (minute !== this.minute)
+      [this.minute, this.lastMinuteMs, this.thisMinuteMs] = [minute, this.thisMinuteMs, 0];
+    this.thisMinuteMs = Math.max(this.thisMinuteMs, nowMs - dueMs);
+    this.longestMs = Math.max(this.longestMs, this.thisMinuteMs);
+  }
+}
