@@ -78,6 +78,12 @@ describe('a cluster on three hosts', function () {
     await hosts!.aurora(2, 'branch', 'rename', 'dev', 'tried');
     const found = `select to_regclass('only_dev') is not null`;
     assert.equal((await hosts!.aurora(1, 'psql', '--branch', 'tried', '-Atc', found)).trim(), 't');
+    await assert.rejects(hosts!.aurora(2, 'branch', 'reset', 'tried'), /is on another host/);
+    const port = async (): Promise<unknown> =>
+      (JSON.parse(await hosts!.aurora(3, 'branch', 'get', 'tried', '--json')) as { port: number }).port;
+    const before = await port();
+    await hosts!.aurora(1, 'branch', 'reset', 'tried');
+    assert.equal(await port(), before, 'also the hosts that did not reset it keep their ports');
     await hosts!.aurora(1, 'branch', 'delete', 'tried');
     assert.deepEqual([await names(3), await names(2)], [[], []]);
   });

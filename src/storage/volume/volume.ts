@@ -364,8 +364,8 @@ export class Volume {
   /** True while a compute or a command is connected, or work is running that will end by itself. */
   get isNeeded(): boolean {
     // Log that cannot be archived now is kept, and archived when the volume is open again.
-    const { active = false, behindMs = 0, problem = null } = this.backup.status ?? {};
-    const isArchiving = active && behindMs > 0 && problem === null;
+    const { active = false, behindMs = 0, making = null, problem = null } = this.backup.status ?? {};
+    const isArchiving = active && (behindMs > 0 || making !== null) && problem === null;
     // A peer in repair may be copying from here.
     const isSource = this.peers.connected.some(({ status }) => isInRepair(status.rebuild, status.damaged));
     return this.sessions.haveClients || this.needsPeers || isSource || this.isFetching || isArchiving;
