@@ -7,9 +7,11 @@ import path from 'node:path';
 import pg from 'pg';
 import { rootOfBranch } from '../../src/cluster/branches/branch-folder.js';
 import { Cluster } from '../../src/cluster/folder/cluster.js';
-import { setExpiration } from '../../src/cluster/branches/delete.js';
+import { renameBranch, setExpiration } from '../../src/cluster/branches/delete.js';
 import type { ListedBranch } from '../../src/cluster/branches/list.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { ensureRunning } from '../../src/cluster/branches/start.js';
+import { whileResetting } from '../../src/cluster/folder/lock.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { aurora, type CliResult } from '../commands/cli.js';
@@ -150,6 +152,19 @@ describe('a branch in use', function () {
     await onBranch('stop');
     await assert.rejects(cluster.start(), { code: 'CLUSTER_RUNNING' });
     await assert.rejects(byUrl('select'), { code: 'ENOENT' });
+  });
+
+  it('is not started by a session while a reset has it stopped', async () => {
+    let started: Promise<void> | undefined;
+    const { root } = cluster.layout;
+    const other = `${name.slice(0, -1)}3`;
+    await whileResetting(cluster.layout, async () => {
+      started = assert.rejects(ensureRunning(root, name), { code: 'BRANCH_UNKNOWN' });
+      // As a reset does, this gives the name away while the session waits.
+      await renameBranch(root, name, other);
+    });
+    await started;
+    name = other;
   });
 
   it('keeps its port while it is stopped', async () => {

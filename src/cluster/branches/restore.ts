@@ -7,7 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { DbError } from '../../engine/errors.js';
 import { startOrUndo } from '../daemons/interrupt.js';
 import { Cluster } from '../folder/cluster.js';
-import { whileChanging } from '../folder/lock.js';
+import { whileChanging, whileResetting } from '../folder/lock.js';
 import { computePid } from '../folder/running.js';
 import { copyNodeSettings } from '../hosts/members/node-settings.js';
 import { putAside, takeOver, type TakenOver } from './take-over.js';
@@ -60,7 +60,9 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
   const home = homeOf(options.root);
   await followBranches(home);
   return Cluster.use(home, ({ layout, manifest }) =>
-    whileChanging(layout, () => exchange(home, manifest.volume.volumeId, options)),
+    whileChanging(layout, () =>
+      whileResetting(layout, () => exchange(home, manifest.volume.volumeId, options)),
+    ),
   );
 }
 

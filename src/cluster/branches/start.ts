@@ -1,6 +1,8 @@
 /** The start of a branch's computes, on its first use. */
 import { isDbError } from '../../engine/errors.js';
 import { Cluster } from '../folder/cluster.js';
+import { clusterLayout } from '../folder/layout.js';
+import { whileResetting } from '../folder/lock.js';
 import { computePid } from '../folder/running.js';
 import { startOrUndo } from '../daemons/interrupt.js';
 import { followBranches } from './hosts.js';
@@ -18,12 +20,11 @@ export async function ensureRunning(
   onFound?: (root: string) => Promise<void>,
 ): Promise<string> {
   await followBranches(homeOf(home));
-  const root = rootOfBranch(home, name);
+  let found = lookUp(home, name);
+  // If a reset has stopped the server, a start now would bring back the previous state on the branch's port.
+  if (found.isDown) found = await whileResetting(clusterLayout(homeOf(home)), async () => lookUp(home, name));
+  const { root, isDown, settings } = found;
   await onFound?.(root);
-  const { isDown, settings } = Cluster.use(root, ({ layout, manifest: { volume, computes } }) => ({
-    isDown: Boolean(volume.isBranch) && computes.every(({ name }) => computePid(layout, name) === null),
-    settings: volume.autostart?.settings ?? {},
-  }));
   if (!isDown) return root;
   try {
     await startOrUndo({ root, timeoutMs: START_MS, wait: true, settings });
@@ -32,4 +33,17 @@ export async function ensureRunning(
     if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
   }
   return root;
+}
+
+function lookUp(
+  home: string,
+  name: string,
+): { root: string; isDown: boolean; settings: Record<string, string> } {
+  const root = rootOfBranch(home, name);
+  return Cluster.use(root, ({ layout, manifest: { volume, computes } }) => ({
+    root,
+    isDown:
+      Boolean(volume.isBranch) && computes.every((compute) => computePid(layout, compute.name) === null),
+    settings: volume.autostart?.settings ?? {},
+  }));
 }

@@ -87,6 +87,17 @@ export function whileNaming<T>(layout: ClusterLayout, work: () => Promise<T>): P
   );
 }
 
+/** Runs `work` while no branch is being reset or restored, which stops its server for a moment. Throws CLUSTER_BUSY. */
+export function whileResetting<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
+  return whileAlone(
+    layout,
+    'reset.lock',
+    'has a branch reset by another command',
+    work,
+    retryFor(CHANGE_WAIT_MS),
+  );
+}
+
 function retryFor(waitMs: number): () => Promise<boolean> {
   const deadline = performance.now() + waitMs;
   return async () => performance.now() < deadline && setTimeout(RETRY_MS, true);
