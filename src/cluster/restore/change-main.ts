@@ -14,7 +14,7 @@ import { stopCompute } from '../daemons/stop.js';
 import type { Cluster } from '../folder/cluster.js';
 import { branchFolder } from '../folder/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../folder/running.js';
-import { copyNodeSettings } from './node-settings.js';
+import { copyNodeSettings } from '../hosts/members/node-settings.js';
 import { OtherHosts } from './other-hosts.js';
 import { putAside, takeOver, type TakenOver } from '../branches/take-over.js';
 
