@@ -114,6 +114,8 @@ export interface ComputeConfig {
   postgresLog: string | null;
   /** Names settings that were reset while nothing ran, for the next start to undo; null: there are none. */
   resetsFile: string | null;
+  /** If this file exists, the next primary disables subscriptions and pg_cron's jobs, and removes it. */
+  copiedFile: string | null;
   /** Port for /metrics and /healthz; null = only on the control socket. */
   metricsPort: number | null;
   /** Address of that port; 0.0.0.0 is all of them. It speaks plain HTTP to anybody, and takes no orders. */
@@ -155,6 +157,7 @@ const DEFAULTS = {
   settings: {},
   postgresLog: null,
   resetsFile: null,
+  copiedFile: null,
   metricsPort: null,
   metricsHost: '127.0.0.1',
   logLevel: 'info',
@@ -242,7 +245,7 @@ export function loadComputeConfig(file: string): ComputeConfig {
     requireTls(`storage node ${node.id}:`, node.host, config.tls, config.allowPlaintext);
   if (new Set(config.storage.map((node) => node.id)).size !== voters)
     throw bad('storage', 'a list of nodes with different ids');
-  for (const field of ['pgBindir', 'runAs', 'postgresLog', 'resetsFile'] as const) {
+  for (const field of ['pgBindir', 'runAs', 'postgresLog', 'resetsFile', 'copiedFile'] as const) {
     if (config[field] !== null && typeof config[field] !== 'string') throw bad(field, 'text or null');
   }
   if (!LOG_LEVELS.includes(config.logLevel)) throw bad('logLevel', `one of ${LOG_LEVELS.join(', ')}`);

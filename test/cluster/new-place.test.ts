@@ -102,6 +102,7 @@ describe('a cluster in a new place', function () {
     const root = copy(original, 'copy');
     assert.deepEqual(told(root).ports, [0, 0, 0], 'those that it knows are the original’s');
     assert.match((await start(root)).join('\n'), /copied or moved here from .*original/);
+    assert.ok(existsSync(clusterLayout(root).copied), 'its first primary disables subscriptions');
     const now = told(root);
     assertApart(now, before);
     assert.ok(now.folders.every((folder) => folder.startsWith(root)));

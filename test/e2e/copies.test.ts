@@ -231,4 +231,22 @@ describe('copies and rewinds', function () {
     );
     assert.equal(connections.length, 3);
   });
+
+  it('disables subscriptions in a copy of the directory whose original is still there', async () => {
+    await cluster.sql(ENABLE, 'other db');
+    await eventually('main has connected again', async () => connections.length === 4);
+    await cluster.stop();
+    const root = path.join(dir, 'copy');
+    await run('cp', ['-a', cluster.layout.root, root]);
+    try {
+      assert.match(await ok('start', '-D', root), /start disabled here/);
+      const { stdout } = await aurora(['psql', 'postgres', '-Atc', ENABLED], { env: { AURORA_HOME: root } });
+      assert.deepEqual(
+        [stdout, connections.length, existsSync(path.join(root, 'copied'))],
+        ['f\n', 4, false],
+      );
+    } finally {
+      await aurora(['stop', '-D', root, '-m', 'immediate']);
+    }
+  });
 });

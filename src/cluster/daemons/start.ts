@@ -389,6 +389,7 @@ export function computeConfig(
     ...(own.suspendAfterMs !== undefined && { suspendAfterMs: own.suspendAfterMs }),
     electTimeoutMs: options.timeoutMs,
     resetsFile: layout.resets,
+    copiedFile: layout.copied,
     ...logLevel(),
     ...(options.logFile === undefined ? {} : { postgresLog: options.logFile }),
   };

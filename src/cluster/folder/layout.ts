@@ -12,6 +12,8 @@ export interface ClusterLayout {
   readonly run: string;
   /** Settings that are taken back at the next start (pending-resets.ts). */
   readonly resets: string;
+  /** Exists from a copy of the directory until its first primary starts (copied-note.ts). */
+  readonly copied: string;
   /** Certificates, when the cluster has an authority of its own (certificates.ts). */
   readonly tls: string;
 }
@@ -24,6 +26,7 @@ export function clusterLayout(root: string): ClusterLayout {
     secret: path.join(dir, 'secret'),
     run: path.join(dir, 'run'),
     resets: path.join(dir, 'resets.json'),
+    copied: path.join(dir, 'copied'),
     tls: path.join(dir, 'tls'),
   };
 }

@@ -23,6 +23,7 @@ import {
 import path from 'node:path';
 import { computeDirs, type ComputeDirs } from '../../compute/dirs.js';
 import { findPostgres, type PgInstall } from '../../compute/postgres/install.js';
+import { noteCopied } from '../../compute/primary/copied-note.js';
 import { COPY_NAME } from '../../compute/settings/edit-copies.js';
 import { findEdits } from '../../compute/settings/edits.js';
 import { DbError, isDbError } from '../../engine/errors.js';
@@ -101,6 +102,13 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
             id,
             await freePort(network?.listen ?? (volume.network ? '127.0.0.1' : host), home.nodePorts.values()),
           );
+    }
+    // With other hosts the volume may still be the original's own.
+    if (original !== null && !volume.network) {
+      await noteCopied(layout.copied);
+      say(
+        'the original is still there, so any subscriptions and pg_cron jobs start disabled here: ALTER SUBSCRIPTION name ENABLE starts one, and the compute logs them all',
+      );
     }
     const { install, ...programs } = await postgresHere(volume, say);
     const folders = await foldersHere(layout, install, volume, computes);

@@ -1,0 +1,22 @@
+/**
+ * The note that a cluster's directory was copied while the original stays in use. Its volume is not new, so only this
+ * tells the next primary to disable what the copy has inherited (first-start.ts).
+ */
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+
+export async function noteCopied(file: string): Promise<void> {
+  await fs.writeFile(file, '', { mode: 0o600, flush: true });
+  await syncDirectory(path.dirname(file));
+}
+
+/** Durably, so that no later start undoes what the user enables from now on. */
+export async function forgetCopied(file: string): Promise<void> {
+  await fs.rm(file, { force: true });
+  await syncDirectory(path.dirname(file));
+}
+
+async function syncDirectory(dir: string): Promise<void> {
+  const handle = await fs.open(dir, 'r');
+  await handle.sync().finally(() => handle.close());
+}
