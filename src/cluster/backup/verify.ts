@@ -7,6 +7,8 @@ import { ArchivedLog } from '../../archive/log/log-archive.js';
 import { logBegin, readPacks } from '../../archive/base/page-index.js';
 import type { Catalog } from '../../archive/catalog.js';
 import type { Restorable } from '../../archive/survey.js';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
+import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
 import { DbError } from '../../engine/errors.js';
 import { lsn } from '../../engine/lsn.js';
 import { restoreCluster, type RestoredCluster } from '../create/restore.js';
@@ -56,6 +58,9 @@ const STOP_MS = 60_000;
 const INDEXES = `select count(*)::int as n from (select bt_index_check(c.oid, true) from pg_class c
   join pg_index i on i.indexrelid = c.oid where c.relam = 403 and c.relkind = 'i' and c.relpersistence = 'p'
   and i.indisvalid and i.indisready) checked`;
+/** The database may have had the extension before, in any schema. */
+const USE_AMCHECK = `select set_config('search_path', 'pg_catalog, ' || extnamespace::regnamespace, false)
+  from pg_extension where extname = 'amcheck'`;
 const HEAPS = `select c.oid::regclass::text as relation, v.msg from pg_class c, lateral verify_heapam(c.oid) v
   where c.relkind in ('r', 't', 'm') and c.relpersistence = 'p' limit 1`;
 
@@ -106,7 +111,7 @@ async function checkAll(root: string): Promise<{ databases: number; indexes: num
     computes: manifest.computes,
   }));
   const server = { host: volume.socketDir, port: computes[0]!.port, user: volume.superuser };
-  const names = await withClient({ ...server, database: 'postgres' }, async (client) => {
+  const names = await withClient(server, null, async (client) => {
     const { rows } = await client.query<{ name: string }>(
       'select datname as name from pg_database where datallowconn order by 1',
     );
@@ -114,8 +119,9 @@ async function checkAll(root: string): Promise<{ databases: number; indexes: num
   });
   let indexes = 0;
   for (const database of names)
-    indexes += await withClient({ ...server, database }, async (client) => {
+    indexes += await withClient(server, database, async (client) => {
       await client.query('create extension if not exists amcheck');
+      await client.query(USE_AMCHECK);
       const { rows: wrong } = await client.query<{ relation: string; msg: string }>(HEAPS);
       if (wrong[0])
         throw new DbError(
@@ -128,10 +134,25 @@ async function checkAll(root: string): Promise<{ databases: number; indexes: num
   return { databases: names.length, indexes };
 }
 
-async function withClient<T>(config: pg.ClientConfig, use: (client: pg.Client) => Promise<T>): Promise<T> {
+/** `database`: null for any. */
+async function withClient<T>(
+  server: pg.ClientConfig,
+  database: string | null,
+  use: (client: pg.Client) => Promise<T>,
+): Promise<T> {
   const { default: driver } = await import('pg');
-  const client = new driver.Client(config);
-  await client.connect();
+  const connect = async (name: string): Promise<pg.Client> => {
+    const client = new driver.Client({
+      ...server,
+      database: name,
+      options: sessionOptions(SUPERUSER_SESSION_SETTINGS),
+    });
+    await client.connect();
+    return client;
+  };
+  const client = await (database === null
+    ? inSomeDatabase(connect, () => openDatabase(server))
+    : connect(database));
   try {
     return await use(client);
   } finally {

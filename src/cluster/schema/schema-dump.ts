@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process';
 import { constants } from 'node:buffer';
 import { promisify } from 'node:util';
+import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { serverEnvironment } from '../../net/environment.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
@@ -34,6 +35,7 @@ export async function dumpSchema(
     PGPORT: String(port),
     PGUSER: user,
     PGDATABASE: database,
+    PGOPTIONS: sessionOptions(SUPERUSER_SESSION_SETTINGS),
   };
   try {
     const { stdout } = await promisify(execFile)(pgDump, OPTIONS, {

@@ -386,7 +386,7 @@ async function makeDataDir(
 /**
  * PostgreSQL does not start with more prepared transactions than it has room
  * for. The primary that prepared them may have had more than this compute is set
- * to: its own options, or a setting lowered since. Throws COMPUTE_BAD_SETTINGS.
+ * to: its own options, or a setting lowered since.
  */
 async function roomForPrepared(
   { install, log }: TermContext,
@@ -396,7 +396,8 @@ async function roomForPrepared(
   { maxPreparedXacts: logged }: ControlParameters,
 ): Promise<Record<string, string>> {
   const name = 'max_prepared_transactions';
-  const own = Number(await settingAtStart(install, dirs.data, settings, name));
+  // Files with an error are repaired later in the start, which may change any value.
+  const own = Number(await settingAtStart(install, dirs.data, settings, name).catch(() => 0));
   if (own >= twoPhase.length) return {};
   const room = Math.max(logged, twoPhase.length);
   log.warn(
