@@ -26,7 +26,12 @@ const HEAVY = {
     'node_modules/yoga-layout',
     'dist/src/terminal/live.js',
   ],
-  pages: ['node_modules/@nxtedition', 'src/engine/pages/store.ts', 'src/engine/redo'],
+  pages: [
+    'node_modules/@nxtedition',
+    'node_modules/@harperfast',
+    'src/engine/pages/store.ts',
+    'src/engine/redo',
+  ],
   manifest: ['node_modules/better-sqlite3', 'node_modules/better-sqlite3-13'],
   client: ['node_modules/pg', 'node_modules/pg-protocol', 'src/psql'],
   network: ['node_modules/ws', 'src/net'],

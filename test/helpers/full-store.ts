@@ -4,11 +4,13 @@
  * accepted is there. One argument: the folder. Says "full", then "whole" and what it saw.
  */
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { isDbError } from '../../src/engine/errors.js';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
 
-const VALUE = Buffer.alloc(8000, 7);
+/** Random: were it compressed, a flush would fit into the space that RocksDB has reserved, and end the shortage. */
+const VALUE = randomBytes(8000);
 const faults: string[] = [];
 
 const db = await Rocks.open(

@@ -42,6 +42,7 @@ describe('the platform', function () {
     const accepted: Partial<Platform>[] = [
       {},
       { node: '26.0.0' },
+      { node: '22.18.0', cpuFlags: ['sse2'] },
       { arch: 'arm64', node: '22.18.0', cpuFlags: [] },
       { hasGlibc: null, hasGlibcxx: null, cpuFlags: null },
     ];

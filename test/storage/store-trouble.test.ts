@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { lsn } from '../../src/engine/lsn.js';
+import { bindingFor } from '../../src/engine/pages/rocksdb/choose.js';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
 import { StoreTrouble } from '../../src/storage/volume/pages/store-trouble.js';
@@ -55,7 +56,7 @@ describe("a node's stores", () => {
     const db = await Rocks.open(dir, { ...SIZES, blockCacheBytes: 5 * 2 ** 30 });
     const capacity = Number(db.property('rocksdb.block-cache-capacity'));
     await db.close();
-    assert.equal(capacity, 2 ** 32 - 1);
+    assert.equal(capacity, bindingFor(dir).name === 'nxtedition' ? 2 ** 32 - 1 : 5 * 2 ** 30);
   });
 
   it("SQLite syncs through the drive's cache", () => {

@@ -8,7 +8,7 @@ import process from 'node:process';
 /** The symbol versions that the binaries of RocksDB and SQLite need. */
 const GLIBC = 'GLIBC_2.34';
 const GLIBCXX = 'GLIBCXX_3.4.30';
-/** The x64 binary of RocksDB uses these instructions without checking for them. */
+/** The only binding of RocksDB for Node.js 20 uses these instructions without checking for them. */
 const X64_FLAGS = ['avx2', 'bmi2'];
 
 export const CONTAINER_ADVICE = `Run it in a Linux container. In a clone of OpenAurora (see docs/INSTALL.md):
@@ -72,17 +72,18 @@ export function platformProblem({ os, arch, node, isMusl, hasGlibc, hasGlibcxx, 
       `an x64 or arm64 processor, and this Node.js is for ${arch}`,
       'Use a 64-bit Node.js on such a machine.',
     );
+  const [major = 0, minor = 0] = node.split('.').map(Number);
+  const hasBothBindings = major > 22 || (major === 22 && minor >= 18);
   const missing = X64_FLAGS.filter((flag) => arch === 'x64' && cpuFlags?.includes(flag) === false);
-  if (missing.length > 0)
+  if (missing.length > 0 && !hasBothBindings)
     return needs(
-      `a processor with ${missing.map((flag) => flag.toUpperCase()).join(' and ')}`,
-      'In a virtual machine, choose the processor model of the host (QEMU: -cpu host).',
+      `a processor with ${missing.map((flag) => flag.toUpperCase()).join(' and ')}, or Node.js 22.18 or later`,
+      'Install a later Node.js. Or, in a virtual machine, choose the processor model of the host (QEMU: -cpu host).',
     );
   if (isMusl) return needs('glibc, and this system has musl');
   if (hasGlibc === false) return needs('glibc 2.34 or later, and this system has an older one');
   if (hasGlibcxx === false)
     return needs(`the libstdc++ of GCC 12 or later (${GLIBCXX}), and this system has an older one`);
-  const [major = 0, minor = 0] = node.split('.').map(Number);
   const [leastMajor, leastMinor] = arch === 'arm64' ? [22, 18] : [20, 19];
   if (major < leastMajor || (major === leastMajor && minor < leastMinor))
     return needs(

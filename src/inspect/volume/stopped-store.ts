@@ -40,12 +40,12 @@ function nodeRuns(dir: string): boolean {
   return existsSync(file) && isAlive(Number(readFileSync(file, 'utf8')));
 }
 
-/** RocksDB replaces table files, and appends to all others. */
+/** RocksDB replaces table and blob files, and appends to all others. */
 async function linkFolder(from: string, to: string): Promise<void> {
   for (const name of await fs.readdir(from)) {
     if (name === 'LOCK') continue;
     const [source, target] = [path.join(from, name), path.join(to, name)];
-    const linked = name.endsWith('.sst') && (await tryLink(source, target));
+    const linked = /\.(sst|blob)$/.test(name) && (await tryLink(source, target));
     if (!linked) await fs.copyFile(source, target, constants.COPYFILE_FICLONE);
   }
 }

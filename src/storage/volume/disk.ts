@@ -34,7 +34,7 @@ export function isDiskFull(err: unknown): boolean {
 }
 
 /** RocksDB writes such a file once, from its beginning to its end. */
-const WRITTEN_ONCE = /\.sst$/;
+const WRITTEN_ONCE = /\.(sst|blob)$/;
 /** Such a file is complete when it has not changed for this long. */
 const SETTLED_MS = 60_000;
 

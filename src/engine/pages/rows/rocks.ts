@@ -3,48 +3,22 @@
  * all synchronous. The store is read and written on one thread, and a call costs a
  * few microseconds, less than a promise and a trip through the thread pool.
  *
- * The package has no types of its own; its underscored methods are its synchronous interface.
+ * ../rocksdb/choose.ts picks one of two bindings.
  */
 import { promises as fs } from 'node:fs';
-import { createRequire } from 'node:module';
 import path from 'node:path';
 import { DbError, errorMessage, isAbsent } from '../../errors.js';
+import {
+  AFTER_LAST_KEY,
+  FIRST_KEY,
+  UNLIMITED,
+  type NativeBatch,
+  type NativeStore,
+  type ReadMode,
+  type ReadResult,
+} from '../rocksdb/binding.js';
+import { bindingFor } from '../rocksdb/choose.js';
 import type { OnStoreFault, StoreFault } from '../types.js';
-
-interface NativeBatch {
-  _put(key: Buffer, value: Buffer): void;
-  _del(key: Buffer): void;
-  _clear(): void;
-  _writeSync(options: { sync: boolean }): void;
-  readonly length: number;
-}
-
-interface NativeQuery {
-  gte: Buffer;
-  lt: Buffer;
-  limit: number;
-  highWaterMarkBytes: number;
-  values: boolean;
-  keyEncoding: 'buffer';
-  valueEncoding: 'buffer';
-  fillCache: boolean;
-  asyncIO: boolean;
-}
-
-interface NativeDb {
-  open(options: Record<string, unknown>): Promise<void>;
-  close(): Promise<void>;
-  batch(): NativeBatch;
-  detachResource(resource: NativeBatch): void;
-  querySync(query: NativeQuery): { rows: (Buffer | undefined)[]; finished: boolean };
-  _getManySync(keys: Buffer[], options: { valueEncoding: 'buffer' }): (Buffer | undefined | null)[];
-  _clear(options: { gte: Buffer; lt: Buffer }, done: (err: Error | null) => void): void;
-  getProperty(name: string): string;
-}
-
-const { RocksLevel } = createRequire(import.meta.url)('@nxtedition/rocksdb') as {
-  RocksLevel: new (dir: string, options: Record<string, unknown>) => NativeDb;
-};
 
 /**
  * Keys and values of a range read: rows[0] key, rows[1]
@@ -69,11 +43,11 @@ export class RocksBatch {
   ) {}
 
   put(key: Buffer, value: Buffer): void {
-    this.batch._put(key, value);
+    this.batch.put(key, value);
   }
 
   delete(key: Buffer): void {
-    this.batch._del(key);
+    this.batch.delete(key);
   }
 
   get length(): number {
@@ -81,7 +55,7 @@ export class RocksBatch {
   }
 
   clear(): void {
-    if (this.native && this.opening === this.rocks.openings) this.native._clear();
+    if (this.native && this.opening === this.rocks.openings) this.native.clear();
     else this.native = null;
   }
 
@@ -93,11 +67,11 @@ export class RocksBatch {
   write(sync: boolean): void {
     const { batch } = this;
     try {
-      batch._writeSync({ sync });
+      batch.write(sync);
     } catch (err) {
       this.rocks.failed(err);
     }
-    batch._clear();
+    batch.clear();
   }
 
   /** A batch belongs to one opening of the store: its content is lost when the store is reopened. */
@@ -116,29 +90,12 @@ interface RocksSizes {
   readonly maxFiles?: number;
 }
 
-const UNLIMITED = 0x7fff_ffff;
-/** The binding takes the size modulo 2^32. */
-const CACHE_BYTES_MAX = 0xffff_ffff;
-const FIRST_KEY = Buffer.from([0]);
-const AFTER_LAST_KEY = Buffer.from([0xff]);
 const CLEAR_CHUNK = 1000;
 
 export class Rocks {
-  private readonly query: NativeQuery = {
-    gte: Buffer.alloc(0),
-    lt: Buffer.alloc(0),
-    limit: UNLIMITED,
-    highWaterMarkBytes: UNLIMITED,
-    values: true,
-    keyEncoding: 'buffer',
-    valueEncoding: 'buffer',
-    fillCache: true,
-    asyncIO: false,
-  };
-
   /** Counts openings. */
   openings = 0;
-  private native: NativeDb | null = null;
+  private native: NativeStore | null = null;
 
   private constructor(
     readonly dir: string,
@@ -148,7 +105,7 @@ export class Rocks {
 
   /**
    * Opens or creates. Throws NODE_STORE_OPEN (locked by another process, no permission), PAGE_STORE_DAMAGED,
-   * NODE_DISK_FULL. `onFault` is called for later faults, before the failing call throws.
+   * NODE_DISK_FULL, INSTALL_NATIVE. `onFault` is called for later faults, before the failing call throws.
    */
   static async open(dir: string, sizes: RocksSizes, onFault: OnStoreFault = () => undefined): Promise<Rocks> {
     const rocks = new Rocks(dir, sizes, onFault);
@@ -190,38 +147,24 @@ export class Rocks {
     }
   }
 
-  private async openNative(): Promise<NativeDb> {
+  private async openNative(): Promise<NativeStore> {
     const { sizes, dir } = this;
-    const options = {
-      createIfMissing: true,
-      // Level compaction leaves the two youngest levels uncompressed
-      // and zstd for the rest: little work on what is soon merged away.
-      compaction: 'level',
-      // False leaves zstd at those levels, but without a dictionary: training one for each file costs more than
-      // compressing it, and blocks of this size gain little by it.
-      compression: false,
-      memtableMemoryBudget: await memtableBudget(dir, sizes.memtableBytes, sizes.maxFiles ?? Infinity),
-      cacheSize: Math.min(sizes.blockCacheBytes, CACHE_BYTES_MAX),
-      // Two page images a block: smaller blocks make the
-      // index large, larger ones waste reads of single pages.
-      blockSize: 16384,
-      // RocksDB's own log is written on our thread, and read only after a crash.
-      walCompression: false,
-      parallelism: 2,
+    const binding = bindingFor(dir);
+    const memtableBytes = await memtableBudget(dir, sizes.memtableBytes, sizes.maxFiles ?? Infinity);
+    const onError = (err: unknown): void => {
+      const { fault, err: reported } = faultOf(err, dir) ?? refusal(err, dir);
+      this.onFault(fault, reported);
     };
-    const db = new RocksLevel(dir, {});
     try {
-      await db.open(options);
-    } catch (err) {
-      const cause = err instanceof Error && err.cause !== undefined ? err.cause : err;
+      return await binding.open(dir, { blockCacheBytes: sizes.blockCacheBytes, memtableBytes, onError });
+    } catch (cause) {
       const fault = faultOf(cause, dir);
       if (fault && fault.fault !== 'refused') throw fault.err;
       throw new DbError('NODE_STORE_OPEN', `cannot open the page store in ${dir}: ${errorMessage(cause)}`, {
-        cause: err,
+        cause,
         hint: 'Is another storage node running on this folder? Else check that it can be written, and the limit of open files.',
       });
     }
-    return db;
   }
 
   batch(): RocksBatch {
@@ -230,11 +173,7 @@ export class Rocks {
 
   /** For RocksBatch only. */
   nativeBatch(): NativeBatch {
-    const { db } = this;
-    const batch = db.batch();
-    // Otherwise the batch would be kept, with all the memory that it ever had, until the store is closed.
-    db.detachResource(batch);
-    return batch;
+    return this.db.batch();
   }
 
   /**
@@ -247,7 +186,7 @@ export class Rocks {
     throw found.err;
   }
 
-  private get db(): NativeDb {
+  private get db(): NativeStore {
     if (this.native) return this.native;
     throw new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} is being opened`, {
       reaction: 'retry',
@@ -258,7 +197,7 @@ export class Rocks {
   get(key: Buffer): Buffer | null {
     const { db } = this;
     try {
-      return db._getManySync([key], { valueEncoding: 'buffer' })[0] ?? null;
+      return db.get(key);
     } catch (err) {
       this.failed(err);
     }
@@ -269,17 +208,7 @@ export class Rocks {
    * no more once they hold over `bytes` bytes (but at least one).
    */
   range(gte: Buffer, lt: Buffer, limit = UNLIMITED, bytes = UNLIMITED): Rows {
-    const query = this.query;
-    query.gte = gte;
-    query.lt = lt;
-    query.limit = limit;
-    query.highWaterMarkBytes = bytes;
-    const { db } = this;
-    try {
-      return db.querySync(query).rows as Rows;
-    } catch (err) {
-      this.failed(err);
-    }
+    return this.read(gte, lt, limit, bytes, 'rows').rows;
   }
 
   /**
@@ -287,50 +216,49 @@ export class Rocks {
    * caching any. Returns the key to continue at, null at the end.
    */
   verify(gte: Buffer, lt: Buffer, bytes: number): { next: Buffer | null; bytes: number } {
-    const query = { ...this.query, gte, lt, limit: UNLIMITED, highWaterMarkBytes: bytes, fillCache: false };
-    const { db } = this;
-    try {
-      const { rows, finished } = db.querySync(query);
-      let seen = 0;
-      for (const row of rows) seen += row!.length;
-      const last = rows.at(-2);
-      return { next: finished || !last ? null : Buffer.concat([last, FIRST_KEY]), bytes: seen };
-    } catch (err) {
-      this.failed(err);
-    }
+    const { rows, finished } = this.read(gte, lt, UNLIMITED, bytes, 'check');
+    let seen = 0;
+    for (const row of rows) seen += row.length;
+    const last = rows.at(-2);
+    return { next: finished || !last ? null : Buffer.concat([last, FIRST_KEY]), bytes: seen };
   }
 
   /** Keys with gte <= key < lt in order, at most `limit`; the read does not fill the cache. */
   keys(gte: Buffer, lt: Buffer, limit: number): Buffer[] {
-    const query = {
-      ...this.query,
-      gte,
-      lt,
-      limit,
-      highWaterMarkBytes: UNLIMITED,
-      values: false,
-      fillCache: false,
-    };
+    return this.read(gte, lt, limit, UNLIMITED, 'keys').rows;
+  }
+
+  private read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult {
     const { db } = this;
     try {
-      return db.querySync(query).rows.filter((row) => row !== undefined);
+      return db.read(gte, lt, limit, bytes, mode);
     } catch (err) {
       this.failed(err);
     }
   }
 
   /**
-   * Removes all keys with gte <= key < lt by one mark, which costs nothing now and goes away with them when
-   * RocksDB merges its files. In order with batches, unsynced like them. `failed` gets any error, soon after
-   * the call.
+   * Removes all keys with gte <= key < lt, in a time that does not depend on their number; their space is freed
+   * later. In order with batches, unsynced like them. `failed` gets any error, soon after the call.
    */
   deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void {
-    this.db._clear({ gte, lt }, (err) => {
-      if (!err) return;
+    this.db.deleteRange(gte, lt, this.reporting(failed));
+  }
+
+  /**
+   * Like deleteRange() up to the last key, for a store that is about to be filled again. Only few keys may lie before
+   * `gte`, and a crash during the call may remove them too.
+   */
+  deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void {
+    this.db.deleteAllFrom(gte, this.reporting(failed));
+  }
+
+  private reporting(failed: (err: Error) => void): (err: Error) => void {
+    return (err) => {
       const found = faultOf(err, this.dir);
       if (found) this.onFault(found.fault, found.err);
       failed(err);
-    });
+    };
   }
 
   /** Removes everything. */
@@ -349,7 +277,7 @@ export class Rocks {
    * empty if unknown, or while the store is opened anew.
    */
   property(name: string): string {
-    return this.native?.getProperty(name) ?? '';
+    return this.native?.property(name) ?? '';
   }
 
   /**
@@ -363,11 +291,16 @@ export class Rocks {
   }
 }
 
+interface Fault {
+  readonly fault: StoreFault;
+  readonly err: DbError;
+}
+
 /** Classifies an error of RocksDB; null if it is not a fault of the store. */
-function faultOf(err: unknown, dir: string): { fault: StoreFault; err: DbError } | null {
+function faultOf(err: unknown, dir: string): Fault | null {
   const text = errorMessage(err);
   const code = (err as { code?: unknown } | null)?.code;
-  if (/No space left on device|Disk quota exceeded/.test(text))
+  if (/No space left on device|Disk quota exceeded/i.test(text))
     return {
       fault: 'space',
       err: new DbError('NODE_DISK_FULL', `the page store in ${dir} cannot be written: ${text}`, {
@@ -376,7 +309,10 @@ function faultOf(err: unknown, dir: string): { fault: StoreFault; err: DbError }
         hint: 'Free some disk space; the node then continues by itself.',
       }),
     };
-  if (code === 'LEVEL_CORRUPTION' || /^Corruption: |No such file or directory|Input\/output error/.test(text))
+  if (
+    code === 'LEVEL_CORRUPTION' ||
+    /\bCorruption: |No such file or directory|Input\/output error/.test(text)
+  )
     return {
       fault: 'damage',
       err: new DbError('PAGE_STORE_DAMAGED', `the page store in ${dir} is damaged: ${text}`, {
@@ -385,20 +321,26 @@ function faultOf(err: unknown, dir: string): { fault: StoreFault; err: DbError }
         hint: 'The node is rebuilt from its peers by itself; check its disk.',
       }),
     };
-  if (text.startsWith('IO error'))
-    return {
-      fault: 'refused',
-      err: new DbError('NODE_STORE_REFUSED', `the page store in ${dir} cannot use its files: ${text}`, {
+  return /\bIO error/.test(text) ? refusal(err, dir) : null;
+}
+
+function refusal(err: unknown, dir: string): Fault {
+  return {
+    fault: 'refused',
+    err: new DbError(
+      'NODE_STORE_REFUSED',
+      `the page store in ${dir} cannot use its files: ${errorMessage(err)}`,
+      {
         reaction: 'retry',
         cause: err,
         hint: 'Check that the folder can be written, and the limit of open files; the node then continues by itself.',
-      }),
-    };
-  return null;
+      },
+    ),
+  };
 }
 
 /**
- * The package makes files of 1/8 of the memtables' budget (binding.cc, InitOptions), and has no option for
+ * The binding nxtedition makes files of 1/8 of the memtables' budget (binding.cc, InitOptions), and has no option for
  * them alone.
  */
 const FILES_PER_BUDGET = 8;

@@ -1,0 +1,55 @@
+/** What the page store needs from a RocksDB binding. Its methods throw RocksDB's errors as they are. */
+
+export interface StoreOptions {
+  readonly blockCacheBytes: number;
+  /** The memory for all memtables of the store. */
+  readonly memtableBytes: number;
+  /** Gets the errors of work that continues after the call that began it. */
+  onError(err: unknown): void;
+}
+
+/** `rows` fills the block cache. `check` reads the same without doing so, and `keys` also leaves the values out. */
+export type ReadMode = 'rows' | 'check' | 'keys';
+
+export interface ReadResult {
+  /** Keys and values in turn, or keys alone. */
+  readonly rows: Buffer[];
+  /** False if a limit ended the read, so that more rows may follow. */
+  readonly finished: boolean;
+}
+
+export interface NativeBatch {
+  put(key: Buffer, value: Buffer): void;
+  delete(key: Buffer): void;
+  clear(): void;
+  /** Atomic. Leaves the batch as it is. */
+  write(sync: boolean): void;
+  readonly length: number;
+}
+
+/** An open store. The methods of `Rocks` with the same names state the contract. */
+export interface NativeStore {
+  batch(): NativeBatch;
+  get(key: Buffer): Buffer | null;
+  read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult;
+  deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void;
+  deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void;
+  property(name: string): string;
+  close(): Promise<void>;
+}
+
+/** The faster one first. */
+export const BINDING_NAMES = ['nxtedition', 'harper'] as const;
+export type BindingName = (typeof BINDING_NAMES)[number];
+
+export interface Binding {
+  readonly name: BindingName;
+  /** Opens or creates. */
+  open(dir: string, options: StoreOptions): Promise<NativeStore>;
+}
+
+/** As `limit` or `bytes` of a read. */
+export const UNLIMITED = 0x7fff_ffff;
+/** All keys lie in [FIRST_KEY, AFTER_LAST_KEY). */
+export const FIRST_KEY = Buffer.from([0]);
+export const AFTER_LAST_KEY = Buffer.from([0xff]);

@@ -1,0 +1,74 @@
+/**
+ * The add-on of `@harperfast/rocksdb-js`, which comes in one package for each platform.
+ *
+ * The JavaScript of the main package is not used: it encodes keys and values, which the page store does itself, and has
+ * dependencies with install scripts. These types describe the add-on of the exact version in package.json.
+ */
+import { createRequire } from 'node:module';
+
+/** Of a key or value with `start` and `end`, the add-on takes only that part. */
+export type Slice = Buffer & { start?: number; end?: number };
+
+/** A handle on one column family. Handles with the same path share one RocksDB. */
+export interface Database {
+  open(dir: string, options: Record<string, unknown>): void;
+  /** Flushes first. If that fails, RocksDB stays open and the path is blocked until destroy(). */
+  close(): void;
+  /** Closes, and removes whatever is at the path. */
+  destroy(): void;
+  flush(resolve: () => void, reject: (err: Error) => void): void;
+  compact(resolve: () => void, reject: (err: Error) => void, start: Buffer, end: Buffer): void;
+  syncWalSync(): void;
+  getSync(key: Buffer, flags: number): Buffer | undefined;
+  getDBProperty(name: string): string | undefined;
+  /** Iterators take their bounds from this buffer, and return keys in it. */
+  setDefaultKeyBuffer(buffer: Buffer): void;
+  setDefaultValueBuffer(buffer: Buffer): void;
+  /** Iterators return the lengths of key and value in this buffer, as two 32-bit integers. */
+  setIteratorState(buffer: Buffer): void;
+}
+
+export interface Transaction {
+  putSync(key: Slice, value: Slice): void;
+  removeSync(key: Slice): void;
+  commitSync(): void;
+  abort(): void;
+}
+
+export interface RowIterator {
+  /** A row is returned as an object only if it does not fit into the shared buffers. */
+  next(): number | { key: Buffer; value?: Buffer };
+  return(): void;
+}
+
+export interface Addon {
+  Database: new () => Database;
+  Transaction: new (db: Database, options: { disableSnapshot: boolean }) => Transaction;
+  Iterator: new (
+    db: Database,
+    flags: number,
+    lowerEnd: number,
+    upperStart: number,
+    upperEnd: number,
+    options: { fillCache: boolean; asyncIO: boolean },
+  ) => RowIterator;
+  config(settings: { blockCacheSize?: number; occValidation?: 'serial' }): void;
+  shutdownOnExit(): boolean;
+  constants: {
+    ALWAYS_CREATE_NEW_BUFFER_FLAG: number;
+    ITERATOR_INCLUDE_VALUES_FLAG: number;
+    ITERATOR_RESULT_FAST: number;
+  };
+}
+
+export const HARPER_PACKAGE = `@harperfast/rocksdb-js-${process.platform}-${process.arch}-glibc`;
+
+/** Throws if the package is not installed, or its binary cannot be loaded. */
+export function loadAddon(): Addon {
+  const addon = createRequire(import.meta.url)(HARPER_PACKAGE) as Addon;
+  // One thread writes, so the pool of locks for parallel commits would only take memory.
+  addon.config({ occValidation: 'serial' });
+  // process.exit() runs no cleanup hooks, and RocksDB's threads must end before its static objects do.
+  process.once('exit', () => addon.shutdownOnExit());
+  return addon;
+}

@@ -1,0 +1,150 @@
+/** One column family in Harper's add-on: reads, and atomic writes. */
+import type { NativeBatch, ReadMode, ReadResult } from './binding.js';
+import type { Addon, Database, Slice, Transaction } from './harper-addon.js';
+
+/** Shared by all stores, since every call is synchronous. */
+const KEY = Buffer.allocUnsafeSlow(64 * 1024);
+const VALUE = Buffer.allocUnsafeSlow(64 * 1024);
+const LENGTHS = new Uint32Array(2);
+
+const CACHED = { fillCache: true, asyncIO: false };
+const UNCACHED = { fillCache: false, asyncIO: false };
+const NO_SNAPSHOT = { disableSnapshot: true };
+
+function copyOf(shared: Buffer, length: number): Buffer {
+  const copy = Buffer.allocUnsafe(length);
+  shared.copy(copy, 0, 0, length);
+  return copy;
+}
+
+export class Family {
+  readonly db: Database;
+
+  constructor(
+    private readonly addon: Addon,
+    dir: string,
+    options: Record<string, unknown>,
+  ) {
+    this.db = new addon.Database();
+    this.db.open(dir, options);
+    this.db.setDefaultKeyBuffer(KEY);
+    this.db.setDefaultValueBuffer(VALUE);
+    this.db.setIteratorState(Buffer.from(LENGTHS.buffer));
+  }
+
+  get(key: Buffer): Buffer | null {
+    return this.db.getSync(key, this.addon.constants.ALWAYS_CREATE_NEW_BUFFER_FLAG) ?? null;
+  }
+
+  read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult {
+    const rows: Buffer[] = [];
+    if (gte.compare(lt) >= 0) return { rows, finished: true };
+    const { Iterator, constants } = this.addon;
+    const hasValues = mode !== 'keys';
+    KEY.set(gte);
+    KEY.set(lt, gte.length);
+    const iterator = new Iterator(
+      this.db,
+      hasValues ? constants.ITERATOR_INCLUDE_VALUES_FLAG : 0,
+      gte.length,
+      gte.length,
+      gte.length + lt.length,
+      mode === 'rows' ? CACHED : UNCACHED,
+    );
+    try {
+      for (let count = 0, seen = 0; count < limit && seen <= bytes; count++) {
+        const row = iterator.next();
+        if (row === constants.ITERATOR_RESULT_FAST) {
+          rows.push(copyOf(KEY, LENGTHS[0]!));
+          if (hasValues) rows.push(copyOf(VALUE, LENGTHS[1]!));
+        } else if (typeof row === 'number') return { rows, finished: true };
+        else rows.push(...(hasValues ? [row.key, row.value!] : [row.key]));
+        seen += rows.at(-1)!.length + (hasValues ? rows.at(-2)!.length : 0);
+      }
+      return { rows, finished: false };
+    } finally {
+      iterator.return();
+    }
+  }
+
+  /** Writes atomically what `fill` puts into the transaction. */
+  write(fill: (transaction: Transaction) => void): void {
+    const transaction = new this.addon.Transaction(this.db, NO_SNAPSHOT);
+    try {
+      fill(transaction);
+      transaction.commitSync();
+    } catch (err) {
+      transaction.abort();
+      throw err;
+    }
+  }
+}
+
+const FIRST_BYTES = 4096;
+/** In place of the end of a value. */
+const DELETED = -1;
+
+/**
+ * The add-on has transactions but no batches. Two open transactions with the same key would conflict, so the rows are
+ * collected here, and a transaction lasts only for the call of write().
+ */
+export class CollectedBatch implements NativeBatch {
+  private bytes: Slice = Buffer.allocUnsafeSlow(FIRST_BYTES);
+  private used = 0;
+  /** For each row, where its key ends in `bytes` and where its value does. */
+  private readonly ends: number[] = [];
+
+  constructor(private readonly commit: (batch: CollectedBatch, sync: boolean) => void) {}
+
+  put(key: Buffer, value: Buffer): void {
+    this.ends.push(this.append(key), this.append(value));
+  }
+
+  delete(key: Buffer): void {
+    this.ends.push(this.append(key), DELETED);
+  }
+
+  clear(): void {
+    this.used = 0;
+    this.ends.length = 0;
+  }
+
+  write(sync: boolean): void {
+    this.commit(this, sync);
+  }
+
+  get length(): number {
+    return this.ends.length / 2;
+  }
+
+  /** The keys that get a value. */
+  *keysPut(): Generator<Buffer> {
+    const { bytes, ends } = this;
+    for (let i = 0, at = 0; i < ends.length; at = Math.max(ends[i]!, ends[i + 1]!), i += 2)
+      if (ends[i + 1] !== DELETED) yield bytes.subarray(at, ends[i]);
+  }
+
+  addTo(transaction: Transaction): void {
+    const { ends } = this;
+    const key: Slice = this.bytes.subarray();
+    const value: Slice = this.bytes.subarray();
+    for (let i = 0, at = 0; i < ends.length; at = Math.max(ends[i]!, ends[i + 1]!), i += 2) {
+      key.start = at;
+      key.end = value.start = ends[i]!;
+      value.end = ends[i + 1]!;
+      if (value.end === DELETED) transaction.removeSync(key);
+      else transaction.putSync(key, value);
+    }
+  }
+
+  private append(part: Buffer): number {
+    const end = this.used + part.length;
+    if (end > this.bytes.length) {
+      const larger = Buffer.allocUnsafeSlow(Math.max(end, this.bytes.length * 2));
+      this.bytes.copy(larger, 0, 0, this.used);
+      this.bytes = larger;
+    }
+    this.bytes.set(part, this.used);
+    return (this.used = end);
+  }
+}

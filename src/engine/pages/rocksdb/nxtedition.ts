@@ -1,0 +1,170 @@
+/**
+ * The binding `@nxtedition/rocksdb`, with RocksDB 9. On Linux it has a binary for x64 only.
+ *
+ * The package has no types of its own; its underscored methods are its synchronous interface.
+ */
+import { createRequire } from 'node:module';
+import {
+  AFTER_LAST_KEY,
+  UNLIMITED,
+  type Binding,
+  type NativeBatch,
+  type NativeStore,
+  type ReadMode,
+  type ReadResult,
+  type StoreOptions,
+} from './binding.js';
+
+interface LevelBatch {
+  _put(key: Buffer, value: Buffer): void;
+  _del(key: Buffer): void;
+  _clear(): void;
+  _writeSync(options: { sync: boolean }): void;
+  readonly length: number;
+}
+
+interface LevelQuery {
+  gte: Buffer;
+  lt: Buffer;
+  limit: number;
+  highWaterMarkBytes: number;
+  values: boolean;
+  keyEncoding: 'buffer';
+  valueEncoding: 'buffer';
+  fillCache: boolean;
+  asyncIO: boolean;
+}
+
+interface Level {
+  open(options: Record<string, unknown>): Promise<void>;
+  close(): Promise<void>;
+  batch(): LevelBatch;
+  detachResource(resource: LevelBatch): void;
+  querySync(query: LevelQuery): { rows: (Buffer | undefined)[]; finished: boolean };
+  _getManySync(keys: Buffer[], options: { valueEncoding: 'buffer' }): (Buffer | undefined | null)[];
+  _clear(options: { gte: Buffer; lt: Buffer }, done: (err: Error | null) => void): void;
+  getProperty(name: string): string;
+}
+
+/** The binding takes the size modulo 2^32. */
+const CACHE_BYTES_MAX = 0xffff_ffff;
+
+/** Throws if the package is not installed, or its binary cannot be loaded. */
+export function loadNxtedition(): Binding {
+  const { RocksLevel } = createRequire(import.meta.url)('@nxtedition/rocksdb') as {
+    RocksLevel: new (dir: string, options: Record<string, unknown>) => Level;
+  };
+  return {
+    name: 'nxtedition',
+    async open(dir: string, options: StoreOptions): Promise<NativeStore> {
+      const db = new RocksLevel(dir, {});
+      await db.open(levelOptions(options)).catch((err: unknown) => {
+        throw err instanceof Error && err.cause !== undefined ? err.cause : err;
+      });
+      return new LevelStore(db);
+    },
+  };
+}
+
+function levelOptions({ memtableBytes, blockCacheBytes }: StoreOptions): Record<string, unknown> {
+  return {
+    createIfMissing: true,
+    // Level compaction leaves the two youngest levels uncompressed
+    // and zstd for the rest: little work on what is soon merged away.
+    compaction: 'level',
+    // False leaves zstd at those levels, but without a dictionary: training one for each file costs more than
+    // compressing it, and blocks of this size gain little by it.
+    compression: false,
+    memtableMemoryBudget: memtableBytes,
+    cacheSize: Math.min(blockCacheBytes, CACHE_BYTES_MAX),
+    // Two page images a block: smaller blocks make the
+    // index large, larger ones waste reads of single pages.
+    blockSize: 16384,
+    // RocksDB's own log is written on our thread, and read only after a crash.
+    walCompression: false,
+    parallelism: 2,
+  };
+}
+
+class Batch implements NativeBatch {
+  constructor(private readonly batch: LevelBatch) {}
+
+  put(key: Buffer, value: Buffer): void {
+    this.batch._put(key, value);
+  }
+
+  delete(key: Buffer): void {
+    this.batch._del(key);
+  }
+
+  clear(): void {
+    this.batch._clear();
+  }
+
+  write(sync: boolean): void {
+    this.batch._writeSync({ sync });
+  }
+
+  get length(): number {
+    return this.batch.length;
+  }
+}
+
+class LevelStore implements NativeStore {
+  private readonly query: LevelQuery = {
+    gte: Buffer.alloc(0),
+    lt: Buffer.alloc(0),
+    limit: UNLIMITED,
+    highWaterMarkBytes: UNLIMITED,
+    values: true,
+    keyEncoding: 'buffer',
+    valueEncoding: 'buffer',
+    fillCache: true,
+    asyncIO: false,
+  };
+
+  constructor(private readonly db: Level) {}
+
+  batch(): NativeBatch {
+    const batch = this.db.batch();
+    // Otherwise the batch would be kept, with all the memory that it ever had, until the store is closed.
+    this.db.detachResource(batch);
+    return new Batch(batch);
+  }
+
+  get(key: Buffer): Buffer | null {
+    return this.db._getManySync([key], { valueEncoding: 'buffer' })[0] ?? null;
+  }
+
+  read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult {
+    const { query } = this;
+    query.gte = gte;
+    query.lt = lt;
+    query.limit = limit;
+    query.highWaterMarkBytes = bytes;
+    query.values = mode !== 'keys';
+    query.fillCache = mode === 'rows';
+    const result = this.db.querySync(query);
+    if (query.values) return result as ReadResult;
+    return { rows: result.rows.filter((row) => row !== undefined), finished: result.finished };
+  }
+
+  /** One range tombstone, which costs nothing now and goes away with the rows when RocksDB merges its files. */
+  deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void {
+    this.db._clear({ gte, lt }, (err) => {
+      if (err) failed(err);
+    });
+  }
+
+  deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void {
+    this.deleteRange(gte, AFTER_LAST_KEY, failed);
+  }
+
+  property(name: string): string {
+    return this.db.getProperty(name);
+  }
+
+  close(): Promise<void> {
+    return this.db.close();
+  }
+}

@@ -1,0 +1,102 @@
+/** What the tests of the RocksDB bindings share. */
+import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import os from 'node:os';
+import path from 'node:path';
+import { AFTER_LAST_KEY, FIRST_KEY, type BindingName } from '../../../src/engine/pages/rocksdb/binding.js';
+import { bindingFor } from '../../../src/engine/pages/rocksdb/choose.js';
+import { HARPER_PACKAGE } from '../../../src/engine/pages/rocksdb/harper-addon.js';
+import { Rocks } from '../../../src/engine/pages/rows/rocks.js';
+import { LOADER } from '../../helpers/loader.js';
+
+export const SIZES = { blockCacheBytes: 1 << 20, memtableBytes: 1 << 20 };
+
+/**
+ * Skips the suite unless this process uses nxtedition, and harper is installed too. npm leaves harper out for
+ * Node.js 20; test/arm64/add-packages.js adds it.
+ */
+export function needBothBindings(): void {
+  before(function () {
+    if (bindingFor(import.meta.dirname).name !== 'nxtedition') this.skip();
+    try {
+      createRequire(import.meta.url).resolve(HARPER_PACKAGE);
+    } catch {
+      this.skip();
+    }
+  });
+}
+
+export const key = (n: number): Buffer => Buffer.from(`k${String(n).padStart(7, '0')}`);
+/** Every fifth is as large as a page image, which one binding keeps in blob files. */
+export const value = (n: number): Buffer => Buffer.alloc(n % 5 === 0 ? 8192 : 40, `${n} `);
+export const numbers = (from: number, to: number): number[] =>
+  Array.from({ length: to - from }, (_, i) => from + i);
+
+export function fill(db: Rocks, from: number, to: number): void {
+  const batch = db.batch();
+  for (const n of numbers(from, to)) {
+    batch.put(key(n), value(n));
+    if (batch.length === 200) batch.write(false);
+  }
+  batch.write(false);
+}
+
+/** The numbers of all rows. Throws if one has another value than fill() gave it. */
+export function content(db: Rocks): number[] {
+  const rows = db.range(FIRST_KEY, AFTER_LAST_KEY);
+  return numbers(0, rows.length / 2).map((i) => {
+    const n = Number(rows[2 * i]!.toString().slice(1));
+    if (!rows[2 * i + 1]!.equals(value(n))) throw new Error(`row ${n} has a wrong value`);
+    return n;
+  });
+}
+
+export function rethrow(err: Error): never {
+  throw err;
+}
+
+export interface Scratch {
+  /** A store's directory, which does not exist at the start of a test. */
+  readonly dir: string;
+  /** The store is closed after the test. */
+  open(dir?: string): Promise<Rocks>;
+  /** What the stores have reported. */
+  readonly faults: string[];
+}
+
+export function scratchForEach(): Scratch {
+  const opened: Rocks[] = [];
+  const scratch = {
+    dir: '',
+    faults: [] as string[],
+    async open(dir?: string): Promise<Rocks> {
+      const db = await Rocks.open(dir ?? scratch.dir, SIZES, (fault) => scratch.faults.push(fault));
+      opened.push(db);
+      return db;
+    },
+  };
+  beforeEach(() => {
+    scratch.dir = path.join(mkdtempSync(path.join(os.tmpdir(), 'oa-rocks-')), 'pages');
+    scratch.faults.length = 0;
+  });
+  afterEach(async () => {
+    for (const db of opened.splice(0)) await db.close();
+    rmSync(path.dirname(scratch.dir), { recursive: true, force: true, maxRetries: 3 });
+  });
+  return scratch;
+}
+
+/** Runs store-child.ts. A process can have one binding only. */
+export function inChild(action: string, dir: string, binding?: BindingName): SpawnSyncReturns<string> {
+  const program = path.join(import.meta.dirname, 'store-child.ts');
+  const env = { ...process.env, ...(binding && { AURORA_ROCKSDB: binding }) };
+  return spawnSync(process.execPath, [...LOADER, program, action, dir], { env, encoding: 'utf8' });
+}
+
+/** Returns the rows that the killed writer leaves. */
+export function writeAndBeKilled(dir: string, binding?: BindingName): number[] {
+  const { signal, stderr } = inChild('write', dir, binding);
+  if (signal !== 'SIGKILL') throw new Error(`the writer ended by itself: ${stderr}`);
+  return [...numbers(0, 100), ...numbers(2900, 3100)];
+}

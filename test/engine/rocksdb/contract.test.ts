@@ -1,0 +1,183 @@
+/** The contract of `Rocks`, with the binding of this process. both-bindings.test.ts runs it with the other. */
+import assert from 'node:assert/strict';
+import { closeSync, existsSync, openSync, readdirSync, rmSync, statSync, writeSync } from 'node:fs';
+import path from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import fc from 'fast-check';
+import { isDbError } from '../../../src/engine/errors.js';
+import { AFTER_LAST_KEY, FIRST_KEY } from '../../../src/engine/pages/rocksdb/binding.js';
+import type { Rocks } from '../../../src/engine/pages/rows/rocks.js';
+import { THOROUGH } from '../../helpers/thorough.js';
+import { content, fill, key, numbers, rethrow, scratchForEach, value, writeAndBeKilled } from './bindings.js';
+
+const isDamage = (err: unknown): boolean => isDbError(err, 'PAGE_STORE_DAMAGED');
+
+/** The files with rows, the largest first. */
+const dataFiles = (dir: string): string[] =>
+  readdirSync(dir)
+    .filter((name) => /\.(sst|blob)$/.test(name))
+    .map((name) => path.join(dir, name))
+    .sort((a, b) => statSync(b).size - statSync(a).size);
+
+function overwriteMiddle(file: string): void {
+  const fd = openSync(file, 'r+');
+  writeSync(fd, Buffer.alloc(200, 0xa5), 0, 200, statSync(file).size >> 2);
+  closeSync(fd);
+}
+
+describe('RocksDB', () => {
+  const scratch = scratchForEach();
+  const open = (): Promise<Rocks> => scratch.open();
+
+  it('reads ranges within their bounds and limits', async () => {
+    const db = await open();
+    fill(db, 0, 20);
+    const pairs = (...all: number[]): Buffer[] => all.flatMap((n) => [key(n), value(n)]);
+    assert.deepEqual(db.range(key(4), key(7)), pairs(4, 5, 6));
+    assert.deepEqual(db.range(key(4), key(7), 2), pairs(4, 5));
+    assert.deepEqual(db.range(key(1), key(20), 10, 0), pairs(1));
+    assert.deepEqual(db.range(key(1), key(20), 10, 96), pairs(1, 2, 3));
+    assert.deepEqual(db.range(key(7), key(7)), []);
+    assert.deepEqual(db.keys(key(18), AFTER_LAST_KEY, 5), [key(18), key(19)]);
+    assert.deepEqual([db.get(key(5)), db.get(key(20))], [value(5), null]);
+    let bytes = 0;
+    for (let next: Buffer | null = FIRST_KEY; next;) {
+      const step = db.verify(next, AFTER_LAST_KEY, 100);
+      bytes += step.bytes;
+      next = step.next;
+    }
+    assert.equal(bytes, Buffer.concat(pairs(...numbers(0, 20))).length);
+  });
+
+  it('copies what it is given and what it returns, from empty values to large ones', async () => {
+    const db = await open();
+    const batch = db.batch();
+    const reused = Buffer.alloc(300_000);
+    const lengths = [0, 1, 2047, 2048, 65_536, 65_537, 300_000];
+    for (const [n, length] of lengths.entries()) batch.put(key(n), reused.fill(n).subarray(0, length));
+    batch.write(false);
+    const expected = lengths.flatMap((length, n) => [key(n), Buffer.alloc(length, n)]);
+    const before = db.range(FIRST_KEY, AFTER_LAST_KEY);
+    await db.openAnew(null);
+    assert.deepEqual([before, db.range(FIRST_KEY, AFTER_LAST_KEY)], [expected, expected]);
+    assert.deepEqual(db.get(key(0)), Buffer.alloc(0));
+  });
+
+  it('applies batches in the order of their writes, also with the same keys', async () => {
+    const db = await open();
+    const [first, second] = [db.batch(), db.batch()];
+    second.put(key(1), value(1));
+    second.put(key(2), value(2));
+    second.delete(key(2));
+    first.put(key(1), value(9));
+    first.put(key(2), value(9));
+    assert.deepEqual([second.length, content(db)], [3, []]);
+    first.write(false);
+    second.write(true);
+    first.put(key(3), value(3));
+    first.clear();
+    first.write(true);
+    assert.deepEqual([second.length, content(db)], [0, [1]]);
+  });
+
+  it('agrees with a model under writes, range deletions and reopening', async () => {
+    const db = await open();
+    const step = fc.record({
+      does: fc.constantFrom('fill', 'fill', 'put', 'delete', 'delete', 'delete', 'wait', 'reopen'),
+      from: fc.nat(1500),
+      length: fc.oneof(fc.nat(10), fc.nat(1000)),
+    });
+    const model = new Set<number>();
+    for (const { does, from, length } of fc.sample(step, { seed: 1, numRuns: THOROUGH ? 3000 : 100 })) {
+      const to = from + (does === 'put' ? 1 : length);
+      if (does === 'reopen') await db.openAnew(null);
+      else if (does === 'wait') for (let turn = 0; turn < 3; turn++) await nextTurn();
+      else if (does === 'delete') {
+        db.deleteRange(key(from), key(to), rethrow);
+        for (const n of numbers(from, to)) model.delete(n);
+      } else {
+        fill(db, from, to);
+        for (const n of numbers(from, to)) model.add(n);
+      }
+      const expected = [...model].sort((a, b) => a - b);
+      assert.deepEqual(content(db), expected, `${does} ${from} ${to}`);
+      assert.deepEqual(db.get(key(from)), model.has(from) ? value(from) : null);
+      const start = Math.max(0, from - 3);
+      const some = expected.filter((n) => n >= start).slice(0, 7);
+      assert.deepEqual(db.keys(key(start), AFTER_LAST_KEY, 7), some.map(key));
+      assert.deepEqual(db.range(key(start), AFTER_LAST_KEY, 7).length, 2 * some.length);
+    }
+    assert.deepEqual(scratch.faults, []);
+  });
+
+  it('is emptied but for its first keys, and filled again', async () => {
+    const db = await open();
+    fill(db, 0, 2000);
+    const batch = db.batch();
+    batch.put(key(7), value(7));
+    db.deleteAllFrom(key(2), rethrow);
+    batch.write(false);
+    fill(db, 500, 600);
+    const expected = [0, 1, 7, ...numbers(500, 600)];
+    assert.deepEqual(content(db), expected);
+    await db.openAnew(null);
+    assert.deepEqual(content(db), expected);
+    assert.deepEqual(readdirSync(path.dirname(scratch.dir)), ['pages']);
+  });
+
+  it('keeps its writes and range deletions when its process is killed', async () => {
+    const expected = writeAndBeKilled(scratch.dir);
+    assert.deepEqual(content(await open()), expected);
+  });
+
+  it('cannot be opened twice', async () => {
+    const db = await open();
+    await assert.rejects(open(), (err) => isDbError(err, 'NODE_STORE_OPEN'));
+    fill(db, 0, 3);
+    assert.deepEqual(content(db), [0, 1, 2]);
+  });
+
+  it('reports damage in any file with rows, and never takes it for the end of a range', async () => {
+    for (let place = 0; place === 0 || place < dataFiles(scratch.dir).length; place++) {
+      rmSync(scratch.dir, { recursive: true, force: true });
+      const db = await open();
+      fill(db, 0, 100);
+      await db.openAnew(null);
+      await db.close();
+      overwriteMiddle(dataFiles(scratch.dir)[place]!);
+      const damaged = await open();
+      scratch.faults.length = 0;
+      assert.throws(() => content(damaged), isDamage);
+      assert.throws(() => damaged.verify(FIRST_KEY, AFTER_LAST_KEY, 1 << 30), isDamage);
+      assert.deepEqual(scratch.faults, ['damage', 'damage']);
+      await damaged.close();
+    }
+  });
+
+  it('reports a lost file', async () => {
+    const db = await open();
+    fill(db, 0, 100);
+    await db.openAnew(null);
+    await db.close();
+    rmSync(dataFiles(scratch.dir)[0]!);
+    await assert.rejects(async () => content(await open()), isDamage);
+  });
+
+  it('is set aside with its files after a compaction has met damage, and starts empty', async () => {
+    const db = await open();
+    fill(db, 0, 100);
+    await db.openAnew(null);
+    const table = dataFiles(scratch.dir).find((file) => file.endsWith('.sst'))!;
+    overwriteMiddle(table);
+    await db.openAnew(null);
+    // Writes stall until the compaction that they cause has run.
+    assert.throws(() => {
+      for (let round = 0; round < 5000; round++) fill(db, 0, 100);
+    }, isDamage);
+    const aside = `${scratch.dir}-aside`;
+    await db.openAnew(aside);
+    assert.ok(existsSync(path.join(aside, path.basename(table))));
+    fill(db, 5, 7);
+    assert.deepEqual(content(db), [5, 6]);
+  });
+});
