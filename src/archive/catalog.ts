@@ -1,4 +1,5 @@
 /** The catalog of a place for backups: opens a volume's backups, and chooses the base for a restore. */
+import { requireOurMajor } from '../engine/control/major-version.js';
 import { DbError } from '../engine/errors.js';
 import { formatLsn, type Lsn } from '../engine/lsn.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
@@ -22,7 +23,7 @@ const VOLUME_ID = /^(.*)\/([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\/?$/;
 
 /**
  * Opens a volume's backups. `url`: the place, or one volume's folder in it. Throws USAGE_BACKUP_URL, BACKUP_NONE,
- * BACKUP_SEVERAL, BACKUP_KEY, and as ObjectStore.
+ * BACKUP_SEVERAL, BACKUP_KEY, VOLUME_OTHER_POSTGRES, and as ObjectStore.
  */
 export async function openCatalog(
   url: string,
@@ -44,6 +45,7 @@ export async function openCatalog(
       reaction: 'usage',
       hint: 'Use the URL that was given to "aurora backup configure --to".',
     });
+  requireOurMajor(volume, `the backup in ${url}`);
   const key = await volumeKey(volume, passphrase);
   return { volume, store: new VolumeStore(store, volume.volumeId, key) };
 }

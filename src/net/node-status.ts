@@ -18,6 +18,8 @@ export interface NodeStatus {
    * have none.
    */
   features?: readonly string[];
+  /** The volume's major version of PostgreSQL. Absent from older releases: 18. */
+  postgresMajor?: number;
   pid: number;
   /** Counts the starts of this node's process. */
   generation: number;

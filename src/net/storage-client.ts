@@ -1,4 +1,5 @@
 /** The client of a storage node, with a method for each request of the protocol. */
+import { requireOurMajor } from '../engine/control/major-version.js';
 import { DbError } from '../engine/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { formatMicros, type Moment } from '../engine/moment.js';
@@ -190,8 +191,11 @@ export class StorageClient extends RequestClient {
    * The running checkpoint at `lsn`, which must be a record end
    * of the node's log; works beyond applied, up to the log's end.
    */
+  /** Throws VOLUME_OTHER_POSTGRES: no data directory or copy is made without this state. */
   async controlState(request: { lsn: Lsn }, timeoutMs?: number): Promise<ControlState> {
-    return (await this.request(m.GetControlState, request, m.ControlStateAt, timeoutMs)).state;
+    const { state } = await this.request(m.GetControlState, request, m.ControlStateAt, timeoutMs);
+    requireOurMajor(state, `the volume on storage node ${this.nodeId}`);
+    return state;
   }
 
   /** All that a data directory at `lsn` consists of; waits until the node has applied that far. */

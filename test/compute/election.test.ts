@@ -47,6 +47,16 @@ describe('elect', () => {
     assert.deepEqual(state, { of: '1', at: BASE + 100 });
   });
 
+  it('refuses a volume of another major version, and does not fence its primary', async () => {
+    for (const node of nodes) node.postgresMajor = 19;
+    up(1, 2, 3);
+    await assert.rejects(run(), {
+      code: 'VOLUME_OTHER_POSTGRES',
+      message: 'the volume belongs to PostgreSQL 19, but this release of OpenAurora runs PostgreSQL 18',
+    });
+    assert.ok(nodes.every((node) => node.promised === 0));
+  });
+
   it('goes above every epoch that a node has promised', async () => {
     nodes[1]!.promised = 41;
     up(1, 2, 3);

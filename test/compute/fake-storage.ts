@@ -26,6 +26,8 @@ export const silent = pino({ level: 'silent' });
 export class FakeNode {
   promised = 0;
   promisedWriter = '';
+  /** Undefined: an earlier release. */
+  postgresMajor: number | undefined;
   history: EpochHistory;
   learner: LearnerReason | null = null;
   /** Answers appends by itself, as after a sync. */
@@ -111,8 +113,8 @@ export class FakeClient extends EventEmitter {
     return this.node.id;
   }
 
-  async status(): Promise<{ promisedEpoch: number }> {
-    return { promisedEpoch: this.node.promised };
+  async status(): Promise<{ promisedEpoch: number; postgresMajor: number | undefined }> {
+    return { promisedEpoch: this.node.promised, postgresMajor: this.node.postgresMajor };
   }
 
   async promise(request: PromiseRequest): Promise<PromiseAnswer> {

@@ -187,6 +187,7 @@ describe('import of a data directory', function () {
       const control = parseControlFile(await fs.readFile(path.join(server.dataDir, 'global', 'pg_control')));
       const { state } = pages.controlSnapshot(result.lsn)!;
       assert.deepEqual(state, result.control);
+      assert.equal(state.postgresMajor, 18);
       assert.deepEqual(state.checkpoint, control.checkpoint);
       assert.deepEqual([control.dataChecksumVersion, control.checkpoint.thisTimeLineId], [1, 2]);
       const built = buildControlFile(state, { checkpointLsn: control.checkpointLsn, timeSeconds: 1 });

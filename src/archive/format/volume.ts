@@ -2,7 +2,9 @@
 import { hkdfSync, randomBytes, scrypt, timingSafeEqual, webcrypto } from 'node:crypto';
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
+import type { OfMajorVersion } from '../../engine/control/major-version.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { PG_MAJOR } from '../../engine/page/constants.js';
 import { below, noObject, sha256, type ObjectStore, type StoredObject } from '../stores/object-store.js';
 import { VOLUME_OBJECT, type SegmentForm } from './names.js';
 
@@ -15,7 +17,7 @@ const LEVEL = 1;
 const UNPACKED_BYTES_MAX = 1024 * 1024 * 1024;
 
 /** The content of volume.json. */
-export interface VolumeFacts extends SegmentForm {
+export interface VolumeFacts extends SegmentForm, OfMajorVersion {
   readonly format: number;
   readonly volumeId: string;
   readonly systemIdentifier: string;
@@ -200,7 +202,7 @@ export async function writeVolumeFacts(store: ObjectStore, facts: VolumeFacts): 
  */
 export async function prepareVolume(
   store: ObjectStore,
-  volume: Omit<VolumeFacts, 'format' | 'encryption'>,
+  volume: Omit<VolumeFacts, 'format' | 'postgresMajor' | 'encryption'>,
   { encrypt, passphrase }: { encrypt: boolean; passphrase: string | null },
 ): Promise<{ facts: VolumeFacts; key: Buffer | null }> {
   const there = await readVolumeFacts(store, volume.volumeId);
@@ -215,7 +217,10 @@ export async function prepareVolume(
     });
   const key = encrypt ? await derive(passphrase!, salt) : null;
   const encryption = key && { salt: salt.toString('hex'), check: checkOf(key) };
-  return { facts: await writeVolumeFacts(store, { format: FORMAT, ...volume, encryption }), key };
+  return {
+    facts: await writeVolumeFacts(store, { format: FORMAT, postgresMajor: PG_MAJOR, ...volume, encryption }),
+    key,
+  };
 }
 
 /** Null for a volume that is not encrypted. Throws BACKUP_KEY. */

@@ -5,6 +5,7 @@ import { DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { QuorumConfig } from '../../engine/quorum/config.js';
 import type { ControlState } from '../../engine/control/index.js';
+import { requireOurMajor } from '../../engine/control/major-version.js';
 import { quorumOf } from '../../engine/quorum/membership.js';
 import { WriterCore } from '../../engine/quorum/writer.js';
 import { writerIdOf } from '../../engine/computes/types.js';
@@ -32,7 +33,8 @@ const GRACE_MS = 200;
 /**
  * Claims a new epoch and finds where it starts. After it, no older writer can commit anything. `initial` is the
  * configuration that the compute knows; a newer one that a node reports is followed. Throws QUORUM_LOST when
- * not enough nodes answer in time, EPOCH_CONTENDED when other writers keep taking newer epochs.
+ * not enough nodes answer in time, EPOCH_CONTENDED when other writers keep taking newer epochs,
+ * VOLUME_OTHER_POSTGRES.
  */
 export async function elect(
   links: StorageLinks,
@@ -53,9 +55,13 @@ export async function elect(
       continue;
     }
     const seen = links.connected().map(async (client) => {
-      highestEpoch = Math.max(highestEpoch, (await client.status(ATTEMPT_MS)).promisedEpoch);
+      const status = await client.status(ATTEMPT_MS);
+      highestEpoch = Math.max(highestEpoch, status.promisedEpoch);
+      return status;
     });
-    await enoughAnswers(seen, config.electQuorum, GRACE_MS);
+    // Before any promise, which would fence the volume's own primary.
+    for (const status of await enoughAnswers(seen, config.electQuorum, GRACE_MS))
+      requireOurMajor(status, 'the volume');
     const core = new WriterCore({ config, writerId, epoch: highestEpoch + 1 });
     await gatherPromises(core, links, log);
     const election = await leadFromDonor(core, links, log, deadline, timeoutMs);

@@ -8,6 +8,7 @@ import { lsn, readLsn, writeLsn, type Lsn } from '../lsn.js';
 import {
   BLCKSZ,
   CATALOG_VERSION_NO,
+  PG_MAJOR,
   PG_CONTROL_VERSION,
   RELSEG_SIZE,
   XLOG_BLCKSZ,
@@ -182,6 +183,7 @@ export function initialControlState(
   lastInitializedOffsetsPage = -1,
 ): ControlState {
   return {
+    postgresMajor: PG_MAJOR,
     systemIdentifier: cf.systemIdentifier,
     segmentSize: cf.segmentSize,
     checkpoint: { ...cf.checkpoint },

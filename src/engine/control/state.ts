@@ -3,6 +3,7 @@
  * say (CheckPoint of PostgreSQL), the parameters last logged, and the identity of the cluster.
  * It is a fold over the log (advance.ts), versioned by LSN like pages, and plain JSON.
  */
+import type { OfMajorVersion } from './major-version.js';
 import type { Lsn } from '../lsn.js';
 
 /** PostgreSQL's CheckPoint (88 bytes in WAL and in pg_control; codec in checkpoint.ts). */
@@ -43,7 +44,7 @@ export interface ControlParameters {
   trackCommitTimestamp: boolean;
 }
 
-export interface ControlState {
+export interface ControlState extends OfMajorVersion {
   /** Decimal u64. */
   systemIdentifier: string;
   /** WAL segment size in bytes. */

@@ -21,7 +21,7 @@ import {
 } from './format-history.js';
 import { StoreFolder } from './recorded-log.js';
 import { difference, stateOf, type Questions } from './volume-state.js';
-import { importNothing, rel, WrittenLog } from './written-log.js';
+import { controlAt, importNothing, rel, START, WrittenLog } from './written-log.js';
 
 const QUESTIONS: Questions = {
   forks: [rel, { ...rel, relNumber: rel.relNumber + 1 }].flatMap((r) => [
@@ -130,6 +130,21 @@ describe('the page store, with other formats,', () => {
     retain(old, 'a branch of the branch');
     assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 3');
     for (const store of [old, oldParent, now.store, whole.store]) await folder.close(store);
+  });
+
+  it('refuses a volume of another major version of PostgreSQL, and its branch', async () => {
+    const store = await folder.store('major-19');
+    const control = { ...controlAt(START), postgresMajor: 19 };
+    store.beginImport(START).finish(control, control.lastRecordLsn);
+    const log = new WrittenLog(new Ingester(store, { secret: null }));
+    writeParentHistory(log);
+    const branch = await branchOf({ store, log }, folder, 'major-19-branch', {});
+    for (const each of [branch.store, store]) await folder.close(each);
+    for (const name of ['major-19', 'major-19-branch'])
+      await assert.rejects(folder.store(name), {
+        code: 'VOLUME_OTHER_POSTGRES',
+        message: new RegExp(`${name} belongs to PostgreSQL 19, but .* runs PostgreSQL 18$`),
+      });
   });
 
   it('refuses a later format, with its name and a hint', async () => {

@@ -2,8 +2,11 @@
  * The rows that describe a store as a whole: its format (of keys.ts and values.ts), its horizon and its
  * marker.
  */
+import { requireOurMajor, type OfMajorVersion } from '../../control/major-version.js';
 import { DbError } from '../../errors.js';
 import { formatLsn, INVALID_LSN, readLsn, writeLsn, type Lsn } from '../../lsn.js';
+import { ChangeList } from './changes.js';
+import { EMPTY_ID, FactClass, Facts } from './facts.js';
 import { spaceKey, FORMAT_KEY, KeySpace, markerKey } from './keys.js';
 import type { Rocks, RocksBatch } from './rocks.js';
 
@@ -22,10 +25,10 @@ const FORMAT_SHARED = Buffer.from('aurora pages 3');
 const FORMAT_LENT_FORKS = Buffer.from('aurora pages 4');
 const READ = [FORMAT, FORMAT_SHARED, FORMAT_LENT_FORKS];
 
-/** Marks the store as one of this format, if it is older or empty. Throws PAGE_FORMAT. */
+/** Marks the store as one of this format, if it is older or empty. Throws PAGE_FORMAT, VOLUME_OTHER_POSTGRES. */
 export function checkFormat(db: Rocks): void {
   const found = db.get(FORMAT_KEY);
-  if (found && READ.some((format) => format.equals(found))) return;
+  if (found && READ.some((format) => format.equals(found))) return checkMajorVersion(db);
   if (found && !found.equals(FORMAT_WITHOUT_RUNS))
     throw new DbError('PAGE_FORMAT', `the page store in ${db.dir} has format "${found.toString()}"`, {
       hint: `This release reads up to "${FORMAT_LENT_FORKS.toString()}".`,
@@ -34,6 +37,17 @@ export function checkFormat(db: Rocks): void {
   const batch = db.batch();
   batch.put(FORMAT_KEY, FORMAT);
   batch.write(true);
+}
+
+/** Another major version has other WAL records and page layouts. */
+function checkMajorVersion(db: Rocks): void {
+  const control = new Facts(db, new ChangeList()).get(
+    FactClass.control,
+    EMPTY_ID,
+    Number.MAX_SAFE_INTEGER as Lsn,
+  );
+  if (control)
+    requireOurMajor(JSON.parse(control.data.toString()) as OfMajorVersion, `the page store in ${db.dir}`);
 }
 
 /** Marks the format, in the first batch in which the store shares pages with another one. */

@@ -2,6 +2,7 @@
  * The status that a storage node reports for one of its volumes. A new field is declared in net/node-status.ts and
  * filled in here. If peers are to act on it, volume/members/peer-status.ts must list it too.
  */
+import { PG_MAJOR } from '../../../engine/page/constants.js';
 import { FEATURES } from '../../../net/features.js';
 import type { MainBranchStatus, NodeStatus } from '../../../net/node-status.js';
 import { daysUntil } from '../../../net/tls.js';
@@ -25,6 +26,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     // The node
     id: volume.config.nodeId,
     features: FEATURES,
+    postgresMajor: PG_MAJOR, // no other volume's page store opens
     release: RELEASE,
     clockMs: Date.now(),
     pid: process.pid,

@@ -1,0 +1,41 @@
+/** A backup records its major version of PostgreSQL, and only that one restores it. */
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { openCatalog } from '../../src/archive/catalog.js';
+import { prepareVolume, writeVolumeFacts } from '../../src/archive/format/volume.js';
+import { openStore, storePlace } from '../../src/archive/stores/open.js';
+
+describe("a backup's major version", () => {
+  let dir: string;
+  before(() => (dir = mkdtempSync(path.join(os.tmpdir(), 'oa-major-'))));
+  after(() => rmSync(dir, { recursive: true, force: true }));
+
+  it('is recorded, is 18 if absent, and is refused if it is another', async () => {
+    const url = pathToFileURL(dir).href;
+    const store = openStore(storePlace(url));
+    const volume = {
+      volumeId: randomUUID(),
+      systemIdentifier: '1',
+      superuser: 'postgres',
+      timeline: 1,
+      segmentSize: 2 ** 24,
+    };
+    await prepareVolume(store, volume, { encrypt: false, passphrase: null });
+    const { postgresMajor, ...earlier } = (await openCatalog(url, null)).volume;
+    assert.equal(postgresMajor, 18);
+
+    await writeVolumeFacts(store, earlier);
+    assert.deepEqual((await openCatalog(url, null)).volume, earlier);
+
+    await writeVolumeFacts(store, { ...earlier, postgresMajor: 19 });
+    await assert.rejects(openCatalog(url, null), {
+      code: 'VOLUME_OTHER_POSTGRES',
+      message:
+        /^the backup in .* belongs to PostgreSQL 19, but this release of OpenAurora runs PostgreSQL 18$/,
+    });
+  });
+});
