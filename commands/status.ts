@@ -106,7 +106,9 @@ export default class Status extends AuroraCommand {
     const zones = report.storage.some((node) => node.zone !== '');
     const columns = zones ? [STORAGE_COLUMNS[0]!, ZONE_COLUMN, ...STORAGE_COLUMNS.slice(1)] : STORAGE_COLUMNS;
     this.log(`\n${tableText(columns, report.storage)}\n\n${computeTable(report.computes)}`);
-    const slots = report.computes.flatMap((compute) => compute.slots);
+    const slots = report.computes.flatMap(({ name, role, slots: own }) =>
+      own.map((slot) => (role === 'replica' ? { ...slot, name: `${slot.name} on ${name}` } : slot)),
+    );
     if (slots.length > 0) this.log(`\n${slotTable(slots)}`);
     if (report.past.length > 0) this.log(`\n${pastTable(report.past)}`);
     for (const { id, redoVerify } of report.storage)

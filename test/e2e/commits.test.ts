@@ -348,7 +348,7 @@ describe('e2e: commits', function () {
     // A session that does not wait for anything outlives its postmaster.
     const reads = `do $$ begin
       raise notice 'reading';
-      while pg_stat_file('/proc/${sessions[0]!.pid}/fd/0', true) is not null loop end loop;
+      while (pg_stat_file('/proc/${sessions[0]!.pid}/fd/0', true)).size is not null loop end loop;
       raise notice '% rows', (select count(*) from t where id = 900);
     end $$`;
     await frozen(async () => {

@@ -330,11 +330,46 @@ describe('publishing', function () {
     await drop('starved');
   });
 
+  it('keeps wal_keep_size of WAL for followers without a slot, also over a crash', async () => {
+    const keep = async (size: string): Promise<void> => {
+      await cluster.sql(`alter system set wal_keep_size = '${size}'`);
+      await cluster.sql('select pg_reload_conf()');
+      await eventually('the setting holds', async () => (await one('show wal_keep_size')) === size);
+    };
+    await cluster.sql('select pg_drop_replication_slot(slot_name) from pg_replication_slots');
+    await cluster.sql('create extension pg_walinspect');
+    await keep('6MB');
+    await writeLog(1);
+    const early = parseLsn(await one('select pg_switch_wal()'));
+    await writeLog(2);
+    const kept = await one('select pg_current_wal_flush_lsn()');
+    await writeLog(4);
+    await crash();
+    await eventually('WAL beyond the size is removed', async () => (await logStart('1')) >= early - MIB);
+    assert.ok((await logStart('1')) <= parseLsn(kept));
+    assert.equal(await one(`select count(*) from pg_get_wal_record_info('${kept}')`), '1');
+    await keep('0');
+    await eventually('nothing is kept without the setting', async () => {
+      await writeLog(1);
+      return (await logStart('1')) > parseLsn(kept) + 4 * MIB;
+    });
+  });
+
   it('keeps a subscriber equal over a switchover and a failover', async () => {
     const computes = new Computes(cluster);
     const subscriber = await startPlainPostgres({ settings: { wal_retrieve_retry_interval: '100ms' } });
     try {
       await computes.add('r1', { failover: true });
+      const onReplica = async (): Promise<string> =>
+        (await cluster.status()).computes
+          .find(({ name }) => name === 'r1')!
+          .slots.map(({ name }) => name)
+          .join();
+      const replica = await computes.client('r1');
+      await replica.query(`select pg_create_physical_replication_slot('local', true)`);
+      await eventually("status shows a replica's slot", async () => (await onReplica()) === 'local');
+      await replica.query(`select pg_drop_replication_slot('local')`);
+      await eventually('and that it is gone', async () => (await onReplica()) === '');
       await cluster.sql('create publication p for table t');
       await subscriber.sql('create table t (v text)');
       const ports = ['primary', 'r1'].map((name) => computes.port(name)).join();

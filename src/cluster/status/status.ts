@@ -135,7 +135,7 @@ export interface ComputeReport {
   pages: ComputeStatus['pages'] | null;
   /** A running replica's replay position and lag. */
   replica: ComputeStatus['replica'];
-  /** The replication slots of a running primary. */
+  /** The replication slots of a running primary or replica. */
   slots: readonly SlotStatus[];
   /** History from here on is kept for this compute; null when it holds no lease. */
   leaseLsn: string | null;

@@ -172,7 +172,8 @@ export function computeMetrics(
       registers,
       collect() {
         this.reset();
-        for (const slot of current().term?.parts.slotWatch.slots ?? [])
+        const { term, replica } = current();
+        for (const slot of (term?.parts ?? replica)?.slotWatch.slots ?? [])
           this.set({ slot: slot.name }, value(slot));
       },
     });

@@ -85,7 +85,7 @@ export function statusReport(context: TermContext, present: Present | PresentPas
     },
     replica: replica ? replicaStatus(context, replica) : null,
     past: pastStatus(context, past),
-    slots: parts?.slotWatch.slots ?? [],
+    slots: (parts ?? replica)?.slotWatch.slots ?? [],
     unreadable: agent?.unreadable ?? null,
     problem: stalled
       ? `${up} of ${voters.length} storage nodes are connected, ${writeQuorum} ${tooFew ? 'are needed' : 'must hold the log, and fewer do'}: commits wait`

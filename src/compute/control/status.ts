@@ -55,7 +55,7 @@ export interface ComputeStatus {
   replica: ReplicaStatus | null;
   /** Null unless it is as of a moment; LSN and prepared transactions are known once it runs. */
   past?: PastStatus | null;
-  /** A primary's replication slots, as of a few seconds ago. */
+  /** The replication slots of a primary or replica, as of a few seconds ago. */
   slots?: readonly SlotStatus[];
   /** ISO 8601; null unless it is asleep. Absent from older releases. */
   asleepSince?: string | null;

@@ -1,6 +1,6 @@
 /** The start of a writer's term, from the election to a PostgreSQL that takes queries. */
 import path from 'node:path';
-import { encodeSlots, SLOTS_FILE, type StoredSlot } from '../../engine/control/slots.js';
+import { encodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
 import type { ControlParameters } from '../../engine/control/index.js';
 import { type DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -52,7 +52,7 @@ import type { VolumeWriter } from '../shipping/volume-writer.js';
 import { OldLog } from '../slots/old-log.js';
 import { fileRecord, SlotKeeper } from '../slots/slot-keeper.js';
 import { SlotWatch } from '../slots/slot-watch.js';
-import { settingsForSlots, slotsAtStart } from '../slots/slots-at-start.js';
+import { settingsForSlots, slotsAtStart, type SlotsAtStart } from '../slots/slots-at-start.js';
 import { knownQuorum, type TermContext } from '../term/context.js';
 
 /** Up to this many times the wanted lag only bulk loads are slowed; beyond it, all writers are. */
@@ -116,7 +116,7 @@ export async function startTerm(
     const found = await untilStopped(whereToBegin(context, epoch), stop);
     const kept = await untilStopped(slotsAtStart(context, found.contents.frame, state), stop);
     const beginning = kept.isChanged
-      ? await untilStopped(afterSlots(context, epoch, found, kept.slots), stop)
+      ? await untilStopped(afterSlots(context, epoch, found, kept), stop)
       : found;
     const { point, contents } = beginning;
     const { frame } = contents;
@@ -143,11 +143,7 @@ export async function startTerm(
       Object.assign(settings, await roomForPrepared(context, dirs, settings, frame, state.parameters));
     const { segmentSize, checkpoint } = state;
     const place = { dataDir: dirs.data, segmentSize };
-    const slots = new SlotKeeper(
-      { ...place, volumeId: config.volumeId, secret: context.secret },
-      kept.slots,
-      kept.mappings,
-    );
+    const slots = new SlotKeeper({ ...place, volumeId: config.volumeId, secret: context.secret }, kept);
     await onDisk(context, () => slots.writeFiles(install.runAs));
     const forSlots = await settingsForSlots(context, dirs.data, settings, kept.slots);
     Object.assign(settings, forSlots.settings);
@@ -215,14 +211,8 @@ export async function startTerm(
     await untilStopped(files.start(frame.files, edited), stop);
     blocks.start();
     const sessions = new VolumeSessions(server);
-    const slotWatch = new SlotWatch({
-      keeper: slots,
-      oldLog,
-      sessions,
-      segmentSize,
-      raised: forSlots.raised,
-      log,
-    });
+    const stored = { keeper: slots, oldLog, segmentSize, raised: forSlots.raised };
+    const slotWatch = new SlotWatch({ sessions, log, stored });
     onFailure(() => slotWatch.close());
     slotWatch.start();
     cache?.start(cachedVolume(context, source, agent, progressOfWriting));
@@ -309,11 +299,15 @@ async function afterSlots(
   context: TermContext,
   { writer }: BegunEpoch,
   before: Beginning,
-  slots: readonly StoredSlot[],
+  { slots, forSize }: SlotsAtStart,
 ): Promise<Beginning> {
   const { config, links, secret } = context;
   const { state } = before.point;
-  const mainData = fileRecord(secret, SLOTS_FILE, encodeSlots(config.volumeId, slots, state.segmentSize));
+  const mainData = fileRecord(
+    secret,
+    SLOTS_FILE,
+    encodeSlots(config.volumeId, slots, state.segmentSize, forSize),
+  );
   const next = writeOn({ ...before, writer, state }, [
     { rmid: Rmgr.LogicalMessage, info: 0, xid: 0, mainData },
   ]);

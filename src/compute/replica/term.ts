@@ -1,6 +1,8 @@
 /** The life of a replica as the compute daemon handles it: start, reload, stop, and a sudden end. */
+import { readdirSync } from 'node:fs';
+import path from 'node:path';
 import { DbState } from '../../engine/control/index.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../engine/errors.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { LagMeter } from './lag-meter.js';
 import { Term } from '../term/term.js';
@@ -13,6 +15,8 @@ import { lacking, readControlFile } from '../postgres/standby-limits.js';
 import type { StopMode } from '../postgres/process.js';
 import { addBundle } from '../files/volume-bundles.js';
 import { NAMED_FILES } from '../files/volume-files.js';
+import { VolumeSessions } from '../postgres/sessions.js';
+import { SlotWatch } from '../slots/slot-watch.js';
 import type { TermContext } from '../term/context.js';
 
 const WATCH_MS = 1000;
@@ -31,6 +35,7 @@ export interface ReplicaProgress {
  * (the next life begins at a newer checkpoint).
  */
 export class ReplicaTerm extends Term {
+  readonly slotWatch: SlotWatch;
   private reloading: Promise<void> = Promise.resolve();
   private readonly watch: NodeJS.Timeout;
 
@@ -40,9 +45,18 @@ export class ReplicaTerm extends Term {
     private readonly state: ReplicaState,
   ) {
     super(context, parts.postgres, 'the replica');
+    const { config, log } = context;
+    const { socketDir, port, superuser } = config;
+    this.slotWatch = new SlotWatch({
+      sessions: new VolumeSessions({ socketDir, port, superuser, log }),
+      log,
+    });
     state.onLost = (err) => void this.abandon(err);
     if (state.lost) void this.abandon(state.lost);
-    this.watch = setInterval(() => this.check(), WATCH_MS);
+    this.watch = setInterval(() => {
+      this.check();
+      this.noticeSlots();
+    }, WATCH_MS);
   }
 
   /** Throws as startReplica. `askCheckpoint`: see ReplicaPointParts. */
@@ -110,6 +124,7 @@ export class ReplicaTerm extends Term {
   }
 
   protected async stopNow(mode: StopMode): Promise<void> {
+    await this.slotWatch.close();
     await this.parts.cache?.close();
     try {
       if (mode === 'immediate') await this.parts.postgres.kill();
@@ -131,10 +146,23 @@ export class ReplicaTerm extends Term {
     clearInterval(this.watch);
     const needed = readControlFile(dirs.data);
     if (needed) this.context.standbyRoom.need(needed.parameters);
+    await this.slotWatch.close();
     await cache?.close();
     lease.close();
     await server.close();
     await agent.close();
+  }
+
+  /** A replica's slots are not reported to the daemon, and their directory is cheaper to ask than PostgreSQL. */
+  private noticeSlots(): void {
+    let names: string[];
+    try {
+      names = readdirSync(path.join(this.parts.dirs.data, 'pg_replslot'));
+    } catch (err) {
+      this.context.log.debug({ err: errorMessage(err) }, 'could not list the replication slots');
+      return;
+    }
+    if (names.length !== this.slotWatch.slots.length) this.slotWatch.changed();
   }
 
   /**

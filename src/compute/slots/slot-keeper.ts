@@ -6,15 +6,17 @@
 import { EventEmitter } from 'node:events';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import {
   encodeSlots,
+  keptForSize,
   MAPPINGS_FILE,
   parseSlotState,
   SLOTS_FILE,
   type StoredSlot,
 } from '../../engine/control/slots.js';
 import { DbError } from '../../engine/errors.js';
-import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
+import { formatLsn, INVALID_LSN, readLsn, type Lsn } from '../../engine/lsn.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import { encodeLogicalMessage } from '../../engine/wal/writer.js';
 import { writeFiles, zipFiles } from '../files/file-bundle.js';
@@ -22,6 +24,8 @@ import type { NamedFile } from '../files/named-files.js';
 import { readInside } from '../files/read-inside.js';
 import type { FileOwner } from '../pagein/files.js';
 import type { SlotChange } from '../pagein/page-agent.js';
+import { SHIPPER_NAME } from '../postgres/settings.js';
+import type { SlotsAtStart } from './slots-at-start.js';
 
 const MAPPINGS_DIR = 'pg_logical/mappings';
 /** LOGICAL_REWRITE_FORMAT: database, relation, the LSN at which the rewrite began, two transactions. */
@@ -42,14 +46,17 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
   private logged: readonly StoredSlot[];
   /** Files by their paths, as the log has them. */
   private mappings: ReadonlyMap<string, Buffer>;
+  /** The positions that storage is to hold for wal_keep_size, and those that the WAL has. */
+  private forSize: readonly number[];
+  private loggedForSize: readonly number[];
   private turn: Promise<unknown> = Promise.resolve();
 
   constructor(
     private readonly options: SlotKeeperOptions,
-    slots: readonly StoredSlot[],
-    mappings: readonly NamedFile[],
+    { slots, mappings, forSize }: SlotsAtStart,
   ) {
     super();
+    this.forSize = this.loggedForSize = forSize;
     this.logged = slots;
     this.byName = new Map(slots.map((slot) => [slot.name, slot]));
     this.mappings = new Map(mappings.map(({ name, content }) => [name, content as Buffer]));
@@ -72,6 +79,7 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
   change(change: SlotChange): Promise<Buffer[]> {
     return this.inTurn(async () => {
       const { name, state, isShutdown } = change;
+      if (name === SHIPPER_NAME && state) return this.keepForSize(state, isShutdown);
       const before = this.byName.get(name);
       if (state) await this.save(name, state);
       else this.byName.delete(name);
@@ -96,6 +104,16 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
     return this.inTurn(() => this.news());
   }
 
+  /** At a checkpoint. `content`: the end of the WAL, and wal_keep_size in bytes. */
+  private async keepForSize(content: Buffer, isShutdown: boolean): Promise<Buffer[]> {
+    this.forSize = keptForSize(
+      readLsn(content, 0),
+      Number(content.readBigUInt64LE(8)),
+      this.options.segmentSize,
+    );
+    return isShutdown || isDeepStrictEqual(this.forSize, this.loggedForSize) ? [] : this.news();
+  }
+
   private async save(name: string, bytes: Buffer): Promise<void> {
     const state = parseSlotState(Buffer.from(bytes));
     if (state.name !== name) throw new DbError('SLOT_BAD', `slot "${name}" has the state of "${state.name}"`);
@@ -112,16 +130,18 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
   /** The log may end between two records, so mappings come before the states that need them, and go after. */
   private async news(): Promise<Buffer[]> {
     const { volumeId, segmentSize } = this.options;
-    const { slots, logged } = this;
+    const { slots, logged, forSize } = this;
     const both = await this.mappingsFrom(oldestRestart([...logged, ...slots]));
     const left = since(both, oldestRestart(slots));
     const records: Buffer[] = [];
     if (!isSubset(both, this.mappings)) records.push(await this.mappingsRecord(both));
     const stored = records.length > 0 ? both : this.mappings;
-    if (slots.length !== logged.length || slots.some((slot, i) => slot !== logged[i]))
-      records.push(this.record(SLOTS_FILE, encodeSlots(volumeId, slots, segmentSize)));
+    const areSlotsNew = slots.length !== logged.length || slots.some((slot, i) => slot !== logged[i]);
+    if (areSlotsNew || !isDeepStrictEqual(forSize, this.loggedForSize))
+      records.push(this.record(SLOTS_FILE, encodeSlots(volumeId, slots, segmentSize, forSize)));
     if (left.size < stored.size) records.push(await this.mappingsRecord(left));
     this.logged = slots;
+    this.loggedForSize = forSize;
     this.mappings = left;
     return records;
   }

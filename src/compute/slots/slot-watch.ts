@@ -14,6 +14,8 @@ const AFTER_CHANGE_MS = 200;
 /** A slot is reported as a problem when it has used this share of max_slot_wal_keep_size. */
 const WARN_SHARE = 0.75;
 
+const WAL_END = `case when pg_catalog.pg_is_in_recovery() then pg_catalog.pg_last_wal_replay_lsn()
+  else pg_catalog.pg_current_wal_flush_lsn() end`;
 /** `spare`: PostgreSQL itself needs no log before it, and wal_keep_size keeps none. */
 const QUERY = `select
     (select redo_lsn - '0/0' from pg_catalog.pg_control_checkpoint())
@@ -22,8 +24,8 @@ const QUERY = `select
       select s.slot_name as name, s.slot_type as type, s.plugin, s.database, s.temporary, s.active,
         pg_catalog.concat_ws(' at ', nullif(r.application_name, ''), pg_catalog.host(r.client_addr)) as consumer,
         s.inactive_since as "inactiveSince",
-        greatest(pg_catalog.pg_current_wal_flush_lsn() - coalesce(s.confirmed_flush_lsn, s.restart_lsn), 0) as "behindBytes",
-        case when s.invalidation_reason is null then greatest(pg_catalog.pg_current_wal_flush_lsn() - s.restart_lsn, 0) else 0 end as "heldBytes",
+        greatest(${WAL_END} - coalesce(s.confirmed_flush_lsn, s.restart_lsn), 0) as "behindBytes",
+        case when s.invalidation_reason is null then greatest(${WAL_END} - s.restart_lsn, 0) else 0 end as "heldBytes",
         s.safe_wal_size as "safeBytes", greatest(pg_catalog.age(s.xmin), pg_catalog.age(s.catalog_xmin), 0) as "heldTransactions",
         s.invalidation_reason as lost
       from pg_catalog.pg_replication_slots s left join pg_catalog.pg_stat_replication r on r.pid = s.active_pid
@@ -59,13 +61,16 @@ export interface SlotStatus {
 }
 
 export interface SlotWatchOptions {
-  readonly keeper: SlotKeeper;
-  readonly oldLog: OldLog;
   readonly sessions: Pick<VolumeSessions, 'run' | 'close'>;
-  readonly segmentSize: number;
-  /** Settings that this start has raised for the slots, in words. */
-  readonly raised: readonly string[];
   readonly log: Logger;
+  /** A primary's. The slots of a replica are in its data directory alone. */
+  readonly stored?: {
+    readonly keeper: SlotKeeper;
+    readonly oldLog: OldLog;
+    readonly segmentSize: number;
+    /** Settings that this start has raised for the slots, in words. */
+    readonly raised: readonly string[];
+  };
 }
 
 export class SlotWatch {
@@ -80,17 +85,24 @@ export class SlotWatch {
 
   /** Slots that are lost or soon will be, with the remedy; null: none. */
   get problem(): string | null {
-    const raised = this.slots.length > 0 ? this.options.raised : [];
+    const raised = this.slots.length > 0 ? (this.options.stored?.raised ?? []) : [];
     return [...this.slots.flatMap((slot) => problemOf(slot) ?? []), ...raised].join('; ') || null;
   }
 
   /** Costs nothing while there are no slots. */
   start(): void {
-    this.options.keeper.on('changed', () => {
-      if (!this.isChangeDue) this.schedule(AFTER_CHANGE_MS);
-      this.isChangeDue = true;
-    });
-    if (this.options.keeper.slots.length > 0) this.schedule(0);
+    this.options.stored?.keeper.on('changed', () => this.changed());
+    if (this.storedCount > 0) this.schedule(0);
+  }
+
+  /** Has the slots checked soon, and from then on for as long as there are any. */
+  changed(): void {
+    if (!this.isChangeDue) this.schedule(AFTER_CHANGE_MS);
+    this.isChangeDue = true;
+  }
+
+  private get storedCount(): number {
+    return this.options.stored?.keeper.slots.length ?? 0;
   }
 
   /** Safe to repeat. */
@@ -110,7 +122,7 @@ export class SlotWatch {
   }
 
   private async round(): Promise<void> {
-    const { keeper, log } = this.options;
+    const { log } = this.options;
     this.isChangeDue = false;
     try {
       await this.check();
@@ -121,17 +133,19 @@ export class SlotWatch {
         log.warn({ err: message }, 'the replication slots could not be checked');
       this.lastError = message;
     }
-    if (!this.isChangeDue && keeper.slots.length + this.slots.length > 0) this.schedule(EVERY_MS);
+    if (!this.isChangeDue && this.storedCount + this.slots.length > 0) this.schedule(EVERY_MS);
   }
 
   private async check(): Promise<void> {
-    const { keeper, oldLog, sessions, segmentSize, log } = this.options;
+    const { stored, sessions, log } = this.options;
     const [row] = (await sessions.run(QUERY)) as [{ spare: string; slots: SlotStatus[] | null }];
     const known = new Set(this.slots.filter(({ lost }) => lost !== null).map(({ name }) => name));
     this.slots = row.slots ?? [];
     for (const slot of this.slots)
       if (slot.lost !== null && !known.has(slot.name))
         log.warn({ code: 'SLOT_LOST', slot: slot.name, reason: slot.lost }, problemOf(slot)!);
+    if (!stored) return;
+    const { keeper, oldLog, segmentSize } = stored;
     const needed = keeper.slots
       .map((slot) => firstNeeded(slot, segmentSize))
       .filter((at) => at !== INVALID_LSN);

@@ -1,5 +1,6 @@
 /** The slots that a primary begins with, and the settings without which PostgreSQL would refuse them. */
 import {
+  decodeKept,
   decodeSlots,
   firstNeeded,
   lostSlot,
@@ -22,6 +23,8 @@ const WAL_LEVEL_LOGICAL = 2;
 export interface SlotsAtStart {
   readonly slots: readonly StoredSlot[];
   readonly mappings: readonly NamedFile[];
+  /** The positions that storage holds for wal_keep_size. */
+  readonly forSize: readonly number[];
   /** True when `slots` differs from the volume's file, which must be written before PostgreSQL starts. */
   readonly isChanged: boolean;
 }
@@ -34,7 +37,8 @@ export async function slotsAtStart(
 ): Promise<SlotsAtStart> {
   const file = (wanted: string): Buffer | undefined => files.find(({ name }) => name === wanted)?.content;
   const stored = decodeSlots(file(SLOTS_FILE), config.volumeId);
-  if (stored.length === 0) return { slots: [], mappings: [], isChanged: false };
+  const forSize = decodeKept(file(SLOTS_FILE), config.volumeId);
+  if (stored.length === 0) return { slots: [], mappings: [], forSize, isChanged: false };
   const logs = await nodeLogs(links);
   // A node that is away may still have the log.
   const isAllKnown = logs.length >= links.endpoints.length;
@@ -51,6 +55,7 @@ export async function slotsAtStart(
   return {
     slots,
     mappings: packed ? await unzipFiles(MAPPINGS_FILE, packed) : [],
+    forSize,
     isChanged: stored.some((slot, i) => slot !== slots[i]),
   };
 }

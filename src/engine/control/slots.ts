@@ -18,6 +18,7 @@ export const MAPPINGS_FILE = 'aurora.slot-mappings';
 export const SlotLoss = { logRemoved: 1, walLevel: 4 } as const;
 
 const FORMAT = 1;
+const KEPT_POINTS_MAX = 256;
 const STATE_BYTES = 200;
 const STATE_MAGIC = 0x1051ca1;
 const STATE_VERSION = 5;
@@ -45,6 +46,8 @@ interface SlotsJson {
   volumeId: string;
   /** First LSNs of the WAL segments that slots need. Storage nodes read only this and `volumeId`, in every format. */
   held: number[];
+  /** The part of `held` that is there for wal_keep_size. */
+  kept?: readonly number[];
   slots: { state: string; snapshot: string | null }[];
 }
 
@@ -85,11 +88,35 @@ export function firstNeeded({ restartLsn }: SlotState, segmentSize: number): Lsn
   return lsn(restartLsn - (restartLsn % segmentSize));
 }
 
-export function encodeSlots(volumeId: string, slots: readonly StoredSlot[], segmentSize: number): Buffer {
+/**
+ * The positions that make storage nodes keep `keepBytes` of WAL before `end`, as wal_keep_size does. There are
+ * several, because a node ignores one whose WAL it has removed already: it then keeps all from the next one on.
+ */
+export function keptForSize(end: Lsn, keepBytes: number, segmentSize: number): number[] {
+  if (keepBytes === 0) return [];
+  const begin = Math.max(segmentSize, end - keepBytes);
+  let step = segmentSize;
+  while ((end - begin) / step > KEPT_POINTS_MAX) step *= 2;
+  const points: number[] = [];
+  for (let at = begin - (begin % step); at <= end; at += step) points.push(Math.max(segmentSize, at));
+  return points;
+}
+
+/** `kept`: see keptForSize(). */
+export function encodeSlots(
+  volumeId: string,
+  slots: readonly StoredSlot[],
+  segmentSize: number,
+  kept: readonly number[] = [],
+): Buffer {
   const json: SlotsJson = {
     format: FORMAT,
     volumeId,
-    held: slots.map((slot) => firstNeeded(slot, segmentSize)).filter((at) => at !== INVALID_LSN),
+    held: [
+      ...slots.map((slot) => firstNeeded(slot, segmentSize)).filter((at) => at !== INVALID_LSN),
+      ...kept,
+    ],
+    kept,
     slots: slots.map(({ bytes, snapshot }) => ({
       state: bytes.toString('base64'),
       snapshot: snapshot?.toString('base64') ?? null,
@@ -119,7 +146,12 @@ export function decodeSlots(content: Buffer | undefined, volumeId: string): Stor
   }));
 }
 
-/** The oldest log that slots of this volume need, leaving out those whose log is gone before `logStart`; null: none. */
+/** The positions that this volume holds for wal_keep_size. */
+export function decodeKept(content: Buffer | undefined, volumeId: string): readonly number[] {
+  return ownJson(content, volumeId)?.kept ?? [];
+}
+
+/** The oldest log that slots of this volume, or its wal_keep_size, need, leaving out those whose log is gone before `logStart`; null: none. */
 export function heldBySlots(content: Buffer | undefined, volumeId: string, logStart: Lsn): Lsn | null {
   const held = ownJson(content, volumeId)?.held.filter((at) => at >= logStart) ?? [];
   return held.length === 0 ? null : lsn(Math.min(...held));

@@ -35,6 +35,7 @@ const char *server_find_symbols(void)
     FIND(ProcDiePending), FIND(TransactionTimeoutPending), FIND(whereToSendOutput), FIND(ActivePortal), FIND(smgrGetPendingDeletes);
     FIND(GetPortalByName), FIND(TransactionTimeout), FIND(am_db_walsender), FIND(ClientAuthentication_hook), FIND(get_rolespec_name), FIND(nodeToString);
     FIND(table_open), FIND(table_close), FIND(systable_beginscan), FIND(systable_getnext), FIND(systable_endscan);
+    FIND(wal_keep_size_mb);
     FIND(copyObjectImpl), FIND(lappend), FIND(makeDefElem), FIND(makeString);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint_internal), FIND(errfinish);
 #undef FIND

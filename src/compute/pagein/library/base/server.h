@@ -112,7 +112,7 @@ struct server {
     volatile uint32_t *InterruptHoldoffCount, *QueryCancelHoldoffCount;
     struct memory_context **TopMemoryContext;
     const volatile struct wal_usage *pgWalUsage;
-    int *synchronous_commit, *MyBackendType, *whereToSendOutput;
+    int *synchronous_commit, *MyBackendType, *whereToSendOutput, *wal_keep_size_mb;
     void **MyLogicalRepWorker, **ActivePortal;
     const struct sender **MyWalSnd;
     struct builtin *fmgr_builtins;

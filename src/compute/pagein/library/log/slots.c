@@ -24,7 +24,7 @@
 #define CONTROL_STATE_AT 16
 #define IN_PRODUCTION 6
 
-enum change { NO_CHANGE, SAVED, MADE, DROPPED };
+enum change { NO_CHANGE, SAVED, MADE, DROPPED, CHECKPOINTED };
 
 static bool has_new_mappings;
 static sql_function drop_slot;
@@ -49,8 +49,11 @@ static const char *after_name(const char *path, char *name)
 static enum change change_of(const char *from, const char *to, char *name)
 {
     const char *source = after_name(from, name), *target = source ? after_name(to, name) : NULL;
-    if (!target || strcmp(name, SHIPPER_NAME) == 0) return NO_CHANGE;
-    if (strcmp(target, "/state") == 0) return SAVED;
+    if (!target) return NO_CHANGE;
+    bool is_saved = strcmp(target, "/state") == 0;
+    /* The shipper's slot is not stored. But each checkpoint behind new WAL saves it, and that is when wal_keep_size moves on. */
+    if (strcmp(name, SHIPPER_NAME) == 0) return is_saved && *server.MyBackendType == B_CHECKPOINTER ? CHECKPOINTED : NO_CHANGE;
+    if (is_saved) return SAVED;
     if (strcmp(source, ".tmp") == 0 && *target == '\0') return MADE;
     return *source == '\0' && strcmp(target, ".tmp") == 0 ? DROPPED : NO_CHANGE;
 }
@@ -124,12 +127,25 @@ bool slots_concern(const char *from, const char *to)
     return is_primary() && change_of(from, to, name) != NO_CHANGE;
 }
 
+/* Fills state[STATE_BYTES_MAX] with what the agent gets of a change. Its size, or -1 with errno. */
+static ssize_t content_of(enum change change, const char *from, char *state)
+{
+    char path[PATH_MAX];
+    if (change == DROPPED) return 0;
+    if (change == CHECKPOINTED) {
+        uint64_t kept[] = {server.GetFlushRecPtr(NULL), (uint64_t) *server.wal_keep_size_mb << 20};
+        memcpy(state, kept, sizeof kept);
+        return sizeof kept;
+    }
+    snprintf(path, sizeof path, "%s%s", from, change == MADE ? "/state" : "");
+    return read_part(path, state, STATE_BYTES_MAX, 0);
+}
+
 int slots_rename(const char *from, const char *to)
 {
-    char name[NAME_SIZE], path[PATH_MAX], state[STATE_BYTES_MAX], why[512];
+    char name[NAME_SIZE], state[STATE_BYTES_MAX], why[512];
     enum change change = change_of(from, to, name);
-    snprintf(path, sizeof path, "%s%s", from, change == MADE ? "/state" : "");
-    ssize_t size = change == DROPPED ? 0 : read_part(path, state, sizeof state, 0);
+    ssize_t size = content_of(change, from, state);
     int shutdown = is_shutdown();
     if (size < 0 || shutdown < 0) return -1;
     uint32_t action = change == DROPPED ? (shutdown ? SLOT_DROP_AT_SHUTDOWN : SLOT_DROP) : shutdown ? SLOT_SAVE_AT_SHUTDOWN : SLOT_SAVE;
