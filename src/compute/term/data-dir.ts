@@ -9,6 +9,7 @@ import {
   twoPhaseFileName,
   type ControlState,
 } from '../../engine/control/index.js';
+import { isLaterHistory } from '../../engine/copies/timeline.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../engine/page/slru.js';
 import { ForkCursor, PACKED_FORK } from '../../engine/pages/rows/packed-forks.js';
@@ -98,6 +99,7 @@ export function writeFrame(writer: DataDirFiles, input: FrameInput): void {
     writer.write(`pg_twophase/${twoPhaseFileName(fullXid)}`, encodeTwoPhaseFile(data));
   writer.write('pg_logical/replorigin_checkpoint', encodeOrigins(manifest.origins));
   for (const { name, content } of manifest.files) {
+    if (isLaterHistory(name, input.state.checkpoint.thisTimeLineId)) continue;
     if (name !== STATISTICS_FILE || input.keepStatistics) writer.write(name, content);
   }
   writeHistory(writer, input);
