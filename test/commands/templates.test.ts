@@ -121,6 +121,11 @@ describe('templates', () => {
     }
   });
 
+  it("let PostgreSQL and the commands list the host's addresses, which takes netlink", () => {
+    for (const file of ['openaurora.service', 'openaurora-compute.service'])
+      assert.match(new Map(unit(file)).get('RestrictAddressFamilies')!, /\bAF_NETLINK\b/, file);
+  });
+
   it('pass systemd-analyze verify', function () {
     const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-units-'));
     try {
@@ -194,6 +199,7 @@ describe('templates', () => {
         [{ matchLabels: labels }, labels],
       );
       const { containers, volumes } = spec.template!.spec;
+      assert.equal(containers[0].imagePullPolicy, 'IfNotPresent', 'no registry has the image');
       const [{ ports, volumeMounts, startupProbe, readinessProbe, livenessProbe }] = containers;
       const portOf = (name: unknown): number | undefined =>
         ports.find((port) => port.name === name)?.containerPort;
@@ -303,6 +309,7 @@ interface KubernetesObject {
   };
 }
 interface Container {
+  imagePullPolicy?: string;
   env: { name: string; value?: string }[];
   ports: { name: string; containerPort: number }[];
   volumeMounts: { name: string }[];
