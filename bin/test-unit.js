@@ -2,6 +2,7 @@
 /**
  * npm run test:unit: the test files that need no build and no PostgreSQL. Both are reached only by starting a process,
  * so these are the files that do not import node:child_process, directly or through other files.
+ * The simulations in test/sim are left out: they would take as long as all the rest.
  * Arguments go to mocha, except --list, which prints the files.
  */
 import { spawnSync } from 'node:child_process';
@@ -46,7 +47,10 @@ function run(program, args) {
 
 const files = readdirSync(path.join(ROOT, 'test'), { recursive: true })
   .map((name) => path.join('test', name))
-  .filter((file) => file.endsWith('.test.ts') && !startsProcesses(path.join(ROOT, file)))
+  .filter(
+    (file) =>
+      file.endsWith('.test.ts') && !file.startsWith('test/sim/') && !startsProcesses(path.join(ROOT, file)),
+  )
   .sort();
 const args = process.argv.slice(2);
 if (args.includes('--list')) console.log(files.join('\n'));

@@ -78,7 +78,8 @@ export async function followPage(user: Shell, page: string, dir: string): Promis
  * no python3, so the script fails there at once, as it may on a user's machine.
  */
 export async function sqliteWithoutCompiling(dir: string, isNeeded: boolean): Promise<NodeJS.ProcessEnv> {
-  if (!isNeeded) return { npm_config_build_from_source: 'true', NODE_GYP_FORCE_PYTHON: '/bin/false' };
+  if (!isNeeded)
+    return { npm_config_build_from_source: 'better-sqlite3', NODE_GYP_FORCE_PYTHON: '/bin/false' };
   const sqlite = path.join(ROOT, 'node_modules/better-sqlite3');
   const binary = 'build/Release/better_sqlite3.node';
   if (!existsSync(path.join(sqlite, binary))) return { JOBS: 'max', CFLAGS: '-O0', CXXFLAGS: '-O0' };
