@@ -29,6 +29,7 @@ describe('e2e: pages that only storage has changed', function () {
     });
     computes = new Computes(cluster);
     await withEnvironment(ENVIRONMENT, () => cluster.start());
+    await cluster.sql('create database model');
   });
   after(async () => {
     await computes?.close();
@@ -49,7 +50,6 @@ describe('e2e: pages that only storage has changed', function () {
   }
 
   it('serves a visibility map page whose bits were clear already', async () => {
-    await cluster.sql('create database model');
     await cluster.sql(
       `create extension pg_buffercache; create table t as select g as id, 0 as n from generate_series(1, 5000) g;
        create table big as select repeat('x', 500) from generate_series(1, 12000)`,
@@ -72,16 +72,30 @@ describe('e2e: pages that only storage has changed', function () {
   });
 
   it('lists a database for a replica, after its free space maps were logged', async () => {
-    await cluster.sql('create table old as select generate_series(1, 5000) id', 'model');
-    await cluster.sql('vacuum old', 'model');
+    // One page: a second would make the map at once.
+    await cluster.sql('create table old as select generate_series(1, 100) id', 'model');
     const [fork] = await cluster.sql(
       `select 1663 as "spcOid", oid::int as "dbOid", pg_relation_filenode('old')::int as "relNumber"
        from pg_database where datname = 'model'`,
       'model',
     );
     const map = { ...(fork as { spcOid: number; dbOid: number; relNumber: number }), fork: 1 };
-    await cluster.sql('checkpoint');
-    await computes.add('reader');
+    // The map is logged a second or two after it is made, so behind this checkpoint. A lease lets the replica start there.
+    await cluster.withNode('1', async (node) => {
+      const lease = { name: 'test', lsn: (await node.status()).appliedLsn };
+      let renewed = node.renewLease(lease);
+      const renewing = setInterval(() => {
+        renewed = renewed.then(() => node.renewLease(lease));
+      }, 500);
+      try {
+        await cluster.psql(['-c', 'vacuum old', '-c', 'checkpoint'], 'model');
+        await computes.add('reader');
+      } finally {
+        clearInterval(renewing);
+        await renewed;
+      }
+      await node.releaseLease(lease.name);
+    });
     const pids = await computes.pids('reader');
     await eventually('storage has the map', () =>
       cluster.withNode('1', async (node) => {
@@ -92,7 +106,7 @@ describe('e2e: pages that only storage has changed', function () {
     await historyPasses();
     const reader = await computes.client('reader', 'model');
     const { rows } = await reader.query('select count(*)::int as n from old');
-    assert.deepEqual(rows, [{ n: 5000 }]);
+    assert.deepEqual(rows, [{ n: 100 }]);
     assert.deepEqual(await computes.pids('reader'), pids);
   });
 });
