@@ -83,6 +83,7 @@ const TIMES = path.join(root, 'test-times.log');
  * last, so that no processor is left with a long one at the end.
  */
 const LONG_FIRST = [
+  'states',
   'install',
   'e2e',
   'sleep',

@@ -1,0 +1,36 @@
+/** docs/STATE.md against the product: each operation once, in an order that the seed chooses. `npm run soak:states` runs for an hour. */
+import assert from 'node:assert/strict';
+import { Random } from '../chaos/random.js';
+import { THOROUGH } from '../helpers/thorough.js';
+import { KINDS } from './kinds.js';
+import { OPERATIONS } from './operations.js';
+import { Site } from './site.js';
+import { StateTable, WORDS } from './table.js';
+import { Walk } from './walk.js';
+
+const SEED = Number(process.env['SEED'] ?? 1);
+
+describe('the table of states and operations', () => {
+  it('has the rows, columns and words that the test knows, and no others', () => {
+    const table = new StateTable();
+    assert.deepEqual([...table.kinds].sort(), Object.keys(KINDS).sort());
+    assert.deepEqual(table.operations, Object.keys(OPERATIONS));
+    assert.deepEqual([...table.explained].sort(), [...WORDS].sort());
+    for (const kind of table.kinds) for (const operation of table.operations) table.cell(kind, operation);
+  });
+
+  it('holds after each of a random sequence of operations', async function () {
+    this.timeout(900_000);
+    const site = await Site.place();
+    const walk = new Walk(site, new Random(SEED));
+    try {
+      await walk.begin(THOROUGH ? 3 : 1);
+      while (walk.steps.length < Object.keys(OPERATIONS).length) await walk.step();
+    } catch (cause) {
+      console.error(await site.logs());
+      throw new Error(`SEED=${SEED} fails at the last of these steps: ${walk.steps.join('; ')}`, { cause });
+    } finally {
+      await site.destroy();
+    }
+  });
+});

@@ -1,0 +1,162 @@
+/**
+ * A random walk through the table of docs/STATE.md. Each step gives all state new values, runs one operation, and
+ * compares what is there afterwards with the operation's column. All else, on either branch, must be as it was.
+ */
+import assert from 'node:assert/strict';
+import type { Random } from '../chaos/random.js';
+import { KINDS, SCHEMA, type BranchPlace, type Place } from './kinds.js';
+import { OPERATIONS, type Operation } from './operations.js';
+import { branchFlag, primaryOf, sql, type Branch, type Server, type Site } from './site.js';
+import { hasValue, holds, NONE, StateTable } from './table.js';
+
+/** The value of each kind of state. */
+type State = Readonly<Record<string, string>>;
+
+const ALL = Object.keys(KINDS);
+
+export class Walk {
+  /** The steps so far, for the report of a failure. */
+  readonly steps: string[] = [];
+  cellsChecked = 0;
+  private readonly table = new StateTable();
+  private readonly known = new Map<Branch, State>();
+  private deck: string[] = [];
+
+  /** `operations` are drawn like cards: each comes once before any comes again. */
+  constructor(
+    private readonly site: Site,
+    private readonly random: Random,
+    private readonly operations: readonly string[] = Object.keys(OPERATIONS),
+  ) {}
+
+  async begin(storageNodes: number): Promise<void> {
+    await this.site.create(storageNodes, SCHEMA);
+    for (const branch of this.site.branches) await this.change(branch, ALL);
+  }
+
+  async step(): Promise<void> {
+    if (this.deck.length === 0) this.deck = this.random.shuffle(this.operations);
+    const name = this.deck.pop()!;
+    const operation = OPERATIONS[name]!;
+    const index = operation.target ? Number(operation.target === 'other') : this.random.below(2);
+    const target = this.site.branches[index]!;
+    const isAsleep = operation.sleep ? operation.sleep === 'always' : this.random.below(4) === 0;
+    this.steps.push(`${name} on ${target.name}${isAsleep ? ', asleep' : ''}`);
+    await this.check(name, operation, target, isAsleep);
+  }
+
+  private async check(name: string, operation: Operation, target: Branch, isAsleep: boolean): Promise<void> {
+    const { site, random, known } = this;
+    const origin = operation.source === 'main' ? site.branches[0]! : target;
+    let lsn = '';
+    let earlier: State | null = null;
+    if (operation.source === 'earlier' || operation.source === 'main') {
+      const { server } = await this.change(origin, this.someKinds());
+      earlier = known.get(origin)!;
+      [lsn = ''] = await sql(server, 'select pg_current_wal_flush_lsn()');
+    }
+    const place = await this.change(target, this.someKinds());
+    if (isAsleep) await this.putToSleep(place);
+    const before = known.get(target)!;
+    const source = earlier ?? before;
+
+    const connections = site.publisher.connections;
+    const inspect = async (server: Server): Promise<void> =>
+      void (await this.compare({ site, server, branch: null }, name, before, source));
+    const said = await operation.run({ site, random, target, lsn, inspect });
+    const subscription = this.table.cell('subscription', name);
+    if (subscription === 'disabled' && source['subscription'] !== NONE)
+      assert.match(said, /ALTER SUBSCRIPTION "?feed"? ENABLE/i, 'the command says how to enable it');
+
+    for (const branch of site.branches) {
+      const isChanged = !operation.makesCopy && (branch === target || operation.isOfHost === true);
+      const was = known.get(branch)!;
+      // A sleeping branch is also subject to the column "sleep", unless the operation does more to it.
+      const columns = [...(isChanged ? [name] : []), ...(isAsleep && branch === target ? ['sleep'] : [])];
+      const after = await this.wake(branch);
+      known.set(branch, await this.compare(after, columns, was, branch === target ? source : was));
+    }
+    await site.run(['status', '--check', ...branchFlag(target.name)]);
+    if (subscription === 'disabled' || subscription === 'idle')
+      assert.equal(site.publisher.connections, connections, 'nothing has connected to the publisher');
+  }
+
+  /** The kinds that SQL changes, and one of those that need a command. */
+  private someKinds(): string[] {
+    const [slow] = this.random.shuffle(ALL.filter((kind) => KINDS[kind]!.isChangedByCommand));
+    return ALL.filter((kind) => !KINDS[kind]!.isChangedByCommand || kind === slow);
+  }
+
+  /** Returns a branch with its status after a client has connected. */
+  private async wake(branch: Branch): Promise<BranchPlace> {
+    const { site } = this;
+    const server = await site.server(branch);
+    if (primaryOf(server.report).state === 'running') return { site, server, branch };
+    await sql(server, 'select');
+    return { site, server: await site.server(branch), branch };
+  }
+
+  private async change(branch: Branch, kinds: readonly string[]): Promise<BranchPlace> {
+    const old = await this.wake(branch);
+    for (const kind of kinds) await KINDS[kind]!.change?.(old);
+    const place = await this.wake(branch);
+    this.known.set(branch, await read(place, ALL));
+    return place;
+  }
+
+  /** Removes the state that keeps a compute awake, in random order; the last of it must still do so. */
+  private async putToSleep(place: BranchPlace): Promise<void> {
+    const { site, branch } = place;
+    const { name } = primaryOf(place.server.report!);
+    const awake = this.random.shuffle(ALL.filter((kind) => this.table.cell(kind, 'sleep') === 'awake'));
+    for (const kind of awake) {
+      if (kind === awake.at(-1)) {
+        const refused = await site.attempt([
+          'compute',
+          'suspend',
+          name,
+          '-t',
+          '1',
+          ...branchFlag(branch.name),
+        ]);
+        assert.match(refused.stderr, /in use/, `${kind} keeps it awake`);
+        this.cellsChecked++;
+      }
+      await KINDS[kind]!.remove!(place);
+    }
+    this.known.set(branch, await read(place, ALL));
+    await site.on(branch, 'compute', 'suspend', name, '-t', '60');
+    assert.equal(primaryOf((await site.server(branch)).report).state, 'asleep');
+  }
+
+  /** Reads all state, and compares each kind with the first of the columns that does not say "kept". */
+  private async compare(
+    place: Place,
+    columns: string | string[],
+    before: State,
+    source: State,
+  ): Promise<State> {
+    const wordOf = (kind: string): string =>
+      [columns]
+        .flat()
+        .map((column) => this.table.cell(kind, column))
+        .find((word) => word !== 'kept') ?? 'kept';
+    const after = await read(
+      place,
+      ALL.filter((kind) => hasValue(wordOf(kind))),
+    );
+    const wrong = Object.keys(after).flatMap((kind) => {
+      const values = { before: before[kind]!, source: source[kind]!, after: after[kind]! };
+      return holds(wordOf(kind), values) ? [] : `${kind} is not "${wordOf(kind)}": ${JSON.stringify(values)}`;
+    });
+    assert.equal(wrong.length, 0, [`on ${place.branch?.name ?? 'the copy'}:`, ...wrong].join('\n  '));
+    this.cellsChecked += Object.keys(after).length;
+    return after;
+  }
+}
+
+async function read(place: Place, kinds: readonly string[]): Promise<State> {
+  const state: Record<string, string> = {};
+  for (const kind of kinds) state[kind] = await KINDS[kind]!.read(place);
+  return state;
+}
