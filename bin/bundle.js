@@ -112,36 +112,38 @@ const daemonsMade = await build({
     ['storage', 'storage'],
     ['compute', 'compute'],
     ['log-thread', 'storage/volume/log/thread'],
-  ].map(([out, folder]) => ({ in: path.join(ROOT, 'src', folder, 'main.ts'), out })),
+  ].map(([out, directory]) => ({ in: path.join(ROOT, 'src', directory, 'main.ts'), out })),
   outdir: DAEMONS,
   outExtension: { '.js': '.cjs' },
 });
 writeFileSync(path.join(OUT, 'live.cjs'), LIVE);
 // Removes the code that V8 compiled of earlier bundles.
-for (const folder of [OUT, DAEMONS])
-  for (const name of readdirSync(folder)) if (name.includes('.code')) rmSync(path.join(folder, name));
+for (const directory of [OUT, DAEMONS])
+  for (const name of readdirSync(directory)) if (name.includes('.code')) rmSync(path.join(directory, name));
 
 /** The licences of the packages whose code is now in these bundles. */
 function licences(...made) {
   const packages = new Set();
   for (const input of made.flatMap(({ metafile }) => Object.keys(metafile.inputs))) {
-    const [folder] = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(input) ?? [];
-    if (folder !== undefined) packages.add(folder);
+    const [directory] = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(input) ?? [];
+    if (directory !== undefined) packages.add(directory);
   }
-  return [...packages].sort().map((folder) => {
+  return [...packages].sort().map((directory) => {
     const { name, version, license } = JSON.parse(
-      readFileSync(path.join(ROOT, folder, 'package.json'), 'utf8'),
+      readFileSync(path.join(ROOT, directory, 'package.json'), 'utf8'),
     );
     const inside = (dir) =>
-      existsSync(path.join(ROOT, folder, dir))
-        ? readdirSync(path.join(ROOT, folder, dir)).map((entry) => path.join(dir, entry))
+      existsSync(path.join(ROOT, directory, dir))
+        ? readdirSync(path.join(ROOT, directory, dir)).map((entry) => path.join(dir, entry))
         : [];
     // Apache's licence wants a package's notice to go with it, and the licences of what is in it.
     const files = [
       ...inside('.').filter((file) => /^(licen[cs]e|notice)\b/i.test(file)),
       ...inside('licenses'),
     ];
-    const text = files.map((file) => readFileSync(path.join(ROOT, folder, file), 'utf8').trim()).join('\n\n');
+    const text = files
+      .map((file) => readFileSync(path.join(ROOT, directory, file), 'utf8').trim())
+      .join('\n\n');
     return `== ${name} ${version}, ${license}\n\n${text}\n`;
   });
 }

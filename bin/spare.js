@@ -8,11 +8,11 @@ import { randomInt, randomUUID } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
-/** As in src/cluster/past/start.ts: numbers that name a session. */
+/** As in src/cluster/point-in-time/start.ts: numbers that name a session. */
 const SESSION_PORTS = 1024;
 /** As in src/cluster/daemons/daemon-process.ts. */
 const NODE_FLAGS = ['--initial-old-space-size=64'];
-const FOLDER = /^(?:-D|--pgdata|--dir)(?:=|$)|^-D/;
+const DIRECTORY = /^(?:-D|--pgdata|--dir)(?:=|$)|^-D/;
 
 /**
  * Node.js reads the certificates that this variable names when it starts, which can take it
@@ -27,18 +27,18 @@ export function startForSession(env) {
 
 /** `args`: of the command. */
 export function startForBranch(args, env) {
-  const home = folderIn(args) ?? env.AURORA_HOME;
+  const home = directoryIn(args) ?? env.AURORA_HOME;
   if (!home || args.some((text) => text === '--no-compute' || text === '--help')) return;
   const name = primaryOf(home);
   const volumeId = randomUUID();
-  // As branchFolder() in src/cluster/folder/layout.ts has it.
-  const folder = volumeId.slice(0, 13);
-  if (name) start(env, [home, 'branches', folder, 'run', `compute-${name}.json`], { volumeId });
+  // As branchDirectory() in src/cluster/directory/layout.ts has it.
+  const directory = volumeId.slice(0, 13);
+  if (name) start(env, [home, 'branches', directory, 'run', `compute-${name}.json`], { volumeId });
 }
 
 /** `args`: of `start`, which starts the primary as well, or of `compute start`, which names a compute. */
 export function startForCompute(args, env) {
-  const home = folderIn(args) ?? env.AURORA_HOME;
+  const home = directoryIn(args) ?? env.AURORA_HOME;
   if (!home || args.some((text) => text.startsWith('--as-of') || text === '--help')) return;
   const config = (name) => [home, 'run', `compute-${name}.json`];
   const names = [...args.filter((text) => /^[\w-]{1,32}$/.test(text)), primaryOf(home)];
@@ -66,8 +66,8 @@ function start(env, configPath, made) {
 }
 
 /** -D DIR, in all ways to write it. */
-function folderIn(args) {
-  const at = args.findIndex((text) => FOLDER.test(text));
+function directoryIn(args) {
+  const at = args.findIndex((text) => DIRECTORY.test(text));
   if (at < 0) return undefined;
   const given = args[at].replace(/^--\w+=?|^-D=?/, '');
   return given === '' ? args[at + 1] : given;

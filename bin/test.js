@@ -107,10 +107,10 @@ const LONG_FIRST = [
  */
 const LEFT_TO_THOROUGH = new Set([
   'e2e/chaos.test.ts', // e2e/faults, e2e/failover-network
-  'e2e/past-lsn.test.ts', // e2e/past-computes
+  'e2e/point-in-time-lsn.test.ts', // e2e/point-in-time-computes
   'e2e/rebuild.test.ts', // storage/rebuild, e2e/membership
   'e2e/replicas-load.test.ts', // e2e/replicas
-  'e2e/vacuum.test.ts', // storage/vacuum
+  'e2e/garbage-collection.test.ts', // storage/gc
 ]);
 
 /** Lists the test files of a whole run, in an order that keeps all JOBS busy until the end. */
@@ -125,19 +125,19 @@ function allTests() {
 
 /** Makes the folder that the test files of a run share (test/helpers/cluster-template.ts). It goes with this process. */
 function templates(parent) {
-  const folder = mkdtempSync(path.join(parent, 'oa-templates-'));
-  chmodSync(folder, 0o711); // PostgreSQL's account passes through
-  process.on('exit', () => rmSync(folder, { recursive: true, force: true }));
+  const directory = mkdtempSync(path.join(parent, 'oa-templates-'));
+  chmodSync(directory, 0o711); // PostgreSQL's account passes through
+  process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
   // The tests get the signal as well, and this process ends after them.
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => (process.exitCode = 1));
-  return folder;
+  return directory;
 }
 
 const MEMORY = '/dev/shm';
 const BYTES_PER_JOB = 3 * 1024 ** 3;
 
 /**
- * Whether the tests' temporary folders go to memory (bin/test-folders.js): it needs room, and must allow libraries to
+ * Whether the tests' temporary folders go to memory (bin/test-directories.js): it needs room, and must allow libraries to
  * be loaded from it. A run with TMPDIR or THOROUGH set stays on disk.
  */
 function usesMemory() {
@@ -212,7 +212,7 @@ if (chosen.length > 0) {
   // Not a folder of the run's own: in a longer path the sockets of branches would have no room.
   const memory = usesMemory() ? MEMORY : undefined;
   console.log(`== temporary folders in ${memory ?? tmpdir()}`);
-  const hooks = ['--require', './bin/test-workers.js', '--require', './bin/test-folders.js'];
+  const hooks = ['--require', './bin/test-workers.js', '--require', './bin/test-directories.js'];
   const tests = step(
     'tests',
     bin('mocha'),

@@ -43,9 +43,9 @@ function readIfThere(file) {
   }
 }
 
-function isWritable(folder) {
+function isWritable(directory) {
   try {
-    accessSync(folder, constants.W_OK);
+    accessSync(directory, constants.W_OK);
     return true;
   } catch {
     return false;
@@ -59,11 +59,11 @@ function isWritable(folder) {
  * With `grows` a process also replaces code that it was given, when it has a twentieth more; to find that out takes 10 ms.
  */
 export function requireWithCode(bundle, worthKeeping, { variant = '', grows = false } = {}) {
-  const folder = path.dirname(bundle);
+  const directory = path.dirname(bundle);
   // The build time is part of the name, because V8 itself compares only the length of the source.
   const made = Math.trunc(statSync(bundle).mtimeMs).toString(36);
   const name = path.basename(bundle, '.cjs');
-  const stem = path.join(folder, `${name}-${made}-${process.version}-${process.arch}`);
+  const stem = path.join(directory, `${name}-${made}-${process.version}-${process.arch}`);
   const code = `${stem}${variant}.code`;
   const require = createRequire(bundle);
   const source = Module.wrap(readFileSync(bundle, 'latin1'));
@@ -72,12 +72,12 @@ export function requireWithCode(bundle, worthKeeping, { variant = '', grows = fa
   const script = new vm.Script(source, { filename: bundle, cachedData });
   // V8 refuses code that was made with other options than now.
   const givenBytes = own && !script.cachedDataRejected ? own.length : 0;
-  if ((givenBytes === 0 || grows) && isWritable(folder))
+  if ((givenBytes === 0 || grows) && isWritable(directory))
     process.once('exit', (status) => worthKeeping(status) && keep(script, code, givenBytes * 1.05));
   // oclif requires the bundle once more, to get at the commands in it: it must not get a second one.
   const module = new Module(bundle);
   require.cache[bundle] = module;
-  script.runInThisContext()(module.exports, require, module, bundle, folder);
+  script.runInThisContext()(module.exports, require, module, bundle, directory);
   module.loaded = true;
   return module.exports;
 }

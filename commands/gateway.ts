@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
-import { accessByFlags, accessByFolder, withDirectory } from '../src/cli/gateway-access.js';
+import { accessByFlags, accessByDirectory, withDirectory } from '../src/cli/gateway-access.js';
 import { secondsFlag } from '../src/cli/inspect-flags.js';
 import { silentFlag } from '../src/cli/flags.js';
 import { givenTls } from '../src/cli/new-cluster-flags.js';
@@ -13,7 +13,7 @@ import { GatewayNote } from '../src/gateway/note.js';
 import { superviseGateway, workerRestarts } from '../src/gateway/supervisor.js';
 import { isRestartOn } from '../src/net/restart-policy.js';
 import { FollowedBranch } from '../src/cluster/branches/follow.js';
-import { clusterLayout } from '../src/cluster/folder/layout.js';
+import { clusterLayout } from '../src/cluster/directory/layout.js';
 
 /** Beside computes and storage nodes on the same host, whose ports begin at 5432. */
 const DEFAULT_PORT = 6432;
@@ -114,7 +114,7 @@ It asks the storage nodes where the computes are: the nodes of a cluster's direc
     }
     const access =
       flags.join === undefined
-        ? accessByFolder(this.requireCluster(flags.pgdata))
+        ? accessByDirectory(this.requireCluster(flags.pgdata))
         : accessByFlags({
             join: flags.join,
             secretFile: flags['secret-file'],

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { Args, Flags } from '@oclif/core';
 import type pg from 'pg';
-import { AuroraCommand, folderFlag } from '../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../src/cli/command.js';
 import { adoptCluster, type AdoptOptions, type CreatedCluster } from '../src/cluster/create/create.js';
 import {
   surveyDirectory,
@@ -40,7 +40,7 @@ while pages are read, and are off in the new cluster: storage nodes have their o
     }),
   };
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     ...newClusterFlags,
     check: Flags.boolean({ description: 'only say what would come along, and what would not' }),
     username: Flags.string({

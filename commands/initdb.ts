@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../src/cli/command.js';
 import { createCluster, type CreateOptions } from '../src/cluster/create/create.js';
 import { clusterOptions, createOrUndo, newClusterFlags } from '../src/cli/new-cluster-flags.js';
 import { promptPasswords } from '../src/terminal/progress.js';
@@ -44,7 +44,7 @@ export default class Initdb extends AuroraCommand {
     }),
   };
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     ...newClusterFlags,
     username: Flags.string({ char: 'U', description: 'database superuser name', helpValue: 'NAME' }),
     auth: Flags.string({
@@ -130,7 +130,7 @@ export default class Initdb extends AuroraCommand {
 
   async run(): Promise<Awaited<ReturnType<typeof createCluster>>> {
     const { args, flags } = await this.parse(Initdb);
-    const root = this.requireCluster(this.folder(args.directory, flags.pgdata));
+    const root = this.requireCluster(this.directory(args.directory, flags.pgdata));
     const initdbArgs = PASS_THROUGH.flatMap((name) =>
       flags[name] === undefined ? [] : [`--${name}=${flags[name]}`],
     );
@@ -158,7 +158,7 @@ export default class Initdb extends AuroraCommand {
    * As PostgreSQL's initdb takes it: with -D there is no
    * argument, and AURORA_HOME counts when neither is there.
    */
-  private folder(argument: string | undefined, flag: string | undefined): string | undefined {
+  private directory(argument: string | undefined, flag: string | undefined): string | undefined {
     const named = this.argv.some((word) => /^(-D|--pgdata\b|--dir\b)/.test(word));
     if (argument !== undefined && named)
       throw new DbError('USAGE_ARGUMENTS', `too many command-line arguments (first is "${argument}")`, {

@@ -1,5 +1,5 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../src/cli/command.js';
 import { silentFlag, timeoutFlag } from '../src/cli/flags.js';
 import { newClusterFlags } from '../src/cli/new-cluster-flags.js';
 import { networkFlags } from '../src/cli/storage-flags.js';
@@ -19,7 +19,7 @@ export default class Join extends AuroraCommand {
     token: Args.string({ description: 'the token', required: true, ignoreStdin: true }),
   };
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     listen: Flags.string({
       description:
         'address that the daemons listen on; * for all (default: the one that the cluster is reached from)',

@@ -5,7 +5,7 @@ import { backupLine } from '../src/cli/backup-line.js';
 import {
   computeTable,
   orDash,
-  pastTable,
+  pointInTimeTable,
   RELEASE_COLUMN,
   slotTable,
   statePiece,
@@ -110,7 +110,7 @@ export default class Status extends AuroraCommand {
       own.map((slot) => (role === 'replica' ? { ...slot, name: `${slot.name} on ${name}` } : slot)),
     );
     if (slots.length > 0) this.log(`\n${slotTable(slots)}`);
-    if (report.past.length > 0) this.log(`\n${pastTable(report.past)}`);
+    if (report.past.length > 0) this.log(`\n${pointInTimeTable(report.past)}`);
     for (const { id, redoVerify } of report.storage)
       if (redoVerify)
         this.log(

@@ -7,8 +7,8 @@ const ENDS = { COMMIT: 'committed', COMMIT_PREPARED: 'committed', ABORT: 'rolled
 /** PostgreSQL counts microseconds from here. */
 const EPOCH_MS = Date.UTC(2000, 0, 1);
 
-const folder = await openWalDirectory(process.argv[2] ?? 'pg_wal');
-const reader = new WalReader(folder);
+const directory = await openWalDirectory(process.argv[2] ?? 'pg_wal');
+const reader = new WalReader(directory);
 const open = new Map();
 for await (const record of reader.records()) {
   if (record.xid === 0) continue;
@@ -24,5 +24,5 @@ for await (const record of reader.records()) {
   const touched = seen.relations.size > 0 ? `, in ${[...seen.relations].join(' ')}` : '';
   console.log(`${time} ${record.xid} ${end}: ${seen.records} records, ${seen.bytes} bytes${touched}`);
 }
-await folder.close();
+await directory.close();
 console.log(`The log ends at ${formatLsn(reader.end.lsn)} (${reader.end.reason}).`);

@@ -24,9 +24,11 @@ export function treeOf(file) {
 }
 
 /** [path, text] of all files in these folders whose names end so, sorted. */
-export function filesIn(folders, ending) {
-  const found = folders.flatMap((folder) =>
-    readdirSync(path.join(ROOT, folder), { recursive: true }).map((name) => path.posix.join(folder, name)),
+export function filesIn(directories, ending) {
+  const found = directories.flatMap((directory) =>
+    readdirSync(path.join(ROOT, directory), { recursive: true }).map((name) =>
+      path.posix.join(directory, name),
+    ),
   );
   return found
     .filter((file) => ending.test(file))

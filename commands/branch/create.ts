@@ -1,16 +1,16 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { branchArg, lifetimeFlag } from '../../src/cli/branch-flags.js';
 import { newPortFlag, silentFlag, suspendAfterFlag, timeoutFlag } from '../../src/cli/flags.js';
 import { createBranch, type CreatedBranch } from '../../src/cluster/branches/create.js';
-import { parseBranchAt } from '../../src/cluster/branches/branch-folder.js';
+import { parseBranchAt } from '../../src/cluster/branches/branch-directory.js';
 import { MAIN, type Branch } from '../../src/cluster/branches/registry.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
 import { copyNotice } from '../../src/cluster/branches/copy-notice.js';
 import { deleteBranch } from '../../src/cluster/branches/delete.js';
 import { startOrUndo } from '../../src/cluster/daemons/interrupt.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
-import { ownSession } from '../../src/cluster/past/wire-sql.js';
+import { ownSession } from '../../src/cluster/point-in-time/wire-sql.js';
 import { errorMessage, isDbError } from '../../src/engine/errors.js';
 import { SERVER_VARIABLES } from '../../src/psql/as-of.js';
 import { shellWord } from '../../src/cluster/shell-word.js';
@@ -27,7 +27,7 @@ and backups of its own: every command takes it with --branch NAME. Passwords and
   ];
   static override args = branchArg;
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     parent: Flags.string({
       description: 'branch to copy, optionally at a past moment: BRANCH@TIME or BRANCH@LSN',
       default: MAIN,

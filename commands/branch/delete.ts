@@ -1,4 +1,4 @@
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { branchArg } from '../../src/cli/branch-flags.js';
 import { silentFlag } from '../../src/cli/flags.js';
 import { deleteBranch } from '../../src/cluster/branches/delete.js';
@@ -9,7 +9,7 @@ export default class BranchDelete extends AuroraCommand {
     'Its sessions are ended. A branch that others were made from can be deleted only after them.';
   static override examples = ['<%= config.bin %> branch delete dev -D ./aurora-data'];
   static override args = branchArg;
-  static override flags = { ...folderFlag, ...silentFlag };
+  static override flags = { ...directoryFlag, ...silentFlag };
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchDelete);

@@ -1,4 +1,4 @@
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { BRANCH_COLUMNS, branchArg } from '../../src/cli/branch-flags.js';
 import { showBranch, type ListedBranch } from '../../src/cluster/branches/list.js';
 
@@ -6,7 +6,7 @@ export default class BranchGet extends AuroraCommand {
   static override summary = 'Show one branch.';
   static override examples = ['<%= config.bin %> branch get dev -D ./aurora-data'];
   static override args = branchArg;
-  static override flags = { ...folderFlag };
+  static override flags = { ...directoryFlag };
   static override enableJsonFlag = true;
 
   async run(): Promise<ListedBranch> {

@@ -1,4 +1,4 @@
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { BRANCH_COLUMNS } from '../../src/cli/branch-flags.js';
 import { listBranches, type ListedBranch } from '../../src/cluster/branches/list.js';
 import { tableText } from '../../src/terminal/table.js';
@@ -8,7 +8,7 @@ export default class BranchList extends AuroraCommand {
   static override description =
     'Own data is the disk space on a storage node that a branch does not share. Expired branches are deleted first.';
   static override examples = ['<%= config.bin %> branch list -D ./aurora-data'];
-  static override flags = { ...folderFlag };
+  static override flags = { ...directoryFlag };
   static override enableJsonFlag = true;
 
   async run(): Promise<{ branches: ListedBranch[] }> {

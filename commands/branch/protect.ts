@@ -1,5 +1,5 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { branchArg } from '../../src/cli/branch-flags.js';
 import { protectBranch } from '../../src/cluster/branches/delete.js';
 
@@ -10,7 +10,7 @@ export default class BranchProtect extends AuroraCommand {
     '<%= config.bin %> branch protect staging --off -D ./aurora-data',
   ];
   static override args = branchArg;
-  static override flags = { ...folderFlag, off: Flags.boolean({ description: 'remove the protection' }) };
+  static override flags = { ...directoryFlag, off: Flags.boolean({ description: 'remove the protection' }) };
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchProtect);

@@ -1,5 +1,5 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { branchArg } from '../../src/cli/branch-flags.js';
 import { renameBranch } from '../../src/cluster/branches/delete.js';
 
@@ -11,7 +11,7 @@ export default class BranchRename extends AuroraCommand {
     ...branchArg,
     newname: Args.string({ description: 'new name', required: true }),
   };
-  static override flags = { ...folderFlag };
+  static override flags = { ...directoryFlag };
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchRename);

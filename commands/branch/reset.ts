@@ -1,4 +1,4 @@
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { branchArg, setBack, setBackFlags } from '../../src/cli/branch-flags.js';
 
 export default class BranchReset extends AuroraCommand {
@@ -8,7 +8,7 @@ export default class BranchReset extends AuroraCommand {
   static override examples = ['<%= config.bin %> branch reset dev -D ./aurora-data'];
   static override args = branchArg;
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     ...setBackFlags,
   };
 

@@ -1,7 +1,7 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { branchArg, setBack, setBackFlags } from '../../src/cli/branch-flags.js';
-import { parseBranchAt } from '../../src/cluster/branches/branch-folder.js';
+import { parseBranchAt } from '../../src/cluster/branches/branch-directory.js';
 
 export default class BranchRestore extends AuroraCommand {
   static override summary = 'Restore a branch to a moment of itself, its parent or another branch.';
@@ -19,7 +19,7 @@ export default class BranchRestore extends AuroraCommand {
     }),
   };
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     ...setBackFlags,
   };
 

@@ -1,5 +1,5 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { schemaDiff, type DiffedDatabase, type Side } from '../../src/cluster/schema/schema-diff.js';
 
 export default class BranchSchemaDiff extends AuroraCommand {
@@ -15,7 +15,7 @@ export default class BranchSchemaDiff extends AuroraCommand {
     to: Args.string({ description: 'branch to compare with, in the same form', required: true }),
   };
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     database: Flags.string({
       char: 'd',
       description: 'only this database (default: all)',

@@ -1,8 +1,8 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { branchArg, parseLifetime } from '../../src/cli/branch-flags.js';
 import { setExpiration } from '../../src/cluster/branches/delete.js';
-import { localTime } from '../../src/cluster/past/start.js';
+import { localTime } from '../../src/cluster/point-in-time/start.js';
 
 export default class BranchSetExpiration extends AuroraCommand {
   static override summary = 'Set the time at which a branch is deleted.';
@@ -20,7 +20,7 @@ export default class BranchSetExpiration extends AuroraCommand {
       parse: async (input) => parseLifetime(input),
     })(),
   };
-  static override flags = { ...folderFlag };
+  static override flags = { ...directoryFlag };
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchSetExpiration);

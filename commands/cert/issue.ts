@@ -1,5 +1,5 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { identityArgument, issueCertificate } from '../../src/cluster/tls/tool.js';
 import type { TlsFiles } from '../../src/net/tls.js';
 
@@ -20,7 +20,7 @@ export default class CertIssue extends AuroraCommand {
     }),
   };
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     host: Flags.string({
       description: 'address or name that a node is dialled at',
       multiple: true,

@@ -1,4 +1,4 @@
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { certificateTable, renewCertificates } from '../../src/cluster/tls/tool.js';
 import type { MemberCertificate } from '../../src/cluster/tls/certificates.js';
 
@@ -8,7 +8,7 @@ export default class CertRenew extends AuroraCommand {
   static override description =
     'Running daemons use the new ones for their next connections, without a restart. "aurora start" renews certificates that have less than a third of their lifetime left.';
   static override examples = ['<%= config.bin %> cert renew -D ./aurora-data'];
-  static override flags = { ...folderFlag };
+  static override flags = { ...directoryFlag };
   static override enableJsonFlag = true;
 
   async run(): Promise<MemberCertificate[]> {

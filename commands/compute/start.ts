@@ -16,9 +16,9 @@ import {
   aboutMoment,
   DEFAULT_EXPIRES_MS,
   localTime,
-  startNamedPast,
+  startNamedPointInTime,
   warningsOf,
-} from '../../src/cluster/past/start.js';
+} from '../../src/cluster/point-in-time/start.js';
 import { parseServerOptions } from '../../src/cli/server-options.js';
 import { warnOfStart } from '../../src/cluster/computes/start-warning.js';
 import { watchingStart } from '../../src/cli/start-progress.js';
@@ -91,7 +91,7 @@ writes, which no other compute sees. It is removed, with its folder, when it is 
         expiresMs: expiresMs ?? DEFAULT_EXPIRES_MS,
       };
       const { past, port: taken } = await endingNewDaemons(options.root, (hooks) =>
-        startNamedPast({ ...wanted, progress, hooks }),
+        startNamedPointInTime({ ...wanted, progress, hooks }),
       );
       progress(`compute "${name}" started on port ${taken}`);
       [...aboutMoment(past), ...warningsOf(past)].forEach(progress);

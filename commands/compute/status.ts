@@ -1,6 +1,6 @@
 import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
 import { computeNameArg } from '../../src/cli/flags.js';
-import { computeTable, pastTable } from '../../src/cli/compute-table.js';
+import { computeTable, pointInTimeTable } from '../../src/cli/compute-table.js';
 import { askCacheHits } from '../../src/cluster/status/server-counters.js';
 import { clusterStatus, type ComputeReport } from '../../src/cluster/status/status.js';
 import { printable } from '../../src/engine/printable.js';
@@ -22,7 +22,7 @@ export default class ComputeStatus extends AuroraCommand {
     const cluster = await clusterStatus(this.requireCluster(flags.pgdata));
     const report = computeNamed([...cluster.computes, ...cluster.past], args.name);
     await askCacheHits(cluster, [report]);
-    this.log(report.role === 'past' ? pastTable([report]) : computeTable([report]));
+    this.log(report.role === 'past' ? pointInTimeTable([report]) : computeTable([report]));
     if (report.problem) this.log(printable(report.problem));
     process.exitCode = report.pid === null && report.state !== 'asleep' ? EXIT_NOT_RUNNING : 0;
     return report;

@@ -1,6 +1,6 @@
 import path from 'node:path';
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { endingNewDaemons } from '../../src/cluster/daemons/interrupt.js';
 import {
   hasJoined,
@@ -28,7 +28,7 @@ With --join: a node alone, in a folder of its own (-D). It gets the list of memb
   ];
   static override args = { id: Args.string({ description: "name of a cluster's storage node" }) };
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     join: Flags.string({ description: 'members of the volume to ask', helpValue: 'HOST:PORT[,...]' }),
     listen: Flags.string({
       description: 'address to listen on',

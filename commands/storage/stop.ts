@@ -1,6 +1,6 @@
 import path from 'node:path';
 import { Args } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { isLoneNode, stopLoneNode } from '../../src/cluster/hosts/members/standalone-node.js';
 import { stopStorageNodes } from '../../src/cluster/hosts/members/nodes.js';
 import { DbError } from '../../src/engine/errors.js';
@@ -16,7 +16,7 @@ export default class StorageStop extends AuroraCommand {
   ];
   static override args = { id: Args.string({ description: "name of a cluster's storage node" }) };
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     ...timeoutFlag(),
     ...silentFlag,
   };

@@ -1,8 +1,8 @@
 import { Args, Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
 import { asOfFlag, silentFlag, timeoutFlag } from '../../src/cli/flags.js';
-import { restoreTable, type RestoredTable } from '../../src/cluster/past/restore-table.js';
-import { localTime } from '../../src/cluster/past/start.js';
+import { restoreTable, type RestoredTable } from '../../src/cluster/point-in-time/restore-table.js';
+import { localTime } from '../../src/cluster/point-in-time/start.js';
 import { DbError } from '../../src/engine/errors.js';
 
 export default class TableRestore extends AuroraCommand {

@@ -1,5 +1,5 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, folderFlag } from '../../src/cli/command.js';
+import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
 import { createToken } from '../../src/cluster/hosts/join/invite.js';
 import { HOST_PARTS } from '../../src/cluster/hosts/join/token.js';
 
@@ -14,7 +14,7 @@ Without --storage and --compute the host gets both: a storage node with a copy o
     '<%= config.bin %> token create --storage --ttl 600',
   ];
   static override flags = {
-    ...folderFlag,
+    ...directoryFlag,
     storage: Flags.boolean({ description: 'the host gets a storage node' }),
     compute: Flags.boolean({ description: 'the host gets a compute' }),
     name: Flags.string({

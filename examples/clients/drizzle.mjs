@@ -18,21 +18,21 @@ const items = pgTable('drizzle_item', {
 
 const pool = new pg.Pool({ connectionString: process.argv[2] });
 const db = drizzle(pool);
-const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'drizzle-'));
+const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'drizzle-'));
 try {
   // A migration as drizzle-kit writes it.
-  fs.mkdirSync(path.join(folder, 'meta'));
+  fs.mkdirSync(path.join(directory, 'meta'));
   const entries = [{ idx: 0, version: '7', when: 1, tag: '0000_items', breakpoints: true }];
   fs.writeFileSync(
-    path.join(folder, 'meta/_journal.json'),
+    path.join(directory, 'meta/_journal.json'),
     JSON.stringify({ version: '7', dialect: 'postgresql', entries }),
   );
   fs.writeFileSync(
-    path.join(folder, '0000_items.sql'),
+    path.join(directory, '0000_items.sql'),
     `create table "drizzle_item" ("id" serial primary key, "name" text not null unique, "stock" integer default 0 not null, "about" jsonb,
 "made" timestamp with time zone default now() not null);`,
   );
-  await migrate(db, { migrationsFolder: folder });
+  await migrate(db, { migrationsFolder: directory });
   await db.transaction(async (tx) => {
     await tx.insert(items).values([{ name: 'a', about: { colour: 'red' } }, { name: 'b' }]);
     await tx
@@ -51,6 +51,6 @@ try {
   console.log('rows', JSON.stringify(rows));
   await pool.query('drop table drizzle_item; drop schema drizzle cascade');
 } finally {
-  fs.rmSync(folder, { recursive: true });
+  fs.rmSync(directory, { recursive: true });
   await pool.end();
 }

@@ -109,7 +109,7 @@ async function throughput(
 
 /** Runs one client's TPC-B, and returns the milliseconds of each transaction. */
 async function latencies(bench: LabBench, server: Server): Promise<number[]> {
-  const folder = await bench.folder();
+  const directory = await bench.folder();
   const args = [
     '-n',
     '-c',
@@ -119,11 +119,11 @@ async function latencies(bench: LabBench, server: Server): Promise<number[]> {
     '-M',
     'prepared',
     '-l',
-    `--log-prefix=${path.join(folder, 'latency')}`,
+    `--log-prefix=${path.join(directory, 'latency')}`,
   ];
   await pgbench(server, args, { signal: bench.signal });
-  const [log] = await fs.readdir(folder);
-  const lines = (await fs.readFile(path.join(folder, log!), 'utf8')).trim().split('\n');
+  const [log] = await fs.readdir(directory);
+  const lines = (await fs.readFile(path.join(directory, log!), 'utf8')).trim().split('\n');
   // client, transaction, microseconds, script, time
   return lines.map((line) => Number(line.split(' ')[2]) / 1000);
 }

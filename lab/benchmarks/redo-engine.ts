@@ -15,7 +15,12 @@ import { openWalDirectory } from '../../src/engine/wal/segments.js';
 import { WalStreamDecoder } from '../../src/engine/wal/stream.js';
 import type { WalRecord } from '../../src/engine/wal/types.js';
 import { STORAGE_DEFAULTS } from '../../src/storage/config.js';
-import { createNode, LOG_FOLDER, openSourceCluster, PAGES_FOLDER } from '../../src/storage/import/import.js';
+import {
+  createNode,
+  LOG_DIRECTORY,
+  openSourceCluster,
+  PAGES_DIRECTORY,
+} from '../../src/storage/import/import.js';
 import { IngestLoop } from '../../src/storage/volume/pages/ingest-loop.js';
 import { quantile } from '../statistics.js';
 
@@ -147,8 +152,8 @@ async function ingest(task: IngestTask): Promise<IngestResult> {
   const importBegun = performance.now();
   await createNode({ dir: nodeDir, ...VOLUME }, await openSourceCluster(task.baseDir));
   const importSeconds = (performance.now() - importBegun) / 1000;
-  const log = await LogStore.open(path.join(nodeDir, LOG_FOLDER), VOLUME);
-  const store = await PageStore.open(path.join(nodeDir, PAGES_FOLDER), STORAGE_DEFAULTS.pages);
+  const log = await LogStore.open(path.join(nodeDir, LOG_DIRECTORY), VOLUME);
+  const store = await PageStore.open(path.join(nodeDir, PAGES_DIRECTORY), STORAGE_DEFAULTS.pages);
   try {
     for (const piece of await readWal(task.walDir, task.startLsn, endLsn)) {
       log.append(log.endLsn, piece);
@@ -237,7 +242,7 @@ function readEverything(store: PageStore, at: Lsn): { readSeconds: number; pages
 async function chains(task: ChainsTask): Promise<ChainsResult> {
   const { nodeDir } = task;
   await createNode({ dir: nodeDir, ...VOLUME }, await openSourceCluster(task.baseDir));
-  const dir = path.join(nodeDir, PAGES_FOLDER);
+  const dir = path.join(nodeDir, PAGES_DIRECTORY);
   const coalesce: CoalescePolicy = { kind: 'lazy' };
   try {
     let store = await PageStore.open(dir, { coalesce });

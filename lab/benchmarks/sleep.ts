@@ -14,8 +14,8 @@ import { MAIN } from '../../src/cluster/branches/registry.js';
 import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
-import { clusterLayout } from '../../src/cluster/folder/layout.js';
-import { computePid } from '../../src/cluster/folder/running.js';
+import { clusterLayout } from '../../src/cluster/directory/layout.js';
+import { computePid } from '../../src/cluster/directory/running.js';
 import { useOf } from '../servers/processor-time.js';
 import { Sessions, sql } from '../servers/sessions.js';
 import { quantile } from '../statistics.js';
@@ -87,13 +87,13 @@ await onBench(async (bench) => {
   const sessions = new Sessions();
   const times: number[] = [];
   for (let i = 0; i < wakes; i++) {
-    const folder = branches[i % branches.length]!.root;
-    const address = defaultServer(folder)!;
+    const directory = branches[i % branches.length]!.root;
+    const address = defaultServer(directory)!;
     const server = { client: () => sessions.connect(address) };
     times.push(
       await timed(() => sql(server, `select name from item where id = ${1 + ((i * 997) % 100_000)}`)),
     );
-    await suspendCompute(folder, PRIMARY, TIMEOUT_MS);
+    await suspendCompute(directory, PRIMARY, TIMEOUT_MS);
   }
   const [p50, p99] = [quantile(times, 0.5), quantile(times, 0.99)];
   print(

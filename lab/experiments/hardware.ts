@@ -1,5 +1,5 @@
 /** Experiment: what faster disks and networks would be worth, and where the bottleneck goes. */
-import { Cluster } from '../../src/cluster/folder/cluster.js';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { AuroraServer, Experiment, Figures, Plan, Point } from '../../src/experiment.js';
 

@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 import type { Lsn } from '../../src/engine/lsn.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { CoalescePolicy, PageKey } from '../../src/engine/pages/types.js';
-import { Vacuum } from '../../src/engine/pages/upkeep/vacuum.js';
+import { GarbageCollector } from '../../src/engine/pages/upkeep/garbage-collector.js';
 import type { Bench, Experiment, Point } from '../../src/experiment.js';
 import { measurePolicy, newest, READS } from '../replay/measure-policy.js';
 import { makePages, readPages, type MadePages } from '../replay/page-maker.js';
@@ -35,7 +35,7 @@ async function chains(bench: Bench): Promise<Chains> {
   const make = async (): Promise<MadePages> =>
     makePages(log, path.join(await bench.folder(), 'pages'), { coalesce: { kind: 'lazy' } });
   const [kept, removed] = [await make(), await make()];
-  const vacuum = new Vacuum(removed.store);
+  const vacuum = new GarbageCollector(removed.store);
   vacuum.begin(removed.store.appliedLsn);
   for (let isOver = false; !isOver; await setImmediate()) {
     const begun = performance.now();

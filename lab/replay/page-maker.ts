@@ -29,8 +29,8 @@ export interface MadePages {
 }
 
 /** Makes the pages in `folder`. The store is opened anew, without a cache of pages, and is the caller's to close. */
-export async function makePages(log: RecordedLog, folder: string, policy: Policy): Promise<MadePages> {
-  const making = await PageStore.open(folder, policy);
+export async function makePages(log: RecordedLog, directory: string, policy: Policy): Promise<MadePages> {
+  const making = await PageStore.open(directory, policy);
   const pages = new Map<string, PageKey>();
   const changes: PageKey[] = [];
   let tookMs = 0;
@@ -66,8 +66,8 @@ export async function makePages(log: RecordedLog, folder: string, policy: Policy
   } finally {
     await making.close();
   }
-  const { stdout } = await run('du', ['-sb', folder]);
-  const store = await PageStore.open(folder, { ...policy, pageCachePages: 0 });
+  const { stdout } = await run('du', ['-sb', directory]);
+  const store = await PageStore.open(directory, { ...policy, pageCachePages: 0 });
   const logBytes = store.appliedLsn - begin;
   return { store, changes, logBytes, tookMs, diskBytes: Number(stdout.split('\t')[0]) };
 }

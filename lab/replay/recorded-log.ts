@@ -20,8 +20,8 @@ const HOT_ROWS = 1500;
 /** Records the log, once for all points of a group. */
 export function recordedLog(bench: Bench): Promise<RecordedLog> {
   return bench.shared('recorded log', async () => {
-    const folder = await bench.folder();
-    const base = path.join(folder, 'base');
+    const directory = await bench.folder();
+    const base = path.join(directory, 'base');
     let wal = '';
     let starts = 0;
     const server = await bench.postgres({

@@ -25,7 +25,7 @@ const BLOCK = 8192;
 /** The type in statfs(2) of a file system in memory, whose syncs cost nothing. */
 const TMPFS = 0x01021994;
 
-export function machine(folder = os.tmpdir()): Machine {
+export function machine(directory = os.tmpdir()): Machine {
   const processors = os.cpus();
   return {
     processors: processors.length,
@@ -33,32 +33,32 @@ export function machine(folder = os.tmpdir()): Machine {
     memoryBytes: os.totalmem(),
     system: `${os.type()} ${os.release()}`,
     node: process.version,
-    folder,
-    fileSystem: fileSystemOf(folder),
-    syncMs: syncMs(folder),
+    folder: directory,
+    fileSystem: fileSystemOf(directory),
+    syncMs: syncMs(directory),
     load: os.loadavg()[0]!,
   };
 }
 
 /** Whether the folder's files are in memory only: commits look faster than on any disk. */
-export function isInMemory(folder = os.tmpdir()): boolean {
-  return statfsSync(folder).type === TMPFS;
+export function isInMemory(directory = os.tmpdir()): boolean {
+  return statfsSync(directory).type === TMPFS;
 }
 
 /** Finds the file system's type by the mount that is closest above the folder. */
-function fileSystemOf(folder: string): string {
+function fileSystemOf(directory: string): string {
   let found = { point: '', type: 'unknown' };
   for (const line of (readIfThere('/proc/self/mounts') ?? '').split('\n')) {
     const [, point, type] = line.split(' ');
     if (point === undefined || type === undefined) continue;
-    const isAbove = point === '/' || folder === point || folder.startsWith(`${point}/`);
+    const isAbove = point === '/' || directory === point || directory.startsWith(`${point}/`);
     if (isAbove && point.length >= found.point.length) found = { point, type };
   }
   return found.type;
 }
 
-function syncMs(folder: string): number {
-  const dir = mkdtempSync(path.join(folder, 'oa-sync-'));
+function syncMs(directory: string): number {
+  const dir = mkdtempSync(path.join(directory, 'oa-sync-'));
   const file = openSync(path.join(dir, 'probe'), 'w');
   try {
     const block = Buffer.alloc(BLOCK, 1);

@@ -97,9 +97,9 @@ export class LabBench implements Bench {
   }
 
   async folder(): Promise<string> {
-    const folder = this.place('f');
-    await fs.mkdir(folder, { mode: 0o700 });
-    return folder;
+    const directory = this.place('f');
+    await fs.mkdir(directory, { mode: 0o700 });
+    return directory;
   }
 
   shared<T>(name: string, make: () => Promise<T>): Promise<T> {

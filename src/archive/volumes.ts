@@ -9,11 +9,12 @@ import { isName, type ObjectStore, type StoredObject } from './stores/object-sto
 export async function volumesIn(store: ObjectStore): Promise<string[]> {
   const found: string[] = [];
   for (let first = await firstObject(store, ''); first;) {
-    const [folder = '', inside] = first.name.split('/');
+    const [directory = '', inside] = first.name.split('/');
     const isFolder = inside !== undefined;
-    if (isFolder && isName(folder) && (await store.head(`${folder}/${VOLUME_OBJECT}`))) found.push(folder);
+    if (isFolder && isName(directory) && (await store.head(`${directory}/${VOLUME_OBJECT}`)))
+      found.push(directory);
     // "0" sorts right after "/", so this skips the rest of the volume.
-    first = await firstObject(store, '', isFolder ? `${folder}0` : folder);
+    first = await firstObject(store, '', isFolder ? `${directory}0` : directory);
   }
   return found;
 }

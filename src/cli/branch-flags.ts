@@ -3,7 +3,7 @@ import { Args, Flags } from '@oclif/core';
 import { isDbError } from '../engine/errors.js';
 import { parseMoment } from '../engine/moment.js';
 import type { ListedBranch } from '../cluster/branches/list.js';
-import type { BranchAt } from '../cluster/branches/branch-folder.js';
+import type { BranchAt } from '../cluster/branches/branch-directory.js';
 import {
   restoreBranch,
   type RestoreBranchOptions,
@@ -11,7 +11,7 @@ import {
 } from '../cluster/branches/restore.js';
 import { asleepText } from './compute-table.js';
 import { silentFlag, timeoutFlag } from './flags.js';
-import { localTime } from '../cluster/past/start.js';
+import { localTime } from '../cluster/point-in-time/start.js';
 import { shortBytes } from '../terminal/units.js';
 import type { Column } from '../terminal/table.js';
 

@@ -2,14 +2,14 @@
 import { accessSync, closeSync, constants, existsSync, openSync } from 'node:fs';
 import path from 'node:path';
 import { Command, Errors, Flags, type Interfaces } from '@oclif/core';
-import { clusterDenied, clusterLayout } from '../cluster/folder/layout.js';
-import type { VolumeInfo } from '../cluster/folder/manifest.js';
+import { clusterDenied, clusterLayout } from '../cluster/directory/layout.js';
+import type { VolumeInfo } from '../cluster/directory/manifest.js';
 import { DbError, ERRNO_WORDS, errnoWords, errorMessage } from '../engine/errors.js';
 import { jsonText, printable } from '../engine/printable.js';
 import { withBranch, withHintFields, type HintedBranch } from './branch-hints.js';
 
 /** -D of every cluster command; AURORA_HOME stands in for it, as PGDATA does for pg_ctl. */
-export const folderFlag = {
+export const directoryFlag = {
   pgdata: Flags.string({
     char: 'D',
     aliases: ['dir'],
@@ -27,7 +27,7 @@ export const branchFlag = {
 };
 
 /** Flags of commands that work on any branch: parse() replaces the cluster's folder with the branch's. */
-export const clusterFlag = { ...folderFlag, ...branchFlag };
+export const clusterFlag = { ...directoryFlag, ...branchFlag };
 
 /** Shells' exit status for a program that a signal ended. */
 const SIGNAL_STATUS: Readonly<Record<string, number>> = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 };
@@ -100,7 +100,7 @@ export abstract class AuroraCommand extends Command {
     const { SERVER_VARIABLES } = await import('../psql/as-of.js');
     // A command for a branch must not reach the server that the shell's environment names.
     for (const variable of SERVER_VARIABLES) delete process.env[variable];
-    const { homeOf, rootOfBranch } = await import('../cluster/branches/branch-folder.js');
+    const { homeOf, rootOfBranch } = await import('../cluster/branches/branch-directory.js');
     const { followBranches } = await import('../cluster/branches/hosts.js');
     const home = this.requireCluster(dir);
     await followBranches(homeOf(home));
@@ -111,7 +111,7 @@ export abstract class AuroraCommand extends Command {
 
   /** From now on, hints name the branch of this directory. */
   protected async hintAt(dir: string): Promise<void> {
-    const { homeOf, nameOfRoot } = await import('../cluster/branches/branch-folder.js');
+    const { homeOf, nameOfRoot } = await import('../cluster/branches/branch-directory.js');
     const [root, home] = [path.resolve(dir), homeOf(dir)];
     this.hinted = root === home ? null : { name: nameOfRoot(root), root, home };
   }
@@ -224,7 +224,7 @@ function assertOurs(dir: string): string {
 /** Null for a folder that is not a readable cluster: the command itself reports that, with its own exit status. */
 async function volumeIn(dir: string): Promise<VolumeInfo | null> {
   if (!existsSync(clusterLayout(dir).manifest)) return null;
-  const { Cluster } = await import('../cluster/folder/cluster.js');
+  const { Cluster } = await import('../cluster/directory/cluster.js');
   try {
     return Cluster.use(dir, ({ manifest }) => manifest.volume);
   } catch {

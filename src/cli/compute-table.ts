@@ -93,7 +93,7 @@ export function slotTable(slots: readonly SlotStatus[]): string {
   return tableText(SLOT_COLUMNS, slots);
 }
 
-const PAST_COLUMNS: readonly Column<ComputeReport>[] = [
+const POINT_IN_TIME_COLUMNS: readonly Column<ComputeReport>[] = [
   { title: 'as of a moment', cell: ({ name }) => name },
   { title: 'LSN', cell: ({ past }) => orDash(past?.lsn) },
   { title: 'writes', cell: ({ past }) => (past ? (past.scratch ? 'scratch' : 'none') : '-') },
@@ -104,6 +104,6 @@ const PAST_COLUMNS: readonly Column<ComputeReport>[] = [
 ];
 
 /** One line for each compute that shows a moment of the past. */
-export function pastTable(computes: readonly ComputeReport[]): string {
-  return tableText(PAST_COLUMNS, computes);
+export function pointInTimeTable(computes: readonly ComputeReport[]): string {
+  return tableText(POINT_IN_TIME_COLUMNS, computes);
 }

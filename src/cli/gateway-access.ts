@@ -2,11 +2,11 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { FollowedBranch } from '../cluster/branches/follow.js';
-import { Cluster } from '../cluster/folder/cluster.js';
-import { clusterLayout } from '../cluster/folder/layout.js';
+import { Cluster } from '../cluster/directory/cluster.js';
+import { clusterLayout } from '../cluster/directory/layout.js';
 import { isLoneNode, readLoneNode } from '../cluster/hosts/members/standalone-node.js';
 import { toolAccess } from '../cluster/tls/access.js';
-import { doorSocketPath } from '../compute/dirs.js';
+import { activatorSocketPath } from '../compute/dirs.js';
 import { DbError, isDbError } from '../engine/errors.js';
 import type { VolumeAccess } from '../gateway/nodes.js';
 import { loadSecret } from '../net/secret.js';
@@ -22,7 +22,7 @@ export interface GivenVolume {
 }
 
 /** Throws CLUSTER_MISSING, CLUSTER_NODE, USAGE_SECRET, USAGE_TLS. */
-export function accessByFolder(dir: string): VolumeAccess {
+export function accessByDirectory(dir: string): VolumeAccess {
   if (isLoneNode(dir)) {
     const { volumeId, secretFile, tls, advertise, join } = readLoneNode(dir);
     return {
@@ -55,7 +55,7 @@ function sleeperOf(dir: string): { name: string; host: string; port: number } | 
   try {
     return Cluster.use(dir, ({ manifest: { volume, computes } }) => {
       const primary = computes.find(({ role }) => role === 'primary');
-      if (!primary || !existsSync(doorSocketPath(volume.socketDir, primary.name))) return null;
+      if (!primary || !existsSync(activatorSocketPath(volume.socketDir, primary.name))) return null;
       return { name: primary.name, host: volume.network?.advertise ?? '127.0.0.1', port: primary.port };
     });
   } catch (err) {

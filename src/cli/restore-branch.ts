@@ -1,5 +1,5 @@
 /** `aurora restore --branch NAME --to`: sets a branch back as main is, so that the previous state is always kept. */
-import { homeOf } from '../cluster/branches/branch-folder.js';
+import { homeOf } from '../cluster/branches/branch-directory.js';
 import { restoreBranch } from '../cluster/branches/restore.js';
 import { isName, type RestoredInPlace } from '../cluster/restore/in-place.js';
 import { parseMoment } from '../engine/moment.js';

@@ -13,7 +13,7 @@ export async function runPsqlOn(
 ): Promise<number> {
   const past =
     root && argv.some((text) => text.startsWith('--a'))
-      ? await (await import('../cluster/past/start.js')).pastStarter(root, argv)
+      ? await (await import('../cluster/point-in-time/start.js')).pointInTimeStarter(root, argv)
       : null;
   const { runPsql } = await import('../psql/main.js');
   const { processIo } = await import('../psql/io.js');

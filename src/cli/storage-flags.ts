@@ -2,12 +2,12 @@
 import { Flags } from '@oclif/core';
 import { DbError } from '../engine/errors.js';
 import { endpointOf } from '../storage/config.js';
-import { folderFlag } from './command.js';
+import { directoryFlag } from './command.js';
 import { silentFlag, SIZE_UNITS, timeoutFlag } from './flags.js';
 
 /** Flags of the commands that change the members of a volume. */
 export const changeFlags = {
-  ...folderFlag,
+  ...directoryFlag,
   ...timeoutFlag('seconds to wait; finished steps are kept, and the same command continues from there', 3600),
   force: Flags.boolean({ description: 'also when copies are then not spread evenly over the zones' }),
   ...silentFlag,

@@ -2,9 +2,9 @@
 import path from 'node:path';
 import { findPostgres } from '../compute/postgres/install.js';
 import { installAdvice, installedPostgres, isProgram } from '../compute/postgres/machine.js';
-import { lastInstall } from '../compute/term/tried-postgres.js';
+import { lastInstall } from '../compute/run/tried-postgres.js';
 import { DbError } from '../engine/errors.js';
-import { Cluster } from './folder/cluster.js';
+import { Cluster } from './directory/cluster.js';
 
 /** Finds the program beside the cluster's server, or any PostgreSQL 18. Throws CLUSTER_NO_PROGRAM, and as findPostgres. */
 export async function findProgram(name: string, home: string | undefined): Promise<string> {

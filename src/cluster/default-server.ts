@@ -1,7 +1,7 @@
 /** The server of a cluster's folder, for clients that name no other. */
 import { DbError } from '../engine/errors.js';
 import type { DefaultServer } from '../psql/connection/options.js';
-import { Cluster } from './folder/cluster.js';
+import { Cluster } from './directory/cluster.js';
 
 /**
  * The cluster named by -D or AURORA_HOME, as a place to

@@ -27,7 +27,7 @@ export interface BackPressureOptions {
 }
 
 /** A compute as of a moment of the past. */
-export interface PastConfig {
+export interface PointInTimeConfig {
   /** An LSN, or a time as microseconds since 1970. */
   moment: string;
   /** Takes writes, which are gone with it; else it only reads. */
@@ -47,7 +47,7 @@ export interface ComputeConfig {
   /** The role at its start; a failover or a switchover may change it. */
   role: ComputeRole;
   /** Set for a compute of the past, which is neither primary nor replica. null: it shows the present. */
-  past: PastConfig | null;
+  past: PointInTimeConfig | null;
   /** Failover: whether this replica replaces a primary that is gone, and before which other replicas. */
   failover: {
     /** Whether this compute, while it is a replica, may take the place of a primary that is gone. */
@@ -283,7 +283,7 @@ export function isIdleTime(ms: number): boolean {
   return Number.isSafeInteger(ms) && ms > 0;
 }
 
-function isPast({ moment, scratch, expiresAt, session }: PastConfig): boolean {
+function isPast({ moment, scratch, expiresAt, session }: PointInTimeConfig): boolean {
   if (typeof scratch !== 'boolean' || typeof session !== 'boolean') return false;
   return typeof moment === 'string' && Number.isInteger(expiresAt);
 }

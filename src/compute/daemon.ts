@@ -16,7 +16,7 @@ import { ConfigurationWatch, MainWatch } from './nodes/watches.js';
 import { heldBy, type ComputeConfig } from './config.js';
 import { controlSocketPath, type ComputeState, type ComputeStatus } from './control/status.js';
 import { answerQuestions, ControlServer } from './control/server.js';
-import { CrashCount } from './term/term.js';
+import { CrashCount } from './run/postgres-run.js';
 import { FailoverWatch } from './failover/watch.js';
 import { OtherComputes } from './failover/other-computes.js';
 import { computeMetrics } from './control/metrics.js';
@@ -24,18 +24,18 @@ import { PrimaryDuties } from './primary/duties.js';
 import { removePrimaryNote, writePrimaryNote } from './failover/last-primary.js';
 import { exchangeReleases } from './failover/releases.js';
 import { removeFromRoster, RosterKeeper } from './failover/roster.js';
-import { ReplicaTerm } from './replica/term.js';
-import { beatOf, statusReport, type Present } from './control/report.js';
+import { ReplicaRun } from './replica/run.js';
+import { heartbeatOf, statusReport, type Present } from './control/report.js';
 import type { StopMode } from './postgres/process.js';
 import type { MainBranchStatus } from '../net/node-status.js';
-import type { TermParts } from './primary/start.js';
-import { PrimaryTerm } from './primary/term.js';
+import type { RunParts } from './primary/start.js';
+import { PrimaryRun } from './primary/run.js';
 import { untilStopped } from '../net/time/waiting.js';
-import { type TermContext, knownQuorum } from './term/context.js';
-import { makeContext } from './term/make-context.js';
-import type { Door } from './sleep/door.js';
+import { type RunContext, knownQuorum } from './run/context.js';
+import { makeContext } from './run/make-context.js';
+import type { Activator } from './sleep/activator.js';
 import { Sleeper } from './sleep/sleeper.js';
-import { currentInstall } from './term/tried-postgres.js';
+import { currentInstall } from './run/tried-postgres.js';
 
 /** Pause between attempts to start a term while storage cannot be used. */
 const RETRY_MS = 1000;
@@ -44,8 +44,8 @@ const STRENGTH: Readonly<Record<StopMode, number>> = { smart: 0, fast: 1, immedi
 /** A compute, as primary or replica: one term after the other, until it is stopped, fenced or asleep. */
 export class ComputeDaemon {
   private role: ComputeRole;
-  private term: PrimaryTerm | null = null;
-  private replica: ReplicaTerm | null = null;
+  private term: PrimaryRun | null = null;
+  private replica: ReplicaRun | null = null;
   private state: ComputeState = 'starting';
   private problem: string | null = null;
   private stopMode: StopMode | null = null;
@@ -75,13 +75,13 @@ export class ComputeDaemon {
   private onReady: () => void = () => undefined;
 
   private constructor(
-    private readonly context: TermContext,
+    private readonly context: RunContext,
     private readonly control: ControlServer,
-    private readonly door: Door,
+    private readonly door: Activator,
   ) {
     this.role = context.config.role;
     this.beacon = new Beacon(context.links, context.log, () =>
-      beatOf(context, this.present, {
+      heartbeatOf(context, this.present, {
         lastEpoch: this.lastEpoch,
         checkpointAfter: this.checkpointAfter,
         resigned: this.resigned,
@@ -111,7 +111,7 @@ export class ComputeDaemon {
   }
 
   /** Prepares everything that needs no storage. Throws CLUSTER_*, USAGE_*. */
-  static async create(config: ComputeConfig, log: Logger, door: Door): Promise<ComputeDaemon> {
+  static async create(config: ComputeConfig, log: Logger, door: Activator): Promise<ComputeDaemon> {
     const { context, tls } = await makeContext(config, log, door.exists);
     const { links } = context;
     const metrics = (): Registry => {
@@ -242,7 +242,7 @@ export class ComputeDaemon {
     if (this.role === 'primary') void this.resign('stopped');
     else if (state === 'asleep') this.beacon.beat();
     this.stopping.abort();
-    this.endTerm(mode);
+    this.endRun(mode);
   }
 
   /** Returns the LSN that the settings are in the volume at. Throws COMPUTE_*, NODE_NONE_READABLE. */
@@ -279,7 +279,7 @@ export class ComputeDaemon {
     this.context.log.info({ successor }, 'handing over');
     this.successor = successor;
     this.state = 'handing-over';
-    this.endTerm('fast');
+    this.endRun('fast');
   }
 
   status(): ComputeStatus {
@@ -309,7 +309,7 @@ export class ComputeDaemon {
     );
   }
 
-  private endTerm(mode: StopMode): void {
+  private endRun(mode: StopMode): void {
     this.sleeper.ended();
     (this.term ?? this.replica)
       ?.stop(mode)
@@ -323,9 +323,9 @@ export class ComputeDaemon {
       if (this.stopMode !== null) return null;
       if (await this.yields(first)) return 'replica';
       if (this.state !== 'promoting') this.state = 'starting';
-      let term: PrimaryTerm;
+      let term: PrimaryRun;
       try {
-        term = await this.startTerm(first);
+        term = await this.startPrimaryRun(first);
       } catch (err) {
         // Another compute was promoted at the same time, and won.
         if (isDbError(err) && err.reaction === 'fence' && (await this.others.fencedByMember()))
@@ -396,7 +396,7 @@ export class ComputeDaemon {
         try {
           const either = AbortSignal.any([this.stopping.signal, promoted]);
           this.context.install = await currentInstall(config, this.context.install);
-          this.replica = await ReplicaTerm.start(this.context, (after) => this.askCheckpoint(after), either);
+          this.replica = await ReplicaRun.start(this.context, (after) => this.askCheckpoint(after), either);
           this.started(this.replica.parts);
           reason = await this.untilEnded(this.replica, promoted);
         } catch (err) {
@@ -439,11 +439,11 @@ export class ComputeDaemon {
    * Waits for the replica's end, which a promotion brings about at once, sessions included:
    * they are those of a standby, and what it has replayed, and more, is in storage.
    */
-  private async untilEnded(replica: ReplicaTerm, promoted: AbortSignal): Promise<DbError | null> {
+  private async untilEnded(replica: ReplicaRun, promoted: AbortSignal): Promise<DbError | null> {
     const onPromoted = (): void => {
       this.state = 'promoting';
       this.beacon.beat();
-      this.endTerm('immediate');
+      this.endRun('immediate');
     };
     if (promoted.aborted) onPromoted();
     else promoted.addEventListener('abort', onPromoted, { once: true });
@@ -454,13 +454,13 @@ export class ComputeDaemon {
     }
   }
 
-  private started({ postgres, dirs }: Pick<TermParts, 'postgres' | 'dirs'>): void {
+  private started({ postgres, dirs }: Pick<RunParts, 'postgres' | 'dirs'>): void {
     this.state = this.stopMode === null ? 'running' : 'stopping';
     this.resigned = 'no';
     this.successor = '';
     this.problem = null;
     this.beacon.beat();
-    if (this.stopMode !== null) this.endTerm(this.stopMode);
+    if (this.stopMode !== null) this.endRun(this.stopMode);
     else void this.sleeper.started(postgres.pid, dirs).then(this.onReady);
     this.onReady = () => undefined;
   }
@@ -505,11 +505,11 @@ export class ComputeDaemon {
    * other compute has come first (EPOCH_FENCED). A PostgreSQL that does not start is counted as a crash; in the
    * first term there is nothing yet to go on with. Throws the errors that a retry would not mend.
    */
-  private async startTerm(first: boolean): Promise<PrimaryTerm> {
+  private async startPrimaryRun(first: boolean): Promise<PrimaryRun> {
     for (;;) {
       try {
         this.context.install = await currentInstall(this.context.config, this.context.install);
-        return await PrimaryTerm.start(this.context, this.stopping.signal);
+        return await PrimaryRun.start(this.context, this.stopping.signal);
       } catch (err) {
         const isStorage = isDbError(err) && /^(QUORUM|NODE)_/.test(err.code);
         if (!isDbError(err) || err.reaction !== 'retry' || (first && !isStorage)) throw err;

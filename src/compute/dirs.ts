@@ -20,7 +20,7 @@ export interface ComputeDirs {
 }
 
 /** The folders of one term, made anew from storage; the next term gets others. */
-export interface TermDirs extends ComputeDirs {
+export interface RunDirs extends ComputeDirs {
   /** PostgreSQL's data directory. */
   readonly data: string;
   /**
@@ -41,11 +41,11 @@ export function relaySocketDir(socketDir: string): string {
 }
 
 /** Socket of a compute's door, which answers while there is no daemon. */
-export function doorSocketPath(socketDir: string, computeName: string): string {
+export function activatorSocketPath(socketDir: string, computeName: string): string {
   return path.join(socketDir, `.s.door-${computeName}`);
 }
 
-const TERM_PREFIX = 'term-';
+const RUN_DIRECTORY_PREFIX = 'term-';
 /** Beside a term's data directory: see settings/edits.ts. */
 export const BASELINE_FILE = 'settings-baseline.json';
 
@@ -67,7 +67,7 @@ export function computeDirs(root: string, socketDir: string, name: string): Comp
  * of a fresh group. Only ever a matter of speed: other file systems have no such flag and no such search, so
  * failing is nothing to report. Resolves to whether it was set.
  */
-export function spreadFolders(...dirs: string[]): Promise<boolean> {
+export function spreadDirectories(...dirs: string[]): Promise<boolean> {
   return new Promise((resolve) => {
     execFile('chattr', ['+T', ...dirs], (err) => resolve(err === null));
   });
@@ -75,13 +75,13 @@ export function spreadFolders(...dirs: string[]): Promise<boolean> {
 
 /**
  * Folders for a new term. A new name each time, and the file system asked to spread them: a data
- * directory made where one was just deleted costs ext4 a millisecond a file (see spreadFolders). `isOnly`: the
+ * directory made where one was just deleted costs ext4 a millisecond a file (see spreadDirectories). `isOnly`: the
  * compute has no other term, and so does without: its own folder is new, in one that other computes have had spread.
  */
-export async function newTermDirs(dirs: ComputeDirs, isOnly = false): Promise<TermDirs> {
+export async function newRunDirs(dirs: ComputeDirs, isOnly = false): Promise<RunDirs> {
   mkdirSync(dirs.root, { recursive: true, mode: 0o711 });
-  if (!isOnly) await spreadFolders(dirs.root, path.dirname(dirs.root));
-  const term = path.join(dirs.root, `${TERM_PREFIX}${randomBytes(4).toString('hex')}`);
+  if (!isOnly) await spreadDirectories(dirs.root, path.dirname(dirs.root));
+  const term = path.join(dirs.root, `${RUN_DIRECTORY_PREFIX}${randomBytes(4).toString('hex')}`);
   mkdirSync(term, { mode: 0o711 });
   const [data, maps, walGate] = ['data', 'maps', 'walgate'].map((name) => path.join(term, name)) as [
     string,
@@ -92,7 +92,7 @@ export async function newTermDirs(dirs: ComputeDirs, isOnly = false): Promise<Te
 }
 
 /** Makes `dirs.current` name this term's data directory. */
-export function publishTerm(dirs: TermDirs): void {
+export function publishRun(dirs: RunDirs): void {
   const next = `${dirs.current}.new`;
   rmSync(next, { force: true });
   symlinkSync(path.relative(dirs.root, dirs.data), next);
@@ -107,17 +107,17 @@ export function publishTerm(dirs: TermDirs): void {
  * many requests at once: this compute's beats would stop for seconds, and others take it for dead. That process
  * runs at low priority, behind the sessions. Throws the file system's error.
  */
-export async function removeFolder(folder: string): Promise<void> {
+export async function removeDirectory(directory: string): Promise<void> {
   try {
-    await promisify(execFile)('nice', ['rm', '-rf', '--', folder]);
+    await promisify(execFile)('nice', ['rm', '-rf', '--', directory]);
   } catch {
-    await fs.rm(folder, { recursive: true, force: true }); // reports the reason, if the removal itself failed
+    await fs.rm(directory, { recursive: true, force: true }); // reports the reason, if the removal itself failed
   }
 }
 
 /** Lists the data directories of all other terms. */
-export async function otherDataDirs({ root, data }: TermDirs): Promise<string[]> {
-  const terms = (await fs.readdir(root)).filter((name) => name.startsWith(TERM_PREFIX));
+export async function otherDataDirs({ root, data }: RunDirs): Promise<string[]> {
+  const terms = (await fs.readdir(root)).filter((name) => name.startsWith(RUN_DIRECTORY_PREFIX));
   return terms.map((term) => path.join(root, term, path.basename(data))).filter((dir) => dir !== data);
 }
 
@@ -125,17 +125,18 @@ export async function otherDataDirs({ root, data }: TermDirs): Promise<string[]>
  * Removes the folders of all other terms; nothing uses them any more. The term
  * of the data directory `edited` keeps its settings files, and loses all that is large.
  */
-export async function removeOtherTerms(dirs: TermDirs, edited?: string): Promise<void> {
+export async function removeOtherRuns(dirs: RunDirs, edited?: string): Promise<void> {
   const spared = [dirs.data, edited ?? dirs.data].map((data) => path.basename(path.dirname(data)));
-  await removeEntries(dirs.root, (name) => name.startsWith(TERM_PREFIX) && !spared.includes(name));
+  await removeEntries(dirs.root, (name) => name.startsWith(RUN_DIRECTORY_PREFIX) && !spared.includes(name));
   const term = path.join(dirs.root, spared[1]!);
   if (edited === undefined || !existsSync(path.join(term, 'data'))) return;
   await removeEntries(term, (name) => name !== 'data' && name !== BASELINE_FILE);
   await removeEntries(path.join(term, 'data'), (name) => /^(base|global|pg_[a-z_]+)$/.test(name));
 }
 
-async function removeEntries(folder: string, goes: (name: string) => boolean): Promise<void> {
-  for (const name of (await fs.readdir(folder)).filter(goes)) await removeFolder(path.join(folder, name));
+async function removeEntries(directory: string, goes: (name: string) => boolean): Promise<void> {
+  for (const name of (await fs.readdir(directory)).filter(goes))
+    await removeDirectory(path.join(directory, name));
 }
 
 /**

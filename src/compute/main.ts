@@ -12,15 +12,15 @@ import { writeOwnPid } from '../net/pid-file.js';
 import { cleanOwnEnvironment } from '../net/environment.js';
 import { loadComputeConfig, type ComputeConfig } from './config.js';
 import type { ComputeDaemon } from './daemon.js';
-import type { PastDaemon } from './past-daemon.js';
-import { Door } from './sleep/door.js';
+import type { PointInTimeDaemon } from './point-in-time-daemon.js';
+import { Activator } from './sleep/activator.js';
 
 const EXIT_FAILED = 1;
 const EXIT_FENCED = 3;
 
 /** Loads the modules of a compute of the past, or of the present, ahead of run(). */
 export async function load(isPast: boolean): Promise<void> {
-  await (isPast ? import('./past-daemon.js') : import('./daemon.js'));
+  await (isPast ? import('./point-in-time-daemon.js') : import('./daemon.js'));
 }
 
 /** Runs until it is stopped; gives the exit status. */
@@ -29,15 +29,20 @@ export async function run(args: readonly string[]): Promise<number> {
   cleanOwnEnvironment();
   const log = daemonLogger('compute', process.env['AURORA_LOG_LEVEL'] ?? 'info', {}, new LogOutput());
   logCrashes(log);
-  const door = new Door(log);
+  const door = new Activator(log);
   try {
     writeOwnPid();
     const config = door.resumed(loadComputeConfig(args[0] ?? ''));
     log.level = config.logLevel;
-    const start = async (config: ComputeConfig): Promise<ComputeDaemon | PastDaemon> =>
+    const start = async (config: ComputeConfig): Promise<ComputeDaemon | PointInTimeDaemon> =>
       config.past === null
         ? (await import('./daemon.js')).ComputeDaemon.create(config, log, door)
-        : (await import('./past-daemon.js')).PastDaemon.create(config, config.past, args[0]!, log);
+        : (await import('./point-in-time-daemon.js')).PointInTimeDaemon.create(
+            config,
+            config.past,
+            args[0]!,
+            log,
+          );
     let daemon = await start(config);
     for (const name of ['SIGTERM', 'SIGINT'] as const) process.on(name, () => daemon.stop('fast'));
     process.on('SIGQUIT', () => daemon.stop('immediate'));
@@ -69,7 +74,7 @@ export async function run(args: readonly string[]): Promise<number> {
 }
 
 /** The channel to the starter breaks when that ends, however it does. */
-function endWithStarter(daemon: Pick<PastDaemon, 'stop'>): void {
+function endWithStarter(daemon: Pick<PointInTimeDaemon, 'stop'>): void {
   process.once('disconnect', () => daemon.stop('immediate'));
   if (!process.connected) daemon.stop('immediate');
 }

@@ -3,7 +3,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { inHistory } from '../cluster/branches/former.js';
 import { findPostgres, reachableBy, type PgInstall } from '../compute/postgres/install.js';
-import { DataDirFiles, writeDatabases, writeFrame } from '../compute/term/data-dir.js';
+import { DataDirFiles, writeDatabases, writeFrame } from '../compute/run/data-dir.js';
 import { ALTERED_FILE } from '../compute/files/volume-files.js';
 import { catalogsAt } from '../compute/nodes/catalogs.js';
 import { inheritedNotice, withoutCronJobs } from '../engine/copies/inherited.js';
@@ -14,7 +14,7 @@ import type { Moment } from '../engine/moment.js';
 import { BLCKSZ } from '../engine/page/constants.js';
 import { databaseDir } from '../engine/wal/relation-path.js';
 import { shortBytes } from '../terminal/units.js';
-import { ExportFolder, sync } from './folder.js';
+import { ExportDirectory, sync } from './directory.js';
 import { copyPages, pageFiles, runsAtOnce } from './pages.js';
 import { recoveringPoint, stoppedPoint } from './point.js';
 import { plainFiles, settingsForRoom, writeBundles } from './settings.js';
@@ -62,7 +62,7 @@ export interface Exported {
 export function exportCluster(options: ExportOptions): Promise<Exported> {
   const { root, moment, warn } = options;
   if (moment === null) return exportFrom(root, options);
-  return inHistory(root, moment, (folder) => exportFrom(folder, options), warn);
+  return inHistory(root, moment, (directory) => exportFrom(directory, options), warn);
 }
 
 async function exportFrom(root: string, options: ExportOptions): Promise<Exported> {
@@ -70,11 +70,11 @@ async function exportFrom(root: string, options: ExportOptions): Promise<Exporte
   try {
     const { pgBindir, runAs } = source.volume;
     const install = await findPostgres({ bindir: pgBindir ?? undefined, user: runAs ?? undefined });
-    const folder = ExportFolder.claim(options.dataDir, install.runAs);
+    const directory = ExportDirectory.claim(options.dataDir, install.runAs);
     try {
-      return await fill(folder, source, install, options);
+      return await fill(directory, source, install, options);
     } catch (err) {
-      folder.undo();
+      directory.undo();
       throw onDisk(err, options.dataDir);
     }
   } finally {
@@ -83,13 +83,13 @@ async function exportFrom(root: string, options: ExportOptions): Promise<Exporte
 }
 
 async function fill(
-  folder: ExportFolder,
+  directory: ExportDirectory,
   source: ExportSource,
   install: PgInstall,
   options: ExportOptions,
 ): Promise<Exported> {
   const { stop, warn } = options;
-  const { dir } = folder;
+  const { dir } = directory;
   const owner = install.runAs;
   const makePoint = options.forRecovery ? recoveringPoint : stoppedPoint;
   const point = await makePoint(source, options.moment, options.checksums);
@@ -108,8 +108,8 @@ async function fill(
   writeFrame(writer, frame);
   writeDatabases(writer, manifest);
   if (options.forRecovery) writer.write('recovery.signal', '');
-  for (const folderOf of new Set(manifest.relations.map((fork) => databaseDir(fork.spcOid, fork.dbOid))))
-    writer.mkdir(folderOf);
+  for (const directoryOf of new Set(manifest.relations.map((fork) => databaseDir(fork.spcOid, fork.dbOid))))
+    writer.mkdir(directoryOf);
   const { secret } = source;
   await writeBundles(dir, { files: manifest.files, secret, install, isClean: point.keepStatistics, warn });
   const room = {
@@ -136,7 +136,7 @@ async function fill(
   });
   await sync(dir, false);
   stop.throwIfAborted();
-  await folder.complete(point.controlFile, owner);
+  await directory.complete(point.controlFile, owner);
   if (owner && !(await reachableBy(owner, path.join(dir, 'PG_VERSION'))))
     warn(
       `account "${owner.name}", which owns ${dir}, cannot get there: it lacks search permission on a folder above`,

@@ -3,7 +3,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { slruFiles, unloggedAmong, type FrameInput } from '../compute/term/data-dir.js';
+import { slruFiles, unloggedAmong, type FrameInput } from '../compute/run/data-dir.js';
 import type { RunAs } from '../compute/postgres/install.js';
 import type { Lsn } from '../engine/lsn.js';
 import { setChecksum } from '../engine/page/checksum.js';

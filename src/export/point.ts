@@ -2,7 +2,7 @@
 import { makeStartPoint, endsWithStatistics } from '../compute/primary/start-point.js';
 import { roomForAll, roomSettings } from '../compute/postgres/standby-limits.js';
 import { redoRecordEnd } from '../compute/replica/start-point.js';
-import type { FrameInput } from '../compute/term/data-dir.js';
+import type { FrameInput } from '../compute/run/data-dir.js';
 import { buildControlFile, DbState, withChecksums, type ControlState } from '../engine/control/index.js';
 import { walFileName } from '../engine/control/names.js';
 import { DbError, isDbError } from '../engine/errors.js';

@@ -14,7 +14,7 @@ export interface Refusal {
 export class Client {
   private received = Buffer.alloc(0);
   private readonly leaving = new AbortController();
-  private onNews: () => void = () => undefined;
+  private onUpdate: () => void = () => undefined;
 
   constructor(readonly socket: Socket) {
     socket.on('data', this.onData).on('end', this.onLeft).on('close', this.onLeft);
@@ -32,14 +32,14 @@ export class Client {
         const opening = parseOpening(this.received);
         if (opening === null && !this.left.aborted) return;
         clearTimeout(timer);
-        this.onNews = () => undefined;
+        this.onUpdate = () => undefined;
         resolve(opening === 'bad' ? null : opening);
       };
       const timer = setTimeout(() => {
-        this.onNews = () => undefined;
+        this.onUpdate = () => undefined;
         resolve(null);
       }, timeoutMs);
-      this.onNews = look;
+      this.onUpdate = look;
       look();
     });
   }
@@ -74,11 +74,11 @@ export class Client {
     this.received = Buffer.concat([this.received, chunk]);
     // No valid client sends more than this before it gets an answer.
     if (this.received.length > PACKET_BYTES_MAX) this.socket.pause();
-    this.onNews();
+    this.onUpdate();
   };
 
   private readonly onLeft = (): void => {
     this.leaving.abort();
-    this.onNews();
+    this.onUpdate();
   };
 }

@@ -37,12 +37,12 @@ export interface Routing {
   /** Computes that are cut off from the storage nodes: their answers may be stale. */
   readonly cutOff: ReadonlySet<string>;
   /** The writer sleeps or is waking, and its door takes the clients. */
-  readonly isAtDoor?: true;
+  readonly isAtActivator?: true;
 }
 
 /** The routing to a primary that sleeps. */
 export function onlyTo(writer: Target): Routing {
-  return { writer, readers: [{ ...writer, lagMs: 0 }], cutOff: new Set(), isAtDoor: true };
+  return { writer, readers: [{ ...writer, lagMs: 0 }], cutOff: new Set(), isAtActivator: true };
 }
 
 export const NOWHERE: Routing = { writer: null, readers: [], cutOff: new Set() };
@@ -84,10 +84,11 @@ export function routingOf(reports: readonly NodeReport[], rules: RoutingRules, b
   const primary = primaryOf(living);
   // After a restart of all nodes, replicas may report to them before the primary does.
   const known = primaryOf(computes) !== null;
-  const isWaking = before.isAtDoor && primary?.state === 'starting' && primary.name === before.writer?.name;
-  const isAtDoor = isWaking || primary?.state === 'asleep';
+  const isWaking =
+    before.isAtActivator && primary?.state === 'starting' && primary.name === before.writer?.name;
+  const isAtActivator = isWaking || primary?.state === 'asleep';
   const writer = known
-    ? primary && (takesClients(primary) || isAtDoor)
+    ? primary && (takesClients(primary) || isAtActivator)
       ? targetOf(primary)
       : null
     : before.writer;
@@ -105,7 +106,7 @@ export function routingOf(reports: readonly NodeReport[], rules: RoutingRules, b
           ? [{ ...writer, lagMs: 0 }]
           : [],
     cutOff: new Set(computes.filter(isCutOff).map(({ name }) => name)),
-    ...(isAtDoor && { isAtDoor }),
+    ...(isAtActivator && { isAtActivator }),
   };
 }
 

@@ -1,6 +1,6 @@
 /** Codecs for the bodies that are more than one flat struct: base rows, manifests, gossip, and a learner's reason. */
 import { DbError } from '../engine/errors.js';
-import type { GossipMessage, MemberNews, VectorDetails } from '../engine/gossip/types.js';
+import type { GossipMessage, MemberUpdate, VectorDetails } from '../engine/gossip/types.js';
 import { INVALID_LSN } from '../engine/lsn.js';
 import type { SlruName } from '../engine/page/slru.js';
 import { PACKED_FORK } from '../engine/pages/rows/packed-forks.js';
@@ -116,7 +116,7 @@ export function gossipBody(message: GossipMessage): BodyOf<typeof DetailedGossip
 export function gossipIn(frame: Frame): GossipMessage | null {
   if (!isFrameOf(frame, DetailedGossip) && !isFrameOf(frame, Gossip)) return null;
   const body: BodyOf<typeof Gossip> = frame.body;
-  const news = body.news.map((flat): MemberNews => {
+  const news = body.news.map((flat): MemberUpdate => {
     const { id, incarnation, status, logStart, archivedLsn, freeBytes, factsHash, ...vector } = {
       ...NO_DETAILS,
       ...flat,

@@ -21,7 +21,7 @@ export const VERSION_COUNTS_FEATURE = 'version-counts';
 export const HOSTS_FEATURE = 'hosts';
 /** The members' document: GetDocument, PrepareDocument, AcceptDocument (engine/register). */
 export const DOCUMENT_FEATURE = 'members-document';
-/** FindMoment and HoldPast: a node finds the LSN of a time, and keeps the past for its readers. */
+/** FindMoment and HoldPointInTime: a node finds the LSN of a time, and keeps the past for its readers. */
 export const MOMENTS_FEATURE = 'moments';
 /** GetClockWarning: a node knows where the clock of the log went back. */
 export const CLOCK_FEATURE = 'clock-steps';
@@ -47,10 +47,10 @@ export const SLOTS_FEATURE = 'slots';
 export const RELEASES_FEATURE = 'releases';
 
 /** AwaitActivity: a node at rest tells its computes when something happens, so they need not poll it. */
-export const REST_FEATURE = 'rest';
+export const IDLE_MODE_FEATURE = 'rest';
 
-/** OpenLane: the node's log thread takes appends by a connection of their own (lane.ts). */
-export const LANE_FEATURE = 'lane';
+/** OpenChannel: the node's log thread takes appends by a connection of their own (append-channel.ts). */
+export const APPEND_CHANNEL_FEATURE = 'lane';
 
 /** The node writes volume.json with the timeline of its own backup settings, not that of the volume it replaces. */
 export const TIMELINES_FEATURE = 'timelines';
@@ -70,9 +70,9 @@ export const FEATURES: readonly Feature[] = [
   RELATIONS_FEATURE,
   GOSSIP_DETAILS_FEATURE,
   SLOTS_FEATURE,
-  REST_FEATURE,
+  IDLE_MODE_FEATURE,
   RELEASES_FEATURE,
-  LANE_FEATURE,
+  APPEND_CHANNEL_FEATURE,
   TIMELINES_FEATURE,
 ];
 

@@ -35,8 +35,8 @@ import { CONDITIONS, MESSAGE_KINDS, STATUSES, type GossipView } from '../engine/
 import { COMPUTE_ROLES, RESIGNATIONS } from '../engine/computes/types.js';
 import type { VersionInfo } from '../engine/pages/types.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
-import type { Life, Configuration } from '../engine/quorum/types.js';
-import { parseAccepted, parseBallot, parseLives, parseValue } from '../engine/register/value.js';
+import type { DiskGeneration, Configuration } from '../engine/quorum/types.js';
+import { parseAccepted, parseBallot, parseDiskGenerations, parseValue } from '../engine/register/value.js';
 import type { BranchStatus, NodeStatus } from './node-status.js';
 
 /** The receiver checks it: archive/settings.ts. */
@@ -159,9 +159,9 @@ export const Ack = message(132, 'Ack', {
   life: u32,
   generation: u64,
 });
-/** Asks for a second connection, for appends alone (lane.ts). Only for nodes that have LANE_FEATURE. */
-export const OpenLane = message(138, 'OpenLane', {});
-export const LaneTicket = message(139, 'LaneTicket', { id: bytes, key: bytes });
+/** Asks for a second connection, for appends alone (append-channel.ts). Only for nodes that have APPEND_CHANNEL_FEATURE. */
+export const OpenChannel = message(138, 'OpenLane', {});
+export const ChannelTicket = message(139, 'LaneTicket', { id: bytes, key: bytes });
 export const Refused = message(38, 'Refused', { epoch: u64, promisedEpoch: u64 });
 export const Gap = message(39, 'Gap', { epoch: u64, expected: lsn });
 export const NotStarted = message(40, 'NotStarted', { epoch: u64 });
@@ -174,8 +174,8 @@ export const Registered = message(133, 'Registered', {
   token: str,
   voter: bool,
   promisedEpoch: u64,
-  own: json<Life>(),
-  others: json<Record<string, Life>>(),
+  own: json<DiskGeneration>(),
+  others: json<Record<string, DiskGeneration>>(),
   configuration,
   settled: u64,
 });
@@ -325,7 +325,7 @@ export const CommittedLog = message(161, 'CommittedLog', {
   history: list(epochEntry),
   bytes: rest,
 });
-const computeBeat = {
+const computeHeartbeat = {
   name: str,
   role: oneOf(COMPUTE_ROLES),
   state: str,
@@ -344,8 +344,8 @@ const computeBeat = {
   successor: str,
 };
 /** A compute reports that it is alive, and its state. */
-export const Beat = message(162, 'Beat', computeBeat, COMPUTES_BYTES_MAX);
-const knownCompute = struct('KnownCompute', { ...computeBeat, ageMs: u32, connected: bool });
+export const Heartbeat = message(162, 'Beat', computeHeartbeat, COMPUTES_BYTES_MAX);
+const knownCompute = struct('KnownCompute', { ...computeHeartbeat, ageMs: u32, connected: bool });
 /** All computes with a recent beat on this node, and the writer of the newest promised epoch. */
 export const ComputesKnown = message(
   163,
@@ -355,7 +355,7 @@ export const ComputesKnown = message(
 );
 /** Asks for ComputesKnown without a Beat; for tools. */
 export const GetComputes = message(164, 'GetComputes', {});
-/** Answered with Done as soon as the node is not at rest (pace.ts). Needs REST_FEATURE. */
+/** Answered with Done as soon as the node is not at rest (pace.ts). Needs IDLE_MODE_FEATURE. */
 export const AwaitActivity = message(165, 'AwaitActivity', {});
 
 // Commands' questions to computes on other hosts, and invitations to new hosts: both go through the storage nodes.
@@ -417,7 +417,7 @@ export const DocumentState = message(
     promised: orNull(parseBallot),
     accepted: orNull(parseAccepted),
     life: u32,
-    lives: json(parseLives),
+    lives: json(parseDiskGenerations),
     generation: u64,
   },
   DOCUMENT_BYTES_MAX,
@@ -434,7 +434,7 @@ export const FindMoment = message(192, 'FindMoment', {
 /** `committedAt`: the latest time of a commit up to there, in microseconds since 1970; 0 = none is known. */
 export const MomentFound = message(193, 'MomentFound', { lsn, committedAt: u64, ttlMs: u32 });
 /** As RenewLease, which also ends it, for pages only and for `leftMs` at most. The answer is LeaseHeld. */
-export const HoldPast = message(194, 'HoldPast', { name: str, lsn, purpose: str, leftMs: u64 });
+export const HoldPointInTime = message(194, 'HoldPast', { name: str, lsn, purpose: str, leftMs: u64 });
 /** The newer window wins, and is the answer. Only for nodes that have HISTORY_WINDOW_FEATURE. */
 export const ConfigureHistory = message(195, 'ConfigureHistory', { version: u64, timeMs: u64, bytes: u64 });
 export const HistoryConfigured = message(196, 'HistoryConfigured', { version: u64, timeMs: u64, bytes: u64 });
@@ -457,9 +457,9 @@ export const DropBranch = message(209, 'DropBranch', { volumeId: str });
 export const GetBranches = message(210, 'GetBranches', {});
 export const BranchesOf = message(211, 'Branches', { branches: json<BranchStatus[]>() });
 /** Asks a peer for its list of branches: a node that was away learns so which were made or dropped. */
-export const GetBranchNews = message(212, 'GetBranchNews', {});
+export const GetBranchUpdate = message(212, 'GetBranchNews', {});
 /** The receiver checks them: storage/branch-row.ts. */
-export const BranchNews = message(213, 'BranchNews', { branches: json<unknown>() });
+export const BranchUpdate = message(213, 'BranchNews', { branches: json<unknown>() });
 /** Opens a branch on a peer, for a node that repairs its own copy from it. Answered with Done. */
 export const OpenBranch = message(214, 'OpenBranch', { volumeId: str });
 const knownVersion = struct('KnownVersion', { version: lsn });

@@ -61,7 +61,7 @@ export interface NodeStatus {
   rebuild: RebuildStatus | null;
   /** History before this LSN is not kept any more; 0 when all of it is. */
   gcLsn: Lsn;
-  vacuum: VacuumStatus;
+  vacuum: GcStatus;
   scrub: ScrubStatus;
   /** Null while no backups are made. Absent from older releases. */
   backup?: BackupStatus | null;
@@ -169,7 +169,7 @@ export interface MembershipStatus {
 }
 
 /** The removal of history that is no longer needed, and the node's disk use. */
-export interface VacuumStatus {
+export interface GcStatus {
   state: 'off' | 'idle' | 'running';
   /** History is kept for `timeMs`, but for no more than `bytes` of log. */
   retention: { timeMs: number; bytes: number };

@@ -49,11 +49,11 @@ export function renewSecret(file: string): void {
     closeSync(fd);
   }
   renameSync(next, file);
-  const folder = openSync(path.dirname(file), 'r');
+  const directory = openSync(path.dirname(file), 'r');
   try {
-    fsyncSync(folder);
+    fsyncSync(directory);
   } finally {
-    closeSync(folder);
+    closeSync(directory);
   }
 }
 

@@ -12,7 +12,7 @@ import { WebSocketServer, type WebSocket } from 'ws';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { NONCE_BYTES, handshakeMac, isName, isRole, newNonce, sameMac, type Handshake } from './auth.js';
 import { Connection, type KeepAlive } from './connection.js';
-import { LANE_MAGIC, TICKET_ID_BYTES } from './lane.js';
+import { CHANNEL_MAGIC, TICKET_ID_BYTES } from './append-channel.js';
 import * as m from './messages.js';
 import type { Role } from './node-status.js';
 import { UnauthenticatedConnections, remoteOf, type Stranger } from './unauthenticated.js';
@@ -48,8 +48,8 @@ export interface FrameServerOptions {
    * long as opening a volume. Throws NET_WRONG_VOLUME for a volume that is not served here.
    */
   onSession(session: Session): Promise<void> | void;
-  /** Takes over the socket of a lane (lane.ts). False, or absent: there is no such ticket. */
-  onLane?(ticketId: Buffer, socket: Socket): boolean;
+  /** Takes over the socket of a lane (append-channel.ts). False, or absent: there is no such ticket. */
+  onChannel?(ticketId: Buffer, socket: Socket): boolean;
   /** Called once for each connection that was refused or failed before it became a session. */
   onRefused(remote: string, err: DbError): void;
   /** The files of a renewed certificate are not usable; the old one stays. */
@@ -164,7 +164,7 @@ export class FrameServer {
     socket.on('error', () => socket.destroy()); // the layers above get the error themselves
     const stranger = this.unauthenticated.admit(socket);
     socket.once('data', (bytes: Buffer) => {
-      if (bytes[0] === LANE_MAGIC[0]) return this.acceptLane(socket, stranger, bytes);
+      if (bytes[0] === CHANNEL_MAGIC[0]) return this.acceptChannel(socket, stranger, bytes);
       if (this.tls) return this.acceptTls(socket, stranger, this.tls, bytes);
       socket.pause().unshift(bytes);
       this.speakHttp(socket, stranger);
@@ -173,11 +173,11 @@ export class FrameServer {
   }
 
   /** A preface is one small write, so it comes whole. */
-  private acceptLane(socket: Socket, stranger: Stranger, preface: Buffer): void {
-    const id = preface.subarray(LANE_MAGIC.length);
+  private acceptChannel(socket: Socket, stranger: Stranger, preface: Buffer): void {
+    const id = preface.subarray(CHANNEL_MAGIC.length);
     const isWhole =
-      id.length === TICKET_ID_BYTES && LANE_MAGIC.equals(preface.subarray(0, LANE_MAGIC.length));
-    if (isWhole && !this.draining && this.options.onLane?.(id, socket)) stranger.settle();
+      id.length === TICKET_ID_BYTES && CHANNEL_MAGIC.equals(preface.subarray(0, CHANNEL_MAGIC.length));
+    if (isWhole && !this.draining && this.options.onChannel?.(id, socket)) stranger.settle();
     else stranger.cut(new DbError('NET_AUTH', 'a lane without a valid ticket'));
   }
 

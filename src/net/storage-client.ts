@@ -16,7 +16,7 @@ import type { Accept, Prepare, RegisterState } from '../engine/register/types.js
 import type { VersionCounts } from '../engine/pages/versions/count.js';
 import type { RunDigest, ScrubRun } from '../engine/pages/upkeep/scrub.js';
 import type { ControlState } from '../engine/control/state.js';
-import type { ComputeBeat, ComputesView } from '../engine/computes/types.js';
+import type { ComputeHeartbeat, ComputesView } from '../engine/computes/types.js';
 import type { GossipView } from '../engine/gossip/types.js';
 import type { BaseImage, BaseRow } from '../engine/pages/upkeep/base.js';
 import { unpackForks } from '../engine/pages/rows/packed-forks.js';
@@ -24,8 +24,8 @@ import type { DatabaseEntry, DataDirManifest, PackedManifest, VersionInfo } from
 import { checkForks, decodeBaseRows, decodeManifest, learnerOf } from './codecs.js';
 import { DistantConnection } from './distant-connection.js';
 import { dial, type DialOptions, type Endpoint } from './dial.js';
-import { CLOCK_FEATURE, LANE_FEATURE, lacking } from './features.js';
-import { Lane, type LaneHandlers } from './lane.js';
+import { CLOCK_FEATURE, APPEND_CHANNEL_FEATURE, lacking } from './features.js';
+import { AppendChannel, type ChannelHandlers } from './append-channel.js';
 import * as m from './messages.js';
 import {
   RequestClient,
@@ -131,11 +131,11 @@ export class StorageClient extends RequestClient {
   }
 
   /** Opens a lane beside this session; null if the node's release has none. Throws NET_CONNECT. */
-  async openLane(handlers: LaneHandlers): Promise<Lane | null> {
-    if (lacking(LANE_FEATURE, [{ id: '', status: await this.status() }]).length > 0) return null;
-    const ticket = await this.request(m.OpenLane, {}, m.LaneTicket);
+  async openChannel(handlers: ChannelHandlers): Promise<AppendChannel | null> {
+    if (lacking(APPEND_CHANNEL_FEATURE, [{ id: '', status: await this.status() }]).length > 0) return null;
+    const ticket = await this.request(m.OpenChannel, {}, m.ChannelTicket);
     const { connection, endpoint } = this;
-    return Lane.open(
+    return AppendChannel.open(
       endpoint,
       ticket,
       handlers,
@@ -236,11 +236,11 @@ export class StorageClient extends RequestClient {
    * The lease ends after `leftMs` however often it is renewed, and before all others when the node's disk runs short:
    * then LEASE_ENDED is thrown. It replaces an ordinary lease of that name. Only for nodes that have MOMENTS_FEATURE.
    */
-  holdPast(
+  holdPointInTime(
     lease: { name: string; lsn: Lsn; purpose: string; leftMs: number },
     timeoutMs?: number,
   ): Promise<{ horizon: Lsn; ttlMs: number }> {
-    return this.request(m.HoldPast, lease, m.LeaseHeld, timeoutMs);
+    return this.request(m.HoldPointInTime, lease, m.LeaseHeld, timeoutMs);
   }
 
   async releaseLease(name: string, timeoutMs?: number): Promise<void> {
@@ -309,11 +309,11 @@ export class StorageClient extends RequestClient {
   }
 
   /** Reports that this compute is alive. The answer is the node's list of computes. */
-  beat(beat: ComputeBeat, timeoutMs?: number): Promise<ComputesView> {
-    return this.request(m.Beat, beat, m.ComputesKnown, timeoutMs);
+  beat(beat: ComputeHeartbeat, timeoutMs?: number): Promise<ComputesView> {
+    return this.request(m.Heartbeat, beat, m.ComputesKnown, timeoutMs);
   }
 
-  /** Resolves as soon as the node is not at rest, however long that takes. Needs REST_FEATURE. */
+  /** Resolves as soon as the node is not at rest, however long that takes. Needs IDLE_MODE_FEATURE. */
   async awaitActivity(): Promise<void> {
     await this.request(m.AwaitActivity, {}, m.Done, 0);
   }
@@ -392,7 +392,7 @@ export class StorageClient extends RequestClient {
 
   /** A peer's list of branches. As the next one, for storage nodes. */
   async branchNews(timeoutMs?: number): Promise<unknown> {
-    return (await this.request(m.GetBranchNews, {}, m.BranchNews, timeoutMs)).branches;
+    return (await this.request(m.GetBranchUpdate, {}, m.BranchUpdate, timeoutMs)).branches;
   }
 
   /** Has the node serve a branch that it has closed, for some minutes. */

@@ -4,7 +4,7 @@ import { parseConnectionString } from './connection/connection-string.js';
 import type { ConnectionOptions, DefaultServer } from './connection/options.js';
 import type { Session } from './session.js';
 
-export interface PastServer extends DefaultServer {
+export interface PointInTimeServer extends DefaultServer {
   /** Notes on the moment, for an interactive user. */
   readonly about: readonly string[];
   /** The notes that matter to a script too. */
@@ -12,7 +12,7 @@ export interface PastServer extends DefaultServer {
 }
 
 /** Starts such a server. */
-export type StartPast = (moment: string) => Promise<PastServer>;
+export type StartPointInTime = (moment: string) => Promise<PointInTimeServer>;
 
 /** For options that are about the cluster of AURORA_HOME. Throws USAGE_CONNECTION when a server is named as well. */
 export function assertNoServer(
@@ -31,11 +31,11 @@ export function noCluster(option: string): DbError {
 }
 
 /** Throws USAGE_NO_CLUSTER, and the errors of the start. */
-export async function connectToPast(
+export async function connectToPointInTime(
   session: Session,
   moment: string,
-  start: StartPast | null,
-): Promise<PastServer> {
+  start: StartPointInTime | null,
+): Promise<PointInTimeServer> {
   if (!start) throw noCluster('--as-of');
   const server = await start(moment);
   session.isPast = true;

@@ -6,11 +6,11 @@ import fs from 'node:fs';
 import os from 'node:os';
 import {
   assertNoServer,
-  connectToPast,
+  connectToPointInTime,
   noCluster,
   withoutServer,
-  type PastServer,
-  type StartPast,
+  type PointInTimeServer,
+  type StartPointInTime,
 } from './as-of.js';
 import { ConditionalStack } from './conditional.js';
 import { resolveConnection, type DefaultServer } from './connection/options.js';
@@ -60,12 +60,12 @@ export async function runPsql(
   io: PsqlIo,
   fallback: () => DefaultServer | null,
   cluster: (() => Promise<ClusterState>) | null = null,
-  startPast: StartPast | null = null,
+  startPointInTime: StartPointInTime | null = null,
 ): Promise<number> {
   const parsed = parseCommandLine(argv);
   const early = earlyAnswer(argv, io);
   if (early !== null) return early;
-  let past: PastServer | null = null;
+  let past: PointInTimeServer | null = null;
   const session = new Session(io, null, () => past ?? fallback());
   session.cluster = cluster;
   const stopWatching = watchInterrupts(session);
@@ -80,7 +80,7 @@ export async function runPsql(
     if (branch !== undefined || asOf !== undefined)
       assertNoServer(asOf === undefined ? '--branch' : '--as-of', plan);
     if (branch !== undefined && !fallback()) throw noCluster('--branch');
-    if (asOf !== undefined) past = await connectToPast(session, asOf, startPast);
+    if (asOf !== undefined) past = await connectToPointInTime(session, asOf, startPointInTime);
     session.fallback = past ?? fallback();
     const isPrompt = plan.actions.length === 0 && !plan.list && !session.notTty;
     if (past && isPrompt && !session.settings.quiet) session.say(`${past.about.join('\n')}\n`);

@@ -54,7 +54,7 @@ export interface RetentionConfig {
   peerMs: number;
 }
 
-export interface VacuumConfig {
+export interface GcConfig {
   /** Whether history that is beyond the retention, and needed by no compute, is removed. */
   enabled: boolean;
   /** How often the vacuum checks whether there is something to remove. */
@@ -142,7 +142,7 @@ export interface StorageConfig {
     intervalMs: number;
   };
   retention: RetentionConfig;
-  vacuum: VacuumConfig;
+  vacuum: GcConfig;
   disk: DiskConfig;
   /** A log file is ended when it has grown beyond this; old log goes by whole files. */
   logFileBytes: number;

@@ -13,7 +13,7 @@ describe('answers with a cache of 8 MB, beside plain PostgreSQL', function () {
   after(async () => twins?.destroy());
 
   it('VACUUM finds B-tree pages that split behind it and left the disk', () =>
-    Trial.run(twins, { seed, rows: 0, ballast: 1 }, (trial) => trial.splitBehindVacuum()));
+    Trial.run(twins, { seed, rows: 0, ballast: 1 }, (trial) => trial.splitBehindGc()));
 
   it('random sessions get the same rows, and each index agrees with a scan', () =>
     Trial.run(twins, { seed, rows: 3000, ballast: 1 }, async (trial) => {

@@ -41,7 +41,7 @@ try {
       }
       // The cache gives up no more than it must, and this needs all of a table gone.
       await twins.setBallast(1);
-      await trial.splitBehindVacuum();
+      await trial.splitBehindGc();
       await twins.cluster.amcheck();
     });
     const { statements, rows, blocksAbsent } = twins.counters;

@@ -86,7 +86,7 @@ export class Trial {
   }
 
   /** Holds a VACUUM at a leaf of a B-tree, while leaves ahead of it split into free pages behind it. */
-  async splitBehindVacuum(): Promise<void> {
+  async splitBehindGc(): Promise<void> {
     const { random, admin, twins } = this;
     const reader = this.sessions[0]!;
     const freed = random.between(3000, 6000);

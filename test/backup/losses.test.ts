@@ -16,7 +16,7 @@ import {
 import type { BackupReport } from '../../src/cluster/status/backup.js';
 import type { DbError } from '../../src/engine/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
-import { aurora, tempFolder } from '../commands/cli.js';
+import { aurora, tempDirectory } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 
 const passphrase = 'correct horse';
@@ -24,13 +24,13 @@ const passphrase = 'correct horse';
 describe('losses in the place for backups', function () {
   this.timeout(300_000);
   let cluster: TestCluster;
-  let folder: Awaited<ReturnType<typeof tempFolder>>;
+  let directory: Awaited<ReturnType<typeof tempDirectory>>;
   let root: string;
   let place: string;
 
   before(async () => {
-    folder = await tempFolder();
-    place = path.join(folder.dir, 'mount');
+    directory = await tempDirectory();
+    place = path.join(directory.dir, 'mount');
     await fs.mkdir(path.join(place, 'lost+found'), { recursive: true });
     await fs.writeFile(path.join(place, 'read me'), '');
     cluster = await TestCluster.start({ storageNodes: 1 });
@@ -41,7 +41,7 @@ describe('losses in the place for backups', function () {
   });
   after(async () => {
     await cluster?.destroy();
-    await folder?.remove();
+    await directory?.remove();
   });
 
   const backup = async (): Promise<BackupReport> => (await cluster.status()).backup!;

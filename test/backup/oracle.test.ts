@@ -32,7 +32,7 @@ describe('restores, beside the recovery of PostgreSQL', function () {
   let main: TestCluster;
   let cluster: TestCluster;
   let computes: Computes;
-  let folder: string;
+  let directory: string;
   let backups: string;
   const times: string[] = [];
 
@@ -57,9 +57,9 @@ describe('restores, beside the recovery of PostgreSQL', function () {
     cluster = process.env['ON_BRANCH'] ? await main.branch('other') : main;
     computes = new Computes(cluster);
     await computes.add('r1', { failover: true });
-    folder = main.root;
-    await fs.mkdir(path.join(folder, 'backups'), { mode: 0o755 });
-    backups = `file://${path.join(folder, 'backups')}`;
+    directory = main.root;
+    await fs.mkdir(path.join(directory, 'backups'), { mode: 0o755 });
+    backups = `file://${path.join(directory, 'backups')}`;
   });
   after(async () => {
     await computes?.close();
@@ -75,7 +75,7 @@ describe('restores, beside the recovery of PostgreSQL', function () {
       'the first base',
       async () => (await restorable(await openCatalog(backups, null)).catch(() => []))[0],
     );
-    const plain = path.join(folder, 'plain');
+    const plain = path.join(directory, 'plain');
     await exportCluster({
       root: cluster.layout.root,
       dataDir: plain,
@@ -103,9 +103,9 @@ describe('restores, beside the recovery of PostgreSQL', function () {
     });
 
     const { volumeId } = (await openCatalog(backups, null)).volume;
-    const segments = path.join(folder, 'backups', volumeId, 'wals');
+    const segments = path.join(directory, 'backups', volumeId, 'wals');
     // The account of a plain PostgreSQL may be another one.
-    await promisify(execFile)('chmod', ['-R', 'a+rX', path.join(folder, 'backups')]);
+    await promisify(execFile)('chmod', ['-R', 'a+rX', path.join(directory, 'backups')]);
     const fetch = `f=%f; gunzip -c "${segments}/$(echo $f | cut -c1-16)/$f.gz" > "%p"`;
     for (const time of times) {
       const theirs = await startPlainPostgres({

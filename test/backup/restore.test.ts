@@ -13,7 +13,7 @@ import { startCluster } from '../../src/cluster/daemons/start.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
-import { aurora, tempFolder } from '../commands/cli.js';
+import { aurora, tempDirectory } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { S3Server } from '../helpers/s3-server.js';
 import { THOROUGH } from '../helpers/thorough.js';
@@ -134,7 +134,7 @@ describe('backups of a cluster', function () {
   });
 
   it('are restored whole by the command, which lists them when it gets no -D', async () => {
-    const { dir, remove } = await tempFolder();
+    const { dir, remove } = await tempDirectory();
     const root = path.join(dir, 'new');
     const options = { env: { ...server.environment, AURORA_HOME: root } };
     try {

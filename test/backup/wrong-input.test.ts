@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { aurora, tempFolder } from '../commands/cli.js';
+import { aurora, tempDirectory } from '../commands/cli.js';
 
 describe('wrong input to the commands of backups', function () {
   this.timeout(120_000);
-  let folder: { dir: string; remove: () => Promise<void> };
-  before(async () => (folder = await tempFolder()));
-  after(() => folder?.remove());
+  let directory: { dir: string; remove: () => Promise<void> };
+  before(async () => (directory = await tempDirectory()));
+  after(() => directory?.remove());
 
   const cases: [args: string[], says: RegExp][] = [
     [['restore', 's3://x'], /invalid backup URL "s3:\/\/x": a bucket has 3 to 63 letters[^]*hint: Write s3:/],
@@ -25,7 +25,7 @@ describe('wrong input to the commands of backups', function () {
   ];
   for (const [args, says] of cases)
     it(args.join(' '), async () => {
-      const root = path.join(folder.dir, 'new');
+      const root = path.join(directory.dir, 'new');
       const { status, stderr } = await aurora([...args, '-D', root]);
       assert.equal(status, 1, stderr);
       assert.match(stderr, says);

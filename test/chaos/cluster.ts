@@ -6,14 +6,14 @@ import { existsSync, promises as fs, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { childrenOf } from '../../lab/servers/processor-time.js';
 import { startDaemon } from '../../src/cluster/daemons/daemon-process.js';
-import { daemonLogFile } from '../../src/cluster/folder/layout.js';
+import { daemonLogFile } from '../../src/cluster/directory/layout.js';
 import { loadSecret } from '../../src/net/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { buildFaultIo, FaultIo } from './fault-io.js';
 import { FaultNet, type Address } from '../../lab/servers/fault-net.js';
-import { computeDaemonName } from '../../src/cluster/folder/running.js';
+import { computeDaemonName } from '../../src/cluster/directory/running.js';
 
 export const PRIMARY = 'primary';
 const START_MS = 90_000;

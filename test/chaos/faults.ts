@@ -15,13 +15,13 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { daemonLogFile } from '../../src/cluster/folder/layout.js';
+import { daemonLogFile } from '../../src/cluster/directory/layout.js';
 import { eventually } from '../helpers/cluster.js';
 import { PRIMARY, signalIfThere, type ChaosCluster } from './cluster.js';
 import type { FaultIo } from './fault-io.js';
 import type { Random } from './random.js';
 import { gone } from '../../src/net/pid-file.js';
-import { storageDaemonName } from '../../src/cluster/folder/running.js';
+import { storageDaemonName } from '../../src/cluster/directory/running.js';
 
 /** The context of a fault. `tell` writes the round's schedule. */
 export interface FaultContext {

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { endDaemon } from '../../src/cluster/daemons/daemon-process.js';
 import { PID_FILE_VARIABLE, gone } from '../../src/net/pid-file.js';
 import { eventually, TestCluster, PATIENCE_MS } from '../helpers/cluster.js';
-import { storageDaemonName, runningPid, successorPid } from '../../src/cluster/folder/running.js';
+import { storageDaemonName, runningPid, successorPid } from '../../src/cluster/directory/running.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { freeze } from '../helpers/freeze.js';
 import { aurora, processesWith } from '../commands/cli.js';

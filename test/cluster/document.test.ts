@@ -7,8 +7,8 @@ import {
   type DocumentAccess,
   type Kept,
 } from '../../src/cluster/hosts/document.js';
-import { nextDocument } from '../../src/cluster/folder/members-document.js';
-import type { StorageNodeInfo } from '../../src/cluster/folder/manifest.js';
+import { nextDocument } from '../../src/cluster/directory/members-document.js';
+import type { StorageNodeInfo } from '../../src/cluster/directory/manifest.js';
 import { defaultQuorum, type Configuration } from '../../src/engine/quorum/index.js';
 import { DocumentCluster, type DocumentNode } from '../helpers/document-nodes.js';
 

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { clusterLayout, type ClusterLayout } from '../../src/cluster/folder/layout.js';
-import { whileChanging, whileStarting } from '../../src/cluster/folder/lock.js';
+import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
+import { whileChanging, whileStarting } from '../../src/cluster/directory/lock.js';
 import { isDbError } from '../../src/engine/errors.js';
 
 const PATIENCE_MS = 10_000;

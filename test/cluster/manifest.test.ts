@@ -1,9 +1,9 @@
 /** A manifest puts the records of the cluster and of the served volume together. No daemon runs here. */
 import assert from 'node:assert/strict';
 import { BranchRegistry } from '../../src/cluster/branches/registry.js';
-import { Cluster } from '../../src/cluster/folder/cluster.js';
-import { branchFolder } from '../../src/cluster/folder/layout.js';
-import { tempFolder } from '../commands/cli.js';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { branchDirectory } from '../../src/cluster/directory/layout.js';
+import { tempDirectory } from '../commands/cli.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 
 describe('the manifest of a cluster that was restored in place', function () {
@@ -14,7 +14,7 @@ describe('the manifest of a cluster that was restored in place', function () {
   let mainId: string;
 
   before(async () => {
-    const temp = await tempFolder();
+    const temp = await tempDirectory();
     remove = temp.remove;
     cluster = Cluster.open(await unpackCluster('c693643-restored', temp.dir));
     firstId = cluster.manifest.cluster.firstVolume.volumeId;
@@ -40,7 +40,7 @@ describe('the manifest of a cluster that was restored in place', function () {
       [firstId, 7],
       [mainId, 9],
     ] as const) {
-      Cluster.use(branchFolder(cluster.layout, volumeId), ({ manifest }) => {
+      Cluster.use(branchDirectory(cluster.layout, volumeId), ({ manifest }) => {
         assert.deepEqual(
           manifest.storageNodes.map(({ dir }) => dir),
           ['', '', ''],

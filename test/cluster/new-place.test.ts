@@ -19,9 +19,9 @@ import {
 } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { clusterLayout } from '../../src/cluster/folder/layout.js';
-import { Manifest } from '../../src/cluster/folder/manifest.js';
-import { whileStartingHere } from '../../src/cluster/folder/new-place.js';
+import { clusterLayout } from '../../src/cluster/directory/layout.js';
+import { Manifest } from '../../src/cluster/directory/manifest.js';
+import { whileStartingHere } from '../../src/cluster/directory/new-place.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
 import { loadFileSecret, loadSecret } from '../../src/net/secret.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
@@ -30,7 +30,7 @@ import { unpackCluster } from '../helpers/stored-cluster.js';
 interface Told {
   ports: number[];
   computePorts: number[];
-  folders: string[];
+  directories: string[];
   secret: string;
   fileSecret: string;
 }
@@ -82,7 +82,7 @@ describe('a cluster in a new place', function () {
       return {
         ports: storageNodes.map(({ port }) => port),
         computePorts: computes.map(({ port }) => port),
-        folders: [...storageNodes, ...computes].map((each) => each.dir).concat(volume.socketDir),
+        directories: [...storageNodes, ...computes].map((each) => each.dir).concat(volume.socketDir),
         secret: loadSecret(layout.secret).toString(),
         fileSecret: loadFileSecret(layout.secret).toString(),
       };
@@ -92,7 +92,7 @@ describe('a cluster in a new place', function () {
   };
   const assertApart = (one: Told, other: Told): void => {
     for (const port of one.ports) assert.ok(port > 0 && !other.ports.includes(port), `port ${port}`);
-    for (const folder of one.folders) assert.ok(!other.folders.includes(folder), folder);
+    for (const directory of one.directories) assert.ok(!other.directories.includes(directory), directory);
     assert.notEqual(one.secret, other.secret);
     assert.equal(one.fileSecret, other.fileSecret, 'what is in the log stays signed');
   };
@@ -105,7 +105,7 @@ describe('a cluster in a new place', function () {
     assert.ok(existsSync(clusterLayout(root).copied), 'its first primary disables subscriptions');
     const now = told(root);
     assertApart(now, before);
-    assert.ok(now.folders.every((folder) => folder.startsWith(root)));
+    assert.ok(now.directories.every((directory) => directory.startsWith(root)));
     assert.equal(
       now.computePorts[0],
       before.computePorts[0],
@@ -136,7 +136,7 @@ describe('a cluster in a new place', function () {
   it('keeps edited settings files and their copies, but not the pid of the original', async () => {
     const root = copy(original, 'edited');
     const compute = told(original)
-      .folders.find((folder) => folder.includes('/compute/'))!
+      .directories.find((directory) => directory.includes('/compute/'))!
       .replace(original, root);
     const names = ['term-1/data/pg_hba.conf', 'edit-0123abcd/pg_hba.conf', 'term-1/data/postmaster.pid'];
     const files = names.map((name) => path.join(compute, name));
@@ -174,7 +174,7 @@ describe('a cluster in a new place', function () {
     assert.deepEqual(await start(at('real')), []);
     const now = told(at('real'));
     assert.deepEqual([now.ports, now.secret], [ports, secret]);
-    assert.ok(now.folders.every((folder) => folder.startsWith(at('real'))));
+    assert.ok(now.directories.every((directory) => directory.startsWith(at('real'))));
   });
 
   it('counts as a copy also when it was put back in the same folder', async () => {
@@ -204,7 +204,7 @@ describe('a cluster in a new place', function () {
 
   it('gets its sockets in the temporary directory, where a long name puts them, again when that was cleared', async () => {
     const root = copy(original, 'long'.repeat(30));
-    const outside = (): string => path.dirname(told(root).folders.at(-1)!);
+    const outside = (): string => path.dirname(told(root).directories.at(-1)!);
     await start(root);
     const first = outside();
     try {
@@ -215,7 +215,7 @@ describe('a cluster in a new place', function () {
       assert.ok(existsSync(path.join(outside(), 'sockets')));
       assert.equal(told(root).secret, secret);
     } finally {
-      for (const folder of [first, outside()]) rmSync(folder, { recursive: true, force: true });
+      for (const directory of [first, outside()]) rmSync(directory, { recursive: true, force: true });
     }
   });
 

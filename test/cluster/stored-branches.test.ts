@@ -1,6 +1,6 @@
 /** Branches that an earlier release made open in this one, which can then set the cluster back: stored/branches/make.sh. */
 import assert from 'node:assert/strict';
-import { aurora, tempFolder } from '../commands/cli.js';
+import { aurora, tempDirectory } from '../commands/cli.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
@@ -26,7 +26,7 @@ describe('branches that were made by 9426090', function () {
     );
 
   before(async () => {
-    const temp = await tempFolder();
+    const temp = await tempDirectory();
     remove = temp.remove;
     root = await unpackCluster('branches/9426090', temp.dir);
   });

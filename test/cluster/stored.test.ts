@@ -9,15 +9,15 @@ import path from 'node:path';
 import pg from 'pg';
 import { ensureRunning } from '../../src/cluster/branches/start.js';
 import { asleepSince, suspendCompute } from '../../src/cluster/computes/sleep.js';
-import { clusterLayout } from '../../src/cluster/folder/layout.js';
-import { Manifest } from '../../src/cluster/folder/manifest.js';
+import { clusterLayout } from '../../src/cluster/directory/layout.js';
+import { Manifest } from '../../src/cluster/directory/manifest.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { startCluster } from '../../src/cluster/daemons/start.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
-import { aurora, tempFolder } from '../commands/cli.js';
+import { aurora, tempDirectory } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { storedClusters, unpackCluster } from '../helpers/stored-cluster.js';
-import { computeDaemonName, runningPid } from '../../src/cluster/folder/running.js';
+import { computeDaemonName, runningPid } from '../../src/cluster/directory/running.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
 /** Each finds the item 1234, or all that are like it, in another index. */
@@ -47,7 +47,7 @@ for (const name of storedClusters)
     let copy: string;
 
     before(async () => {
-      ({ dir, remove } = await tempFolder());
+      ({ dir, remove } = await tempDirectory());
       root = await unpackCluster(name, dir);
       copy = path.join(dir, 'copy');
     });

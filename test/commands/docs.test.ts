@@ -9,10 +9,11 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const ROOT = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '../..');
-const FILES = ['docs', 'src', 'commands', 'lab', 'bin', 'templates', 'examples', 'test'].flatMap((folder) =>
-  readdirSync(path.join(ROOT, folder), { recursive: true, encoding: 'utf8' })
-    .map((name) => `${folder}/${name}`)
-    .filter((name) => !name.includes('node_modules')),
+const FILES = ['docs', 'src', 'commands', 'lab', 'bin', 'templates', 'examples', 'test'].flatMap(
+  (directory) =>
+    readdirSync(path.join(ROOT, directory), { recursive: true, encoding: 'utf8' })
+      .map((name) => `${directory}/${name}`)
+      .filter((name) => !name.includes('node_modules')),
 );
 const DOCUMENTS = ['README.md', ...FILES.filter((name) => name.endsWith('.md'))];
 const SOURCES = FILES.filter((name) => /\.(tsx?|m?js|[ch]|sh|service|yaml|conf)$|\/Dockerfile$/.test(name));

@@ -6,10 +6,10 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, promises as fs, readdirSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
-import { whileStarting } from '../../src/cluster/folder/lock.js';
+import { whileStarting } from '../../src/cluster/directory/lock.js';
 import { TestCluster, eventually } from '../helpers/cluster.js';
 import { freeze } from '../helpers/freeze.js';
-import { PROGRAM, aurora, processesWith, tempFolder, type CliOptions, type CliResult } from './cli.js';
+import { PROGRAM, aurora, processesWith, tempDirectory, type CliOptions, type CliResult } from './cli.js';
 import { assertFailed, runCases, type Cases } from './error-case.js';
 
 const NOBODY = 65534;
@@ -25,7 +25,7 @@ describe('commands at a running cluster, given wrong input or interrupted,', fun
   const here = (): CliOptions => ({ env: { AURORA_HOME: cluster.layout.root } });
 
   before(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     holder = net.createServer().listen(0, '127.0.0.1');
     await new Promise((resolve) => holder.once('listening', resolve));
     cluster = await TestCluster.start({ hasTemplates: true });
@@ -134,9 +134,9 @@ describe('commands at a running cluster, given wrong input or interrupted,', fun
       cluster.withManifest((manifest) => manifest.computes.map(({ name }) => name)),
       ['primary'],
     );
-    const folder = path.join(path.dirname(cluster.computeDir), 'r1');
-    assert.equal(existsSync(folder), false);
-    assert.deepEqual(await processesWith(folder), []);
+    const directory = path.join(path.dirname(cluster.computeDir), 'r1');
+    assert.equal(existsSync(directory), false);
+    assert.deepEqual(await processesWith(directory), []);
   });
 
   it('say that a new replica waits for a transaction with many subtransactions, and go on once that has ended', async () => {

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { aurora, tempFolder, type CliResult } from './cli.js';
+import { aurora, tempDirectory, type CliResult } from './cli.js';
 import { assertFailed, runCases, type Cases } from './error-case.js';
 
 describe('wrong input to the commands', function () {
@@ -18,11 +18,11 @@ describe('wrong input to the commands', function () {
    * Counts the new folders. Each case has its own: they run side by side, and a command keeps a folder that
    * existed before.
    */
-  let folders = 0;
-  const fresh = (): string => at(`new-${++folders}`);
+  let directories = 0;
+  const fresh = (): string => at(`new-${++directories}`);
 
   before(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     await fs.mkdir(at('full'));
     await fs.writeFile(at('full/file'), 'mine');
     await fs.writeFile(at('empty-password'), '\n');

@@ -13,7 +13,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { runSqlFile } from '../engine/redo/support/workload.js';
 import { difference, exactFingerprint, logicalFingerprint } from '../helpers/sql-fingerprint.js';
-import { aurora, tempFolder, type CliResult } from './cli.js';
+import { aurora, tempDirectory, type CliResult } from './cli.js';
 
 const SCHEMA = `
   create role keeper login password 'secret'; create role other superuser login;
@@ -41,12 +41,12 @@ const SETTINGS = {
 describe('aurora export', function () {
   this.timeout(240_000);
   let cluster: TestCluster;
-  let folder: { dir: string; remove: () => Promise<void> };
+  let directory: { dir: string; remove: () => Promise<void> };
   let plain: PlainPostgres | undefined;
   let beforeLoss = '';
 
   before(async () => {
-    folder = await tempFolder();
+    directory = await tempDirectory();
     cluster = await TestCluster.start({ hasTemplates: true, storageNodes: 1, settings: SETTINGS });
     const client = await cluster.client();
     for (const statement of SCHEMA.split(';')) await client.query(statement);
@@ -58,7 +58,7 @@ describe('aurora export', function () {
   after(async () => {
     await plain?.destroy();
     await cluster?.destroy();
-    await folder?.remove();
+    await directory?.remove();
   });
 
   const exportTo = (
@@ -66,7 +66,7 @@ describe('aurora export', function () {
     args: string[] = [],
     started?: (child: ChildProcess) => void,
   ): Promise<CliResult> =>
-    aurora(['export', '-D', path.join(folder.dir, name), '--cluster', cluster.layout.root, ...args], {
+    aurora(['export', '-D', path.join(directory.dir, name), '--cluster', cluster.layout.root, ...args], {
       ...(started && { started }),
     });
   const fingerprint = async (client: pg.Client): Promise<string[]> => {
@@ -80,7 +80,7 @@ describe('aurora export', function () {
     const { status, stdout, stderr } = await exportTo('plain', ['--data-checksums']);
     assert.equal(status, 0, stderr);
     assert.match(stdout, /Success\. You can now start .*\n\n.*pg_ctl -D .*plain/s);
-    const dir = path.join(folder.dir, 'plain');
+    const dir = path.join(directory.dir, 'plain');
     assert.equal(statSync(dir).mode & 0o777, 0o700);
     plain = await startPlainPostgres({ copyOf: dir });
     const names = ['in the cluster', 'exported'] as const;
@@ -117,7 +117,7 @@ describe('aurora export', function () {
     await plain!.sql(`commit prepared 'later'`);
     await plain!.sql(`insert into item (name) values ('written elsewhere')`);
     await plain!.stop();
-    const root = path.join(folder.dir, 'back');
+    const root = path.join(directory.dir, 'back');
     const port = await freePort();
     const made = await aurora([
       'import',
@@ -152,11 +152,11 @@ describe('aurora export', function () {
     const [row] = await cluster.sql('select pg_current_wal_insert_lsn()::text as target');
     const { target } = row as { target: string };
     await cluster.sql(`drop table later`);
-    const archive = path.join(folder.dir, 'archive');
+    const archive = path.join(directory.dir, 'archive');
     await cluster.withNode('1', (node) => archiveLog(node, replayFrom, archive));
 
     const recovered = await startPlainPostgres({
-      copyOf: path.join(folder.dir, 'base'),
+      copyOf: path.join(directory.dir, 'base'),
       settings: {
         restore_command: `cp "${archive}/%f" "%p"`,
         recovery_target_lsn: target,
@@ -166,7 +166,7 @@ describe('aurora export', function () {
     });
     try {
       assert.equal((await exportTo('there', ['--as-of', target])).status, 0);
-      const exported = await startPlainPostgres({ copyOf: path.join(folder.dir, 'there') });
+      const exported = await startPlainPostgres({ copyOf: path.join(directory.dir, 'there') });
       try {
         assert.deepEqual(await recovered.sql('select n from later'), [{ n: 1 }]);
         const [ours, theirs] = [await exported.client(), await recovered.client()];
@@ -189,7 +189,7 @@ describe('aurora export', function () {
     const rowsIn = async (name: string, args: string[]): Promise<unknown> => {
       const { status, stderr, stdout } = await exportTo(name, ['--silent', ...args]);
       assert.deepEqual([status, stdout, stderr], [0, '', '']);
-      const server = await startPlainPostgres({ copyOf: path.join(folder.dir, name) });
+      const server = await startPlainPostgres({ copyOf: path.join(directory.dir, name) });
       try {
         return (await server.sql('select count(*)::int as rows, max(id) from item'))[0];
       } finally {
@@ -201,7 +201,7 @@ describe('aurora export', function () {
   });
 
   it('leaves nothing when it is interrupted, and is repeated over what a crash has left', async () => {
-    const dir = path.join(folder.dir, 'half');
+    const dir = path.join(directory.dir, 'half');
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
       let child: ChildProcess | undefined;
       const ended = exportTo('half', [], (one) => (child = one));
@@ -222,10 +222,15 @@ describe('aurora export', function () {
   });
 
   it('refuses a folder that is not empty, the cluster itself, and invalid times or times without history', async () => {
-    await fs.mkdir(path.join(folder.dir, 'full/global'), { recursive: true });
+    await fs.mkdir(path.join(directory.dir, 'full/global'), { recursive: true });
     const cases: [string, string[], RegExp, RegExp][] = [
       ['full', [], /error: directory .*full" exists but is not empty/, /hint: Name a new directory/],
-      [path.relative(folder.dir, cluster.layout.root), [], /is not empty/, /hint: It is the cluster itself/],
+      [
+        path.relative(directory.dir, cluster.layout.root),
+        [],
+        /is not empty/,
+        /hint: It is the cluster itself/,
+      ],
       ['none', ['--as-of', 'once'], /error: "once" is neither a time nor/, /hint: Write it like/],
       ['none', ['--as-of', '2001-01-01'], /error: there is no history of 2001-01-01/, /it begins at/],
       ['none', ['--as-of', '2999-01-01'], /error: 2999-01-01 .* is in the future/, /the newest commit is of/],
@@ -236,16 +241,16 @@ describe('aurora export', function () {
       assert.match(stderr, says);
       assert.match(stderr, hint);
     }
-    assert.deepEqual(readdirSync(path.join(folder.dir, 'full')), ['global']);
-    assert.equal(existsSync(path.join(folder.dir, 'none')), false);
+    assert.deepEqual(readdirSync(path.join(directory.dir, 'full')), ['global']);
+    assert.equal(existsSync(path.join(directory.dir, 'none')), false);
   });
 });
 
 const SEGMENT_BYTES = 16 * 1024 * 1024;
 
 /** Segments from `first` on, as archive_command would have been given them; the last is filled up with zeros. */
-async function archiveLog(node: StorageClient, first: string, folder: string): Promise<void> {
-  await fs.mkdir(folder, { mode: 0o755 });
+async function archiveLog(node: StorageClient, first: string, directory: string): Promise<void> {
+  await fs.mkdir(directory, { mode: 0o755 });
   const { commitLsn } = await node.status();
   const [log, segment] = [first.slice(8, 16), first.slice(16)].map((digits) => parseInt(digits, 16));
   for (let begin = log! * 2 ** 32 + segment! * SEGMENT_BYTES; begin < commitLsn; begin += SEGMENT_BYTES) {
@@ -256,7 +261,10 @@ async function archiveLog(node: StorageClient, first: string, folder: string): P
       piece.bytes.copy(bytes, at - begin);
       at += piece.bytes.length;
     }
-    const file = path.join(folder, walFileName(parseInt(first.slice(0, 8), 16), lsn(begin), SEGMENT_BYTES));
+    const file = path.join(
+      directory,
+      walFileName(parseInt(first.slice(0, 8), 16), lsn(begin), SEGMENT_BYTES),
+    );
     await fs.writeFile(file, bytes, { mode: 0o644 });
   }
 }

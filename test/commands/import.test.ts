@@ -11,7 +11,7 @@ import type { ImportSurvey } from '../../src/cluster/create/import-survey.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { eventually } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
-import { aurora, tempFolder } from './cli.js';
+import { aurora, tempDirectory } from './cli.js';
 
 const run = promisify(execFile);
 
@@ -33,13 +33,13 @@ const SCHEMA = `
 describe('aurora import', function () {
   this.timeout(180_000);
   let server: PlainPostgres;
-  let folder: { dir: string; remove: () => Promise<void> };
+  let directory: { dir: string; remove: () => Promise<void> };
   let root: string;
   let primary: (sql: string) => Promise<string>;
 
   before(async () => {
-    folder = await tempFolder();
-    root = path.join(folder.dir, 'cluster');
+    directory = await tempDirectory();
+    root = path.join(directory.dir, 'cluster');
     // As PostgreSQL's initdb makes it, with data checksums, and promoted once.
     server = await startPlainPostgres({ checksums: true, settings: { restore_command: 'false' } });
     await server.stop();
@@ -48,7 +48,7 @@ describe('aurora import', function () {
   after(async () => {
     await aurora(['stop', '-D', root, '-m', 'immediate']);
     await server?.destroy();
-    await folder?.remove();
+    await directory?.remove();
   });
 
   const psql = async (host: string, port: number, user: string, sql: string): Promise<string> =>
@@ -69,17 +69,17 @@ describe('aurora import', function () {
     return (await child).stdout;
   };
   const refused = async (dir: string, says: RegExp, hint: RegExp): Promise<void> => {
-    const { status, stderr } = await aurora(['import', dir, '-D', path.join(folder.dir, 'none')]);
+    const { status, stderr } = await aurora(['import', dir, '-D', path.join(directory.dir, 'none')]);
     assert.equal(status, 1, stderr);
     assert.match(stderr, says);
     assert.match(stderr, hint);
-    assert.equal(existsSync(path.join(folder.dir, 'none')), false);
+    assert.equal(existsSync(path.join(directory.dir, 'none')), false);
   };
 
   it('refuses a running server, a folder that is no data directory, and a server that was not stopped cleanly', async () => {
     await refused(server.dataDir, /error: a server may be running in /, /hint: .*pg_ctl stop/);
     await refused(
-      folder.dir,
+      directory.dir,
       /error: .* is not a PostgreSQL data directory/,
       /hint: Give the data directory of PostgreSQL 18/,
     );
@@ -95,9 +95,9 @@ describe('aurora import', function () {
 
   it('makes a cluster with the same data, roles and settings', async () => {
     await server.sql(SCHEMA);
-    const outside = path.join(folder.dir, 'outside');
+    const outside = path.join(directory.dir, 'outside');
     await fs.mkdir(outside, { mode: 0o700 });
-    await fs.chmod(folder.dir, 0o711);
+    await fs.chmod(directory.dir, 0o711);
     const owner = await fs.stat(server.dataDir);
     await fs.chown(outside, owner.uid, owner.gid);
     await server.sql(`create tablespace outside location '${outside}'`);
@@ -107,7 +107,7 @@ describe('aurora import', function () {
     await server.sql("alter system set work_mem = '7MB'");
     await server.sql('alter system set wal_log_hints = on');
     // As PostgreSQL's manual sets up TLS, and a file beside the settings.
-    const authority = await CertificateAuthority.create(path.join(folder.dir, 'authority'), 'for clients');
+    const authority = await CertificateAuthority.create(path.join(directory.dir, 'authority'), 'for clients');
     const { certFile } = await authority.issue('node:db', ['localhost']);
     const { uid, gid } = await fs.stat(path.join(server.dataDir, 'PG_VERSION'));
     for (const [name, content] of [
@@ -241,7 +241,7 @@ describe('aurora import', function () {
     await fs.rename(`${conf}.away`, conf);
     await fs.writeFile(conf, text);
     const link = path.join(server.dataDir, 'pg_tblspc/16999');
-    await fs.symlink(folder.dir, link);
+    await fs.symlink(directory.dir, link);
     await refused(server.dataDir, /error: tablespace 16999 .* outside/, /hint: Move its relations/);
     await fs.rm(link);
     await fs.writeFile(path.join(server.dataDir, 'PG_VERSION'), '17\n');

@@ -7,7 +7,7 @@ import { segmentFileName } from '../../src/engine/wal/segments.js';
 import { alterLog } from '../engine/redo/support/alter.js';
 import { recordLog, type RecordedLog } from '../engine/pages/recorded-log.js';
 import { MiniWriter, TestVolume } from '../storage/volume.js';
-import { aurora, tempFolder, type CliResult } from './cli.js';
+import { aurora, tempDirectory, type CliResult } from './cli.js';
 
 const SEGMENT = 16 * 1024 * 1024;
 
@@ -45,7 +45,7 @@ describe('aurora inspect wal --verify', function () {
   let lastLsn: Lsn;
 
   before(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     log = await recordLog({ full_page_writes: 'off', wal_consistency_checking: 'all' }, async (server) => {
       const client = await server.client();
       for (const statement of TALL) await client.query(statement);
@@ -71,13 +71,13 @@ describe('aurora inspect wal --verify', function () {
 
   /** A copy of the log's folder, in which `change` changed the segment that holds `at`. */
   async function changedLog(name: string, at: Lsn, change: (bytes: Buffer) => void): Promise<string> {
-    const folder = path.join(dir, name);
-    await fs.cp(wal(), folder, { recursive: true });
-    const file = path.join(folder, segmentAt(at));
+    const directory = path.join(dir, name);
+    await fs.cp(wal(), directory, { recursive: true });
+    const file = path.join(directory, segmentAt(at));
     const bytes = await fs.readFile(file);
     change(bytes);
     await fs.writeFile(file, bytes);
-    return folder;
+    return directory;
   }
 
   it('verifies a log upon its base: status 0, a table of record types', async () => {
@@ -112,12 +112,12 @@ describe('aurora inspect wal --verify', function () {
 
   it('finds one altered byte, shows both pages and the record: status 1', async () => {
     let place = '';
-    const folder = await changedLog('altered', log.importLsn, (bytes) => {
+    const directory = await changedLog('altered', log.importLsn, (bytes) => {
       const offset = log.importLsn % SEGMENT;
       const { altered } = alterLog(bytes.subarray(offset), log.importLsn, lsn(log.importLsn + 100_000));
       place = formatLsn(altered.startLsn);
     });
-    const { status, stdout } = await verify('--base', log.baseDir, folder);
+    const { status, stdout } = await verify('--base', log.baseDir, directory);
     assert.equal(status, 1);
     assert.match(stdout, new RegExp(`^${place} Heap/INSERT block 0 = .*: 1 byte\\(s\\) differ`, 'm'));
     assert.match(stdout, /^rmgr: Heap .*desc: INSERT/m);
@@ -125,12 +125,12 @@ describe('aurora inspect wal --verify', function () {
     // PostgreSQL's next image of the page is right again, and then differs from the altered one.
     assert.match(stdout, /^Heap\/INSERT( +\d+){4} +[12]$/m);
     assert.match(stdout, /^\d+ pages compared, [12] mismatched$/m);
-    const report = await json('--base', log.baseDir, folder);
+    const report = await json('--base', log.baseDir, directory);
     assert.ok(!report.verified && report.mismatched > 0);
     assert.equal(report.mismatches.length, report.mismatched);
     // Judged by other types, or up to there, the log is right.
-    assert.equal((await verify('--base', log.baseDir, folder, '-q', '--rmgr', 'Btree')).status, 0);
-    const before = await verify('--base', log.baseDir, folder, '-q', '--end', place);
+    assert.equal((await verify('--base', log.baseDir, directory, '-q', '--rmgr', 'Btree')).status, 0);
+    const before = await verify('--base', log.baseDir, directory, '-q', '--end', place);
     assert.deepEqual([before.status, before.stdout, withoutProgress(before.stderr)], [0, '', '']);
   });
 
@@ -147,11 +147,11 @@ describe('aurora inspect wal --verify', function () {
 
   it('distinguishes a damaged log from its end: status 1', async () => {
     const at = log.records[Math.floor(log.records.length / 3)]!;
-    const folder = await changedLog('damaged', at.startLsn, (bytes) => {
+    const directory = await changedLog('damaged', at.startLsn, (bytes) => {
       const offset = (at.startLsn % SEGMENT) + 30;
       bytes[offset] = bytes[offset]! ^ 1;
     });
-    const { status, stdout } = await verify('--base', log.baseDir, folder);
+    const { status, stdout } = await verify('--base', log.baseDir, directory);
     assert.equal(status, 1);
     assert.match(
       stdout,

@@ -9,7 +9,7 @@ import path from 'node:path';
 import pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
-import { aurora, processesWith, tempFolder, type CliResult } from './cli.js';
+import { aurora, processesWith, tempDirectory, type CliResult } from './cli.js';
 import { cancelRestart } from '../../src/cluster/daemons/daemon-process.js';
 
 describe('the life of a cluster', function () {
@@ -42,7 +42,7 @@ describe('the life of a cluster', function () {
     new pg.Client({ host: '127.0.0.1', port, user: 'alice', password, database: 'postgres' });
 
   before(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     root = path.join(dir, 'cluster');
     port = await freePort();
     await fs.writeFile(path.join(dir, 'pw'), 'open sesame\n');
@@ -258,13 +258,13 @@ describe('the life of a cluster', function () {
 
   it('inspect wal --follow begins at the end, or a few records before it: of a volume and of a pg_wal folder', async () => {
     const { computes } = await report();
-    const folder = path.join(root, 'compute', computes[0]!.name, 'pgdata/pg_wal');
+    const directory = path.join(root, 'compute', computes[0]!.name, 'pgdata/pg_wal');
     const before = (await ok('inspect', 'wal', '--rmgr', 'Database')).trimEnd().split('\n').slice(-2);
     // Both have begun before there is anything new.
     const begun = new Set<unknown>();
     let created: Promise<string> | null = null;
     await Promise.all(
-      [[], [folder]].map(async (place) => {
+      [[], [directory]].map(async (place) => {
         const seen = await aurora(['inspect', 'wal', ...place, '-f', '-n', '2', '--rmgr', 'Database'], {
           env: { AURORA_HOME: root },
           started: (child) => {

@@ -12,7 +12,7 @@ import { lsn } from '../../src/engine/lsn.js';
 import { segmentFileName } from '../../src/engine/wal/segments.js';
 import { encodeLogicalMessage } from '../../src/engine/wal/writer.js';
 import { buildLog, SEGMENT } from '../engine/wal/log-builder.js';
-import { aurora, tempFolder } from './cli.js';
+import { aurora, tempDirectory } from './cli.js';
 
 /** An account that owns nothing. */
 const NOBODY = 65534;
@@ -72,7 +72,7 @@ describe('the modules that a command loads', function () {
   let segment: string;
 
   before(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     const mainData = encodeLogicalMessage({ prefix: 'p', content: Buffer.from('m') });
     const log = Buffer.alloc(SEGMENT);
     buildLog(lsn(SEGMENT), [{ mainData }, { mainData }]).bytes.copy(log);
@@ -86,14 +86,14 @@ describe('the modules that a command loads', function () {
    * and the modules of the bundle that it ran, by their sources.
    */
   async function loadedBy({ args, status, says }: Case): Promise<{ files: string[]; modules: string[] }> {
-    const folder = await fs.mkdtemp(path.join(dir, 'coverage-'));
-    const ran = await aurora(args(), { env: { NODE_V8_COVERAGE: folder } });
+    const directory = await fs.mkdtemp(path.join(dir, 'coverage-'));
+    const ran = await aurora(args(), { env: { NODE_V8_COVERAGE: directory } });
     assert.equal(ran.status, status, ran.stderr);
     assert.match(ran.stdout + ran.stderr, says);
     const files = new Set<string>();
     const modules = new Set<string>();
-    for (const name of await fs.readdir(folder)) {
-      const { result } = JSON.parse(await fs.readFile(path.join(folder, name), 'utf8')) as Coverage;
+    for (const name of await fs.readdir(directory)) {
+      const { result } = JSON.parse(await fs.readFile(path.join(directory, name), 'utf8')) as Coverage;
       for (const { url, functions } of result) {
         if (!url.startsWith('file:')) continue;
         const file = path.relative(ROOT, fileURLToPath(url));
@@ -176,7 +176,7 @@ describe("V8's compiled code of the bundle", function () {
 
   /** Copies the package without V8's compiled code. */
   before(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     cli = path.join(dir, 'dist/cli');
     await fs.mkdir(cli, { recursive: true });
     await fs.mkdir(path.join(dir, 'bin'));

@@ -14,7 +14,7 @@ import type { NodeStatus } from '../../src/net/node-status.js';
 import { loadSecret } from '../../src/net/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { eventually } from '../helpers/cluster.js';
-import { aurora, processesWith, tempFolder } from './cli.js';
+import { aurora, processesWith, tempDirectory } from './cli.js';
 
 /**
  * Another host, as far as one machine can be one: only this address of the loopback network is listened on.
@@ -44,7 +44,7 @@ describe('aurora storage', function () {
     JSON.parse(await ok('storage', 'status', '--json', '-D', lone)) as NodeStatus;
 
   before(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     [root, lone] = [path.join(dir, 'cluster'), path.join(dir, 'lone')];
     await ok('initdb', '-p', String(await freePort()), '--zones', '3', '-A', 'trust');
     await ok('start');

@@ -257,7 +257,7 @@ describe('templates', () => {
     const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-watch-'));
     const write = (file: string, text: string): void =>
       writeFileSync(path.join(dir, file), `${text}\n`, { mode: 0o755 });
-    for (const folder of ['run', 'log']) mkdirSync(path.join(dir, folder));
+    for (const directory of ['run', 'log']) mkdirSync(path.join(dir, directory));
     write('aurora', `#!/bin/sh\necho "$1 $2 $3" >> ${dir}/calls`);
     const dead = spawnSync('true').pid;
     // Computes are checked in the order of their names.

@@ -32,8 +32,9 @@ describe('the sources', () => {
   });
 
   it('import no folder in a circle', () => {
-    const folders = new Set(files.map((file) => path.dirname(file)));
-    const isParent = (folder: string): boolean => [...folders].some((one) => one.startsWith(`${folder}/`));
+    const directories = new Set(files.map((file) => path.dirname(file)));
+    const isParent = (directory: string): boolean =>
+      [...directories].some((one) => one.startsWith(`${directory}/`));
     /** A file beside folders stands for itself: it may join what is in them, or be what they share. */
     const room = (file: string): string => (isParent(path.dirname(file)) ? file : path.dirname(file));
     const rooms = new Map<string, Set<string>>(files.map((file) => [room(file), new Set()]));
@@ -43,8 +44,8 @@ describe('the sources', () => {
 
   it('import what is on a lower floor only', () => {
     const floor = (file: string): number =>
-      FLOORS.findIndex((folders) =>
-        folders.some((folder) => file === folder || file.startsWith(`${folder}/`)),
+      FLOORS.findIndex((directories) =>
+        directories.some((directory) => file === directory || file.startsWith(`${directory}/`)),
       );
     const home = (file: string): string =>
       file.startsWith('lab/') ? 'lab' : file.split('/').slice(0, 2).join('/');
@@ -70,9 +71,9 @@ describe('the sources', () => {
   });
 
   it('name in their comments only files that there are', () => {
-    const all = ['src', 'commands', 'lab', 'test', 'docs', 'bin'].flatMap((folder) =>
-      readdirSync(path.join(ROOT, folder), { recursive: true, encoding: 'utf8' }).map(
-        (name) => `${folder}/${name}`,
+    const all = ['src', 'commands', 'lab', 'test', 'docs', 'bin'].flatMap((directory) =>
+      readdirSync(path.join(ROOT, directory), { recursive: true, encoding: 'utf8' }).map(
+        (name) => `${directory}/${name}`,
       ),
     );
     const exists = (name: string): boolean => all.some((file) => file === name || file.endsWith(`/${name}`));

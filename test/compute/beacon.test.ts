@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { Beacon } from '../../src/compute/failover/beacon.js';
 import type { StorageLinks } from '../../src/compute/nodes/links.js';
-import type { ComputeBeat, ComputesView } from '../../src/engine/computes/types.js';
+import type { ComputeHeartbeat, ComputesView } from '../../src/engine/computes/types.js';
 import { INVALID_LSN } from '../../src/engine/lsn.js';
 import { Pace } from '../../src/net/time/pace.js';
 import { silent } from './fake-storage.js';
@@ -19,7 +19,7 @@ describe('beats', () => {
       beat: () => new Promise<ComputesView>((resolve) => answers.push(() => resolve(view))),
     };
     const links = Object.assign(new EventEmitter(), { pace: new Pace(), connected: () => [client] });
-    const beacon = new Beacon(links as unknown as StorageLinks, silent, () => ({}) as ComputeBeat);
+    const beacon = new Beacon(links as unknown as StorageLinks, silent, () => ({}) as ComputeHeartbeat);
     for (let i = 0; i < 3; i++) beacon.beat();
     assert.equal(answers.length, 3);
     for (let i = 0; i < 100; i++) beacon.beat();

@@ -4,17 +4,17 @@ import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
-import { controlSocketPath, hasRoomForSockets } from '../../src/compute/control/status.js';
-import { tempFolder } from '../commands/cli.js';
+import { controlSocketPath, fitsSocketPaths } from '../../src/compute/control/status.js';
+import { tempDirectory } from '../commands/cli.js';
 
 describe('the control socket', () => {
   it('fits into every accepted folder, with the longest name of a compute', async () => {
-    const { dir, remove } = await tempFolder();
+    const { dir, remove } = await tempDirectory();
     try {
-      let folder = path.join(dir, 'f');
-      while (hasRoomForSockets(`${folder}f`)) folder += 'f';
-      await fs.mkdir(folder);
-      const socket = controlSocketPath(folder, 'c'.repeat(32));
+      let directory = path.join(dir, 'f');
+      while (fitsSocketPaths(`${directory}f`)) directory += 'f';
+      await fs.mkdir(directory);
+      const socket = controlSocketPath(directory, 'c'.repeat(32));
       const server = net.createServer().listen(socket);
       await once(server, 'listening');
       assert.ok((await fs.stat(socket)).isSocket());

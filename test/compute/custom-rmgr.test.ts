@@ -53,7 +53,7 @@ describe('custom resource managers', function () {
     assert.deepEqual((await probe(two)).managers, [CUSTOM_RMGR]);
     assert.deepEqual(
       await fs.readdir(path.dirname(server.dataDir)),
-      await withoutFolders(),
+      await withoutDirectories(),
       'something is left',
     );
   });
@@ -155,7 +155,7 @@ describe('custom resource managers', function () {
     }
   });
 
-  async function withoutFolders(): Promise<string[]> {
+  async function withoutDirectories(): Promise<string[]> {
     const names = await fs.readdir(path.dirname(server.dataDir));
     return names.filter((name) => !/^(preload|settings)-/.test(name));
   }

@@ -7,10 +7,10 @@ import { pino } from 'pino';
 import {
   BASELINE_FILE,
   computeDirs,
-  newTermDirs,
-  publishTerm,
-  removeOtherTerms,
-  type TermDirs,
+  newRunDirs,
+  publishRun,
+  removeOtherRuns,
+  type RunDirs,
 } from '../../src/compute/dirs.js';
 import { writeFiles } from '../../src/compute/files/file-bundle.js';
 import { knownContents, readEach, writeBaseline } from '../../src/compute/settings/edits.js';
@@ -31,16 +31,16 @@ const VOLUME: Record<string, string> = {
 
 describe('compute: edits that the volume does not have', () => {
   let server: PlainPostgres;
-  let former: TermDirs;
-  let next: TermDirs;
+  let former: RunDirs;
+  let next: RunDirs;
   let context: Parameters<typeof takeEdits>[0];
 
   const files = (texts: Record<string, string>): { name: string; content: Buffer }[] =>
     Object.entries(texts).map(([name, text]) => ({ name, content: Buffer.from(text) }));
-  const put = (dirs: TermDirs, texts: Record<string, string>): Promise<void> =>
+  const put = (dirs: RunDirs, texts: Record<string, string>): Promise<void> =>
     writeFiles(dirs.data, files(texts), server.install.runAs, true);
-  const read = (folder: string, name: string): Promise<string> =>
-    fs.readFile(path.join(folder, name), 'utf8');
+  const read = (directory: string, name: string): Promise<string> =>
+    fs.readFile(path.join(directory, name), 'utf8');
 
   before(async () => {
     server = await startPlainPostgres();
@@ -51,7 +51,7 @@ describe('compute: edits that the volume does not have', () => {
     const root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-edits-'));
     await fs.chmod(root, 0o711);
     const dirs = computeDirs(root, root, 'one');
-    [former, next] = [await newTermDirs(dirs, true), await newTermDirs(dirs, true)];
+    [former, next] = [await newRunDirs(dirs, true), await newRunDirs(dirs, true)];
     for (const term of [former, next]) {
       await fs.mkdir(term.data);
       await put(term, VOLUME);
@@ -63,7 +63,7 @@ describe('compute: edits that the volume does not have', () => {
       );
     }
     await writeBaseline(former.data, { role: 'primary', known: knownContents(files(VOLUME)) });
-    publishTerm(former);
+    publishRun(former);
     context = { install: server.install, notes: new SettingsNotes(), log: pino({ level: 'silent' }) };
   });
   afterEach(() => fs.rm(next.root, { recursive: true }));
@@ -75,14 +75,14 @@ describe('compute: edits that the volume does not have', () => {
     const { copies, text } = context.notes;
     assert.equal(copies.length, 1);
     assert.match(text!, why);
-    assert.ok(text!.includes(copies[0]!.folder));
-    assert.equal(await read(copies[0]!.folder, name), await read(former.data, name));
+    assert.ok(text!.includes(copies[0]!.directory));
+    assert.equal(await read(copies[0]!.directory, name), await read(former.data, name));
   }
 
   it('takes changed, new and removed files, also after room was made on a full disk', async () => {
     await put(former, { [HBA]: 'local all all reject\n', 'conf.d/new.conf': 'jit = on\n' });
     for (const name of ['conf.d/old.conf', ALTERED]) await fs.rm(path.join(former.data, name));
-    await removeOtherTerms(next, former.data);
+    await removeOtherRuns(next, former.data);
     assert.ok(!(await fs.readdir(former.data)).includes('global'));
     assert.ok(await takeEdits(context, next, {}));
     assert.equal(await read(next.data, HBA), 'local all all reject\n');
@@ -112,7 +112,7 @@ describe('compute: edits that the volume does not have', () => {
     });
     for (const name of [CONF, HBA])
       await assertCopied(name, /"lots" \(postgresql\.conf, line 3\); pg_hba\.conf, line 2: .*"hots"/);
-    await fs.rm(context.notes.copies[0]!.folder, { recursive: true });
+    await fs.rm(context.notes.copies[0]!.directory, { recursive: true });
     assert.equal(context.notes.text, null);
   });
 

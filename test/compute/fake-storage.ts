@@ -154,7 +154,7 @@ export class FakeClient extends EventEmitter {
   }
 
   /** As a node of a release without lanes. */
-  openLane: StorageClient['openLane'] = () => Promise.resolve(null);
+  openChannel: StorageClient['openChannel'] = () => Promise.resolve(null);
 
   sendEncodedLog(frame: Buffer): void {
     const decoded = decodeFrame(frame);

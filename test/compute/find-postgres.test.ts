@@ -13,7 +13,7 @@ import {
   makeEnvironment,
   whereReachable,
 } from '../../src/compute/postgres/install.js';
-import { condaTool, environmentIn, systemFolders } from '../../src/compute/postgres/machine.js';
+import { condaTool, environmentIn, systemDirectories } from '../../src/compute/postgres/machine.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { LOADER } from '../helpers/loader.js';
 
@@ -52,15 +52,15 @@ describe('PostgreSQL', function () {
     return bindir;
   }
 
-  const first = async (folders: string[]): Promise<string | undefined> =>
-    (await firstPostgres(folders, null, () => null))?.bindir;
+  const first = async (directories: string[]): Promise<string | undefined> =>
+    (await firstPostgres(directories, null, () => null))?.bindir;
 
   describe('that is installed', () => {
     it('is the first of version 18 that has all programs and runs', async () => {
       const broken = path.join(dir, 'broken');
       await program(path.join(broken, 'postgres'), 'echo "no version is set" >&2; exit 126');
       await program(path.join(broken, 'initdb'), 'exit 126');
-      const folders = [
+      const directories = [
         path.join(dir, 'missing'),
         broken,
         await installed('old', '15.18'),
@@ -68,16 +68,16 @@ describe('PostgreSQL', function () {
         await installed('good', '18.4'),
         await installed('later', '18.9'),
       ];
-      assert.deepEqual(await firstPostgres(folders, null, () => null), {
+      assert.deepEqual(await firstPostgres(directories, null, () => null), {
         bindir: path.join(dir, 'good'),
         version: '18.4',
       });
-      assert.equal(await first(folders.slice(0, 4)), undefined);
+      assert.equal(await first(directories.slice(0, 4)), undefined);
     });
 
     it('is searched on PATH, in absolute folders only, then where packages put it', async () => {
       process.env['PATH'] = ['relative', '', path.join(dir, 'a'), path.join(dir, 'b')].join(path.delimiter);
-      assert.deepEqual(systemFolders().slice(0, 4), [
+      assert.deepEqual(systemDirectories().slice(0, 4), [
         path.join(dir, 'a'),
         path.join(dir, 'b'),
         '/usr/lib/postgresql/18/bin',

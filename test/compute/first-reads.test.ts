@@ -7,7 +7,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { FirstReads } from '../../src/compute/pagein/first-reads.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
-import { tempFolder } from '../commands/cli.js';
+import { tempDirectory } from '../commands/cli.js';
 
 const page = (file: string, block: number): Buffer => Buffer.alloc(BLCKSZ, `${file} ${block} `);
 const pages = (file: string, first: number, count: number): Buffer =>
@@ -19,7 +19,7 @@ describe('first reads of a session with the past', () => {
   let asked: string[] = [];
 
   beforeEach(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     asked = [];
   });
   afterEach(() => remove());

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import type { Beacon } from '../../src/compute/failover/beacon.js';
 import { ALONE, IsolationWatch } from '../../src/compute/failover/isolation.js';
-import type { TermContext } from '../../src/compute/term/context.js';
+import type { RunContext } from '../../src/compute/run/context.js';
 import { Pace } from '../../src/net/time/pace.js';
 import { knownCompute } from '../helpers/known-compute.js';
 
@@ -38,7 +38,7 @@ describe('a primary without storage nodes', () => {
       },
     };
     watch = new IsolationWatch(
-      context as unknown as TermContext,
+      context as unknown as RunContext,
       beacon as unknown as Beacon,
       ({ code }) => (reason = code),
       () => clockMs,

@@ -8,13 +8,13 @@ import { existsSync, mkdirSync, promises as fs, readdirSync, rmSync } from 'node
 import os from 'node:os';
 import path from 'node:path';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
-import { DatabaseFolders } from '../../src/compute/pagein/database-folders.js';
+import { DatabaseDirectories } from '../../src/compute/pagein/database-directories.js';
 import { LateFiles, MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
 import { databaseDir, relationPath } from '../../src/engine/wal/relation-path.js';
 import { packSorted } from '../helpers/sorted-forks.js';
 import type { PackedManifest, RelationFork } from '../../src/engine/pages/types.js';
-import { contentsOf } from '../../src/compute/term/data-dir.js';
+import { contentsOf } from '../../src/compute/run/data-dir.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
 import { FakePageSource } from '../helpers/fake-page-source.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
@@ -52,7 +52,7 @@ describe('files that are made late', function () {
   let library: string;
   let source: FakePageSource;
   let agent: PageAgent;
-  let folders: DatabaseFolders;
+  let directories: DatabaseDirectories;
   /** Databases whose relations storage was asked for. */
   let asked: number[];
   let failure: Error | null;
@@ -82,7 +82,7 @@ describe('files that are made late', function () {
     const { frame, relations } = contentsOf(manifest as unknown as PackedManifest);
     asked = [];
     failure = null;
-    folders = new DatabaseFolders({
+    directories = new DatabaseDirectories({
       dataDir: path.join(root, 'data'),
       mapsDir: path.join(root, 'maps'),
       owner: null,
@@ -97,7 +97,7 @@ describe('files that are made late', function () {
     source = new FakePageSource(path.join(root, 'storage'));
     agent = new PageAgent(source, {
       socketPath: path.join(root, 'agent'),
-      folders,
+      directories,
       maps: new MapFiles(path.join(root, 'maps')),
       readAhead: { windowMax: 0 },
     });
@@ -129,8 +129,8 @@ describe('files that are made late', function () {
   }
 
   const isMade = (name: string): boolean => existsSync(path.join(root, 'data', name));
-  const names = async (d: Driver, folder: string): Promise<string[]> =>
-    (await d.call(`list ${folder}`)).trim().split(' ').sort();
+  const names = async (d: Driver, directory: string): Promise<string[]> =>
+    (await d.call(`list ${directory}`)).trim().split(' ').sort();
 
   it('exist with their length for stat, and are made when they are opened', async () => {
     const d = drive();
@@ -250,7 +250,7 @@ describe('files that are made late', function () {
   });
 
   it('can be made by the daemon before PostgreSQL runs', async () => {
-    await folders.make('base/5');
+    await directories.make('base/5');
     const late = LateFiles.open(path.join(root, 'maps'), 'base/5');
     const files = new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps'));
     for (const name of ['base/5/100_fsm', 'base/5/100_fsm', 'base/5/999']) late.make(name, files);

@@ -8,12 +8,12 @@ import { Beacon } from '../../src/compute/failover/beacon.js';
 import { OtherComputes } from '../../src/compute/failover/other-computes.js';
 import type { StorageLinks } from '../../src/compute/nodes/links.js';
 import { DEFAULT_FAILOVER_TIMES } from '../../src/engine/computes/policy.js';
-import type { ComputeBeat, ComputesView, KnownCompute } from '../../src/engine/computes/types.js';
+import type { ComputeHeartbeat, ComputesView, KnownCompute } from '../../src/engine/computes/types.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { knownCompute } from '../helpers/known-compute.js';
 import { Pace } from '../../src/net/time/pace.js';
 import { silent } from './fake-storage.js';
-import type { TermContext } from '../../src/compute/term/context.js';
+import type { RunContext } from '../../src/compute/run/context.js';
 
 /** A storage node as far as computes are concerned. */
 class Node {
@@ -45,7 +45,7 @@ describe('a compute among others', () => {
       connected: () => nodes,
       configuration: null,
     });
-    beacon = new Beacon(links as unknown as StorageLinks, silent, () => ({}) as ComputeBeat);
+    beacon = new Beacon(links as unknown as StorageLinks, silent, () => ({}) as ComputeHeartbeat);
     const config = {
       name: 'a',
       socketDir: import.meta.dirname, // no roster is there
@@ -53,7 +53,7 @@ describe('a compute among others', () => {
       quorum: { write: 2, read: 2 },
       storage: [{ id: '1' }, { id: '2' }, { id: '3' }],
     };
-    computes = new OtherComputes({ config, links, log: silent } as unknown as TermContext, beacon);
+    computes = new OtherComputes({ config, links, log: silent } as unknown as RunContext, beacon);
     beacon.on('news', () => computes.update('primary'));
     beacon.start(config.name, config.failover);
     await computes.answered(new AbortController().signal);

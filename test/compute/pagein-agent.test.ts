@@ -19,7 +19,7 @@ import { ReadRouter } from '../../src/compute/nodes/read-router.js';
 import { DbError, isDbError } from '../../src/engine/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
-import { spreadFolders } from '../../src/compute/dirs.js';
+import { spreadDirectories } from '../../src/compute/dirs.js';
 
 const BLOCK = 8192;
 const FILE = 'base/5/100';
@@ -334,7 +334,7 @@ describe('demand paging in the daemon', () => {
     });
 
     it('make do with a file system that cannot spread folders', async () => {
-      assert.equal(await spreadFolders(path.join(root, 'missing')), false);
+      assert.equal(await spreadDirectories(path.join(root, 'missing')), false);
     });
   });
 

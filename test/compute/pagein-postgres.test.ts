@@ -156,8 +156,9 @@ describe('PostgreSQL on demand-paged files', function () {
     const [{ oid }] = (await server.sql(`select oid from pg_database where datname = 'shop'`)) as [
       { oid: number },
     ];
-    const folder = path.join(server.dataDir, `base/${oid}`);
-    const made = async (): Promise<string[]> => (await fs.readdir(folder)).filter((name) => /^\d/.test(name));
+    const directory = path.join(server.dataDir, `base/${oid}`);
+    const made = async (): Promise<string[]> =>
+      (await fs.readdir(directory)).filter((name) => /^\d/.test(name));
     assert.deepEqual(await made(), [], 'no session has used that database');
     const [{ file }] = (await server.sql(`select pg_relation_filepath('goods') file`, 'shop')) as [
       { file: string },
@@ -169,7 +170,7 @@ describe('PostgreSQL on demand-paged files', function () {
     assert.ok(gone.includes(path.basename(file)));
     assert.ok((await made()).length < shopFiles.length / 2, 'most were not needed for that');
     await server.sql('drop database shop');
-    await assert.rejects(fs.readdir(folder), { code: 'ENOENT' });
+    await assert.rejects(fs.readdir(directory), { code: 'ENOENT' });
   });
 
   it('fetches only the path to its row for an index lookup', async () => {

@@ -10,7 +10,7 @@ import type { ReadRouter } from '../../src/compute/nodes/read-router.js';
 import { PrimarySource } from '../../src/compute/pagein/primary-source.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
-import { tempFolder } from '../commands/cli.js';
+import { tempDirectory } from '../commands/cli.js';
 import { eventually } from '../helpers/cluster.js';
 
 const CATALOG = 'base/5/1259';
@@ -25,7 +25,7 @@ describe('the blocks that a primary reads first', () => {
   let sources: PrimarySource[];
 
   beforeEach(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     [asked, sources] = [[], []];
   });
   afterEach(async () => {

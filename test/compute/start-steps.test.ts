@@ -3,18 +3,18 @@ import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, promises as fs, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { computeDirs, newTermDirs, removeOtherTerms } from '../../src/compute/dirs.js';
-import { foldersOfStart, onDisk } from '../../src/compute/term/start-steps.js';
+import { computeDirs, newRunDirs, removeOtherRuns } from '../../src/compute/dirs.js';
+import { directoriesOfStart, onDisk } from '../../src/compute/run/start-steps.js';
 import { DbError, isDbError } from '../../src/engine/errors.js';
-import type { TermContext } from '../../src/compute/term/context.js';
+import type { RunContext } from '../../src/compute/run/context.js';
 
 describe('folders of a start', () => {
   let dir: string;
-  const contextIn = (root: string): TermContext =>
+  const contextIn = (root: string): RunContext =>
     ({
       config: { past: null },
       dirs: computeDirs(root, path.join(dir, 'sockets'), 'primary'),
-    }) as TermContext;
+    }) as RunContext;
 
   beforeEach(async () => {
     dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-start-'));
@@ -23,7 +23,7 @@ describe('folders of a start', () => {
 
   it('are new ones, and removed when the start fails', async () => {
     const undo: (() => Promise<void> | void)[] = [];
-    const dirs = await foldersOfStart(contextIn(path.join(dir, 'primary')), (step) => undo.push(step));
+    const dirs = await directoriesOfStart(contextIn(path.join(dir, 'primary')), (step) => undo.push(step));
     assert.ok(existsSync(path.dirname(dirs.data)));
     for (const step of undo) await step();
     assert.equal(existsSync(path.dirname(dirs.data)), false);
@@ -31,11 +31,11 @@ describe('folders of a start', () => {
 
   it('replace those of earlier lives, which cost the daemon next to nothing to remove', async () => {
     const dirs = computeDirs(path.join(dir, 'primary'), path.join(dir, 'sockets'), 'primary');
-    const [former, own] = [await newTermDirs(dirs), await newTermDirs(dirs)];
+    const [former, own] = [await newRunDirs(dirs), await newRunDirs(dirs)];
     for (const { data } of [former, own]) mkdirSync(data);
     for (let i = 0; i < 10_000; i++) writeFileSync(path.join(former.data, String(i)), '');
     const before = process.cpuUsage();
-    await removeOtherTerms(own);
+    await removeOtherRuns(own);
     const { user, system } = process.cpuUsage(before);
     assert.deepEqual(await fs.readdir(dirs.root), [path.basename(path.dirname(own.data))]);
     // A request for each file takes more than twice of that, most of it in one go: no beat is sent meanwhile.
@@ -46,7 +46,7 @@ describe('folders of a start', () => {
     await fs.writeFile(path.join(dir, 'file'), '');
     const root = path.join(dir, 'file', 'primary');
     await assert.rejects(
-      foldersOfStart(contextIn(root), () => assert.fail('there is nothing to undo')),
+      directoriesOfStart(contextIn(root), () => assert.fail('there is nothing to undo')),
       (err) =>
         isDbError(err, 'COMPUTE_DISK') &&
         err.message === `could not make a data directory in "${root}": Not a directory` &&

@@ -12,7 +12,7 @@ import {
   lastInstall,
   triedPostgres,
   currentInstall,
-} from '../../src/compute/term/tried-postgres.js';
+} from '../../src/compute/run/tried-postgres.js';
 
 /** An account that owns nothing. */
 const NOBODY = 65534;
@@ -40,7 +40,7 @@ describe('the note on the PostgreSQL of the last start', function () {
     await fs.chmod(dir, 0o777);
     program = path.join(dir, 'bin', 'postgres');
     ran = path.join(dir, 'ran');
-    for (const folder of ['bin', 'sockets', 'others']) await fs.mkdir(path.join(dir, folder));
+    for (const directory of ['bin', 'sockets', 'others']) await fs.mkdir(path.join(dir, directory));
     const { bindir } = await findPostgres();
     await fs.writeFile(program, `#!/bin/sh\necho >> '${ran}'\nexec '${bindir}/postgres' "$@"\n`);
     await fs.chmod(program, 0o755);

@@ -5,8 +5,8 @@ import assert from 'node:assert/strict';
 import { unpackForks } from '../../src/engine/pages/rows/packed-forks.js';
 import type { DatabaseEntry, PackedManifest, RelationFork } from '../../src/engine/pages/types.js';
 import type { Lsn } from '../../src/engine/lsn.js';
-import { readContents } from '../../src/compute/term/data-dir.js';
-import type { TermContext } from '../../src/compute/term/context.js';
+import { readContents } from '../../src/compute/run/data-dir.js';
+import type { RunContext } from '../../src/compute/run/context.js';
 import { packSorted } from '../helpers/sorted-forks.js';
 
 const fork = (spcOid: number, dbOid: number, relNumber: number): RelationFork => ({
@@ -24,7 +24,7 @@ const AT = 8 as Lsn;
 describe('contents of a volume', () => {
   let asked: string[];
 
-  function contextOf(forks: readonly RelationFork[], isOlder: boolean): TermContext {
+  function contextOf(forks: readonly RelationFork[], isOlder: boolean): RunContext {
     const tablespaces = forks.includes(ELSEWHERE) ? [ELSEWHERE.spcOid] : [];
     const relations = packSorted(forks);
     const databases = [5, 16].map((dbOid) => ({ spcOid: 1663, dbOid }));
@@ -42,7 +42,7 @@ describe('contents of a volume', () => {
     return {
       reader: { read: (_: string, ask: (one: typeof node) => unknown) => ask(node) },
       features: { has: async () => !isOlder },
-    } as unknown as TermContext;
+    } as unknown as RunContext;
   }
 
   beforeEach(() => {

@@ -61,10 +61,10 @@ describe('client programs on a cluster', function () {
   this.timeout(120_000);
   let cluster: TestCluster | undefined;
   let door: OlderServer | undefined;
-  let folder: string;
+  let directory: string;
 
   before(async () => {
-    folder = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-dump-'));
+    directory = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-dump-'));
     cluster = await TestCluster.start({ hasTemplates: true, storageNodes: 1 });
     await cluster.sql('create database shop', 'postgres');
     await cluster.sql('create database shop_again', 'postgres');
@@ -73,7 +73,7 @@ describe('client programs on a cluster', function () {
   after(async () => {
     await door?.close();
     await cluster?.destroy();
-    await fs.rm(folder, { recursive: true, force: true });
+    await fs.rm(directory, { recursive: true, force: true });
   });
 
   /**
@@ -83,8 +83,8 @@ describe('client programs on a cluster', function () {
   async function environment(): Promise<NodeJS.ProcessEnv> {
     const { stdout } = await run('pg_dump', ['--version']);
     const isOlder = Number(/(\d+)/.exec(stdout)![1]) < 18;
-    if (isOlder) door ??= await openOlderServer(cluster!, folder, '14.20');
-    const PGHOST = isOlder ? folder : cluster!.socketDir;
+    if (isOlder) door ??= await openOlderServer(cluster!, directory, '14.20');
+    const PGHOST = isOlder ? directory : cluster!.socketDir;
     return { ...process.env, PGHOST, PGPORT: String(cluster!.port), PGUSER: cluster!.superuser };
   }
 
@@ -98,12 +98,12 @@ describe('client programs on a cluster', function () {
     const before = await dump('shop');
     assert.match(before, /COPY app\.customers /);
     assert.match(before, /^3000\tname 3000\t/m);
-    const archive = path.join(folder, 'shop.dump');
+    const archive = path.join(directory, 'shop.dump');
     await run('pg_dump', ['-Fc', '-f', archive, 'shop'], { env });
     await run('pg_restore', ['--exit-on-error', '-d', 'shop_again', archive], { env });
     assert.equal(await dump('shop_again'), before);
     // Once more with several connections that share a snapshot, over what is there.
-    const parallel = path.join(folder, 'shop.dir');
+    const parallel = path.join(directory, 'shop.dir');
     await run('pg_dump', ['-Fd', '-j', '2', '-f', parallel, 'shop'], { env });
     await run(
       'pg_restore',

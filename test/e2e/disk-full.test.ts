@@ -9,7 +9,7 @@ import path from 'node:path';
 import type pg from 'pg';
 import { parseLsn } from '../../src/engine/lsn.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
-import { auditBank, createBank, LONG_REST_MS, runBank, type BankResult } from '../helpers/bank.js';
+import { auditBank, createBank, LONG_IDLE_MS, runBank, type BankResult } from '../helpers/bank.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { SmallDisk } from '../helpers/small-disk.js';
 import { withEnvironment, withStorageSettings } from '../helpers/storage-settings.js';
@@ -51,7 +51,7 @@ describe('e2e: full disk', function () {
     watcher = await cluster.client();
     await createBank(watcher);
     const clients = await Promise.all(Array.from({ length: 4 }, () => cluster.client()));
-    load = runBank(clients, 1_000_000, stop.signal, LONG_REST_MS);
+    load = runBank(clients, 1_000_000, stop.signal, LONG_IDLE_MS);
   });
   after(async () => {
     stop.abort();

@@ -5,7 +5,7 @@
  */
 import { strict as assert } from 'node:assert';
 import pg from 'pg';
-import { accessByFolder } from '../../src/cli/gateway-access.js';
+import { accessByDirectory } from '../../src/cli/gateway-access.js';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { Gateway } from '../../src/gateway/gateway.js';
@@ -64,7 +64,7 @@ describe('failover: the network', function () {
   before(async () => {
     port = await freePort();
     gateway = await Gateway.start({
-      access: accessByFolder(cluster.layout.root),
+      access: accessByDirectory(cluster.layout.root),
       host: '127.0.0.1',
       port,
       readPort: await freePort(),

@@ -21,7 +21,7 @@ import {
   type Target,
 } from '../helpers/attackers.js';
 import { TestCluster } from '../helpers/cluster.js';
-import { computeDaemonName, storageDaemonName } from '../../src/cluster/folder/running.js';
+import { computeDaemonName, storageDaemonName } from '../../src/cluster/directory/running.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
 const SECONDS = Number(process.env['HOSTILE_SECONDS'] ?? (THOROUGH ? 3 : 1));

@@ -7,7 +7,7 @@
 import { strict as assert } from 'node:assert';
 import { promises as fs } from 'node:fs';
 import { aurora } from '../commands/cli.js';
-import { auditBank, createBank, LONG_REST_MS, runBank, type BankResult } from '../helpers/bank.js';
+import { auditBank, createBank, LONG_IDLE_MS, runBank, type BankResult } from '../helpers/bank.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
@@ -38,7 +38,7 @@ describe('e2e: changes of membership', function () {
   async function startLoad(): Promise<void> {
     stop = new AbortController();
     const clients = await Promise.all(Array.from({ length: 3 }, () => cluster.client()));
-    load = runBank(clients, 1_000_000 * ++rounds, stop.signal, LONG_REST_MS);
+    load = runBank(clients, 1_000_000 * ++rounds, stop.signal, LONG_IDLE_MS);
   }
 
   /** Ends the load, and asserts that no client got an error. */

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
-import { aurora, PROGRAM, tempFolder } from '../commands/cli.js';
+import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 
@@ -112,7 +112,7 @@ describe('the recipes for moving in and out', function () {
   this.timeout(180_000);
   let old: PlainPostgres;
   let cluster: TestCluster;
-  let work: Awaited<ReturnType<typeof tempFolder>>;
+  let work: Awaited<ReturnType<typeof tempDirectory>>;
 
   const shell = (block: string, env: Record<string, string>): Promise<unknown> =>
     run('bash', ['-eo', 'pipefail', '-c', `aurora() { "$NODE" "$PROGRAM" "$@"; }\n${block}`], {
@@ -144,7 +144,7 @@ describe('the recipes for moving in and out', function () {
   }
 
   before(async () => {
-    work = await tempFolder();
+    work = await tempDirectory();
     old = await startPlainPostgres({ settings: LOGICAL });
     await execute(old, 'postgres', SERVER);
     await execute(old, 'app', [DATABASE]);

@@ -8,7 +8,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type pg from 'pg';
-import { auditBank, createBank, LONG_REST_MS, runBank, type BankResult } from '../helpers/bank.js';
+import { auditBank, createBank, LONG_IDLE_MS, runBank, type BankResult } from '../helpers/bank.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { assertSamePages } from '../helpers/same-pages.js';
@@ -30,7 +30,7 @@ describe('e2e: rebuild of a storage node', function () {
       `create table ballast as select g as id, repeat(md5(g::text), 20) as filler from generate_series(1, ${THOROUGH ? 60000 : 10000}) g`,
     );
     const clients = await Promise.all(Array.from({ length: 4 }, () => cluster.client()));
-    load = runBank(clients, 1_000_000, stop.signal, LONG_REST_MS);
+    load = runBank(clients, 1_000_000, stop.signal, LONG_IDLE_MS);
   });
   after(async () => {
     stop.abort();

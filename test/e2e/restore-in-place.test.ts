@@ -3,7 +3,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { openCatalog } from '../../src/archive/catalog.js';
-import { accessByFolder } from '../../src/cli/gateway-access.js';
+import { accessByDirectory } from '../../src/cli/gateway-access.js';
 import { checkBackups } from '../../src/cluster/backup/check.js';
 import { endBackups } from '../../src/cluster/backup/configure.js';
 import { createBranch } from '../../src/cluster/branches/create.js';
@@ -63,9 +63,9 @@ describe('restore in place', function () {
 
   it('gives back rows that a mistake has deleted, and keeps the settings of backups and history', async () => {
     const env = { AURORA_HOME: cluster.layout.root };
-    const folder = path.join(path.dirname(cluster.layout.root), 'backups');
-    await fs.mkdir(folder);
-    const backups = `file://${folder}`;
+    const directory = path.join(path.dirname(cluster.layout.root), 'backups');
+    await fs.mkdir(directory);
+    const backups = `file://${directory}`;
     for (const args of [
       ['backup', 'configure', '--to', backups],
       ['storage', 'configure', '--history-window', '20min'],
@@ -84,7 +84,7 @@ describe('restore in place', function () {
     await client.query(`delete from orders where v = 'milk'; insert into orders (v) values ('wrong')`);
     await client.end();
     const [port, readPort] = [await freePort(), await freePort()];
-    const access = accessByFolder(cluster.layout.root);
+    const access = accessByDirectory(cluster.layout.root);
     const limits = { waitMs: PATIENCE_MS, lagMsMax: 10_000, connectionsMax: 10 };
     const gateway = await Gateway.start({
       access,
@@ -180,11 +180,11 @@ describe('restore in place', function () {
 
   it('leaves the cluster as it is when it is broken off, or cannot be done', async () => {
     const branches = path.join(cluster.layout.root, 'branches');
-    const folders = (await fs.readdir(branches)).sort();
+    const directories = (await fs.readdir(branches)).sort();
     await assert.rejects(restore(moment, AbortSignal.abort(new Error('enough'))), /enough/);
     await assert.rejects(restore('before-nothing'), { code: 'RESTORE_UNKNOWN' });
     await assert.rejects(restore('F/0'), (err: { code: string }) => err.code.startsWith('MOMENT_'));
-    assert.deepEqual((await fs.readdir(branches)).sort(), folders);
+    assert.deepEqual((await fs.readdir(branches)).sort(), directories);
     assert.deepEqual(await rows(), ['tea', 'milk', 'since']);
   });
 
@@ -209,11 +209,11 @@ describe('restore in place', function () {
 
   it('lets a kept state be given up while main shares its pages, and these stay', async () => {
     const { root } = cluster.layout;
-    const folder = BranchRegistry.use(root, (registry) => registry.folder(registry.get(kept)));
+    const directory = BranchRegistry.use(root, (registry) => registry.directory(registry.get(kept)));
     await giveUpKept(root, kept);
     assert.deepEqual(keptStates(root), []);
     await assert.rejects(restore(kept), { code: 'RESTORE_UNKNOWN' });
-    const nodes = new NodeClients(folder);
+    const nodes = new NodeClients(directory);
     const [left] = await nodes.ask(async (node) => node.manifest({ lsn: (await node.status()).appliedLsn }));
     nodes.close();
     assert.deepEqual(left!.value?.databases, []);

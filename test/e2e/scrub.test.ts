@@ -22,7 +22,7 @@ import { Kind, PageVersionKey, SlruVersionKey, type VersionedKey } from '../../s
 import { PageStore } from '../../src/engine/pages/store.js';
 import { decodeImage, encodeImage } from '../../src/engine/pages/rows/values.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
-import { auditBank, createBank, LONG_REST_MS, runBank, type BankResult } from '../helpers/bank.js';
+import { auditBank, createBank, LONG_IDLE_MS, runBank, type BankResult } from '../helpers/bank.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
@@ -60,7 +60,7 @@ describe('e2e: scrub', function () {
     );
     quiet = rows[0] as Rel;
     const clients = await Promise.all(Array.from({ length: 2 }, () => cluster.client()));
-    load = runBank(clients, 1_000_000, stop.signal, LONG_REST_MS);
+    load = runBank(clients, 1_000_000, stop.signal, LONG_IDLE_MS);
   });
   after(async () => {
     stop.abort();
@@ -70,7 +70,7 @@ describe('e2e: scrub', function () {
     if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
   });
 
-  const folder = (id: string): string => cluster.storageNodes.find((node) => node.id === id)!.dir;
+  const directory = (id: string): string => cluster.storageNodes.find((node) => node.id === id)!.dir;
   const start = (id: string): Promise<void> => withStorageSettings(SETTINGS, () => cluster.startStorage(id));
 
   /** Starts these nodes again with the default time between passes over the pages: each pass keeps all nodes busy. */
@@ -118,7 +118,7 @@ describe('e2e: scrub', function () {
    * not run.
    */
   async function rot(id: string, what: 'block' | 'clog' | 'size'): Promise<void> {
-    const store = await PageStore.open(path.join(folder(id), 'pages'));
+    const store = await PageStore.open(path.join(directory(id), 'pages'));
     try {
       const at = store.appliedLsn;
       const batch = store.parts.db.batch();
@@ -172,7 +172,7 @@ describe('e2e: scrub', function () {
       return metrics['rebuildBytes']! > 0 && rebuild === null && appliedLsn > 0;
     });
     assert.match(await fs.readFile(path.join(cluster.layout.root, 'log', `storage-${id}.log`), 'utf8'), why);
-    assert.ok(!existsSync(path.join(folder(id), 'pages.damaged')), 'the damaged pages are still there');
+    assert.ok(!existsSync(path.join(directory(id), 'pages.damaged')), 'the damaged pages are still there');
     assert.ok(await same(id, '2'));
   }
 
@@ -230,7 +230,7 @@ describe('e2e: scrub', function () {
   it('rebuilds the pages of a node with a damaged block, which votes on meanwhile', async () => {
     await restScrubs('2');
     await cluster.killStorage('3', 'SIGTERM');
-    const file = await largest(path.join(folder('3'), 'pages'), /\.sst$/);
+    const file = await largest(path.join(directory('3'), 'pages'), /\.sst$/);
     flip(file, Math.floor(statSync(file).size / 2));
     await start('3');
     await rebuilt('3', /are made anew from node \d: .*damaged: Corruption/);
@@ -248,11 +248,11 @@ describe('e2e: scrub', function () {
 
   thorough('rebuilds the pages of a node whose store cannot even be opened', async () => {
     await cluster.killStorage('1', 'SIGKILL');
-    rmSync(await largest(path.join(folder('1'), 'pages'), /\.sst$/));
+    rmSync(await largest(path.join(directory('1'), 'pages'), /\.sst$/));
     await start('1');
     await rebuilt('1', /are rebuilt from its peers: .*damaged: /);
     await cluster.killStorage('1', 'SIGKILL');
-    flip(await largest(path.join(folder('1'), 'pages'), /^MANIFEST/), 40);
+    flip(await largest(path.join(directory('1'), 'pages'), /^MANIFEST/), 40);
     await start('1');
     await rebuilt('1', /are rebuilt from its peers: .*damaged: Corruption/);
   });
@@ -261,8 +261,8 @@ describe('e2e: scrub', function () {
     await restScrubs('3');
     const { logStart, scl } = await status('2');
     assert.ok(scl - logStart > 3 * 1024 * 1024);
-    const [oldest] = (await fs.readdir(path.join(folder('2'), 'log'))).sort();
-    flip(path.join(folder('2'), 'log', oldest!), 500_000);
+    const [oldest] = (await fs.readdir(path.join(directory('2'), 'log'))).sort();
+    flip(path.join(directory('2'), 'log', oldest!), 500_000);
     const { damaged } = await untilStatus(
       '2',
       'healed',

@@ -21,7 +21,7 @@ import { aurora } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { isExported, lintMetrics, monitoredMetrics } from '../helpers/prometheus.js';
-import { computeDaemonName, storageDaemonName, runningPid } from '../../src/cluster/folder/running.js';
+import { computeDaemonName, storageDaemonName, runningPid } from '../../src/cluster/directory/running.js';
 
 const PASSWORD = 'Tr0ub4dor-and-3';
 
@@ -269,8 +269,8 @@ describe('a cluster with TLS, from outside', function () {
   it('files are for their owner alone, although the umask would let everybody write', async () => {
     const { layout } = cluster;
     const open: string[] = [];
-    for (const folder of new Set([layout.root, path.dirname(cluster.computeDir)]))
-      for (const file of await filesBelow(folder)) {
+    for (const directory of new Set([layout.root, path.dirname(cluster.computeDir)]))
+      for (const file of await filesBelow(directory)) {
         const stat = await fs.lstat(file).catch(() => null); // PostgreSQL removes files meanwhile
         if (!stat || stat.isSymbolicLink() || file.endsWith('.crt')) continue;
         // PostgreSQL's managed settings and the limit of its log: its account must read them, and they are no

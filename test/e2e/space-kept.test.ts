@@ -99,15 +99,17 @@ describe('e2e: space of deleted rows, and unlogged indexes, over restarts', func
    * copy had been quicker than the crash, there is twice as much to copy the next time.
    */
   async function crashWhileCopying(): Promise<string> {
-    const folders = (): string[] => readdirSync(nodePath.join(cluster.computeDir, 'pgdata/base'));
+    const directories = (): string[] => readdirSync(nodePath.join(cluster.computeDir, 'pgdata/base'));
     const pad = `select repeat('x', 900) from generate_series(1, 6000)`;
     await cluster.sql('create database large');
     await cluster.sql(`create table pages with (fillfactor = 10) as ${pad}`, 'large');
     for (let doublings = 0; doublings < 5; doublings++) {
-      const before = folders();
+      const before = directories();
       const copier = await cluster.client();
       copier.query('create database half template large').catch(() => undefined); // it will lose its server
-      const begun = await eventually('it has begun', () => folders().find((name) => !before.includes(name)));
+      const begun = await eventually('it has begun', () =>
+        directories().find((name) => !before.includes(name)),
+      );
       await cluster.sql(DURABLE);
       await cluster.killCompute();
       await cluster.start();

@@ -62,7 +62,7 @@ describe('e2e: the SQL surface', function () {
   it('is the same, to the row version, after kill -9 and with a new disk', async () => {
     await remember(['postgres', 'work', 'by_file', 'by_wal', 'travels', 'back_again', 'in_space']);
     assert.ok(exact.get('work')!.length > 400, `only ${exact.get('work')!.length} facts`);
-    await startAnew();
+    await startAgain();
     for (const name of exact.keys()) await sameAsRemembered(name);
     for (const name of THOROUGH ? ['work', 'by_file', 'by_wal', 'back_again'] : ['work', 'by_file']) {
       const checked = await cluster.amcheck(name);
@@ -86,7 +86,7 @@ describe('e2e: the SQL surface', function () {
 
   thorough('and is still the same after another kill -9', async () => {
     await remember(['work', 'travels', 'cold_copy', 'cold_log']);
-    await startAnew();
+    await startAgain();
     for (const name of exact.keys()) await sameAsRemembered(name);
     for (const name of ['work', 'cold_copy', 'cold_log', 'travels', 'back_again'])
       await cluster.amcheck(name);
@@ -109,7 +109,7 @@ describe('e2e: the SQL surface', function () {
     }
   }
 
-  async function startAnew(): Promise<void> {
+  async function startAgain(): Promise<void> {
     await cluster.killCompute();
     cluster.eraseCompute();
     await cluster.start();

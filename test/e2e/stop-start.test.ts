@@ -23,7 +23,7 @@ import { auditBank, createBank, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
 import { gone } from '../../src/net/pid-file.js';
-import { computeDaemonName } from '../../src/cluster/folder/running.js';
+import { computeDaemonName } from '../../src/cluster/directory/running.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
 
 describe('e2e: stop and start', function () {

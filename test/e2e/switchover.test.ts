@@ -9,7 +9,7 @@ import { chmodSync, mkdtempSync } from 'node:fs';
 import path from 'node:path';
 import { controlRequest } from '../../src/cluster/daemons/control-client.js';
 import { addReplica } from '../../src/cluster/computes/computes.js';
-import { Cluster } from '../../src/cluster/folder/cluster.js';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { SmallDisk } from '../helpers/small-disk.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 import { promote } from '../../src/cluster/computes/promote.js';
@@ -22,7 +22,7 @@ import { caughtUp, PATIENCE_MS, type Computes } from '../helpers/computes.js';
 import type { WatchedBank } from '../helpers/watched-bank.js';
 import { thorough } from '../helpers/thorough.js';
 import { freeze } from '../helpers/freeze.js';
-import { computeDaemonName } from '../../src/cluster/folder/running.js';
+import { computeDaemonName } from '../../src/cluster/directory/running.js';
 
 describe('a switchover whose successor dies', function () {
   this.timeout(PATIENCE_MS * 4);

@@ -7,9 +7,9 @@ import assert from 'node:assert/strict';
 import { copyFileSync, mkdirSync, renameSync } from 'node:fs';
 import path from 'node:path';
 import { readDocument } from '../../src/cluster/hosts/document.js';
-import { Cluster } from '../../src/cluster/folder/cluster.js';
-import { clusterLayout, type ClusterLayout } from '../../src/cluster/folder/layout.js';
-import { placeOf } from '../../src/cluster/folder/place.js';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
+import { placeOf } from '../../src/cluster/directory/place.js';
 import { stopStorageNodes } from '../../src/cluster/hosts/members/nodes.js';
 import { NodeClients } from '../../src/cluster/status/node-clients.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
@@ -17,7 +17,7 @@ import { aurora, type CliResult } from '../commands/cli.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 
 /** A folder that knows the cluster and keeps nothing of it, as on another host. */
-function folderOfAnotherHost(from: ClusterLayout, root: string): ClusterLayout {
+function directoryOfAnotherHost(from: ClusterLayout, root: string): ClusterLayout {
   const layout = clusterLayout(root);
   mkdirSync(layout.run, { recursive: true, mode: 0o700 });
   for (const file of ['manifest', 'secret'] as const) copyFileSync(from[file], layout[file]);
@@ -37,7 +37,7 @@ describe('two hosts that change the members of a cluster', function () {
 
   before(async () => {
     cluster = await TestCluster.start();
-    other = folderOfAnotherHost(cluster.layout, path.join(cluster.root, 'other'));
+    other = directoryOfAnotherHost(cluster.layout, path.join(cluster.root, 'other'));
   });
   after(async () => {
     try {
@@ -70,9 +70,9 @@ describe('two hosts that change the members of a cluster', function () {
     });
 
   it('take turns: the slower one gets an error, and goes on afterwards', async () => {
-    const folders = [cluster.layout, other!];
+    const directories = [cluster.layout, other!];
     const add = (layout: ClusterLayout, i: number): Promise<CliResult> => storage(layout, 'add', `${4 + i}`);
-    const results = await Promise.all(folders.map(add));
+    const results = await Promise.all(directories.map(add));
     const said = results.map(({ status, stdout, stderr }) => `${status}: ${stdout}${stderr}`).join('\n');
     const late = results.findIndex(({ status }) => status !== 0);
     assert.notEqual(late, -1, said);
@@ -81,10 +81,10 @@ describe('two hosts that change the members of a cluster', function () {
       results[late]!.stderr,
       /another host has changed the members|is being added: one change at a time/,
     );
-    const again = await add(folders[late]!, late);
+    const again = await add(directories[late]!, late);
     assert.equal(again.status, 0, again.stdout + again.stderr);
-    assert.equal(await members(folders[0]!), '5: 1 2 3 4 5; gone: ');
-    assert.equal(await members(folders[1]!), '5: 1 2 3 4 5; gone: ');
+    assert.equal(await members(directories[0]!), '5: 1 2 3 4 5; gone: ');
+    assert.equal(await members(directories[1]!), '5: 1 2 3 4 5; gone: ');
   });
 
   it('need not both be there: the first folder follows a change that was made while it was unusable', async () => {

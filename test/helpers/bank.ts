@@ -19,7 +19,7 @@ const ACCOUNTS = 200;
 const REST_MS = THOROUGH ? 0 : 30;
 
 /** The longest rest in a load that runs for many seconds beside work of the storage nodes, and is not broken off. */
-export const LONG_REST_MS = THOROUGH ? 0 : 150;
+export const LONG_IDLE_MS = THOROUGH ? 0 : 150;
 
 export interface BankResult {
   acknowledged: Set<number>;

@@ -10,9 +10,9 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { adoptCluster, createCluster, type CreateOptions } from '../../src/cluster/create/create.js';
 import { readTemplate } from '../../src/cluster/create/templates.js';
-import { makeComputeFolders } from '../../src/cluster/folder/compute-folders.js';
-import { clusterLayout, storageDir } from '../../src/cluster/folder/layout.js';
-import { Manifest, type StorageNodeInfo } from '../../src/cluster/folder/manifest.js';
+import { makeComputeDirectories } from '../../src/cluster/directory/compute-directories.js';
+import { clusterLayout, storageDir } from '../../src/cluster/directory/layout.js';
+import { Manifest, type StorageNodeInfo } from '../../src/cluster/directory/manifest.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { PageStore } from '../../src/engine/pages/store.js';
@@ -79,12 +79,16 @@ async function copy(from: string, { root, port }: PlainCluster): Promise<void> {
       const taken = [port, ...nodes.map((node) => node.port)];
       nodes.push({ id, host, port: await freePort(host, taken), dir: storageDir(layout, id) });
     }
-    const folders = await makeComputeFolders(layout, await findPostgres(), path.basename(path.dirname(root)));
-    const dir = path.join(folders.computes, 'primary');
+    const directories = await makeComputeDirectories(
+      layout,
+      await findPostgres(),
+      path.basename(path.dirname(root)),
+    );
+    const dir = path.join(directories.computes, 'primary');
     await fs.mkdir(dir, { mode: 0o711 });
     const createdAt = new Date().toISOString();
     const compute = { name: 'primary', role: 'primary', port, dir } as const;
-    Manifest.create(layout, { ...volume, socketDir: folders.sockets, createdAt }, nodes, compute);
+    Manifest.create(layout, { ...volume, socketDir: directories.sockets, createdAt }, nodes, compute);
   } finally {
     original.close();
   }

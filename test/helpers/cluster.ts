@@ -14,10 +14,10 @@ import { DROPS_TEMPLATES } from './small-catalog.js';
 import { createBranch } from '../../src/cluster/branches/create.js';
 import { MAIN } from '../../src/cluster/branches/registry.js';
 import { endDaemon } from '../../src/cluster/daemons/daemon-process.js';
-import { Cluster } from '../../src/cluster/folder/cluster.js';
-import { clusterLayout, type ClusterLayout } from '../../src/cluster/folder/layout.js';
-import { pastComputes } from '../../src/cluster/folder/past-records.js';
-import { Manifest, type StorageNodeInfo } from '../../src/cluster/folder/manifest.js';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
+import { pointInTimeComputes } from '../../src/cluster/directory/point-in-time-records.js';
+import { Manifest, type StorageNodeInfo } from '../../src/cluster/directory/manifest.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { startComputeNamed, stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { startCluster, startStorageNode } from '../../src/cluster/daemons/start.js';
@@ -28,7 +28,7 @@ import { defaultQuorum } from '../../src/engine/quorum/config.js';
 import { loadSecret } from '../../src/net/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { gone, isAlive } from '../../src/net/pid-file.js';
-import { storageDaemonName, computePid, storagePid } from '../../src/cluster/folder/running.js';
+import { storageDaemonName, computePid, storagePid } from '../../src/cluster/directory/running.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
 
 // Tests, the fault matrix and soaks decide when a killed node comes back, and must notice one that dies by itself.
@@ -81,9 +81,9 @@ export class TestCluster {
   private constructor(
     readonly root: string,
     private readonly options: TestClusterOptions,
-    folder = path.join(root, 'c'),
+    directory = path.join(root, 'c'),
   ) {
-    this.layout = clusterLayout(folder);
+    this.layout = clusterLayout(directory);
   }
 
   /** A place for a cluster that the test makes in its own way; look() finds it there. */
@@ -364,13 +364,13 @@ export class TestCluster {
   /** Every compute's daemon and postmaster, also one that is paused, and those of branches. */
   private async killComputes(): Promise<void> {
     const branches = path.join(this.layout.root, 'branches');
-    const folders = existsSync(branches)
+    const directories = existsSync(branches)
       ? readdirSync(branches).map((name) => path.join(branches, name))
       : [];
-    const all = [this.layout, ...folders.map(clusterLayout)].flatMap((layout) => {
+    const all = [this.layout, ...directories.map(clusterLayout)].flatMap((layout) => {
       if (!existsSync(layout.manifest)) return []; // it was not made to its end
       const computes = Cluster.use(layout.root, ({ manifest }) => manifest.computes);
-      return [...computes, ...pastComputes(layout)].map((compute) => ({ ...compute, layout }));
+      return [...computes, ...pointInTimeComputes(layout)].map((compute) => ({ ...compute, layout }));
     });
     for (const { name, dir, layout } of all) {
       const pids = [computePid(layout, name), postmasterOf(lockFileIn(dir))];

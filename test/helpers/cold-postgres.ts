@@ -12,19 +12,19 @@ import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { packSorted } from './sorted-forks.js';
 import type { PackedManifest, RelationFork, RelmapEntry } from '../../src/engine/pages/types.js';
 import { relationPath } from '../../src/engine/wal/relation-path.js';
-import { contentsOf } from '../../src/compute/term/data-dir.js';
+import { contentsOf } from '../../src/compute/run/data-dir.js';
 import { PageAgent, type PageAgentOptions } from '../../src/compute/pagein/page-agent.js';
 import { pageinEnvironment, usablePagein } from '../../src/compute/pagein/build.js';
 import { credentials, findPostgres, giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
-import { DatabaseFolders } from '../../src/compute/pagein/database-folders.js';
+import { DatabaseDirectories } from '../../src/compute/pagein/database-directories.js';
 import { parseDataPath } from '../../src/compute/pagein/page-path.js';
 import { MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
 import { FakePageSource } from './fake-page-source.js';
-import { spreadFolders } from '../../src/compute/dirs.js';
+import { spreadDirectories } from '../../src/compute/dirs.js';
 
 const PAGE_FILE =
   /^(?:(?:global|base\/\d+|pg_tblspc\/\d+\/PG_18_\d+\/\d+)\/\d+(?:_(?:fsm|vm|init))?(?:\.\d+)?|pg_xact\/[0-9A-F]+|pg_multixact\/\w+\/[0-9A-F]+)$/;
-const DATABASE_FOLDER = /^(?:global|base\/\d+|pg_tblspc\/\d+\/PG_18_\d+\/\d+)$/;
+const DATABASE_DIRECTORY = /^(?:global|base\/\d+|pg_tblspc\/\d+\/PG_18_\d+\/\d+)$/;
 /** Not part of what a data directory must have: caches and leftovers of the running server. */
 const LEFT_OUT = /(^|\/)(pg_internal\.init|postmaster\.(opts|pid)|pgsql_tmp.*)$/;
 
@@ -71,7 +71,7 @@ export class ColdPostgres {
   ): Promise<ColdPostgres> {
     const parent = path.join(serversDir(), 'cold');
     await fs.mkdir(parent, { recursive: true });
-    await spreadFolders(parent);
+    await spreadDirectories(parent);
     const root = await fs.mkdtemp(path.join(parent, 'oa-'));
     await giveTo(install, root);
     const copy = await copyCold(install, originalDir, root);
@@ -189,12 +189,12 @@ function newAgent(
   source: FakePageSource,
   install: PgInstall,
   options: ColdOptions,
-  { folders }: ColdCopy,
+  { directories }: ColdCopy,
 ): PageAgent {
   return new PageAgent(source, {
     socketPath: path.join(root, 'agent'),
     owner: install.runAs,
-    folders,
+    directories,
     maps: new MapFiles(path.join(root, 'maps'), path.join(root, 'data')),
     readAhead: options.readAhead ?? {},
   });
@@ -202,7 +202,7 @@ function newAgent(
 
 interface ColdCopy {
   readonly remoteBlocks: number;
-  readonly folders: DatabaseFolders;
+  readonly directories: DatabaseDirectories;
 }
 
 /** As a compute begins: databases are listed only, and everything else is there, its pages in storage. */
@@ -216,7 +216,7 @@ async function copyCold(install: PgInstall, from: string, root: string): Promise
   const others: string[] = [];
   let remoteBlocks = 0;
   const visit = async (rel: string): Promise<void> => {
-    const database = DATABASE_FOLDER.test(rel) ? parseDataPath(`${rel}/1`) : null;
+    const database = DATABASE_DIRECTORY.test(rel) ? parseDataPath(`${rel}/1`) : null;
     if (database === null) {
       await fs.mkdir(path.join(data, rel), { recursive: true, mode: 0o700 });
       await giveTo(install, path.join(data, rel));
@@ -242,7 +242,7 @@ async function copyCold(install: PgInstall, from: string, root: string): Promise
   const { databases } = frame;
   const readFork = async (fork: RelationFork): Promise<Buffer> =>
     fs.readFile(path.join(from, relationPath(fork, fork.fork)));
-  const folders = new DatabaseFolders({
+  const directories = new DatabaseDirectories({
     dataDir: data,
     mapsDir: maps,
     owner,
@@ -251,11 +251,11 @@ async function copyCold(install: PgInstall, from: string, root: string): Promise
     relations,
     readFork,
   });
-  await folders.make('global');
+  await directories.make('global');
   for (const name of others) {
     await fs.copyFile(path.join(from, name), path.join(data, name));
     await giveTo(install, path.join(data, name));
   }
   if (!existsSync(path.join(data, 'PG_VERSION'))) throw new Error(`${from} is not a data directory`);
-  return { remoteBlocks, folders };
+  return { remoteBlocks, directories };
 }

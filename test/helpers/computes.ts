@@ -1,12 +1,12 @@
 /** Several computes of one test cluster: replicas, the current primary, and clients of each. */
 import pg from 'pg';
-import { Manifest } from '../../src/cluster/folder/manifest.js';
+import { Manifest } from '../../src/cluster/directory/manifest.js';
 import { addReplica, startComputeNamed } from '../../src/cluster/computes/computes.js';
 import type { ComputeReport } from '../../src/cluster/status/status.js';
 import { formatLsn, parseLsn } from '../../src/engine/lsn.js';
 import { eventually, type TestCluster } from './cluster.js';
 import { gone, isAlive } from '../../src/net/pid-file.js';
-import { computePid } from '../../src/cluster/folder/running.js';
+import { computePid } from '../../src/cluster/directory/running.js';
 
 /** Timeout for steps that may be slow on a loaded machine. */
 export const PATIENCE_MS = 60_000;

@@ -24,11 +24,11 @@ export interface CustomRmgrLibraries {
 
 /** Absolute paths of shared objects that any account may read. */
 export async function buildCustomRmgr(): Promise<CustomRmgrLibraries> {
-  const folder = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-rmgr-'));
-  await fs.chmod(folder, 0o755);
-  const registered = path.join(folder, 'custom-rmgr.so');
-  const unregistered = path.join(folder, 'unregistered.so');
+  const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-rmgr-'));
+  await fs.chmod(directory, 0o755);
+  const registered = path.join(directory, 'custom-rmgr.so');
+  const unregistered = path.join(directory, 'unregistered.so');
   await run('cc', [...FLAGS, '-o', registered, SOURCE]);
   await run('cc', [...FLAGS, '-DUNREGISTERED', '-o', unregistered, SOURCE]);
-  return { registered, unregistered, remove: () => fs.rm(folder, { recursive: true, force: true }) };
+  return { registered, unregistered, remove: () => fs.rm(directory, { recursive: true, force: true }) };
 }

@@ -28,9 +28,9 @@ export async function newDataDir(
 ): Promise<void> {
   if (TEMPLATES === undefined) return runInitdb(install, dataDir, args);
   const name = `pg-${createHash('sha256').update(args.join('\0')).digest('hex')}`;
-  const made = await template(TEMPLATES, name, async (folder) => {
-    await giveTo(install, folder);
-    await runInitdb(install, path.join(folder, 'data'), args);
+  const made = await template(TEMPLATES, name, async (directory) => {
+    await giveTo(install, directory);
+    await runInitdb(install, path.join(directory, 'data'), args);
   });
   await run('cp', ['-a', path.join(made, 'data'), dataDir]);
   await identify(dataDir);

@@ -41,7 +41,7 @@ assert.equal(db.get(key(100))!.length, VALUE.length);
 assert.throws(write, (err) => isDbError(err, 'NODE_DISK_FULL'));
 console.log('full');
 await once(process.stdin, 'data');
-const opening = db.openAnew(null);
+const opening = db.openAgain(null);
 assert.throws(
   () => db.get(key(1)),
   (err) => isDbError(err, 'NODE_STORE_BUSY'),

@@ -7,11 +7,11 @@ import ts from '@typescript/typescript6';
  * Files below these folders of the project, and for each
  * the files that it imports; paths as "src/engine/lsn.ts".
  */
-export function importsOf(root: string, folders: readonly string[]): Map<string, string[]> {
-  const files = folders.flatMap((folder) =>
-    readdirSync(path.join(root, folder), { recursive: true, encoding: 'utf8' })
+export function importsOf(root: string, directories: readonly string[]): Map<string, string[]> {
+  const files = directories.flatMap((directory) =>
+    readdirSync(path.join(root, directory), { recursive: true, encoding: 'utf8' })
       .filter((name) => /\.tsx?$/.test(name))
-      .map((name) => path.posix.join(folder, ...name.split(path.sep))),
+      .map((name) => path.posix.join(directory, ...name.split(path.sep))),
   );
   const known = new Set(files);
   return new Map(

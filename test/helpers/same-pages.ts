@@ -6,7 +6,7 @@ import { StorageClient } from '../../src/net/storage-client.js';
 import type { TestCluster } from './cluster.js';
 
 const RUN = 500;
-const LANES = 8;
+const CHANNELS = 8;
 
 /**
  * Throws unless all nodes give the same relations and the same bytes of
@@ -47,7 +47,7 @@ export async function assertSamePages(
         compared += run.count;
       }
     };
-    await Promise.all(Array.from({ length: LANES }, lane));
+    await Promise.all(Array.from({ length: CHANNELS }, lane));
   } finally {
     for (const client of clients) client.close();
   }

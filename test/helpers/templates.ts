@@ -11,15 +11,15 @@ export const TEMPLATES = process.env['OA_TEST_TEMPLATES'];
 export async function template(
   place: string,
   name: string,
-  fill: (folder: string) => Promise<void>,
+  fill: (directory: string) => Promise<void>,
 ): Promise<string> {
-  const folder = path.join(place, name);
-  if (existsSync(folder)) return folder;
-  const own = await fs.mkdtemp(`${folder}-`);
+  const directory = path.join(place, name);
+  if (existsSync(directory)) return directory;
+  const own = await fs.mkdtemp(`${directory}-`);
   await fill(own);
-  await fs.rename(own, folder).catch(async (err: NodeJS.ErrnoException) => {
+  await fs.rename(own, directory).catch(async (err: NodeJS.ErrnoException) => {
     if (err.code !== 'ENOTEMPTY' && err.code !== 'EEXIST') throw err;
     await fs.rm(own, { recursive: true });
   });
-  return folder;
+  return directory;
 }

@@ -102,7 +102,7 @@ export const scraping: Scenario = {
   async run(hosts) {
     const curl = async (args: string): Promise<string> =>
       (await hosts.shell(CLIENT, `curl -sS --noproxy '*' ${args}`)).output;
-    const tls = path.join(hosts.folder(1), 'tls');
+    const tls = path.join(hosts.directory(1), 'tls');
     const { storage, computes } = await statusOn(hosts, 1);
     for (const { host, port } of storage)
       assert.match(

@@ -12,14 +12,14 @@ const MINUTE_MS = 60_000;
 
 /** Makes a scenario in which the clock of the first host, and the disk under `folder` of its cluster, can go wrong. */
 function withFaultIo(
-  folder: string,
+  directory: string,
   run: (hosts: Hosts, io: FaultIo) => ReturnType<Scenario['run']>,
 ): Scenario {
   let io: FaultIo;
   return {
     async prepare(hosts) {
       const control = path.join(hosts.root, 'faults');
-      io = new FaultIo(await buildFaultIo(hosts.root), control, path.join(hosts.folder(1), folder));
+      io = new FaultIo(await buildFaultIo(hosts.root), control, path.join(hosts.directory(1), directory));
       await fs.chmod(control, 0o666); // PostgreSQL runs as another account
       hosts.export(1, io.environment);
     },
@@ -88,9 +88,9 @@ export const newAddress: Scenario = {
     await type(hosts, 1, 'aurora stop');
     assert.match(await type(hosts, 1, 'aurora start', 1), lost);
     const join = await type(hosts, 2, quoted(said, /"(aurora token create)"/));
-    const folder = `${hosts.folder(1)}-new`;
-    await type(hosts, 1, `${join.trim()} -D ${folder} -p ${PORT}`);
-    hosts.export(1, { AURORA_HOME: folder });
+    const directory = `${hosts.directory(1)}-new`;
+    await type(hosts, 1, `${join.trim()} -D ${directory} -p ${PORT}`);
+    hosts.export(1, { AURORA_HOME: directory });
     await type(hosts, 2, quoted(said, /(aurora storage remove .*)/));
     await healthy(hosts, 1);
     for (const host of [1, 2, 3]) {

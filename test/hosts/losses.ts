@@ -56,7 +56,7 @@ export const replaced: Scenario = {
   async run(hosts) {
     const lost = await whileWriting(hosts, 2, async () => {
       await hosts.powerOff(1);
-      await fs.rm(hosts.folder(1), { recursive: true, force: true });
+      await fs.rm(hosts.directory(1), { recursive: true, force: true });
       await failedOver(hosts, 2, 1);
     });
     const took = await timed(async () => {

@@ -79,7 +79,7 @@ export class Hosts {
   }
 
   /** A cluster's folder on a host. */
-  folder(host: number): string {
+  directory(host: number): string {
     return path.join(this.root, `host${host}`);
   }
 
@@ -146,7 +146,7 @@ export class Hosts {
   }
 
   private environment(host: number): NodeJS.ProcessEnv {
-    const own = { AURORA_HOME: this.folder(host), PGUSER: 'postgres', PGPORT: undefined };
+    const own = { AURORA_HOME: this.directory(host), PGUSER: 'postgres', PGPORT: undefined };
     return { ...process.env, ...own, ...this.variables.get(host) };
   }
 

@@ -10,7 +10,7 @@ import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
 import { errorMessage } from '../../src/engine/errors.js';
 import { ownRelease } from '../../src/engine/package-root.js';
-import { aurora, tempFolder, type CliResult } from '../commands/cli.js';
+import { aurora, tempDirectory, type CliResult } from '../commands/cli.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { missingLine } from './transcript.js';
 import {
@@ -38,7 +38,7 @@ describe('installed by npm', function () {
   let bin: string;
 
   before(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     const authorities = process.env['OA_TEST_AUTHORITIES'] ?? process.env['NODE_EXTRA_CA_CERTS'];
     env = {
       ...process.env,
@@ -55,8 +55,8 @@ describe('installed by npm', function () {
   after(() => remove());
 
   /** Runs npm install in a folder of its own. Returns the program that it installed there. */
-  async function install(folder: string, args: readonly string[]): Promise<string> {
-    const prefix = path.join(dir, folder);
+  async function install(directory: string, args: readonly string[]): Promise<string> {
+    const prefix = path.join(dir, directory);
     await fs.mkdir(prefix, { recursive: true });
     await run(
       'npm',
@@ -223,13 +223,13 @@ describe('installed by npm', function () {
   });
 
   it('a program that was never built says so in a line', async () => {
-    const folder = path.join(dir, 'unbuilt');
-    await fs.cp(path.join(ROOT, 'bin'), path.join(folder, 'bin'), { recursive: true });
-    const ran = await aurora(['--version'], { program: path.join(folder, 'bin/run.js') });
+    const directory = path.join(dir, 'unbuilt');
+    await fs.cp(path.join(ROOT, 'bin'), path.join(directory, 'bin'), { recursive: true });
+    const ran = await aurora(['--version'], { program: path.join(directory, 'bin/run.js') });
     assert.deepEqual(ran, {
       status: 1,
       stdout: '',
-      stderr: `aurora: error: the program in '${folder}' has not been built\naurora: hint: install the file that "npm pack" makes instead: see docs/INSTALL.md\n`,
+      stderr: `aurora: error: the program in '${directory}' has not been built\naurora: hint: install the file that "npm pack" makes instead: see docs/INSTALL.md\n`,
     });
   });
 });

@@ -9,7 +9,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { condaTool } from '../../src/compute/postgres/machine.js';
-import { tempFolder } from '../commands/cli.js';
+import { tempDirectory } from '../commands/cli.js';
 import { mainJob, ordinaryUser, releaseOf, ROOT, sqliteWithoutCompiling } from './user.js';
 
 const run = promisify(execFile);
@@ -113,7 +113,7 @@ const forms = Object.keys(FORMS).filter(
   (form) => named.length === 0 || form === 'clone' || named.includes(form),
 );
 for (const pair of pairs.length > 0 ? pairs : PAIRS) {
-  const { dir, remove } = await tempFolder();
+  const { dir, remove } = await tempDirectory();
   try {
     await check(pair, forms, dir);
   } finally {

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { Results } from '../../lab/results/results.js';
-import { aurora, processesWith, tempFolder, type CliOptions, type CliResult } from '../commands/cli.js';
+import { aurora, processesWith, tempDirectory, type CliOptions, type CliResult } from '../commands/cli.js';
 
 /** The text of an experiment. It measures with LOAD, or waits with WAIT until it is ended. */
 const OWN = (measure: string): string => `
@@ -42,7 +42,7 @@ describe('aurora lab', function () {
   let remove: () => Promise<void>;
 
   before(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     temporary = path.join(dir, 't');
     await fs.mkdir(temporary, { mode: 0o711 });
     await fs.writeFile(path.join(dir, 'own.mjs'), OWN(LOAD));

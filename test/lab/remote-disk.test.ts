@@ -12,8 +12,8 @@ const CACHE = /pg_internal\.init$/;
 
 async function filesIn(dir: string): Promise<string[]> {
   const names = await Promise.all(
-    ['base', 'global', 'pg_wal', 'pg_xact', 'pg_multixact'].map(async (folder) =>
-      (await fs.readdir(path.join(dir, folder), { recursive: true, withFileTypes: true }))
+    ['base', 'global', 'pg_wal', 'pg_xact', 'pg_multixact'].map(async (directory) =>
+      (await fs.readdir(path.join(dir, directory), { recursive: true, withFileTypes: true }))
         .filter((entry) => entry.isFile() && !entry.parentPath.endsWith('archive_status'))
         .map((entry) => path.relative(dir, path.join(entry.parentPath, entry.name))),
     ),

@@ -11,12 +11,12 @@ import { CHART, experiment, PLAN } from './made.js';
 
 describe('the run of an experiment', () => {
   let events: string[];
-  let folders: string[];
+  let directories: string[];
   let stop: AbortController;
   let out: string;
 
   beforeEach(async () => {
-    [events, folders, stop] = [[], [], new AbortController()];
+    [events, directories, stop] = [[], [], new AbortController()];
     out = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-lab-test-'));
   });
   afterEach(() => fs.rm(out, { recursive: true, force: true }));
@@ -28,8 +28,8 @@ describe('the run of an experiment', () => {
       ...(group === undefined ? {} : { group }),
       async prepare(bench: Bench) {
         events.push(`set up ${x}`);
-        folders.push(await bench.folder());
-        await fs.writeFile(path.join(folders.at(-1)!, 'server.log'), x);
+        directories.push(await bench.folder());
+        await fs.writeFile(path.join(directories.at(-1)!, 'server.log'), x);
         return {
           async measure(round): Promise<Figures> {
             events.push(`${x}${round}`);
@@ -51,7 +51,7 @@ describe('the run of an experiment', () => {
       logsTo: path.join(out, 'logs'),
       ...options,
     });
-  const nothingLeft = (): void => assert.deepEqual(folders.filter(existsSync), []);
+  const nothingLeft = (): void => assert.deepEqual(directories.filter(existsSync), []);
 
   it('measures all points in turn, forwards and backwards, one group after the other', async () => {
     const measured = await run(experiment([point('a', 'first'), point('c', 'second'), point('b', 'first')]));

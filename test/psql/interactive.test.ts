@@ -108,9 +108,9 @@ describe('psql at a terminal', function () {
   it('completes commands, tables, columns, settings and files', async () => {
     await server.sql('create table completed_table (first_column int, second_column int)');
     await server.sql('create table other_table (third_column int)');
-    const folder = path.join(home, 'files');
-    fs.mkdirSync(path.join(folder, 'a folder'), { recursive: true });
-    for (const name of ['my file.sql', "it's", 'plain.sql']) fs.writeFileSync(path.join(folder, name), '');
+    const directory = path.join(home, 'files');
+    fs.mkdirSync(path.join(directory, 'a folder'), { recursive: true });
+    for (const name of ['my file.sql', "it's", 'plain.sql']) fs.writeFileSync(path.join(directory, name), '');
     const term = new Terminal(['-q'], env);
     await term.until('postgres=# ');
     const left = `${ESC}[D`;
@@ -124,10 +124,10 @@ describe('psql at a terminal', function () {
       ['alter system set wal_level to log', 'to logical '],
       ['set default_transaction_isolation = ser', '= serializable '],
       ['show shared_buf', 'shared_buffers '],
-      [`copy completed_table from '${folder}/it`, "it''s' "],
-      [`\\copy completed_table from ${folder}/pl`, 'plain.sql '],
-      [`\\i ${folder}/m`, `'${folder}/my file.sql' `],
-      [`\\cd ${folder}/a`, `'${folder}/a folder/`],
+      [`copy completed_table from '${directory}/it`, "it''s' "],
+      [`\\copy completed_table from ${directory}/pl`, 'plain.sql '],
+      [`\\i ${directory}/m`, `'${directory}/my file.sql' `],
+      [`\\cd ${directory}/a`, `'${directory}/a folder/`],
       ['\\dconfig work_m', 'work_mem '],
     ] as const) {
       term.type(`${typed}\t`);

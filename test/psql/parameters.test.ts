@@ -8,7 +8,7 @@ import net from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
 import { parametersFromEnv, parseConnectionString } from '../../src/psql/connection/connection-string.js';
-import { aurora, tempFolder, type CliResult } from '../commands/cli.js';
+import { aurora, tempDirectory, type CliResult } from '../commands/cli.js';
 import { passwordFromFile } from '../../src/psql/connection/passfile.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { runOurs, type Transcript } from './harness.js';
@@ -26,7 +26,7 @@ describe('connection parameters of docs/CLIENTS.md', function () {
   let tcp: Record<string, string>;
 
   before(async () => {
-    ({ dir, remove } = await tempFolder());
+    ({ dir, remove } = await tempDirectory());
     cluster = await TestCluster.start({ storageNodes: 1, writeQuorum: 1, password: PASSWORD });
     const client = await cluster.client();
     await client.query('create role shopper login superuser');

@@ -16,23 +16,23 @@ const QUERY = 'select ssl from pg_stat_ssl where pid = pg_backend_pid()';
 describe('sslmode', function () {
   this.timeout(60_000);
   let server: PlainPostgres | undefined;
-  let folder: string;
+  let directory: string;
   let root: string;
   let env: Record<string, string>;
 
   before(async () => {
-    folder = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-tls-'));
-    root = path.join(folder, 'ca.crt');
-    const authority = await CertificateAuthority.create(folder, 'test');
+    directory = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-tls-'));
+    root = path.join(directory, 'ca.crt');
+    const authority = await CertificateAuthority.create(directory, 'test');
     const { certFile } = await authority.issue('node:1', ['localhost']);
     await clientFiles(authority);
-    const other = path.join(folder, 'other');
+    const other = path.join(directory, 'other');
     await CertificateAuthority.create(other, 'another');
     const install = await findPostgres();
-    await giveTo(install, folder);
+    await giveTo(install, directory);
     await giveTo(install, certFile);
     await giveTo(install, root);
-    const hba = path.join(folder, 'hba.conf');
+    const hba = path.join(directory, 'hba.conf');
     await fs.writeFile(
       hba,
       'hostssl all certified all trust clientcert=verify-ca\nhost all certified all reject\nhost all all all trust\nlocal all all trust\n',
@@ -54,7 +54,7 @@ describe('sslmode', function () {
   });
   after(async () => {
     await server?.destroy();
-    await fs.rm(folder, { recursive: true, force: true });
+    await fs.rm(directory, { recursive: true, force: true });
   });
 
   /**
@@ -62,7 +62,7 @@ describe('sslmode', function () {
    * `~/.postgresql` of the folder `home`, and the key with a password.
    */
   async function clientFiles(authority: CertificateAuthority): Promise<void> {
-    const home = path.join(folder, 'home/.postgresql');
+    const home = path.join(directory, 'home/.postgresql');
     await fs.mkdir(home, { recursive: true });
     const pem = await fs.readFile((await authority.issue('tool', [])).certFile, 'utf8');
     const key = createPrivateKey(pem);
@@ -71,7 +71,7 @@ describe('sslmode', function () {
       fs.writeFile(file, text, { mode: 0o600 });
     await write(path.join(home, 'postgresql.crt'), pem);
     await write(path.join(home, 'postgresql.key'), key.export({ type: 'pkcs8', format: 'pem' }));
-    await write(path.join(folder, 'locked.key'), key.export(locked));
+    await write(path.join(directory, 'locked.key'), key.export(locked));
     await fs.copyFile(root, path.join(home, 'root.crt'));
   }
 
@@ -121,10 +121,10 @@ describe('sslmode', function () {
   }
 
   it('sslcert, sslkey, sslpassword: by string, environment and ~/.postgresql', async () => {
-    const home = { HOME: path.join(folder, 'home') };
+    const home = { HOME: path.join(directory, 'home') };
     const cert = path.join(home.HOME, '.postgresql/postgresql.crt');
     const key = path.join(home.HOME, '.postgresql/postgresql.key');
-    const locked = path.join(folder, 'locked.key');
+    const locked = path.join(directory, 'locked.key');
     await certified('', {}, { stdout: '', says: /requires a valid client certificate/ });
     await certified(`sslcert=${cert} sslkey=${key}`, {}, { stdout: 't\n' });
     await certified('', { PGSSLCERT: cert, PGSSLKEY: key }, { stdout: 't\n' });

@@ -22,28 +22,28 @@ describe('psql transcripts', function () {
   this.timeout(60_000);
   let server: PlainPostgres | undefined;
   let standby: PlainPostgres | undefined;
-  let folder: string;
+  let directory: string;
   const home = process.cwd();
 
   before(async () => {
-    folder = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-psql-'));
-    fs.mkdirSync(path.join(folder, 'folder'));
+    directory = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-psql-'));
+    fs.mkdirSync(path.join(directory, 'folder'));
     for (const [name, text] of Object.entries({ ...FILES, ...MORE_FILES, ...RAW_FILES }))
-      fs.writeFileSync(path.join(folder, name), text);
+      fs.writeFileSync(path.join(directory, name), text);
     server = await startPlainPostgres();
     await server.sql(SETUP + MORE_SETUP);
   });
 
   after(async () => {
     process.chdir(home);
-    fs.rmSync(folder, { recursive: true, force: true });
+    fs.rmSync(directory, { recursive: true, force: true });
     await standby?.destroy();
     await server?.destroy();
   });
 
   function compares(invocation: Case, changesNothing: boolean): void {
     it(invocation.name, async () => {
-      process.chdir(folder); // \cd of the case before may have moved us
+      process.chdir(directory); // \cd of the case before may have moved us
       const places = { socket: server!.socketDir, standby: standby?.socketDir ?? '' };
       await assertSame(invocation, baseEnv(server!), { atOnce: changesNothing, places });
     });

@@ -18,7 +18,7 @@ import { lsn } from '../../src/engine/lsn.js';
 import { knownCompute } from '../helpers/known-compute.js';
 import { World } from './world.js';
 
-export const BEAT = 250;
+export const HEARTBEAT = 250;
 /** A connection that nothing comes over is given up after this. */
 const DEAD = 10_000;
 const BACKOFF_MAX = 2000;
@@ -140,7 +140,7 @@ export class SimCompute {
     if (life !== this.life) return;
     this.sayTo([...this.sim.nodes]);
     if (this.state === 'running' && this.role === 'primary') this.lookIfFenced();
-    this.later(BEAT, () => this.beats(this.life));
+    this.later(HEARTBEAT, () => this.beats(this.life));
   }
 
   private sayTo(nodes: readonly SimStorage[]): void {
@@ -190,7 +190,7 @@ export class SimCompute {
       this.sim.disconnected(this, known);
       this.connections.delete(node.id);
     }
-    if (!this.sim.linked(this, node) || !world.chance(BEAT / BACKOFF_MAX)) return null;
+    if (!this.sim.linked(this, node) || !world.chance(HEARTBEAT / BACKOFF_MAX)) return null;
     const opened = { openedAt: world.now, heardAt: world.now, arrivesAt: world.now };
     this.connections.set(node.id, opened);
     return opened;

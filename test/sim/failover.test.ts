@@ -29,7 +29,7 @@ function play(seed: number): Tally {
     fault(sim);
     world.run(world.now + world.between(200, 8000));
   }
-  mendAll(sim);
+  repairAll(sim);
   world.run(world.now + CALM);
   const forgotten = settled(sim);
   if (forgotten === 0) {
@@ -82,7 +82,7 @@ function fault(sim: FailoverSim): void {
   }
 }
 
-function mendAll(sim: FailoverSim): void {
+function repairAll(sim: FailoverSim): void {
   const { world } = sim;
   for (const compute of sim.computes)
     for (const node of sim.nodes) {

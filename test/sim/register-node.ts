@@ -1,9 +1,9 @@
 import { KnownConfiguration } from '../../src/engine/quorum/known-configuration.js';
-import { Lives } from '../../src/engine/quorum/lives.js';
+import { DiskGenerations } from '../../src/engine/quorum/disk-generations.js';
 import { quorumOf, votersOf } from '../../src/engine/quorum/membership.js';
 import type {
   Configuration,
-  LivesRecord,
+  DiskGenerationsRecord,
   MembershipRecord,
   RegisterAnswer,
   RegisterRequest,
@@ -24,7 +24,7 @@ export type BrokenRule = 'promise' | 'refill';
 
 interface Disk {
   readonly amnesia: boolean;
-  readonly lives?: LivesRecord | undefined;
+  readonly lives?: DiskGenerationsRecord | undefined;
   readonly membership?: MembershipRecord | undefined;
   readonly register: RegisterRecord | null;
 }
@@ -50,7 +50,7 @@ export class RegisterNode {
   up = true;
   private disk: Disk;
   private amnesia = false;
-  private lives = new Lives(undefined);
+  private lives = new DiskGenerations(undefined);
   private known = new KnownConfiguration(undefined);
   private acceptor!: RegisterAcceptor;
   private tokens = 0;
@@ -119,7 +119,7 @@ export class RegisterNode {
   configure(configuration: Configuration | null, settled: number): void {
     const before = this.known.generation;
     if (!this.known.learn(configuration ?? undefined, settled)) return;
-    if (this.known.generation > before) this.lives.registerAnew();
+    if (this.known.generation > before) this.lives.registerAgain();
     this.persist();
     this.acceptor.reconsider();
   }
@@ -150,7 +150,7 @@ export class RegisterNode {
     this.up = true;
     this.process++;
     this.amnesia = amnesia;
-    this.lives = new Lives(lives);
+    this.lives = new DiskGenerations(lives);
     this.known = new KnownConfiguration(membership);
     this.ask(() => {
       const memory = {
@@ -198,7 +198,7 @@ export class RegisterNode {
   private tick(): void {
     this.world.after(this.world.between(TICK / 2, TICK * 2), () => this.tick());
     this.ask(() => {
-      if (this.amnesia) this.beginLife();
+      if (this.amnesia) this.beginDiskGeneration();
       else if (!this.acceptor.votes) this.refill();
       else this.gossip();
     });
@@ -214,7 +214,7 @@ export class RegisterNode {
     );
   }
 
-  private beginLife(): void {
+  private beginDiskGeneration(): void {
     if (!this.lives.isBegun) {
       this.lives.begin(`${this.id} ${++this.tokens}`);
       this.persist();

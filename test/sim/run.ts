@@ -156,7 +156,7 @@ class Run {
     this.newWriter();
     this.scheduleFault();
     if (this.options.gossip) this.scheduleGossip();
-    if (this.options.idle) this.scheduleRest();
+    if (this.options.idle) this.scheduleIdleMode();
     this.world.run(this.options.duration);
     this.heal();
     this.converge();
@@ -208,7 +208,7 @@ class Run {
   }
 
   /** A writer ends once its change is settled; the next change gets another one. */
-  private scheduleRest(): void {
+  private scheduleIdleMode(): void {
     const { tool } = this;
     for (const { core } of this.writers)
       if (tool.isSettled && core.settled >= tool.configuration.generation)
@@ -216,7 +216,7 @@ class Run {
     const isNeeded = !tool.isSettled && this.writers.every((w) => w.stopped || w.core.phase === 'fenced');
     if (isNeeded) this.newWriter();
     if (this.world.now < this.options.duration)
-      this.world.after(this.world.between(20, 200), () => this.scheduleRest());
+      this.world.after(this.world.between(20, 200), () => this.scheduleIdleMode());
   }
 
   private fault(): void {

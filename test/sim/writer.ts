@@ -85,7 +85,7 @@ export class SimWriter {
     this.world.timer(this.id, TICK * (0.5 + this.world.random()), () => this.tick());
     if (this.paused) return;
     const { phase, donor, newer } = this.core;
-    if (newer && (phase === 'electing' || phase === 'elected')) this.beginAnew(newer);
+    if (newer && (phase === 'electing' || phase === 'elected')) this.startOver(newer);
     else if (phase === 'electing')
       for (const node of this.core.quorum.voters)
         this.post(this.id, node, { kind: 'promise', body: this.core.promiseRequest() });
@@ -111,7 +111,7 @@ export class SimWriter {
    * As the compute's election: promises of an older configuration do not count. The epoch is a new one, or
    * perhaps the same.
    */
-  private beginAnew(configuration: Configuration): void {
+  private startOver(configuration: Configuration): void {
     const epoch = this.world.chance(0.5) ? this.core.epoch : this.core.highestEpochSeen + 1;
     this.core = new WriterCore({ config: quorumOf(configuration), writerId: this.id, epoch });
   }

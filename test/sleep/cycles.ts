@@ -85,7 +85,7 @@ export class Cycles {
         await this.suspend();
         break;
       case 'kill the door':
-        await this.killDoor(pid);
+        await this.killActivator(pid);
         break;
     }
     await ended(pid);
@@ -109,7 +109,7 @@ export class Cycles {
   }
 
   /** The door is the compute: its port is closed from its death to the next start, so no client comes then. */
-  private async killDoor(daemon: number): Promise<void> {
+  private async killActivator(daemon: number): Promise<void> {
     if (this.random.below(2) === 0) {
       await this.suspend();
       await ended(daemon);

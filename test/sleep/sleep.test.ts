@@ -6,18 +6,18 @@ import net from 'node:net';
 import path from 'node:path';
 import pg from 'pg';
 import { PACKS } from '../../src/archive/format/names.js';
-import { accessByFolder } from '../../src/cli/gateway-access.js';
+import { accessByDirectory } from '../../src/cli/gateway-access.js';
 import { configureBackup, endBackups } from '../../src/cluster/backup/configure.js';
 import { listBranches } from '../../src/cluster/branches/list.js';
 import { stopComputeNamed } from '../../src/cluster/computes/computes.js';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { setSuspendAfter, suspendCompute } from '../../src/cluster/computes/sleep.js';
 import { computeStatus, controlRequest } from '../../src/cluster/daemons/control-client.js';
-import { Cluster } from '../../src/cluster/folder/cluster.js';
-import { computePid } from '../../src/cluster/folder/running.js';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { computePid } from '../../src/cluster/directory/running.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { controlSocketPath, type Activity } from '../../src/compute/control/status.js';
-import { doorSocketPath } from '../../src/compute/dirs.js';
+import { activatorSocketPath } from '../../src/compute/dirs.js';
 import { removePrimaryNote } from '../../src/compute/failover/last-primary.js';
 import { ExportSource } from '../../src/export/source.js';
 import { Gateway } from '../../src/gateway/gateway.js';
@@ -80,7 +80,7 @@ describe('a compute that sleeps', function () {
   });
 
   it('has no door before it is told to sleep', async () => {
-    assert.equal(existsSync(doorSocketPath(cluster.socketDir, 'primary')), false);
+    assert.equal(existsSync(activatorSocketPath(cluster.socketDir, 'primary')), false);
     assert.equal((await computeStatus(cluster, 'primary', PATIENCE_MS)).pid, cluster.computePid());
   });
 
@@ -202,7 +202,7 @@ describe('a compute that sleeps', function () {
     await cluster.startStorage('1');
     const port = await freePort();
     const gateway = await Gateway.start({
-      access: accessByFolder(root),
+      access: accessByDirectory(root),
       host: '127.0.0.1',
       port,
       readPort: await freePort('127.0.0.1', [port]),
@@ -314,7 +314,7 @@ describe('a compute that sleeps', function () {
     await suspendWith('r1', 'primary');
     await cluster.stop();
     assert.equal(await portIsFree(cluster.port), true);
-    assert.equal(existsSync(doorSocketPath(cluster.socketDir, 'r1')), false);
+    assert.equal(existsSync(activatorSocketPath(cluster.socketDir, 'r1')), false);
   });
 
   it('refuses an idle time without a unit', async () => {

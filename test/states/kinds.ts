@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { clusterLayout } from '../../src/cluster/folder/layout.js';
-import { computeDaemonName, configFile } from '../../src/cluster/folder/running.js';
+import { clusterLayout } from '../../src/cluster/directory/layout.js';
+import { computeDaemonName, configFile } from '../../src/cluster/directory/running.js';
 import { clusterStatus, type ClusterReport } from '../../src/cluster/status/status.js';
 import { eventually } from '../helpers/cluster.js';
 import { primaryOf, sql, type Branch, type Server, type Site } from './site.js';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { clusterLayout } from '../../src/cluster/folder/layout.js';
-import { computePid } from '../../src/cluster/folder/running.js';
+import { clusterLayout } from '../../src/cluster/directory/layout.js';
+import { computePid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { clusterStatus } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';

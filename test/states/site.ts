@@ -8,13 +8,13 @@ import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { childrenOf } from '../../lab/servers/processor-time.js';
-import { rootOfBranch } from '../../src/cluster/branches/branch-folder.js';
-import { clusterLayout } from '../../src/cluster/folder/layout.js';
-import { runningPid } from '../../src/cluster/folder/running.js';
+import { rootOfBranch } from '../../src/cluster/branches/branch-directory.js';
+import { clusterLayout } from '../../src/cluster/directory/layout.js';
+import { runningPid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { clusterStatus, type ClusterReport } from '../../src/cluster/status/status.js';
 import { gone, isAlive } from '../../src/net/pid-file.js';
-import { aurora, PROGRAM, tempFolder, type CliResult } from '../commands/cli.js';
+import { aurora, PROGRAM, tempDirectory, type CliResult } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { Publisher } from './publisher.js';
 
@@ -81,7 +81,7 @@ export class Site {
   /** Makes the directory and the publisher; create() makes the cluster. */
   static async place(program = PROGRAM): Promise<Site> {
     const publisher = await Publisher.start();
-    const { dir, remove } = await tempFolder();
+    const { dir, remove } = await tempDirectory();
     return new Site(dir, remove, publisher, program);
   }
 

@@ -6,7 +6,7 @@ import { prepareVolume, VolumeStore } from '../../src/archive/format/volume.js';
 import type { BackupSettings } from '../../src/archive/settings.js';
 import { openStore, storePlace } from '../../src/archive/stores/open.js';
 import type { Lsn } from '../../src/engine/lsn.js';
-import { tempFolder } from '../commands/cli.js';
+import { tempDirectory } from '../commands/cli.js';
 import { MiniWriter, TestVolume } from './volume.js';
 
 const HOUR_MS = 3_600_000;
@@ -15,11 +15,11 @@ const SEGMENT_BYTES = 16 * 1024 * 1024;
 describe('the stop of a storage node that makes a base', function () {
   this.timeout(60_000);
   let volume: TestVolume;
-  let folder: Awaited<ReturnType<typeof tempFolder>>;
+  let directory: Awaited<ReturnType<typeof tempDirectory>>;
   const { write } = VolumeStore.prototype;
 
   before(async () => {
-    folder = await tempFolder();
+    directory = await tempDirectory();
     volume = await TestVolume.create(
       ['n1', 'n2', 'n3'],
       ['create table item (id int); insert into item select generate_series(1, 3000)'],
@@ -28,7 +28,7 @@ describe('the stop of a storage node that makes a base', function () {
   after(async () => {
     VolumeStore.prototype.write = write;
     await volume?.destroy();
-    await folder?.remove();
+    await directory?.remove();
   });
 
   it('ends when all of the base is written but the log that belongs to it', async () => {
@@ -66,7 +66,7 @@ describe('the stop of a storage node that makes a base', function () {
     });
     const settings: BackupSettings = {
       version: 1,
-      place: storePlace(`file://${folder.dir}`),
+      place: storePlace(`file://${directory.dir}`),
       key: null,
       form: { timeline: 1, segmentSize: SEGMENT_BYTES },
       schedule: null,

@@ -74,7 +74,7 @@ describe('storage: branches', function () {
     there.close();
   });
 
-  const folders = (id: string): string[] => readdirSync(path.join(volume.node(id).dir, 'branches'));
+  const directories = (id: string): string[] => readdirSync(path.join(volume.node(id).dir, 'branches'));
 
   /** Asks the home volume: a connection to the branch would open it. */
   async function closed(tool: StorageClient, volumeId: string): Promise<void> {
@@ -110,7 +110,7 @@ describe('storage: branches', function () {
       // A node that got the order to drop before it knew the branch learns of both now.
       await until(
         `nothing is left on ${id}`,
-        async () => (await tools[i]!.branches()).length === 0 && folders(id).length === 0,
+        async () => (await tools[i]!.branches()).length === 0 && directories(id).length === 0,
       );
     }
     await assert.rejects(dev.client('n1'), code('NET_WRONG_VOLUME'));
@@ -122,7 +122,7 @@ describe('storage: branches', function () {
     await tools[1]!.dropBranch('overtaken');
     await tools[0]!.makeBranch({ volumeId: 'overtaken', at: at(0.3), configuration: volume.configuration });
     await until('n1 hears that it is dropped', async () => !(await has(0, 'overtaken')));
-    await until('no folder is left', () => volume.nodes.every(({ id }) => folders(id).length === 0));
+    await until('no folder is left', () => volume.nodes.every(({ id }) => directories(id).length === 0));
   });
 
   it('go on by themselves when the pages of their parent were away for a while', async () => {
@@ -135,7 +135,7 @@ describe('storage: branches', function () {
     await mine.lead();
     const { pages } = volume.node('n2').daemon!.home;
     const aside = path.join(volume.node('n2').dir, 'aside');
-    await pages.openAnew(aside);
+    await pages.openAgain(aside);
     mine.write(at(0.8));
     await mine.committed(at(0.8));
     const early = there.waitApplied({ lsn: at(0.8), timeoutMs: 500 });
@@ -254,7 +254,7 @@ describe('storage: branches', function () {
     await restart('n3', async () => {
       for (const i of [0, 1]) await tools[i]!.dropBranch('away');
     });
-    await until('n3 hears that it is gone', () => folders('n3').length === 0);
+    await until('n3 hears that it is gone', () => directories('n3').length === 0);
   });
 
   const row = (volumeId: string, state: BranchRow['state']): BranchRow => ({
@@ -284,7 +284,7 @@ describe('storage: branches', function () {
       await whole(volumeId, at(0.4));
       for (const tool of tools) await tool.dropBranch(volumeId);
     }
-    await until('the folders are gone', () => folders('n3').length === 0);
+    await until('the folders are gone', () => directories('n3').length === 0);
   });
 
   it('are rebuilt from other nodes when a part, or all that a node had, is lost', async () => {
@@ -303,7 +303,7 @@ describe('storage: branches', function () {
       identity.branches.save({ ...row('keep', 'ready'), inRepair: true });
       identity.close();
     });
-    await until('n3 goes on with the repair by itself', () => folders('n3').includes('keep'));
+    await until('n3 goes on with the repair by itself', () => directories('n3').includes('keep'));
     const lost = await keep.client('n3');
     assert.equal((await lost.status()).learnerReason, 'amnesia');
     await votes(mine, lost);
@@ -351,15 +351,15 @@ describe('storage: branches', function () {
   it('share pages again when those of the parent are made anew, also when they are closed', async () => {
     for (const tool of tools) await closed(tool, 'next');
     const pages = path.join(volume.node('n2').dir, 'branches', 'next', 'pages');
-    const folder = (): number => statSync(pages).ino;
-    const before = folder();
+    const directory = (): number => statSync(pages).ino;
+    const before = directory();
     await restart('n2', (dir) => {
       const pages = path.join(dir, 'pages');
       for (const name of readdirSync(pages)) if (name.endsWith('.sst')) rmSync(path.join(pages, name));
     });
     await until('its pages are made anew', () => {
       try {
-        return folder() !== before;
+        return directory() !== before;
       } catch (err) {
         if ((err as NodeJS.ErrnoException).code !== 'ENOENT') throw err; // it is being set aside
         return false;

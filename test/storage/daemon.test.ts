@@ -63,8 +63,8 @@ describe('storage: three nodes', function () {
   }
 
   async function logFiles(): Promise<string[]> {
-    const folder = path.join(volume.node('n3').dir, 'log');
-    return (await fs.readdir(folder)).sort().map((name) => path.join(folder, name));
+    const directory = path.join(volume.node('n3').dir, 'log');
+    return (await fs.readdir(directory)).sort().map((name) => path.join(directory, name));
   }
 
   /** Flips a bit of n3's log, `offset` bytes into the recorded WAL. Returns the file. */

@@ -11,7 +11,7 @@ import {
 } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { FolderUse, openFilesLimit } from '../../src/storage/volume/disk.js';
+import { DirectoryUse, openFilesLimit } from '../../src/storage/volume/disk.js';
 
 describe('disk use of a storage node', () => {
   let root: string;
@@ -26,7 +26,7 @@ describe('disk use of a storage node', () => {
   }
 
   it('counts files that come, grow, go and are replaced', async () => {
-    const use = new FolderUse(path.join(root, 'pages'));
+    const use = new DirectoryUse(path.join(root, 'pages'));
     assert.equal(await use.bytes(), 0);
     mkdirSync(path.join(root, 'pages/inner'), { recursive: true });
     old('pages/000001.sst', 100);

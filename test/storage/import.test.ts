@@ -9,8 +9,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { RELSEG_SIZE } from '../../src/engine/page/constants.js';
 import { buildControlFile, parseControlFile, walFileName } from '../../src/engine/control/index.js';
-import type { TermDirs } from '../../src/compute/dirs.js';
-import { contentsOf, synthesizeDataDir, type SynthesisInput } from '../../src/compute/term/data-dir.js';
+import type { RunDirs } from '../../src/compute/dirs.js';
+import { contentsOf, synthesizeDataDir, type SynthesisInput } from '../../src/compute/run/data-dir.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { LogStore } from '../../src/engine/log/index.js';
 import { packSorted } from '../helpers/sorted-forks.js';
@@ -18,11 +18,11 @@ import { PageStore } from '../../src/engine/pages/store.js';
 import type { DataDirManifest } from '../../src/engine/pages/types.js';
 import { crc32c } from '../../src/engine/wal/crc32c.js';
 import {
-  buildFolder,
+  buildDirectory,
   createNode,
-  LOG_FOLDER,
+  LOG_DIRECTORY,
   openSourceCluster,
-  PAGES_FOLDER,
+  PAGES_DIRECTORY,
   type ImportProgress,
   type ImportResult,
 } from '../../src/storage/import/import.js';
@@ -94,7 +94,7 @@ describe('import of a data directory', function () {
       await fs.writeFile(`${dir}.partial/pages/CURRENT`, 'half');
       const cluster = await openSourceCluster(server.dataDir);
       result = await createNode({ dir, ...OWNER }, cluster, (p) => progress.push(p));
-      pages = await PageStore.open(path.join(dir, PAGES_FOLDER));
+      pages = await PageStore.open(path.join(dir, PAGES_DIRECTORY));
     });
 
     after(async () => {
@@ -195,7 +195,7 @@ describe('import of a data directory', function () {
       assert.equal(state.lastRecordLsn, control.checkpointLsn);
       assert.deepEqual(state.multixactOffsets, { lastInitialized: 0, preInitialized: -1 });
       assert.equal(pages.appliedLsn, result.lsn);
-      const log = await LogStore.open(path.join(dir, LOG_FOLDER), OWNER);
+      const log = await LogStore.open(path.join(dir, LOG_DIRECTORY), OWNER);
       try {
         assert.equal(log.endLsn, result.lsn);
         assert.equal(log.startLsn, control.checkpointLsn - (control.checkpointLsn % control.segmentSize));
@@ -211,7 +211,7 @@ describe('import of a data directory', function () {
     const at = (name: string): string => path.join(scratch, 'compute', name);
     const synthesis = (manifest: DataDirManifest): SynthesisInput => ({
       ...inDataDir(manifest),
-      dirs: { data: at('data'), maps: at('maps') } as TermDirs,
+      dirs: { data: at('data'), maps: at('maps') } as RunDirs,
       runAs: null,
       state: result.control,
       controlFile: Buffer.alloc(0),
@@ -246,15 +246,18 @@ describe('import of a data directory', function () {
       const other = setInterval(() => turns++, 0);
       try {
         const relations = [...manifest.relations, ...more];
-        const folders = await synthesizeDataDir(synthesis({ ...manifest, relations }));
-        await folders.make(`base/${first.dbOid}`);
+        const directories = await synthesizeDataDir(synthesis({ ...manifest, relations }));
+        await directories.make(`base/${first.dbOid}`);
       } finally {
         clearInterval(other);
       }
       // They take 60 ms where files are made fastest.
       assert.ok(turns >= 5, `${turns} turns`);
-      const folder = at(`data/base/${first.dbOid}`);
-      assert.equal((await fs.readdir(folder)).filter((name) => /^10\d{4}$/.test(name)).length, more.length);
+      const directory = at(`data/base/${first.dbOid}`);
+      assert.equal(
+        (await fs.readdir(directory)).filter((name) => /^10\d{4}$/.test(name)).length,
+        more.length,
+      );
       await fs.rm(at(''), { recursive: true });
     });
 
@@ -392,10 +395,10 @@ describe('import of a data directory', function () {
     it('builds a folder in place of an empty one only', async () => {
       const dir = path.join(scratch, 'built');
       await fs.mkdir(dir);
-      await buildFolder(dir, (partial) => fs.writeFile(path.join(partial, 'a'), 'b'));
+      await buildDirectory(dir, (partial) => fs.writeFile(path.join(partial, 'a'), 'b'));
       assert.equal(await fs.readFile(path.join(dir, 'a'), 'utf8'), 'b');
       await assert.rejects(
-        buildFolder(dir, () => Promise.resolve()),
+        buildDirectory(dir, () => Promise.resolve()),
         (err) => isDbError(err, 'IMPORT_TARGET_EXISTS'),
       );
     });

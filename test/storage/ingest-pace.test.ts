@@ -9,7 +9,7 @@ import { Ingester } from '../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import { IngestLoop, type IngestOptions } from '../../src/storage/volume/pages/ingest-loop.js';
 import { PageService } from '../../src/storage/volume/pages/page-service.js';
-import { StoreFolder } from '../engine/pages/recorded-log.js';
+import { StoreDirectory } from '../engine/pages/recorded-log.js';
 import { importNothing, rel, WrittenLog } from '../engine/pages/written-log.js';
 import { eventually } from '../helpers/cluster.js';
 
@@ -17,20 +17,20 @@ const LINGER_MS = 5;
 const PAGES = 32;
 
 describe('the pace of ingest', () => {
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   let store: PageStore;
   let ingester: Ingester;
   let loop: IngestLoop;
 
   beforeEach(async () => {
-    folder = await StoreFolder.create();
-    store = await folder.store('pages', { pageCachePages: 0 });
+    directory = await StoreDirectory.create();
+    store = await directory.store('pages', { pageCachePages: 0 });
     importNothing(store);
     ingester = new Ingester(store, { secret: null });
   });
   afterEach(async () => {
     await loop.stop();
-    await folder.destroy();
+    await directory.destroy();
   });
 
   /** Starts a loop on a log that cannot be read: `onDamage` tells of each attempt. */

@@ -12,15 +12,11 @@ import type { PageStore } from '../../src/engine/pages/store.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import { Pace } from '../../src/net/time/pace.js';
 import { STORAGE_DEFAULTS } from '../../src/storage/config.js';
-import {
-  LogRetention,
-  StartHorizon,
-  VacuumService,
-} from '../../src/storage/volume/history/vacuum-service.js';
+import { LogRetention, StartHorizon, GcService } from '../../src/storage/volume/history/gc-service.js';
 import { LogTimes } from '../../src/storage/volume/history/moments.js';
 import { CommittedLogReader } from '../../src/storage/volume/log/log-reader.js';
 import type { Peer } from '../../src/storage/volume/members/peers.js';
-import { StoreFolder } from '../engine/pages/recorded-log.js';
+import { StoreDirectory } from '../engine/pages/recorded-log.js';
 import { controlAt, START, WrittenLog } from '../engine/pages/written-log.js';
 
 const MIB = 1024 * 1024;
@@ -30,7 +26,7 @@ const PEER_MS = 1000;
 
 describe('old log of a storage node', function () {
   this.timeout(60_000);
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   let pages: PageStore;
   let log: LogStore;
   let count = 0;
@@ -38,20 +34,20 @@ describe('old log of a storage node', function () {
   let now: number;
 
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   beforeEach(async () => {
     peers = [];
     now = 0;
     const name = `n${count++}`;
-    pages = await folder.store(name);
+    pages = await directory.store(name);
     const control = { ...controlAt(START), segmentSize: SEGMENT };
     pages.beginImport(START).finish(control, control.lastRecordLsn);
     const options = { volumeId: 'v', nodeId: 'n', fileBytes: MIB / 2 };
     const history = [{ epoch: 0, startLsn: START }];
-    log = await LogStore.create(path.join(folder.root, `${name}-log`), options, START, history);
+    log = await LogStore.create(path.join(directory.root, `${name}-log`), options, START, history);
     const written = new WrittenLog(new Ingester(pages, { secret: null }));
     for (let i = 0; i < 40; i++) {
       written.message('filler', Buffer.alloc(MIB / 4));
@@ -62,7 +58,7 @@ describe('old log of a storage node', function () {
   });
   afterEach(async () => {
     await log.close();
-    await folder.close(pages);
+    await directory.close(pages);
   });
 
   const parts = () => {
@@ -137,11 +133,11 @@ describe('old log of a storage node', function () {
       {},
       { write: (line: string) => (line.includes('old log removed') ? told() : undefined) },
     );
-    const service = new VacuumService(
+    const service = new GcService(
       {
         ...parts(),
         now: () => performance.now(),
-        dir: folder.root,
+        dir: directory.root,
         isHeld: () => true,
         isShort: () => false,
         pace: new Pace(),
@@ -162,8 +158,8 @@ describe('old log of a storage node', function () {
     const retention = { timeMs: 1000, bytes: RETAINED, leaseMs: 1, peerMs: PEER_MS };
     const limits = { isHeld: () => false, isShort: () => false, pace: new Pace() };
     const window = { current: { version: 1, ...retention } };
-    const service = new VacuumService(
-      { ...parts(), ...limits, window, dir: folder.root },
+    const service = new GcService(
+      { ...parts(), ...limits, window, dir: directory.root },
       retention,
       STORAGE_DEFAULTS.vacuum,
       pino({ level: 'silent' }),

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
-import { encodeLaneAppend, Lane, type LaneTicket } from '../../src/net/lane.js';
+import { encodeChannelAppend, AppendChannel, type ChannelTicket } from '../../src/net/append-channel.js';
 import * as m from '../../src/net/messages.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { TlsCredentials, type TlsFiles } from '../../src/net/tls.js';
@@ -15,14 +15,14 @@ import { TestVolume } from './volume.js';
 const PIECE = 200;
 
 /** A writer of one node, which sends the recording by a lane. */
-class LaneWriter {
+class ChannelWriter {
   sent: Lsn;
   /** The highest acknowledgements: by any way, and by the lane. */
   acked = 0;
   ackedByThread = 0;
   isRefused = false;
   isClosed = false;
-  private lane!: Lane;
+  private lane!: AppendChannel;
   private changed = (): void => undefined;
 
   private constructor(
@@ -37,7 +37,7 @@ class LaneWriter {
   }
 
   /** Begins the next epoch at the log's end. Resolves once the log thread acknowledges. */
-  static async start(volume: TestVolume, client: StorageClient): Promise<LaneWriter> {
+  static async start(volume: TestVolume, client: StorageClient): Promise<ChannelWriter> {
     const epoch = (await client.status()).promisedEpoch + 1;
     const { scl, history } = await client.promise({ epoch, writerId: 'w' });
     await client.startEpoch({
@@ -46,8 +46,8 @@ class LaneWriter {
       handshake: 1,
       history: [...history, { epoch, startLsn: scl }],
     });
-    const writer = new LaneWriter(volume, client, epoch, scl);
-    writer.lane = (await client.openLane({
+    const writer = new ChannelWriter(volume, client, epoch, scl);
+    writer.lane = (await client.openChannel({
       onAck: ({ scl }) =>
         writer.note(() => (writer.acked = Math.max(writer.acked, (writer.ackedByThread = scl)))),
       onClose: () => writer.note(() => (writer.isClosed = true)),
@@ -60,7 +60,9 @@ class LaneWriter {
     const { importLsn, wal } = this.volume.recording;
     const bytes = wal.subarray(this.sent - importLsn, this.sent - importLsn + length);
     assert.equal(bytes.length, length, 'the recording is too short');
-    this.lane.send(encodeLaneAppend({ epoch: this.epoch, begin: this.sent, commitLsn: importLsn }, [bytes]));
+    this.lane.send(
+      encodeChannelAppend({ epoch: this.epoch, begin: this.sent, commitLsn: importLsn }, [bytes]),
+    );
     this.sent = lsn(this.sent + length);
   }
 
@@ -87,13 +89,13 @@ class LaneWriter {
 describe('the log thread of a storage node', function () {
   this.timeout(120_000);
   let volume: TestVolume;
-  const start = async (): Promise<LaneWriter> =>
-    LaneWriter.start(volume, await volume.client('1', 'compute'));
+  const start = async (): Promise<ChannelWriter> =>
+    ChannelWriter.start(volume, await volume.client('1', 'compute'));
   const ignored = { onAck: (): void => undefined, onClose: (): void => undefined };
 
-  /** Asks for a ticket as openLane() does, without using it. */
-  const ticketOf = (client: StorageClient): Promise<LaneTicket> =>
-    client['request'](m.OpenLane, {}, m.LaneTicket);
+  /** Asks for a ticket as openChannel() does, without using it. */
+  const ticketOf = (client: StorageClient): Promise<ChannelTicket> =>
+    client['request'](m.OpenChannel, {}, m.ChannelTicket);
 
   async function assertHolds(client: StorageClient, end: number): Promise<void> {
     const { importLsn, wal } = volume.recording;
@@ -158,12 +160,12 @@ describe('the log thread of a storage node', function () {
 
     it('lets a ticket be used once, by a compute, and only while its session lasts', async () => {
       const { endpoint } = volume.node('1');
-      const refused = (ticket: LaneTicket): Promise<void> =>
-        assert.rejects(Lane.open(endpoint, ticket, ignored), { code: 'NET_CONNECT' });
+      const refused = (ticket: ChannelTicket): Promise<void> =>
+        assert.rejects(AppendChannel.open(endpoint, ticket, ignored), { code: 'NET_CONNECT' });
       const client = await volume.client('1', 'compute');
       const ticket = await ticketOf(client);
       await refused({ ...ticket, id: randomBytes(ticket.id.length) });
-      (await Lane.open(endpoint, ticket, ignored)).close();
+      (await AppendChannel.open(endpoint, ticket, ignored)).close();
       await refused(ticket);
       await assert.rejects(ticketOf(await volume.client('1', 'tool')), { code: 'NET_PROTOCOL' });
       const { sessions } = volume.node('1').daemon!.home;
@@ -207,8 +209,8 @@ describe('the log thread of a storage node', function () {
     });
     try {
       const wrong = { ...(await ticketOf(client)), key: randomBytes(32) };
-      await assert.rejects(Lane.open(endpoint, wrong, ignored), { code: 'NET_CONNECT' });
-      const writer = await LaneWriter.start(volume, client);
+      await assert.rejects(AppendChannel.open(endpoint, wrong, ignored), { code: 'NET_CONNECT' });
+      const writer = await ChannelWriter.start(volume, client);
       for (const length of [100, 500_000, 100]) await writer.append(length);
       assert.equal(writer.ackedByThread, writer.sent);
       await assertHolds(client, writer.sent);

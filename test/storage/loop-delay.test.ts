@@ -23,12 +23,12 @@ describe("the delay of a storage node's event loop", () => {
     };
     const pace = new Pace(clock);
     const delay = new LoopDelay(pace);
-    pace.allowRest();
+    pace.allowIdleMode();
     delay.start();
     for (const lateMs of [0, 3000, 5]) fire(lateMs);
     assert.deepEqual([delay.recentMs, delay.longestMs], [3000, 3000]);
     while (nowMs < 119_000) fire(0);
-    assert.ok(pace.isResting);
+    assert.ok(pace.isIdleMode);
     assert.equal(delay.recentMs, 3000);
     fire(0);
     assert.deepEqual([delay.recentMs, delay.longestMs], [0, 3000]);

@@ -21,7 +21,7 @@ import type { DatabaseEntry } from '../../src/engine/pages/types.js';
 import { PageRebuild } from '../../src/engine/pages/upkeep/rebuild.js';
 import { digestOfExistingInSteps, PageScrub } from '../../src/engine/pages/upkeep/scrub.js';
 import { retainPoint, shareFrom } from '../../src/engine/pages/upkeep/share.js';
-import { Vacuum } from '../../src/engine/pages/upkeep/vacuum.js';
+import { GarbageCollector } from '../../src/engine/pages/upkeep/garbage-collector.js';
 import { databasePrefix } from '../../src/engine/pages/versions/forks.js';
 import type { WalRecord } from '../../src/engine/wal/types.js';
 import { decodeBaseRows, encodeBaseRows, encodeManifest } from '../../src/net/codecs.js';
@@ -29,7 +29,7 @@ import { NodeState } from '../../src/storage/volume/archive/node-state.js';
 import type { IngestLoop } from '../../src/storage/volume/pages/ingest-loop.js';
 import { BaseService, PageService } from '../../src/storage/volume/pages/page-service.js';
 import { takeSteps } from '../../src/storage/volume/take-steps.js';
-import { StoreFolder } from '../engine/pages/recorded-log.js';
+import { StoreDirectory } from '../engine/pages/recorded-log.js';
 import { importNothing, rel, WrittenLog } from '../engine/pages/written-log.js';
 
 const RELATIONS = Number(process.env['RELATIONS'] ?? 6000);
@@ -98,7 +98,7 @@ describe(`a page store with ${RELATIONS} relations`, function () {
   this.timeout(60_000 + 10 * RELATIONS);
   /** Every second relation has a page. */
   const ALL = [RELATIONS, RELATIONS / 2];
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   let store: PageStore;
   let log: WrittenLog;
   let earlier: Lsn;
@@ -128,7 +128,7 @@ describe(`a page store with ${RELATIONS} relations`, function () {
   }
 
   async function collectGarbage(): Promise<void> {
-    const vacuum = new Vacuum(store);
+    const vacuum = new GarbageCollector(store);
     vacuum.begin(store.appliedLsn);
     while (!vacuum.slice(() => true)) await turn();
   }
@@ -140,8 +140,8 @@ describe(`a page store with ${RELATIONS} relations`, function () {
   };
 
   before(async () => {
-    folder = await StoreFolder.create();
-    store = await folder.store('main', { memtableBytes: 128 << 20 });
+    directory = await StoreDirectory.create();
+    store = await directory.store('main', { memtableBytes: 128 << 20 });
     importNothing(store);
     log = new WrittenLog(new Ingester(store, { secret: null }));
     for (let i = 0; i < RELATIONS; i++) {
@@ -165,7 +165,7 @@ describe(`a page store with ${RELATIONS} relations`, function () {
   });
   after(async () => {
     for (const step of undo) step();
-    await folder.destroy();
+    await directory.destroy();
   });
 
   it('lists them, also as of an LSN before many changes, and before the horizon', async () => {
@@ -194,7 +194,7 @@ describe(`a page store with ${RELATIONS} relations`, function () {
       await inShortTurns('their digest', () => takeSteps(digestOfExistingInSteps(sent))),
       digest,
     );
-    const copy = await folder.store('rebuilt');
+    const copy = await directory.store('rebuilt');
     const control = store.controlSnapshot(at)!.state;
     const rebuild = await inShortTurns('rebuild', () =>
       takeSteps(PageRebuild.beginInSteps(copy, at, sent, control)),
@@ -203,7 +203,11 @@ describe(`a page store with ${RELATIONS} relations`, function () {
   });
 
   it('makes a base backup, and one on top of it', async () => {
-    const place = new VolumeStore(openStore({ url: `file://${folder.root}`, access: null }), 'volume', null);
+    const place = new VolumeStore(
+      openStore({ url: `file://${directory.root}`, access: null }),
+      'volume',
+      null,
+    );
     const options = {
       committedAt: 0,
       fileSecret: null,
@@ -224,8 +228,8 @@ describe(`a page store with ${RELATIONS} relations`, function () {
     const rec = log.records.at(-1)!;
     const interrupted = log.ingester.copyAhead(rec)!;
     while (!interrupted.done) interrupted.step(() => false);
-    await folder.close(store);
-    store = await folder.store('main', { memtableBytes: 128 << 20 });
+    await directory.close(store);
+    store = await directory.store('main', { memtableBytes: 128 << 20 });
     assert.deepEqual(await listed(store, COPY), [0, 0]);
     assert.equal(store.relationSize(relation(COPY, 0), 0, before), null);
     log = new WrittenLog(new Ingester(store, { secret: null }), rec);
@@ -265,7 +269,7 @@ describe(`a page store with ${RELATIONS} relations`, function () {
   it('makes a branch, in which they are listed and dropped', async () => {
     const at = store.appliedLsn;
     retainPoint(store, 'branch', at, store.controlSnapshot(at)!.state);
-    const branch = await folder.store('branch', {}, store);
+    const branch = await directory.store('branch', {}, store);
     await inShortTurns('branch', () => takeSteps(shareFrom(branch, store, 'branch', at)));
     assert.deepEqual(await listed(branch, SOURCE), ALL);
     const own = new WrittenLog(new Ingester(branch, { secret: null }), log.records.at(-1));

@@ -9,22 +9,22 @@ import { finish } from '../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import { baseRowsInSteps } from '../../src/engine/pages/upkeep/base.js';
 import { PageScrub } from '../../src/engine/pages/upkeep/scrub.js';
-import { Vacuum } from '../../src/engine/pages/upkeep/vacuum.js';
+import { GarbageCollector } from '../../src/engine/pages/upkeep/garbage-collector.js';
 import type { Peers } from '../../src/storage/volume/members/peers.js';
 import { STORAGE_DEFAULTS } from '../../src/storage/config.js';
 import { ScrubService } from '../../src/storage/volume/repair/scrub-service.js';
-import { StoreFolder } from '../engine/pages/recorded-log.js';
+import { StoreDirectory } from '../engine/pages/recorded-log.js';
 import { importNothing, rel, WrittenLog } from '../engine/pages/written-log.js';
 
 describe('scrub of relations and facts', () => {
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   const stores: PageStore[] = [];
 
   beforeEach(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
     stores.length = 0;
     for (const name of ['n1', 'n2', 'n3']) {
-      const store = await folder.store(name);
+      const store = await directory.store(name);
       importNothing(store);
       const log = new WrittenLog(new Ingester(store, { secret: null }));
       log.create(rel);
@@ -36,7 +36,7 @@ describe('scrub of relations and facts', () => {
       stores.push(store);
     }
   });
-  afterEach(() => folder.destroy());
+  afterEach(() => directory.destroy());
 
   /** A connection to the node with this store, as much of it as a scrub uses. */
   function peer(id: string, store: PageStore): unknown {
@@ -78,7 +78,7 @@ describe('scrub of relations and facts', () => {
   }
 
   it('takes no dropped relation for damage that the vacuum of another node has forgotten', async () => {
-    const vacuum = new Vacuum(stores[0]!);
+    const vacuum = new GarbageCollector(stores[0]!);
     vacuum.begin(stores[0]!.appliedLsn);
     while (!vacuum.slice(() => true));
     const { damage, service } = await scrubbed();

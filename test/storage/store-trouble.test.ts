@@ -21,7 +21,7 @@ describe("a node's stores", () => {
     const stop = new AbortController();
     const db: Rocks = await Rocks.open(dir, SIZES, (fault, err) => trouble.fault(fault, err));
     const trouble = new StoreTrouble({
-      pages: { sync: () => lsn(0), openAnew: () => db.openAnew(null) },
+      pages: { sync: () => lsn(0), openAgain: () => db.openAgain(null) },
       ingest: { suspend: () => calls.push('suspend'), reset: () => calls.push('reset') },
       disk: { full: false, refused: () => calls.push('full') },
       stop: stop.signal,
@@ -38,10 +38,10 @@ describe("a node's stores", () => {
     try {
       // Folders in the place of its next log files are refused to root, too.
       const blocked = Array.from({ length: 40 }, (_, i) => path.join(dir, `0000${10 + i}.log`));
-      for (const folder of blocked) mkdirSync(folder);
+      for (const directory of blocked) mkdirSync(directory);
       assert.throws(() => write(2000), { code: 'NODE_STORE_REFUSED' });
       assert.match(trouble.refusal!, /Is a directory/);
-      for (const folder of blocked) rmSync(folder, { recursive: true, force: true });
+      for (const directory of blocked) rmSync(directory, { recursive: true, force: true });
       await trouble.reopened;
       assert.deepEqual([calls, trouble.refusal], [['suspend', 'log', 'reset', 'log'], null]);
       write(100);

@@ -83,8 +83,8 @@ export class TestVolume {
       const source = await openSourceCluster(base);
       for (const id of nodeIds) {
         const dir = path.join(volume.root, id);
-        const made = await template(place, `volume-${id}`, async (folder) => {
-          await createNode({ dir: path.join(folder, id), nodeId: id, volumeId: VOLUME_ID }, source);
+        const made = await template(place, `volume-${id}`, async (directory) => {
+          await createNode({ dir: path.join(directory, id), nodeId: id, volumeId: VOLUME_ID }, source);
         });
         await run('cp', ['-a', path.join(made, id), dir]);
         const port = await freePort();
@@ -252,12 +252,12 @@ export class TestVolume {
 }
 
 /** Leaves in `folder` the data directory from which all volumes begin. */
-async function makeBase(folder: string): Promise<void> {
+async function makeBase(directory: string): Promise<void> {
   const pg = await startPlainPostgres({ settings: SETTINGS });
   try {
     for (const statement of DROP_TEMPLATES) await pg.sql(statement);
     await pg.stop();
-    await run('cp', ['-a', pg.dataDir, path.join(folder, 'data')]);
+    await run('cp', ['-a', pg.dataDir, path.join(directory, 'data')]);
   } finally {
     await pg.destroy();
   }

@@ -54,7 +54,7 @@ export class IndexWriter {
 
   constructor(
     private readonly store: VolumeStore,
-    private readonly folder: string,
+    private readonly directory: string,
   ) {}
 
   async add(name: string, entries: readonly PageEntry[]): Promise<void> {
@@ -81,7 +81,7 @@ export class IndexWriter {
     const body = await encodeLongList(chunk, this.waiting);
     this.waiting = [];
     this.waitingBytes = 0;
-    const written = await this.store.write(`${this.folder}/index-${this.objects.length}`, body);
+    const written = await this.store.write(`${this.directory}/index-${this.objects.length}`, body);
     this.objects.push({ ...written, first: first.name });
   }
 }
@@ -191,7 +191,7 @@ export class PackWriter {
   /** By the numbers that add() and reuse() give; null while it is filled or written. */
   private readonly packs: (PackInfo | null)[] = [];
   private readonly known = new Map<string, number>();
-  private readonly folder: string;
+  private readonly directory: string;
   private filling = 0;
   private images: BaseImage[] = [];
   private imageBytes = 0;
@@ -201,7 +201,7 @@ export class PackWriter {
     private readonly store: VolumeStore,
     id: string,
   ) {
-    this.folder = `${PACKS}${id}`;
+    this.directory = `${PACKS}${id}`;
   }
 
   /** Returns this base's number for a pack of an earlier base. */
@@ -233,7 +233,7 @@ export class PackWriter {
     if (images.length === 0) return;
     this.images = [];
     this.imageBytes = 0;
-    this.writing = this.store.write(`${this.folder}/${at}`, pack.encode({ images })).then((written) => {
+    this.writing = this.store.write(`${this.directory}/${at}`, pack.encode({ images })).then((written) => {
       this.packs[at] = { ...written, pages: images.length };
     });
     this.writing.catch(() => undefined);

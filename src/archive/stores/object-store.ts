@@ -56,11 +56,11 @@ export async function listAll(store: ObjectStore, prefix: string, after?: string
 }
 
 /** The part of a store below `folder`, as a store of its own. */
-export function below(store: ObjectStore, folder: string): ObjectStore {
-  const prefix = `${folder}/`;
+export function below(store: ObjectStore, directory: string): ObjectStore {
+  const prefix = `${directory}/`;
   const own = (object: StoredObject): StoredObject => ({ ...object, name: object.name.slice(prefix.length) });
   return {
-    url: `${store.url.replace(/\/$/, '')}/${folder}`,
+    url: `${store.url.replace(/\/$/, '')}/${directory}`,
     put: (name, bytes, options) => store.put(prefix + name, bytes, options),
     get: (name, range) => store.get(prefix + name, range),
     head: async (name) => {

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { DbError } from '../../engine/errors.js';
 import { S3Store, type RetryPolicy } from './s3/s3.js';
 import { s3Access, type Environment, type S3Access } from './s3/credentials.js';
-import { FolderStore } from './folder.js';
+import { DirectoryStore } from './directory.js';
 import type { ObjectStore } from './object-store.js';
 
 /** All that is needed to reach a place for backups, from any host; it holds keys. */
@@ -35,14 +35,14 @@ function parse(url: string): Parsed {
     return { bucket, path: parts.join('/') };
   }
   if (!url.startsWith('file:///')) throw wrong('it begins neither with s3:// nor with file:///');
-  let folder: string;
+  let directory: string;
   try {
-    folder = fileURLToPath(url);
+    directory = fileURLToPath(url);
   } catch {
     throw wrong('it is not a valid path');
   }
-  if (folder === '/') throw wrong('the root folder is not for backups alone');
-  return { bucket: null, path: path.resolve(folder) };
+  if (directory === '/') throw wrong('the root folder is not for backups alone');
+  return { bucket: null, path: path.resolve(directory) };
 }
 
 /** Makes a place with the credentials that `env` has now. Throws USAGE_BACKUP_URL, BACKUP_NO_CREDENTIALS. */
@@ -65,7 +65,7 @@ export function openStore(
   } = {},
 ): ObjectStore {
   const { bucket, path: at } = parse(url);
-  if (bucket === null) return new FolderStore(at, options.marker);
+  if (bucket === null) return new DirectoryStore(at, options.marker);
   if (access === null)
     throw new DbError('BACKUP_NO_CREDENTIALS', `no credentials for ${url}`, { reaction: 'usage' });
   return new S3Store({ bucket, prefix: at, access, ...options });

@@ -31,9 +31,9 @@ export async function checkBackups(root: string): Promise<BackupCheck> {
     ? shortfall(survey, archived)
     : volumeGone(place, volumeId).message;
   const notes = [...checked.notes, ...survey.broken.map(brokenText), ...gapsBetween(survey.whole)];
-  const isNews =
+  const isUpdate =
     reported.base && (lost !== null || !survey.whole.some(({ base }) => base.id === reported.base?.id));
-  if (isNews && reported.problem === null && !reported.making) {
+  if (isUpdate && reported.problem === null && !reported.making) {
     await startBase(root);
     notes.push('the storage nodes are asked for a new base');
   }

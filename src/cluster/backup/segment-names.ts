@@ -4,8 +4,8 @@
  */
 import type { SegmentForm } from '../../archive/format/names.js';
 import { lacking, TIMELINES_FEATURE } from '../../net/features.js';
-import { Cluster } from '../folder/cluster.js';
-import { FORMAT_TIMELINE } from '../folder/format.js';
+import { Cluster } from '../directory/cluster.js';
+import { FORMAT_TIMELINE } from '../directory/format.js';
 import { ASK_TIMEOUT_MS, type NodeClients } from '../status/node-clients.js';
 
 /** The form for a new archive of the volume that `nodes` serve, which takes over the backups of another. */

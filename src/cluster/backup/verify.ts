@@ -14,7 +14,7 @@ import { lsn } from '../../engine/lsn.js';
 import { restoreCluster, type RestoredCluster } from '../create/restore.js';
 import { startCluster } from '../daemons/start.js';
 import { stopCluster } from '../daemons/stop.js';
-import { Cluster } from '../folder/cluster.js';
+import { Cluster } from '../directory/cluster.js';
 import { freePort } from '../ports.js';
 
 export interface Verified {
@@ -79,9 +79,9 @@ export async function tryRestore(
   catalog: Catalog,
   { runAs, progress }: { runAs?: string | undefined; progress: (line: string) => void },
 ): Promise<TriedRestore> {
-  const folder = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-verify-'));
-  await fs.chmod(folder, 0o711);
-  const root = path.join(folder, 'cluster');
+  const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-verify-'));
+  await fs.chmod(directory, 0o711);
+  const root = path.join(directory, 'cluster');
   let made: RestoredCluster | null = null;
   try {
     const port = await freePort();
@@ -101,7 +101,7 @@ export async function tryRestore(
     return { base: made.base, lsn: made.lsn, ...(await checkAll(root)) };
   } finally {
     if (made) await stopCluster({ root, mode: 'immediate', timeoutMs: STOP_MS, wait: true });
-    await fs.rm(folder, { recursive: true, force: true });
+    await fs.rm(directory, { recursive: true, force: true });
   }
 }
 

@@ -2,10 +2,10 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { moveGatewayNotes } from '../../gateway/note.js';
-import { Cluster } from '../folder/cluster.js';
-import { unassignedPort } from '../folder/cluster-ports.js';
-import { computesFolder } from '../folder/compute-folders.js';
-import { clusterLayout } from '../folder/layout.js';
+import { Cluster } from '../directory/cluster.js';
+import { unassignedPort } from '../directory/cluster-ports.js';
+import { computesDirectory } from '../directory/compute-directories.js';
+import { clusterLayout } from '../directory/layout.js';
 
 /** Gives `to` the computes of `from`, with their roles, ports and options. None of its own may run. Safe to repeat. */
 export async function copyComputes(from: string, to: string): Promise<void> {
@@ -13,7 +13,7 @@ export async function copyComputes(from: string, to: string): Promise<void> {
     manifest.computes.map((compute) => ({ ...compute, options: manifest.computeOptions(compute.name) })),
   );
   await Cluster.use(to, async ({ manifest }) => {
-    const parent = computesFolder(manifest.volume, manifest.computes);
+    const parent = computesDirectory(manifest.volume, manifest.computes);
     const copies = computes.map((compute) => ({ ...compute, dir: path.join(parent, compute.name) }));
     for (const { dir } of copies) await fs.mkdir(dir, { recursive: true, mode: 0o711 });
     manifest.setComputes(copies);

@@ -8,12 +8,12 @@ import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
 import { BRANCH_FEATURE, lacking } from '../../net/features.js';
 import { spareVolume } from '../daemons/spare.js';
-import { Cluster } from '../folder/cluster.js';
-import { assertUnassigned } from '../folder/cluster-ports.js';
-import { whileChanging } from '../folder/lock.js';
+import { Cluster } from '../directory/cluster.js';
+import { assertUnassigned } from '../directory/cluster-ports.js';
+import { whileChanging } from '../directory/lock.js';
 import { assertPortFree } from '../ports.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
-import { homeOf, makeFolder, originOf, rootOfBranch, type BranchAt } from './branch-folder.js';
+import { homeOf, makeDirectory, originOf, rootOfBranch, type BranchAt } from './branch-directory.js';
 import { discardBranch, removeExpired } from './delete.js';
 import { inHistory } from './former.js';
 import { changeBranches, followBranches } from './hosts.js';
@@ -96,8 +96,8 @@ async function makeFrom(home: string, parent: string, options: CreateBranchOptio
     };
     await changeBranches(home, (registry) => registry.add(branch));
     try {
-      const root = BranchRegistry.use(home, (registry) => registry.folder(branch));
-      const place = makeFolder(home, volumeId, found, port);
+      const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
+      const place = makeDirectory(home, volumeId, found, port);
       const made = await nodes.look((client) =>
         client.makeBranch({ volumeId, at: lsn, configuration: found.configuration }, MAKE_MS),
       );

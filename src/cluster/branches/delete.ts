@@ -13,16 +13,16 @@ import { Rmgr } from '../../engine/wal/types.js';
 import { daemonLogger } from '../../net/daemon-log.js';
 import { loadSecret } from '../../net/secret.js';
 import { TlsCredentials } from '../../net/tls.js';
-import { Cluster } from '../folder/cluster.js';
-import { clusterLayout } from '../folder/layout.js';
-import { whileChanging, whileNaming } from '../folder/lock.js';
+import { Cluster } from '../directory/cluster.js';
+import { clusterLayout } from '../directory/layout.js';
+import { whileChanging, whileNaming } from '../directory/lock.js';
 import { whileAwake } from '../computes/sleep.js';
-import { computePid } from '../folder/running.js';
+import { computePid } from '../directory/running.js';
 import { configureHistory } from '../hosts/members/history-window.js';
 import { assertHere, withComputes } from '../status/all-computes.js';
 import { withNodes, type NodeClients } from '../status/node-clients.js';
 import { memberTls } from '../tls/access.js';
-import { homeOf, removeFolder, stopComputes } from './branch-folder.js';
+import { homeOf, removeDirectory, stopComputes } from './branch-directory.js';
 import { expiring, noteNextExpiry } from './expiry.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, MAIN, type Branch } from './registry.js';
@@ -54,7 +54,7 @@ export async function deleteBranch({ root, name, progress }: DeleteBranchOptions
         const kept = found.keptAt !== undefined && registry.sharing(found.volumeId).length > 0;
         return { branch: kept ? assertUnprotected(found) : assertGivenUp(registry, found), isShared: kept };
       });
-      await assertUnused(BranchRegistry.use(home, (registry) => registry.folder(branch)));
+      await assertUnused(BranchRegistry.use(home, (registry) => registry.directory(branch)));
       await (isShared ? emptyBranch(home, branch) : removeBranch(home, branch));
       await removeExpired(home, progress);
       return branch;
@@ -153,14 +153,14 @@ function abandoned(registry: BranchRegistry, volumeId: string): Branch | undefin
 
 /** `nodes`: of the cluster, or of the branch's parent. */
 export async function discardBranch(home: string, branch: Branch, nodes: NodeClients): Promise<void> {
-  const root = BranchRegistry.use(home, (registry) => registry.folder(branch));
+  const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
   await stopComputes(root);
   const { writeQuorum } = nodes.members().volume;
   const answers = await nodes.look((client) => client.dropBranch(branch.volumeId, DROP_MS));
   const failed = answers.filter(({ problem }) => problem !== null);
   // The other nodes learn of it from these.
   if (answers.length - failed.length < writeQuorum) throw failed[0]!.cause;
-  await removeFolder(root);
+  await removeDirectory(root);
   await changeBranches(home, (registry) => registry.remove(branch));
 }
 
@@ -206,7 +206,7 @@ const NO_HISTORY = { timeMs: 1, bytes: 1 };
 async function emptyBranch(home: string, branch: Branch): Promise<void> {
   const { volumeId } = branch;
   await changeBranches(home, (registry) => registry.change([{ volumeId, state: 'deleting' }]));
-  const root = BranchRegistry.use(home, (registry) => registry.folder(branch));
+  const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
   await stopComputes(root);
   await dropDatabases(root);
   await configureHistory(root, NO_HISTORY);

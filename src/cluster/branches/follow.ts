@@ -1,6 +1,6 @@
 /** Finds a branch again after renames, resets and restores, for a process that outlives them. */
-import { Cluster } from '../folder/cluster.js';
-import { homeOf } from './branch-folder.js';
+import { Cluster } from '../directory/cluster.js';
+import { homeOf } from './branch-directory.js';
 import { followBranches } from './hosts.js';
 import { BranchRegistry, identityOf, type Branch } from './registry.js';
 
@@ -23,7 +23,7 @@ export class FollowedBranch {
   get current(): (Branch & { readonly root: string }) | null {
     return BranchRegistry.use(this.home, (registry) => {
       const branch = registry.volumes.find((one) => identityOf(one) === this.identity && !one.isGivenUp);
-      return branch ? { ...branch, root: registry.folder(branch) } : null;
+      return branch ? { ...branch, root: registry.directory(branch) } : null;
     });
   }
 

@@ -3,7 +3,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { microsOf, type Moment } from '../../engine/moment.js';
 import { shellWord } from '../shell-word.js';
-import { homeOf, nameOfRoot, rootOfBranch } from './branch-folder.js';
+import { homeOf, nameOfRoot, rootOfBranch } from './branch-directory.js';
 import { BranchRegistry, isOfLine, MAIN, type Branch } from './registry.js';
 
 /** Runs `work` with the folder `root` and, while the moment is too old there, with those of its former states. */

@@ -8,12 +8,12 @@ import type { MembersDocument } from '../../engine/register/index.js';
 import { MainFollower } from '../../net/main-follower.js';
 import { checkBranchId } from '../../storage/branch-row.js';
 import { changeDocument, readDocument, type DocumentAccess } from '../hosts/document.js';
-import { Cluster } from '../folder/cluster.js';
-import { clusterLayout } from '../folder/layout.js';
-import { whileNaming } from '../folder/lock.js';
-import { sameMembers } from '../folder/members-document.js';
+import { Cluster } from '../directory/cluster.js';
+import { clusterLayout } from '../directory/layout.js';
+import { whileNaming } from '../directory/lock.js';
+import { sameMembers } from '../directory/members-document.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
-import { ensureFolder, removeFolder, stopComputes } from './branch-folder.js';
+import { ensureDirectory, removeDirectory, stopComputes } from './branch-directory.js';
 import { copyComputes, retireComputes } from './carry-over.js';
 import { noteNextExpiry } from './expiry.js';
 import { BranchRegistry, identityOf, MAIN, type Branch, type Difference } from './registry.js';
@@ -115,13 +115,14 @@ async function takeOver(home: string, access: DocumentAccess, announced: readonl
         : branch,
     );
   for (const branch of announced) {
-    if (!here.some(({ volumeId }) => volumeId === branch.volumeId)) await ensureFolder(home, branch.volumeId);
+    if (!here.some(({ volumeId }) => volumeId === branch.volumeId))
+      await ensureDirectory(home, branch.volumeId);
     const previous = here.find((one) => identityOf(one) === identityOf(branch));
     if (!previous || previous.volumeId === branch.volumeId) continue;
     // Another host has reset or restored the branch.
     const [from, to] = [
-      await ensureFolder(home, previous.volumeId),
-      await ensureFolder(home, branch.volumeId),
+      await ensureDirectory(home, previous.volumeId),
+      await ensureDirectory(home, branch.volumeId),
     ];
     await stopComputes(from);
     await copyComputes(from, to);
@@ -129,9 +130,9 @@ async function takeOver(home: string, access: DocumentAccess, announced: readonl
   }
   for (const branch of here) {
     if (!branch.isTold || isAnnounced(branch)) continue;
-    const root = BranchRegistry.use(home, (registry) => registry.folder(branch));
+    const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
     await stopComputes(root);
-    await removeFolder(root);
+    await removeDirectory(root);
   }
   const change = differenceOf(here, [...announced.map((branch) => ({ ...branch, isTold: true })), ...own]);
   if (change.put.length + change.gone.length > 0)
@@ -172,9 +173,9 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
       );
     return;
   }
-  const isNews = ({ volumeId }: Branch): boolean => news.some((branch) => branch.volumeId === volumeId);
+  const isUpdate = ({ volumeId }: Branch): boolean => news.some((branch) => branch.volumeId === volumeId);
   BranchRegistry.use(home, (registry) => {
-    const put = registry.volumes.filter(isNews).map((branch) => ({ ...branch, isTold: true }));
+    const put = registry.volumes.filter(isUpdate).map((branch) => ({ ...branch, isTold: true }));
     registry.apply({ put, gone: [] });
   });
 }

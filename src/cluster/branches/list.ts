@@ -1,13 +1,13 @@
 /** The list of branches, with their servers and sizes. */
 import type { BranchStatus } from '../../net/node-status.js';
 import { asleepSince } from '../computes/sleep.js';
-import { Cluster } from '../folder/cluster.js';
-import { clusterLayout } from '../folder/layout.js';
-import { computePid } from '../folder/running.js';
+import { Cluster } from '../directory/cluster.js';
+import { clusterLayout } from '../directory/layout.js';
+import { computePid } from '../directory/running.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import { deleteExpired } from './delete.js';
 import { followBranches } from './hosts.js';
-import { homeOf } from './branch-folder.js';
+import { homeOf } from './branch-directory.js';
 import { BranchRegistry, MAIN, type Branch } from './registry.js';
 
 export interface ListedBranch extends Branch {
@@ -30,7 +30,7 @@ export async function listBranches(root: string, warn: (line: string) => void): 
   await followBranches(home);
   await deleteExpired(home, warn);
   const all = BranchRegistry.use(home, (registry) =>
-    registry.all.map((branch) => ({ branch, directory: registry.folder(branch) })),
+    registry.all.map((branch) => ({ branch, directory: registry.directory(branch) })),
   );
   if (all.length === 0) return [];
   const sizes = await sizesOf(home);

@@ -2,8 +2,8 @@
 import { DbError } from '../../engine/errors.js';
 import type { Configuration } from '../../engine/quorum/index.js';
 import { whileAwake } from '../computes/sleep.js';
-import { Cluster } from '../folder/cluster.js';
-import { branchFolder } from '../folder/layout.js';
+import { Cluster } from '../directory/cluster.js';
+import { branchDirectory } from '../directory/layout.js';
 import { addStorageNode, removeStorageNode, type ChangeOptions } from '../hosts/members/change.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import { followBranches } from './hosts.js';
@@ -18,7 +18,7 @@ export function withBranches<O extends ChangeOptions, R>(
   const run = (): Promise<R> =>
     change({ ...options, others: (without) => followClusterMembers(options, without) });
   const idle = Cluster.use(options.root, ({ layout, manifest: { stored, served } }) =>
-    served.volumeId === stored.volumeId ? null : branchFolder(layout, stored.volumeId),
+    served.volumeId === stored.volumeId ? null : branchDirectory(layout, stored.volumeId),
   );
   // The change needs a writer in the first volume, which has no server after a restore.
   return idle === null ? whileAwake(options.root, run) : whileWritten(idle, options.timeoutMs, run);
@@ -38,7 +38,7 @@ async function followClusterMembers(options: ChangeOptions, without?: string): P
   const branches = BranchRegistry.use(home, (registry) =>
     registry.volumes
       .filter(({ state, volumeId }) => state === 'ready' && volumeId !== firstId)
-      .map((branch) => ({ ...branch, root: registry.folder(branch) })),
+      .map((branch) => ({ ...branch, root: registry.directory(branch) })),
   );
   if (without !== undefined && !options.force) await assertAllKnown(home, without);
   const wanted = configuration.members.filter(({ id, voter }) => voter && id !== without);

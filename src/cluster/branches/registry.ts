@@ -3,9 +3,9 @@ import type Database from 'better-sqlite3';
 import { DbError } from '../../engine/errors.js';
 import { openSqlite } from '../../engine/sqlite.js';
 import { MAIN } from '../../storage/branch-row.js';
-import type { VolumeInfo } from '../folder/cluster-info.js';
-import { FORMAT_MAIN } from '../folder/format.js';
-import { branchFolder, clusterLayout, type ClusterLayout } from '../folder/layout.js';
+import type { VolumeInfo } from '../directory/cluster-info.js';
+import { FORMAT_MAIN } from '../directory/format.js';
+import { branchDirectory, clusterLayout, type ClusterLayout } from '../directory/layout.js';
 
 export { MAIN };
 
@@ -216,8 +216,8 @@ export class BranchRegistry {
     this.db.prepare('delete from branch where volume_id = ?').run(volumeId);
   }
 
-  folder({ volumeId }: Pick<Branch, 'volumeId'>): string {
-    return branchFolder(this.layout, volumeId);
+  directory({ volumeId }: Pick<Branch, 'volumeId'>): string {
+    return branchDirectory(this.layout, volumeId);
   }
 
   /** Throws USAGE_BRANCH_NAME, BRANCH_EXISTS. */

@@ -6,13 +6,13 @@
 import { randomUUID } from 'node:crypto';
 import { DbError } from '../../engine/errors.js';
 import { startOrUndo } from '../daemons/interrupt.js';
-import { Cluster } from '../folder/cluster.js';
-import { whileChanging, whileResetting } from '../folder/lock.js';
-import { computePid } from '../folder/running.js';
+import { Cluster } from '../directory/cluster.js';
+import { whileChanging, whileResetting } from '../directory/lock.js';
+import { computePid } from '../directory/running.js';
 import { copyNodeSettings } from '../hosts/members/node-settings.js';
 import { putAside, takeOver, type TakenOver } from './take-over.js';
 import { makeBranch } from './create.js';
-import { homeOf, stopComputes, type BranchAt } from './branch-folder.js';
+import { homeOf, stopComputes, type BranchAt } from './branch-directory.js';
 import { copyComputes, retireComputes } from './carry-over.js';
 import { assertGivenUp, assertUnused, removeBranch } from './delete.js';
 import { changeBranches, followBranches } from './hosts.js';
@@ -83,7 +83,7 @@ async function exchange(
     const origin = sourceOf(registry, branch, mainId, source);
     const other = registry.find(origin.name);
     const isOwnPast = origin.name === name || (other !== undefined && isOfLine(branch, other));
-    return { old: branch, from: origin, oldRoot: registry.folder(branch), isOwnPast };
+    return { old: branch, from: origin, oldRoot: registry.directory(branch), isOwnPast };
   });
   // The new one would share pages with it.
   const isKept = preserveAs !== null || options.keeps === true || from.name === name;

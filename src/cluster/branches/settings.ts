@@ -10,10 +10,10 @@ import { resolveConnection } from '../../psql/connection/options.js';
 import { changeSettings, type SettingChange } from '../computes/settings.js';
 import { startCompute } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';
-import { Cluster } from '../folder/cluster.js';
-import { unassignedPort } from '../folder/cluster-ports.js';
-import { clusterLayout } from '../folder/layout.js';
-import { homeOf } from './branch-folder.js';
+import { Cluster } from '../directory/cluster.js';
+import { unassignedPort } from '../directory/cluster-ports.js';
+import { clusterLayout } from '../directory/layout.js';
+import { homeOf } from './branch-directory.js';
 import { changeBranches } from './hosts.js';
 import type { Branch } from './registry.js';
 
@@ -24,7 +24,7 @@ export async function noteSettings(root: string, changes: readonly SettingChange
   if (home === dir) return;
   const changed = Object.fromEntries(changes.map(({ name, value }) => [name.toLowerCase(), value]));
   await changeBranches(home, (registry) => {
-    const branch = registry.all.find((one) => registry.folder(one) === dir);
+    const branch = registry.all.find((one) => registry.directory(one) === dir);
     if (branch)
       registry.change([{ volumeId: branch.volumeId, settings: { ...branch.settings, ...changed } }]);
   });

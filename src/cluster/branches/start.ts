@@ -1,12 +1,12 @@
 /** The start of a branch's computes, on its first use. */
 import { isDbError } from '../../engine/errors.js';
-import { Cluster } from '../folder/cluster.js';
-import { clusterLayout } from '../folder/layout.js';
-import { whileResetting } from '../folder/lock.js';
-import { computePid } from '../folder/running.js';
+import { Cluster } from '../directory/cluster.js';
+import { clusterLayout } from '../directory/layout.js';
+import { whileResetting } from '../directory/lock.js';
+import { computePid } from '../directory/running.js';
 import { startOrUndo } from '../daemons/interrupt.js';
 import { followBranches } from './hosts.js';
-import { homeOf, rootOfBranch } from './branch-folder.js';
+import { homeOf, rootOfBranch } from './branch-directory.js';
 
 const START_MS = 60_000;
 

@@ -42,7 +42,7 @@ export interface TakenOver {
  */
 export async function takeOver({ home, next, replacedId, timeoutMs }: TakeOverOptions): Promise<TakenOver> {
   const { root, shared } = BranchRegistry.use(home, (registry) => ({
-    root: registry.folder(next),
+    root: registry.directory(next),
     shared: sharedUpTo(registry.volumes, next.volumeId, replacedId),
   }));
   const replaced = await withNodes(home, { clientId: CLIENT, volumeId: replacedId }, async (nodes) => {

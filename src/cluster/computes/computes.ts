@@ -4,20 +4,20 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { endDaemon } from '../daemons/daemon-process.js';
-import type { StartHooks } from '../folder/lock.js';
-import { type ComputeInfo, type ComputeOptions } from '../folder/manifest.js';
-import { whileStartingHere } from '../folder/new-place.js';
-import { assertUnassigned, unassignedPort } from '../folder/cluster-ports.js';
+import type { StartHooks } from '../directory/lock.js';
+import { type ComputeInfo, type ComputeOptions } from '../directory/manifest.js';
+import { whileStartingHere } from '../directory/new-place.js';
+import { assertUnassigned, unassignedPort } from '../directory/cluster-ports.js';
 import { portIsFree } from '../ports.js';
 import { startCompute } from '../daemons/start.js';
 import { assertHere, computeNamed, withComputes } from '../status/all-computes.js';
 import { stopCompute } from '../daemons/stop.js';
-import { computeDaemonName, forgetDaemon, computePid } from '../folder/running.js';
-import { Cluster } from '../folder/cluster.js';
-import { computesFolder } from '../folder/compute-folders.js';
-import { forgetPast, pastComputes } from '../folder/past-records.js';
+import { computeDaemonName, forgetDaemon, computePid } from '../directory/running.js';
+import { Cluster } from '../directory/cluster.js';
+import { computesDirectory } from '../directory/compute-directories.js';
+import { forgetPointInTime, pointInTimeComputes } from '../directory/point-in-time-records.js';
 import { removeFromRoster } from '../../compute/failover/roster.js';
-import { hasRoomForSockets } from '../../compute/control/status.js';
+import { fitsSocketPaths } from '../../compute/control/status.js';
 import { wakeComputes, wakeHere } from './sleep.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 
@@ -50,7 +50,7 @@ export async function addReplica(options: AddReplicaOptions): Promise<{ port: nu
       const { computes, volume } = manifest;
       if (computes.length > REPLICAS_MAX)
         throw new DbError('CLUSTER_COMPUTES', `the cluster has ${computes.length} computes already`);
-      if (!hasRoomForSockets(volume.socketDir, name))
+      if (!fitsSocketPaths(volume.socketDir, name))
         throw new DbError(
           'CLUSTER_DIR',
           `the folder of the sockets has too long a name: ${volume.socketDir}`,
@@ -65,7 +65,7 @@ export async function addReplica(options: AddReplicaOptions): Promise<{ port: nu
           hint: 'Choose another one with -p, or none: then any that is free is taken.',
         });
       assertUnassigned(layout.root, port);
-      const dir = path.join(computesFolder(volume, computes), name);
+      const dir = path.join(computesDirectory(volume, computes), name);
       const compute: ComputeInfo = { name, role: 'replica', port, dir };
       await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o711 });
       await fs.mkdir(dir, { mode: 0o711 });
@@ -105,7 +105,7 @@ export function assertNewName(
     throw new DbError('USAGE_COMPUTE_NAME', `invalid compute name "${name}"`, {
       hint: 'Use 1 to 32 letters, digits, "-" or "_"; no "-" first.',
     });
-  if ([...manifest.computes, ...pastComputes(layout)].some((compute) => compute.name === name))
+  if ([...manifest.computes, ...pointInTimeComputes(layout)].some((compute) => compute.name === name))
     throw new DbError('CLUSTER_COMPUTE_EXISTS', `compute "${name}" already exists`);
 }
 
@@ -222,10 +222,10 @@ export async function stopComputeNamed(options: {
   timeoutMs: number;
 }): Promise<void> {
   await Cluster.use(options.root, async ({ layout, manifest }) => {
-    const past = pastComputes(layout).find(({ name }) => name === options.name);
+    const past = pointInTimeComputes(layout).find(({ name }) => name === options.name);
     if (past) {
       await stopCompute(layout, manifest.volume, past, { ...options, wait: true });
-      return forgetPast(layout, past);
+      return forgetPointInTime(layout, past);
     }
     if (manifest.volume.network && !manifest.computes.some(({ name }) => name === options.name))
       return stopElsewhere({ layout, manifest }, options);

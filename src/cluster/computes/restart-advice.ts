@@ -1,7 +1,7 @@
 /** The cheapest way to make settings take effect that wait for a restart. */
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { isDbError } from '../../engine/errors.js';
-import { Cluster } from '../folder/cluster.js';
+import { Cluster } from '../directory/cluster.js';
 import { withComputes, type AnyCompute, type Computes } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS } from '../status/node-clients.js';
 

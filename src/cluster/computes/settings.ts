@@ -10,8 +10,8 @@ import { findPostgres, giveTo } from '../../compute/postgres/install.js';
 import { settingAtStart } from '../../compute/settings/check.js';
 import { noteResets } from '../../compute/settings/pending-resets.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { Cluster } from '../folder/cluster.js';
-import { computePid } from '../folder/running.js';
+import { Cluster } from '../directory/cluster.js';
+import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';
 import { runSql } from './run-sql.js';
 
@@ -226,21 +226,21 @@ export function resetAtNextStart(root: string, names: readonly string[]): Promis
       bindir: volume.pgBindir ?? undefined,
       user: volume.runAs ?? undefined,
     });
-    const folder = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-config-'));
+    const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-config-'));
     try {
       for (const file of ['postgresql.conf', 'postgresql.auto.conf'])
-        await fs.writeFile(path.join(folder, file), '');
-      await giveTo(install, folder);
+        await fs.writeFile(path.join(directory, file), '');
+      await giveTo(install, directory);
       for (const name of names) {
         if (name.includes('.')) continue; // an extension's: only a server that has it loaded knows them
-        await settingAtStart(install, folder, {}, name).catch((err: unknown) => {
+        await settingAtStart(install, directory, {}, name).catch((err: unknown) => {
           // Some settings have no value without a data directory.
           if (isDbError(err) && err.message.includes('unrecognized configuration parameter'))
             throw unknownSetting(name);
         });
       }
     } finally {
-      await fs.rm(folder, { recursive: true, force: true });
+      await fs.rm(directory, { recursive: true, force: true });
     }
     noteResets(layout.resets, names);
   });

@@ -1,14 +1,14 @@
 /** Sleep, for commands: the idle time of a compute, the order to sleep, and the waking of computes that a command needs. */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { doorSocketPath } from '../../compute/dirs.js';
-import { knock } from '../../compute/sleep/knock.js';
+import { activatorSocketPath } from '../../compute/dirs.js';
+import { knock } from '../../compute/sleep/wake.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { gone } from '../../net/pid-file.js';
 import { computeStatus, controlRequest } from '../daemons/control-client.js';
-import { Cluster } from '../folder/cluster.js';
-import type { VolumeInfo } from '../folder/manifest.js';
-import { computeDaemonName, configFile } from '../folder/running.js';
+import { Cluster } from '../directory/cluster.js';
+import type { VolumeInfo } from '../directory/manifest.js';
+import { computeDaemonName, configFile } from '../directory/running.js';
 import {
   assertHere,
   computeNamed,
@@ -27,11 +27,12 @@ const KEEP_AWAKE_MS = 2000;
 type Place = Pick<VolumeInfo, 'socketDir'>;
 type Opened = Pick<Cluster, 'layout' | 'manifest'>;
 
-const hasDoor = ({ socketDir }: Place, name: string): boolean => existsSync(doorSocketPath(socketDir, name));
+const hasActivator = ({ socketDir }: Place, name: string): boolean =>
+  existsSync(activatorSocketPath(socketDir, name));
 
 /** Gives the time since which a compute of this host sleeps; null when it does not, or does not answer. */
 export async function asleepSince(place: Place, name: string): Promise<string | null> {
-  if (!hasDoor(place, name)) return null;
+  if (!hasActivator(place, name)) return null;
   const status = await computeStatus(place, name).catch((err: unknown) => {
     if (!isDbError(err)) throw err;
     return null;
@@ -128,7 +129,7 @@ async function order<T>(
 /** Wakes a compute of this host, and returns when it runs. False: it was not asleep. Throws COMPUTE_WAKE. */
 export async function wakeHere(place: Place, name: string, timeoutMs = WAKE_MS): Promise<boolean> {
   if ((await asleepSince(place, name)) === null) return false;
-  await controlRequest(doorSocketPath(place.socketDir, name), 'POST', '/wake', ASK_MS);
+  await controlRequest(activatorSocketPath(place.socketDir, name), 'POST', '/wake', ASK_MS);
   const sinceMs = Date.now();
   for (const deadline = performance.now() + timeoutMs; ; await sleep(POLL_MS)) {
     const { state, problem, asleepSince: since } = await computeStatus(place, name, ASK_MS);
@@ -186,7 +187,7 @@ function wakePrimary(root: string): Promise<boolean> {
       return primary.some(
         ({ name, isHere }) =>
           !isHere ||
-          hasDoor(manifest.volume, name) ||
+          hasActivator(manifest.volume, name) ||
           manifest.computeOptions(name).suspendAfterMs !== undefined,
       );
     }),

@@ -1,8 +1,8 @@
 /** The warning after a start whose compute runs, but not as it should. */
 import { errorMessage } from '../../engine/errors.js';
 import { computeStatus } from '../daemons/control-client.js';
-import { Cluster } from '../folder/cluster.js';
-import { computePid } from '../folder/running.js';
+import { Cluster } from '../directory/cluster.js';
+import { computePid } from '../directory/running.js';
 
 /**
  * Reports the problems of this host's computes, or of the `only` one, after a start or a reload: above all, settings

@@ -25,16 +25,16 @@ import { defaultQuorum, QuorumConfig } from '../../engine/quorum/config.js';
 import { loadFileSecret, newSecret } from '../../net/secret.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 import { createNode, openSourceCluster, type ImportProgress } from '../../storage/import/import.js';
-import { makeComputeFolders } from '../folder/compute-folders.js';
-import { clusterLayout, storageDir, type ClusterLayout } from '../folder/layout.js';
+import { makeComputeDirectories } from '../directory/compute-directories.js';
+import { clusterLayout, storageDir, type ClusterLayout } from '../directory/layout.js';
 import {
   Manifest,
   type ClusterTls,
   type MembershipInfo,
   type StorageNodeInfo,
   type VolumeInfo,
-} from '../folder/manifest.js';
-import { assertEmpty, NewClusterFolder } from '../folder/new-folder.js';
+} from '../directory/manifest.js';
+import { assertEmpty, NewClusterDirectory } from '../directory/new-directory.js';
 import { nodeAddress, type Network } from '../network.js';
 import { checkGivenTls } from '../tls/access.js';
 import { CertificateAuthority, hostNames } from '../tls/certificates.js';
@@ -176,14 +176,14 @@ export async function buildCluster(
     progress: options.progress,
   });
   await usablePagein(install);
-  const folder = NewClusterFolder.claim(layout.root);
+  const directory = NewClusterDirectory.claim(layout.root);
   try {
-    const created = await fillCluster(options, { layout, quorum, install, folder }, prepare);
+    const created = await fillCluster(options, { layout, quorum, install, directory }, prepare);
     options.signal?.throwIfAborted();
-    folder.complete();
+    directory.complete();
     return created;
   } catch (err) {
-    folder.undo();
+    directory.undo();
     throw err;
   }
 }
@@ -194,8 +194,8 @@ async function fillCluster(
     layout,
     quorum,
     install,
-    folder,
-  }: { layout: ClusterLayout; quorum: QuorumConfig; install: PgInstall; folder: NewClusterFolder },
+    directory,
+  }: { layout: ClusterLayout; quorum: QuorumConfig; install: PgInstall; directory: NewClusterDirectory },
   prepare: (install: PgInstall, scratch: string) => Promise<Prepared>,
 ): Promise<CreatedCluster> {
   const say = (line: string): void => {
@@ -220,9 +220,9 @@ async function fillCluster(
     }
     const { signal, onImport } = options;
     const pages = await fillNodes(source, { volumeId, nodes, signal, say, onImport });
-    const folders = await makeComputeFolders(layout, install, volumeId.slice(0, 8));
-    if (folders.outside !== null) folder.add(folders.outside);
-    const computeDir = path.join(folders.computes, computeName);
+    const directories = await makeComputeDirectories(layout, install, volumeId.slice(0, 8));
+    if (directories.outside !== null) directory.add(directories.outside);
+    const computeDir = path.join(directories.computes, computeName);
     await fs.mkdir(computeDir, { mode: 0o711 });
     const volume: VolumeInfo = {
       volumeId,
@@ -233,7 +233,7 @@ async function fillCluster(
       readQuorum: quorum.readQuorum,
       pgBindir: options.pgBindir ? path.resolve(options.pgBindir) : null,
       runAs: options.runAs ?? null,
-      socketDir: folders.sockets,
+      socketDir: directories.sockets,
       createdAt: new Date().toISOString(),
       membership: firstMembership(quorum.voters, options.zones ?? []),
       ...(tls ? { tls } : {}),

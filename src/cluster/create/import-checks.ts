@@ -19,7 +19,7 @@ const BOOTSTRAP_SUPERUSER = 10;
 export async function checkAdoptedSettings(
   install: PgInstall,
   pgdata: string,
-  folder: string,
+  directory: string,
 ): Promise<void> {
   for (const name of SETTINGS_FILES)
     if (!existsSync(path.join(pgdata, name)))
@@ -35,7 +35,7 @@ export async function checkAdoptedSettings(
       'The cluster sets these paths itself: remove the setting from the file.',
     );
   try {
-    await checkServerSettings(install, pgdata, {}, folder);
+    await checkServerSettings(install, pgdata, {}, directory);
   } catch (err) {
     if (!isDbError(err, 'COMPUTE_BAD_SETTINGS')) throw err;
     throw settingsError(

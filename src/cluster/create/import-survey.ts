@@ -157,14 +157,16 @@ export async function surveyServer(
 }
 
 async function surveyOf(install: PgInstall, { settings, ...found }: Found): Promise<ImportSurvey> {
-  const folder = await extensionFolder(install);
+  const directory = await extensionDirectory(install);
   const extensions = [...new Set(found.extensions)].sort().map((name) => ({
     name,
-    installed: folder === null ? null : existsSync(path.join(folder, `${name}.control`)),
+    installed: directory === null ? null : existsSync(path.join(directory, `${name}.control`)),
   }));
   const missing = extensions
     .filter(({ installed }) => installed === false)
-    .map(({ name }) => `extension ${name} is not in ${folder}: install it (docs/EXTENSIONS.md), or drop it`);
+    .map(
+      ({ name }) => `extension ${name} is not in ${directory}: install it (docs/EXTENSIONS.md), or drop it`,
+    );
   return {
     ...found,
     obstacles: [...found.obstacles, ...missing],
@@ -176,7 +178,7 @@ async function surveyOf(install: PgInstall, { settings, ...found }: Found): Prom
   };
 }
 
-async function extensionFolder({ bindir }: PgInstall): Promise<string | null> {
+async function extensionDirectory({ bindir }: PgInstall): Promise<string | null> {
   const program = path.join(bindir, 'pg_config');
   if (!existsSync(program)) return null;
   return path.join((await promisify(execFile)(program, ['--sharedir'])).stdout.trim(), 'extension');

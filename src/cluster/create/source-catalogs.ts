@@ -59,10 +59,10 @@ export async function unloggedRelations(source: Source): Promise<string[]> {
 /** Finds the numbers of relations that have an init fork, and pages in their main fork. */
 async function filledFiles(folders: readonly string[]): Promise<Set<number>> {
   const numbers = new Set<number>();
-  for (const folder of folders) {
-    const names = new Set((await list(folder)).map(({ name }) => name));
+  for (const directory of folders) {
+    const names = new Set((await list(directory)).map(({ name }) => name));
     for (const name of names)
-      if (names.has(`${name}_init`) && (await fs.stat(path.join(folder, name))).size > 0)
+      if (names.has(`${name}_init`) && (await fs.stat(path.join(directory, name))).size > 0)
         numbers.add(Number(name));
   }
   return numbers;

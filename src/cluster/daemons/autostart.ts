@@ -4,9 +4,9 @@
  */
 import { controlSocketPath } from '../../compute/control/status.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
-import { Cluster } from '../folder/cluster.js';
-import type { Autostart, Manifest } from '../folder/manifest.js';
-import { computePid } from '../folder/running.js';
+import { Cluster } from '../directory/cluster.js';
+import type { Autostart, Manifest } from '../directory/manifest.js';
+import { computePid } from '../directory/running.js';
 import { computeStatus, controlRequest } from './control-client.js';
 
 /** More starts at once would only make each one slower, and take more memory. */

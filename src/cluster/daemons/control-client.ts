@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import http from 'node:http';
 import { dirname } from 'node:path';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { doorSocketPath } from '../../compute/dirs.js';
+import { activatorSocketPath } from '../../compute/dirs.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
 
 const STATUS_MS = 3000;
@@ -21,16 +21,16 @@ export async function controlRequest<T>(
   try {
     return await ask<T>(socketPath, method, path, timeoutMs);
   } catch (err) {
-    const door = doorBeside(socketPath);
+    const door = activatorBeside(socketPath);
     if (!isDbError(err, 'NET_CONTROL') || !existsSync(door)) throw err;
     return ask<T>(door, method, path, timeoutMs);
   }
 }
 
 /** The socket of the door that belongs to this control socket. */
-function doorBeside(controlSocket: string): string {
+function activatorBeside(controlSocket: string): string {
   const socketDir = dirname(controlSocket);
-  return doorSocketPath(socketDir, controlSocket.slice(controlSocketPath(socketDir, '').length));
+  return activatorSocketPath(socketDir, controlSocket.slice(controlSocketPath(socketDir, '').length));
 }
 
 async function ask<T>(

@@ -4,13 +4,13 @@ import { mkdirSync, openSync, closeSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { createRequire } from 'node:module';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import type { PastStatus } from '../../compute/control/status.js';
+import type { PointInTimeStatus } from '../../compute/control/status.js';
 import { packageRoot } from '../../engine/package-root.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { LOG_FILE_VARIABLE, PID_FILE_VARIABLE, writePid, gone, successorFile } from '../../net/pid-file.js';
 import { serverEnvironment } from '../../net/environment.js';
 import { takeSpare } from './spare.js';
-import { pidFile, configFile, readPid, runningPid, successorPid } from '../folder/running.js';
+import { pidFile, configFile, readPid, runningPid, successorPid } from '../directory/running.js';
 
 /**
  * Local daemons, pg_ctl style: each runs detached, its pid in run/NAME.pid, its output in
@@ -22,7 +22,7 @@ export interface StartedDaemon {
   readonly pid: number;
   readonly port?: number;
   /** The moment, for a compute of the past. */
-  readonly past?: PastStatus | null;
+  readonly past?: PointInTimeStatus | null;
 }
 
 export type DaemonMessage =

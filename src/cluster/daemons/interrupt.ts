@@ -4,11 +4,11 @@
  */
 import { DbError } from '../../engine/errors.js';
 import { endDaemon } from './daemon-process.js';
-import { clusterLayout } from '../folder/layout.js';
-import type { StartHooks } from '../folder/lock.js';
+import { clusterLayout } from '../directory/layout.js';
+import type { StartHooks } from '../directory/lock.js';
 import { startCluster, type StartOptions } from './start.js';
-import { computeDaemonName, storageDaemonName, runningPid } from '../folder/running.js';
-import { Cluster } from '../folder/cluster.js';
+import { computeDaemonName, storageDaemonName, runningPid } from '../directory/running.js';
+import { Cluster } from '../directory/cluster.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const ROUND_MS = 50;

@@ -1,9 +1,9 @@
 /** A cluster that was made for one host alone gets addresses that other hosts reach, at a start; and the check that this host still has its address. */
 import { DbError, isDbError } from '../../engine/errors.js';
 import { isLoopback } from '../../net/tls.js';
-import type { ClusterLayout } from '../folder/layout.js';
-import type { ClusterTls, Manifest } from '../folder/manifest.js';
-import { computePid, isStorageActive } from '../folder/running.js';
+import type { ClusterLayout } from '../directory/layout.js';
+import type { ClusterTls, Manifest } from '../directory/manifest.js';
+import { computePid, isStorageActive } from '../directory/running.js';
 import { nodeAddress, type Network } from '../network.js';
 import { portIsFree } from '../ports.js';
 import { shellWord } from '../shell-word.js';

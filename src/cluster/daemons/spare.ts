@@ -1,6 +1,6 @@
 /** The process that bin/spare.js has started for the compute that this command is about to start, if it has. */
 import type { ChildProcess } from 'node:child_process';
-import { realPath } from '../folder/place.js';
+import { realPath } from '../directory/place.js';
 
 interface Spare {
   /** The number of the session that it was started for. */

@@ -9,11 +9,11 @@ import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { redoVerifySetting } from '../../storage/config.js';
 import { endDaemon, startDaemon, cancelPendingRestart } from './daemon-process.js';
-import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../folder/layout.js';
-import { clearUpPast } from '../folder/past-records.js';
-import type { StartHooks } from '../folder/lock.js';
-import type { ComputeInfo, Manifest, StorageNodeInfo, VolumeInfo } from '../folder/manifest.js';
-import { whileStartingHere } from '../folder/new-place.js';
+import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
+import { clearUpPointInTime } from '../directory/point-in-time-records.js';
+import type { StartHooks } from '../directory/lock.js';
+import type { ComputeInfo, Manifest, StorageNodeInfo, VolumeInfo } from '../directory/manifest.js';
+import { whileStartingHere } from '../directory/new-place.js';
 import { bindHost, listenAddresses, type Network } from '../network.js';
 import { freePort, portIsFree, assertPortFree } from '../ports.js';
 import { lostAddress, moveToNetwork } from './move-to-network.js';
@@ -22,10 +22,10 @@ import { shellWord } from '../shell-word.js';
 import { memberTls } from '../tls/access.js';
 import { addressText } from '../../net/routes.js';
 import type { TlsFiles } from '../../net/tls.js';
-import { storageDaemonName, computeDaemonName, computePid, storagePid } from '../folder/running.js';
-import { Cluster } from '../folder/cluster.js';
-import { assertUnassigned } from '../folder/cluster-ports.js';
-import { linkSocket } from '../folder/socket-links.js';
+import { storageDaemonName, computeDaemonName, computePid, storagePid } from '../directory/running.js';
+import { Cluster } from '../directory/cluster.js';
+import { assertUnassigned } from '../directory/cluster-ports.js';
+import { linkSocket } from '../directory/socket-links.js';
 import { autostartBranches } from './autostart.js';
 
 export interface StartOptions {
@@ -119,7 +119,7 @@ async function startMissing(
   const started: string[] = [];
   try {
     await memberTls(layout, manifest.volume, 'tool'); // renewed with the others
-    await clearUpPast(layout);
+    await clearUpPointInTime(layout);
     if (options.network) await moveToNetwork(layout, manifest, options.network);
     const lost = await lostAddress(layout, manifest);
     if (lost) throw lost;

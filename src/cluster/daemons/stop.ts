@@ -7,9 +7,9 @@ import { controlSocketPath, type ComputeStatus } from '../../compute/control/sta
 import { noteAutostart } from './autostart.js';
 import { controlRequest } from './control-client.js';
 import { endDaemon, signalTo } from './daemon-process.js';
-import { clusterLayout, type ClusterLayout } from '../folder/layout.js';
-import type { VolumeInfo } from '../folder/manifest.js';
-import { forgetPast, pastComputes } from '../folder/past-records.js';
+import { clusterLayout, type ClusterLayout } from '../directory/layout.js';
+import type { VolumeInfo } from '../directory/manifest.js';
+import { forgetPointInTime, pointInTimeComputes } from '../directory/point-in-time-records.js';
 import { gone } from '../../net/pid-file.js';
 import {
   computeDaemonName,
@@ -17,8 +17,8 @@ import {
   runningPid,
   computePid,
   isStorageActive,
-} from '../folder/running.js';
-import { Cluster } from '../folder/cluster.js';
+} from '../directory/running.js';
+import { Cluster } from '../directory/cluster.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 
 const ASK_MS = 10_000;
@@ -54,7 +54,7 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
     // They are waited for in any case: the storage nodes, which end next, must outlive them.
     for (const branch of runningBranches(layout.root))
       await stopDaemons({ ...options, root: branch, wait: true }, true);
-    const past = pastComputes(layout);
+    const past = pointInTimeComputes(layout);
     const running = [...manifest.computes, ...past].filter(({ name }) => computePid(layout, name) !== null);
     const found = running.length > 0;
     if (found)
@@ -73,7 +73,7 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
         ? running.map(({ name }) => hurryWithoutQuorum(volume, name, stopped.signal, options))
         : []),
     ]);
-    if (options.wait) await Promise.all(past.map((compute) => forgetPast(layout, compute)));
+    if (options.wait) await Promise.all(past.map((compute) => forgetPointInTime(layout, compute)));
     if (found && !options.wait) return;
     const nodes = manifest.storageNodes.filter((node) => isStorageActive(layout, node.id));
     if (nodes.length > 0)
@@ -142,8 +142,10 @@ async function hurryWithoutQuorum(
 
 /** Folders of the cluster's branches that have a compute which runs: they need the cluster's storage nodes. */
 function runningBranches(root: string): string[] {
-  const folder = path.join(root, 'branches');
-  const branches = existsSync(folder) ? readdirSync(folder).map((name) => path.join(folder, name)) : [];
+  const directory = path.join(root, 'branches');
+  const branches = existsSync(directory)
+    ? readdirSync(directory).map((name) => path.join(directory, name))
+    : [];
   return branches.filter((branch) => {
     const layout = clusterLayout(branch);
     // A branch that is just being made, or deleted, has no manifest.

@@ -17,10 +17,10 @@ import {
 import { DOCUMENT_FEATURE, lacking } from '../../net/features.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import type { ClusterLayout } from '../folder/layout.js';
-import type { VolumeRecord } from '../folder/volume-record.js';
+import type { ClusterLayout } from '../directory/layout.js';
+import type { VolumeRecord } from '../directory/volume-record.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../status/node-clients.js';
-import { follow, homeOf } from '../folder/members-document.js';
+import { follow, homeOf } from '../directory/members-document.js';
 
 const ATTEMPTS = 10;
 /** Longest pause after the first attempt; the limit grows by this much with each further one. */

@@ -4,16 +4,16 @@
  */
 import { removePrimaryNote } from '../../compute/failover/last-primary.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { ensureFolder, stopComputes } from '../branches/branch-folder.js';
+import { ensureDirectory, stopComputes } from '../branches/branch-directory.js';
 import { assertUnused } from '../branches/delete.js';
 import { changeBranches } from '../branches/hosts.js';
 import type { Branch } from '../branches/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import { startCluster, startStorageNode } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';
-import type { Cluster } from '../folder/cluster.js';
-import { branchFolder } from '../folder/layout.js';
-import { computePid, storageDaemonName, storagePid } from '../folder/running.js';
+import type { Cluster } from '../directory/cluster.js';
+import { branchDirectory } from '../directory/layout.js';
+import { computePid, storageDaemonName, storagePid } from '../directory/running.js';
 import { copyNodeSettings } from '../hosts/members/node-settings.js';
 import { OtherHosts } from './other-hosts.js';
 import { putAside, takeOver, type TakenOver } from '../branches/take-over.js';
@@ -41,11 +41,11 @@ export async function changeMain(
   const { layout, manifest } = cluster;
   const { root } = layout;
   const { volume } = manifest;
-  const asideFolder = await ensureFolder(root, volume.volumeId);
-  const nextFolder = branchFolder(layout, next.volumeId);
-  await assertUnused(nextFolder);
+  const asideDirectory = await ensureDirectory(root, volume.volumeId);
+  const nextDirectory = branchDirectory(layout, next.volumeId);
+  await assertUnused(nextDirectory);
   const others = await OtherHosts.find(cluster);
-  await stopComputes(nextFolder);
+  await stopComputes(nextDirectory);
   const taken = await takeOver({ home: root, next, replacedId: volume.volumeId, timeoutMs });
   const running = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
   if (running.length > 0) progress('stopping the server');
@@ -56,7 +56,7 @@ export async function changeMain(
   };
 
   // Before it is a branch that anybody can start. On several hosts its primary may still run.
-  if (!others) await putAside(asideFolder, timeoutMs, progress);
+  if (!others) await putAside(asideDirectory, timeoutMs, progress);
   try {
     await changeBranches(root, (registry) => registry.setMain(next, aside));
   } catch (err) {
@@ -68,13 +68,13 @@ export async function changeMain(
   progress(`the previous state is kept as branch "${aside}"`);
 
   try {
-    if (others) await others.resume({ running, start, asideFolder, timeoutMs, progress });
+    if (others) await others.resume({ running, start, asideDirectory, timeoutMs, progress });
     else {
       await start();
       await restartNodes(cluster, timeoutMs);
     }
   } finally {
-    if (others) await putAside(asideFolder, timeoutMs, progress);
+    if (others) await putAside(asideDirectory, timeoutMs, progress);
     // Also after a failed start: main has changed, and must not go on without backups.
     await copyNodeSettings(root, volume.volumeId).catch((err: unknown) =>
       progress(`warning: the settings of history and backups were not copied: ${errorMessage(err)}`),

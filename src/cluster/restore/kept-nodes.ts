@@ -7,11 +7,11 @@ import path from 'node:path';
 import { removePrimaryNote } from '../../compute/failover/last-primary.js';
 import { startCluster } from '../daemons/start.js';
 import { stopCluster } from '../daemons/stop.js';
-import type { Cluster } from '../folder/cluster.js';
-import type { KeptVolume } from '../folder/cluster-info.js';
-import { KeptVolumes } from '../folder/kept-volumes.js';
-import { branchFolder, storageDir, type ClusterLayout } from '../folder/layout.js';
-import { computePid, isStorageActive } from '../folder/running.js';
+import type { Cluster } from '../directory/cluster.js';
+import type { KeptVolume } from '../directory/cluster-info.js';
+import { KeptVolumes } from '../directory/kept-volumes.js';
+import { branchDirectory, storageDir, type ClusterLayout } from '../directory/layout.js';
+import { computePid, isStorageActive } from '../directory/running.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { IDENTITY_FILE } from '../../storage/identity.js';
 import { carryOver } from '../../storage/import/carry-over.js';
@@ -64,7 +64,7 @@ export async function removeKept(
   // The files first: without the name no command would find them.
   await fs.rm(path.dirname(storageDir(layout, '1', volume.storageFolder)), { recursive: true, force: true });
   for (const { volume_id: branch } of branches ?? [])
-    await fs.rm(branchFolder(layout, branch), { recursive: true, force: true });
+    await fs.rm(branchDirectory(layout, branch), { recursive: true, force: true });
   KeptVolumes.use(layout.root, (kept) => kept.forget(name));
 }
 

@@ -7,8 +7,8 @@ import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { whileWritten } from '../branches/delete.js';
 import { promote } from '../computes/promote.js';
-import type { Cluster } from '../folder/cluster.js';
-import type { ComputeInfo } from '../folder/manifest.js';
+import type { Cluster } from '../directory/cluster.js';
+import type { ComputeInfo } from '../directory/manifest.js';
 import { Computes, withComputes, type AnyCompute } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 
@@ -20,7 +20,7 @@ export interface ResumeOptions {
   /** Starts these again. */
   readonly start: () => Promise<void>;
   /** The folder of the former main. */
-  readonly asideFolder: string;
+  readonly asideDirectory: string;
   readonly timeoutMs: number;
   readonly progress: (line: string) => void;
 }
@@ -74,10 +74,10 @@ export class OtherHosts {
   }
 
   /** Returns whether the new main has a primary on another host. */
-  private async followElsewhere({ asideFolder, timeoutMs, progress }: ResumeOptions): Promise<boolean> {
+  private async followElsewhere({ asideDirectory, timeoutMs, progress }: ResumeOptions): Promise<boolean> {
     const { cluster, computes, primary } = this;
     // They would notice by themselves, a moment later. Until then they are connected to the former main.
-    await withNodes(asideFolder, 'restore', (nodes) =>
+    await withNodes(asideDirectory, 'restore', (nodes) =>
       Promise.all(computes.map((compute) => askToFollow(new Computes(cluster, nodes), compute))),
     );
     if (primary?.isHere) return false;
@@ -87,7 +87,7 @@ export class OtherHosts {
         if (await withComputes(cluster, (asked, all) => isWriting(asked, all, primary.name))) return true;
     }
     // A new epoch fences a primary that is cut off: back again, it could commit in the former main before it notices.
-    await whileWritten(asideFolder, timeoutMs, () => Promise.resolve());
+    await whileWritten(asideDirectory, timeoutMs, () => Promise.resolve());
     return false;
   }
 }

@@ -4,12 +4,12 @@ import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-databa
 import type { DefaultServer } from '../../psql/connection/options.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import { followBranches } from '../branches/hosts.js';
-import { homeOf, rootOfBranch } from '../branches/branch-folder.js';
+import { homeOf, rootOfBranch } from '../branches/branch-directory.js';
 import { ensureRunning } from '../branches/start.js';
 import { findProgram } from '../client-program.js';
 import { defaultServer } from '../default-server.js';
-import { DEFAULT_EXPIRES_MS, startSessionPast } from '../past/start.js';
-import { ownSession, sql } from '../past/wire-sql.js';
+import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from '../point-in-time/start.js';
+import { ownSession, sql } from '../point-in-time/wire-sql.js';
 import { dumpSchema } from './schema-dump.js';
 
 export interface DiffedDatabase {
@@ -62,7 +62,7 @@ async function serverOf(
 ): Promise<DefaultServer> {
   if (asOf === null) return defaultServer(await ensureRunning(home, name))!;
   await followBranches(homeOf(home));
-  const server = await startSessionPast({
+  const server = await startSessionPointInTime({
     root: rootOfBranch(home, name),
     asOf,
     timeoutMs: START_MS,

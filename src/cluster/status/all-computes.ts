@@ -9,8 +9,8 @@ import { controlSocketPath } from '../../compute/control/status.js';
 import { readRoster } from '../../compute/failover/roster.js';
 import { ASLEEP, ping } from '../../psql/connection/ping.js';
 import { answerOf, controlRequest } from '../daemons/control-client.js';
-import type { Cluster } from '../folder/cluster.js';
-import { computePid } from '../folder/running.js';
+import type { Cluster } from '../directory/cluster.js';
+import { computePid } from '../directory/running.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from './node-clients.js';
 
 /** A compute that has been silent for longer is gone, or its host is. */

@@ -3,10 +3,10 @@ import { DbError } from '../../engine/errors.js';
 import { parseConfiguration } from '../../engine/quorum/index.js';
 import { isDiskFull } from '../../engine/sqlite.js';
 import type { NodeStatus } from '../../net/node-status.js';
-import type { Cluster } from '../folder/cluster.js';
-import type { ClusterLayout } from '../folder/layout.js';
-import { follow } from '../folder/members-document.js';
-import type { VolumeRecord } from '../folder/volume-record.js';
+import type { Cluster } from '../directory/cluster.js';
+import type { ClusterLayout } from '../directory/layout.js';
+import { follow } from '../directory/members-document.js';
+import type { VolumeRecord } from '../directory/volume-record.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from './node-clients.js';
 
 /** Updates the record from the nodes' statuses. True: it has changed, and may name nodes that were not asked. */

@@ -8,10 +8,10 @@ import { StringDecoder } from 'node:string_decoder';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { computeDirs } from '../../compute/dirs.js';
 import { DbError } from '../../engine/errors.js';
-import { daemonLogFile } from '../folder/layout.js';
-import { computeDaemonName, storageDaemonName } from '../folder/running.js';
-import { pastComputes } from '../folder/past-records.js';
-import { Cluster } from '../folder/cluster.js';
+import { daemonLogFile } from '../directory/layout.js';
+import { computeDaemonName, storageDaemonName } from '../directory/running.js';
+import { pointInTimeComputes } from '../directory/point-in-time-records.js';
+import { Cluster } from '../directory/cluster.js';
 
 /** Interval of polling. A rotation within it is not missed, as long as the old file is only renamed. */
 const POLL_MS = 200;
@@ -36,7 +36,7 @@ export interface LogLine {
 export function logFiles(root: string): LogFile[] {
   return Cluster.use(root, ({ layout, manifest }) => {
     const { storageNodes, volume } = manifest;
-    const past = pastComputes(layout).filter(({ session }) => !session);
+    const past = pointInTimeComputes(layout).filter(({ session }) => !session);
     const computes = [...manifest.computes, ...past];
     const primary = computes.some(({ name }) => name === 'primary')
       ? undefined

@@ -1,11 +1,11 @@
 /** Connections of a tool to a cluster's storage nodes, kept from one question to the next. */
-import { clusterLayout, homeOfBranch, type ClusterLayout } from '../folder/layout.js';
-import { type StorageNodeInfo, type VolumeInfo } from '../folder/manifest.js';
+import { clusterLayout, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
+import { type StorageNodeInfo, type VolumeInfo } from '../directory/manifest.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { shellWord } from '../shell-word.js';
 import { toolAccess, type ToolAccess } from '../tls/access.js';
 import { StorageClient } from '../../net/storage-client.js';
-import { Cluster } from '../folder/cluster.js';
+import { Cluster } from '../directory/cluster.js';
 
 export const ASK_TIMEOUT_MS = 3000;
 

@@ -2,24 +2,24 @@
  * The report of `aurora status`: the state of every storage node and compute, which are all asked, and the connection
  * strings for clients.
  */
-import type { ComputeStatus, PastStatus, SlotStatus } from '../../compute/control/status.js';
+import type { ComputeStatus, PointInTimeStatus, SlotStatus } from '../../compute/control/status.js';
 import { readReleases } from '../../compute/failover/releases.js';
-import { pastLease } from '../../compute/past/moment.js';
+import { pointInTimeLease } from '../../compute/point-in-time/moment.js';
 import { errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { electQuorumOf } from '../../engine/quorum/index.js';
-import { clientSocketDir } from '../folder/socket-links.js';
+import { clientSocketDir } from '../directory/socket-links.js';
 import { addressText } from '../../net/routes.js';
 import { runningGateways, type GatewayReport } from '../../gateway/note.js';
 import { nodeHealth, nodeProblems, problemText, type NodeHealth } from '../../net/node-problems.js';
 import type { DiskUse, NodeStatus, ScrubFinding, ScrubStatus } from '../../net/node-status.js';
 import type { Restarts } from '../../net/restart-policy.js';
 import { lostAddress } from '../daemons/move-to-network.js';
-import { Cluster } from '../folder/cluster.js';
-import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../folder/layout.js';
-import type { MembershipInfo, StorageNodeInfo, VolumeInfo } from '../folder/manifest.js';
-import { pastComputes, type PastCompute } from '../folder/past-records.js';
-import { isStorageActive, storageDaemonName, storagePid } from '../folder/running.js';
+import { Cluster } from '../directory/cluster.js';
+import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
+import type { MembershipInfo, StorageNodeInfo, VolumeInfo } from '../directory/manifest.js';
+import { pointInTimeComputes, type PointInTimeCompute } from '../directory/point-in-time-records.js';
+import { isStorageActive, storageDaemonName, storagePid } from '../directory/running.js';
 import { certificateWarnings } from '../tls/tool.js';
 import { Computes, type AnyCompute } from './all-computes.js';
 import { backupReport, type BackupReport } from './backup.js';
@@ -145,7 +145,7 @@ export interface ComputeReport {
    */
   cacheHitRatio: number | null;
   /** The moment that a compute of the past shows; else null. */
-  past: PastStatus | null;
+  past: PointInTimeStatus | null;
   /** A read that the storage nodes cannot serve, however long one waits; null when there is none. */
   unreadable: string | null;
   problem: string | null;
@@ -212,7 +212,9 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
   const listed = await computes.list();
   const all = computes.unremoved(listed);
   const computeReports = await Promise.all(all.map((compute) => askCompute(computes, volume, compute)));
-  const past = await Promise.all(pastComputes(layout).map((compute) => askPast(computes, volume, compute)));
+  const past = await Promise.all(
+    pointInTimeComputes(layout).map((compute) => askPointInTime(computes, volume, compute)),
+  );
   for (const report of [...computeReports, ...past]) report.leaseLsn = leaseOf(report.name, live);
   const releases = readReleases(volume.socketDir);
   for (const report of reports)
@@ -403,14 +405,18 @@ export function leaseOf(name: string, statuses: readonly NodeStatus[]): string |
   const own = leases.filter(
     (lease) =>
       lease.name === `replica ${name}` ||
-      lease.name === pastLease(name) ||
+      lease.name === pointInTimeLease(name) ||
       lease.name.startsWith(`${name}, epoch `),
   );
   return own.length === 0 ? null : formatLsn(Math.min(...own.map((lease) => lease.lsn)));
 }
 
 /** Reports on a compute of the past. It stays listed for a while after it has ended by itself. */
-async function askPast(computes: Computes, volume: VolumeInfo, compute: PastCompute): Promise<ComputeReport> {
+async function askPointInTime(
+  computes: Computes,
+  volume: VolumeInfo,
+  compute: PointInTimeCompute,
+): Promise<ComputeReport> {
   const { pid, ended } = compute;
   const host = volume.network?.advertise ?? '127.0.0.1';
   const report = await askCompute(computes, volume, {

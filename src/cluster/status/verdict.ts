@@ -106,16 +106,16 @@ export function computeHint(
   isCutOff: boolean,
   successor: string,
 ): string | null {
-  const folder = `-D ${shellWord(root)}`;
+  const directory = `-D ${shellWord(root)}`;
   if (state === 'unreachable' && role === 'primary')
     return isCutOff
       ? null
-      : `If it stays silent, let a replica take over: aurora promote --force ${successor} ${folder}`;
+      : `If it stays silent, let a replica take over: aurora promote --force ${successor} ${directory}`;
   if (state !== 'stopped') return null;
-  if (!elsewhere) return `Start it: aurora compute start ${name} ${folder}`;
+  if (!elsewhere) return `Start it: aurora compute start ${name} ${directory}`;
   const start = lookAt(host);
   if (isCutOff) return start;
   return role === 'primary'
-    ? `${start} Or let a replica take over: aurora promote ${successor} ${folder}`
-    : `${start} If that host is lost for good: aurora replica remove ${name} ${folder}`;
+    ? `${start} Or let a replica take over: aurora promote ${successor} ${directory}`
+    : `${start} If that host is lost for good: aurora replica remove ${name} ${directory}`;
 }

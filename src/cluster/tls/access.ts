@@ -3,8 +3,8 @@ import { DbError } from '../../engine/errors.js';
 import { loadSecret } from '../../net/secret.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 import { ensureMember, memberFiles } from './certificates.js';
-import type { ClusterLayout } from '../folder/layout.js';
-import type { VolumeInfo } from '../folder/manifest.js';
+import type { ClusterLayout } from '../directory/layout.js';
+import type { VolumeInfo } from '../directory/manifest.js';
 
 /**
  * Gives the "tls" entry of a daemon's configuration; null when the cluster uses plain text. With the cluster's own

@@ -5,7 +5,7 @@ import { isIP, SocketAddress } from 'node:net';
 import path from 'node:path';
 import type * as X509 from '@peculiar/x509';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { makeFolders } from '../folder/new-folder.js';
+import { makeDirectories } from '../directory/new-directory.js';
 import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 
 /**
@@ -124,7 +124,7 @@ export class CertificateAuthority {
       ],
     });
     const files = memberFiles(dir, identity);
-    makeFolders(dir, 0o700);
+    makeDirectories(dir, 0o700);
     writePrivate(files.certFile, `${certificate.toString('pem')}\n${await privatePem(keys.privateKey)}`);
     const ca = path.join(this.dir, 'ca.crt');
     if (files.caFile !== ca) writePrivate(files.caFile, readFileSync(ca, 'utf8'), 0o644);

@@ -4,9 +4,9 @@ import path from 'node:path';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { daysUntil, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 import { CertificateAuthority, describeCertificate, type MemberCertificate } from './certificates.js';
-import { type ClusterLayout } from '../folder/layout.js';
-import { type VolumeInfo } from '../folder/manifest.js';
-import { Cluster } from '../folder/cluster.js';
+import { type ClusterLayout } from '../directory/layout.js';
+import { type VolumeInfo } from '../directory/manifest.js';
+import { Cluster } from '../directory/cluster.js';
 import { certificateEnd } from '../../net/node-problems.js';
 
 /** Lists this host's certificates. Throws CLUSTER_NO_TLS. */

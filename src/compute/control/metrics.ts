@@ -5,26 +5,26 @@ import type { PageAgentCounters } from '../pagein/page-agent.js';
 import { backPressureOf } from './report.js';
 import type { SlotStatus } from './status.js';
 import type { ReadShare } from '../nodes/read-router.js';
-import type { ReplicaTerm } from '../replica/term.js';
+import type { ReplicaRun } from '../replica/run.js';
 import { COMMIT_BUCKETS_SECONDS, type CommitLatency } from '../shipping/commit-latency.js';
-import type { TermContext } from '../term/context.js';
-import type { PastTerm } from '../past/term.js';
-import type { PrimaryTerm } from '../primary/term.js';
+import type { RunContext } from '../run/context.js';
+import type { PointInTimeRun } from '../point-in-time/run.js';
+import type { PrimaryRun } from '../primary/run.js';
 
-type Metrics = { [name: string]: { help: string; value(now: RunningTerms): number } };
+type Metrics = { [name: string]: { help: string; value(now: CurrentRuns): number } };
 
 /** The term that is running: a primary's, a replica's, that of a compute of the past, or none. */
-export interface RunningTerms {
-  term: PrimaryTerm | null;
-  replica: ReplicaTerm | null;
-  past?: PastTerm | null;
+export interface CurrentRuns {
+  term: PrimaryRun | null;
+  replica: ReplicaRun | null;
+  past?: PointInTimeRun | null;
 }
 
-const either = ({ term, replica, past }: RunningTerms): PrimaryTerm | ReplicaTerm | PastTerm | null =>
+const either = ({ term, replica, past }: CurrentRuns): PrimaryRun | ReplicaRun | PointInTimeRun | null =>
   term ?? replica ?? past ?? null;
-const pages = (now: RunningTerms): Partial<PageAgentCounters> => either(now)?.parts.agent.counters ?? {};
+const pages = (now: CurrentRuns): Partial<PageAgentCounters> => either(now)?.parts.agent.counters ?? {};
 
-const cache = (now: RunningTerms): Partial<DiskCacheCounters> => either(now)?.parts.cache?.counters ?? {};
+const cache = (now: CurrentRuns): Partial<DiskCacheCounters> => either(now)?.parts.cache?.counters ?? {};
 
 const GAUGES: Metrics = {
   asleep: { help: '1 while it sleeps; then only this, up and primary are reported', value: () => 0 },
@@ -131,8 +131,8 @@ const COUNTERS: Metrics = {
 
 /** Prometheus metrics of a compute daemon, whatever its role; values are read when they are asked for. */
 export function computeMetrics(
-  current: () => RunningTerms,
-  { reader, distances }: Pick<TermContext, 'reader' | 'distances'>,
+  current: () => CurrentRuns,
+  { reader, distances }: Pick<RunContext, 'reader' | 'distances'>,
 ): Registry {
   const registry = new Registry();
   collectDefaultMetrics({ register: registry });

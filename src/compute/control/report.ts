@@ -1,13 +1,13 @@
 /** The reports of a compute daemon: its status for commands, and its beat for storage nodes. */
-import type { ComputeBeat, ComputeRole, Resignation } from '../../engine/computes/types.js';
+import type { ComputeHeartbeat, ComputeRole, Resignation } from '../../engine/computes/types.js';
 import { formatLsn, INVALID_LSN } from '../../engine/lsn.js';
 import { ownRelease } from '../../engine/package-root.js';
-import type { PastTerm } from '../past/term.js';
-import type { TermParts } from '../primary/start.js';
-import type { PrimaryTerm } from '../primary/term.js';
-import type { ReplicaTerm } from '../replica/term.js';
-import { knownQuorum, type TermContext } from '../term/context.js';
-import type { ComputeState, ComputeStatus, PastStatus, ReplicaStatus } from './status.js';
+import type { PointInTimeRun } from '../point-in-time/run.js';
+import type { RunParts } from '../primary/start.js';
+import type { PrimaryRun } from '../primary/run.js';
+import type { ReplicaRun } from '../replica/run.js';
+import { knownQuorum, type RunContext } from '../run/context.js';
+import type { ComputeState, ComputeStatus, PointInTimeStatus, ReplicaStatus } from './status.js';
 
 /** Without any commit for this long, although some wait, the compute is stalled. */
 const STALLED_MS = 3000;
@@ -17,8 +17,8 @@ const RELEASE = ownRelease();
 export interface Present {
   role: ComputeRole;
   state: ComputeState;
-  term: PrimaryTerm | null;
-  replica: ReplicaTerm | null;
+  term: PrimaryRun | null;
+  replica: ReplicaRun | null;
   problem: string | null;
 }
 
@@ -27,11 +27,11 @@ export interface PresentPast extends Omit<Present, 'role' | 'term' | 'replica'> 
   role: 'past';
   term: null;
   replica: null;
-  past: PastTerm | null;
+  past: PointInTimeRun | null;
 }
 
 /** The answer to GET /status. */
-export function statusReport(context: TermContext, present: Present | PresentPast): ComputeStatus {
+export function statusReport(context: RunContext, present: Present | PresentPast): ComputeStatus {
   const { config, links, reader } = context;
   const { term, replica } = present;
   const past = present.role === 'past' ? present.past : null;
@@ -84,7 +84,7 @@ export function statusReport(context: TermContext, present: Present | PresentPas
       throttledSeconds: (pressure?.slowedMs ?? 0) / 1000,
     },
     replica: replica ? replicaStatus(context, replica) : null,
-    past: pastStatus(context, past),
+    past: pointInTimeStatus(context, past),
     slots: (parts ?? replica)?.slotWatch.slots ?? [],
     unreadable: agent?.unreadable ?? null,
     problem: stalled
@@ -97,7 +97,7 @@ export function statusReport(context: TermContext, present: Present | PresentPas
   };
 }
 
-function pastStatus({ config }: TermContext, term: PastTerm | null): PastStatus | null {
+function pointInTimeStatus({ config }: RunContext, term: PointInTimeRun | null): PointInTimeStatus | null {
   if (config.past === null) return null;
   const { scratch, expiresAt } = config.past;
   return {
@@ -116,7 +116,7 @@ function mib(bytes: number): string {
   return `${(bytes / 1024 / 1024).toFixed(1)} MiB`;
 }
 
-function replicaStatus({ config }: TermContext, replica: ReplicaTerm): ReplicaStatus {
+function replicaStatus({ config }: RunContext, replica: ReplicaRun): ReplicaStatus {
   const { received, replayed, lagMs, feedback } = replica.progress;
   const { relay } = replica.parts;
   return {
@@ -133,14 +133,14 @@ function replicaStatus({ config }: TermContext, replica: ReplicaTerm): ReplicaSt
 }
 
 /** Builds the beat, in which the compute reports its state to the storage nodes. */
-export function beatOf(
-  context: TermContext,
+export function heartbeatOf(
+  context: RunContext,
   present: Present,
-  more: Pick<ComputeBeat, 'checkpointAfter' | 'resigned' | 'successor'> & {
+  more: Pick<ComputeHeartbeat, 'checkpointAfter' | 'resigned' | 'successor'> & {
     lastEpoch: number;
     isDiskFull: boolean;
   },
-): ComputeBeat {
+): ComputeHeartbeat {
   const { config } = context;
   const writer = present.term?.parts.writer;
   const progress = present.replica?.progress;
@@ -178,7 +178,7 @@ export interface BackPressure {
 }
 
 export function backPressureOf(
-  parts: Pick<TermParts, 'bulkLoadLimit' | 'streamLimit' | 'writer'>,
+  parts: Pick<RunParts, 'bulkLoadLimit' | 'streamLimit' | 'writer'>,
 ): BackPressure {
   const { bulkLoadLimit, streamLimit, writer } = parts;
   const now = performance.now();

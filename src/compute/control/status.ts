@@ -54,7 +54,7 @@ export interface ComputeStatus {
   /** Null unless a replica runs. */
   replica: ReplicaStatus | null;
   /** Null unless it is as of a moment; LSN and prepared transactions are known once it runs. */
-  past?: PastStatus | null;
+  past?: PointInTimeStatus | null;
   /** The replication slots of a primary or replica, as of a few seconds ago. */
   slots?: readonly SlotStatus[];
   /** ISO 8601; null unless it is asleep. Absent from older releases. */
@@ -72,7 +72,7 @@ export interface Activity {
   mark: string;
 }
 
-export interface PastStatus {
+export interface PointInTimeStatus {
   lsn: string | null;
   /** The latest time of a commit up to there, ISO 8601. */
   committedAt: string | null;
@@ -129,7 +129,7 @@ export function controlSocketPath(socketDir: string, computeName: string): strin
 }
 
 /** Whether a folder's name is short enough for the sockets of this compute, by default of any. */
-export function hasRoomForSockets(socketDir: string, computeName: string = LONGEST_NAME): boolean {
+export function fitsSocketPaths(socketDir: string, computeName: string = LONGEST_NAME): boolean {
   // No other socket in the folder has a longer name.
   return Buffer.byteLength(controlSocketPath(socketDir, computeName)) <= ADDRESS_BYTES_MAX;
 }

@@ -3,25 +3,30 @@
  */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
-import { mayRest, mergeReports, type FailoverTimes, type NodeReport } from '../../engine/computes/policy.js';
-import type { ComputeBeat, ComputesView, KnownCompute } from '../../engine/computes/types.js';
+import {
+  mayEnterIdleMode,
+  mergeReports,
+  type FailoverTimes,
+  type NodeReport,
+} from '../../engine/computes/policy.js';
+import type { ComputeHeartbeat, ComputesView, KnownCompute } from '../../engine/computes/types.js';
 import { errorMessage } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { Cancel } from '../../net/time/clock.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from '../nodes/links.js';
 
-const BEAT_MS = 250;
+const HEARTBEAT_MS = 250;
 /** Time between two beats at rest: within FRESH_MS, and gateways of any release still hear the compute. */
 const REST_MS_MAX = 1000;
 /** Beats at rest in the time after which a silent compute counts as gone. */
-const BEATS_PER_SILENCE = 4;
+const HEARTBEATS_PER_SILENCE = 4;
 /** Pause between two alerts to the nodes that one of them is late. */
 const ALERT_MS = 2000;
 const ANSWER_MS = 2000;
 const LAST_WORDS_MS = 1000;
 /** Beats under way to one node. They may lie behind much log in its socket: it must still get one after the other. */
-const UNANSWERED_MAX = ANSWER_MS / BEAT_MS;
+const UNANSWERED_MAX = ANSWER_MS / HEARTBEAT_MS;
 
 interface Answer {
   view: ComputesView;
@@ -42,7 +47,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
   /** How many beats are under way to each node. */
   private readonly asked = new Map<StorageClient, number>();
   private readonly failing = new Set<string>();
-  private stopBeats: Cancel | null = null;
+  private stopHeartbeats: Cancel | null = null;
   /** Set while a beat at rest is unanswered. */
   private stopWaiting: Cancel | null = null;
   private alertedMs = -Infinity;
@@ -50,15 +55,15 @@ export class Beacon extends EventEmitter<BeaconEvents> {
   constructor(
     private readonly links: StorageLinks,
     private readonly log: Logger,
-    private readonly compose: () => ComputeBeat,
+    private readonly compose: () => ComputeHeartbeat,
   ) {
     super();
   }
 
   /** Beats four times a second, and once at rest. Keeps the links' pace awake while a failover is possible. */
   start(name: string, times: FailoverTimes): void {
-    const restMs = Math.max(BEAT_MS, Math.min(REST_MS_MAX, times.silentMs / BEATS_PER_SILENCE));
-    this.stopBeats ??= this.links.pace.every(BEAT_MS, restMs, () => this.tick(name, times));
+    const restMs = Math.max(HEARTBEAT_MS, Math.min(REST_MS_MAX, times.silentMs / HEARTBEATS_PER_SILENCE));
+    this.stopHeartbeats ??= this.links.pace.every(HEARTBEAT_MS, restMs, () => this.tick(name, times));
     this.links.on('up', this.onUp);
     this.beat();
   }
@@ -129,8 +134,8 @@ export class Beacon extends EventEmitter<BeaconEvents> {
   }
 
   close(): void {
-    this.stopBeats?.();
-    this.stopBeats = null;
+    this.stopHeartbeats?.();
+    this.stopHeartbeats = null;
     this.stopWaiting?.();
     this.links.off('up', this.onUp);
   }
@@ -143,10 +148,10 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     const { pace } = this.links;
     const isLate = this.asked.size > 0;
     if (isLate) this.alert();
-    if (isLate || !mayRest(this.computes(), name, times)) pace.stir();
+    if (isLate || !mayEnterIdleMode(this.computes(), name, times)) pace.markActive();
     this.beat();
     this.stopWaiting?.();
-    this.stopWaiting = pace.isResting ? pace.stirAfter(BEAT_MS) : null;
+    this.stopWaiting = pace.isIdleMode ? pace.markActiveAfter(HEARTBEAT_MS) : null;
   }
 
   /**

@@ -5,7 +5,7 @@
 import { FRESH_MS } from '../../engine/computes/policy.js';
 import { DbError } from '../../engine/errors.js';
 import type { Cancel } from '../../net/time/clock.js';
-import { knownQuorum, type TermContext } from '../term/context.js';
+import { knownQuorum, type RunContext } from '../run/context.js';
 import type { Beacon } from './beacon.js';
 
 const CHECK_MS = 500;
@@ -27,7 +27,7 @@ export class IsolationWatch {
   private hasSuccessors = false;
 
   constructor(
-    private readonly context: Pick<TermContext, 'config' | 'links'>,
+    private readonly context: Pick<RunContext, 'config' | 'links'>,
     private readonly beacon: Pick<Beacon, 'reports' | 'computes' | 'on' | 'off'>,
     private readonly onAlone: (reason: DbError) => void,
     /** Milliseconds of a monotonic clock. */
@@ -35,12 +35,12 @@ export class IsolationWatch {
   ) {
     this.checkedMs = now();
     this.stopChecks = context.links.pace.every(CHECK_MS, REST_MS, () => this.check());
-    beacon.on('news', this.onNews);
+    beacon.on('news', this.onUpdate);
   }
 
   close(): void {
     this.stopChecks();
-    this.beacon.off('news', this.onNews);
+    this.beacon.off('news', this.onUpdate);
   }
 
   check(): void {
@@ -66,7 +66,7 @@ export class IsolationWatch {
     );
   }
 
-  private readonly onNews = (): void => {
+  private readonly onUpdate = (): void => {
     this.hasSuccessors = this.beacon.computes().some((c) => c.role === 'replica' && c.failover);
   };
 }

@@ -8,7 +8,7 @@ import { computeOfWriter, type ComputeRole } from '../../engine/computes/types.j
 import type { Beacon } from './beacon.js';
 import { readRoster } from './roster.js';
 import { enoughAnswers, untilStopped } from '../../net/time/waiting.js';
-import { type TermContext, knownQuorum } from '../term/context.js';
+import { type RunContext, knownQuorum } from '../run/context.js';
 
 /** How long a start waits for reports about other computes. */
 const ANSWER_MS = 2000;
@@ -16,7 +16,7 @@ const ANSWER_MS = 2000;
  * How long a primary that is to hand over waits for a report that its successor runs: some beats, and less than
  * commands wait for an answer.
  */
-const SUCCESSOR_BEAT_MS = 1500;
+const SUCCESSOR_HEARTBEAT_MS = 1500;
 /** How long a primary that hands over waits for a successor that lives, before it is the primary again. */
 const SUCCESSION_MS = 20_000;
 const POLL_MS = 50;
@@ -30,7 +30,7 @@ export class OtherComputes {
   private readonly members = new Set<string>();
 
   constructor(
-    private readonly context: TermContext,
+    private readonly context: RunContext,
     private readonly beacon: Beacon,
   ) {}
 
@@ -82,7 +82,7 @@ export class OtherComputes {
   async follows(name: string): Promise<boolean> {
     const runs = (): boolean =>
       this.beacon.computes().some((c) => c.name === name && c.role === 'replica' && c.state === 'running');
-    return this.beacon.heard(runs, SUCCESSOR_BEAT_MS);
+    return this.beacon.heard(runs, SUCCESSOR_HEARTBEAT_MS);
   }
 
   /**

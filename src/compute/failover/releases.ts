@@ -8,7 +8,7 @@ import { errorMessage, isAbsent } from '../../engine/errors.js';
 import { ownRelease } from '../../engine/package-root.js';
 import { RELEASES_FEATURE } from '../../net/features.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import type { TermContext } from '../term/context.js';
+import type { RunContext } from '../run/context.js';
 
 /** Keys are `node:ID` and `compute:NAME`. */
 export type KnownReleases = Readonly<Record<string, string>>;
@@ -29,7 +29,7 @@ export function readReleases(socketDir: string): KnownReleases {
 
 /** Tells a node this compute's release, and stores those that it answers with. Never rejects. */
 export async function exchangeReleases(
-  { config: { socketDir }, features, log }: Pick<TermContext, 'config' | 'features' | 'log'>,
+  { config: { socketDir }, features, log }: Pick<RunContext, 'config' | 'features' | 'log'>,
   node: StorageClient,
 ): Promise<void> {
   try {

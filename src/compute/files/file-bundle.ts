@@ -72,9 +72,9 @@ export async function writeFiles(
   const own = async (target: string): Promise<void> => {
     if (owner) await fs.lchown(target, owner.uid, owner.gid);
   };
-  const folder = async (name: string): Promise<void> => {
+  const directory = async (name: string): Promise<void> => {
     if (name === '.' || name === '') return;
-    await folder(path.dirname(name));
+    await directory(path.dirname(name));
     try {
       await fs.mkdir(path.join(dataDir, name), { mode: 0o700 });
       await own(path.join(dataDir, name));
@@ -85,7 +85,7 @@ export async function writeFiles(
     }
   };
   for (const { name, content } of files) {
-    await folder(content === null ? name : path.dirname(name));
+    await directory(content === null ? name : path.dirname(name));
     if (content === null) continue;
     const file = path.join(dataDir, name);
     const fresh = `${file}.new`;

@@ -30,7 +30,7 @@ export async function readInside(dataDir: string, name: string): Promise<Buffer 
   }
 }
 
-export function isWithin(folder: string, file: string): boolean {
-  const name = path.relative(folder, file);
+export function isWithin(directory: string, file: string): boolean {
+  const name = path.relative(directory, file);
   return name !== '..' && !name.startsWith('../');
 }

@@ -4,7 +4,7 @@
  */
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
-import { REST_FEATURE } from '../../net/features.js';
+import { IDLE_MODE_FEATURE } from '../../net/features.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from './links.js';
 import type { MemberFeatures } from './member-features.js';
@@ -20,7 +20,7 @@ export class ActivityWatch {
     private readonly features: Pick<MemberFeatures, 'has'>,
     private readonly log: Logger,
   ) {
-    links.pace.allowRest();
+    links.pace.allowIdleMode();
     links.on('up', this.onUp);
     for (const client of links.connected()) this.onUp(client);
   }
@@ -34,15 +34,15 @@ export class ActivityWatch {
 
   private async follow(client: StorageClient): Promise<void> {
     const { pace } = this.links;
-    pace.stir();
+    pace.markActive();
     while ((await pace.pause(ASK_MS, ASK_MS, this.closing.signal)) && client.isOpen) {
       try {
         // A node of an older release reports nothing, so it counts as awake.
-        if (await this.features.has(client, REST_FEATURE)) await client.awaitActivity();
+        if (await this.features.has(client, IDLE_MODE_FEATURE)) await client.awaitActivity();
       } catch (err) {
         this.log.debug({ node: client.nodeId, err: errorMessage(err) }, 'a node did not report its activity');
       }
-      pace.stir(2 * ASK_MS);
+      pace.markActive(2 * ASK_MS);
     }
   }
 }

@@ -111,7 +111,7 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
         onClose: (reason) => {
           log.warn({ node: node.id, reason: reason?.message }, 'storage node lost');
           if (this.clients.get(node.id) === current) this.clients.delete(node.id);
-          this.pace.stir();
+          this.pace.markActive();
           if (current) this.emit('down', current);
         },
         onRefused: (err) => {

@@ -174,7 +174,7 @@ export class DiskCache implements PageSource {
   }
 
   /** A compute that is short-lived, or has little to do, needs no process more. */
-  private get isAtRest(): boolean {
+  private get isInIdleMode(): boolean {
     if (this.sweeper !== null || performance.now() - this.startedMs > this.options.restMs) return false;
     return this.freeAtStart - this.free < this.limit * REST_SHARE;
   }
@@ -182,7 +182,7 @@ export class DiskCache implements PageSource {
   /** Unlogged and temporary tables grow without ending the rest, so the free space is watched meanwhile. */
   private get isUnchanged(): boolean {
     const { room } = this;
-    if (!this.options.pace.isResting || this.used + this.fetched > this.limit - 2 * room) return false;
+    if (!this.options.pace.isIdleMode || this.used + this.fetched > this.limit - 2 * room) return false;
     return (
       performance.now() - this.checkedAt < UNCHANGED_MS &&
       Math.abs(this.free - this.freeThen) < room * UNCHANGED_SHARE
@@ -269,7 +269,7 @@ export class DiskCache implements PageSource {
     const [usedBefore, fetchedBefore] = [this.used, this.fetched];
     let pause = CHECK_MS;
     try {
-      if (this.isAtRest || this.isUnchanged) return this.schedule(pause);
+      if (this.isInIdleMode || this.isUnchanged) return this.schedule(pause);
       if (!this.sweeper?.running)
         this.sweeper = Sweeper.start(this.options.install, { ...this.options.pagein, sweeps: this.sweeps });
       const begun = performance.now();

@@ -33,17 +33,17 @@ export class LateFiles {
   ) {}
 
   /** `folder`: below the data directory. The packed forks must be its own, in order, and all such that mayBeLate(). */
-  static create(maps: LocalFiles, folder: string, packed: readonly Buffer[]): void {
+  static create(maps: LocalFiles, directory: string, packed: readonly Buffer[]): void {
     const count = packed.reduce((sum, { length }) => sum + length, 0) / PACKED_FORK;
     const head = Buffer.alloc(HEAD_BYTES);
     head.writeUInt32LE(MAGIC, 0);
     head.writeUInt32LE(count, 4);
     // All wait at first: that is a 0 for each.
-    maps.write(`late/${folder}`, Buffer.concat([head, ...packed, Buffer.alloc(count)]));
+    maps.write(`late/${directory}`, Buffer.concat([head, ...packed, Buffer.alloc(count)]));
   }
 
-  static open(mapsDir: string, folder: string): LateFiles {
-    const name = path.join(mapsDir, 'late', folder);
+  static open(mapsDir: string, directory: string): LateFiles {
+    const name = path.join(mapsDir, 'late', directory);
     return new LateFiles(name, fs.readFileSync(name));
   }
 
@@ -101,7 +101,7 @@ export function createRelation(files: RemoteFiles, fork: RelationFork): void {
 /** Makes folders and small files for the account that PostgreSQL runs as. */
 
 export class LocalFiles {
-  private readonly folders = new Set<string>();
+  private readonly directories = new Set<string>();
 
   /** All paths are below `root`. `owner`: when that is not us. */
   constructor(
@@ -111,12 +111,12 @@ export class LocalFiles {
 
   /** Makes a folder and its parents, unless they are there. */
   mkdir(relPath: string, mode = 0o700): void {
-    if (this.folders.has(relPath)) return;
+    if (this.directories.has(relPath)) return;
     if (relPath !== '.') this.mkdir(path.dirname(relPath));
     const dir = path.join(this.root, relPath);
     mkdirSync(dir, { recursive: true, mode });
     this.own(dir);
-    this.folders.add(relPath);
+    this.directories.add(relPath);
   }
 
   write(relPath: string, content: Buffer | string): void {

@@ -8,7 +8,7 @@
  *          ____________|____________
  *         |            |            |
  *      primary      replica      the past
- *   PrimarySource*     |         PastSource*         add first reads, and copied databases or lost history
+ *   PrimarySource*     |         PointInTimeSource*         add first reads, and copied databases or lost history
  *         |____________|____________|
  *                  VolumeSource*                     path to page key and LSN; PrimarySource extends it
  *                  ReadRouter                        picks the storage node
@@ -19,7 +19,7 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { isLasting } from '../nodes/read-router.js';
-import type { DatabaseFolders } from './database-folders.js';
+import type { DatabaseDirectories } from './database-directories.js';
 import { parseDataPath } from './page-path.js';
 import { ReadAhead, type ReadAheadCounters, type ReadAheadOptions } from './readahead.js';
 import type { FileOwner, RemoteMaps } from './files.js';
@@ -70,7 +70,7 @@ export interface PageAgentOptions {
   /** The account that postgres runs as, when that is not us: only this account may connect. */
   owner?: FileOwner | null;
   /** Makes the folders of databases that the library finds on its list. */
-  folders?: Pick<DatabaseFolders, 'make'>;
+  directories?: Pick<DatabaseDirectories, 'make'>;
   /** Needed for reading ahead; without it only requested blocks are fetched. */
   maps?: RemoteMaps | null;
   readAhead?: ReadAheadOptions;
@@ -97,7 +97,7 @@ const REQUEST_MAGIC = 0x4950414f;
 const REPLY_MAGIC = 0x5250414f;
 const VERSION = 1;
 const HEADER_BYTES = 16;
-const OP = { fetch: 1, hint: 2, putFile: 3, folder: 4, copied: 5, slot: 6, segment: 7 } as const;
+const OP = { fetch: 1, hint: 2, putFile: 3, directory: 4, copied: 5, slot: 6, segment: 7 } as const;
 const SLOT = { save: 1, saveAtShutdown: 2, drop: 3, mappings: 4, dropAtShutdown: 5 } as const;
 const STATUS = { ok: 0, retry: 1, failed: 2, readOnly: 3, gone: 4 } as const;
 /** In a reply: the pages are for the reader alone. */
@@ -243,7 +243,7 @@ export class PageAgent {
       if (request.op === OP.fetch) {
         flags = this.keeps(request) ? 0 : PASS;
         parts = await this.pages(request);
-      } else if (request.op === OP.folder) parts = await this.makeFolder(request);
+      } else if (request.op === OP.directory) parts = await this.makeDirectory(request);
       else if (request.op === OP.copied) parts = this.copied(request);
       else if (request.op === OP.putFile) parts = await this.putFile(request);
       else parts = await this.forSlots(request);
@@ -285,10 +285,10 @@ export class PageAgent {
     return [];
   }
 
-  private async makeFolder({ name }: Request): Promise<Buffer[]> {
-    if (!this.options.folders)
+  private async makeDirectory({ name }: Request): Promise<Buffer[]> {
+    if (!this.options.directories)
       throw new DbError('COMPUTE_AGENT_REQUEST', `no folder is made late here: "${name}"`);
-    await this.options.folders.make(name);
+    await this.options.directories.make(name);
     return [];
   }
 

@@ -63,15 +63,15 @@ const START_WITHOUT = `Start once without the library, aurora start -o "-c ${PRE
 export async function probePreload(server: ProbedServer): Promise<PreloadProbe> {
   if (!(await mayPreload(server))) return { managers: [], failure: null };
   const { install, dataDir, settings } = server;
-  const folder = await fs.mkdtemp(path.join(path.dirname(dataDir), 'preload-'));
+  const directory = await fs.mkdtemp(path.join(path.dirname(dataDir), 'preload-'));
   try {
-    await makeProbeDir(install, dataDir, folder);
+    await makeProbeDir(install, dataDir, directory);
     const unknownName = `none_${randomBytes(6).toString('hex')}`;
     const forced: Record<string, string> = {
       ...settings,
       // Read where it is, so that the files which it includes are found.
       config_file: settings['config_file'] ?? path.join(dataDir, 'postgresql.conf'),
-      data_directory: folder,
+      data_directory: directory,
       wal_consistency_checking: unknownName,
       ssl: 'off',
       logging_collector: 'off',
@@ -81,11 +81,11 @@ export async function probePreload(server: ProbedServer): Promise<PreloadProbe> 
       log_line_prefix: '',
       lc_messages: 'C',
     };
-    const said = await runPostgres(install, folder, forced);
+    const said = await runPostgres(install, directory, forced);
     const failure = said.includes(unknownName) ? null : reasons(said);
     return { managers: registrations(said), failure };
   } finally {
-    await fs.rm(folder, { recursive: true, force: true });
+    await fs.rm(directory, { recursive: true, force: true });
   }
 }
 
@@ -104,32 +104,32 @@ async function mayPreload({ dataDir, settings }: ProbedServer): Promise<boolean>
  * Copies the files that a postmaster reads before it loads libraries. The data directory itself is locked by
  * its own postmaster, if it has one.
  */
-async function makeProbeDir(install: PgInstall, dataDir: string, folder: string): Promise<void> {
-  await fs.mkdir(path.join(folder, 'global'), { mode: 0o700 });
+async function makeProbeDir(install: PgInstall, dataDir: string, directory: string): Promise<void> {
+  await fs.mkdir(path.join(directory, 'global'), { mode: 0o700 });
   for (const name of ['PG_VERSION', 'postgresql.auto.conf', 'global/pg_control']) {
     const content = await readIfThere(path.join(dataDir, name));
     if (content === null) continue;
-    await fs.writeFile(path.join(folder, name), content, { mode: 0o600 });
-    await giveTo(install, path.join(folder, name));
+    await fs.writeFile(path.join(directory, name), content, { mode: 0o600 });
+    await giveTo(install, path.join(directory, name));
   }
-  for (const made of [path.join(folder, 'global'), folder]) await giveTo(install, made);
+  for (const made of [path.join(directory, 'global'), directory]) await giveTo(install, made);
 }
 
 function runPostgres(
   install: PgInstall,
-  folder: string,
+  directory: string,
   settings: Readonly<Record<string, string>>,
 ): Promise<string> {
   const given = Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
   const options = {
     ...credentials(install),
-    cwd: folder,
+    cwd: directory,
     timeout: PROBE_MS,
     env: { ...serverEnvironment(), LC_ALL: 'C', LANGUAGE: '' },
   };
   return new Promise((resolve) => {
     const program = path.join(install.bindir, 'postgres');
-    execFile(program, ['-D', folder, ...given], options, (err, _stdout, stderr) =>
+    execFile(program, ['-D', directory, ...given], options, (err, _stdout, stderr) =>
       resolve(stderr.trim() || (err?.message ?? '')),
     );
   });

@@ -15,7 +15,7 @@ const ASK_MS = 20;
  * dies). Its socket and its port are needed now: wait for it, and kill it if it does not go. It can do no harm
  * to the volume either way, for its epoch is over. `current` is the link to its data directory, which may be
  * gone; its lock file beside the socket names it too, and is removed when no process holds it (PostgreSQL
- * itself takes a process that is dead but not yet reaped for a living one). `hasDoor`: the socket is in use,
+ * itself takes a process that is dead but not yet reaped for a living one). `hasActivator`: the socket is in use,
  * and stays. Throws COMPUTE_OLD_POSTGRES.
  */
 export async function evictFormerPostgres(
@@ -23,11 +23,11 @@ export async function evictFormerPostgres(
   socketDir: string,
   port: number,
   log: Pick<Logger, 'info'>,
-  hasDoor = false,
+  hasActivator = false,
 ): Promise<void> {
   const socket = path.join(socketDir, `.s.PGSQL.${port}`);
   for (const file of [path.join(current, 'postmaster.pid'), `${socket}.lock`]) await evict(file, log);
-  if (!hasDoor) rmSync(socket, { force: true });
+  if (!hasActivator) rmSync(socket, { force: true });
   rmSync(`${socket}.lock`, { force: true });
 }
 

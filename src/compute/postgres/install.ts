@@ -22,7 +22,7 @@ import {
   keptDirs,
   onPath,
   ROOT_CACHES,
-  systemFolders,
+  systemDirectories,
   userCache,
 } from './machine.js';
 import { platformProblem } from './platform.js';
@@ -90,7 +90,7 @@ async function namedPostgres(bindir: string, known: Known): Promise<Programs> {
 
 /** Lists the folders to search when the user has named none, the first choice first. */
 async function* places(): AsyncGenerator<string> {
-  yield* systemFolders();
+  yield* systemDirectories();
   yield* keptDirs().map(environmentIn);
   const packaged = await packagedBindir();
   if (packaged !== null) yield packaged;
@@ -305,16 +305,16 @@ const isOurMajor = (version: string): boolean => Number.parseInt(version, 10) ==
  * that is not installed.
  */
 export async function firstPostgres(
-  folders: Iterable<string> | AsyncIterable<string>,
+  directories: Iterable<string> | AsyncIterable<string>,
   runAs: RunAs | null,
   known: Known,
 ): Promise<Programs | null> {
   const seen = new Set<string>();
-  for await (const folder of folders) {
-    if (!isProgram(path.join(folder, 'postgres'))) continue;
+  for await (const directory of directories) {
+    if (!isProgram(path.join(directory, 'postgres'))) continue;
     // A link on PATH leads to where the other programs are.
-    const real = realpathSync(path.join(folder, 'postgres'));
-    const bindir = path.basename(real) === 'postgres' ? path.dirname(real) : folder;
+    const real = realpathSync(path.join(directory, 'postgres'));
+    const bindir = path.basename(real) === 'postgres' ? path.dirname(real) : directory;
     if (seen.has(bindir) || !isProgram(path.join(bindir, 'initdb'))) continue;
     seen.add(bindir);
     const version = known(path.join(bindir, 'postgres')) ?? (await versionOf(bindir).catch(() => null));

@@ -52,13 +52,13 @@ export function environmentIn(dir) {
 }
 
 /** Lists the folders where a PostgreSQL of the system, or of an active environment, can be. */
-export function systemFolders() {
-  return [...foldersOnPath(), ...USUAL];
+export function systemDirectories() {
+  return [...directoriesOnPath(), ...USUAL];
 }
 
 /** A relative folder depends on the working directory, and is no installation. */
-function foldersOnPath() {
-  return (process.env['PATH'] ?? '').split(path.delimiter).filter((folder) => path.isAbsolute(folder));
+function directoriesOnPath() {
+  return (process.env['PATH'] ?? '').split(path.delimiter).filter((directory) => path.isAbsolute(directory));
 }
 
 /**
@@ -67,8 +67,8 @@ function foldersOnPath() {
  */
 export function onPath(name) {
   return (
-    foldersOnPath()
-      .map((folder) => path.join(folder, name))
+    directoriesOnPath()
+      .map((directory) => path.join(directory, name))
       .find(isProgram) ?? null
   );
 }
@@ -91,15 +91,15 @@ export function condaTool() {
 /** Finds the folder of an installed PostgreSQL 18, and fetches or copies nothing; null: there is no such folder. */
 export function installedPostgres() {
   const named = process.env['AURORA_PG_BINDIR'];
-  for (const folder of named === undefined
-    ? [...systemFolders(), ...keptDirs().map(environmentIn)]
+  for (const directory of named === undefined
+    ? [...systemDirectories(), ...keptDirs().map(environmentIn)]
     : [named]) {
-    const program = path.join(folder, 'postgres');
+    const program = path.join(directory, 'postgres');
     if (!isProgram(program)) continue;
     const { stdout } = spawnSync(program, ['--version'], { encoding: 'utf8' });
     if (!new RegExp(`PostgreSQL\\) ${MAJOR}(?!\\d)`).test(stdout ?? '')) continue;
     // A link on PATH leads to where the other programs are.
-    const bindir = [folder, path.dirname(realpathSync(program))].find((one) =>
+    const bindir = [directory, path.dirname(realpathSync(program))].find((one) =>
       isProgram(path.join(one, 'initdb')),
     );
     if (bindir !== undefined) return bindir;

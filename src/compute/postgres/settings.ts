@@ -3,7 +3,7 @@ import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import type { ComputeDirs, TermDirs } from '../dirs.js';
+import type { ComputeDirs, RunDirs } from '../dirs.js';
 import type { ComputeConfig } from '../config.js';
 import type { PgInstall } from './install.js';
 import { refusal, refusedSetting } from './refused-settings.js';
@@ -121,7 +121,7 @@ export function standbySettings(
  * rule for the daemon's own sessions, so that no edit can lock it out (and
  * with it the log), then the user's files from the data directory, included.
  */
-export function writeManagedFiles(config: ComputeConfig, dirs: TermDirs, install: PgInstall): void {
+export function writeManagedFiles(config: ComputeConfig, dirs: RunDirs, install: PgInstall): void {
   mkdirSync(dirs.managed, { recursive: true, mode: 0o755 });
   const accounts = new Set([os.userInfo().username, ...(install.runAs ? [install.runAs.name] : [])]);
   const role = `"${config.superuser.replaceAll('"', '""')}"`;

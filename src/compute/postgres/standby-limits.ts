@@ -63,7 +63,7 @@ export function readControlFile(dataDir: string): ControlFile | null {
  * it again since the checkpoint that a replica begins at: only replay meets that, each time anew, and so the
  * next life must know it from the start.
  */
-export class StandbyRoom {
+export class StandbyLimits {
   private known: Room | null = null;
 
   need(room: Room): void {

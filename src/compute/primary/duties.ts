@@ -3,8 +3,8 @@ import type { Logger } from 'pino';
 import type { KnownCompute } from '../../engine/computes/types.js';
 import { errorMessage } from '../../engine/errors.js';
 import type { Beacon } from '../failover/beacon.js';
-import type { PrimaryTerm } from './term.js';
-import { COMMIT_NEWS_REPLICAS_MS } from '../shipping/commits.js';
+import type { PrimaryRun } from './run.js';
+import { COMMIT_NOTIFY_REPLICAS_MS } from '../shipping/commits.js';
 
 /** A replica that is silent for longer holds back nothing any more. */
 const FEEDBACK_MS = 10_000;
@@ -22,7 +22,7 @@ export class PrimaryDuties {
 
   constructor(
     private readonly beacon: Beacon,
-    private readonly term: PrimaryTerm,
+    private readonly term: PrimaryRun,
     private readonly log: Logger,
   ) {
     beacon.on('news', this.check);
@@ -39,7 +39,7 @@ export class PrimaryDuties {
       xmin: oldest(replicas, (c) => c.xmin),
       catalogXmin: oldest(replicas, (c) => c.catalogXmin),
     });
-    if (replicas.length > 0) this.term.parts.writer.news.withinMs = COMMIT_NEWS_REPLICAS_MS;
+    if (replicas.length > 0) this.term.parts.writer.news.withinMs = COMMIT_NOTIFY_REPLICAS_MS;
     const asking = replicas.find((c) => c.checkpointAfter !== 0);
     if (asking && !this.busy && performance.now() >= this.nextCheckpointMs) void this.checkpoint(asking.name);
   };

@@ -12,7 +12,7 @@ import { Rmgr } from '../../engine/wal/types.js';
 import { findLostFiles, type LostFiles } from './lost-files.js';
 import type { StartPoint } from './start-point.js';
 import { writeOn, type Beginning } from './write-on.js';
-import type { TermContext } from '../term/context.js';
+import type { RunContext } from '../run/context.js';
 
 /** Microseconds from 1970 to 2000. */
 const POSTGRES_EPOCH = 946_684_800_000_000n;
@@ -29,7 +29,7 @@ export interface EndOfCrash {
  * Where it cannot be known the files stay; throws only as VolumeWriter.committed().
  */
 export async function endLostTransactions(
-  { config, reader, log }: Pick<TermContext, 'config' | 'reader' | 'log'>,
+  { config, reader, log }: Pick<RunContext, 'config' | 'reader' | 'log'>,
   epoch: Beginning,
   manifest: PackedManifest,
 ): Promise<EndOfCrash> {

@@ -9,7 +9,7 @@ import { LeaseKeeper } from '../nodes/lease.js';
 import { makeStartPoint, type StartPoint } from './start-point.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { VolumeWriter } from '../shipping/volume-writer.js';
-import { knownQuorum } from '../term/context.js';
+import { knownQuorum } from '../run/context.js';
 import type { ComputeConfig } from '../config.js';
 import type { StorageLinks } from '../nodes/links.js';
 

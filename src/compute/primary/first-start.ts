@@ -17,7 +17,7 @@ import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { Rmgr, type WalRecord } from '../../engine/wal/types.js';
 import { catalogsAt } from '../nodes/catalogs.js';
 import { nodeLogs } from '../slots/old-log.js';
-import type { TermContext } from '../term/context.js';
+import type { RunContext } from '../run/context.js';
 import { forgetCopied } from './copied-note.js';
 import type { EndOfCrash } from './end-of-crash.js';
 import type { BegunEpoch } from './epoch.js';
@@ -27,7 +27,7 @@ import { writeOn } from './write-on.js';
 const UNUSED_BYTES_MAX = 8 * 1024 * 1024;
 const PIECE_BYTES = 64 * 1024;
 
-type Context = Pick<TermContext, 'config' | 'secret' | 'links' | 'reader' | 'log'>;
+type Context = Pick<RunContext, 'config' | 'secret' | 'links' | 'reader' | 'log'>;
 
 /**
  * Disables the subscriptions and jobs of an unused volume, or of a copied directory, and writes another checkpoint

@@ -18,13 +18,13 @@ import { HEAP2_OP, PRUNE_FLAG } from '../../engine/redo/heap-records.js';
 import { recordsBackwards, type LogPart } from '../../engine/wal/backwards.js';
 import { databaseDir, relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber, Rmgr, type RelFileLocator, type WalRecord } from '../../engine/wal/types.js';
-import type { TermDirs } from '../dirs.js';
+import type { RunDirs } from '../dirs.js';
 import { enoughAnswers } from '../../net/time/waiting.js';
 import type { ReadRouter } from '../nodes/read-router.js';
-import type { DatabaseFolders } from '../pagein/database-folders.js';
+import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import { LateFiles, markPresent, RemoteFiles, type FileOwner } from '../pagein/files.js';
-import type { TermContext } from '../term/context.js';
-import type { VolumeContents } from '../term/data-dir.js';
+import type { RunContext } from '../run/context.js';
+import type { VolumeContents } from '../run/data-dir.js';
 import type { BegunEpoch } from './epoch.js';
 import type { ReadLog } from './start-point.js';
 
@@ -37,10 +37,10 @@ const PAGES_MS_MAX = 600;
 const SAMPLES = 32;
 
 export interface NewDataDir {
-  dirs: Pick<TermDirs, 'data' | 'maps'>;
+  dirs: Pick<RunDirs, 'data' | 'maps'>;
   owner: FileOwner | null;
   reader: ReadRouter;
-  folders: Pick<DatabaseFolders, 'make'>;
+  directories: Pick<DatabaseDirectories, 'make'>;
   contents: Pick<VolumeContents, 'relations'>;
   /** The LSN that the data directory was made at. */
   lsn: Lsn;
@@ -74,9 +74,9 @@ export async function mapFreedSpace(dir: NewDataDir, freed: FreedBlocks): Promis
       if (performance.now() > deadline) break;
       await map.set(await roomOn(dir, rel, group));
     }
-    const folder = databaseDir(rel.spcOid, rel.dbOid);
-    await dir.folders.make(folder);
-    const late = LateFiles.open(dir.dirs.maps, folder);
+    const directory = databaseDir(rel.spcOid, rel.dbOid);
+    await dir.directories.make(directory);
+    const late = LateFiles.open(dir.dirs.maps, directory);
     written.push(...(await map.write((file) => late.make(file, files))));
   }
   return written;
@@ -92,9 +92,9 @@ async function sizesOf(
   const sizes = new Map<string, Sizes>();
   const wanted = new Map<string, { place: DatabaseEntry; numbers: Set<number> }>();
   for (const { spcOid, dbOid, relNumber } of relations) {
-    const folder = databaseDir(spcOid, dbOid);
-    const known = wanted.get(folder) ?? { place: { spcOid, dbOid }, numbers: new Set() };
-    wanted.set(folder, known);
+    const directory = databaseDir(spcOid, dbOid);
+    const known = wanted.get(directory) ?? { place: { spcOid, dbOid }, numbers: new Set() };
+    wanted.set(directory, known);
     known.numbers.add(relNumber);
   }
   for (const { place, numbers } of wanted.values())
@@ -245,7 +245,7 @@ function relationOf(key: string): RelFileLocator {
  * search early. Never throws.
  */
 export async function freedBeforeCrash(
-  { links, log }: Pick<TermContext, 'links' | 'log'>,
+  { links, log }: Pick<RunContext, 'links' | 'log'>,
   { state, recoveryLsn }: Pick<BegunEpoch, 'state' | 'recoveryLsn'>,
   read: ReadLog,
   enough?: AbortSignal,

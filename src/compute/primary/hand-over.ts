@@ -18,7 +18,7 @@ import {
 import { packKeptFiles } from '../files/kept-files.js';
 import { fileRecord } from '../slots/slot-keeper.js';
 import { exactSequences } from './sequences.js';
-import type { TermParts } from './start.js';
+import type { RunParts } from './start.js';
 import { KEPT_FILES, STATISTICS_FILE } from '../files/volume-files.js';
 
 const HAND_OVER_MS = 10_000;
@@ -38,7 +38,7 @@ export async function handOver(
     blocks,
     files,
     slots,
-  }: Pick<TermParts, 'dirs' | 'writer' | 'point' | 'blocks' | 'files' | 'slots'>,
+  }: Pick<RunParts, 'dirs' | 'writer' | 'point' | 'blocks' | 'files' | 'slots'>,
   secret: Buffer,
   log: Pick<Logger, 'warn'>,
 ): Promise<void> {

@@ -13,7 +13,7 @@ import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import { encodeRecord, placeRecord, recordStartAt, type PlacedRecord } from '../../engine/wal/writer.js';
 import { STATISTICS_FILE } from '../files/volume-files.js';
-import type { WalSegment } from '../term/data-dir.js';
+import type { WalSegment } from '../run/data-dir.js';
 
 /**
  * Where and from what a PostgreSQL is started: a shutdown checkpoint

@@ -6,7 +6,7 @@ import { type DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import { Rmgr } from '../../engine/wal/types.js';
-import type { TermDirs } from '../dirs.js';
+import type { RunDirs } from '../dirs.js';
 import { BLOCKS_FEATURE } from '../../net/features.js';
 import { ConfigFiles } from '../settings/stored-files.js';
 import { takeEdits } from '../settings/take-edits.js';
@@ -15,7 +15,7 @@ import { beginEpoch, type BegunEpoch } from './epoch.js';
 import { disableInherited } from './first-start.js';
 import { freedBeforeCrash, mapFreedSpace, type FreedBlocks } from './freed-space.js';
 import type { DiskCache } from '../pagein/disk-cache.js';
-import type { DatabaseFolders } from '../pagein/database-folders.js';
+import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import type { PageAgent, PageSource, SlotSource } from '../pagein/page-agent.js';
 import { applyResets, forgetResets, readResets } from '../settings/pending-resets.js';
 import { postgresSettings, writeManagedFiles } from '../postgres/settings.js';
@@ -30,9 +30,9 @@ import { FeatureUse, UnloggedBlocks } from './unlogged-blocks.js';
 import { anyApplied } from '../nodes/waits.js';
 import { settingAtStart } from '../settings/check.js';
 import {
-  adoptFolders,
+  adoptDirectories,
   cachedVolume,
-  foldersOfStart,
+  directoriesOfStart,
   makeDiskCache,
   onDisk,
   progressOfWriting,
@@ -40,9 +40,9 @@ import {
   startAgent,
   startPostgres,
   undoing,
-} from '../term/start-steps.js';
+} from '../run/start-steps.js';
 import type { PostgresProcess } from '../postgres/process.js';
-import { readAll, readContents, synthesizeDataDir, type VolumeContents } from '../term/data-dir.js';
+import { readAll, readContents, synthesizeDataDir, type VolumeContents } from '../run/data-dir.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { addBundle, singleFiles } from '../files/volume-bundles.js';
 import { ALTERED_FILE, KEPT_FILES, NAMED_FILES } from '../files/volume-files.js';
@@ -53,14 +53,14 @@ import { OldLog } from '../slots/old-log.js';
 import { fileRecord, SlotKeeper } from '../slots/slot-keeper.js';
 import { SlotWatch } from '../slots/slot-watch.js';
 import { settingsForSlots, slotsAtStart, type SlotsAtStart } from '../slots/slots-at-start.js';
-import { knownQuorum, type TermContext } from '../term/context.js';
+import { knownQuorum, type RunContext } from '../run/context.js';
 
 /** Up to this many times the wanted lag only bulk loads are slowed; beyond it, all writers are. */
 const STREAM_LAG_FACTOR = 4;
 
 /** The parts of a primary's running term. */
-export interface TermParts {
-  dirs: TermDirs;
+export interface RunParts {
+  dirs: RunDirs;
   lease: LeaseKeeper;
   writer: VolumeWriter;
   point: StartPoint;
@@ -97,15 +97,15 @@ interface Beginning extends EndOfCrash {
  * EPOCH_*, COMPUTE_*, and leaves nothing running then. `onStreamLost`: PostgreSQL
  * runs, but its WAL cannot be had. `stop` ends the start (COMPUTE_STOPPED).
  */
-export async function startTerm(
-  context: TermContext,
+export async function startPrimaryRun(
+  context: RunContext,
   onStreamLost: (err: DbError) => void,
   stop?: AbortSignal,
-): Promise<TermParts> {
+): Promise<RunParts> {
   const { config, install, links, log, reader } = context;
   const begun = performance.now();
   return undoing(context, async (onFailure) => {
-    const dirs = await foldersOfStart(context, onFailure);
+    const dirs = await directoriesOfStart(context, onFailure);
     const epoch = await beginEpoch(context, onFailure, stop);
     const { core, state, lease, writer } = epoch;
     await untilStopped(refuseOldStorage(install.version, context.features), stop);
@@ -134,7 +134,7 @@ export async function startTerm(
       notes: context.notes,
     });
     onFailure(() => files.close());
-    const folders = await makeDataDir(context, dirs, beginning, stop);
+    const directories = await makeDataDir(context, dirs, beginning, stop);
     const edited = await onDisk(context, () => takeEdits(context, dirs, settings));
     const resets = config.resetsFile === null ? [] : readResets(config.resetsFile);
     const afterResets = await onDisk(context, () => applyResets(dirs.data, resets, install.runAs));
@@ -157,13 +157,13 @@ export async function startTerm(
       writeQuorum: () => knownQuorum(context).writeQuorum,
     });
     const alter: PageSource['putFile'] = (name, content) => files.alter(name, content);
-    const source = new PrimarySource(reader, point.lsn, alter, socketDir, log, context.hasDoor, lease);
+    const source = new PrimarySource(reader, point.lsn, alter, socketDir, log, context.hasActivator, lease);
     onFailure(() => source.close());
     const cache = await makeDiskCache(context, dirs, source, onFailure);
     const agent = await startAgent(
       context,
       dirs,
-      { source: cache ?? source, folders, slots: slotSource(slots, oldLog) },
+      { source: cache ?? source, directories, slots: slotSource(slots, oldLog) },
       onFailure,
     );
 
@@ -176,9 +176,9 @@ export async function startTerm(
       use: new FeatureUse(frame.files, BLOCKS_FEATURE, context.features),
     });
     onFailure(() => blocks.close());
-    await untilStopped(restoreSpaceMaps(context, dirs, beginning, folders, blocks), stop);
+    await untilStopped(restoreSpaceMaps(context, dirs, beginning, directories, blocks), stop);
 
-    folders.makeAhead(source.firstFiles);
+    directories.makeAhead(source.firstFiles);
     const gate = WalGate.create(dirs.walGate, state.segmentSize, point.lsn);
     onFailure(() => gate.close());
     const postgres = await startPostgres(context, dirs, settings, onFailure, {
@@ -218,7 +218,7 @@ export async function startTerm(
     cache?.start(cachedVolume(context, source, agent, progressOfWriting));
     if (afterResets) await untilStopped(files.storeBegun(ALTERED_FILE, afterResets), stop);
     if (config.resetsFile !== null) forgetResets(config.resetsFile, resets);
-    adoptFolders(dirs, context);
+    adoptDirectories(dirs, context);
     lease.moveTo(() => writer.commitLsn);
     log.info(
       {
@@ -257,7 +257,7 @@ export async function startTerm(
  * Finds where PostgreSQL begins: at the epoch's first checkpoint, or at another one behind the records that disable
  * a new copy's subscriptions, or end what a crash cut off. Throws as endLostTransactions(), NODE_BEHIND.
  */
-async function whereToBegin(context: TermContext, epoch: BegunEpoch): Promise<Beginning> {
+async function whereToBegin(context: RunContext, epoch: BegunEpoch): Promise<Beginning> {
   const { config, links } = context;
   const { core, state, recoveryLsn, point, writer } = epoch;
   const { lsn } = point;
@@ -279,7 +279,7 @@ async function whereToBegin(context: TermContext, epoch: BegunEpoch): Promise<Be
   );
   const [contents, isClean] = await Promise.all([readContents(context, lsn), ending]);
   let begin = await disableInherited(context, epoch, contents.frame);
-  const readAt = async <T>(read: (context: TermContext, at: Lsn) => Promise<T>): Promise<T> => {
+  const readAt = async <T>(read: (context: RunContext, at: Lsn) => Promise<T>): Promise<T> => {
     if (begin.point !== point) await anyApplied(links, begin.point.lsn, config.electTimeoutMs);
     return read(context, begin.point.lsn);
   };
@@ -296,7 +296,7 @@ async function whereToBegin(context: TermContext, epoch: BegunEpoch): Promise<Be
 
 /** Logs the slots as this start has found them, so that storage stops holding log for those that are gone. */
 async function afterSlots(
-  context: TermContext,
+  context: RunContext,
   { writer }: BegunEpoch,
   before: Beginning,
   { slots, forSize }: SlotsAtStart,
@@ -329,15 +329,15 @@ function slotSource(slots: SlotKeeper, oldLog: OldLog): SlotSource {
  * wrong.
  */
 async function restoreSpaceMaps(
-  { install, reader, log }: TermContext,
-  dirs: TermDirs,
+  { install, reader, log }: RunContext,
+  dirs: RunDirs,
   { point, contents, freed, freedIsEnough }: Beginning,
-  folders: DatabaseFolders,
+  directories: DatabaseDirectories,
   blocks: UnloggedBlocks,
 ): Promise<void> {
   freedIsEnough(); // PostgreSQL waits for nothing else now
   try {
-    const dir = { dirs, owner: install.runAs, reader, folders, contents, lsn: point.lsn };
+    const dir = { dirs, owner: install.runAs, reader, directories, contents, lsn: point.lsn };
     for (const { file, blocks: numbers } of await mapFreedSpace(dir, await freed)) blocks.add(file, numbers);
   } catch (err) {
     log.warn({ err: errorMessage(err) }, 'free space maps lack the space that was freed before the crash');
@@ -346,16 +346,16 @@ async function restoreSpaceMaps(
 
 /** Throws away the old data directory and makes one as of the start point. */
 async function makeDataDir(
-  context: TermContext,
-  dirs: TermDirs,
+  context: RunContext,
+  dirs: RunDirs,
   { point, recoveryLsn, contents, isClean: keepStatistics, earlyLog }: Beginning,
   stop: AbortSignal | undefined,
-): Promise<DatabaseFolders> {
+): Promise<DatabaseDirectories> {
   const { config, install, reader, log } = context;
   const { lsn } = point;
   const { frame, relations } = contents;
   const walSegments = earlyLog ? await untilStopped(startSegments(earlyLog, point, recoveryLsn), stop) : [];
-  const folders = await onDisk(context, () =>
+  const directories = await onDisk(context, () =>
     synthesizeDataDir({
       dirs,
       runAs: install.runAs,
@@ -373,8 +373,8 @@ async function makeDataDir(
   const wanted = keepStatistics ? (): boolean => true : outlivesCrash;
   await onDisk(context, () => addBundle(context, dirs.data, frame.files, NAMED_FILES));
   await onDisk(context, () => addBundle(context, dirs.data, frame.files, KEPT_FILES, { wanted }));
-  log.info({ databases: folders.count, lsn: formatLsn(lsn) }, 'data directory made from storage');
-  return folders;
+  log.info({ databases: directories.count, lsn: formatLsn(lsn) }, 'data directory made from storage');
+  return directories;
 }
 
 /**
@@ -383,8 +383,8 @@ async function makeDataDir(
  * to: its own options, or a setting lowered since.
  */
 async function roomForPrepared(
-  { install, log }: TermContext,
-  dirs: TermDirs,
+  { install, log }: RunContext,
+  dirs: RunDirs,
   settings: Readonly<Record<string, string>>,
   { twoPhase }: DataDirFrame,
   { maxPreparedXacts: logged }: ControlParameters,

@@ -86,7 +86,7 @@ export class LogRelay implements CommittedSource {
       let piece: Awaited<ReturnType<StorageClient['readCommitted']>>;
       try {
         piece = await node.readCommitted({ begin: at, maxBytes: PIECE_BYTES, waitMs: WAIT_MS });
-        this.checkPast(node.nodeId, piece.history, at);
+        this.checkPointInTime(node.nodeId, piece.history, at);
       } catch (err) {
         if (signal.aborted) return;
         this.log.warn(
@@ -114,7 +114,7 @@ export class LogRelay implements CommittedSource {
   }
 
   /** Throws REPLICA_OTHER_PAST unless all that was relayed before `at` is in the node's history too. */
-  private checkPast(nodeId: string, history: EpochHistory, at: Lsn): void {
+  private checkPointInTime(nodeId: string, history: EpochHistory, at: Lsn): void {
     if (this.past.length === 0) return;
     const common = commonPoint(this.past, at, history);
     if (common === null || common < at)

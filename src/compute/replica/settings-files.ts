@@ -10,7 +10,7 @@ import { enoughAnswers } from '../../net/time/waiting.js';
 import { namedFiles } from '../files/named-files.js';
 import { knownContents, settingsFilesIn, writeBaseline } from '../settings/edits.js';
 import { withoutEffect } from '../settings/without-effect.js';
-import type { TermContext } from '../term/context.js';
+import type { RunContext } from '../run/context.js';
 
 const ASK_MS = 5000;
 
@@ -21,7 +21,7 @@ export type VolumeFiles = DataDirManifest['files'];
  * the primary's settings, and not those of the checkpoint that it began at. Throws NODE_NONE_READABLE.
  */
 export async function newestFiles(
-  { links, reader }: Pick<TermContext, 'links' | 'reader'>,
+  { links, reader }: Pick<RunContext, 'links' | 'reader'>,
   from: Lsn,
 ): Promise<VolumeFiles> {
   const statuses = await enoughAnswers(links.connected().map((node) => node.status(ASK_MS)));
@@ -47,7 +47,7 @@ export async function replaceSettingsFiles(
 
 /** Notes the files that have just come from the volume as unedited, and their settings that have no effect here. */
 export async function noteSettingsFiles(
-  { notes }: Pick<TermContext, 'notes'>,
+  { notes }: Pick<RunContext, 'notes'>,
   dataDir: string,
   settings: Readonly<Record<string, string>>,
 ): Promise<void> {

@@ -2,14 +2,14 @@
 import path from 'node:path';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
-import { relaySocketDir, type TermDirs } from '../dirs.js';
+import { relaySocketDir, type RunDirs } from '../dirs.js';
 import { setEditsAside } from '../settings/take-edits.js';
 import { isGone } from '../nodes/read-router.js';
 import type { LeaseKeeper } from '../nodes/lease.js';
 import { readUnchanged } from '../nodes/unchanged.js';
 import { LogRelay } from './log-relay.js';
 import type { DiskCache } from '../pagein/disk-cache.js';
-import type { DatabaseFolders } from '../pagein/database-folders.js';
+import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import type { PageAgent } from '../pagein/page-agent.js';
 import { standbySettings, writeManagedFiles } from '../postgres/settings.js';
 import { newestFiles, noteSettingsFiles } from './settings-files.js';
@@ -17,9 +17,9 @@ import { findReplicaPoint, type ReplicaPoint } from './start-point.js';
 import { ReplicationServer } from '../replication/server.js';
 import { readControlFile, roomWith, type Room } from '../postgres/standby-limits.js';
 import {
-  adoptFolders,
+  adoptDirectories,
   cachedVolume,
-  foldersOfStart,
+  directoriesOfStart,
   makeDiskCache,
   onDisk,
   progressOfReplay,
@@ -27,18 +27,18 @@ import {
   startAgent,
   startPostgres,
   undoing,
-} from '../term/start-steps.js';
+} from '../run/start-steps.js';
 import type { PostgresProcess } from '../postgres/process.js';
-import { readContents, synthesizeDataDir } from '../term/data-dir.js';
+import { readContents, synthesizeDataDir } from '../run/data-dir.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { addBundle, singleFiles } from '../files/volume-bundles.js';
 import { NAMED_FILES } from '../files/volume-files.js';
 import { VolumeSource } from '../pagein/volume-source.js';
-import type { TermContext } from '../term/context.js';
+import type { RunContext } from '../run/context.js';
 
 /** The parts of a running replica. */
 export interface ReplicaParts {
-  dirs: TermDirs;
+  dirs: RunDirs;
   lease: LeaseKeeper;
   point: ReplicaPoint;
   /** The limits that PostgreSQL was started with. */
@@ -70,14 +70,14 @@ export interface ReplicaStartOptions {
  * COMPUTE_*, and leaves nothing running then. `stop` ends the start (COMPUTE_STOPPED).
  */
 export async function startReplica(
-  context: TermContext,
+  context: RunContext,
   options: ReplicaStartOptions,
   stop?: AbortSignal,
 ): Promise<ReplicaParts> {
   const { config, install, links, log, reader } = context;
   const begun = performance.now();
   return undoing(context, async (onFailure) => {
-    const dirs = await foldersOfStart(context, onFailure);
+    const dirs = await directoriesOfStart(context, onFailure);
     const { askCheckpoint } = options;
     const { point, lease } = await findReplicaPoint(
       { name: config.name, links, reader, log, askCheckpoint },
@@ -85,10 +85,10 @@ export async function startReplica(
     );
     onFailure(() => lease.close());
     const { systemIdentifier, segmentSize, checkpoint } = point.state;
-    const room = roomWith(context.standbyRoom.with(point.room), config.settings);
+    const room = roomWith(context.standbyLimits.with(point.room), config.settings);
     const socketDir = relaySocketDir(config.socketDir);
     const settings = standbySettings(config, dirs, { socketDir, port: config.port }, room);
-    const folders = await makeStandbyDir(context, dirs, point, lease, stop);
+    const directories = await makeStandbyDir(context, dirs, point, lease, stop);
     const madeMs = performance.now() - begun;
     await onDisk(context, () => setEditsAside(context, dirs, settings, 'start'));
     const relay = new LogRelay(links, log);
@@ -106,19 +106,25 @@ export async function startReplica(
     onFailure(() => server.close());
     const source = new VolumeSource(reader, point.lsn, refuseToStore, lease);
     const cache = await makeDiskCache(context, dirs, source, onFailure);
-    const agent = await startAgent(context, dirs, { source: cache ?? source, folders }, onFailure, (err) => {
-      if (isGone(err)) options.onGone(err);
-    });
+    const agent = await startAgent(
+      context,
+      dirs,
+      { source: cache ?? source, directories },
+      onFailure,
+      (err) => {
+        if (isGone(err)) options.onGone(err);
+      },
+    );
     const postgres = await startPostgres(context, dirs, settings, onFailure, { cache, stop }).catch(
       (err: unknown) => {
         const needed = readControlFile(dirs.data);
-        if (needed) context.standbyRoom.need(needed.parameters);
+        if (needed) context.standbyLimits.need(needed.parameters);
         throw err;
       },
     );
     cache?.start(cachedVolume(context, source, agent, progressOfReplay));
     await onDisk(context, () => noteSettingsFiles(context, dirs.data, settings));
-    adoptFolders(dirs, context);
+    adoptDirectories(dirs, context);
     log.info(
       {
         lsn: formatLsn(point.lsn),
@@ -143,19 +149,19 @@ function refuseToStore(name: string): Promise<void> {
 }
 
 async function makeStandbyDir(
-  context: TermContext,
-  dirs: TermDirs,
+  context: RunContext,
+  dirs: RunDirs,
   { lsn, state, controlFile }: ReplicaPoint,
   lease: LeaseKeeper,
   stop: AbortSignal | undefined,
-): Promise<DatabaseFolders> {
+): Promise<DatabaseDirectories> {
   const { config, install, reader, log } = context;
   const [{ frame, relations }, settings] = await untilStopped(
     Promise.all([readContents(context, lsn, lease), newestFiles(context, lsn)]),
     stop,
   );
   const signal = { name: 'standby.signal', content: Buffer.alloc(0) };
-  const folders = await onDisk(context, () =>
+  const directories = await onDisk(context, () =>
     synthesizeDataDir({
       dirs,
       runAs: install.runAs,
@@ -172,8 +178,8 @@ async function makeStandbyDir(
   await onDisk(context, () => writeManagedFiles(config, dirs, install));
   await onDisk(context, () => addBundle(context, dirs.data, settings, NAMED_FILES));
   log.info(
-    { databases: folders.count, lsn: formatLsn(lsn) },
+    { databases: directories.count, lsn: formatLsn(lsn) },
     'data directory of a standby made from storage',
   );
-  return folders;
+  return directories;
 }

@@ -32,7 +32,7 @@ export interface Edits {
   readonly baseline: Baseline | null;
   readonly files: readonly Edit[];
   /** Folders that the settings name. PostgreSQL wants them even when they are empty. */
-  readonly folders: readonly NamedFile[];
+  readonly directories: readonly NamedFile[];
 }
 
 type Settings = Readonly<Record<string, string>>;
@@ -83,8 +83,8 @@ export async function findEdits(place: string, settings: Settings): Promise<Edit
   const others = (await readEach(dataDir, [...unnamed])).filter(({ content }) => isWhole || content !== null);
   const present = found.filter(({ content }) => content !== null);
   const files = [...present, ...others].filter((file) => !isInBaseline(baseline, file));
-  const folders = found.filter(({ content }) => content === null);
-  return files.length === 0 ? null : { dataDir, baseline, files, folders };
+  const directories = found.filter(({ content }) => content === null);
+  return files.length === 0 ? null : { dataDir, baseline, files, directories };
 }
 
 async function readBaseline(dataDir: string): Promise<Baseline | null> {

@@ -7,7 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import { isDbError } from '../../engine/errors.js';
-import type { TermDirs } from '../dirs.js';
+import type { RunDirs } from '../dirs.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { ALTERED_FILE, CONFIG_FILES, isConf } from '../files/volume-files.js';
 import type { PgInstall } from '../postgres/install.js';
@@ -26,7 +26,7 @@ interface Context {
   readonly log: Pick<Logger, 'warn'>;
 }
 
-type Dirs = Pick<TermDirs, 'root' | 'current' | 'data'>;
+type Dirs = Pick<RunDirs, 'root' | 'current' | 'data'>;
 type Settings = Readonly<Record<string, string>>;
 
 /**
@@ -104,9 +104,9 @@ async function tryEdits(
   { install }: Context,
   dirs: Dirs,
   settings: Settings,
-  { files, folders, stored }: NewEdits,
+  { files, directories, stored }: NewEdits,
 ): Promise<SettingsOnDisk | string> {
-  await writeFiles(dirs.data, folders, install.runAs, false);
+  await writeFiles(dirs.data, directories, install.runAs, false);
   await putInPlace(install, dirs.data, files);
   try {
     const found = await readSettings(dirs.data, settings, dirs.root);

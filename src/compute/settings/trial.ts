@@ -45,24 +45,24 @@ const ACCESS_FILE = 'trial_hba.conf';
 /** PostgreSQL's message when it has come as far as its log. */
 const STARTED = /^FATAL: +required WAL directory "pg_wal"/m;
 /** Folders that it wants before that. */
-const FOLDERS = ['global', 'pg_notify', 'pg_dynshmem'];
+const DIRECTORIES = ['global', 'pg_notify', 'pg_dynshmem'];
 
 export async function trySettings(server: TriedServer): Promise<Trial> {
   const { install, dataDir, scratch = path.dirname(dataDir) } = server;
-  const folder = await fs.mkdtemp(path.join(scratch, 'trial-'));
+  const directory = await fs.mkdtemp(path.join(scratch, 'trial-'));
   try {
-    await giveTo(install, folder);
-    await writeFiles(folder, await trialFiles(server), install.runAs, true);
-    return judge(await runPostgres(server, folder), folder, dataDir);
+    await giveTo(install, directory);
+    await writeFiles(directory, await trialFiles(server), install.runAs, true);
+    return judge(await runPostgres(server, directory), directory, dataDir);
   } finally {
-    await fs.rm(folder, { recursive: true, force: true });
+    await fs.rm(directory, { recursive: true, force: true });
   }
 }
 
 async function trialFiles({ dataDir, files }: TriedServer): Promise<NamedFile[]> {
   const own = ['PG_VERSION', 'global/pg_control'];
   return [
-    ...FOLDERS.map((name) => ({ name, content: null })),
+    ...DIRECTORIES.map((name) => ({ name, content: null })),
     ...(await Promise.all(
       own.map(async (name) => ({ name, content: await fs.readFile(path.join(dataDir, name)) })),
     )),
@@ -74,14 +74,14 @@ async function trialFiles({ dataDir, files }: TriedServer): Promise<NamedFile[]>
 
 function runPostgres(
   { install, settings, beside, isThorough }: TriedServer,
-  folder: string,
+  directory: string,
 ): Promise<string> {
   const forced: Record<string, string> = {
     ...settings,
-    data_directory: folder,
-    hba_file: path.join(folder, ACCESS_FILE),
-    ident_file: path.join(folder, 'pg_ident.conf'),
-    external_pid_file: path.join(folder, 'external.pid'),
+    data_directory: directory,
+    hba_file: path.join(directory, ACCESS_FILE),
+    ident_file: path.join(directory, 'pg_ident.conf'),
+    external_pid_file: path.join(directory, 'external.pid'),
     // A name in Linux's own space for sockets: nothing of
     // it is left behind, and no folder's path is too long.
     unix_socket_directories: isThorough ? '.' : `@aurora-trial-${randomBytes(6).toString('hex')}`,
@@ -99,8 +99,8 @@ function runPostgres(
     lc_messages: 'C',
   };
   const given = Object.entries(forced).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
-  const command = serverCommand(install, ['-D', folder, ...given], { LC_ALL: 'C', LANGUAGE: '' });
-  const options = { ...command.options, cwd: folder, timeout: TRIAL_MS, killSignal: 'SIGKILL' as const };
+  const command = serverCommand(install, ['-D', directory, ...given], { LC_ALL: 'C', LANGUAGE: '' });
+  const options = { ...command.options, cwd: directory, timeout: TRIAL_MS, killSignal: 'SIGKILL' as const };
   return new Promise((resolve) => {
     execFile(command.file, command.args, options, (err, _, stderr) =>
       resolve(stderr.trim() || (err ? errorMessage(err) : '')),
@@ -115,9 +115,9 @@ interface Said {
   where: string | null;
 }
 
-function judge(said: string, folder: string, dataDir: string): Trial {
+function judge(said: string, directory: string, dataDir: string): Trial {
   // A file that may be missing is no fault.
-  const lines = parse(said.replaceAll(`${folder}/`, `${dataDir}/`)).filter(
+  const lines = parse(said.replaceAll(`${directory}/`, `${dataDir}/`)).filter(
     ({ text }) => !text.startsWith('skipping missing '),
   );
   const placed = lines.filter(({ where }) => where !== null);
@@ -249,7 +249,7 @@ export class SettingsNotes {
   }
 
   get text(): string | null {
-    const copies = this.copies.filter(({ folder }) => existsSync(folder)).map(({ text }) => text);
+    const copies = this.copies.filter(({ directory }) => existsSync(directory)).map(({ text }) => text);
     return [...this.notes.values(), ...copies].join('; ') || null;
   }
 }

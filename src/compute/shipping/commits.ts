@@ -9,14 +9,14 @@ import { formatLsn, type Lsn } from '../../engine/lsn.js';
 /** The delay while no replica runs. */
 const WITHIN_MS = 20;
 /** The delay while replicas run. It adds to their lag. */
-export const COMMIT_NEWS_REPLICAS_MS = 2;
+export const COMMIT_NOTIFY_REPLICAS_MS = 2;
 
 /**
  * Each append carries the commit LSN, so under a load the next one brings the news in time, and a message for
  * that alone would cost every node as much as an append. It is sent only for a commit that has waited long
  * enough.
  */
-export class CommitNews {
+export class CommitNotifier {
   withinMs = WITHIN_MS;
   /** The time of the oldest commit that the nodes have not been sent. */
   private sinceMs: number | null = null;

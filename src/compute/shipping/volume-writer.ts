@@ -6,11 +6,11 @@ import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Append, AppendAnswer } from '../../engine/quorum/types.js';
 import type { WriterCore } from '../../engine/quorum/writer.js';
 import { RecordBoundaryScanner } from '../../engine/wal/boundary.js';
-import { encodeLaneAppend } from '../../net/lane.js';
+import { encodeChannelAppend } from '../../net/append-channel.js';
 import { encodeAppend, type AckEvent, type StorageClient } from '../../net/storage-client.js';
 import { CommitLatency } from './commit-latency.js';
-import { begun, CommitNews, committed, type VolumeWriterEvents } from './commits.js';
-import { Lanes, Way } from './lanes.js';
+import { begun, CommitNotifier, committed, type VolumeWriterEvents } from './commits.js';
+import { AppendChannels, Way } from './append-channels.js';
 import { HistoryReader, LogBuffer } from './log-source.js';
 import { PageProgress } from './back-pressure.js';
 import type { StorageLinks } from '../nodes/links.js';
@@ -31,7 +31,7 @@ export const BACKLOG_BYTES_MAX = 32 * 1024 * 1024;
 const TRIM_BYTES = 64 * 1024;
 const HEARTBEAT_MS = 1000;
 /** At rest no node has news for the writer, and all know its commit LSN. */
-const HEARTBEAT_REST_MS = 30_000;
+const HEARTBEAT_IDLE_MS = 30_000;
 
 function isBehind(client: StorageClient, unacknowledgedBytes: number): boolean {
   return unacknowledgedBytes > UNACKNOWLEDGED_BYTES_MAX || client.bufferedAmount > SOCKET_BYTES_MAX;
@@ -48,7 +48,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   private readonly starting = new Set<StorageClient>();
   /** The connected nodes, by id. */
   private readonly ways = new Map<string, Way>();
-  private readonly lanes: Lanes;
+  private readonly lanes: AppendChannels;
   /** Takes our listeners off a client again: connections outlive this writer. */
   private readonly detach = new Map<StorageClient, () => void>();
   /** Why a node did not start the epoch, so that the log says it once. */
@@ -63,10 +63,10 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   private readonly history: HistoryReader;
   private readonly stopHeartbeat: () => void;
   /** Sends a new commit LSN when no append carries it in time. */
-  readonly news = new CommitNews(() => this.sendCommitLsn());
+  readonly news = new CommitNotifier(() => this.sendCommitLsn());
   /** End of the last round that was sent to the connected nodes. */
   private roundEnd: Lsn;
-  private lastFrame: (Append & { isForLane: boolean; frame: Buffer }) | null = null;
+  private lastFrame: (Append & { isForChannel: boolean; frame: Buffer }) | null = null;
   /** The commit LSN when the buffer was last trimmed. */
   private trimmedAt = 0;
   private closed = false;
@@ -91,7 +91,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     this.scanner = new RecordBoundaryScanner(core.startLsn, segmentSize, (end, atMs) =>
       this.latency.received(end, atMs),
     );
-    this.lanes = new Lanes(
+    this.lanes = new AppendChannels(
       core,
       this.ways,
       {
@@ -106,7 +106,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     );
     links.on('up', this.nodeUp);
     links.on('down', this.nodeDown);
-    this.stopHeartbeat = links.pace.every(HEARTBEAT_MS, HEARTBEAT_REST_MS, () => this.sendCommitLsn());
+    this.stopHeartbeat = links.pace.every(HEARTBEAT_MS, HEARTBEAT_IDLE_MS, () => this.sendCommitLsn());
     for (const client of links.connected()) this.nodeUp(client);
   }
 
@@ -235,7 +235,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   /** The quorum first: each write to a socket takes its time. */
   private sendToAll(nowMs: number, withSpares: boolean): void {
     // At rest the heartbeat, which notices appends that got lost, is rare.
-    if (withSpares) this.links.pace.stir();
+    if (withSpares) this.links.pace.markActive();
     let allSent = true;
     for (const way of this.ways.values()) if (!way.isSpare) allSent = this.sendNew(way, nowMs) && allSent;
     for (const way of this.ways.values())
@@ -268,18 +268,18 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   }
 
   /** Nodes in step are sent the same frame. */
-  private encode(append: Append, isForLane: boolean): Buffer {
+  private encode(append: Append, isForChannel: boolean): Buffer {
     const { epoch, begin, end, commitLsn } = append;
     const last = this.lastFrame;
     if (
       last?.begin === begin &&
       last.end === end &&
       last.commitLsn === commitLsn &&
-      last.isForLane === isForLane
+      last.isForChannel === isForChannel
     )
       return last.frame;
-    const frame = (isForLane ? encodeLaneAppend : encodeAppend)(append, this.buffer.pieces(begin, end));
-    this.lastFrame = { epoch, begin, end, commitLsn, isForLane, frame };
+    const frame = (isForChannel ? encodeChannelAppend : encodeAppend)(append, this.buffer.pieces(begin, end));
+    this.lastFrame = { epoch, begin, end, commitLsn, isForChannel, frame };
     return frame;
   }
 
@@ -323,7 +323,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   private readonly nodeUp = (client: StorageClient): void => {
     if (this.detach.has(client)) return;
     const way = new Way(client);
-    this.ways.get(client.nodeId)?.closeLane();
+    this.ways.get(client.nodeId)?.closeChannel();
     this.ways.set(client.nodeId, way);
     const answered = (answer: AppendAnswer): void => this.answered(client, answer);
     const onAck = (ack: AckEvent): void => this.acknowledged(way, ack);
@@ -333,7 +333,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     };
     client.on('ack', onAck).on('refused', answered).on('gap', onGap).on('notStarted', answered);
     this.detach.set(client, () => {
-      way.closeLane();
+      way.closeChannel();
       if (this.ways.get(client.nodeId) === way) this.ways.delete(client.nodeId);
       client.off('ack', onAck).off('refused', answered).off('gap', onGap).off('notStarted', answered);
     });
@@ -523,7 +523,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     const way = this.ways.get(client.nodeId);
     if (way?.client !== client) return;
     const append = { epoch: this.epoch, begin, end: lsn(begin + bytes.length), commitLsn: this.commitLsn };
-    const frame = (way.lane ? encodeLaneAppend : encodeAppend)(append, [bytes]);
+    const frame = (way.lane ? encodeChannelAppend : encodeAppend)(append, [bytes]);
     this.sendFrame(way, append, frame, performance.now());
   }
 

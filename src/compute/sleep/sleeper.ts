@@ -9,14 +9,14 @@ import { DbError, errorMessage } from '../../engine/errors.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { ASLEEP, ping } from '../../psql/connection/ping.js';
 import type { Activity, ComputeStatus } from '../control/status.js';
-import type { TermDirs } from '../dirs.js';
+import type { RunDirs } from '../dirs.js';
 import type { Beacon } from '../failover/beacon.js';
 import { VolumeSessions } from '../postgres/sessions.js';
-import type { TermContext } from '../term/context.js';
+import type { RunContext } from '../run/context.js';
 import { ActivityProbe } from './activity.js';
 import { DatabaseProbe } from './databases.js';
-import type { Door, WakeNote } from './door.js';
-import { addressOf, knock, wakeOthers } from './knock.js';
+import type { Activator, WakeNote } from './activator.js';
+import { addressOf, knock, wakeOthers } from './wake.js';
 import { copyUnderWay, replicasActivity } from './volume-use.js';
 
 /** Looks within the idle time, and the bounds of the pause between two. */
@@ -73,8 +73,8 @@ export class Sleeper {
   private followedEpoch = 0;
 
   constructor(
-    private readonly context: TermContext,
-    private readonly door: Door,
+    private readonly context: RunContext,
+    private readonly door: Activator,
     private readonly beacon: Beacon,
     private readonly daemon: SleepingDaemon,
   ) {
@@ -83,7 +83,7 @@ export class Sleeper {
   }
 
   /** A PostgreSQL is ready for clients. Never rejects. */
-  async started(pid: number, dirs: TermDirs): Promise<void> {
+  async started(pid: number, dirs: RunDirs): Promise<void> {
     const { config, log } = this.context;
     const sessions = new VolumeSessions({ ...config, log });
     const server = {
@@ -97,7 +97,7 @@ export class Sleeper {
     this.setAfter(this.afterMs);
     try {
       // With a door from the start on, clients also wait for a daemon that was killed.
-      if (this.afterMs !== null) await this.ensureDoor();
+      if (this.afterMs !== null) await this.ensureActivator();
       if (!this.door.exists) return;
       this.leaveNote();
       await untilStopped(this.door.open(pid), server.ended.signal);
@@ -176,7 +176,7 @@ export class Sleeper {
     return { role: this.daemon.role(), volumeId: config.volumeId, configuration: links.configuration };
   }
 
-  private ensureDoor(): Promise<void> {
+  private ensureActivator(): Promise<void> {
     return this.door.ensure(this.context.config, this.context.pageinLibrary, this.note);
   }
 
@@ -264,7 +264,7 @@ export class Sleeper {
     const { signal } = server.ended;
     const run = async (): Promise<string | null> => {
       try {
-        await this.ensureDoor();
+        await this.ensureActivator();
         signal.throwIfAborted();
         this.leaveNote();
         await untilStopped(this.door.shut(server.pid), signal);

@@ -8,12 +8,12 @@ import { StorageClient } from '../../net/storage-client.js';
 import { TlsCredentials } from '../../net/tls.js';
 import { enoughAnswers } from '../../net/time/waiting.js';
 import type { Activity } from '../control/status.js';
-import type { TermContext } from '../term/context.js';
+import type { RunContext } from '../run/context.js';
 
 const ANSWER_MS = 5000;
 
 /** Asks the replicas that are awake. A replica that cannot tell keeps its primary awake. */
-export function replicasActivity(context: TermContext, known: readonly KnownCompute[]): Promise<Activity[]> {
+export function replicasActivity(context: RunContext, known: readonly KnownCompute[]): Promise<Activity[]> {
   const { name: own, failover } = context.config;
   const awake = known.filter((c) => c.name !== own && c.state !== 'asleep' && isHeard(c, failover));
   const asked = awake.map(async ({ name }): Promise<Activity> => {
@@ -27,7 +27,7 @@ export function replicasActivity(context: TermContext, known: readonly KnownComp
 }
 
 /** Storage nodes relay requests for tools only, so this one goes over a connection of its own. */
-async function ask({ config, links }: TermContext, compute: string): Promise<Activity> {
+async function ask({ config, links }: RunContext, compute: string): Promise<Activity> {
   const { volumeId, secretFile, routes, name } = config;
   const tls = config.tls && TlsCredentials.load(config.tls);
   const access = { secret: loadSecret(secretFile), tls, volumeId, role: 'tool', clientId: name } as const;
@@ -50,7 +50,7 @@ async function ask({ config, links }: TermContext, compute: string): Promise<Act
 }
 
 /** Names an export or a base backup that is under way, by its lease on history; null: there is none. */
-export async function copyUnderWay({ links }: Pick<TermContext, 'links'>): Promise<string | null> {
+export async function copyUnderWay({ links }: Pick<RunContext, 'links'>): Promise<string | null> {
   const statuses = await enoughAnswers(links.connected().map((client) => client.status(ANSWER_MS)));
   const names = statuses.flatMap(({ vacuum }) => vacuum.leases.map(({ name }) => name));
   if (names.some((name) => name.startsWith('export '))) return 'an export is under way';

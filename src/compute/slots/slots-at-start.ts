@@ -15,7 +15,7 @@ import type { DataDirFrame } from '../../engine/pages/types.js';
 import { unzipFiles } from '../files/file-bundle.js';
 import type { NamedFile } from '../files/named-files.js';
 import { settingAtStart } from '../settings/check.js';
-import type { TermContext } from '../term/context.js';
+import type { RunContext } from '../run/context.js';
 import { nodeLogs } from './old-log.js';
 
 const WAL_LEVEL_LOGICAL = 2;
@@ -31,7 +31,7 @@ export interface SlotsAtStart {
 
 /** Leaves out temporary slots, and marks those lost that cannot go on. Throws SLOT_BAD. */
 export async function slotsAtStart(
-  { config, links }: Pick<TermContext, 'config' | 'links'>,
+  { config, links }: Pick<RunContext, 'config' | 'links'>,
   { files }: DataDirFrame,
   { parameters, segmentSize }: ControlState,
 ): Promise<SlotsAtStart> {
@@ -65,7 +65,7 @@ export async function slotsAtStart(
  * instead; here that would also stop a failover. Throws COMPUTE_BAD_SETTINGS.
  */
 export async function settingsForSlots(
-  { install }: Pick<TermContext, 'install'>,
+  { install }: Pick<RunContext, 'install'>,
   dataDir: string,
   settings: Readonly<Record<string, string>>,
   slots: readonly StoredSlot[],

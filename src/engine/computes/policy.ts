@@ -116,7 +116,11 @@ function line(computes: readonly KnownCompute[], times: FailoverTimes): KnownCom
  * Whether compute `name` may beat slowly: it is a running primary, no other compute can take over from it, and none
  * is in the middle of a change.
  */
-export function mayRest(computes: readonly KnownCompute[], name: string, times: FailoverTimes): boolean {
+export function mayEnterIdleMode(
+  computes: readonly KnownCompute[],
+  name: string,
+  times: FailoverTimes,
+): boolean {
   const heard = computes.filter((c) => c.name === name || isHeard(c, times));
   const isSettled = (c: KnownCompute): boolean =>
     c.state === 'running' && (c.name === name ? c.role === 'primary' : c.role === 'replica' && !c.failover);

@@ -1,6 +1,6 @@
 /** The registry of a volume's computes on a storage node: the newest beat of each, and its age. */
 import { DbError } from '../errors.js';
-import type { ComputeBeat, KnownCompute } from './types.js';
+import type { ComputeHeartbeat, KnownCompute } from './types.js';
 
 /**
  * A replica that is silent for this long is forgotten; the primary is remembered until it has a successor.
@@ -13,7 +13,7 @@ const COMPUTES_MAX = 200;
 const NEWS = ['role', 'state', 'epoch', 'failover', 'checkpointAfter', 'resigned', 'successor'] as const;
 
 interface Known {
-  readonly beat: ComputeBeat;
+  readonly beat: ComputeHeartbeat;
   readonly atMs: number;
   /** The connection that the beat came over. */
   readonly via: unknown;
@@ -25,7 +25,7 @@ export class ComputeRegistry {
   private readonly known = new Map<string, Known>();
 
   /** Returns whether the beat has news that other computes act on. Throws NODE_BUSY. */
-  beat(beat: ComputeBeat, via: unknown, nowMs: number): boolean {
+  beat(beat: ComputeHeartbeat, via: unknown, nowMs: number): boolean {
     this.forget(nowMs);
     if (this.known.size >= COMPUTES_MAX && !this.known.has(beat.name))
       throw new DbError('NODE_BUSY', `${COMPUTES_MAX} computes are known already`);

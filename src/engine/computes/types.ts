@@ -17,7 +17,7 @@ export type ComputeRole = (typeof COMPUTE_ROLES)[number];
 export const RESIGNATIONS = ['no', 'stopped', 'handover'] as const;
 export type Resignation = (typeof RESIGNATIONS)[number];
 
-export interface ComputeBeat {
+export interface ComputeHeartbeat {
   readonly name: string;
   readonly role: ComputeRole;
   /** ComputeState of the compute daemon: starting, running, promoting, ... */
@@ -49,7 +49,7 @@ export interface ComputeBeat {
 }
 
 /** A beat as a storage node remembers it. */
-export interface KnownCompute extends ComputeBeat {
+export interface KnownCompute extends ComputeHeartbeat {
   /** Time since it arrived. */
   readonly ageMs: number;
   /** Whether the connection that it came over is still there. */

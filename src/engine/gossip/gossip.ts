@@ -3,13 +3,13 @@ import {
   compareStatus,
   digestOf,
   emptyVector,
-  fitNews,
+  fitUpdates,
   isGone,
   isNewer,
   isSameState,
   isWell,
   Members,
-  NewsQueue,
+  UpdateQueue,
   vectorView,
 } from './members.js';
 import { validateMessage } from './validate.js';
@@ -22,7 +22,7 @@ import {
   type GossipOptions,
   type GossipView,
   type LocalState,
-  type MemberNews,
+  type MemberUpdate,
   type MessageKind,
   type Outgoing,
   type Seed,
@@ -72,9 +72,9 @@ export class Gossip {
     refutations: 0,
     membersRefused: 0,
   };
-  private readonly newsQueue = new NewsQueue();
+  private readonly updateQueue = new UpdateQueue();
   private readonly members: Members;
-  private self: MemberNews;
+  private self: MemberUpdate;
   private selfSinceMs: number;
   private ownChanges = 0;
   private elapsedMs = 0;
@@ -88,7 +88,7 @@ export class Gossip {
 
   constructor(private readonly options: GossipOptions) {
     const { id, address, incarnation, seeds, intervalMs, nowMs } = options;
-    this.members = new Members(id, intervalMs, this.newsQueue, this.counters);
+    this.members = new Members(id, intervalMs, this.updateQueue, this.counters);
     this.members.setSeeds(seeds, nowMs);
     this.self = { id, incarnation, status: 'alive', vector: { ...emptyVector(address), version: 1 } };
     this.selfSinceMs = nowMs;
@@ -116,7 +116,7 @@ export class Gossip {
     );
   }
 
-  newsOf(id: string): MemberNews | undefined {
+  updateOf(id: string): MemberUpdate | undefined {
     return this.members.get(id);
   }
 
@@ -263,15 +263,15 @@ export class Gossip {
       if (unknown || (ours && isNewer(entry, digestOf(ours)))) wants.push(entry.id);
     }
     // Membership before progress: a wrong status can get a member declared dead.
-    const membership: MemberNews[] = [];
-    const progress: MemberNews[] = [];
+    const membership: MemberUpdate[] = [];
+    const progress: MemberUpdate[] = [];
     for (const news of this.members.all()) {
       const known = theirs.get(news.id);
       if (known ? compareStatus(news, known) > 0 : !isGone(news.status)) membership.push(news);
       else if (known && isNewer(digestOf(news), known)) progress.push(news);
     }
     this.rotate(progress);
-    const news = fitNews([this.self, ...membership, ...progress]);
+    const news = fitUpdates([this.self, ...membership, ...progress]);
     return [this.message(from, 'ack', seq, { news, wants })];
   }
 
@@ -288,7 +288,7 @@ export class Gossip {
     const wanted = wants.flatMap((id) => this.members.get(id) ?? []);
     if (wanted.length > 0) {
       this.rotate(wanted);
-      out.push(this.message(from, 'news', 0, { news: fitNews([this.self, ...wanted]) }));
+      out.push(this.message(from, 'news', 0, { news: fitUpdates([this.self, ...wanted]) }));
     }
     return out;
   }
@@ -313,11 +313,11 @@ export class Gossip {
    */
   private heardOfSelf(entry: DigestEntry, nowMs: number): void {
     const { incarnation, vector } = this.self;
-    const ofAnotherLife =
+    const ofAnotherDiskGeneration =
       entry.incarnation > incarnation ||
       (entry.incarnation === incarnation && entry.version > vector.version);
     const accused = entry.incarnation === incarnation && entry.status !== 'alive';
-    if ((!ofAnotherLife && !accused) || entry.incarnation >= COUNTER_MAX) return;
+    if ((!ofAnotherDiskGeneration && !accused) || entry.incarnation >= COUNTER_MAX) return;
     if (accused) this.counters.refutations += 1;
     this.self = { ...this.self, incarnation: entry.incarnation + 1 };
     this.selfSinceMs = nowMs;
@@ -332,9 +332,9 @@ export class Gossip {
   }
 
   /** This node's own news, always the first to go stale elsewhere, and the latest of the others. */
-  private rumourNews(): MemberNews[] {
-    const told = this.newsQueue.take().flatMap((id) => this.members.get(id) ?? []);
-    return fitNews([this.self, ...told]);
+  private rumourNews(): MemberUpdate[] {
+    const told = this.updateQueue.take().flatMap((id) => this.members.get(id) ?? []);
+    return fitUpdates([this.self, ...told]);
   }
 
   private message(

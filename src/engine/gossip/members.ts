@@ -3,13 +3,13 @@ import { lsn } from '../lsn.js';
 import {
   HASH_LENGTH,
   MEMBERS_MAX,
-  NEWS_BYTES_MAX,
+  UPDATE_BYTES_MAX,
   STATUSES,
   type DigestEntry,
   type GossipCounters,
   type GossipEvent,
   type LocalState,
-  type MemberNews,
+  type MemberUpdate,
   type MemberStatus,
   type MemberView,
   type Seed,
@@ -27,7 +27,7 @@ const FORGET_ROUNDS = 3600;
 const EVENTS_MAX = 1000;
 
 interface Member {
-  news: MemberNews;
+  news: MemberUpdate;
   /** A configured member is never forgotten. */
   seed: boolean;
   /** When a newer version last arrived, by the caller's clock; null = never. */
@@ -56,7 +56,7 @@ export class Members {
   constructor(
     private readonly selfId: string,
     private readonly intervalMs: number,
-    private readonly newsQueue: NewsQueue,
+    private readonly updateQueue: UpdateQueue,
     private readonly counters: GossipCounters,
   ) {}
 
@@ -65,7 +65,7 @@ export class Members {
     for (const [id, member] of this.byId) member.seed = seeds.some((seed) => seed.id === id);
     for (const { id, address } of seeds) {
       if (id === this.selfId || this.byId.has(id)) continue;
-      const news: MemberNews = { id, incarnation: 0, status: 'alive', vector: emptyVector(address) };
+      const news: MemberUpdate = { id, incarnation: 0, status: 'alive', vector: emptyVector(address) };
       this.presentCount += 1;
       this.byId.set(id, {
         news,
@@ -90,16 +90,16 @@ export class Members {
     return true;
   }
 
-  get(id: string): MemberNews | undefined {
+  get(id: string): MemberUpdate | undefined {
     return this.byId.get(id)?.news;
   }
 
-  *all(): Iterable<MemberNews> {
+  *all(): Iterable<MemberUpdate> {
     for (const { news } of this.byId.values()) yield news;
   }
 
   /** Takes in news of another member. */
-  absorb(news: MemberNews, nowMs: number, elapsedMs: number): void {
+  absorb(news: MemberUpdate, nowMs: number, elapsedMs: number): void {
     const member = this.byId.get(news.id);
     if (!member) {
       this.meet(news, nowMs, elapsedMs);
@@ -133,7 +133,7 @@ export class Members {
         elapsedMs >= member.goneSince + FORGET_ROUNDS * this.intervalMs
       ) {
         this.byId.delete(id);
-        this.newsQueue.forget(id);
+        this.updateQueue.forget(id);
       }
     }
   }
@@ -160,7 +160,7 @@ export class Members {
    * Adds an unknown member, unless it is gone: a node that has forgotten it must not learn of it again from nodes
    * that forget it later.
    */
-  private meet(news: MemberNews, nowMs: number, elapsedMs: number): void {
+  private meet(news: MemberUpdate, nowMs: number, elapsedMs: number): void {
     if (isGone(news.status)) return;
     if (this.byId.size >= MEMBERS_MAX - 1) {
       this.counters.membersRefused += 1;
@@ -178,7 +178,7 @@ export class Members {
     this.changed(member, null, nowMs, elapsedMs);
   }
 
-  private changed(member: Member, before: MemberNews | null, nowMs: number, elapsedMs: number): void {
+  private changed(member: Member, before: MemberUpdate | null, nowMs: number, elapsedMs: number): void {
     const { id, status, incarnation } = member.news;
     this.changes += 1;
     const wasPresent = before !== null && !isGone(before.status);
@@ -190,7 +190,7 @@ export class Members {
     if (from !== status) member.stateSinceMs = nowMs;
     if (status === 'suspect') this.counters.suspicions += 1;
     if (status === 'dead') this.counters.deaths += 1;
-    this.newsQueue.add(id, this.present);
+    this.updateQueue.add(id, this.present);
     if (this.events.length < EVENTS_MAX) this.events.push({ id, from, to: status, incarnation });
   }
 }
@@ -246,7 +246,7 @@ export function isSameState(a: LocalState, b: LocalState): boolean {
   );
 }
 
-export function isWell({ status, vector }: MemberNews): boolean {
+export function isWell({ status, vector }: MemberUpdate): boolean {
   return status === 'alive' && vector.version > 0 && vector.condition === 'ok';
 }
 
@@ -271,7 +271,7 @@ export function compareStatus(
  * matter: joining is commutative, associative and idempotent, as long as a version
  * of an incarnation has one content, with or without its details. Returns `a` itself when `b` adds nothing.
  */
-export function join(a: MemberNews, b: MemberNews): MemberNews {
+export function join(a: MemberUpdate, b: MemberUpdate): MemberUpdate {
   if (a.incarnation !== b.incarnation) return a.incarnation > b.incarnation ? a : b;
   const status = rank(b.status) > rank(a.status) ? b.status : a.status;
   const hasMore = b.vector.version === a.vector.version && b.vector.details && !a.vector.details;
@@ -285,7 +285,7 @@ export function isNewer(a: DigestEntry, b: DigestEntry): boolean {
   return compareStatus(a, b) > 0 || (a.incarnation === b.incarnation && a.version > b.version);
 }
 
-export function digestOf({ id, incarnation, status, vector }: MemberNews): DigestEntry {
+export function digestOf({ id, incarnation, status, vector }: MemberUpdate): DigestEntry {
   return { id, incarnation, status, version: vector.version };
 }
 
@@ -293,19 +293,19 @@ export function digestOf({ id, incarnation, status, vector }: MemberNews): Diges
  * Upper bound of the bytes that this takes on the wire: 8 fixed
  * fields of 8 bytes, 3 short ones, 2 strings with their lengths, and the details.
  */
-export function newsBytes({ id, vector }: MemberNews): number {
+export function newsBytes({ id, vector }: MemberUpdate): number {
   const detailsBytes = vector.details ? 3 * 8 + 4 + HASH_LENGTH : 0;
   return 72 + detailsBytes + Buffer.byteLength(id) + Buffer.byteLength(vector.address);
 }
 
 /** The first of the candidates, as many as a message may hold. */
-export function fitNews(candidates: Iterable<MemberNews>): MemberNews[] {
-  const chosen = new Map<string, MemberNews>();
+export function fitUpdates(candidates: Iterable<MemberUpdate>): MemberUpdate[] {
+  const chosen = new Map<string, MemberUpdate>();
   let bytes = 0;
   for (const news of candidates) {
     if (chosen.has(news.id)) continue;
     bytes += newsBytes(news);
-    if (bytes > NEWS_BYTES_MAX || chosen.size === MEMBERS_MAX) break;
+    if (bytes > UPDATE_BYTES_MAX || chosen.size === MEMBERS_MAX) break;
     chosen.set(news.id, news);
   }
   return [...chosen.values()];
@@ -317,7 +317,7 @@ const TELL_FACTOR = 3;
 const PER_MESSAGE = 16;
 
 /** The members whose state has changed recently. Their news rides on the next messages unasked. */
-export class NewsQueue {
+export class UpdateQueue {
   private readonly left = new Map<string, number>();
 
   add(id: string, members: number): void {

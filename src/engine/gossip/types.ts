@@ -50,7 +50,7 @@ export interface VectorDetails {
 export type LocalState = Omit<StateVector, 'version' | 'address'>;
 
 /** All that is known about one member; never changed in place, so it may be shared between messages. */
-export interface MemberNews {
+export interface MemberUpdate {
   readonly id: string;
   /** Raised by the member alone: at each start, and to refute a suspicion. 0 = no news of it yet. */
   readonly incarnation: number;
@@ -85,7 +85,7 @@ export interface GossipMessage {
   readonly target: string;
   /** The sender's versions of all members, in a ping; else empty. */
   readonly digest: readonly DigestEntry[];
-  readonly news: readonly MemberNews[];
+  readonly news: readonly MemberUpdate[];
   /** Ids whose news the sender lacks, in an ack; else empty. */
   readonly wants: readonly string[];
 }
@@ -179,4 +179,4 @@ export const COUNTER_MAX = 2 ** 52;
 export const LOAD_MAX = 1000;
 export const HASH_LENGTH = 16;
 /** Bytes of news in one message, by newsBytes(). */
-export const NEWS_BYTES_MAX = 64 * 1024;
+export const UPDATE_BYTES_MAX = 64 * 1024;

@@ -9,7 +9,7 @@ import {
   LOAD_MAX,
   MEMBERS_MAX,
   MESSAGE_KINDS,
-  NEWS_BYTES_MAX,
+  UPDATE_BYTES_MAX,
   STATUSES,
   type GossipMessage,
 } from './types.js';
@@ -49,7 +49,7 @@ export function validateMessage(message: GossipMessage): void {
     }
     bytes += newsBytes(item);
   }
-  need(bytes <= NEWS_BYTES_MAX, 'news bytes', bytes);
+  need(bytes <= UPDATE_BYTES_MAX, 'news bytes', bytes);
   for (const id of wants) need(isName(id, ID_BYTES_MAX), 'wanted id', id);
 }
 

@@ -28,7 +28,7 @@ import { EMPTY_ID, FactClass } from './rows/facts.js';
 import type { RocksBatch } from './rows/rocks.js';
 import { TransactionEnds } from './rows/times.js';
 import type { PageStore } from './store.js';
-import { PlainWriter } from './writing/plain-writer.js';
+import { FastPathWriter } from './writing/fast-path-writer.js';
 import { PageWriter } from './writing/writer.js';
 
 /** Checks each record before it is put; see engine/verify/live.ts. */
@@ -81,7 +81,7 @@ export class Ingester {
   private readonly images: RocksBatch;
   private readonly queue: CoalesceQueue;
   private readonly pages: PageWriter;
-  private readonly plain: PlainWriter;
+  private readonly plain: FastPathWriter;
   private readonly effects: EffectWriter;
   private readonly secret: Buffer | null;
   private readonly leavesOut: (rec: WalRecord, reason: unknown) => boolean;
@@ -112,7 +112,7 @@ export class Ingester {
     this.images = store.parts.db.batch();
     this.queue = new CoalesceQueue(store.policy, store.parts.redo);
     this.pages = new PageWriter(store.parts, this.batch, this.queue, this.bytes);
-    this.plain = new PlainWriter(store.parts, this.pages.puts, this.bytes, this.queue, (xid) => {
+    this.plain = new FastPathWriter(store.parts, this.pages.puts, this.bytes, this.queue, (xid) => {
       const { checkpoint } = this.loadedControl();
       checkpoint.nextXid = nextXidPast(checkpoint.nextXid, xid);
     });
@@ -176,7 +176,7 @@ export class Ingester {
     let count = 0;
     let rec: WalRecord | null = null;
     while (count < max) {
-      count += this.putPlain(decoder);
+      count += this.putFastPath(decoder);
       rec = decoder.next();
       if (rec === null || mayBeLong(rec)) break;
       try {
@@ -192,7 +192,7 @@ export class Ingester {
   }
 
   /** Puts the plain records that come next; returns their number. */
-  private putPlain(decoder: WalStreamDecoder): number {
+  private putFastPath(decoder: WalStreamDecoder): number {
     const { control, endLsn: begin } = this;
     const follows = decoder.position === begin && decoder.lastRecordLsn === this.lastRecordLsn;
     if (this.check || control === null || !follows) return 0;

@@ -378,18 +378,23 @@ export class PageStore implements PageReader {
    * first moved there, and the store is empty afterwards. Readers must expect that: until it resolves, all
    * calls throw NODE_STORE_BUSY. Throws as open().
    */
-  async openAnew(setAside: string | null = null): Promise<void> {
-    await this.parts.db.openAnew(setAside);
+  async openAgain(setAside: string | null = null): Promise<void> {
+    await this.parts.db.openAgain(setAside);
     this.replaced();
+  }
+
+  /** @deprecated Another name of openAgain(). */
+  openAnew(setAside: string | null = null): Promise<void> {
+    return this.openAgain(setAside);
   }
 
   /**
    * Opens a store that was set aside in place of this one. Readers must expect that. Throws as
    * Rocks.takeBack().
    */
-  async takeBack(folder: string): Promise<void> {
+  async takeBack(directory: string): Promise<void> {
     try {
-      await this.parts.db.takeBack(folder);
+      await this.parts.db.takeBack(directory);
     } finally {
       this.replaced();
     }

@@ -4,7 +4,7 @@ import { INVALID_LSN, formatLsn, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 import { checkHistory, commonPoint, formatHistory, lastLogEpoch } from './history.js';
 import { KnownConfiguration } from './known-configuration.js';
-import { Lives } from './lives.js';
+import { DiskGenerations } from './disk-generations.js';
 import { quorumOf } from './membership.js';
 import type {
   AcceptorState,
@@ -72,7 +72,7 @@ export class Acceptor {
   private floor: LogPosition;
   private commit: Lsn;
   private learnerReason: LearnerReason | null;
-  private readonly lives: Lives;
+  private readonly lives: DiskGenerations;
   private readonly configurations: KnownConfiguration;
   /**
    * The writer of this epoch counts only this life of ours; `commitLsn` was its commit LSN when it first said
@@ -87,7 +87,7 @@ export class Acceptor {
     commitLsn: Lsn,
     identity?: Pick<IdentityRecord, 'lives' | 'membership'>,
   ) {
-    this.lives = new Lives(identity?.lives);
+    this.lives = new DiskGenerations(identity?.lives);
     this.configurations = new KnownConfiguration(identity?.membership);
     checkHistory(log.history);
     this.promised = promised;
@@ -172,7 +172,7 @@ export class Acceptor {
     const before = this.configurations.generation;
     const changed = this.configurations.learn(configuration, settled);
     // Registered with voters of the former generation: see membership.ts.
-    if (this.configurations.generation > before) this.lives.registerAnew();
+    if (this.configurations.generation > before) this.lives.registerAgain();
     return changed;
   }
 
@@ -270,7 +270,7 @@ export class Acceptor {
 
   /**
    * The request to repeat to all peers while this is not null, that is while the node has amnesia and is not
-   * registered yet (lives.ts). `persist` not null: make it durable first. `token` is random; it is used when
+   * registered yet (disk-generations.ts). `persist` not null: make it durable first. `token` is random; it is used when
    * no life has begun yet.
    */
   registration(
@@ -304,7 +304,7 @@ export class Acceptor {
   }
 
   /**
-   * Makes a rebuilt node a voter when it may be one (lives.ts). To be called, once all
+   * Makes a rebuilt node a voter when it may be one (disk-generations.ts). To be called, once all
    * else that the node lost is there again, whenever something has become durable. Not
    * null: make it durable before anything else happens; it votes from then on.
    */

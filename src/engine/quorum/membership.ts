@@ -32,7 +32,7 @@
  *    generations their election quorums share a node; else the settled one in
  *    between has an epoch at least as high as the first and lower than the second.
  *
- * A node that has lost its memory (lives.ts) may have granted something to a writer of any generation. It
+ * A node that has lost its memory (disk-generations.ts) may have granted something to a writer of any generation. It
  * registers with voters that all hold one settled generation g, and anew when it learns of another, before it
  * may vote. An old grant in a generation before g elects no writer above E(g), and the registered share a
  * node with the quorum that settled g, so the ceiling H is at least E(g). In g itself lives.ts applies. In

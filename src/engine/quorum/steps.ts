@@ -5,7 +5,7 @@ import type {
   Epoch,
   EpochHistory,
   LearnerReason,
-  LivesRecord,
+  DiskGenerationsRecord,
   MembershipRecord,
   PromiseAnswer,
   RegisterAnswer,
@@ -33,7 +33,7 @@ export interface IdentityRecord {
    */
   readonly floor: LogPosition;
   /** Absent while no node has ever lost its memory. */
-  readonly lives?: LivesRecord;
+  readonly lives?: DiskGenerationsRecord;
   /** Absent while this node has never received a configuration. */
   readonly membership?: MembershipRecord;
 }

@@ -163,27 +163,27 @@ export interface CommitNotice {
  * One life of a node, from one loss of its memory to the
  * next; the token tells two attempts to begin it apart.
  */
-export interface Life {
+export interface DiskGeneration {
   readonly life: number;
   readonly token: string;
 }
 
 /** A node's record of its own and others' lives; part of its identity record. */
-export interface LivesRecord {
+export interface DiskGenerationsRecord {
   /** The token is empty while the node votes. */
-  readonly own: Life;
+  readonly own: DiskGeneration;
   /** H of lives.ts, once this life is registered and as long as the node is a learner. */
   readonly ceiling: Epoch | null;
   /** Lives of other nodes, by node id. */
-  readonly others: Readonly<Record<string, Life>>;
+  readonly others: Readonly<Record<string, DiskGeneration>>;
 }
 
 /** A node that lost its memory to a peer: note that I begin this life. */
-export interface RegisterRequest extends Life {
+export interface RegisterRequest extends DiskGeneration {
   readonly nodeId: string;
 }
 
-export interface RegisterAnswer extends Life {
+export interface RegisterAnswer extends DiskGeneration {
   /** The node that registers; life and token are those now noted for it. */
   readonly nodeId: string;
   /** False: the answering node is a learner itself, and its answer proves nothing. */
@@ -191,8 +191,8 @@ export interface RegisterAnswer extends Life {
   /** Highest epoch that it has promised, after noting the life. */
   readonly promisedEpoch: Epoch;
   /** The answering node's own life, and the lives of others that it has noted. */
-  readonly own: Life;
-  readonly others: Readonly<Record<string, Life>>;
+  readonly own: DiskGeneration;
+  readonly others: Readonly<Record<string, DiskGeneration>>;
   /** The configuration that the answering node holds; absent: none, fixed voters. */
   readonly configuration?: Configuration;
   /** Highest generation that it knows to be settled. */

@@ -57,7 +57,7 @@ export interface NodeProgress {
 type Progress = { -readonly [K in keyof Omit<NodeProgress, 'votes'>]: NodeProgress[K] } & {
   /** Generation that it held when it last answered; -1 since we have another one. */
   generation: number;
-  /** The newest life of the node that is known (lives.ts); answers of earlier ones do not count. */
+  /** The newest life of the node that is known (disk-generations.ts); answers of earlier ones do not count. */
   life: number;
   handshake: number;
   /** scl when the handshake began: a true answer to it cannot be lower. */
@@ -225,8 +225,8 @@ export class WriterCore {
     if (this.current !== 'electing' && this.current !== 'elected') return;
     this.noteConfiguration(answer.configuration);
     if (!this.isMember(nodeId)) return;
-    this.noteLife(nodeId, answer.life ?? 0);
-    for (const [id, life] of Object.entries(answer.lives ?? {})) this.noteLife(id, life);
+    this.recordDiskGeneration(nodeId, answer.life ?? 0);
+    for (const [id, life] of Object.entries(answer.lives ?? {})) this.recordDiskGeneration(id, life);
     if ((answer.generation ?? 0) !== this.config.generation || !this.config.isVoter(nodeId)) return;
     if ((answer.life ?? 0) < this.node(nodeId).life) return;
     this.node(nodeId).learner = answer.learner;
@@ -295,7 +295,7 @@ export class WriterCore {
     const life = answer.life ?? 0;
     if (life < node.life) return;
     if (life > node.life) {
-      this.noteLife(nodeId, life);
+      this.recordDiskGeneration(nodeId, life);
       if (answer.learner) return; // it waits for word that its earlier lives do not count any more: the next startEpoch() says so
     }
     if ((answer.generation ?? 0) !== this.config.generation) return;
@@ -355,7 +355,7 @@ export class WriterCore {
     if (generation < this.config.generation) return; // late: it has received ours since
     if (answer.kind === 'not-started') node.started = false;
     else if (answer.kind === 'gap') node.nextLsn = lsn(Math.min(node.nextLsn, answer.expected));
-    else if ((answer.life ?? 0) > node.life) this.noteLife(nodeId, answer.life!);
+    else if ((answer.life ?? 0) > node.life) this.recordDiskGeneration(nodeId, answer.life!);
     else if ((answer.life ?? 0) === node.life) this.acknowledged(node, answer.scl, answer.learner);
   }
 
@@ -448,7 +448,7 @@ export class WriterCore {
    * it is; the next startEpoch() sends it to the node, which does not vote before it has all log that an old
    * answer helped to commit.
    */
-  private noteLife(nodeId: string, life: number): void {
+  private recordDiskGeneration(nodeId: string, life: number): void {
     this.lives.set(nodeId, Math.max(life, this.lives.get(nodeId) ?? 0));
     const node = this.nodes.get(nodeId);
     if (!node || life <= node.life) return;

@@ -61,7 +61,7 @@ export function parseAccepted(value: unknown): Accepted {
   return { ballot: parseBallot(ballot), value: parseValue(accepted) };
 }
 
-export function parseLives(value: unknown): Record<string, number> {
+export function parseDiskGenerations(value: unknown): Record<string, number> {
   const lives = fieldsOf(value, 'list of lives');
   if (!Object.values(lives).every((life) => life === 0 || isCount(life)))
     throw bad('a life without a number');

@@ -61,19 +61,19 @@ export async function openWalDirectory(
   dir: string,
   options: WalDirectoryOptions = {},
 ): Promise<WalDirectory> {
-  for (const folder of [dir, path.join(dir, 'pg_wal')]) {
-    const names = await segmentNames(folder);
+  for (const directory of [dir, path.join(dir, 'pg_wal')]) {
+    const names = await segmentNames(directory);
     if (names.length === 0) continue;
     for (const name of names) {
-      const header = await readLongHeader(path.join(folder, name));
+      const header = await readLongHeader(path.join(directory, name));
       // A recycled segment, renamed ahead of use, still has
       // its old address inside, but everything else holds.
       if (header !== null)
-        return await WalDirectory.open(folder, header.segmentSize, header.systemId, options);
+        return await WalDirectory.open(directory, header.segmentSize, header.systemId, options);
     }
     throw new DbError(
       'WAL_NOT_PG18',
-      `no WAL segment in ${folder} begins with a PostgreSQL 18 page header (${names.length} tried)`,
+      `no WAL segment in ${directory} begins with a PostgreSQL 18 page header (${names.length} tried)`,
       { reaction: 'usage', hint: 'WAL of other major versions has another format.' },
     );
   }
@@ -82,13 +82,15 @@ export async function openWalDirectory(
   });
 }
 
-async function segmentNames(folder: string): Promise<string[]> {
+async function segmentNames(directory: string): Promise<string[]> {
   try {
-    return (await readdir(folder)).filter((name) => SEGMENT_NAME.test(name)).sort();
+    return (await readdir(directory)).filter((name) => SEGMENT_NAME.test(name)).sort();
   } catch (err) {
     const code = (err as NodeJS.ErrnoException).code;
     if (code === 'ENOENT' || code === 'ENOTDIR') return [];
-    throw new DbError('USAGE_WAL_DIRECTORY', `cannot read ${folder}: ${code ?? String(err)}`, { cause: err });
+    throw new DbError('USAGE_WAL_DIRECTORY', `cannot read ${directory}: ${code ?? String(err)}`, {
+      cause: err,
+    });
   }
 }
 
@@ -106,7 +108,7 @@ async function readLongHeader(file: string): Promise<ReturnType<typeof probeLong
 export class WalDirectory implements WalSource {
   readonly end = null;
   readonly start: Lsn;
-  private changes: FolderChanges | null = null;
+  private changes: DirectoryChanges | null = null;
   private current: { segmentNumber: number; file: string; handle: FileHandle } | null = null;
 
   private constructor(
@@ -157,7 +159,7 @@ export class WalDirectory implements WalSource {
    * The first call only starts the watch and returns at once, so that nothing written before it is missed.
    */
   async waitForMore(_at: Lsn, signal: AbortSignal): Promise<void> {
-    if (this.changes === null) this.changes = new FolderChanges(this.dir);
+    if (this.changes === null) this.changes = new DirectoryChanges(this.dir);
     else await this.changes.next(signal);
     await this.refresh();
   }
@@ -219,7 +221,7 @@ function chooseFiles(names: string[], segmentSize: number, timeline: number): Ma
 }
 
 /** File-system events of a folder; an event between two waits ends the next one at once. */
-class FolderChanges {
+class DirectoryChanges {
   private readonly watcher: FSWatcher | null;
   private changed = false;
   private wake: (() => void) | null = null;

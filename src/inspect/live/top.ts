@@ -1,6 +1,6 @@
 /** The report of `aurora top`: a cluster's state, and its rates since the previous sample. */
-import type { VolumeInfo } from '../../cluster/folder/manifest.js';
-import { pastComputes } from '../../cluster/folder/past-records.js';
+import type { VolumeInfo } from '../../cluster/directory/manifest.js';
+import { pointInTimeComputes } from '../../cluster/directory/point-in-time-records.js';
 import { withComputes, type AnyCompute, type Computes } from '../../cluster/status/all-computes.js';
 import { leaseOf } from '../../cluster/status/status.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
@@ -10,7 +10,7 @@ import { nodeHealth, nodeProblems, problemText, type NodeHealth } from '../../ne
 import type { NodeStatus } from '../../net/node-status.js';
 import { ASK_TIMEOUT_MS, NodeClients, type NodeAnswer } from '../../cluster/status/node-clients.js';
 import { ServerSampler, type ServerSample } from '../../cluster/status/server-counters.js';
-import { Cluster } from '../../cluster/folder/cluster.js';
+import { Cluster } from '../../cluster/directory/cluster.js';
 
 /** One storage node. Rates are per second since the sample before, null in the first one. */
 export interface TopNode {
@@ -129,7 +129,7 @@ export class TopTool {
   async look(): Promise<TopReport> {
     return Cluster.use(this.nodes.layout.root, (cluster) =>
       withComputes(cluster, (computes, all) => {
-        const past = pastComputes(cluster.layout).filter(({ pid }) => pid !== null);
+        const past = pointInTimeComputes(cluster.layout).filter(({ pid }) => pid !== null);
         const asked = [...all, ...past.map((compute) => ({ ...compute, isHere: true }))];
         return this.lookAt(cluster.manifest.volume, computes, asked);
       }),

@@ -1,7 +1,7 @@
 /** The report of `aurora controldata`: a volume's identity and positions, and the lines of pg_controldata. */
 import { existsSync } from 'node:fs';
-import { clusterLayout } from '../../cluster/folder/layout.js';
-import { Manifest } from '../../cluster/folder/manifest.js';
+import { clusterLayout } from '../../cluster/directory/layout.js';
+import { Manifest } from '../../cluster/directory/manifest.js';
 import { parseControlFile, type CheckPoint, type ControlState } from '../../engine/control/index.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, readLsn, type Lsn } from '../../engine/lsn.js';
@@ -75,7 +75,7 @@ export async function controlData(root: string): Promise<{ data: ControlData; im
       id: volume.volumeId,
       directory: layout.root,
       branch: volume.isBranch
-        ? (await import('../../cluster/branches/branch-folder.js')).nameOfRoot(root)
+        ? (await import('../../cluster/branches/branch-directory.js')).nameOfRoot(root)
         : 'main',
       epoch,
       copies: volume.copies,

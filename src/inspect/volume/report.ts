@@ -4,7 +4,7 @@ import path from 'node:path';
 import { fileSequence, HEADER_AREA, parseFileHeader } from '../../engine/log/format.js';
 import { formatLsn } from '../../engine/lsn.js';
 import type { NodeStatus } from '../../net/node-status.js';
-import { LOG_FOLDER } from '../../storage/folders.js';
+import { LOG_DIRECTORY } from '../../storage/directories.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/status/node-clients.js';
 
 export interface LeaseReport {
@@ -139,7 +139,7 @@ function nodeReport(id: string, status: NodeStatus | null): NodeFacts {
 
 /** Null when the folder is on another machine. A running node may begin, and remove, files meanwhile. */
 async function logFilesIn(nodeDir: string): Promise<LogFileReport[] | null> {
-  const dir = path.join(nodeDir, LOG_FOLDER);
+  const dir = path.join(nodeDir, LOG_DIRECTORY);
   if (!existsSync(dir)) return null;
   const files: LogFileReport[] = [];
   for (const name of (await fs.readdir(dir)).filter((file) => fileSequence(file) !== null).sort()) {

@@ -3,7 +3,7 @@ import { constants, existsSync, promises as fs, readFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { PageStore } from '../../engine/pages/store.js';
-import { PAGES_FOLDER } from '../../storage/folders.js';
+import { PAGES_DIRECTORY } from '../../storage/directories.js';
 import { isAlive } from '../../net/pid-file.js';
 
 export interface StoppedStore {
@@ -16,13 +16,13 @@ export interface StoppedStore {
  * store: the node runs, or has no pages.
  */
 export async function openStoppedStore(dir: string): Promise<StoppedStore | string> {
-  const pages = path.join(dir, PAGES_FOLDER);
+  const pages = path.join(dir, PAGES_DIRECTORY);
   if (!existsSync(pages)) return `${dir} holds no pages`;
   if (nodeRuns(dir)) return `the node in ${dir} is running and keeps its pages to itself`;
   const copy = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-verify-'));
   const remove = (): Promise<void> => fs.rm(copy, { recursive: true, force: true });
   try {
-    await linkFolder(pages, copy);
+    await linkDirectory(pages, copy);
     const store = await PageStore.open(copy);
     const close = async (): Promise<void> => {
       await store.close();
@@ -41,7 +41,7 @@ function nodeRuns(dir: string): boolean {
 }
 
 /** RocksDB replaces table and blob files, and appends to all others. */
-async function linkFolder(from: string, to: string): Promise<void> {
+async function linkDirectory(from: string, to: string): Promise<void> {
   for (const name of await fs.readdir(from)) {
     if (name === 'LOCK') continue;
     const [source, target] = [path.join(from, name), path.join(to, name)];

@@ -1,12 +1,12 @@
 /** A cluster's volume as a tool sees it: the storage nodes that answer, and how far the log is committed. */
-import { type VolumeInfo } from '../../cluster/folder/manifest.js';
+import { type VolumeInfo } from '../../cluster/directory/manifest.js';
 import { computeStatus } from '../../cluster/daemons/control-client.js';
 import { isDbError } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { ASK_TIMEOUT_MS, NodeClients } from '../../cluster/status/node-clients.js';
-import { Cluster } from '../../cluster/folder/cluster.js';
+import { Cluster } from '../../cluster/directory/cluster.js';
 
 interface LiveNode {
   readonly client: StorageClient;

@@ -48,10 +48,10 @@ export async function openWalInput(
   if (existsSync(path.join(target, 'log')) && existsSync(path.join(target, 'identity.db')))
     return openNodeLog(path.join(target, 'log'));
   if ((await readdir(target)).some((name) => /^\d{8}\.log$/.test(name))) return openNodeLog(target);
-  return openFolder(target);
+  return openDirectory(target);
 }
 
-async function openFolder(target: string): Promise<WalInput> {
+async function openDirectory(target: string): Promise<WalInput> {
   const source = await openWalDirectory(target);
   return { source, place: { kind: 'folder', dir: source.dir } };
 }

@@ -15,16 +15,16 @@ export class Pace {
   constructor(readonly clock: Clock = HOST_CLOCK) {}
 
   /** A pace stays awake until this is called: its owner must first see to it that changes stir it. */
-  allowRest(): void {
+  allowIdleMode(): void {
     this.awakeUntilMs = this.clock.now() + AWAKE_MS;
   }
 
-  get isResting(): boolean {
+  get isIdleMode(): boolean {
     return this.clock.now() >= this.awakeUntilMs;
   }
 
   /** Ends the rest, for `forMs` at least. Cheap enough for each commit. */
-  stir(forMs = AWAKE_MS): void {
+  markActive(forMs = AWAKE_MS): void {
     this.awakeUntilMs = Math.max(this.awakeUntilMs, this.clock.now() + forMs);
     if (this.sleepers.size === 0) return;
     const woken = [...this.sleepers];
@@ -33,19 +33,19 @@ export class Pace {
   }
 
   /** Stirs after `ms`, unless it is cancelled: for an answer that is due. */
-  stirAfter(ms: number): Cancel {
-    return this.clock.after(ms, () => this.stir());
+  markActiveAfter(ms: number): Cancel {
+    return this.clock.after(ms, () => this.markActive());
   }
 
   /** Resolves as soon as the pace is awake. */
   async awake(): Promise<void> {
-    if (this.isResting) await new Promise<void>((resolve) => this.sleepers.add(resolve));
+    if (this.isIdleMode) await new Promise<void>((resolve) => this.sleepers.add(resolve));
   }
 
   /** Calls `work` once: after `ms`, or at rest at the next tick of `restMs`. */
   after(ms: number, restMs: number, work: () => void): Cancel {
     const { clock } = this;
-    if (!this.isResting) return clock.after(ms, work);
+    if (!this.isIdleMode) return clock.after(ms, work);
     const dueMs = clock.now() + ms;
     const wake = (): void => {
       cancel();

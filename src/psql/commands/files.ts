@@ -25,12 +25,12 @@ async function runCopy(context: SlashContext): Promise<SlashResult> {
 
 function runCd(context: SlashContext): SlashResult {
   const { session, name } = context;
-  const folder = context.arg('normal', true) ?? expandTilde('~', session.io.env);
+  const directory = context.arg('normal', true) ?? expandTilde('~', session.io.env);
   try {
-    process.chdir(folder);
+    process.chdir(directory);
     return 'done';
   } catch (err) {
-    session.error(`\\${name}: could not change directory to "${folder}": ${systemReason(err)}`);
+    session.error(`\\${name}: could not change directory to "${directory}": ${systemReason(err)}`);
     return 'error';
   }
 }

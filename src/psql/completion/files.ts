@@ -28,14 +28,14 @@ const unquote = (text: string): string => text.replaceAll("''", "'").replace(/\\
 
 async function filesLike(typed: string, env: NodeJS.ProcessEnv): Promise<string[]> {
   const slash = typed.lastIndexOf('/') + 1;
-  const folder = typed.slice(0, slash);
-  const where = expandTilde(folder, env) || '.';
+  const directory = typed.slice(0, slash);
+  const where = expandTilde(directory, env) || '.';
   const found: string[] = [];
   for (const entry of await fs.promises.readdir(where, { withFileTypes: true })) {
     if (!entry.name.startsWith(typed.slice(slash))) continue;
     const isFolder =
       entry.isDirectory() || (entry.isSymbolicLink() && (await isDirectory(path.join(where, entry.name))));
-    found.push(`${folder}${entry.name}${isFolder ? '/' : ''}`);
+    found.push(`${directory}${entry.name}${isFolder ? '/' : ''}`);
   }
   return found.sort();
 }

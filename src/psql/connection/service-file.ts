@@ -10,7 +10,7 @@ import { systemReason } from '../io.js';
  * Where the packages of PostgreSQL keep the one for all users:
  * Debian's, those for Red Hat's systems, a build from source.
  */
-const SYSTEM_FOLDERS = ['/etc/postgresql-common', '/etc/sysconfig/pgsql', '/usr/local/pgsql/etc'];
+const SYSTEM_DIRECTORIES = ['/etc/postgresql-common', '/etc/sysconfig/pgsql', '/usr/local/pgsql/etc'];
 
 /**
  * Reads a service's section from PGSERVICEFILE or ~/.pg_service.conf, else from the system-wide file. Throws
@@ -19,8 +19,8 @@ const SYSTEM_FOLDERS = ['/etc/postgresql-common', '/etc/sysconfig/pgsql', '/usr/
 export function serviceParameters(service: string, env: NodeJS.ProcessEnv): ConnectionParameters {
   const named = env['PGSERVICEFILE'];
   const own = named ?? path.join(env['HOME'] || os.homedir(), '.pg_service.conf');
-  const folders = env['PGSYSCONFDIR'] === undefined ? SYSTEM_FOLDERS : [env['PGSYSCONFDIR']];
-  const files = [own, ...folders.map((folder) => path.join(folder, 'pg_service.conf'))];
+  const directories = env['PGSYSCONFDIR'] === undefined ? SYSTEM_DIRECTORIES : [env['PGSYSCONFDIR']];
+  const files = [own, ...directories.map((directory) => path.join(directory, 'pg_service.conf'))];
   const tried: string[] = [];
   for (const file of files) {
     const text = read(file, file === named);

@@ -35,19 +35,19 @@ export function tlsOptions(
   given: ConnectionParameters,
   env: NodeJS.ProcessEnv,
 ): TlsOptions {
-  const folder = `${env['HOME'] ?? os.homedir()}/.postgresql`;
-  const certificate = read(given.sslcert, `${folder}/postgresql.crt`);
+  const directory = `${env['HOME'] ?? os.homedir()}/.postgresql`;
+  const certificate = read(given.sslcert, `${directory}/postgresql.crt`);
   const own: TlsOptions = certificate
     ? {
         cert: certificate,
-        key: read(given.sslkey, `${folder}/postgresql.key`) ?? undefined,
+        key: read(given.sslkey, `${directory}/postgresql.key`) ?? undefined,
         passphrase: given.sslpassword,
       }
     : {};
   if (!/^[\d.]+$|:/.test(host)) own.servername = host;
   const verifies = mode === 'verify-ca' || mode === 'verify-full';
   if (given.sslrootcert === 'system') return { ...own, rejectUnauthorized: true }; // by the authorities that Node.js brings
-  const rootFile = given.sslrootcert ?? `${folder}/root.crt`;
+  const rootFile = given.sslrootcert ?? `${directory}/root.crt`;
   const root = read(undefined, rootFile);
   if (verifies && root === null)
     throw new DbError(

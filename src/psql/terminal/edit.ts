@@ -19,11 +19,12 @@ export async function editText(
   const { env } = session.io;
   const editor = env['PSQL_EDITOR'] ?? env['EDITOR'] ?? env['VISUAL'] ?? 'vi';
   const lineFlag = line === null ? '' : `${env['PSQL_EDITOR_LINENUMBER_ARG'] ?? '+'}${line} `;
-  const folder =
+  const directory =
     fileArg === null ? fs.mkdtempSync(path.join(env['TMPDIR'] ?? os.tmpdir(), 'psql.edit.')) : null;
-  const file = folder === null ? canonicalPath(expandTilde(fileArg!, env)) : path.join(folder, 'query.sql');
+  const file =
+    directory === null ? canonicalPath(expandTilde(fileArg!, env)) : path.join(directory, 'query.sql');
   try {
-    if (folder !== null)
+    if (directory !== null)
       fs.writeFileSync(file, bytesOf(text === '' || text.endsWith('\n') ? text : `${text}\n`), {
         mode: 0o600,
       });
@@ -40,7 +41,7 @@ export async function editText(
     session.error(`${file}: ${systemReason(err)}`);
     return null;
   } finally {
-    if (folder !== null) fs.rmSync(folder, { recursive: true, force: true });
+    if (directory !== null) fs.rmSync(directory, { recursive: true, force: true });
   }
 }
 

@@ -2,14 +2,14 @@
 import { Identity } from '../identity.js';
 import { loadBackupSettings, saveBackupSettings } from '../volume/archive/backup-service.js';
 
-export interface NodeFolder {
+export interface NodeDirectory {
   readonly dir: string;
   readonly nodeId: string;
   readonly volumeId: string;
 }
 
 /** Copies the history window and the backup settings. Throws NODE_*. */
-export function carryOver(from: NodeFolder, to: NodeFolder): void {
+export function carryOver(from: NodeDirectory, to: NodeDirectory): void {
   const before = Identity.open(from.dir, from);
   const after = Identity.open(to.dir, to);
   try {

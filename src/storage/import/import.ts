@@ -32,7 +32,7 @@ import { PageStore } from '../../engine/pages/store.js';
 import type { BaseImport, PageStoreOptions } from '../../engine/pages/types.js';
 import { parseHistoryFileName } from '../../engine/wal/segments.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
-import { LOG_FOLDER, PAGES_FOLDER } from '../folders.js';
+import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
 import { Identity } from '../identity.js';
 import {
   exists,
@@ -273,7 +273,7 @@ async function fill(handle: fs.FileHandle, buffer: Buffer, position: number): Pr
  * is either all of it or, under another name, a remainder which the next attempt removes.
  * `build` must leave its own files synced and closed. Throws IMPORT_TARGET_EXISTS.
  */
-export async function buildFolder<T>(dir: string, build: (partialDir: string) => Promise<T>): Promise<T> {
+export async function buildDirectory<T>(dir: string, build: (partialDir: string) => Promise<T>): Promise<T> {
   if ((await list(dir)).length > 0 || ((await exists(dir)) && !(await fs.stat(dir)).isDirectory()))
     throw refusal(
       'IMPORT_TARGET_EXISTS',
@@ -312,7 +312,7 @@ async function syncDirectory(dir: string): Promise<void> {
   }
 }
 
-export { LOG_FOLDER, PAGES_FOLDER };
+export { LOG_DIRECTORY, PAGES_DIRECTORY };
 
 /**
  * Makes the folder of a new storage node from a cleanly stopped data directory:
@@ -325,11 +325,11 @@ export async function createNode(
   onProgress?: (progress: ImportProgress) => void,
 ): Promise<ImportResult> {
   const { dir, nodeId, volumeId } = options;
-  return buildFolder(dir, async (partial) => {
-    const store = await PageStore.open(path.join(partial, PAGES_FOLDER), options.pages);
+  return buildDirectory(dir, async (partial) => {
+    const store = await PageStore.open(path.join(partial, PAGES_DIRECTORY), options.pages);
     try {
       const start = cluster.log.begin;
-      const log = await LogStore.create(path.join(partial, LOG_FOLDER), { volumeId, nodeId }, start, [
+      const log = await LogStore.create(path.join(partial, LOG_DIRECTORY), { volumeId, nodeId }, start, [
         { epoch: 0, startLsn: start },
       ]);
       try {

@@ -28,9 +28,9 @@ import { PageRebuild } from '../../engine/pages/upkeep/rebuild.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { ForkNumber, Rmgr, type WalRecord } from '../../engine/wal/types.js';
 import { encodeLogicalMessage } from '../../engine/wal/writer.js';
-import { LOG_FOLDER, PAGES_FOLDER } from '../folders.js';
+import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
 import { Identity } from '../identity.js';
-import { buildFolder, type ImportProgress } from './import.js';
+import { buildDirectory, type ImportProgress } from './import.js';
 
 export interface Restored {
   readonly dir: string;
@@ -70,8 +70,8 @@ export function restoreNode(
   { catalog, base, target }: { catalog: Catalog; base: BaseManifest; target: RestoreTarget },
   onProgress: (progress: ImportProgress) => void = () => undefined,
 ): Promise<Restored> {
-  return buildFolder(birth.dir, async (partial) => {
-    const store = await PageStore.open(path.join(partial, PAGES_FOLDER));
+  return buildDirectory(birth.dir, async (partial) => {
+    const store = await PageStore.open(path.join(partial, PAGES_DIRECTORY));
     try {
       const pages = await copyPages(store, await BaseReader.open(catalog.store, base), base, onProgress);
       const log = await ArchivedLog.open(catalog.store, catalog.volume, logBegin(base));
@@ -104,9 +104,9 @@ export function copyRestored(
   { volume, store }: Catalog,
   base: BaseManifest,
 ): Promise<void> {
-  return buildFolder(birth.dir, async (partial) => {
-    const pages = path.join(partial, PAGES_FOLDER);
-    await fs.cp(path.join(from.dir, PAGES_FOLDER), pages, {
+  return buildDirectory(birth.dir, async (partial) => {
+    const pages = path.join(partial, PAGES_DIRECTORY);
+    await fs.cp(path.join(from.dir, PAGES_DIRECTORY), pages, {
       recursive: true,
       mode: fs.constants.COPYFILE_FICLONE,
     });
@@ -141,7 +141,7 @@ async function finish(
 ): Promise<void> {
   const last = Math.min(lastRecordLsn || end, end);
   const begin = lsn(last - (last % segmentSize));
-  const log = await LogStore.create(path.join(dir, LOG_FOLDER), { volumeId, nodeId }, begin, [
+  const log = await LogStore.create(path.join(dir, LOG_DIRECTORY), { volumeId, nodeId }, begin, [
     { epoch: 0, startLsn: begin },
   ]);
   try {

@@ -12,7 +12,7 @@ const REFUSED_MS = 3000;
 const SHORT_MIN = 3;
 const SHORT_MAX = 32;
 /** Intervals from one check to the next at rest, while the disk has room. The end of the rest brings one at once. */
-const REST_INTERVALS = 10;
+const IDLE_INTERVALS = 10;
 
 /**
  * Knows whether the node's disk is full: less than the reserve is free, or a write
@@ -96,7 +96,7 @@ export class DiskGuard implements Disk {
   private async run(): Promise<void> {
     const { signal } = this.stopping;
     const { checkMs } = this.config;
-    while (await this.pace.pause(checkMs, checkMs * (this.short ? 1 : REST_INTERVALS), signal))
+    while (await this.pace.pause(checkMs, checkMs * (this.short ? 1 : IDLE_INTERVALS), signal))
       await this.check();
   }
 
@@ -122,7 +122,7 @@ export class DiskGuard implements Disk {
   private become(full: boolean): void {
     if (this.isFull === full) return;
     this.isFull = full;
-    this.pace.stir();
+    this.pace.markActive();
     if (full) {
       this.timesFull += 1;
       this.logger.error(

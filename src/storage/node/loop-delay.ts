@@ -25,7 +25,7 @@ export class LoopDelay {
 
   start(): void {
     const { pace } = this;
-    const dueMs = pace.clock.now() + (pace.isResting ? AT_REST_MS : EVERY_MS);
+    const dueMs = pace.clock.now() + (pace.isIdleMode ? AT_REST_MS : EVERY_MS);
     this.cancel = pace.after(EVERY_MS, AT_REST_MS, () => {
       this.note(pace.clock.now(), dueMs);
       this.start();

@@ -108,7 +108,7 @@ export class StorageNode implements NodeServices, ReportingNode {
       throw err;
     }
     writeFileSync(node.pidFile, `${process.pid}\n`);
-    node.pace.allowRest();
+    node.pace.allowIdleMode();
     node.loopDelay.start();
     node.home.start();
     node.lowering = lowerCompaction(node.pace, node.stopping.signal, logger);

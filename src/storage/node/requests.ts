@@ -35,8 +35,8 @@ export function nodeRoutes(volume: Volume, { volumes, branches, invitations }: N
     route(m.GetBranches, PEERS_AND_TOOLS, async (_, reply) =>
       reply.send(m.BranchesOf, { branches: await branches.list() }),
     ),
-    route(m.GetBranchNews, PEERS, (_, reply) =>
-      reply.send(m.BranchNews, { branches: announced(branches.rows, Date.now()) }),
+    route(m.GetBranchUpdate, PEERS, (_, reply) =>
+      reply.send(m.BranchUpdate, { branches: announced(branches.rows, Date.now()) }),
     ),
     route(m.OpenBranch, PEERS_AND_TOOLS, async ({ volumeId }, reply) => {
       await volumes.open(volumeId);

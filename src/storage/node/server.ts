@@ -54,7 +54,7 @@ export class NodeServer {
       hasInvitations: () => invitations.isOpen,
       onGuest: (request, response) => serveGuest(request, response, invitations),
       onSession: (session) => parts.admit(session),
-      onLane: (id, socket) => parts.logThread.admit(id, socket),
+      onChannel: (id, socket) => parts.logThread.admit(id, socket),
       onRefused: (remote, err) => {
         // A peer that retries until the branch is open here.
         if (err.code === 'NODE_BRANCH_CLOSED') return;

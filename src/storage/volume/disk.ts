@@ -5,7 +5,7 @@ import type { Logger } from 'pino';
 import { isAbsent } from '../../engine/errors.js';
 import { openFilesProblem } from '../../net/node-problems.js';
 import type { DiskUse } from '../../net/node-status.js';
-import { LOG_FOLDER, PAGES_FOLDER } from '../folders.js';
+import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
 
 /** The node's disk, which all of its volumes share. */
 export interface Disk {
@@ -42,7 +42,7 @@ const SETTLED_MS = 60_000;
  * Measures the size of a folder repeatedly. Only files that may have changed are checked, so measuring many files
  * costs little more than listing them.
  */
-export class FolderUse {
+export class DirectoryUse {
   /** Files at the last measurement. */
   files = 0;
   private settled = new Map<string, number>();
@@ -54,14 +54,14 @@ export class FolderUse {
     const settled = new Map<string, number>();
     let bytes = 0;
     this.files = 0;
-    const folders = [this.dir];
-    for (let dir = folders.pop(); dir !== undefined; dir = folders.pop()) {
+    const directories = [this.dir];
+    for (let dir = directories.pop(); dir !== undefined; dir = directories.pop()) {
       // A store that was replaced counts its files from the beginning again.
       const place = await fs.stat(dir).then(({ ino }) => ino, absent(0));
       for (const entry of await fs.readdir(dir, { withFileTypes: true }).catch(absent([]))) {
         const name = path.join(dir, entry.name);
         if (entry.isDirectory()) {
-          folders.push(name);
+          directories.push(name);
           continue;
         }
         this.files++;
@@ -83,12 +83,12 @@ export class FolderUse {
 
 /** Measures the space that a volume takes on the disk. */
 export class VolumeDiskUse {
-  private readonly log: FolderUse;
-  private readonly pages: FolderUse;
+  private readonly log: DirectoryUse;
+  private readonly pages: DirectoryUse;
 
   constructor(private readonly dir: string) {
-    this.log = new FolderUse(path.join(dir, LOG_FOLDER));
-    this.pages = new FolderUse(path.join(dir, PAGES_FOLDER));
+    this.log = new DirectoryUse(path.join(dir, LOG_DIRECTORY));
+    this.pages = new DirectoryUse(path.join(dir, PAGES_DIRECTORY));
   }
 
   /** Files of the page store when it was measured last. */

@@ -168,7 +168,7 @@ function historyRoutes({ history: { vacuum, window, moments } }: RequestParts): 
     route(m.RenewLease, ALL_ROLES, ({ release, ...lease }, reply) =>
       reply.send(m.LeaseHeld, vacuum.lease(lease, release)),
     ),
-    route(m.HoldPast, ALL_ROLES, ({ name, lsn: at, purpose, leftMs }, reply) =>
+    route(m.HoldPointInTime, ALL_ROLES, ({ name, lsn: at, purpose, leftMs }, reply) =>
       reply.send(m.LeaseHeld, vacuum.lease({ name, lsn: at, past: { purpose, leftMs } }, false)),
     ),
     route(m.ConfigureHistory, TOOLS, (body, reply) =>
@@ -262,8 +262,8 @@ function computeRoutes({ computes, questions, logService, pace }: RequestParts):
     });
   };
   return [
-    route(m.Beat, COMPUTES, (beat, reply) => {
-      if (computes.beat(beat, reply.via, performance.now())) pace.stir();
+    route(m.Heartbeat, COMPUTES, (beat, reply) => {
+      if (computes.beat(beat, reply.via, performance.now())) pace.markActive();
       known(reply);
     }),
     route(m.GetComputes, ALL_ROLES, (_, reply) => known(reply)),

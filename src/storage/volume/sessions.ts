@@ -91,10 +91,10 @@ const OUTSIDERS: readonly number[] = [
 /** The requests that an idle cluster repeats for ever. All others end the node's rest. */
 const ROUTINE: readonly number[] = [
   m.AwaitActivity,
-  m.Beat,
+  m.Heartbeat,
   m.GetComputes,
   m.GetConfiguration,
-  m.HoldPast,
+  m.HoldPointInTime,
   m.ReadCommitted,
   m.RenewLease,
 ].map((question) => question.code);
@@ -153,13 +153,13 @@ export class Sessions {
     logger.info('connected');
     const sink: AppendSink = { answer: (answer) => this.sendAppendAnswer(session, answer) };
     const { pace } = this.parts;
-    pace.stir();
+    pace.markActive();
     if (role === 'peer') {
       this.parts.gossip.attach(clientId, connection);
       connection.restWith(pace);
     }
     let inFlight = 0;
-    let closeLane: (() => void) | undefined;
+    let closeChannel: (() => void) | undefined;
     connection.on('frame', (frame) => {
       if (frame.reserved !== 0) {
         connection.fail(
@@ -177,9 +177,9 @@ export class Sessions {
         else this.receiveLog(session, sink, frame.body);
         return;
       }
-      if (m.isFrameOf(frame, m.OpenLane) && role === 'compute' && frame.requestId !== 0) {
-        closeLane?.();
-        closeLane = this.openLane(session, sink, frame.requestId);
+      if (m.isFrameOf(frame, m.OpenChannel) && role === 'compute' && frame.requestId !== 0) {
+        closeChannel?.();
+        closeChannel = this.openChannel(session, sink, frame.requestId);
         return;
       }
       const gossip = role === 'peer' ? gossipIn(frame) : null;
@@ -199,15 +199,15 @@ export class Sessions {
         );
         return;
       }
-      if (!isRoutine(session, found)) pace.stir();
+      if (!isRoutine(session, found)) pace.markActive();
       inFlight += 1;
       void this.serve(session, frame, found, logger).finally(() => {
         inFlight -= 1;
       });
     });
     connection.on('close', (err) => {
-      pace.stir();
-      closeLane?.();
+      pace.markActive();
+      closeChannel?.();
       this.parts.logService.forget(sink);
       this.parts.computes.disconnected(connection);
       this.parts.questions.disconnected(connection);
@@ -216,7 +216,7 @@ export class Sessions {
   }
 
   /** Answers with the ticket for a lane. Gives the function that ends the lane. */
-  private openLane(session: Session, sink: AppendSink, requestId: number): () => void {
+  private openChannel(session: Session, sink: AppendSink, requestId: number): () => void {
     const { logService, logThread, membership } = this.parts;
     const lane = logThread.invite({
       onAppend: (append) => {
@@ -224,13 +224,13 @@ export class Sessions {
         if (!membership.isOutside) this.receiveLog(session, sink, append, borrower);
       },
       onWritten: () => logService.collect(),
-      onClosed: () => logService.forgetLane(borrower),
+      onClosed: () => logService.forgetChannel(borrower),
     });
     const borrower: Borrower = { ring: newRing(), lend: (terms, standing) => lane.lend(terms, standing) };
-    session.connection.send(m.LaneTicket, lane.ticket, requestId);
+    session.connection.send(m.ChannelTicket, lane.ticket, requestId);
     return () => {
       lane.close();
-      logService.forgetLane(borrower);
+      logService.forgetChannel(borrower);
     };
   }
 

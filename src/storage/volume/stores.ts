@@ -11,7 +11,7 @@ import type { OnStoreFault, ReplayPolicy } from '../../engine/pages/types.js';
 import { Acceptor } from '../../engine/quorum/index.js';
 import type { StorageConfig } from '../config.js';
 import { openFilesLimit } from './disk.js';
-import { DAMAGED_PAGES_FOLDER, LOG_FOLDER, LOG_INDEX_FILE, PAGES_FOLDER } from '../folders.js';
+import { DAMAGED_PAGES_DIRECTORY, LOG_DIRECTORY, LOG_INDEX_FILE, PAGES_DIRECTORY } from '../directories.js';
 import { Identity } from '../identity.js';
 import type { LogUpkeep } from './log/log-upkeep.js';
 import { logDisk } from './log/pretended-disk.js';
@@ -124,7 +124,7 @@ async function openPages(
   logger: Logger,
 ): Promise<PageStore> {
   const { dir, nodeId, volumeId } = config;
-  const folder = path.join(dir, PAGES_FOLDER);
+  const directory = path.join(dir, PAGES_DIRECTORY);
   const { replayPolicy } = config.switches;
   const options = {
     ...config.pages,
@@ -133,7 +133,7 @@ async function openPages(
     onFault,
   };
   try {
-    return await PageStore.open(folder, options, parent);
+    return await PageStore.open(directory, options, parent);
   } catch (err) {
     if (!isDbError(err, 'PAGE_STORE_DAMAGED')) throw err;
     logger.error(
@@ -143,10 +143,10 @@ async function openPages(
     const identity = Identity.open(dir, { nodeId, volumeId });
     identity?.notePagesGivenUp(true);
     identity?.close();
-    const aside = path.join(dir, DAMAGED_PAGES_FOLDER);
+    const aside = path.join(dir, DAMAGED_PAGES_DIRECTORY);
     rmSync(aside, { recursive: true, force: true });
-    renameSync(folder, aside);
-    return PageStore.open(folder, options, parent);
+    renameSync(directory, aside);
+    return PageStore.open(directory, options, parent);
   }
 }
 
@@ -158,7 +158,7 @@ async function openLog(
   known: Recovered | null,
   logger: Logger,
 ): Promise<{ log: LogStore; lost: boolean }> {
-  const dir = path.join(config.dir, LOG_FOLDER);
+  const dir = path.join(config.dir, LOG_DIRECTORY);
   const { volumeId, nodeId, logFileBytes: fileBytes, logCacheBytes: cacheBytes } = config;
   const indexFile = path.join(config.dir, LOG_INDEX_FILE);
   const fs = logDisk(config.switches, fileBytes);

@@ -15,7 +15,7 @@ import type { Pace } from '../../net/time/pace.js';
 import { loadFileSecret } from '../../net/secret.js';
 import type { TlsCredentials } from '../../net/tls.js';
 import { endpointOf, type StorageConfig } from '../config.js';
-import { DAMAGED_PAGES_FOLDER } from '../folders.js';
+import { DAMAGED_PAGES_DIRECTORY } from '../directories.js';
 import { BackupService } from './archive/backup-service.js';
 import { isDiskFull, type Disk } from './disk.js';
 import { History } from './history/history.js';
@@ -40,7 +40,7 @@ import { Sessions, type Route } from './sessions.js';
 import { closeStores, type VolumeStores } from './stores.js';
 
 /** Intervals of gossip from one round to the next, at rest. The home volume's rounds watch the peers for all volumes. */
-export const REST_INTERVALS = { home: 10, branch: 60 };
+export const IDLE_INTERVALS = { home: 10, branch: 60 };
 
 /** The services that a storage node gives to each of its volumes. */
 export interface NodeServices {
@@ -119,7 +119,7 @@ export class Volume {
     const isFull = (): boolean => disk.full;
     const onFatal = (err: unknown): void => this.fail(err);
     const onPagesDamaged = (why: string): void => {
-      pace.stir();
+      pace.markActive();
       this.rebuild.pagesDamaged(why);
     };
     const peers = (): Peers => this.peers;
@@ -145,7 +145,7 @@ export class Volume {
           if (isDiskFull(err)) disk.refused(err as Error);
         },
         onConfiguration: () => {
-          pace.stir();
+          pace.markActive();
           this.document.configured();
           this.membership.changed();
         },
@@ -216,7 +216,7 @@ export class Volume {
         nodeId,
         generation: identity.generation,
         intervalMs: config.gossip.intervalMs,
-        restMs: config.gossip.intervalMs * REST_INTERVALS[options.isHome ? 'home' : 'branch'],
+        restMs: config.gossip.intervalMs * IDLE_INTERVALS[options.isHome ? 'home' : 'branch'],
         pace,
         state: (load) => gossipStateOf(this.status(), load),
         random: Math.random,
@@ -250,7 +250,7 @@ export class Volume {
         onLogReady: () => this.catchUp.wake(),
         notePagesGivenUp: (givenUp) => identity.notePagesGivenUp(givenUp),
         sharedParent: () => sharedParent?.() ?? null,
-        asideFolder: path.join(config.dir, DAMAGED_PAGES_FOLDER),
+        asideDirectory: path.join(config.dir, DAMAGED_PAGES_DIRECTORY),
         isFull,
       },
       { ...config.rebuild, nodeId, volumeId, rejoinQuorum: () => this.rejoinQuorum },
@@ -445,7 +445,7 @@ export class Volume {
 
   /** Called when the durable end of the log or the commit LSN has moved. */
   private logAdvanced(): void {
-    this.node.pace.stir();
+    this.node.pace.markActive();
     this.ingest.kick();
     this.committed.moved();
     this.rebuild.tryRejoin();
@@ -453,7 +453,7 @@ export class Volume {
 
   private logDamaged(damage: Damage): void {
     this.logger.error({ ...damage }, `damaged log: ${describeDamage(damage)}`);
-    this.node.pace.stir();
+    this.node.pace.markActive();
     this.logService.damaged();
     this.catchUp.wake();
   }

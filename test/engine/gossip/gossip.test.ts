@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { isDbError } from '../../../src/engine/errors.js';
 import { lsn } from '../../../src/engine/lsn.js';
-import { digestOf, emptyVector, fitNews, isNewer, join } from '../../../src/engine/gossip/members.js';
+import { digestOf, emptyVector, fitUpdates, isNewer, join } from '../../../src/engine/gossip/members.js';
 import {
   Gossip,
   ADDRESS_BYTES_MAX,
@@ -17,7 +17,7 @@ import {
   STATUSES,
   type GossipMessage,
   type LocalState,
-  type MemberNews,
+  type MemberUpdate,
 } from '../../../src/engine/gossip/index.js';
 import { gossipBody, gossipIn } from '../../../src/net/codecs.js';
 import * as m from '../../../src/net/messages.js';
@@ -33,22 +33,22 @@ const STATE: LocalState = {
 };
 
 /** A version of an incarnation has one content: what the laws ask for. */
-const newsOf = (
+const updateOf = (
   id: string,
   incarnation: number,
   status: (typeof STATUSES)[number],
   version: number,
-): MemberNews => ({
+): MemberUpdate => ({
   id,
   incarnation,
   status,
   vector: { ...emptyVector(`${id}:1`), version, scl: lsn(incarnation * 1000 + version) },
 });
 
-const anyNews = (ids: fc.Arbitrary<string>, countMax = 4): fc.Arbitrary<MemberNews> =>
+const anyNews = (ids: fc.Arbitrary<string>, countMax = 4): fc.Arbitrary<MemberUpdate> =>
   fc
     .tuple(ids, fc.nat(countMax), fc.constantFrom(...STATUSES), fc.nat(countMax))
-    .map((parts) => newsOf(...parts));
+    .map((parts) => updateOf(...parts));
 
 const ids = fc.constantFrom('a', 'b', 'c', 'self', 'd');
 
@@ -114,8 +114,8 @@ describe('gossip: news', () => {
   });
 
   it('let a higher incarnation overrule death, and a suspicion overrule any version of life', () => {
-    assert.equal(join(newsOf('x', 1, 'dead', 9), newsOf('x', 2, 'alive', 1)).status, 'alive');
-    const suspect = join(newsOf('x', 2, 'alive', 9), newsOf('x', 2, 'suspect', 1));
+    assert.equal(join(updateOf('x', 1, 'dead', 9), updateOf('x', 2, 'alive', 1)).status, 'alive');
+    const suspect = join(updateOf('x', 2, 'alive', 9), updateOf('x', 2, 'suspect', 1));
     assert.deepEqual([suspect.status, suspect.vector.version], ['suspect', 9]);
   });
 });
@@ -123,7 +123,7 @@ describe('gossip: news', () => {
 describe('gossip: bounds', () => {
   const longId = (i: number): string => `${i}-`.padEnd(ID_BYTES_MAX, 'x');
   const flood = Array.from({ length: MEMBERS_MAX + 50 }, (_, i) => {
-    const news = newsOf(longId(i), 1, 'alive', 1);
+    const news = updateOf(longId(i), 1, 'alive', 1);
     return { ...news, vector: { ...news.vector, address: 'h'.repeat(ADDRESS_BYTES_MAX) } };
   });
 
@@ -134,7 +134,7 @@ describe('gossip: bounds', () => {
     assert.equal(gossip.counters.membersRefused, 53); // self and two seeds have their place
     const receiver = machine('b', ['self']);
     const out = gossip.tick(1000, () => STATE);
-    const ping = message('ping', { digest: [digestOf(newsOf('unknown', 0, 'dead', 0))] });
+    const ping = message('ping', { digest: [digestOf(updateOf('unknown', 0, 'dead', 0))] });
     out.push(...gossip.receive('b', ping, 1000));
     out.push(
       ...gossip.receive(
@@ -181,11 +181,11 @@ describe('gossip: bounds', () => {
   });
 
   it('fitNews takes each member once', () => {
-    const news = newsOf('x', 1, 'alive', 1);
-    assert.deepEqual(fitNews([news, news]), [news]);
+    const news = updateOf('x', 1, 'alive', 1);
+    assert.deepEqual(fitUpdates([news, news]), [news]);
   });
 
-  const sound = newsOf('c', 1, 'alive', 1);
+  const sound = updateOf('c', 1, 'alive', 1);
   const bad: [string, GossipMessage][] = [
     ['an empty id', message('news', { news: [{ ...sound, id: '' }] })],
     ['an id that is too long', message('news', { news: [{ ...sound, id: 'x'.repeat(ID_BYTES_MAX + 1) }] })],
@@ -216,7 +216,7 @@ describe('gossip: bounds', () => {
   for (const [what, wrong] of bad)
     it(`${what} is refused, and nothing of the message counts`, () => {
       const gossip = machine();
-      const mixed = { ...wrong, news: [newsOf('d', 1, 'alive', 1), ...wrong.news] };
+      const mixed = { ...wrong, news: [updateOf('d', 1, 'alive', 1), ...wrong.news] };
       assert.throws(
         () => gossip.receive('a', mixed, 0),
         (err) => isDbError(err, 'GOSSIP_BAD_MESSAGE'),
@@ -288,7 +288,7 @@ describe('gossip: a machine among liars', () => {
       gossip.view(now).members.find(({ id }) => id === ping!.to)!.state;
     gossip.receive(
       'b',
-      message('news', { news: [newsOf('a', 1, 'suspect', 1), newsOf('b', 1, 'suspect', 1)] }),
+      message('news', { news: [updateOf('a', 1, 'suspect', 1), updateOf('b', 1, 'suspect', 1)] }),
       1200,
     );
     const late = 1200 + 3_600_000;
@@ -301,7 +301,7 @@ describe('gossip: a machine among liars', () => {
 
   it('passes a rumour on unasked, a bounded number of times', () => {
     const gossip = machine();
-    const news = [newsOf('c', 1, 'alive', 1)];
+    const news = [updateOf('c', 1, 'alive', 1)];
     gossip.receive('a', message('news', { news }), 0);
     const pings: GossipMessage[] = [];
     for (let now = 500; pings.length < 12; now += 500)
@@ -332,9 +332,9 @@ describe('gossip: a machine among liars', () => {
 
 describe('gossip: the details of a vector', () => {
   const details = { logStart: lsn(1), archivedLsn: lsn(2), freeBytes: 3, factsHash: '0123456789abcdef' };
-  const plain = newsOf('a', 1, 'alive', 2);
-  const detailed: MemberNews = { ...plain, vector: { ...plain.vector, details } };
-  const carrying = (...news: MemberNews[]): GossipMessage => ({
+  const plain = updateOf('a', 1, 'alive', 2);
+  const detailed: MemberUpdate = { ...plain, vector: { ...plain.vector, details } };
+  const carrying = (...news: MemberUpdate[]): GossipMessage => ({
     kind: 'news',
     seq: 0,
     target: '',

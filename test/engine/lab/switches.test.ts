@@ -66,10 +66,10 @@ describe("the laboratory's switches", () => {
   });
 
   it("load a user's policy, and say why one cannot be used", async () => {
-    const folder = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-policy-'));
+    const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-policy-'));
     const file = async (text: string, name = 'p.mjs'): Promise<string> => {
-      await fs.writeFile(path.join(folder, name), text);
-      return path.join(folder, name);
+      await fs.writeFile(path.join(directory, name), text);
+      return path.join(directory, name);
     };
     try {
       const policy = loadPolicy(
@@ -88,11 +88,11 @@ describe("the laboratory's switches", () => {
         );
       }
       assert.throws(
-        () => loadPolicy(path.join(folder, 'absent.mjs')),
+        () => loadPolicy(path.join(directory, 'absent.mjs')),
         (err) => isDbError(err, 'USAGE_POLICY'),
       );
     } finally {
-      await fs.rm(folder, { recursive: true, force: true });
+      await fs.rm(directory, { recursive: true, force: true });
     }
   });
 });

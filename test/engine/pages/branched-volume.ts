@@ -10,8 +10,8 @@ import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
 import { basePages, baseSlruPages, type BaseImage } from '../../../src/engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../../src/engine/pages/upkeep/rebuild.js';
 import { retainPoint, shareFrom } from '../../../src/engine/pages/upkeep/share.js';
-import { Vacuum } from '../../../src/engine/pages/upkeep/vacuum.js';
-import type { StoreFolder } from './recorded-log.js';
+import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
+import type { StoreDirectory } from './recorded-log.js';
 import { importNothing, WrittenLog } from './written-log.js';
 
 /** The parent's point. */
@@ -23,11 +23,11 @@ export interface Volume {
 }
 
 export async function emptyVolume(
-  folder: StoreFolder,
+  directory: StoreDirectory,
   name: string,
   options: PageStoreOptions = {},
 ): Promise<Volume> {
-  const store = await folder.store(name, options);
+  const store = await directory.store(name, options);
   importNothing(store);
   return { store, log: new WrittenLog(new Ingester(store, { secret: null })) };
 }
@@ -41,12 +41,12 @@ export function retain(store: PageStore, name = NAME): Lsn {
 /** A branch as of now. */
 export async function branchOf(
   { store: parent }: Volume,
-  folder: StoreFolder,
+  directory: StoreDirectory,
   name: string,
   options: PageStoreOptions = {},
 ): Promise<Volume> {
   const at = retain(parent);
-  const store = await folder.store(name, options);
+  const store = await directory.store(name, options);
   finish(shareFrom(store, parent, NAME, at));
   return { store, log: logOn(store) };
 }
@@ -58,8 +58,8 @@ export function logOn(store: PageStore): WrittenLog {
   return new WrittenLog(ingester, { startLsn: lastRecordLsn, endLsn: appliedLsn });
 }
 
-export function vacuumed(store: PageStore, horizon: Lsn = store.appliedLsn): Vacuum['counters'] {
-  const vacuum = new Vacuum(store);
+export function vacuumed(store: PageStore, horizon: Lsn = store.appliedLsn): GarbageCollector['counters'] {
+  const vacuum = new GarbageCollector(store);
   vacuum.begin(horizon);
   while (!vacuum.slice(() => true));
   return vacuum.counters;

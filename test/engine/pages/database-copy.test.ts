@@ -6,9 +6,9 @@ import assert from 'node:assert/strict';
 import type { Lsn } from '../../../src/engine/lsn.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
-import { Vacuum } from '../../../src/engine/pages/upkeep/vacuum.js';
+import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
 import { ForkNumber, type WalRecord } from '../../../src/engine/wal/types.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { difference, stateOf, type Questions } from './volume-state.js';
 import { importNothing, rel, WrittenLog } from './written-log.js';
 
@@ -30,7 +30,7 @@ const never = (): boolean => false;
 
 describe('the copy of a database in the page store', function () {
   this.timeout(60_000);
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   let earlier: WalRecord[];
   let copy: WalRecord;
   let later: WalRecord[];
@@ -38,13 +38,13 @@ describe('the copy of a database in the page store', function () {
   let whole: PageStore;
 
   async function emptyVolume(name: string): Promise<PageStore> {
-    const store = await folder.store(name);
+    const store = await directory.store(name);
     importNothing(store);
     return store;
   }
 
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
     whole = await emptyVolume('whole');
     const log = new WrittenLog(new Ingester(whole, { secret: null }));
     for (const database of [SOURCE, TARGET])
@@ -68,7 +68,7 @@ describe('the copy of a database in the page store', function () {
     copy = log.records[copied]!;
     later = log.records.slice(copied + 1);
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   const same = (store: PageStore, at: Lsn): void =>
     assert.equal(difference(stateOf(whole, at, QUESTIONS), stateOf(store, at, QUESTIONS)), null);
@@ -106,11 +106,11 @@ describe('the copy of a database in the page store', function () {
       const ahead = ingester.copyAhead(copy)!;
       for (let i = 0; i < crashAfter; i++) ahead.step(() => true);
       crashed = !ahead.done;
-      await folder.close(store);
+      await directory.close(store);
 
-      const again = await folder.store(name);
+      const again = await directory.store(name);
       same(again, again.appliedLsn);
-      const vacuum = new Vacuum(again);
+      const vacuum = new GarbageCollector(again);
       vacuum.begin(again.appliedLsn);
       while (!vacuum.slice(never));
       const newer = new Ingester(again, { secret: null });
@@ -121,7 +121,7 @@ describe('the copy of a database in the page store', function () {
       same(again, copy.endLsn);
       newer.ingestBatch(later);
       same(again, later.at(-1)!.endLsn);
-      await folder.close(again);
+      await directory.close(again);
     }
   });
 });

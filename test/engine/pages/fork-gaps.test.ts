@@ -4,7 +4,7 @@ import { Ingester } from '../../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import { ForkNumber, type RelFileLocator } from '../../../src/engine/wal/types.js';
 import { random } from './random-history.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { importNothing, rel, WrittenLog } from './written-log.js';
 
 const TABLES = 300;
@@ -25,14 +25,14 @@ function countReads(store: PageStore): () => number {
 
 describe('the search for forks in the page store', function () {
   this.timeout(60_000);
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   it('costs few reads for new tables, and for forks that dropped ones never had', async () => {
-    const store = await folder.store('count');
+    const store = await directory.store('count');
     importNothing(store);
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     const created = countReads(store);
@@ -53,7 +53,7 @@ describe('the search for forks in the page store', function () {
   });
 
   it('finds a table created in a gap, after the forks in memory were forgotten', async () => {
-    const store = await folder.store('forgotten', { relationCacheEntries: 24 });
+    const store = await directory.store('forgotten', { relationCacheEntries: 24 });
     importNothing(store);
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     log.create(table(0));
@@ -68,7 +68,7 @@ describe('the search for forks in the page store', function () {
   });
 
   it('finds all that was created, dropped and created again, with a small cache of forks', async () => {
-    const store = await folder.store('found', { relationCacheEntries: 24 });
+    const store = await directory.store('found', { relationCacheEntries: 24 });
     importNothing(store);
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     const next = random(7);

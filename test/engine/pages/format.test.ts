@@ -10,7 +10,7 @@ import { FORMAT_KEY, KeySpace, Kind, versionKind } from '../../../src/engine/pag
 import { Rocks } from '../../../src/engine/pages/rows/rocks.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
-import { Vacuum } from '../../../src/engine/pages/upkeep/vacuum.js';
+import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
 import { branchOf, emptyVolume, keysIn, logOn, retain, vacuumed } from './branched-volume.js';
 import {
   changed,
@@ -19,7 +19,7 @@ import {
   writeFormatHistory,
   writeParentHistory,
 } from './format-history.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { difference, stateOf, type Questions } from './volume-state.js';
 import { controlAt, importNothing, rel, START, WrittenLog } from './written-log.js';
 
@@ -32,11 +32,11 @@ const QUESTIONS: Questions = {
 };
 
 describe('the page store, with other formats,', () => {
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   type Frozen = readonly [string, string][];
 
@@ -49,7 +49,7 @@ describe('the page store, with other formats,', () => {
 
   async function write(name: string, rows: [Buffer, Buffer][]): Promise<void> {
     const sizes = { blockCacheBytes: 1 << 20, memtableBytes: 4 << 20 };
-    const db = await Rocks.open(path.join(folder.root, name), sizes);
+    const db = await Rocks.open(path.join(directory.root, name), sizes);
     const batch = db.batch();
     for (const [key, value] of rows) batch.put(key, value);
     batch.write(true);
@@ -66,11 +66,11 @@ describe('the page store, with other formats,', () => {
     const format = rows.find(([key]) => key.equals(FORMAT_KEY));
     assert.equal(format?.[1].toString(), 'aurora pages 1');
     await write('old', rows);
-    const old = await folder.store('old', { coalesce: { kind: 'lazy' } });
+    const old = await directory.store('old', { coalesce: { kind: 'lazy' } });
     assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 2');
     assert.ok(!kindsIn(old).has(Kind.run));
 
-    const now = await folder.store('now', { coalesce: { kind: 'lazy' } });
+    const now = await directory.store('now', { coalesce: { kind: 'lazy' } });
     importNothing(now);
     const log = new WrittenLog(new Ingester(now, { secret: null }));
     const ends = writeFormatHistory(log);
@@ -85,13 +85,13 @@ describe('the page store, with other formats,', () => {
     log.flush();
     new Ingester(old, { secret: null }).ingestBatch(log.records);
     assert.ok(kindsIn(old).has(Kind.run));
-    const vacuum = new Vacuum(old);
+    const vacuum = new GarbageCollector(old);
     vacuum.begin(ends.at(-3)!);
     while (!vacuum.slice(() => true));
     for (const at of [ends.at(-3)!, ends.at(-1)!, now.appliedLsn])
       assert.equal(difference(stateOf(now, at, QUESTIONS), stateOf(old, at, QUESTIONS)), null);
-    await folder.close(old);
-    await folder.close(now);
+    await directory.close(old);
+    await directory.close(now);
   });
 
   it('continues a branch of format 3, which has a copy of all forks, as it is', async () => {
@@ -99,12 +99,12 @@ describe('the page store, with other formats,', () => {
     await write('old-parent', thawed(parent));
     await write('old-branch', thawed(branch));
     const lazy: PageStoreOptions = { coalesce: { kind: 'lazy' } };
-    const oldParent = await folder.store('old-parent', lazy);
-    const old = await folder.store('old-branch', lazy, oldParent);
+    const oldParent = await directory.store('old-parent', lazy);
+    const old = await directory.store('old-branch', lazy, oldParent);
     assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 3');
-    const whole = await emptyVolume(folder, 'now-parent', lazy);
+    const whole = await emptyVolume(directory, 'now-parent', lazy);
     writeParentHistory(whole.log);
-    const now = await branchOf(whole, folder, 'now-branch', lazy);
+    const now = await branchOf(whole, directory, 'now-branch', lazy);
     assert.equal(now.store.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 4');
     writeBranchHistory(now.log);
     const same = (): void => {
@@ -129,19 +129,19 @@ describe('the page store, with other formats,', () => {
     assert.equal(keysIn(old, KeySpace.fork), 3, 'a relation with its map, and another one');
     retain(old, 'a branch of the branch');
     assert.equal(old.parts.db.get(FORMAT_KEY)?.toString(), 'aurora pages 3');
-    for (const store of [old, oldParent, now.store, whole.store]) await folder.close(store);
+    for (const store of [old, oldParent, now.store, whole.store]) await directory.close(store);
   });
 
   it('refuses a volume of another major version of PostgreSQL, and its branch', async () => {
-    const store = await folder.store('major-19');
+    const store = await directory.store('major-19');
     const control = { ...controlAt(START), postgresMajor: 19 };
     store.beginImport(START).finish(control, control.lastRecordLsn);
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     writeParentHistory(log);
-    const branch = await branchOf({ store, log }, folder, 'major-19-branch', {});
-    for (const each of [branch.store, store]) await folder.close(each);
+    const branch = await branchOf({ store, log }, directory, 'major-19-branch', {});
+    for (const each of [branch.store, store]) await directory.close(each);
     for (const name of ['major-19', 'major-19-branch'])
-      await assert.rejects(folder.store(name), {
+      await assert.rejects(directory.store(name), {
         code: 'VOLUME_OTHER_POSTGRES',
         message: new RegExp(`${name} belongs to PostgreSQL 19, but .* runs PostgreSQL 18$`),
       });
@@ -149,7 +149,7 @@ describe('the page store, with other formats,', () => {
 
   it('refuses a later format, with its name and a hint', async () => {
     await write('later', [[FORMAT_KEY, Buffer.from('aurora pages 5')]]);
-    await assert.rejects(folder.store('later'), (err: Error & { code?: string; hint?: string }) => {
+    await assert.rejects(directory.store('later'), (err: Error & { code?: string; hint?: string }) => {
       assert.equal(err.code, 'PAGE_FORMAT');
       assert.match(err.message, /aurora pages 5/);
       assert.match(err.hint ?? '', /aurora pages 4/);

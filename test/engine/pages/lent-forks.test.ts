@@ -25,7 +25,7 @@ import {
   vacuumed,
   type Volume,
 } from './branched-volume.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { difference, stateOf } from './volume-state.js';
 import { rel } from './written-log.js';
 
@@ -34,23 +34,23 @@ const RELATIONS = 60;
 
 describe('forks that a store reads from its parent', function () {
   this.timeout(60_000);
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   let count = 0;
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   const inDatabase = (i: number, n = 0): RelFileLocator => ({ ...rel, dbOid: 100 + i, relNumber: 3000 + n });
 
   async function volume(databases: number, relations: number): Promise<Volume> {
-    const made = await emptyVolume(folder, `volume-${count++}`);
+    const made = await emptyVolume(directory, `volume-${count++}`);
     for (let i = 0; i < databases; i++) for (let n = 0; n < relations; n++) made.log.create(inDatabase(i, n));
     made.log.flush();
     return made;
   }
 
-  const branch = (parent: Volume): Promise<Volume> => branchOf(parent, folder, `volume-${count++}`);
+  const branch = (parent: Volume): Promise<Volume> => branchOf(parent, directory, `volume-${count++}`);
 
   const forksIn = (store: PageStore): number => keysIn(store, KeySpace.fork);
 
@@ -107,8 +107,8 @@ describe('forks that a store reads from its parent', function () {
       }
     };
     same();
-    await folder.close(store);
-    store = await folder.store(path.basename(store.dir), {}, parent.store);
+    await directory.close(store);
+    store = await directory.store(path.basename(store.dir), {}, parent.store);
     assert.ok(!store.parts.relations.isWhole);
     same();
     // A request for all gets all, and they are kept as in any other store.
@@ -121,8 +121,8 @@ describe('forks that a store reads from its parent', function () {
     assert.equal(keysIn(store, KeySpace.listed), 0);
     assert.ok(store.parts.relations.isWhole);
     same();
-    await folder.close(store);
-    await folder.close(parent.store);
+    await directory.close(store);
+    await directory.close(parent.store);
   });
 
   it('do not come back when the branch has dropped them, and its own dropped forks leave nothing', async () => {
@@ -152,8 +152,8 @@ describe('forks that a store reads from its parent', function () {
     vacuumed(store);
     assert.deepEqual([forksIn(store), keysIn(store, KeySpace.page)], [3, 0]);
     assert.deepEqual(store.manifest(store.appliedLsn).relations, []);
-    await folder.close(store);
-    await folder.close(parent.store);
+    await directory.close(store);
+    await directory.close(parent.store);
   });
 
   it('are the same for a scrub and for a node that copies them', async () => {
@@ -163,7 +163,7 @@ describe('forks that a store reads from its parent', function () {
     log.insert(inDatabase(1, 3), 0, 1, 'a row');
     log.flush();
     const at = store.appliedLsn;
-    const copy = await folder.store(`volume-${count++}`);
+    const copy = await directory.store(`volume-${count++}`);
     const rebuild = PageRebuild.begin(
       copy,
       at,
@@ -188,7 +188,7 @@ describe('forks that a store reads from its parent', function () {
       finish(new PageScrub(copy).rowsInSteps(later)),
     );
     assert.equal(difference(stateOf(copy, later), stateOf(store, later)), null);
-    for (const each of [copy, store, parent.store]) await folder.close(each);
+    for (const each of [copy, store, parent.store]) await directory.close(each);
   });
 
   it('are those of the parent of the parent, too', async () => {
@@ -214,6 +214,6 @@ describe('forks that a store reads from its parent', function () {
     log.flush();
     vacuumed(third.store);
     assert.deepEqual(sizes(third.store, ...asked), [0, 5, null]);
-    for (const { store } of [third, second, first]) await folder.close(store);
+    for (const { store } of [third, second, first]) await directory.close(store);
   });
 });

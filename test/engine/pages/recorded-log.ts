@@ -69,12 +69,12 @@ export async function recordLog(
 }
 
 /** Page stores in temporary folders. */
-export class StoreFolder {
+export class StoreDirectory {
   private readonly open = new Set<PageStore>();
   private constructor(readonly root: string) {}
 
-  static async create(): Promise<StoreFolder> {
-    return new StoreFolder(await fs.mkdtemp(path.join(os.tmpdir(), 'oa-pages-')));
+  static async create(): Promise<StoreDirectory> {
+    return new StoreDirectory(await fs.mkdtemp(path.join(os.tmpdir(), 'oa-pages-')));
   }
 
   /** Opens `name`, a new store or one that was there. `parent`: the store whose pages it shares. */

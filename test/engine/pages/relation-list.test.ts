@@ -9,7 +9,7 @@ import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { RelationFork } from '../../../src/engine/pages/types.js';
 import { random, RandomHistory, RELATIONS } from './random-history.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { importNothing, rel, START, WrittenLog } from './written-log.js';
 import { THOROUGH } from '../../helpers/thorough.js';
 
@@ -18,14 +18,14 @@ const OLD_MARKER = 24;
 
 describe('list of relations', function () {
   this.timeout(60_000);
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   async function empty(name: string): Promise<{ store: PageStore; log: WrittenLog }> {
-    const store = await folder.store(name);
+    const store = await directory.store(name);
     importNothing(store);
     return { store, log: new WrittenLog(new Ingester(store, { secret: null })) };
   }
@@ -61,12 +61,12 @@ describe('list of relations', function () {
       }
       for (const end of history.ends) assertSame(store, end);
       const known = store.manifest(store.appliedLsn).relations;
-      await folder.close(store);
-      store = await folder.store(`random-${seed}`);
+      await directory.close(store);
+      store = await directory.store(`random-${seed}`);
       assert.ok(store.parts.relations.isWhole, 'nothing is gathered again after a restart');
       assert.deepEqual(store.manifest(store.appliedLsn).relations, known);
       for (const end of history.ends) assertSame(store, end);
-      await folder.close(store);
+      await directory.close(store);
     }
   });
 
@@ -92,7 +92,7 @@ describe('list of relations', function () {
     assertSame(store, store.appliedLsn);
     assertSame(store, copied);
     assert.equal(rows(store), before, 'the rows of the copy are gone');
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('is given for a database before the horizon, if the database has not changed since', async () => {
@@ -109,7 +109,7 @@ describe('list of relations', function () {
     store.raiseHorizon(store.appliedLsn);
     assert.deepEqual(ofDatabase(store, before, other), known);
     assert.throws(() => ofDatabase(store, before, rel), { code: 'PAGE_GONE_BY_GC' });
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('is right while ingest goes on between the steps in which it is made and read', async () => {
@@ -140,7 +140,7 @@ describe('list of relations', function () {
       log.flush();
       assertSame(store, store.appliedLsn);
     }
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('is made anew after a release that does not keep it', async () => {
@@ -160,8 +160,8 @@ describe('list of relations', function () {
     for (let i = 0; i < kept.length; i += 2) batch.put(kept[i]!, kept[i + 1]!);
     batch.put(markerKey(), db.get(markerKey())!.subarray(0, OLD_MARKER));
     batch.write(true);
-    await folder.close(store);
-    store = await folder.store(path.basename(store.dir));
+    await directory.close(store);
+    store = await directory.store(path.basename(store.dir));
     assert.ok(!store.parts.relations.isWhole);
     assertSame(store, store.appliedLsn);
     assert.deepEqual(
@@ -175,6 +175,6 @@ describe('list of relations', function () {
     log.flush();
     assertSame(store, store.appliedLsn);
     assert.deepEqual(finish(store.parts.forks.listInSteps(store.appliedLsn)).length, 2);
-    await folder.close(store);
+    await directory.close(store);
   });
 });

@@ -18,7 +18,7 @@ import { openWalDirectory } from '../../../src/engine/wal/segments.js';
 import { WalStreamDecoder } from '../../../src/engine/wal/stream.js';
 import { importCluster, openSourceCluster } from '../../../src/storage/import/import.js';
 import { runSqlFile } from '../redo/support/workload.js';
-import { recordLog, StoreFolder, type RecordedLog } from './recorded-log.js';
+import { recordLog, StoreDirectory, type RecordedLog } from './recorded-log.js';
 import { digest, forkName, ReplayModel, type Sample } from './replay-model.js';
 import type { SlruName } from '../../../src/engine/page/slru.js';
 import { THOROUGH } from '../../helpers/thorough.js';
@@ -38,14 +38,14 @@ function random(seed: number): () => number {
 describe('page store, against a replay of the same log', function () {
   this.timeout(120_000);
   let log: RecordedLog;
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   const samples: Sample[] = [];
   /** Digests of pages as imported. */
   let base: Map<string, readonly string[]>;
   const seed = Number(process.env['SEED'] ?? 20260);
 
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
     log = await recordLog(
       { full_page_writes: 'off', max_prepared_transactions: '5', wal_consistency_checking: 'btree' },
       async (server) => {
@@ -83,7 +83,7 @@ describe('page store, against a replay of the same log', function () {
   });
 
   after(async () => {
-    await folder.destroy();
+    await directory.destroy();
     await log.destroy();
   });
 
@@ -138,7 +138,7 @@ describe('page store, against a replay of the same log', function () {
   ];
   for (const [name, coalesce, pageCachePages] of THOROUGH ? policies : policies.slice(0, 2)) {
     it(`gives every page as of any LSN: ${name}`, async () => {
-      const store = await folder.imported(name.replace(/\W+/g, '-'), log.baseDir, {
+      const store = await directory.imported(name.replace(/\W+/g, '-'), log.baseDir, {
         coalesce,
         pageCachePages,
       });
@@ -149,7 +149,7 @@ describe('page store, against a replay of the same log', function () {
       for (const sample of [...samples].sort(() => chance() - 0.5)) compare(store, sample, chance);
       assert.equal(store.stats.coalesceFailures, 0);
       assert.equal(store.stats.coalesceBacklog, 0);
-      await folder.close(store);
+      await directory.close(store);
     });
   }
 
@@ -168,7 +168,7 @@ describe('page store, against a replay of the same log', function () {
 
   it('gives every page when it takes the log in pieces, as a node does, with images on demand', async () => {
     const coalesce = { kind: 'demand', pageDeltas: 4, slruDeltas: 8 } as const;
-    const store = await folder.imported('streamed', log.baseDir, { coalesce, pageCachePages: 50 });
+    const store = await directory.imported('streamed', log.baseDir, { coalesce, pageCachePages: 50 });
     const ingester = new Ingester(store, { secret: null });
     const { bytes, decoder } = await stream();
     let decoded = 0;
@@ -195,11 +195,11 @@ describe('page store, against a replay of the same log', function () {
     assert.equal(store.stats.recordsIngested, log.records.length);
     assert.ok(decoded < log.records.length * 0.8, 'plain records are not decoded');
     assert.equal(store.stats.coalesceFailures, 0);
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('keeps reads exact while ingest goes on, with every page cached', async () => {
-    const store = await folder.imported('interleaved', log.baseDir, { pageCachePages: 100_000 });
+    const store = await directory.imported('interleaved', log.baseDir, { pageCachePages: 100_000 });
     const ingester = new Ingester(store, { secret: null });
     const chance = random(seed + 2);
     let from = 0;
@@ -214,12 +214,12 @@ describe('page store, against a replay of the same log', function () {
       assert.deepEqual(store.controlSnapshot(sample.lsn), { lsn: sample.lsn, state: sample.control });
     });
     assert.ok(store.stats.pageCacheHits > 0);
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('shows nothing of a batch before it is written, however much it is read meanwhile', async () => {
     // So few relations in memory that each read would push out others, if it might.
-    const store = await folder.imported('held', log.baseDir, {
+    const store = await directory.imported('held', log.baseDir, {
       relationCacheEntries: 50,
       pageCachePages: 50,
       coalesce: { kind: 'background', pageDeltas: 4, slruDeltas: 8 },
@@ -253,12 +253,12 @@ describe('page store, against a replay of the same log', function () {
       assert.deepEqual(store.controlSnapshot(sample.lsn), { lsn: sample.lsn, state: sample.control });
     });
     assert.ok(readInBetween > 3, `read ${readInBetween} times`);
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('continues after a crash in mid-ingest, and ingesting again changes nothing', async () => {
     // Memtables so large that all is still in RocksDB's own log.
-    const dying = await folder.imported('dying', log.baseDir, { memtableBytes: 512 << 20 });
+    const dying = await directory.imported('dying', log.baseDir, { memtableBytes: 512 << 20 });
     const half = log.records.length >> 1;
     const [logFile] = (await fs.readdir(dying.dir)).filter((file) => file.endsWith('.log'));
     const logBytes = async () => (await fs.stat(path.join(dying.dir, logFile!))).size;
@@ -266,15 +266,15 @@ describe('page store, against a replay of the same log', function () {
     ingestAll(dying, () => 250, half);
     // The folder as a dead machine leaves it: not closed,
     // memtables lost, and the end of the unsynced log, too.
-    const copy = path.join(folder.root, 'survivor');
+    const copy = path.join(directory.root, 'survivor');
     await fs.cp(dying.dir, copy, { recursive: true, filter: (file) => path.basename(file) !== 'LOCK' });
     await fs.truncate(
       path.join(copy, logFile!),
       imported + Math.floor(((await logBytes()) - imported) * 0.6),
     );
-    await folder.close(dying);
+    await directory.close(dying);
 
-    const store = await folder.store('survivor');
+    const store = await directory.store('survivor');
     assert.ok(store.appliedLsn > log.importLsn, 'the copy holds some of the ingest');
     assert.ok(store.appliedLsn < log.records[half - 1]!.endLsn, 'the copy lost some of the ingest');
     const applied = store.appliedLsn;
@@ -289,11 +289,11 @@ describe('page store, against a replay of the same log', function () {
       before,
       `records are ingested again, though applied (from ${formatLsn(applied)})`,
     );
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('stops exactly before a record that it cannot replay, and goes on when it can', async () => {
-    const store = await folder.imported('stopped', log.baseDir);
+    const store = await directory.imported('stopped', log.baseDir);
     const ingester = new Ingester(store, { secret: null });
     const index = log.records.findIndex((rec) => rec.endLsn === samples[SAMPLES >> 1]!.lsn);
     const good = log.records[index]!;
@@ -325,11 +325,11 @@ describe('page store, against a replay of the same log', function () {
     ingester.ingestBatch(log.records);
     compare(store, samples[SAMPLES >> 1]!, random(seed));
     compare(store, samples.at(-1)!, random(seed));
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it("matches PostgreSQL's files at the end", async () => {
-    const store = await folder.imported('final', log.baseDir);
+    const store = await directory.imported('final', log.baseDir);
     ingestAll(store, () => 500);
     const manifest = store.manifest(store.appliedLsn);
 
@@ -380,11 +380,11 @@ describe('page store, against a replay of the same log', function () {
     }
     const known = new Set(files.forks.keys());
     for (const [name, rel] of ours) if (rel.fork !== 1) assert.ok(known.has(name), `${name} has no file`);
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('refuses LSNs that are not applied, and relations that do not exist', async () => {
-    const store = await folder.imported('refusals', log.baseDir);
+    const store = await directory.imported('refusals', log.baseDir);
     const rel = { spcOid: 1663, dbOid: 5, relNumber: 1259 };
     const beyond = lsn(store.appliedLsn + 8);
     assert.throws(() => store.getPage({ ...rel, fork: 0, blkno: 0 }, beyond), { code: 'PAGE_NOT_APPLIED' });
@@ -413,6 +413,6 @@ describe('page store, against a replay of the same log', function () {
       beyondEnd.subarray(0, BLCKSZ),
       store.getPage({ ...catalog, blkno: catalog.nblocks - 1 }, store.appliedLsn),
     );
-    await folder.close(store);
+    await directory.close(store);
   });
 });

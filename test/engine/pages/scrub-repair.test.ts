@@ -17,7 +17,7 @@ import { judgePages, PageScrub, type ScrubRun } from '../../../src/engine/pages/
 import { runEnd } from '../../../src/engine/pages/rows/values.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { CoalescePolicy } from '../../../src/engine/pages/types.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { importNothing, rel, WrittenLog } from './written-log.js';
 
 describe('judging a page by its checksums', () => {
@@ -63,12 +63,12 @@ describe('judging a page by its checksums', () => {
 describe('repairing a page', function () {
   this.timeout(60_000);
   const BLOCKS = 4;
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
 
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   /** Records of one relation; half of the rows go to block 0, so that batches have runs. */
   function grow(log: WrittenLog, count: number, chance: () => number, tuples: number[], ends: Lsn[]): void {
@@ -107,8 +107,8 @@ describe('repairing a page', function () {
       let split = 0;
       let gone = 0;
       for (let round = 0; round < 5; round++) {
-        const store = await folder.store(`a-${seed}-${round}`, { memtableBytes: 4 << 20, coalesce });
-        const whole = await folder.store(`b-${seed}-${round}`, {
+        const store = await directory.store(`a-${seed}-${round}`, { memtableBytes: 4 << 20, coalesce });
+        const whole = await directory.store(`b-${seed}-${round}`, {
           memtableBytes: 4 << 20,
           coalesce: { kind: 'lazy' },
         });
@@ -167,8 +167,8 @@ describe('repairing a page', function () {
         log.flush();
         for (const rec of log.records.slice(before)) other.ingestBatch([rec]);
         compare('after more log');
-        await folder.close(store);
-        await folder.close(whole);
+        await directory.close(store);
+        await directory.close(whole);
       }
       assert.ok(gone > 0, 'no read before a repair was refused');
       if (coalesce.kind === 'lazy') assert.ok(split > 0, 'no run went on beyond a repair');

@@ -10,22 +10,22 @@ import { Kind, versionKind, versionLsn } from '../../../src/engine/pages/rows/ke
 import { PageScrub, type ScrubRun } from '../../../src/engine/pages/upkeep/scrub.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import { ForkNumber } from '../../../src/engine/wal/types.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { importNothing, rel, WrittenLog } from './written-log.js';
 
 const RUN: ScrubRun = { kind: 'pages', rel, fork: ForkNumber.main, first: 0, count: 1 };
 const INSERTS = 12;
 
 describe('page scrub', () => {
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   /** One page, made and filled in a single batch; `end` is the LSN of each insertion. */
   async function filled(name: string): Promise<{ store: PageStore; ends: Lsn[] }> {
-    const store = await folder.store(name);
+    const store = await directory.store(name);
     importNothing(store);
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     log.create(rel);

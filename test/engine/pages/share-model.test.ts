@@ -18,11 +18,11 @@ import { baseRowsInSteps, baseVersions } from '../../../src/engine/pages/upkeep/
 import { PageRebuild, partsInSteps } from '../../../src/engine/pages/upkeep/rebuild.js';
 import { pointAgain, releasePoint, retainPoint, shareFrom } from '../../../src/engine/pages/upkeep/share.js';
 import { PageScrub } from '../../../src/engine/pages/upkeep/scrub.js';
-import { Vacuum } from '../../../src/engine/pages/upkeep/vacuum.js';
+import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
 import type { WalRecord } from '../../../src/engine/wal/types.js';
 import { imagesFor } from './branched-volume.js';
 import { QUESTIONS, random, RandomHistory, RELATIONS } from './random-history.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { difference, pagesOf, stateOf, type Questions } from './volume-state.js';
 import { importNothing, rel, START, WrittenLog } from './written-log.js';
 
@@ -68,16 +68,16 @@ interface Volume {
   /** From the begin of the first volume on. */
   readonly records: WalRecord[];
   marks: Mark[];
-  vacuum: Vacuum;
+  vacuum: GarbageCollector;
 }
 
 describe('stores that share pages, beside full copies', function () {
   this.timeout(IS_LONG ? 3_600_000 : 120_000);
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   /** One history. */
   class Run {
@@ -136,8 +136,8 @@ describe('stores that share pages, beside full copies', function () {
       await this.reopen();
       const left = this.clean(first, first.store.appliedLsn);
       assert.deepEqual([left.versionsRemoved, left.forksRemoved, left.imagesWritten], [0, 0, 0], this.where);
-      await folder.close(first.store);
-      await folder.close(first.whole);
+      await directory.close(first.store);
+      await directory.close(first.whole);
       return held;
     }
 
@@ -147,7 +147,7 @@ describe('stores that share pages, beside full copies', function () {
     }
 
     private open(name: string, parent: Volume | null): Promise<PageStore> {
-      return folder.store(`${this.seed}-${name}`, this.options, parent?.store);
+      return directory.store(`${this.seed}-${name}`, this.options, parent?.store);
     }
 
     private add(
@@ -160,7 +160,7 @@ describe('stores that share pages, beside full copies', function () {
       historyOf: (log: WrittenLog) => RandomHistory,
     ): void {
       const log = new WrittenLog(new Ingester(store, { secret: null }), records.at(-1));
-      const vacuum = new Vacuum(store, 1 + this.pick(30));
+      const vacuum = new GarbageCollector(store, 1 + this.pick(30));
       const wholeIngester = new Ingester(whole, { secret: null });
       const history = historyOf(log);
       this.volumes.push({
@@ -215,7 +215,7 @@ describe('stores that share pages, beside full copies', function () {
       const retain = (): void => retainPoint(parent.store, name, at, whole.controlSnapshot(at)!.state);
       if (parent.store.isPast(at)) {
         assert.throws(retain, { code: 'PAGE_GONE_BY_GC' }, this.where);
-        await folder.close(whole);
+        await directory.close(whole);
         return;
       }
       retain();
@@ -226,7 +226,7 @@ describe('stores that share pages, beside full copies', function () {
       for (let i = this.pick(6); i > 0 && !steps.next().done; i--)
         if (this.chance() < 0.3) this.write(parent);
       if (store.appliedLsn === 0) {
-        await folder.close(store);
+        await directory.close(store);
         await this.reopen();
         store = await this.open(name, parent);
         finish(shareFrom(store, parent.store, name, at));
@@ -237,7 +237,7 @@ describe('stores that share pages, beside full copies', function () {
     }
 
     /** A pass of the vacuum, which may be given up on its way if no horizon is given. */
-    private clean(volume: Volume, horizon?: Lsn): Vacuum['counters'] {
+    private clean(volume: Volume, horizon?: Lsn): GarbageCollector['counters'] {
       const { vacuum, store } = volume;
       const from = Math.max(store.horizon, volume.at);
       vacuum.begin(horizon ?? lsn(from + Math.floor((store.appliedLsn - from) * this.chance())));
@@ -251,7 +251,7 @@ describe('stores that share pages, beside full copies', function () {
       if (!volume.parent || this.volumes.some(({ parent }) => parent === volume)) return;
       this.volumes.splice(this.volumes.indexOf(volume), 1);
       for (const store of [volume.store, volume.whole]) {
-        await folder.close(store);
+        await directory.close(store);
         await fs.rm(store.dir, { recursive: true });
       }
       releasePoint(volume.parent.store, volume.point);
@@ -287,7 +287,7 @@ describe('stores that share pages, beside full copies', function () {
         if (parent && this.chance() < 0.1) this.write(parent);
         if (parent && this.chance() < 0.1) this.clean(parent);
         if (this.chance() > 0.1) continue;
-        await folder.close(store);
+        await directory.close(store);
         store = await this.open(volume.point, parent);
         rebuild = finish(PageRebuild.resumeInSteps(store))!;
       }
@@ -299,9 +299,9 @@ describe('stores that share pages, beside full copies', function () {
       volume.log = new WrittenLog(ingester, records.at(-1));
       volume.history = volume.history.branch(volume.log);
       volume.copies = volume.copies && volume.copies.branch(volume.log);
-      volume.vacuum = new Vacuum(store, 1 + this.pick(30));
+      volume.vacuum = new GarbageCollector(store, 1 + this.pick(30));
       for (const child of this.volumes) if (child.parent === volume) await this.renew(child, child.whole);
-      await folder.close(lost);
+      await directory.close(lost);
       await fs.rm(lost.dir, { recursive: true });
       if (parent) releasePoint(parent.store, point);
       this.compare(volume);
@@ -309,14 +309,14 @@ describe('stores that share pages, beside full copies', function () {
 
     /** As after a crash: parents come before their children. */
     private async reopen(): Promise<void> {
-      for (const { store } of this.volumes) await folder.close(store);
+      for (const { store } of this.volumes) await directory.close(store);
       for (const volume of this.volumes) {
         const from = volume.records.at(-1);
         volume.store = await this.open(volume.point, volume.parent);
         volume.log = new WrittenLog(new Ingester(volume.store, { secret: null }), from);
         volume.history = volume.history.branch(volume.log);
         volume.copies = volume.copies && volume.copies.branch(volume.log);
-        volume.vacuum = new Vacuum(volume.store, 1 + this.pick(30));
+        volume.vacuum = new GarbageCollector(volume.store, 1 + this.pick(30));
       }
     }
 
@@ -364,8 +364,8 @@ describe('stores that share pages, beside full copies', function () {
       for (let round = 0; round < ROUNDS; round++) await run.step(round);
       held += await run.end();
       shared += run.again.shared;
-      for (const name of await fs.readdir(folder.root))
-        await fs.rm(path.join(folder.root, name), { recursive: true });
+      for (const name of await fs.readdir(directory.root))
+        await fs.rm(path.join(directory.root, name), { recursive: true });
     }
     assert.ok(held > 0 || seeds.length === 1, 'nothing was ever held for a branch');
     assert.ok(shared > 0 || seeds.length === 1, 'nothing was shared again');

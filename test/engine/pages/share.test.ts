@@ -20,7 +20,7 @@ import {
   retainedPoints,
   retainPoint,
 } from '../../../src/engine/pages/upkeep/share.js';
-import { Vacuum } from '../../../src/engine/pages/upkeep/vacuum.js';
+import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
 import {
   branchOf,
   emptyVolume,
@@ -32,22 +32,22 @@ import {
   type Volume,
 } from './branched-volume.js';
 import { XIDS_PER_CLOG_PAGE } from './random-history.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { difference, stateOf } from './volume-state.js';
 import { controlAt, importNothing, rel, START, type WrittenLog } from './written-log.js';
 
 describe('stores that share pages', function () {
   this.timeout(60_000);
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   let count = 0;
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   /** `blocks` pages of one relation, with some rows each. */
   async function filled(blocks: number, options: PageStoreOptions = {}): Promise<Volume> {
-    const { store, log } = await emptyVolume(folder, `volume-${count++}`, options);
+    const { store, log } = await emptyVolume(directory, `volume-${count++}`, options);
     log.create(rel);
     for (let blkno = 0; blkno < blocks; blkno++) rows(log, blkno, 1, 3);
     log.flush();
@@ -59,7 +59,7 @@ describe('stores that share pages', function () {
   }
 
   const branch = (parent: Volume, options: PageStoreOptions = {}): Promise<Volume> =>
-    branchOf(parent, folder, `volume-${count++}`, options);
+    branchOf(parent, directory, `volume-${count++}`, options);
 
   const page = (store: PageStore, blkno: number, at = store.appliedLsn): Buffer =>
     store.getPage({ ...rel, fork: 0, blkno }, at);
@@ -81,7 +81,7 @@ describe('stores that share pages', function () {
     assert.deepEqual(retainedPoints(store), [{ name: 'one more', lsn: first }]);
     releasePoint(store, 'one more');
     assert.throws(() => retainPoint(store, NAME, first, control), { code: 'PAGE_GONE_BY_GC' });
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('keep older releases away once they have a point or a parent, and only then', async () => {
@@ -95,7 +95,7 @@ describe('stores that share pages', function () {
     assert.equal(format(child.store), 'aurora pages 4');
     retain(child.store);
     assert.equal(format(child.store), 'aurora pages 4');
-    for (const { store } of [parent, child]) await folder.close(store);
+    for (const { store } of [parent, child]) await directory.close(store);
   });
 
   it('keep only changed pages for a point, and free them in as many steps', async () => {
@@ -111,7 +111,7 @@ describe('stores that share pages', function () {
     assert.ok(vacuumed(store).keysVisited < 40);
     assert.equal(keysIn(store, KeySpace.page), before + 3, 'three images, and what they were before');
     assert.equal(keysIn(store, KeySpace.held), 3 + 1, 'these pages, and the control state of then');
-    await folder.close(child.store);
+    await directory.close(child.store);
     releasePoint(store, NAME);
     const { keysVisited, versionsRemoved } = vacuumed(store);
     assert.ok(keysVisited < 40, `${keysVisited} keys visited`);
@@ -129,7 +129,7 @@ describe('stores that share pages', function () {
     const dropped = vacuumed(store);
     assert.ok(dropped.keysVisited < 10 && dropped.forksRemoved === 1);
     assert.equal(keysIn(store, KeySpace.page) + keysIn(store, KeySpace.fork), 0);
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('remove all of a dropped database that no branch reads', async () => {
@@ -152,11 +152,11 @@ describe('stores that share pages', function () {
     vacuumed(store);
     assert.equal(keysIn(store, KeySpace.page), before);
     assert.equal(difference(stateOf(child.store, child.store.appliedLsn), then), null);
-    await folder.close(child.store);
+    await directory.close(child.store);
     releasePoint(store, NAME);
     vacuumed(store);
     assert.equal(keysIn(store, KeySpace.page) + keysIn(store, KeySpace.fork), 0);
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('answer reads from before the branch began exactly, or refuse them', async () => {
@@ -172,8 +172,8 @@ describe('stores that share pages', function () {
     log.flush();
     vacuumed(store);
     assert.throws(() => page(store, 0, before), { code: 'PAGE_GONE_BY_GC' });
-    await folder.close(store);
-    await folder.close(parent.store);
+    await directory.close(store);
+    await directory.close(parent.store);
   });
 
   it('begin an SLRU page that a branch cut off with zeros when it comes back', async () => {
@@ -192,14 +192,14 @@ describe('stores that share pages', function () {
     log.flush();
     const bytes = store.getSlruPage('xact', 62, store.appliedLsn)!;
     assert.equal(bytes.filter((byte) => byte !== 0).length, 1);
-    await folder.close(store);
-    await folder.close(parent.store);
+    await directory.close(store);
+    await directory.close(parent.store);
   });
 
   describe('when the parent', () => {
     for (const [what, happens] of [
       ['is emptied', (store: PageStore) => void store.reset(assert.ifError)],
-      ['is set aside', (store: PageStore) => store.openAnew(`${store.dir}-aside`)],
+      ['is set aside', (store: PageStore) => store.openAgain(`${store.dir}-aside`)],
       ['is filled anew', (store: PageStore) => (store.reset(assert.ifError), importNothing(store))],
       ['gives up the point', (store: PageStore) => releasePoint(store, NAME)],
     ] as const)
@@ -224,8 +224,8 @@ describe('stores that share pages', function () {
             assert.throws(read, { code: 'PAGE_PARENT_GONE', reaction: 'retry' });
         assert.ok(page(store, 12).equals(own), 'its own page');
         assert.equal(store.relationSize(rel, 0, store.appliedLsn), 13);
-        await folder.close(store);
-        await folder.close(parent.store);
+        await directory.close(store);
+        await directory.close(parent.store);
       });
 
     it('is reopened, or taken back, a branch goes on', async () => {
@@ -233,19 +233,19 @@ describe('stores that share pages', function () {
       const { store } = await branch(parent, { pageCachePages: 0 });
       const then = stateOf(store, store.appliedLsn);
       const same = (): void => assert.equal(difference(then, stateOf(store, store.appliedLsn)), null);
-      await parent.store.openAnew();
+      await parent.store.openAgain();
       same();
       const aside = `${parent.store.dir}-aside`;
-      await parent.store.openAnew(aside);
+      await parent.store.openAgain(aside);
       assert.throws(same);
       await parent.store.takeBack(aside);
       same();
-      await folder.close(store);
-      const alone = await folder.store(path.basename(store.dir));
+      await directory.close(store);
+      const alone = await directory.store(path.basename(store.dir));
       assert.throws(() => page(alone, 0), { code: 'PAGE_PARENT_GONE' });
       assert.equal(alone.sharedFrom?.lsn, alone.appliedLsn);
-      await folder.close(alone);
-      await folder.close(parent.store);
+      await directory.close(alone);
+      await directory.close(parent.store);
     });
   });
 
@@ -271,7 +271,7 @@ describe('stores that share pages', function () {
       child.log.flush();
       const at = child.store.appliedLsn;
       const begin = async (): Promise<PageRebuild> => {
-        const store = await folder.store(`volume-${count++}`, {}, parent.store);
+        const store = await directory.store(`volume-${count++}`, {}, parent.store);
         const control = child.store.controlSnapshot(at)!.state;
         const shared = pointAgain(parent.store, 'again', upTo);
         return PageRebuild.begin(store, at, finish(baseRowsInSteps(child.store, at)), control, shared);
@@ -311,21 +311,21 @@ describe('stores that share pages', function () {
       vacuumed(store);
       vacuumed(parent.store);
       same();
-      for (const each of [store, child.store, parent.store]) await folder.close(each);
+      for (const each of [store, child.store, parent.store]) await directory.close(each);
     });
 
     it('are empty for all readers until all is there, also after a restart', async () => {
       const { parent, child, begin } = await changed();
       let { store } = await begin();
-      await folder.close(store);
-      store = await folder.store(path.basename(store.dir), {}, parent.store);
+      await directory.close(store);
+      store = await directory.store(path.basename(store.dir), {}, parent.store);
       assert.deepEqual([store.appliedLsn, store.horizon], [0, 0]);
       assert.equal(store.controlSnapshot(store.appliedLsn), null);
       const rebuild = finish(PageRebuild.resumeInSteps(store))!;
       copy(rebuild, child.store);
       rebuild.finish();
       assert.deepEqual([store.appliedLsn, store.horizon], [rebuild.lsn, rebuild.lsn]);
-      for (const each of [store, child.store, parent.store]) await folder.close(each);
+      for (const each of [store, child.store, parent.store]) await directory.close(each);
     });
 
     it('wait for the parent, and start over when it gives up its pages', async () => {
@@ -342,7 +342,7 @@ describe('stores that share pages', function () {
       assert.equal(rebuild.isOrphan, true);
       assert.throws(() => rebuild.finish(), { code: 'PAGE_PARENT_GONE' });
       assert.equal(rebuild.store.appliedLsn, 0);
-      for (const each of [rebuild.store, child.store, parent.store]) await folder.close(each);
+      for (const each of [rebuild.store, child.store, parent.store]) await directory.close(each);
     });
   });
 
@@ -353,7 +353,7 @@ describe('stores that share pages', function () {
     const child = await branch(parent);
     const { dir, appliedLsn: at } = child.store;
     const then = stateOf(child.store, at);
-    await folder.close(child.store);
+    await directory.close(child.store);
     for (let blkno = 0; blkno < 12; blkno += 2) rows(log, blkno, 4, 14);
     log.truncate(rel, 7);
     log.create({ ...rel, relNumber: 1 });
@@ -366,7 +366,7 @@ describe('stores that share pages', function () {
     const walBytes = async (): Promise<number> => (await fs.stat(path.join(store.dir, walName!))).size;
     let synced = await walBytes();
     let moments = 0;
-    const vacuum = new Vacuum(store, 5);
+    const vacuum = new GarbageCollector(store, 5);
     for (const round of ['kept', 'second given up'] as const) {
       if (round !== 'kept') {
         releasePoint(store, 'second');
@@ -377,28 +377,28 @@ describe('stores that share pages', function () {
         done = vacuum.slice(() => true);
         if (moments % 3 !== 0 && !done) continue;
         const copy = `died-${moments}`;
-        const copied = path.join(folder.root, copy);
+        const copied = path.join(directory.root, copy);
         await fs.cp(store.dir, copied, { recursive: true, filter: (file) => path.basename(file) !== 'LOCK' });
         const lost = ((await walBytes()) - synced) * ((moments % 4) / 4);
         await fs.truncate(path.join(copied, walName!), (await walBytes()) - Math.floor(lost));
-        const survivor = await folder.store(copy);
-        const reader = await folder.store(path.basename(dir), {}, survivor);
+        const survivor = await directory.store(copy);
+        const reader = await directory.store(path.basename(dir), {}, survivor);
         assert.equal(difference(then, stateOf(reader, at)), null, `${round}, moment ${moments}`);
         if (round === 'kept') assert.equal(survivor.relationSize(rel, 0, second), 7);
         // The next pass ends what this one began.
         vacuumed(survivor);
         assert.equal(difference(then, stateOf(reader, at)), null, `${round}, moment ${moments}, cleaned`);
-        await folder.close(reader);
+        await directory.close(reader);
         releasePoint(survivor, NAME);
         releasePoint(survivor, 'second');
         vacuumed(survivor);
         assert.equal(keysIn(survivor, KeySpace.page) + keysIn(survivor, KeySpace.held), 0);
-        await folder.close(survivor);
+        await directory.close(survivor);
         await fs.rm(copied, { recursive: true });
       }
     }
     assert.ok(moments > 10, `only ${moments} moments`);
-    await folder.close(store);
+    await directory.close(store);
   });
 
   it('show a repair of the parent in a branch, and keep the page as of its point', async () => {
@@ -434,6 +434,6 @@ describe('stores that share pages', function () {
     // The branch's other nodes say that it was never written.
     new PageScrub(child.store).replace(run, { blkno: 1, version: lsn(0), image: Buffer.alloc(0) }, at);
     assert.ok(page(child.store, 1).equals(Buffer.alloc(8192)));
-    for (const { store } of [child, good, bad]) await folder.close(store);
+    for (const { store } of [child, good, bad]) await directory.close(store);
   });
 });

@@ -13,9 +13,9 @@ import {
 import { encodeFileMessage } from '../../../src/engine/pages/effects/files.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
-import { Vacuum } from '../../../src/engine/pages/upkeep/vacuum.js';
+import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
 import { ForkNumber } from '../../../src/engine/wal/types.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { importNothing, rel, START, WrittenLog } from './written-log.js';
 
 const SECRET = Buffer.from('a secret of this volume');
@@ -34,20 +34,20 @@ function block(blkno: number, category: number, fork: number = fsm): UnloggedBlo
 }
 
 describe('blocks that PostgreSQL does not log', () => {
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   let count = 0;
   let store: PageStore;
   let log: WrittenLog;
 
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
   beforeEach(async () => {
-    store = await folder.store(`unlogged-${count++}`, {});
+    store = await directory.store(`unlogged-${count++}`, {});
     importNothing(store);
     log = new WrittenLog(new Ingester(store, { secret: SECRET }));
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   async function put(...blocks: UnloggedBlock[]): Promise<Lsn> {
     return log.message(BLOCKS_MESSAGE_PREFIX, await encodeBlocksMessage(SECRET, blocks));
@@ -93,7 +93,7 @@ describe('blocks that PostgreSQL does not log', () => {
     const later = await put(block(0, 9));
     const last = log.insert(rel, 0, 2, 'another row');
     log.flush();
-    const vacuum = new Vacuum(store);
+    const vacuum = new GarbageCollector(store);
     vacuum.begin(last);
     while (!vacuum.slice(() => false));
     assert.deepEqual(

@@ -13,29 +13,29 @@ import { Ingester } from '../../../src/engine/pages/ingest.js';
 import { Kind, versionKind } from '../../../src/engine/pages/rows/keys.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
-import { Vacuum } from '../../../src/engine/pages/upkeep/vacuum.js';
+import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
 import { recordCrc } from '../../../src/engine/wal/crc32c.js';
 import { WalStreamDecoder } from '../../../src/engine/wal/stream.js';
 import { ForkNumber } from '../../../src/engine/wal/types.js';
-import { StoreFolder } from './recorded-log.js';
+import { StoreDirectory } from './recorded-log.js';
 import { controlAt, importNothing, rel, START, WrittenLog } from './written-log.js';
 
 const ZERO = Buffer.alloc(BLCKSZ);
 
 describe('page store, on written histories', () => {
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   let count = 0;
   let store: PageStore;
   let log: WrittenLog;
 
   beforeEach(() => open());
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
   });
-  after(() => folder.destroy());
+  after(() => directory.destroy());
 
   async function open(options: PageStoreOptions = {}, nextXid?: number): Promise<void> {
-    store = await folder.store(`written-${count++}`, options);
+    store = await directory.store(`written-${count++}`, options);
     importNothing(store, nextXid);
     log = new WrittenLog(new Ingester(store, { secret: null }));
   }
@@ -206,7 +206,7 @@ describe('page store, on written histories', () => {
     assert.equal(store.relationSize(rel, ForkNumber.vm, dropped), null);
     assert.deepEqual(bits(again), [0, 1, 1, 0]);
     assert.deepEqual(bits(before), [1, 1, 0, 0]);
-    const vacuum = new Vacuum(store);
+    const vacuum = new GarbageCollector(store);
     vacuum.begin(grown);
     while (!vacuum.slice(() => true));
     assert.deepEqual(bits(grown), [0, 0, 1, 1]);
@@ -408,8 +408,8 @@ describe('page store, on written histories', () => {
   });
 
   it('vacuums the long chain of a page that still changes, unless the horizon lies within a run', () => {
-    const vacuumTo = (horizon: Lsn): void => {
-      const vacuum = new Vacuum(store);
+    const collectGarbageTo = (horizon: Lsn): void => {
+      const vacuum = new GarbageCollector(store);
       vacuum.begin(horizon);
       while (!vacuum.slice(() => true));
     };
@@ -420,9 +420,9 @@ describe('page store, on written histories', () => {
     addTuples(76, 80);
     const ends = log.records.map(({ endLsn }) => endLsn).filter((end) => end >= endOfRun);
     const before = ends.map((at) => page(0, at));
-    vacuumTo(withinRun);
+    collectGarbageTo(withinRun);
     assert.equal(chain().length, 80);
-    vacuumTo(endOfRun);
+    collectGarbageTo(endOfRun);
     assert.deepEqual(chain(), [...Array<string>(5).fill('delta'), 'coalesced']);
     store.parts.cache.clear();
     assert.deepEqual(
@@ -515,14 +515,14 @@ describe('page store, on written histories', () => {
   });
 
   it('forgets an import that was not finished', async () => {
-    const broken = await folder.store('broken');
+    const broken = await directory.store('broken');
     const image = Buffer.alloc(BLCKSZ, 7);
     const begun = broken.beginImport(START);
     for (let blkno = 0; blkno < 600; blkno++) begun.page({ ...rel, fork: 0, blkno }, image);
     assert.equal(broken.appliedLsn, 0);
-    await folder.close(broken);
+    await directory.close(broken);
 
-    const store2 = await folder.store('broken');
+    const store2 = await directory.store('broken');
     assert.equal(store2.appliedLsn, 0);
     assert.throws(() => new Ingester(store2, { secret: null }).controlState, { code: 'PAGE_STORE_EMPTY' });
     const whole = store2.beginImport(START);
@@ -534,9 +534,9 @@ describe('page store, on written histories', () => {
     assert.equal(store2.relationSize(rel, 0, START), 3);
     assert.ok(store2.getPage({ ...rel, fork: 0, blkno: 0 }, START).equals(ZERO));
     assert.ok(store2.getPage({ ...rel, fork: 0, blkno: 1 }, START).equals(image));
-    await folder.close(store2);
+    await directory.close(store2);
 
-    const reopened = await folder.store('broken');
+    const reopened = await directory.store('broken');
     const manifest = reopened.manifest(START);
     assert.deepEqual(manifest.databases, [{ dbOid: 5, spcOid: 1663 }]);
     assert.deepEqual(manifest.files, [{ name: 'postgresql.conf', content: Buffer.from('work_mem = 1MB') }]);

@@ -117,13 +117,13 @@ async function runInterruptedSplit(server: PlainPostgres): Promise<void> {
 }
 
 /** Zeroes the log from `end` on. */
-async function cutLog(folder: string, end: number): Promise<void> {
+async function cutLog(directory: string, end: number): Promise<void> {
   const hex = (n: number): string => n.toString(16).toUpperCase().padStart(8, '0');
   const segno = Math.floor(end / SEGMENT_SIZE);
   const last = `00000001${hex(Math.floor(segno / 256))}${hex(segno % 256)}`;
-  for (const name of await fs.readdir(folder))
-    if (/^[0-9A-F]{24}$/.test(name) && name > last) await fs.rm(path.join(folder, name));
-  const file = await fs.open(path.join(folder, last), 'r+');
+  for (const name of await fs.readdir(directory))
+    if (/^[0-9A-F]{24}$/.test(name) && name > last) await fs.rm(path.join(directory, name));
+  const file = await fs.open(path.join(directory, last), 'r+');
   const at = end % SEGMENT_SIZE;
   await file.write(Buffer.alloc(SEGMENT_SIZE - at), 0, SEGMENT_SIZE - at, at);
   await file.close();

@@ -49,7 +49,7 @@ describe('harper beside nxtedition', function () {
   it("reads nxtedition's tables, range tombstones and WAL, and keeps the store when it comes back", async () => {
     const db = await scratch.open();
     fill(db, 10_000, 20_000);
-    await db.openAnew(null);
+    await db.openAgain(null);
     db.deleteRange(key(10_100), key(19_900), rethrow);
     await db.close();
     const theirs = [...numbers(10_000, 10_100), ...numbers(19_900, 20_000)];

@@ -58,7 +58,7 @@ describe('RocksDB', () => {
     batch.write(false);
     const expected = lengths.flatMap((length, n) => [key(n), Buffer.alloc(length, n)]);
     const before = db.range(FIRST_KEY, AFTER_LAST_KEY);
-    await db.openAnew(null);
+    await db.openAgain(null);
     assert.deepEqual([before, db.range(FIRST_KEY, AFTER_LAST_KEY)], [expected, expected]);
     assert.deepEqual(db.get(key(0)), Buffer.alloc(0));
   });
@@ -90,7 +90,7 @@ describe('RocksDB', () => {
     const model = new Set<number>();
     for (const { does, from, length } of fc.sample(step, { seed: 1, numRuns: THOROUGH ? 3000 : 100 })) {
       const to = from + (does === 'put' ? 1 : length);
-      if (does === 'reopen') await db.openAnew(null);
+      if (does === 'reopen') await db.openAgain(null);
       else if (does === 'wait') for (let turn = 0; turn < 3; turn++) await nextTurn();
       else if (does === 'delete') {
         db.deleteRange(key(from), key(to), rethrow);
@@ -120,7 +120,7 @@ describe('RocksDB', () => {
     fill(db, 500, 600);
     const expected = [0, 1, 7, ...numbers(500, 600)];
     assert.deepEqual(content(db), expected);
-    await db.openAnew(null);
+    await db.openAgain(null);
     assert.deepEqual(content(db), expected);
     assert.deepEqual(readdirSync(path.dirname(scratch.dir)), ['pages']);
   });
@@ -142,7 +142,7 @@ describe('RocksDB', () => {
       rmSync(scratch.dir, { recursive: true, force: true });
       const db = await open();
       fill(db, 0, 100);
-      await db.openAnew(null);
+      await db.openAgain(null);
       await db.close();
       overwriteMiddle(dataFiles(scratch.dir)[place]!);
       const damaged = await open();
@@ -157,7 +157,7 @@ describe('RocksDB', () => {
   it('reports a lost file', async () => {
     const db = await open();
     fill(db, 0, 100);
-    await db.openAnew(null);
+    await db.openAgain(null);
     await db.close();
     rmSync(dataFiles(scratch.dir)[0]!);
     await assert.rejects(async () => content(await open()), isDamage);
@@ -166,16 +166,16 @@ describe('RocksDB', () => {
   it('is set aside with its files after a compaction has met damage, and starts empty', async () => {
     const db = await open();
     fill(db, 0, 100);
-    await db.openAnew(null);
+    await db.openAgain(null);
     const table = dataFiles(scratch.dir).find((file) => file.endsWith('.sst'))!;
     overwriteMiddle(table);
-    await db.openAnew(null);
+    await db.openAgain(null);
     // Writes stall until the compaction that they cause has run.
     assert.throws(() => {
       for (let round = 0; round < 5000; round++) fill(db, 0, 100);
     }, isDamage);
     const aside = `${scratch.dir}-aside`;
-    await db.openAnew(aside);
+    await db.openAgain(aside);
     assert.ok(existsSync(path.join(aside, path.basename(table))));
     fill(db, 5, 7);
     assert.deepEqual(content(db), [5, 6]);

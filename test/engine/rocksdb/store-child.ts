@@ -15,7 +15,7 @@ if (action === 'read') {
   await db.close();
 } else {
   fill(db, 0, 3000);
-  await db.openAnew(null);
+  await db.openAgain(null);
   db.deleteRange(key(100), key(2900), rethrow);
   fill(db, 3000, 3099);
   const batch = db.batch();

@@ -13,16 +13,16 @@ import { isCheckedInsert, withAlteredImage } from '../redo/support/alter.js';
 import { PageMap } from '../redo/support/pages.js';
 import { CTX } from '../redo/support/records.js';
 import { runSqlFile } from '../redo/support/workload.js';
-import { recordLog, StoreFolder, type RecordedLog } from '../pages/recorded-log.js';
+import { recordLog, StoreDirectory, type RecordedLog } from '../pages/recorded-log.js';
 
 describe('redo verifier inside ingest', function () {
   this.timeout(120_000);
   let log: RecordedLog;
-  let folder: StoreFolder;
+  let directory: StoreDirectory;
   let inMemory: RedoVerifier;
 
   before(async () => {
-    folder = await StoreFolder.create();
+    directory = await StoreDirectory.create();
     log = await recordLog({ full_page_writes: 'off', wal_consistency_checking: 'all' }, async (server) => {
       const client = await server.client();
       await runSqlFile(client, 'ddl.sql');
@@ -51,7 +51,7 @@ describe('redo verifier inside ingest', function () {
     for (const rec of log.records) inMemory.record(rec);
   });
   after(async () => {
-    await folder?.destroy();
+    await directory?.destroy();
     await log?.destroy();
   });
 
@@ -76,7 +76,7 @@ describe('redo verifier inside ingest', function () {
         )(17),
       ],
     ] as const) {
-      const store = await folder.imported(name, log.baseDir);
+      const store = await directory.imported(name, log.baseDir);
       const check = new LiveVerifier(store, {
         redo: CTX,
         maxPages,
@@ -85,12 +85,12 @@ describe('redo verifier inside ingest', function () {
       ingestAll(new Ingester(store, { secret: null, check }), log.records, batch);
       assert.equal(check.compared, inMemory.compared);
       assert.equal(check.mismatched, 0);
-      await folder.close(store);
+      await directory.close(store);
     }
   });
 
   it('stops ingest right before a record with a wrong image, and shows both pages', async () => {
-    const store = await folder.imported('lie', log.baseDir);
+    const store = await directory.imported('lie', log.baseDir);
     const index = log.records.findIndex((rec, i) => i > log.records.length / 2 && isCheckedInsert(rec));
     const lie = withAlteredImage(log.records[index]!);
     const shown: string[][] = [];
@@ -125,10 +125,10 @@ describe('redo verifier inside ingest', function () {
     // does not use it.
     ingester.ingestBatch(log.records.slice(index, index + 10));
     assert.equal(store.appliedLsn, log.records[index + 9]!.endLsn);
-    await folder.close(store);
-    const believing = await folder.imported('believing', log.baseDir);
+    await directory.close(store);
+    const believing = await directory.imported('believing', log.baseDir);
     ingestAll(new Ingester(believing, { secret: null }), records, () => 1000);
     assert.equal(believing.appliedLsn, records.at(-1)!.endLsn);
-    await folder.close(believing);
+    await directory.close(believing);
   });
 });

@@ -3,7 +3,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError } from '../../../engine/errors.js';
 import { HOSTS_FEATURE, lacking } from '../../../net/features.js';
-import { Cluster } from '../../folder/cluster.js';
+import { Cluster } from '../../directory/cluster.js';
 import { shellWord } from '../../shell-word.js';
 import { followMembers } from '../../status/follow-members.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';

@@ -10,11 +10,11 @@ import { findPostgres } from '../../../compute/postgres/install.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import { parseConfiguration, votersOf } from '../../../engine/quorum/index.js';
 import { addReplica } from '../../computes/computes.js';
-import { makeComputeFolders } from '../../folder/compute-folders.js';
-import { Cluster } from '../../folder/cluster.js';
-import { clusterLayout, type ClusterLayout } from '../../folder/layout.js';
-import { Manifest, type VolumeInfo } from '../../folder/manifest.js';
-import { assertEmpty, NewClusterFolder } from '../../folder/new-folder.js';
+import { makeComputeDirectories } from '../../directory/compute-directories.js';
+import { Cluster } from '../../directory/cluster.js';
+import { clusterLayout, type ClusterLayout } from '../../directory/layout.js';
+import { Manifest, type VolumeInfo } from '../../directory/manifest.js';
+import { assertEmpty, NewClusterDirectory } from '../../directory/new-directory.js';
 import { followBranches } from '../../branches/hosts.js';
 import { withBranches } from '../../branches/members.js';
 import { addStorageNode } from '../members/change.js';
@@ -59,7 +59,7 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
   if (warning !== null) progress(`warning: ${warning}`);
   const network = networkOf(options.listen ?? localAddress, options.advertise)!;
   progress(`joining the cluster as ${network.advertise}`);
-  await makeFolder(layout, invitation, network, options);
+  await makeDirectory(layout, invitation, network, options);
   await withdraw(layout.root, token.id);
   await followBranches(layout.root);
   const { parts } = invitation;
@@ -72,7 +72,7 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
 }
 
 /** Makes the folder as `aurora initdb` would have made it, but with all storage nodes on other hosts. */
-async function makeFolder(
+async function makeDirectory(
   layout: ClusterLayout,
   { volume: shared, configuration: invited, settled, retired, secret, authority }: Invitation,
   network: Network,
@@ -80,15 +80,15 @@ async function makeFolder(
 ): Promise<void> {
   const configuration = parseConfiguration(invited);
   const install = await findPostgres({ bindir: pgBindir, user: runAs, progress });
-  const folder = NewClusterFolder.claim(layout.root);
+  const directory = NewClusterDirectory.claim(layout.root);
   try {
     await fs.writeFile(layout.secret, secret, { mode: 0o600, flag: 'wx' });
     await fs.mkdir(layout.tls, { mode: 0o700 });
     for (const [name, text] of Object.entries(authority))
       await fs.writeFile(path.join(layout.tls, path.basename(name)), text, { mode: 0o600, flag: 'wx' });
     await (await CertificateAuthority.open(layout.tls)).issue('tool', []);
-    const folders = await makeComputeFolders(layout, install, shared.volumeId.slice(0, 8));
-    if (folders.outside !== null) folder.add(folders.outside);
+    const directories = await makeComputeDirectories(layout, install, shared.volumeId.slice(0, 8));
+    if (directories.outside !== null) directory.add(directories.outside);
     const { generation, members, writeQuorum, readQuorum } = configuration;
     const volume: VolumeInfo = {
       ...shared,
@@ -97,7 +97,7 @@ async function makeFolder(
       readQuorum,
       pgBindir: pgBindir === undefined ? null : path.resolve(pgBindir),
       runAs: runAs ?? null,
-      socketDir: folders.sockets,
+      socketDir: directories.sockets,
       membership: {
         generation,
         members: members.map(({ id, zone, voter }) => ({ id, zone, voter })),
@@ -114,9 +114,9 @@ async function makeFolder(
       members.map(({ id, host, port }) => ({ id, host, port, dir: '' })),
       null,
     );
-    folder.complete();
+    directory.complete();
   } catch (err) {
-    folder.undo();
+    directory.undo();
     throw err;
   }
 }

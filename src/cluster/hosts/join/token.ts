@@ -9,7 +9,7 @@ import type { Configuration } from '../../../engine/quorum/types.js';
 import { addressText } from '../../../net/routes.js';
 import type { Endpoint } from '../../../net/storage-client.js';
 import { endpointOf } from '../../../storage/config.js';
-import type { VolumeInfo } from '../../folder/manifest.js';
+import type { VolumeInfo } from '../../directory/manifest.js';
 
 /** The daemons that a new host can get. */
 export const HOST_PARTS = ['storage', 'compute'] as const;

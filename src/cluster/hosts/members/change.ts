@@ -20,19 +20,19 @@ import {
 import type { NodeStatus } from '../../../net/node-status.js';
 import type { StorageClient } from '../../../net/storage-client.js';
 import { changeDocument, readDocument } from '../document.js';
-import { nextDocument } from '../../folder/members-document.js';
+import { nextDocument } from '../../directory/members-document.js';
 import { endDaemon } from '../../daemons/daemon-process.js';
 import { Interrupt } from '../../daemons/interrupt.js';
-import type { ClusterLayout } from '../../folder/layout.js';
-import { whileChanging } from '../../folder/lock.js';
-import type { Manifest, StorageNodeInfo } from '../../folder/manifest.js';
-import type { VolumeRecord } from '../../folder/volume-record.js';
+import type { ClusterLayout } from '../../directory/layout.js';
+import { whileChanging } from '../../directory/lock.js';
+import type { Manifest, StorageNodeInfo } from '../../directory/manifest.js';
+import type { VolumeRecord } from '../../directory/volume-record.js';
 import { assertEven, emptiestZone, zoneTolerance } from './zones.js';
 import { nodeAddress } from '../../network.js';
 import { startStorageNode } from '../../daemons/start.js';
 import { problemText, rebuildText } from '../../../net/node-problems.js';
-import { storageDaemonName, forgetDaemon, isStorageActive, storagePid } from '../../folder/running.js';
-import { Cluster } from '../../folder/cluster.js';
+import { storageDaemonName, forgetDaemon, isStorageActive, storagePid } from '../../directory/running.js';
+import { Cluster } from '../../directory/cluster.js';
 import { ASK_TIMEOUT_MS, NodeClients } from '../../status/node-clients.js';
 
 const ROUND_MS = 300;

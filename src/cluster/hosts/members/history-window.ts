@@ -4,7 +4,7 @@ import { HISTORY_WINDOW_FEATURE, lacking } from '../../../net/features.js';
 import type { HistoryWindow } from '../../../net/node-status.js';
 import { followMembers } from '../../status/follow-members.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from '../../status/node-clients.js';
-import { Cluster } from '../../folder/cluster.js';
+import { Cluster } from '../../directory/cluster.js';
 
 export interface HistorySetting {
   /** How long history is kept: running time of a storage node. */

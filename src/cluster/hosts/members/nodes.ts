@@ -1,12 +1,12 @@
 /** `aurora storage list`, `status`, `start` and `stop` of the storage nodes of a local cluster. */
 import { DbError } from '../../../engine/errors.js';
 import { endDaemon, cancelPendingRestart } from '../../daemons/daemon-process.js';
-import type { StartHooks } from '../../folder/lock.js';
-import type { Manifest, StorageNodeInfo } from '../../folder/manifest.js';
-import { whileStartingHere } from '../../folder/new-place.js';
+import type { StartHooks } from '../../directory/lock.js';
+import type { Manifest, StorageNodeInfo } from '../../directory/manifest.js';
+import { whileStartingHere } from '../../directory/new-place.js';
 import { startStorageNode } from '../../daemons/start.js';
-import { storageDaemonName, storagePid, isStorageActive } from '../../folder/running.js';
-import { Cluster } from '../../folder/cluster.js';
+import { storageDaemonName, storagePid, isStorageActive } from '../../directory/running.js';
+import { Cluster } from '../../directory/cluster.js';
 
 /** A node as the manifest has it; no daemon is asked. */
 export interface ListedNode {

@@ -14,8 +14,8 @@ import { StorageClient } from '../../../net/storage-client.js';
 import { endpointOf } from '../../../storage/config.js';
 import { endDaemon, signalTo, startDaemon } from '../../daemons/daemon-process.js';
 import { Interrupt } from '../../daemons/interrupt.js';
-import { makeFolders, removeEmpty } from '../../folder/new-folder.js';
-import { storageDaemonName, runningPid, isStorageActive } from '../../folder/running.js';
+import { makeDirectories, removeEmpty } from '../../directory/new-directory.js';
+import { storageDaemonName, runningPid, isStorageActive } from '../../directory/running.js';
 
 const ASK_MS = 3000;
 const JOIN_POLL_MS = 100;
@@ -109,8 +109,8 @@ function prepareLoneNode(dir: string, node: LoneNode): string[] {
     });
   loadSecret(node.secretFile);
   if (node.tls) TlsCredentials.load(node.tls).assertOf(`node:${node.nodeId}`);
-  const made = makeFolders(dir, 0o700);
-  makeFolders(runDirOf(dir), 0o700);
+  const made = makeDirectories(dir, 0o700);
+  makeDirectories(runDirOf(dir), 0o700);
   writeFileSync(`${fileOf(dir)}.new`, `${JSON.stringify(node, null, 2)}\n`, { mode: 0o600 });
   renameSync(`${fileOf(dir)}.new`, fileOf(dir));
   return made;

@@ -118,7 +118,7 @@ export class Rocks {
    * folder is moved there first (in place of one that is there), and the store is empty then.
    * In between, all calls throw NODE_STORE_BUSY. Throws as open(); the store is closed then.
    */
-  async openAnew(setAside: string | null): Promise<void> {
+  async openAgain(setAside: string | null): Promise<void> {
     await this.close();
     if (setAside !== null) {
       await fs.rm(setAside, { recursive: true, force: true });
@@ -133,15 +133,15 @@ export class Rocks {
    * Opens the store that was set aside in `folder`, in place of this one, which is removed. Throws as open();
    * then this store is empty, and the other one where it was.
    */
-  async takeBack(folder: string): Promise<void> {
+  async takeBack(directory: string): Promise<void> {
     await this.close();
     await fs.rm(this.dir, { recursive: true, force: true });
-    await fs.rename(folder, this.dir);
+    await fs.rename(directory, this.dir);
     this.openings++;
     try {
       this.native = await this.openNative();
     } catch (err) {
-      await fs.rename(this.dir, folder);
+      await fs.rename(this.dir, directory);
       this.native = await this.openNative();
       throw err;
     }

@@ -6,7 +6,7 @@ import type { RocksBatch } from '../rows/rocks.js';
 import type { StoreParts } from '../parts.js';
 
 /** Counted since the vacuum was made. */
-export interface VacuumCounters {
+export interface GcCounters {
   passes: number;
   /** Keys visited. */
   keysVisited: number;
@@ -26,7 +26,7 @@ export interface Pass {
   /** Points before the horizon, newest first. Versions that reads at them see stay, too. */
   readonly points: readonly Lsn[];
   readonly batch: RocksBatch;
-  readonly counters: VacuumCounters;
+  readonly counters: GcCounters;
   /** Keys of one step. */
   readonly stepKeys: number;
   failed(err: Error): void;

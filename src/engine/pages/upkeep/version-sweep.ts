@@ -176,11 +176,11 @@ abstract class VersionSweep extends KeySweep {
     this.page = null;
     if (page?.last && !page.held && !this.hidesMore) this.remove(page.last);
     if (!page?.visible || page.straddles) return;
-    if (page.deltas >= (page.changed ? LONG_CHAIN_DELTAS : REST_DELTAS)) this.putToRest(page);
+    if (page.deltas >= (page.changed ? LONG_CHAIN_DELTAS : REST_DELTAS)) this.enterIdleMode(page);
   }
 
   /** Replaces the page's chain up to the horizon by an image. */
-  private putToRest(page: PageInSweep): void {
+  private enterIdleMode(page: PageInSweep): void {
     const { parts, batch, horizon, counters, failed } = this.pass;
     const { key, target } = this.keyOf(page.name);
     this.images++;

@@ -28,14 +28,14 @@ type KeptRow = readonly [key: Buffer, value: Buffer];
 type UseRow = (key: Buffer, value: Buffer) => void;
 
 /** A database in a tablespace, or all of them. */
-export type Folder = [] | [spcOid: number, dbOid: number];
+export type Directory = [] | [spcOid: number, dbOid: number];
 
 export interface KnownRelations {
   /**
    * Returns the packed forks as of `at` from the relation list of this store or its parent; null if no list
    * has them. Throws PAGE_PARENT_GONE.
    */
-  knownInSteps(at: Lsn, folder: Folder): Generator<void, Buffer | null>;
+  knownInSteps(at: Lsn, directory: Directory): Generator<void, Buffer | null>;
 }
 
 /** A parent's forks, which count as of `at`. */

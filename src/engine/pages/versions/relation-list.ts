@@ -30,7 +30,7 @@ import type { Rocks, RocksBatch } from '../rows/rocks.js';
 import { finish } from '../rows/scan.js';
 import type { DatabaseEntry, RelationFork } from '../types.js';
 import type { Fork, ForkChange, ForkTable } from './forks.js';
-import type { Folder, KnownRelations } from './fork-rows.js';
+import type { Directory, KnownRelations } from './fork-rows.js';
 
 /** Part of the format. */
 const GROUP = 1024;
@@ -94,22 +94,22 @@ export class RelationList implements KnownRelations {
    * Packed forks as of `at`, which must be applied and kept: all, or those of one database in one tablespace.
    * `applied()`: the applied LSN at the time of the call.
    */
-  *listInSteps(at: Lsn, applied: () => Lsn, ...folder: Folder): Generator<void, Buffer> {
+  *listInSteps(at: Lsn, applied: () => Lsn, ...directory: Directory): Generator<void, Buffer> {
     // A request for one database of a branch must not wait for a scan of all its parent's forks.
-    const wanted: Folder = this.forks.rows.areLent ? folder : [];
-    const known = wanted.length > 0 ? yield* this.knownInSteps(at, folder) : null;
+    const wanted: Directory = this.forks.rows.areLent ? directory : [];
+    const known = wanted.length > 0 ? yield* this.knownInSteps(at, directory) : null;
     if (known) return known;
-    if (!this.has(folder) && !this.isMaking) yield* this.make(applied, wanted);
-    const listed = this.has(folder) ? yield* this.read(at, folder) : null;
-    return listed ?? (yield* packForksInSteps(yield* this.forks.listInSteps(at, ...folder)));
+    if (!this.has(directory) && !this.isMaking) yield* this.make(applied, wanted);
+    const listed = this.has(directory) ? yield* this.read(at, directory) : null;
+    return listed ?? (yield* packForksInSteps(yield* this.forks.listInSteps(at, ...directory)));
   }
 
-  *knownInSteps(at: Lsn, folder: Folder): Generator<void, Buffer | null> {
-    if (this.has(folder)) return yield* this.read(at, folder);
+  *knownInSteps(at: Lsn, directory: Directory): Generator<void, Buffer | null> {
+    if (this.has(directory)) return yield* this.read(at, directory);
     const parent = this.forks.rows.parent();
-    const [spcOid, dbOid] = folder;
+    const [spcOid, dbOid] = directory;
     if (parent === null || spcOid === undefined) return null;
-    const lent = yield* parent.relations.knownInSteps(parent.at, folder);
+    const lent = yield* parent.relations.knownInSteps(parent.at, directory);
     return lent && (yield* mergeForksInSteps(lent, yield* this.forks.ownInSteps(at, spcOid, dbOid!)));
   }
 
@@ -141,18 +141,18 @@ export class RelationList implements KnownRelations {
   }
 
   /** Whether the rows of a folder are whole. */
-  private has(folder: Folder): boolean {
+  private has(directory: Directory): boolean {
     return (
-      this.isWhole || (this.listed.size > 0 && this.listed.has(keyOf(LISTED, folder).toString('latin1')))
+      this.isWhole || (this.listed.size > 0 && this.listed.has(keyOf(LISTED, directory).toString('latin1')))
     );
   }
 
   /** Returns null when a scan must answer, because of too many changes since `at`. */
-  private *read(at: Lsn, folder: Folder): Generator<void, Buffer | null> {
+  private *read(at: Lsn, directory: Directory): Generator<void, Buffer | null> {
     const { recent } = this.forks;
     const { life } = this;
     const groups = new Map<string, Buffer>();
-    const prefix = keyOf(PREFIX, folder);
+    const prefix = keyOf(PREFIX, directory);
     const end = prefixEnd(prefix);
     for (let from = prefix; ;) {
       const rows = this.db.range(from, end, STEP_ROWS, STEP_BYTES);
@@ -161,9 +161,9 @@ export class RelationList implements KnownRelations {
       from = Buffer.concat([rows.at(-2)!, Buffer.from([0])]);
       yield;
     }
-    if (life !== this.life || !this.has(folder) || at < recent.since) return null;
+    if (life !== this.life || !this.has(directory) || at < recent.since) return null;
     // Rows are as of the batches that were written before each step, and `at` may be earlier than all of them.
-    const changed = this.changedAfter(at, folder);
+    const changed = this.changedAfter(at, directory);
     const listed = [...groups.values()].reduce((sum, row) => sum + row.length / PACKED_FORK, 0);
     if (changed.length > Math.max(GROUP, listed / SEARCH_ROWS)) return null;
     const before = yield* this.versionsInSteps(changed, at);
@@ -174,7 +174,7 @@ export class RelationList implements KnownRelations {
   }
 
   /** Forks of a folder that have changed after an LSN. */
-  private changedAfter(at: Lsn, [spcOid, dbOid]: Folder): ForkChange[] {
+  private changedAfter(at: Lsn, [spcOid, dbOid]: Directory): ForkChange[] {
     const changed = this.forks.recent.after(at);
     return spcOid === undefined
       ? changed
@@ -182,9 +182,9 @@ export class RelationList implements KnownRelations {
   }
 
   /** Makes all rows of a folder anew, while ingest may go on. */
-  private *make(applied: () => Lsn, folder: Folder): Generator<void, void> {
+  private *make(applied: () => Lsn, directory: Directory): Generator<void, void> {
     const { recent } = this.forks;
-    const isOfAll = folder.length === 0;
+    const isOfAll = directory.length === 0;
     // A running read of a database's rows must not return rows that are about to be removed.
     if (isOfAll) this.life++;
     const { life } = this;
@@ -193,10 +193,10 @@ export class RelationList implements KnownRelations {
     try {
       const batch = this.db.batch();
       if (isOfAll) this.unlist(batch);
-      const forks = yield* this.forks.listInSteps(at, ...folder);
+      const forks = yield* this.forks.listInSteps(at, ...directory);
       // A client may ask for a database that does not exist.
       if (!isOfAll && forks.length === 0) return;
-      const prefix = keyOf(PREFIX, folder);
+      const prefix = keyOf(PREFIX, directory);
       for (let left = true; left && life === this.life;) {
         const keys = this.db.keys(prefix, prefixEnd(prefix), STEP_ROWS);
         for (const key of keys) batch.delete(key);
@@ -219,7 +219,7 @@ export class RelationList implements KnownRelations {
       batch.write(false);
       for (let round = 0; at < applied() && round < CATCH_UP_ROUNDS; round++) {
         if (at < recent.since) return;
-        const [changed, now] = [this.changedAfter(at, folder), applied()];
+        const [changed, now] = [this.changedAfter(at, directory), applied()];
         if (changed.length <= STEP_ROWS) break;
         const groups = new Map<string, Buffer>();
         yield* mergeInSteps(groups, yield* this.versionsInSteps(changed, now), (name) => this.row(name));
@@ -229,8 +229,8 @@ export class RelationList implements KnownRelations {
         at = now;
       }
       if (at < recent.since) return;
-      this.putForks(batch, finish(this.versionsInSteps(this.changedAfter(at, folder), applied())));
-      const name = keyOf(LISTED, folder);
+      this.putForks(batch, finish(this.versionsInSteps(this.changedAfter(at, directory), applied())));
+      const name = keyOf(LISTED, directory);
       if (!isOfAll) batch.put(name, NOTHING);
       batch.write(false);
       if (isOfAll) this.isWhole = true;
@@ -302,9 +302,9 @@ function putRows(batch: RocksBatch, rows: ReadonlyMap<string, Buffer>): void {
   }
 }
 
-function keyOf(space: Buffer, folder: Folder): Buffer {
-  const oids = Buffer.alloc(4 * folder.length);
-  folder.forEach((oid, i) => oids.writeUInt32BE(oid, 4 * i));
+function keyOf(space: Buffer, directory: Directory): Buffer {
+  const oids = Buffer.alloc(4 * directory.length);
+  directory.forEach((oid, i) => oids.writeUInt32BE(oid, 4 * i));
   return Buffer.concat([space, oids]);
 }
 

@@ -133,7 +133,7 @@ export class CoalesceQueue {
   }
 
   /** Notes a delta of a page that is not kept. */
-  plainDelta(fork: Fork, chain: PageState): void {
+  fastPathDelta(fork: Fork, chain: PageState): void {
     if (!this.isLazy) this.pageDelta(fork, chain);
   }
 
@@ -215,14 +215,14 @@ export class CoalesceQueue {
    * chain begins anew, on a page that is kept from now on.
    */
   coalesced(fork: Fork, blkno: number, page: Readonly<Buffer>, version: Lsn): void {
-    this.begunAnew(this.page(fork, blkno), page, version);
+    this.startedOver(this.page(fork, blkno), page, version);
   }
 
   slruCoalesced(slru: SlruName, pageno: number, page: Readonly<Buffer>, version: Lsn): void {
-    this.begunAnew(this.slruPage(slru, pageno), page, version);
+    this.startedOver(this.slruPage(slru, pageno), page, version);
   }
 
-  private begunAnew(chain: PageState, page: Readonly<Buffer>, version: Lsn): void {
+  private startedOver(chain: PageState, page: Readonly<Buffer>, version: Lsn): void {
     chain.deltas = 0;
     if (chain.page === null) this.keep(chain, this.copyOf(page));
     chain.version = version;

@@ -6,7 +6,7 @@ import { nodeProblems, PROBLEM_KINDS } from '../../../net/node-problems.js';
 import type { BackupStatus } from '../../../net/node-status.js';
 import type { TlsCredentials } from '../../../net/tls.js';
 import type { BackupService } from '../../volume/archive/backup-service.js';
-import type { VacuumService } from '../../volume/history/vacuum-service.js';
+import type { GcService } from '../../volume/history/gc-service.js';
 import type { GossipService } from '../../volume/members/gossip-service.js';
 import type { Volume } from '../../volume/volume.js';
 import type { DiskGuard } from '../disk-guard.js';
@@ -138,7 +138,7 @@ const GOSSIP_METRICS: Table<GossipService> = { prefix: 'aurora_gossip_', metrics
 ] };
 
 // prettier-ignore
-const VACUUM_METRICS: Table<VacuumService> = { prefix: 'aurora_vacuum_', metrics: [
+const GC_METRICS: Table<GcService> = { prefix: 'aurora_vacuum_', metrics: [
   counter('passes_total', 'Passes over the list of changes', (v) => v.counters.passes),
   counter('keys_visited_total', 'Versions examined', (v) => v.counters.keysVisited),
   counter('versions_removed_total', 'Versions removed', (v) => v.counters.versionsRemoved),
@@ -153,7 +153,7 @@ const VACUUM_METRICS: Table<VacuumService> = { prefix: 'aurora_vacuum_', metrics
 ] };
 
 // prettier-ignore
-const DISK_METRICS: Table<VacuumService> = { prefix: 'aurora_disk_', metrics: [
+const DISK_METRICS: Table<GcService> = { prefix: 'aurora_disk_', metrics: [
   gauge('log_bytes', 'Size of the log files', (v) => v.disk.logBytes),
   gauge('pages_bytes', 'Size of the page store', (v) => v.disk.pagesBytes),
   gauge('free_bytes', 'Free space where the node is', (v) => v.disk.freeBytes),
@@ -187,7 +187,7 @@ export function metricsRegistry(measured: Measured): Registry {
   collectDefaultMetrics({ register: registry });
   addMetrics(registry, STORAGE_METRICS, measured);
   addMetrics(registry, GOSSIP_METRICS, volume.gossip);
-  addMetrics(registry, VACUUM_METRICS, volume.history.vacuum);
+  addMetrics(registry, GC_METRICS, volume.history.vacuum);
   addMetrics(registry, DISK_METRICS, volume.history.vacuum);
   addMetrics(registry, BACKUP_METRICS, { backup: volume.backup, commitLsn: () => commitLsnOf(volume) });
   addTlsMetrics(registry, STORAGE_METRICS.prefix, node.tls);

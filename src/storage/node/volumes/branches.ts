@@ -13,9 +13,9 @@ import { sameConfiguration, type Configuration } from '../../../engine/quorum/in
 import type { BranchStatus } from '../../../net/node-status.js';
 import { wrongVolume } from '../../../net/server.js';
 import { checkBranchId, digestOf, isForgotten, isGone, type BranchRow } from '../../branch-row.js';
-import { BRANCHES_FOLDER } from '../../folders.js';
+import { BRANCHES_DIRECTORY } from '../../directories.js';
 import type { BranchMemory } from '../../identity.js';
-import { FolderUse } from '../../volume/disk.js';
+import { DirectoryUse } from '../../volume/disk.js';
 import type { Volume } from '../../volume/volume.js';
 import { buildBranch } from './build-branch.js';
 import type { OpenBranch } from './open-branch.js';
@@ -42,7 +42,7 @@ export interface Branch {
   row: BranchRow;
   /** The log that this process wrote for the branch, until it is first opened. */
   made: { readonly log: Recovered; readonly atMs: number } | null;
-  readonly use: FolderUse;
+  readonly use: DirectoryUse;
 }
 
 /** Errors of a parent that no longer has the branch point. The branch's other nodes may have got it in time. */
@@ -208,7 +208,7 @@ export class Branches {
         );
       }
     // A folder that is still here counts: it has an identity.db of its own.
-    const shares = await isThere(this.folderOf(volumeId));
+    const shares = await isThere(this.directoryOf(volumeId));
     if (this.dropIfOrdered(theirs)) return;
     this.save({ ...theirs, state: 'ready', shares, inRepair: true });
     await volumes.open(volumeId); // starts the rebuild
@@ -239,7 +239,7 @@ export class Branches {
     const branch = this.byId.get(volumeId) ?? {
       row,
       made: null,
-      use: new FolderUse(this.folderOf(volumeId)),
+      use: new DirectoryUse(this.directoryOf(volumeId)),
     };
     branch.row = row;
     this.byId.set(volumeId, branch);
@@ -258,7 +258,7 @@ export class Branches {
         branch.made = null;
         return this.parts.open({
           row,
-          dir: this.folderOf(volumeId),
+          dir: this.directoryOf(volumeId),
           budget,
           parent: parent ? { pages: parent.pages, shared: () => this.shareAgain(branch, parent) } : undefined,
           knownLog: made && performance.now() - made.atMs < JUST_MADE_MS ? made.log : undefined,
@@ -299,7 +299,7 @@ export class Branches {
     if (!volumes.has(parentId)) throw wrongVolume(parentId);
     const begun = performance.now();
     const branch = this.save(row);
-    const dir = this.folderOf(volumeId);
+    const dir = this.directoryOf(volumeId);
     const lease = `branch ${volumeId}`;
     try {
       await volumes.with(parentId, async (parent) => {
@@ -331,7 +331,7 @@ export class Branches {
     const { volumeId, parentId } = branch.row;
     this.save({ ...branch.row, state: 'dropping', droppedMs: Date.now() });
     await volumes.remove(volumeId);
-    await fs.rm(this.folderOf(volumeId), { recursive: true, force: true });
+    await fs.rm(this.directoryOf(volumeId), { recursive: true, force: true });
     if (branch.row.shares && volumes.has(parentId))
       await volumes.with(parentId, (parent) => releasePoint(parent.pages, volumeId));
     this.save({ ...branch.row, state: 'dropped', shares: false });
@@ -353,8 +353,8 @@ export class Branches {
     return this.parts.volumes.find(volumeId) !== null;
   }
 
-  private folderOf(volumeId: string): string {
-    return path.resolve(this.parts.dir, BRANCHES_FOLDER, volumeId);
+  private directoryOf(volumeId: string): string {
+    return path.resolve(this.parts.dir, BRANCHES_DIRECTORY, volumeId);
   }
 }
 

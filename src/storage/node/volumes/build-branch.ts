@@ -9,9 +9,9 @@ import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { DbError } from '../../../engine/errors.js';
 import { retainPoint, shareFrom, type Point } from '../../../engine/pages/upkeep/share.js';
 import { PageStore } from '../../../engine/pages/store.js';
-import { LOG_FOLDER, PAGES_FOLDER } from '../../folders.js';
+import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../../directories.js';
 import { Identity, IDENTITY_FILE } from '../../identity.js';
-import { buildFolder } from '../../import/import.js';
+import { buildDirectory } from '../../import/import.js';
 import { takeSteps } from '../../volume/take-steps.js';
 import { SMALL_STORE } from './open-branch.js';
 import type { Volume } from '../../volume/volume.js';
@@ -35,10 +35,10 @@ export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): 
   // A compute that starts at `at` goes on in the middle of the segment of the last record.
   const last = Math.min(control.lastRecordLsn || at, at);
   const begin = lsn(last - (last % control.segmentSize));
-  return buildFolder(dir, async (partial) => {
+  return buildDirectory(dir, async (partial) => {
     const [pages, log] = await Promise.allSettled([
-      sharePages(path.join(partial, PAGES_FOLDER), parent.pages, { name: volumeId, lsn: at }),
-      copyLog(parent.log, path.join(partial, LOG_FOLDER), { volumeId, nodeId }, begin, at),
+      sharePages(path.join(partial, PAGES_DIRECTORY), parent.pages, { name: volumeId, lsn: at }),
+      copyLog(parent.log, path.join(partial, LOG_DIRECTORY), { volumeId, nodeId }, begin, at),
     ]);
     if (pages.status === 'rejected') throw pages.reason;
     if (log.status === 'rejected') throw log.reason;

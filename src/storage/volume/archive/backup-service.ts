@@ -287,10 +287,10 @@ export function saveBackupSettings(dir: string, settings: BackupSettings): void 
     closeSync(fd);
   }
   renameSync(next, file);
-  const folder = openSync(dir, 'r');
+  const directory = openSync(dir, 'r');
   try {
-    fsyncSync(folder);
+    fsyncSync(directory);
   } finally {
-    closeSync(folder);
+    closeSync(directory);
   }
 }

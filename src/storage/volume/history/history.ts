@@ -13,7 +13,7 @@ import type { Peers } from '../members/peers.js';
 import type { IngestLoop } from '../pages/ingest-loop.js';
 import type { VolumeStores } from '../stores.js';
 import { LogTimes, Moments } from './moments.js';
-import { VacuumService, WindowSetting } from './vacuum-service.js';
+import { GcService, WindowSetting } from './gc-service.js';
 
 export interface HistoryParts {
   readonly config: StorageConfig;
@@ -30,7 +30,7 @@ export interface HistoryParts {
 
 export class History {
   readonly window: WindowSetting;
-  readonly vacuum: VacuumService;
+  readonly vacuum: GcService;
   readonly moments: Moments;
   private readonly times: LogTimes;
 
@@ -49,7 +49,7 @@ export class History {
     });
     const retention = { ...config.retention };
     this.window = new WindowSetting(identity.window, retention, logger);
-    this.vacuum = new VacuumService(
+    this.vacuum = new GcService(
       {
         window: this.window,
         times: this.times,

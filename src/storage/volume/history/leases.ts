@@ -11,10 +11,10 @@ export interface Lease {
    * Set for a reader of the past. It needs pages but no log, has a known end, and is ended first when the disk runs
    * short.
    */
-  readonly past?: PastClaim | undefined;
+  readonly past?: PointInTimeClaim | undefined;
 }
 
-export interface PastClaim {
+export interface PointInTimeClaim {
   /** A label for status output, such as "psql --as-of". */
   readonly purpose: string;
   /** The lease ends after this time, even if it is renewed. */
@@ -69,7 +69,7 @@ export class Leases {
   }
 
   /** Ends the leases on the past, and gives their names. */
-  endPast(): string[] {
+  endPointInTime(): string[] {
     const ended = [...this.held.values()].filter(({ past }) => past !== null).map(({ name }) => name);
     for (const name of ended) this.held.delete(name);
     return ended;

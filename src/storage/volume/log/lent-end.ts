@@ -1,7 +1,7 @@
 /** The end of a volume's log while the log thread has it (engine/log/loan.ts), and the moments at which its news are taken. */
 import type { Loan, LoanTerms, Written } from '../../../engine/log/loan.js';
 import type { Lsn } from '../../../engine/lsn.js';
-import type { Standing } from '../../../net/lane.js';
+import type { Standing } from '../../../net/append-channel.js';
 
 /** A lane on the log thread. */
 export interface Borrower {

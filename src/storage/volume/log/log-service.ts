@@ -245,7 +245,7 @@ export class LogService {
   }
 
   /** Takes the log's end back from a lane that has ended. */
-  forgetLane(lane: Borrower): void {
+  forgetChannel(lane: Borrower): void {
     if (this.lent?.borrower === lane) this.recall();
     if (this.candidate?.borrower === lane) this.candidate = null;
   }

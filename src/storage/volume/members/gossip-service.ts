@@ -119,7 +119,7 @@ export class GossipService {
       random,
       nowMs: this.now,
     });
-    this.stir();
+    this.markActive();
     this.stopTicks = pace.every(intervalMs / TICKS_PER_ROUND, restMs, () => this.tick());
   }
 
@@ -158,7 +158,7 @@ export class GossipService {
       }
     }
     this.passOn();
-    if (message.kind === 'ping-req') this.stir();
+    if (message.kind === 'ping-req') this.markActive();
     if (this.stopWaiting && gossip.isCalm) this.endRound();
   }
 
@@ -201,7 +201,7 @@ export class GossipService {
     const { gossip, isProbing } = this;
     if (!gossip) return;
     const { pace, intervalMs, isBusy } = this.options;
-    if (!gossip.isCalm || isBusy()) this.stir();
+    if (!gossip.isCalm || isBusy()) this.markActive();
     this.hurriedTicks = this.hasRested ? HURRIED_TICKS : Math.max(0, this.hurriedTicks - 1);
     // One tick after the probe its answer has normally arrived, with the newest vectors. Hurried rounds count as one.
     if (isProbing && (this.hasRested || this.hurriedTicks === 0)) this.endRound();
@@ -210,9 +210,10 @@ export class GossipService {
     this.send(gossip.tick(this.now, () => this.ownState()));
     this.isProbing = gossip.counters.rounds > rounds;
     this.passOn();
-    this.hasRested = pace.isResting;
+    this.hasRested = pace.isIdleMode;
     // At rest the next tick is far away: the answer ends the round, or its absence ends the rest.
-    if (this.hasRested && !gossip.isCalm) this.stopWaiting = pace.stirAfter(intervalMs / TICKS_PER_ROUND);
+    if (this.hasRested && !gossip.isCalm)
+      this.stopWaiting = pace.markActiveAfter(intervalMs / TICKS_PER_ROUND);
   }
 
   private endRound(): void {
@@ -223,9 +224,9 @@ export class GossipService {
   }
 
   /** Keeps the node awake for as many rounds as news needs to reach all members. */
-  private stir(): void {
+  private markActive(): void {
     const { pace, intervalMs } = this.options;
-    pace.stir(Math.max(AWAKE_MS, suspicionRounds(this.peers.all.length + 1) * intervalMs));
+    pace.markActive(Math.max(AWAKE_MS, suspicionRounds(this.peers.all.length + 1) * intervalMs));
   }
 
   private ownState(): LocalState {
@@ -259,9 +260,9 @@ export class GossipService {
   /** Hands the latest news to the peers' list, and logs the changes of state. */
   private passOn(): void {
     const changes = this.gossip?.changes ?? 0;
-    if (changes !== this.changes) this.stir();
+    if (changes !== this.changes) this.markActive();
     this.changes = changes;
-    this.peers.absorb((id) => this.gossip?.newsOf(id));
+    this.peers.absorb((id) => this.gossip?.updateOf(id));
     for (const { id, from, to, incarnation } of this.gossip?.takeEvents() ?? []) {
       // A member that has never answered may only be slower to start.
       const level = from !== null && (to === 'dead' || to === 'suspect') ? 'warn' : 'info';

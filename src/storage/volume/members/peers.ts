@@ -14,7 +14,7 @@ import { errorMessage } from '../../../engine/errors.js';
 import {
   suspicionRounds,
   type GossipMessage,
-  type MemberNews,
+  type MemberUpdate,
   type StateVector,
 } from '../../../engine/gossip/index.js';
 import { ConnectionKeeper } from '../../../net/connection-keeper.js';
@@ -120,9 +120,9 @@ export class Peers extends EventEmitter<PeersEvents> {
   }
 
   /** Takes in the latest gossip about each peer. */
-  absorb(newsOf: (id: string) => MemberNews | undefined): void {
+  absorb(updateOf: (id: string) => MemberUpdate | undefined): void {
     for (const peer of this.peers) {
-      const news = newsOf(peer.id);
+      const news = updateOf(peer.id);
       if (!news) continue;
       const { vector } = news;
       peer.isSuspected = news.status !== 'alive';
@@ -168,7 +168,7 @@ export class Peers extends EventEmitter<PeersEvents> {
       {
         onOpen: (client) => {
           peer.client = client;
-          pace.stir();
+          pace.markActive();
           client.restWith(pace);
           client.on('gossip', (message) => this.emit('gossip', id, message));
           logger.info({ peer: id }, 'peer connected');
@@ -176,7 +176,7 @@ export class Peers extends EventEmitter<PeersEvents> {
         },
         onClose: (err) => {
           peer.client = null;
-          pace.stir();
+          pace.markActive();
           peer.hasDetails = false;
           clearTimeout(peer.pollTimer);
           if (!this.stopping) logger.info({ peer: id, reason: err?.message }, 'peer lost');

@@ -9,7 +9,7 @@ import type { Disk } from '../disk.js';
 import type { IngestLoop } from './ingest-loop.js';
 
 export interface StoreTroubleParts {
-  readonly pages: Pick<PageStore, 'sync' | 'openAnew'>;
+  readonly pages: Pick<PageStore, 'sync' | 'openAgain'>;
   readonly ingest: Pick<IngestLoop, 'suspend' | 'reset'>;
   readonly disk: Pick<Disk, 'full' | 'refused'>;
   readonly stop: AbortSignal;
@@ -48,7 +48,7 @@ export class StoreTrouble {
     const { pages, ingest, stop, logger } = this.parts;
     for (let attempt = 1; await pause(pauseSeconds(attempt) * 1000, stop); attempt++) {
       try {
-        await pages.openAnew();
+        await pages.openAgain();
         ingest.reset();
         logger.warn('the page store is open again');
       } catch (err) {
@@ -71,7 +71,7 @@ export class StoreTrouble {
     } catch {
       ingest.suspend();
       if (disk.full || this.refusal !== null) return; // refused again: the next time
-      await pages.openAnew();
+      await pages.openAgain();
     }
     ingest.reset();
   }

@@ -66,7 +66,7 @@ export interface RebuildParts {
   /** The parent's pages to share; null: all pages are copied. Throws while the parent has none itself. */
   sharedParent(): SharedParent | null;
   /** The folder that keeps damaged pages during the rebuild. */
-  asideFolder: string;
+  asideDirectory: string;
   isFull(): boolean;
 }
 
@@ -277,31 +277,31 @@ export class Rebuild {
 
   /** Gives the damaged pages up, once there is a peer to copy from; see RebuildSource. */
   private async setPagesAside(): Promise<void> {
-    const { pages, ingest, notePagesGivenUp, asideFolder } = this.parts;
+    const { pages, ingest, notePagesGivenUp, asideDirectory } = this.parts;
     const peer = this.source.candidates()[0];
     if (!peer) {
       ingest().reset(); // as far as it gets: the damage may be elsewhere
       throw noPeer(INVALID_LSN);
     }
     this.logger.error(
-      { peer: peer.id, aside: asideFolder },
+      { peer: peer.id, aside: asideDirectory },
       `the pages of this node are damaged, and are made anew from node ${peer.id}: ${this.damage}`,
     );
     notePagesGivenUp(true);
     this.pagesMissing = true;
     this.asideIsLost = false;
     ingest().suspend();
-    await pages.openAnew(asideFolder);
+    await pages.openAgain(asideDirectory);
     ingest().reset();
   }
 
   /** Puts the damaged pages back into service until a peer is whole, if they can still be opened. */
   private async takeBack(why: string): Promise<void> {
-    const { pages, ingest, notePagesGivenUp, asideFolder } = this.parts;
-    if (!this.pagesMissing || this.asideIsLost || !existsSync(asideFolder)) return;
+    const { pages, ingest, notePagesGivenUp, asideDirectory } = this.parts;
+    if (!this.pagesMissing || this.asideIsLost || !existsSync(asideDirectory)) return;
     this.current = null;
     try {
-      await pages.takeBack(asideFolder);
+      await pages.takeBack(asideDirectory);
     } catch (err) {
       this.asideIsLost = true;
       this.logger.error({ err }, `the damaged pages cannot be taken back: ${errorMessage(err)}`);
@@ -365,7 +365,7 @@ export class Rebuild {
     const { pages, ingest } = this.parts;
     this.step = 'copying';
     this.current ??= await takeSteps(PageRebuild.resumeInSteps(pages));
-    if (this.current?.isOrphan) this.beginAnew('the pages that were going to be shared were given up');
+    if (this.current?.isOrphan) this.startOver('the pages that were going to be shared were given up');
     if (this.current)
       this.logger.info(this.progress(), `rebuild goes on as of ${formatLsn(this.current.lsn)}`);
     else this.current = await this.begin();
@@ -375,14 +375,14 @@ export class Rebuild {
     if (peer) await this.rebaseLog(peer, current.lsn, current.control);
     else if (!this.source.hasReached(current.lsn)) throw noPeer(current.lsn);
     if (!this.logServes(current.lsn) || !(await this.copyPages(current))) {
-      this.beginAnew(`no peer keeps the state as of ${formatLsn(current.lsn)}`);
+      this.startOver(`no peer keeps the state as of ${formatLsn(current.lsn)}`);
       return;
     }
     for (const steps = current.finishInSteps(); !steps.next().done; await turn())
       if (this.stopping.signal.aborted) throw new DbError('NODE_STOPPING', 'this node is stopping');
     this.current = null;
     this.parts.notePagesGivenUp(false);
-    await rm(this.parts.asideFolder, { recursive: true, force: true });
+    await rm(this.parts.asideDirectory, { recursive: true, force: true });
     this.pagesMissing = false;
     this.damage = null;
     ingest().reset();
@@ -392,7 +392,7 @@ export class Rebuild {
     );
   }
 
-  private beginAnew(why: string): void {
+  private startOver(why: string): void {
     this.logger.warn(this.progress(), `${why}: rebuild begins anew`);
     this.current = null;
     this.parts.pages.reset((err) =>

@@ -22,22 +22,22 @@ export class PageMap extends MemoryPages {
   /** Reads every permanent relation file of base/ and global/, at once: the server may change them later. */
   static async fromDataDir(dataDir: string): Promise<PageMap> {
     const map = new PageMap();
-    await map.readFolder(path.join(dataDir, 'global'), GLOBAL_SPC, 0);
+    await map.readDirectory(path.join(dataDir, 'global'), GLOBAL_SPC, 0);
     for (const name of await fs.readdir(path.join(dataDir, 'base')))
       if (/^\d+$/.test(name))
-        await map.readFolder(path.join(dataDir, 'base', name), DEFAULT_SPC, Number(name));
+        await map.readDirectory(path.join(dataDir, 'base', name), DEFAULT_SPC, Number(name));
     return map;
   }
 
-  private async readFolder(folder: string, spcOid: number, dbOid: number): Promise<void> {
-    for (const name of (await fs.readdir(folder)).sort()) {
+  private async readDirectory(directory: string, spcOid: number, dbOid: number): Promise<void> {
+    for (const name of (await fs.readdir(directory)).sort()) {
       const match = /^(\d+)(_fsm|_vm|_init)?$/.exec(name);
       if (!match) {
         if (/^\d+(_[a-z]+)?\.\d+$/.test(name))
-          throw new Error(`${folder}/${name}: relations over 1 GiB are not for this test`);
+          throw new Error(`${directory}/${name}: relations over 1 GiB are not for this test`);
         continue;
       }
-      const bytes = await fs.readFile(path.join(folder, name));
+      const bytes = await fs.readFile(path.join(directory, name));
       const pages: Buffer[] = [];
       for (let at = 0; at + BLCKSZ <= bytes.length; at += BLCKSZ) pages.push(bytes.subarray(at, at + BLCKSZ));
       const rel = { spcOid, dbOid, relNumber: Number(match[1]) };

@@ -127,10 +127,10 @@ async function cutLog(dataDir: string, at: Lsn): Promise<void> {
   const last = wal.fileOf(at);
   await wal.close();
   if (last === null) throw new Error(`no segment holds ${formatLsn(at)}`);
-  const folder = path.join(dataDir, 'pg_wal');
-  for (const name of await fs.readdir(folder))
-    if (/^[0-9A-F]{24}$/.test(name) && name > last) await fs.rm(path.join(folder, name));
-  const handle = await fs.open(path.join(folder, last), 'r+');
+  const directory = path.join(dataDir, 'pg_wal');
+  for (const name of await fs.readdir(directory))
+    if (/^[0-9A-F]{24}$/.test(name) && name > last) await fs.rm(path.join(directory, name));
+  const handle = await fs.open(path.join(directory, last), 'r+');
   try {
     const offset = at % segmentSize;
     await handle.write(Buffer.alloc(segmentSize - offset), 0, segmentSize - offset, offset);

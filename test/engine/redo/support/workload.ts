@@ -2,13 +2,13 @@
 import { promises as fs } from 'node:fs';
 import type pg from 'pg';
 
-const FOLDER = new URL('../../../workloads/', import.meta.url);
+const DIRECTORY = new URL('../../../workloads/', import.meta.url);
 
 /**
  * Statement by statement, as psql -f does: VACUUM and CREATE DATABASE refuse to run inside a longer string.
  */
 export async function runSqlFile(client: pg.Client, name: string): Promise<void> {
-  const text = await fs.readFile(new URL(name, FOLDER), 'utf8');
+  const text = await fs.readFile(new URL(name, DIRECTORY), 'utf8');
   let statement = '';
   for (const line of text.split('\n')) {
     if (/^\s*(--|$)/.test(line)) continue;
@@ -24,5 +24,5 @@ export async function runSqlFile(client: pg.Client, name: string): Promise<void>
 
 /** Names of all workloads; those that CI leaves out begin with "slow-". */
 export async function workloadNames(): Promise<string[]> {
-  return (await fs.readdir(FOLDER)).filter((name) => name.endsWith('.sql')).sort();
+  return (await fs.readdir(DIRECTORY)).filter((name) => name.endsWith('.sql')).sort();
 }

@@ -10,12 +10,17 @@ import type { Logger } from 'pino';
 import { errorMessage } from '../../../../engine/errors.js';
 import type { LoanTerms } from '../../../../engine/log/loan.js';
 import { packageRoot } from '../../../../engine/package-root.js';
-import { TICKET_ID_BYTES, TICKET_KEY_BYTES, type LaneTicket, type Standing } from '../../../../net/lane.js';
+import {
+  TICKET_ID_BYTES,
+  TICKET_KEY_BYTES,
+  type ChannelTicket,
+  type Standing,
+} from '../../../../net/append-channel.js';
 import type { AppendRequest } from '../../../../net/request-client.js';
 import type { Order, Report } from './orders.js';
 
 /** The session that a lane belongs to. */
-export interface LaneOwner {
+export interface ChannelOwner {
   /** The thread passes on an append that it could not make. */
   onAppend(append: AppendRequest): void;
   /** The thread has written log, and the main thread is to take it. */
@@ -24,8 +29,8 @@ export interface LaneOwner {
   onClosed(): void;
 }
 
-export interface OpenedLane {
-  readonly ticket: LaneTicket;
+export interface OpenedChannel {
+  readonly ticket: ChannelTicket;
   lend(terms: LoanTerms, standing: Standing): void;
   /** Ends the lane, or its ticket. The owner is not called any more. Safe to repeat. */
   close(): void;
@@ -41,8 +46,8 @@ interface Handle {
 
 interface Entry {
   readonly number: number;
-  readonly ticket: LaneTicket;
-  owner: LaneOwner | null;
+  readonly ticket: ChannelTicket;
+  owner: ChannelOwner | null;
   handle: Handle | null;
 }
 
@@ -63,7 +68,7 @@ export class LogThread {
   ) {}
 
   /** Makes the ticket for a lane. */
-  invite(owner: LaneOwner): OpenedLane {
+  invite(owner: ChannelOwner): OpenedChannel {
     const key = randomBytes(this.options.hasTls ? TICKET_KEY_BYTES : 0);
     const ticket = { id: randomBytes(TICKET_ID_BYTES), key };
     const entry: Entry = { number: ++this.lastNumber, ticket, owner, handle: null };

@@ -11,14 +11,14 @@ import { errorMessage } from '../../../../engine/errors.js';
 import { BorrowedEnd, type LoanDisk, type LoanTerms } from '../../../../engine/log/loan.js';
 import type { Lsn } from '../../../../engine/lsn.js';
 import {
-  newLaneAck,
-  setLaneAck,
+  newChannelAck,
+  setChannelAck,
   GO,
-  LANE_TLS,
-  LaneReader,
+  CHANNEL_TLS,
+  ChannelReader,
   type AppendHead,
   type Standing,
-} from '../../../../net/lane.js';
+} from '../../../../net/append-channel.js';
 import { writeNow } from '../../../../net/write-now.js';
 import type { Order, Report } from './orders.js';
 
@@ -32,9 +32,9 @@ const inbox = Buffer.allocUnsafeSlow(256 * 1024);
 const port = parentPort!;
 const report = (message: Report, moved?: ArrayBuffer): void => port.postMessage(message, moved && [moved]);
 
-class ServedLane implements LoanDisk {
+class ServedChannel implements LoanDisk {
   private socket: Socket;
-  private readonly reader = new LaneReader((head, bytes) => this.gather(head, bytes));
+  private readonly reader = new ChannelReader((head, bytes) => this.gather(head, bytes));
   private loan: { readonly end: BorrowedEnd; readonly epoch: number; readonly ack: Buffer } | null = null;
   /** This thread opens the file itself: the main thread may close its own descriptor at any time. */
   private file: { readonly name: string; fd: number | null } | null = null;
@@ -56,7 +56,7 @@ class ServedLane implements LoanDisk {
     const plain = (this.socket = new Socket({ fd, onread } as SocketConstructorOpts));
     plain.write(GO);
     if (key.length > 0) {
-      const secureContext = createSecureContext(LANE_TLS);
+      const secureContext = createSecureContext(CHANNEL_TLS);
       const options = { isServer: true, secureContext, pskCallback: () => key };
       plain.on('error', (err) => this.socket.destroy(err));
       this.socket = new TLSSocket(plain, options as TLSSocketOptions);
@@ -75,7 +75,7 @@ class ServedLane implements LoanDisk {
 
   borrow(terms: LoanTerms, standing: Standing): void {
     this.useFile(terms.file);
-    this.loan = { end: new BorrowedEnd(terms, this), epoch: standing.epoch, ack: newLaneAck(standing) };
+    this.loan = { end: new BorrowedEnd(terms, this), epoch: standing.epoch, ack: newChannelAck(standing) };
   }
 
   close(): void {
@@ -123,7 +123,7 @@ class ServedLane implements LoanDisk {
     let failure: string | null = null;
     try {
       if (loan?.epoch === epoch && loan.end.append(begin, bytes, commitLsn)) {
-        setLaneAck(loan.ack, loan.end.end, loan.end.appliedLsn);
+        setChannelAck(loan.ack, loan.end.end, loan.end.appliedLsn);
         writeNow(this.socket, loan.ack);
         if (loan.end.takeWake()) report({ kind: 'written', lane });
         return;
@@ -156,11 +156,11 @@ function pause(us: number): void {
   while (performance.now() < untilMs);
 }
 
-const lanes = new Map<number, ServedLane>();
+const lanes = new Map<number, ServedChannel>();
 
 port.on('message', (order: Order) => {
   if (order.kind === 'serve')
-    lanes.set(order.lane, new ServedLane(order.lane, order.fd, order.key, order.syncUs));
+    lanes.set(order.lane, new ServedChannel(order.lane, order.fd, order.key, order.syncUs));
   else if (order.kind === 'lend') lanes.get(order.lane)?.borrow(order.terms, order.standing);
   else lanes.get(order.lane)?.close();
 });

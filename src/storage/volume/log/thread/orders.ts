@@ -1,10 +1,10 @@
 /** The messages between a storage node's main thread and its log thread. Each names its lane by a number. */
 import type { LoanTerms } from '../../../../engine/log/loan.js';
-import type { AppendHead, Standing } from '../../../../net/lane.js';
+import type { AppendHead, Standing } from '../../../../net/append-channel.js';
 
 export type Order = { readonly lane: number } & (
   | {
-      /** The thread takes over the socket `fd`, and closes it. `key`: see LaneTicket. */
+      /** The thread takes over the socket `fd`, and closes it. `key`: see ChannelTicket. */
       readonly kind: 'serve';
       readonly fd: number;
       readonly key: Uint8Array;

@@ -1,0 +1,183 @@
+/** A folder as an object store, `file:///path`: another disk, or one that several hosts have mounted. */
+import { randomBytes } from 'node:crypto';
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
+import { assertName, isName, noObject, type ObjectStore, type StoredObject } from './object-store.js';
+
+/** Prefix of the temporary file of put(). No object's name begins with it. */
+const UNFINISHED = '.unfinished-';
+const UNFINISHED_AGE_MS = 86_400_000;
+const PAGE = 1000;
+
+export class DirectoryStore implements ObjectStore {
+  readonly url: string;
+
+  /** `marker`: an object without which nothing is written. A mount point is a folder also while nothing is mounted. */
+  constructor(
+    private readonly root: string,
+    private readonly marker?: string,
+  ) {
+    this.url = `file://${root}`;
+  }
+
+  async put(name: string, bytes: Buffer, { ifAbsent = false } = {}): Promise<boolean> {
+    const file = this.fileOf(name);
+    const directory = path.dirname(file);
+    const unfinished = path.join(directory, `${UNFINISHED}${randomBytes(8).toString('hex')}`);
+    try {
+      await this.assertThere(name);
+      if (ifAbsent && (await this.head(name))) return false;
+      const made = await fs.mkdir(directory, { recursive: true, mode: 0o700 });
+      // A new folder survives a power cut only with its entry in the one above.
+      for (let at = directory; made !== undefined && at.startsWith(made); at = path.dirname(at))
+        await syncDirectory(path.dirname(at));
+      const handle = await fs.open(unfinished, 'wx', 0o600);
+      try {
+        await handle.writeFile(bytes);
+        await handle.sync();
+      } finally {
+        await handle.close();
+      }
+      await fs.rename(unfinished, file);
+      await syncDirectory(directory);
+      return true;
+    } catch (err) {
+      await fs.rm(unfinished, { force: true }).catch(() => undefined); // the first error is the one to report
+      throw this.failed(err, name);
+    }
+  }
+
+  async get(name: string, range?: { begin: number; end: number }): Promise<Buffer> {
+    try {
+      if (!range) return await fs.readFile(this.fileOf(name));
+      const handle = await fs.open(this.fileOf(name), 'r');
+      try {
+        const bytes = Buffer.alloc(range.end - range.begin);
+        const { bytesRead } = await handle.read(bytes, 0, bytes.length, range.begin);
+        return bytes.subarray(0, bytesRead);
+      } finally {
+        await handle.close();
+      }
+    } catch (err) {
+      throw isAbsent(err) ? noObject(this.url, name) : this.failed(err, name);
+    }
+  }
+
+  async head(name: string): Promise<StoredObject | null> {
+    try {
+      const { size, mtime } = await fs.stat(this.fileOf(name));
+      return { name, bytes: size, modified: mtime };
+    } catch (err) {
+      if (isAbsent(err)) return null;
+      throw this.failed(err, name);
+    }
+  }
+
+  async *list(prefix: string, after = ''): AsyncGenerator<StoredObject[], void> {
+    let page: StoredObject[] = [];
+    for await (const name of this.walk('', prefix, after)) {
+      const found = await this.head(name);
+      if (found) page.push(found);
+      if (page.length < PAGE) continue;
+      yield page;
+      page = [];
+    }
+    yield page;
+  }
+
+  async delete(name: string): Promise<void> {
+    try {
+      await fs.rm(this.fileOf(name), { force: true });
+    } catch (err) {
+      throw this.failed(err, name);
+    }
+  }
+
+  /** Names below `folder` as S3 sorts them: a folder's name counts with its slash. */
+  private async *walk(directory: string, prefix: string, after: string): AsyncGenerator<string, void> {
+    const at = path.join(this.root, directory);
+    let entries;
+    try {
+      entries = await fs.readdir(at, { withFileTypes: true });
+    } catch (err) {
+      if (isAbsent(err)) return;
+      throw this.failed(err, directory);
+    }
+    // Others' files, such as the lost+found of a disk, are no objects.
+    const names = entries
+      .filter((entry) => isName(entry.name))
+      .map((entry) => directory + entry.name + (entry.isDirectory() ? '/' : ''))
+      .sort();
+    for (const name of names) {
+      if (path.basename(name).startsWith(UNFINISHED)) {
+        await this.removeOld(name);
+        continue;
+      }
+      const isFolder = name.endsWith('/');
+      const wanted = name.startsWith(prefix) || (isFolder && prefix.startsWith(name));
+      if (!wanted || (name <= after && !(isFolder && after.startsWith(name)))) continue;
+      if (isFolder) yield* this.walk(name, prefix, after);
+      else yield name;
+    }
+  }
+
+  /** Checks that the folder is mounted, so that nothing is written to the disk below it. Throws BACKUP_STORE_AWAY. */
+  private async assertThere(name: string): Promise<void> {
+    const found = await fs.stat(this.root).catch((err: unknown) => {
+      if (isAbsent(err)) return null;
+      throw err;
+    });
+    if (!found?.isDirectory())
+      throw new DbError('BACKUP_STORE_AWAY', `there is no folder ${this.root}`, {
+        reaction: 'retry',
+        hint: 'Create it, or mount its file system.',
+      });
+    const { marker = name } = this;
+    if (marker !== name && !(await this.head(marker)))
+      throw new DbError('BACKUP_STORE_AWAY', `${this.url} has no ${marker}: is it mounted?`, {
+        reaction: 'retry',
+      });
+  }
+
+  private async removeOld(name: string): Promise<void> {
+    const file = path.join(this.root, name);
+    const found = await fs.stat(file).catch(() => null); // its writer may just have renamed it
+    if (found && Date.now() - found.mtimeMs > UNFINISHED_AGE_MS) await fs.rm(file, { force: true });
+  }
+
+  private fileOf(name: string): string {
+    assertName(name);
+    return path.join(this.root, name);
+  }
+
+  private failed(cause: unknown, name: string): unknown {
+    if (cause instanceof DbError) return cause;
+    const { code } = cause as NodeJS.ErrnoException;
+    const where = path.join(this.root, name);
+    if (code === 'ENOSPC' || code === 'EDQUOT')
+      return new DbError('BACKUP_STORE_FULL', `${this.url} is full`, {
+        reaction: 'usage',
+        cause,
+        hint: 'Make room there, or shorten --retention.',
+      });
+    if (code === 'EACCES' || code === 'EPERM' || code === 'EROFS')
+      return new DbError('BACKUP_STORE_DENIED', `no access to ${where}: ${errnoWords(cause)}`, {
+        reaction: 'usage',
+        cause,
+      });
+    return new DbError('BACKUP_STORE_AWAY', `${where} cannot be used: ${errnoWords(cause)}`, {
+      reaction: 'retry',
+      cause,
+    });
+  }
+}
+
+async function syncDirectory(directory: string): Promise<void> {
+  const handle = await fs.open(directory, 'r');
+  try {
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+}

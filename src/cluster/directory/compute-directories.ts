@@ -1,0 +1,63 @@
+/** The folders for computes' caches and sockets. */
+import { promises as fs } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { giveTo, reachableBy, type PgInstall } from '../../compute/postgres/install.js';
+import type { ClusterLayout } from './layout.js';
+import type { ComputeInfo, VolumeInfo } from './manifest.js';
+import { fitsSocketPaths } from '../../compute/control/status.js';
+
+export interface ComputeDirectories {
+  /** Each compute has a folder of its name in it. */
+  readonly computes: string;
+  readonly sockets: string;
+  /** A folder outside of the cluster's that was made for them, or null. */
+  readonly outside: string | null;
+}
+
+/**
+ * Makes them: inside the cluster's directory, unless the account that runs PostgreSQL cannot get
+ * there (a directory below /root, say) or the path is too long for a socket; then in a private
+ * folder in the temporary directory, with `name` in its name. Existing files stay.
+ */
+export async function makeComputeDirectories(
+  layout: ClusterLayout,
+  install: PgInstall,
+  name: string,
+): Promise<ComputeDirectories> {
+  const { runAs } = install;
+  // The account must be able to pass through the cluster's directory, not to look into it.
+  if (runAs) await fs.chmod(layout.root, 0o711);
+  const reachable = !runAs || (await canPass(runAs, layout.root));
+  const fits = fitsSocketPaths(path.join(layout.root, 'sockets'));
+  const outside = reachable && fits ? null : path.join(os.tmpdir(), `aurora-${name}`);
+  // An existing folder of that name may belong to another user, so it is an error.
+  if (outside !== null) await fs.mkdir(outside, { mode: 0o711 });
+  try {
+    const sockets = path.join(outside ?? layout.root, 'sockets');
+    await fs.mkdir(sockets, { recursive: true, mode: 0o700 });
+    await giveTo(install, sockets);
+    const computes = path.join(reachable ? layout.root : outside!, 'compute');
+    await fs.mkdir(computes, { recursive: true, mode: 0o711 });
+    await fs.chmod(computes, 0o711);
+    return { computes, sockets, outside };
+  } catch (err) {
+    if (outside !== null) await fs.rm(outside, { recursive: true, force: true });
+    throw err;
+  }
+}
+
+async function canPass(runAs: NonNullable<PgInstall['runAs']>, dir: string): Promise<boolean> {
+  const probe = path.join(dir, '.probe');
+  await fs.writeFile(probe, '', { mode: 0o644 });
+  try {
+    return await reachableBy(runAs, probe);
+  } finally {
+    await fs.rm(probe);
+  }
+}
+
+/** Gives the folder of the computes. On a host that has had no compute it does not exist yet. */
+export function computesDirectory({ socketDir }: VolumeInfo, [first]: readonly ComputeInfo[]): string {
+  return first ? path.dirname(first.dir) : path.join(path.dirname(socketDir), 'compute');
+}

@@ -1,0 +1,59 @@
+/** Names of the files and folders in a cluster's folder. */
+import path from 'node:path';
+import { DbError } from '../../engine/errors.js';
+
+/** Paths below a cluster's directory (`aurora initdb -D DIR`). */
+export interface ClusterLayout {
+  readonly root: string;
+  /** Control-plane state: volume, nodes, computes (better-sqlite3). */
+  readonly manifest: string;
+  /** Cluster secret, 0600: authenticates daemons to each other. */
+  readonly secret: string;
+  readonly run: string;
+  /** Settings that are taken back at the next start (pending-resets.ts). */
+  readonly resets: string;
+  /** Exists from a copy of the directory until its first primary starts (copied-note.ts). */
+  readonly copied: string;
+  /** Certificates, when the cluster has an authority of its own (certificates.ts). */
+  readonly tls: string;
+}
+
+export function clusterLayout(root: string): ClusterLayout {
+  const dir = path.resolve(root);
+  return {
+    root: dir,
+    manifest: path.join(dir, 'cluster.db'),
+    secret: path.join(dir, 'secret'),
+    run: path.join(dir, 'run'),
+    resets: path.join(dir, 'resets.json'),
+    copied: path.join(dir, 'copied'),
+    tls: path.join(dir, 'tls'),
+  };
+}
+
+/** Gives the folder of a branch, with its own cluster.db, sockets and computes. A rename does not change it. */
+export function branchDirectory({ root }: Pick<ClusterLayout, 'root'>, volumeId: string): string {
+  return path.join(root, 'branches', volumeId.slice(0, 13));
+}
+
+/** The folder of the cluster that a branch's folder (branches/VOLUME) is in. */
+export function homeOfBranch({ root }: Pick<ClusterLayout, 'root'>): string {
+  return path.resolve(root, '..', '..');
+}
+
+/** `folder`: VolumeInfo.storageFolder. */
+export function storageDir(layout: ClusterLayout, nodeId: string, directory = 'storage'): string {
+  return path.join(layout.root, directory, nodeId);
+}
+
+export function daemonLogFile(layout: ClusterLayout, daemon: string): string {
+  return path.join(layout.root, 'log', `${daemon}.log`);
+}
+
+/** CLUSTER_DENIED: without access to a cluster's files it must not look as if there were none. */
+export function clusterDenied(root: string, cause: unknown): DbError {
+  return new DbError('CLUSTER_DENIED', `could not access directory "${root}": Permission denied`, {
+    hint: 'Run this as the account that the directory belongs to.',
+    cause,
+  });
+}

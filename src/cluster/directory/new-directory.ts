@@ -1,0 +1,166 @@
+/** A new folder that a command fills. If the command fails, only the entries that it made are removed again. */
+import { lstatSync, mkdirSync, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from 'node:fs';
+import path from 'node:path';
+import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
+import { writePid, isAlive } from '../../net/pid-file.js';
+import { clusterLayout } from './layout.js';
+
+/** The pid file of the process that creates a cluster; removed once the cluster is complete. */
+const MAKER = 'initdb.pid';
+/** Entries that a cluster's folder may have before it is complete. */
+const PARTS = [
+  'cluster.db',
+  'cluster.db-journal',
+  'secret',
+  'tls',
+  'storage',
+  'compute',
+  'sockets',
+  '.probe',
+];
+
+/**
+ * Makes a folder and those above it that are missing. Returns the new folders, the
+ * outermost first. (Node.js's own "recursive" never ends where the system says that a
+ * folder is not there but does not let one be made, as in /proc.) Throws CLUSTER_DIR.
+ */
+export function makeDirectories(dir: string, mode: number): string[] {
+  const made: string[] = [];
+  const make = (directory: string): void => {
+    if (lstatSync(directory, { throwIfNoEntry: false })?.isDirectory()) return;
+    const parent = path.dirname(directory);
+    if (parent !== directory && !lstatSync(parent, { throwIfNoEntry: false })) make(parent);
+    try {
+      mkdirSync(directory, { mode });
+      made.push(directory);
+    } catch (err) {
+      if ((err as NodeJS.ErrnoException).code !== 'EEXIST' || !isFolder(directory)) throw err;
+    }
+  };
+  try {
+    make(path.resolve(dir));
+    return made;
+  } catch (cause) {
+    removeEmpty(made);
+    throw new DbError(
+      'CLUSTER_DIR',
+      `could not create directory "${dir}": ${whyNot(dir) ?? errnoWords(cause)}`,
+      { cause },
+    );
+  }
+}
+
+/** Removes folders, the innermost first, as long as they are empty. */
+export function removeEmpty(made: readonly string[]): void {
+  for (const directory of [...made].reverse()) {
+    try {
+      rmdirSync(directory);
+    } catch (err) {
+      const { code } = err as NodeJS.ErrnoException;
+      if (code !== 'ENOTEMPTY' && code !== 'EEXIST' && code !== 'ENOENT' && code !== 'EBUSY') throw err;
+      return;
+    }
+  }
+}
+
+/** Throws CLUSTER_NOT_EMPTY, CLUSTER_BUSY when another process is creating a cluster there, CLUSTER_DIR. */
+export function assertEmpty(root: string): void {
+  let names: string[];
+  try {
+    names = readdirSync(root);
+  } catch (cause) {
+    if (isAbsent(cause) && whyNot(root) === null) return;
+    throw new DbError(
+      'CLUSTER_DIR',
+      `could not access directory "${root}": ${whyNot(root) ?? errnoWords(cause)}`,
+      { cause },
+    );
+  }
+  if (names.length === 0) return;
+  const maker = makerOf(root);
+  if (maker !== null) throw busy(root, maker);
+  throw new DbError('CLUSTER_NOT_EMPTY', `directory "${root}" exists but is not empty`, {
+    hint: `If you want to create a new cluster, either remove or empty the directory "${root}" or run aurora initdb with an argument other than "${root}".`,
+  });
+}
+
+/** The folder of a cluster that is being created. Of several processes that try at once, the first gets it. */
+export class NewClusterDirectory {
+  private constructor(
+    private readonly root: string,
+    /** Folders, the outermost first. */
+    private readonly made: readonly string[],
+    /** Outside of the cluster's folder. */
+    private readonly outside: string[] = [],
+  ) {}
+
+  /** Throws as assertEmpty. */
+  static claim(root: string): NewClusterDirectory {
+    const made = makeDirectories(root, 0o700);
+    const { run } = clusterLayout(root);
+    try {
+      assertEmpty(root);
+      mkdirSync(run, { mode: 0o700 });
+    } catch (cause) {
+      removeEmpty(made);
+      if ((cause as NodeJS.ErrnoException).code === 'EEXIST') throw busy(root, makerOf(root));
+      throw cause;
+    }
+    writePid(path.join(run, MAKER), process.pid);
+    return new NewClusterDirectory(root, made);
+  }
+
+  /** Notes a path outside of the folder that undo() removes, too. */
+  add(outside: string): void {
+    this.outside.push(outside);
+  }
+
+  /** Marks the cluster as complete. */
+  complete(): void {
+    rmSync(path.join(clusterLayout(this.root).run, MAKER), { force: true });
+  }
+
+  /** Removes the unfinished cluster. Files that other programs have put beside it stay. */
+  undo(): void {
+    const { root } = this;
+    // The claim goes last.
+    for (const file of [
+      ...this.outside,
+      ...PARTS.map((name) => path.join(root, name)),
+      clusterLayout(root).run,
+    ])
+      rmSync(file, { recursive: true, force: true });
+    removeEmpty(this.made);
+  }
+}
+
+function makerOf(root: string): number | null {
+  try {
+    const pid = Number.parseInt(readFileSync(path.join(clusterLayout(root).run, MAKER), 'utf8'), 10);
+    return pid > 0 && isAlive(pid) ? pid : null;
+  } catch (err) {
+    if (['ENOENT', 'ENOTDIR', 'EACCES'].includes((err as NodeJS.ErrnoException).code ?? '')) return null;
+    throw err;
+  }
+}
+
+function busy(root: string, maker: number | null): DbError {
+  const who = maker === null ? 'another process' : `another process (PID: ${maker})`;
+  return new DbError('CLUSTER_BUSY', `${who} is creating a cluster in "${root}"`);
+}
+
+function isFolder(file: string): boolean {
+  try {
+    readdirSync(file);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Explains a dangling symbolic link, which looks like a missing file but is in the way. */
+function whyNot(file: string): string | null {
+  const link = lstatSync(file, { throwIfNoEntry: false })?.isSymbolicLink() ? readlinkSync(file) : null;
+  if (link === null || isFolder(file)) return null;
+  return `it is a symbolic link to "${link}", which is not a directory or does not exist (perhaps not mounted)`;
+}

@@ -1,0 +1,314 @@
+/**
+ * A cluster that was copied or moved begins a life of its own with its first start in the new place: nodes
+ * get other ports, computes and sockets other folders, and members another secret, before any daemon runs.
+ * So neither the copy nor the original can speak with the other, whatever addresses either still knows.
+ *
+ * The original may or may not still exist (it may be on another machine, or
+ * come back), so one that was moved is treated as a copy; its clients notice nothing, because
+ * computes keep their ports. Nodes on other hosts do notice: they know the former secret.
+ *
+ * It may end at any line. The new secret is in a new file, which the manifest does
+ * not know before its one transaction at the end; until then all is done anew.
+ */
+import { randomBytes } from 'node:crypto';
+import {
+  existsSync,
+  lstatSync,
+  promises as fs,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  statSync,
+} from 'node:fs';
+import path from 'node:path';
+import { computeDirs, type ComputeDirs } from '../../compute/dirs.js';
+import { findPostgres, type PgInstall } from '../../compute/postgres/install.js';
+import { noteCopied } from '../../compute/primary/copied-note.js';
+import { COPY_NAME } from '../../compute/settings/edit-copies.js';
+import { findEdits } from '../../compute/settings/edits.js';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { renewSecret } from '../../net/secret.js';
+import { isOfThisHost } from '../network.js';
+import { freePort, portIsFree } from '../ports.js';
+import { unassignedPort } from './cluster-ports.js';
+import { makeComputeDirectories } from './compute-directories.js';
+import { clusterLayout, type ClusterLayout } from './layout.js';
+import { whileStarting, type StartTurn } from './lock.js';
+import { Manifest, type ComputeInfo, type StorageNodeInfo, type VolumeInfo } from './manifest.js';
+import { placeOf, realPath } from './place.js';
+
+type Say = (line: string) => void;
+
+/**
+ * Runs a start of daemons under the lock of starts (whileStarting), after the cluster has settled in its place. Every
+ * start goes through here. Throws as whileStarting and settleInPlace.
+ */
+export function whileStartingHere<T>(
+  layout: ClusterLayout,
+  turn: StartTurn,
+  work: () => Promise<T>,
+): Promise<T> {
+  return whileStarting(layout, turn, async () => {
+    await settleInPlace(layout, turn.progress);
+    return work();
+  });
+}
+
+/**
+ * Gives the cluster ports, folders and a secret for its present place, if it lacks them; the caller has the lock of
+ * starts. Throws CLUSTER_RUNNING when a daemon from before a move still runs in the folder, CLUSTER_SHARED, and as
+ * findPostgres.
+ */
+async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined): Promise<void> {
+  const manifest = Manifest.open(layout);
+  try {
+    const { standing, volume, storageNodes, computes } = manifest;
+    const sockets = isOurs(layout, volume.socketDir);
+    if (standing === 'here' && volume.place && sockets) return;
+    // Names that go on to hold keep their beginning, which may be a link to the folder.
+    const root = (standing !== 'elsewhere' && manifest.storedRoot) || layout.root;
+    const place = { ...placeOf(layout), root };
+    const network =
+      standing === 'here' || !volume.network || (await isOfThisHost(volume.network))
+        ? volume.network
+        : undefined;
+    const home = { ...volume, network, place, computes, nodePorts: new Map<string, number>() };
+    if (volume.network && !network)
+      say(
+        `warning: this host is not ${volume.network.advertise}: the cluster is for this host alone until it is started with --listen`,
+      );
+    const running = daemonsInside(layout);
+    if (standing === 'elsewhere' && running.length > 0)
+      throw new DbError(
+        'CLUSTER_RUNNING',
+        `daemons still run in "${layout.root}" from before it was moved (PID: ${running.join(', ')})`,
+        { hint: `End them first: kill ${running.join(' ')}` },
+      );
+    // Running daemons prove that the place is right, even if the file system has renumbered the manifest's inode.
+    if (running.length > 0 || (standing === 'here' && sockets))
+      return manifest.settle({ ...home, renumber: false });
+    const original = standing === 'elsewhere' ? originalOf(layout, manifest.storedRoot) : null;
+    // The secret and the nodes of a branch are those of its cluster, which has settled before.
+    if (standing !== 'here' && !volume.isBranch) {
+      assertOwnFiles(layout, storageNodes, original);
+      say(
+        `the cluster was ${standing === 'elsewhere' ? `copied or moved here from ${manifest.storedRoot}` : 'copied'}: its storage nodes get other ports, and a secret of their own`,
+      );
+      manifest.markSecrets();
+      renewSecret(layout.secret);
+      for (const { id, dir, host } of storageNodes)
+        if (dir !== '')
+          home.nodePorts.set(
+            id,
+            await freePort(network?.listen ?? (volume.network ? '127.0.0.1' : host), home.nodePorts.values()),
+          );
+    }
+    // With other hosts the volume may still be the original's own.
+    if (original !== null && !volume.network) {
+      await noteCopied(layout.copied);
+      say(
+        'the original is still there, so any subscriptions and pg_cron jobs start disabled here: ALTER SUBSCRIPTION name ENABLE starts one, and the compute logs them all',
+      );
+    }
+    const { install, ...programs } = await postgresHere(volume, say);
+    const directories = await directoriesHere(layout, install, volume, computes);
+    const away = standing === 'here' || volume.isBranch ? [] : storageNodes.filter(({ dir }) => dir === '');
+    manifest.settle({
+      ...home,
+      ...programs,
+      socketDir: directories.sockets,
+      computes: await computesHere(
+        layout,
+        computes,
+        directories.computes,
+        original !== null,
+        volume.isBranch === true,
+        say,
+      ),
+      renumber: away.length > 0,
+    });
+    for (const { id } of away)
+      say(
+        `warning: storage node ${id} on another host stays with the cluster that this one was copied from; if this one was moved, give it the file ${layout.secret} and start it again`,
+      );
+  } finally {
+    manifest.close();
+  }
+}
+
+/** The folder that this one was copied from, if there is a cluster in it: it may run, now or later. */
+function originalOf(layout: ClusterLayout, storedRoot: string | null): string | null {
+  if (storedRoot === null || realPath(storedRoot) === realPath(layout.root)) return null;
+  return existsSync(clusterLayout(storedRoot).manifest) ? storedRoot : null;
+}
+
+/**
+ * The user's own PostgreSQL, and the account that runs it, where they
+ * are here too; the usual ones otherwise. Throws as findPostgres.
+ */
+async function postgresHere(
+  { pgBindir, runAs }: VolumeInfo,
+  say: Say,
+): Promise<Pick<VolumeInfo, 'pgBindir' | 'runAs'> & { install: PgInstall }> {
+  if (pgBindir !== null && !existsSync(path.join(pgBindir, 'postgres'))) {
+    say(`warning: there is no PostgreSQL in ${pgBindir} here: the one that is found is used from now on`);
+    pgBindir = null;
+  }
+  const find = (user: string | null): Promise<PgInstall> =>
+    findPostgres({ bindir: pgBindir ?? undefined, user: user ?? undefined });
+  try {
+    return { pgBindir, runAs, install: await find(runAs) };
+  } catch (err) {
+    if (runAs === null || !isDbError(err, 'CLUSTER_NO_USER')) throw err;
+    const install = await find(null);
+    say(
+      `warning: there is no account "${runAs}" here: PostgreSQL runs as "${install.runAs?.name}" from now on`,
+    );
+    return { pgBindir, runAs: null, install };
+  }
+}
+
+/**
+ * Gives the folders of computes and sockets, emptied but for logs and edits: the rest is a cache, and may name
+ * processes and sockets of another cluster.
+ */
+async function directoriesHere(
+  layout: ClusterLayout,
+  install: PgInstall,
+  volume: VolumeInfo,
+  computes: readonly ComputeInfo[],
+): Promise<{ computes: string; sockets: string }> {
+  const name = `${volume.volumeId.slice(0, 8)}-${randomBytes(4).toString('hex')}`;
+  // A cluster that was put back where it was keeps the sockets' folder that its clients know.
+  const known = !isInside(layout, volume.socketDir) && isOurs(layout, volume.socketDir);
+  const directories =
+    known && computes[0]
+      ? { computes: path.dirname(computes[0].dir), sockets: volume.socketDir }
+      : await makeComputeDirectories(layout, install, name);
+  await emptyBut(directories.sockets, ['primary.json']);
+  for (const compute of computes) {
+    const dir = path.join(directories.computes, compute.name);
+    await fs.mkdir(dir, { recursive: true, mode: 0o711 });
+    await emptyBut(dir, [
+      'postgresql.log',
+      ...(await spareEdits(computeDirs(dir, directories.sockets, compute.name))),
+    ]);
+  }
+  return directories;
+}
+
+/**
+ * Whether the sockets' folder is there. A folder in the temporary directory
+ * may have been cleared away, and its name taken by another user since.
+ */
+function isOurs(layout: ClusterLayout, socketDir: string): boolean {
+  if (!existsSync(socketDir)) return false;
+  return (
+    isInside(layout, socketDir) || lstatSync(path.dirname(socketDir)).uid === statSync(layout.manifest).uid
+  );
+}
+
+function isInside(layout: ClusterLayout, socketDir: string): boolean {
+  return realPath(path.dirname(socketDir)) === realPath(layout.root);
+}
+
+/** Names the entries of a compute's folder that hold edited settings files, for its next start to deal with. */
+async function spareEdits({ root, current }: ComputeDirs): Promise<string[]> {
+  const copies = (await fs.readdir(root)).filter((name) => COPY_NAME.test(name));
+  const edits = await findEdits(current, {});
+  const term = edits && path.dirname(edits.dataDir);
+  if (!edits || !term || path.dirname(term) !== realPath(root)) return copies;
+  // It may name the original's PostgreSQL, which a start would end as a leftover.
+  await fs.rm(path.join(edits.dataDir, 'postmaster.pid'), { force: true });
+  return [...copies, path.basename(current), path.basename(term)];
+}
+
+async function emptyBut(dir: string, kept: readonly string[]): Promise<void> {
+  for (const name of await fs.readdir(dir))
+    if (!kept.includes(name)) await fs.rm(path.join(dir, name), { recursive: true, force: true });
+}
+
+/**
+ * Chooses the computes' ports. Beside the original, replicas get other ports, even if theirs are free at the moment.
+ * The user chooses the primary's, as with PostgreSQL; a branch's port is chosen here, because users need not know it.
+ */
+async function computesHere(
+  layout: ClusterLayout,
+  computes: readonly ComputeInfo[],
+  directory: string,
+  besideOriginal: boolean,
+  isBranch: boolean,
+  say: Say,
+): Promise<Omit<ComputeInfo, 'role'>[]> {
+  const taken = new Set(computes.map(({ port }) => port));
+  const settled: Omit<ComputeInfo, 'role'>[] = [];
+  for (const { name, role, port: before } of computes) {
+    let port = before;
+    if ((role === 'replica' || isBranch) && (besideOriginal || !(await portIsFree(port)))) {
+      port = await unassignedPort(layout.root, taken);
+      taken.add(port);
+      say(`${isBranch ? 'compute' : 'replica'} "${name}" listens on port ${port} here`);
+    }
+    settled.push({ name, port, dir: path.join(directory, name) });
+  }
+  return settled;
+}
+
+/**
+ * Pids of daemons with files in the cluster's folder, under whatever
+ * name they opened it: the system knows where the files are now.
+ */
+function daemonsInside(layout: ClusterLayout): number[] {
+  const root = placeOf(layout).path + path.sep;
+  return (existsSync(layout.run) ? readdirSync(layout.run) : [])
+    .filter((file) => file.endsWith('.pid'))
+    .map((file) => Number.parseInt(readFileSync(path.join(layout.run, file), 'utf8'), 10))
+    .filter((pid) => openFiles(pid).some((file) => file.startsWith(root)));
+}
+
+function openFiles(pid: number): string[] {
+  const directory = `/proc/${pid}/fd`;
+  const ifThere = <T>(read: () => T): T | null => {
+    try {
+      return read();
+    } catch (err) {
+      // Gone by now, or another account's.
+      if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].includes((err as NodeJS.ErrnoException).code ?? ''))
+        return null;
+      throw err;
+    }
+  };
+  return (ifThere(() => readdirSync(directory)) ?? []).flatMap(
+    (fd) => ifThere(() => readlinkSync(path.join(directory, fd))) ?? [],
+  );
+}
+
+/**
+ * Checks that a copy has files of its own: with hard or symbolic links it would write into the original. `original`:
+ * the cluster that it was copied from, if that still exists. Throws CLUSTER_SHARED.
+ */
+function assertOwnFiles(
+  layout: ClusterLayout,
+  nodes: readonly StorageNodeInfo[],
+  original: string | null,
+): void {
+  if (statSync(layout.manifest).nlink > 1)
+    throw new DbError(
+      'CLUSTER_SHARED',
+      `files in "${layout.root}" are hard links: another folder has them too`,
+      { hint: `Make a real copy of it, with "cp -a" say, and start that.` },
+    );
+  if (original === null) return;
+  for (const { id, dir } of nodes) {
+    if (dir === '') continue;
+    const before = path.join(original, path.relative(layout.root, dir));
+    if (!existsSync(before) || realPath(before) !== realPath(dir)) continue;
+    throw new DbError(
+      'CLUSTER_SHARED',
+      `storage node ${id} is in "${realPath(dir)}", which is also a storage node of the cluster in "${original}"`,
+      {
+        hint: `Copy that folder too, and make "${dir}" a symbolic link to the copy; or remove the other cluster if it is not needed any more.`,
+      },
+    );
+  }
+}

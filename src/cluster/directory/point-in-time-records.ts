@@ -1,0 +1,106 @@
+/**
+ * The computes as of a moment of this host, by the files that they have in the folder of running daemons: their
+ * configuration, and a note when one ended by itself. The manifest does not know them, for they come and go.
+ */
+import { existsSync, promises as fs, readdirSync, statSync } from 'node:fs';
+import path from 'node:path';
+import { endNoteOf, type EndNote } from '../../compute/point-in-time/end-note.js';
+import type { ComputeConfig } from '../../compute/config.js';
+import { computeDirs } from '../../compute/dirs.js';
+import { evictFormerPostgres } from '../../compute/postgres/former.js';
+import { isAbsent } from '../../engine/errors.js';
+import { readIfThere } from '../../net/pid-file.js';
+import type { ClusterLayout } from './layout.js';
+import { realPath } from './place.js';
+import { computeDaemonName, computePid, configFile, forgetDaemon } from './running.js';
+
+export interface PointInTimeCompute {
+  readonly name: string;
+  readonly role: 'past';
+  readonly port: number;
+  readonly dir: string;
+  readonly socketDir: string;
+  /** Null: it does not run. */
+  readonly pid: number | null;
+  /** Lives with a session of psql or another command. */
+  readonly session: boolean;
+  /** The reason for its end, if no command had asked for that. */
+  readonly ended: EndNote | null;
+}
+
+/** A compute without a pid file counts as starting for this time. */
+const STARTING_MS = 60_000;
+/** Time for which the reason for a compute's end is kept. */
+const NOTED_MS = 24 * 3_600_000;
+
+export function pointInTimeComputes(layout: ClusterLayout): PointInTimeCompute[] {
+  const names = readdirSync(layout.run).flatMap((file) => /^compute-(.+)\.json$/.exec(file)?.[1] ?? []);
+  return names.flatMap((name) => {
+    const file = configFile(layout.run, computeDaemonName(name));
+    const config = parsed<ComputeConfig>(readIfThere(file));
+    // A copy of a cluster's folder must not touch the original's computes.
+    if (!config?.past || realPath(config.secretFile) !== realPath(layout.secret)) return [];
+    const { port, dir, socketDir, past } = config;
+    const pid = computePid(layout, name);
+    const ended = pid === null ? parsed<EndNote>(readIfThere(endNoteOf(file))) : null;
+    return [{ name, role: 'past', port, dir, socketDir, pid, session: past.session, ended }];
+  });
+}
+
+/** Null also for a file that is just being written. */
+function parsed<T>(text: string | null): T | null {
+  try {
+    return text === null ? null : (JSON.parse(text) as T);
+  } catch (err) {
+    if (err instanceof SyntaxError) return null;
+    throw err;
+  }
+}
+
+/** Removes all files of a compute of the past that does not run. */
+export async function forgetPointInTime(
+  layout: ClusterLayout,
+  { name, dir, socketDir, port }: Pick<PointInTimeCompute, 'name' | 'dir' | 'socketDir' | 'port'>,
+): Promise<void> {
+  const { current } = computeDirs(dir, socketDir, name);
+  await evictFormerPostgres(current, socketDir, port, { info: () => undefined });
+  await fs.rm(dir, { recursive: true, force: true });
+  await fs.rm(endNoteOf(configFile(layout.run, computeDaemonName(name))), { force: true });
+  forgetDaemon(layout.run, computeDaemonName(name));
+}
+
+/** Cleans up after computes whose daemon was killed, and forgets those that ended long ago. */
+export async function clearUpPointInTime(layout: ClusterLayout): Promise<void> {
+  for (const compute of pointInTimeComputes(layout)) {
+    if (compute.pid !== null) continue;
+    const keptMs = compute.ended ? NOTED_MS : STARTING_MS;
+    if (ageMs(configFile(layout.run, computeDaemonName(compute.name))) > keptMs)
+      await forgetPointInTime(layout, compute);
+  }
+}
+
+/**
+ * Removes the folders of sessions that were killed before their compute had a configuration: each would take one of
+ * the sessions' numbers for good. `folder` has the computes' folders; those of `computes` stay, whatever their names.
+ */
+export async function clearUpSessionDirectories(
+  layout: ClusterLayout,
+  directory: string,
+  computes: readonly { readonly name: string }[],
+): Promise<void> {
+  for (const name of await fs.readdir(directory)) {
+    if (!/^session-\d+$/.test(name) || computes.some((compute) => compute.name === name)) continue;
+    const dir = path.join(directory, name);
+    if (!existsSync(configFile(layout.run, computeDaemonName(name))) && ageMs(dir) > STARTING_MS)
+      await fs.rm(dir, { recursive: true, force: true });
+  }
+}
+
+function ageMs(file: string): number {
+  try {
+    return Date.now() - statSync(file).mtimeMs;
+  } catch (err) {
+    if (isAbsent(err)) return 0; // it has just gone by itself
+    throw err;
+  }
+}

@@ -1,0 +1,173 @@
+/**
+ * One cluster.db: that of a cluster's folder, or of a branch's. It is small, changes rarely, and is durable after each
+ * change. Paths and ports are given as they hold in the present place: folders lie below the file's own, wherever
+ * that is now, and the storage nodes of a copied or moved cluster have port 0 until its next start, because the stored
+ * ports may be another cluster's.
+ */
+import { accessSync, chmodSync, constants } from 'node:fs';
+import path from 'node:path';
+import type Database from 'better-sqlite3';
+import { DbError, errorMessage } from '../../engine/errors.js';
+import { openSqlite } from '../../engine/sqlite.js';
+import { shellWord } from '../shell-word.js';
+import type { ComputeInfo, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
+import { FORMAT, FORMAT_BRANCH, FORMAT_HOSTS, FORMATS } from './format.js';
+import { clusterDenied, storageDir, type ClusterLayout } from './layout.js';
+import { placeOf, realPath, rebase, standingOf, type Standing } from './place.js';
+
+export class RecordFile {
+  private readonly selectInfo: Database.Statement<[], { info: string }>;
+  /** The volume's row as it was read last, with the values derived from it. */
+  private cached: { text: string; info: VolumeInfo; standing?: Standing } | null = null;
+
+  private constructor(
+    readonly db: Database.Database,
+    readonly layout: ClusterLayout,
+  ) {
+    this.selectInfo = db.prepare('select info from volume');
+  }
+
+  /** `compute`: null on a host that joins a cluster, which may have none. */
+  static create(
+    layout: ClusterLayout,
+    volume: VolumeInfo,
+    nodes: readonly StorageNodeInfo[],
+    compute: ComputeInfo | null,
+  ): void {
+    const db = openDurable(layout.manifest);
+    chmodSync(layout.manifest, 0o600); // SQLite's journals get the same mode
+    db.exec(`
+      create table volume (format integer not null, info text not null) strict;
+      create table storage_node (id text primary key, host text not null, port integer not null, dir text not null) strict;
+      create table compute (name text primary key, role text not null, port integer not null, dir text not null) strict;
+    `);
+    db.transaction(() => {
+      db.prepare('insert into volume values (?, ?)').run(
+        volume.isBranch ? FORMAT_BRANCH : compute === null ? FORMAT_HOSTS : FORMAT,
+        JSON.stringify({ ...volume, place: placeOf(layout) }),
+      );
+      const addNode = db.prepare('insert into storage_node values (@id, @host, @port, @dir)');
+      for (const node of nodes) addNode.run(node);
+      if (compute) db.prepare('insert into compute values (@name, @role, @port, @dir)').run(compute);
+    })();
+    db.close();
+  }
+
+  /** Throws CLUSTER_MISSING, CLUSTER_DENIED, CLUSTER_MANIFEST, and CLUSTER_FORMAT for the file of a later release. */
+  static open(layout: ClusterLayout): RecordFile {
+    try {
+      accessSync(layout.manifest, constants.R_OK);
+    } catch (cause) {
+      if ((cause as NodeJS.ErrnoException).code === 'EACCES') throw clusterDenied(layout.root, cause);
+      throw new DbError('CLUSTER_MISSING', `directory "${layout.root}" is not an OpenAurora cluster`, {
+        hint: `Create one with: aurora initdb -D ${shellWord(layout.root)}`,
+        cause,
+      });
+    }
+    try {
+      const db = openDurable(layout.manifest);
+      const row = db.prepare('select format from volume').get() as { format: number } | undefined;
+      if (FORMATS.includes(row?.format)) return new RecordFile(db, layout);
+      db.close();
+      throw new DbError(
+        'CLUSTER_FORMAT',
+        `cluster "${layout.root}" has format ${row?.format ?? 'unknown'}, this release reads ${FORMATS.join(', ')}`,
+      );
+    } catch (cause) {
+      throw unreadable(layout, cause);
+    }
+  }
+
+  /** The volume's row, as stored. */
+  get info(): VolumeInfo {
+    const { info: text } = this.selectInfo.get()!;
+    if (this.cached?.text !== text) this.cached = { text, info: JSON.parse(text) as VolumeInfo };
+    return this.cached.info;
+  }
+
+  update(change: Partial<VolumeInfo>): void {
+    this.db.prepare('update volume set info = ?').run(JSON.stringify({ ...this.info, ...change }));
+  }
+
+  /** Runs `work` as one transaction, which holds the write lock from its start. */
+  atomically(work: () => void): void {
+    this.db.transaction(work).immediate();
+  }
+
+  /** Whether the folder was copied or moved since its ports and secret were chosen; see new-place.ts. */
+  get standing(): Standing {
+    const { place } = this.info;
+    return (this.cached!.standing ??= standingOf(placeOf(this.layout), place, this.storedRoot));
+  }
+
+  /** The folder that stored paths begin with; null when no path shows it. */
+  get storedRoot(): string | null {
+    const { place } = this.info;
+    if (place) return place.root;
+    const node = this.db.prepare(`select dir from storage_node where dir <> '' limit 1`).get() as
+      | { dir: string }
+      | undefined;
+    return node ? path.dirname(path.dirname(node.dir)) : null;
+  }
+
+  /** The storage nodes that this file lists, by id. */
+  get nodes(): StorageNodeInfo[] {
+    const rows = this.db
+      .prepare('select id, host, port, dir from storage_node order by id')
+      .all() as StorageNodeInfo[];
+    const isMoved = this.standing === 'elsewhere';
+    return rows.map((node) => ({
+      ...node,
+      port: isMoved ? 0 : node.port,
+      dir:
+        node.dir === ''
+          ? ''
+          : this.directory(node.dir, path.relative(this.layout.root, this.nodeDir(node.id))),
+    }));
+  }
+
+  /** The folder that a storage node of this host has, or will have. */
+  nodeDir(id: string): string {
+    return storageDir(this.layout, id, this.info.storageFolder);
+  }
+
+  /** The present path of a stored one; null when it lay outside of this file's folder. */
+  rebased(file: string): string | null {
+    const { storedRoot, layout } = this;
+    if (storedRoot === null) return null;
+    // Stored paths stay in use while they lead to this folder: sockets need short ones.
+    const isHere = this.standing !== 'elsewhere' && realPath(storedRoot) === realPath(layout.root);
+    return isHere ? file : rebase(file, storedRoot, layout.root);
+  }
+
+  /**
+   * The present path of a stored folder. A folder outside of the cluster's (compute-directories.ts) belongs to the cluster
+   * in the former place, so a copy takes `usual` below its own.
+   */
+  directory(stored: string, usual: string): string {
+    return (
+      this.rebased(stored) ?? (this.standing === 'elsewhere' ? path.join(this.layout.root, usual) : stored)
+    );
+  }
+
+  hasTable(name: string): boolean {
+    return this.db.prepare('select 1 from sqlite_master where name = ?').get(name) !== undefined;
+  }
+
+  close(): void {
+    this.db.close();
+  }
+}
+
+/** CLUSTER_MANIFEST, unless `cause` has a code of ours. */
+export function unreadable({ manifest }: ClusterLayout, cause: unknown): DbError {
+  if (cause instanceof DbError) return cause;
+  return new DbError('CLUSTER_MANIFEST', `could not read ${manifest}: ${errorMessage(cause)}`, { cause });
+}
+
+function openDurable(file: string): Database.Database {
+  const db = openSqlite(file);
+  db.pragma('journal_mode = DELETE');
+  db.pragma('synchronous = FULL');
+  return db;
+}

@@ -1,0 +1,265 @@
+/**
+ * Computes as of a moment: their start, either with a name or for a session of this process such as psql's, and the
+ * notes for their users.
+ */
+import { randomInt } from 'node:crypto';
+import { existsSync, promises as fs } from 'node:fs';
+import path from 'node:path';
+import type { PointInTimeConfig } from '../../compute/config.js';
+import { controlSocketPath, fitsSocketPaths, type PointInTimeStatus } from '../../compute/control/status.js';
+import { momentText } from '../../compute/point-in-time/moment.js';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { formatMicros, parseMoment, type Moment } from '../../engine/moment.js';
+import type { PointInTimeServer, StartPointInTime } from '../../psql/as-of.js';
+import { parseCommandLine } from '../../psql/options.js';
+import { inHistory, withFormerHint } from '../branches/former.js';
+import { endDaemon, startDaemon } from '../daemons/daemon-process.js';
+import { sparePort } from '../daemons/spare.js';
+import { computeConfig } from '../daemons/start.js';
+import { Cluster } from '../directory/cluster.js';
+import { computesDirectory } from '../directory/compute-directories.js';
+import { daemonLogFile } from '../directory/layout.js';
+import type { StartHooks } from '../directory/lock.js';
+import { whileStartingHere } from '../directory/new-place.js';
+import {
+  clearUpPointInTime,
+  clearUpSessionDirectories,
+  forgetPointInTime,
+  pointInTimeComputes,
+} from '../directory/point-in-time-records.js';
+import { computeDaemonName, storagePid } from '../directory/running.js';
+import { assertPortFree, freePort } from '../ports.js';
+import { shellWord } from '../shell-word.js';
+import { memberTls } from '../tls/access.js';
+
+/**
+ * Ports of sessions' computes, which listen on a unix socket only. No other server takes such a low number, and a
+ * folder named after the number reserves it.
+ */
+const SESSION_PORTS = 1024;
+const END_MS = 10_000;
+export const DEFAULT_EXPIRES_MS = 8 * 3_600_000;
+
+export interface PointInTimeOptions {
+  root: string;
+  /** As parseMoment() takes it. */
+  asOf: string;
+  timeoutMs: number;
+  expiresMs: number;
+  /** Settings for PostgreSQL's command line. */
+  settings?: Record<string, string>;
+  /** See ComputeConfig; absent: as the cluster has it. */
+  cacheBytes?: number | undefined;
+  hooks?: StartHooks;
+  warn?: (line: string) => void;
+  /** See DaemonSpec. */
+  onSpawned?: () => void;
+}
+
+export interface StartedPointInTime {
+  readonly name: string;
+  /** Folder of its socket. */
+  readonly host: string;
+  readonly port: number;
+  readonly user: string;
+  readonly past: PointInTimeStatus;
+}
+
+/**
+ * Starts a compute that stays until it is stopped or expires. Throws USAGE_MOMENT, USAGE_COMPUTE_NAME,
+ * CLUSTER_COMPUTE_EXISTS, CLUSTER_PORT_IN_USE, and as startSessionPointInTime.
+ */
+export function startNamedPointInTime(
+  options: PointInTimeOptions & {
+    name: string;
+    port?: number | undefined;
+    scratch: boolean;
+    progress?: (line: string) => void;
+  },
+): Promise<StartedPointInTime> {
+  const { name, scratch } = options;
+  const moment = parseMoment(options.asOf, new Date());
+  return Cluster.use(options.root, (cluster) =>
+    whileStartingHere(cluster.layout, options, async () => {
+      const former = pointInTimeComputes(cluster.layout).find((one) => one.name === name && one.pid === null);
+      if (former) await forgetPointInTime(cluster.layout, former);
+      // Loaded only here, so that the start of a session, which a user waits for, does without it.
+      const { assertNewName } = await import('../computes/computes.js');
+      assertNewName(cluster, name);
+      const port = options.port ?? (await freePort());
+      if (cluster.manifest.computes.some((compute) => compute.port === port))
+        throw new DbError('CLUSTER_PORT_IN_USE', `port ${port} is another compute's`);
+      await assertPortFree(port, 'Choose another one with -p, or none: then any that is free is taken.');
+      const dir = path.join(computesDirectory(cluster.manifest.volume, cluster.manifest.computes), name);
+      await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o711 });
+      await fs.mkdir(dir, { mode: 0o711 });
+      return start(cluster, { name, port, dir, moment }, { scratch, session: false }, options);
+    }),
+  ).catch((err: unknown) => {
+    // It would be listed and stopped as a compute of the other branch, so the user has to name that.
+    throw withFormerHint(err, options.root, moment);
+  });
+}
+
+/**
+ * Starts a read-only compute for a session: it ends with this process, however that ends. Throws USAGE_MOMENT,
+ * MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT, and its daemon's error.
+ */
+export function startSessionPointInTime(options: PointInTimeOptions): Promise<StartedPointInTime> {
+  const moment = parseMoment(options.asOf, new Date());
+  return inHistory(options.root, moment, (root) => startSession(root, moment, options), options.warn);
+}
+
+function startSession(
+  root: string,
+  moment: Moment,
+  options: PointInTimeOptions,
+): Promise<StartedPointInTime> {
+  return Cluster.use(root, async (cluster) => {
+    const { volume, computes } = cluster.manifest;
+    const directory = computesDirectory(volume, computes);
+    await fs.mkdir(directory, { recursive: true, mode: 0o711 });
+    const { port, dir, name } = await sessionDirectory(directory);
+    const clearing = Promise.all([
+      clearUpPointInTime(cluster.layout),
+      clearUpSessionDirectories(cluster.layout, directory, computes),
+    ]);
+    const started = await start(
+      cluster,
+      { name, port, dir, moment },
+      { scratch: false, session: true },
+      options,
+    );
+    await clearing;
+    return started;
+  });
+}
+
+async function sessionDirectory(directory: string): Promise<{ port: number; dir: string; name: string }> {
+  let spare = sparePort();
+  for (let tries = SESSION_PORTS; tries > 0; tries--) {
+    const port = spare ?? randomInt(1, SESSION_PORTS);
+    spare = null;
+    const name = `session-${port}`;
+    const dir = path.join(directory, name);
+    try {
+      await fs.mkdir(dir, { mode: 0o711 });
+      return { port, dir, name };
+    } catch (err) {
+      if ((err as NodeJS.ErrnoException).code !== 'EEXIST') throw err;
+    }
+  }
+  throw new DbError('CLUSTER_COMPUTES', 'too many sessions of the past are open');
+}
+
+/** Runs the daemon; when that does not work, nothing of it is left. */
+async function start(
+  { layout, manifest }: Cluster,
+  compute: { name: string; port: number; dir: string; moment: Moment },
+  kind: Pick<PointInTimeConfig, 'scratch' | 'session'>,
+  { timeoutMs, expiresMs, settings, cacheBytes, hooks, onSpawned }: PointInTimeOptions,
+): Promise<StartedPointInTime> {
+  const { name, port, dir, moment } = compute;
+  const { volume } = manifest;
+  const { socketDir: host, superuser: user } = volume;
+  const daemon = computeDaemonName(name);
+  const past: PointInTimeConfig = { ...kind, moment: momentText(moment), expiresAt: Date.now() + expiresMs };
+  try {
+    if (!fitsSocketPaths(host, name))
+      throw new DbError('CLUSTER_DIR', `the folder of the sockets has too long a name: ${host}`);
+    if (!manifest.storageNodes.some((node) => node.dir === '' || storagePid(layout, node.id) !== null))
+      throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${layout.root}" is not running`, {
+        hint: `Start it with: aurora start -D ${shellWord(layout.root)}`,
+      });
+    const tls = await memberTls(layout, volume, 'tool');
+    const info = { name, role: 'replica', port, dir } as const;
+    const config = {
+      ...computeConfig(layout, manifest, volume, info, tls, { timeoutMs, ...(settings && { settings }) }),
+      ...(cacheBytes !== undefined && { cacheBytes }),
+      past,
+    };
+    const logFile = kind.session ? path.join(dir, 'daemon.log') : daemonLogFile(layout, daemon);
+    const started = await startDaemon(
+      { kind: 'compute', name: daemon, runDir: layout.run, logFile, config, isTied: kind.session, onSpawned },
+      timeoutMs,
+      'ready',
+      hooks?.signal,
+    );
+    return { name, host, port, user, past: started.past! };
+  } catch (err) {
+    await endDaemon(layout.run, daemon, 'SIGKILL', END_MS);
+    await forgetPointInTime(layout, { name, dir, socketDir: host, port });
+    const control = controlSocketPath(host, name);
+    if (existsSync(control)) await fs.rm(control, { force: true });
+    if (isDbError(err, 'CLUSTER_TIMEOUT'))
+      throw new DbError(
+        'CLUSTER_TIMEOUT',
+        `the compute as of that moment did not start within ${timeoutMs / 1000} s`,
+      );
+    throw err;
+  }
+}
+
+const START_MS = 60_000;
+/** Options that psql refuses beside --as-of, or answers without any server. */
+const ELSEWHERE = new Set(['h', 'p', 'V', '?', 'help']);
+
+/** `onSpawned`: the server's process is there. Throws as startSessionPointInTime. */
+async function sessionServer(root: string, asOf: string, onSpawned?: () => void): Promise<PointInTimeServer> {
+  const wishes = { root, asOf, timeoutMs: START_MS, expiresMs: DEFAULT_EXPIRES_MS };
+  const notes: string[] = [];
+  const options = { ...wishes, ...(onSpawned && { onSpawned }) };
+  const { host, port, user, past } = await startSessionPointInTime({
+    ...options,
+    warn: (line) => notes.push(line),
+  });
+  return { host, port, user, about: aboutMoment(past), warnings: [...notes, ...warningsOf(past)] };
+}
+
+/**
+ * Gives the function with which psql starts a server of the past. If the command line asks for one, its process exists
+ * on return, and gets ready while the rest of psql loads. An error is thrown when psql asks for the server.
+ */
+export async function pointInTimeStarter(root: string, argv: string[]): Promise<StartPointInTime> {
+  const wanted = momentIn(argv);
+  if (wanted === null) return (asOf) => sessionServer(root, asOf);
+  let server: Promise<PointInTimeServer>;
+  await new Promise<void>((resolve) => {
+    server = sessionServer(root, wanted, resolve);
+    server.catch(() => resolve());
+  });
+  return (asOf) => (asOf === wanted ? server : sessionServer(root, asOf));
+}
+
+/** Finds the moment on psql's command line. Null: it names no moment, or psql may have to report something first. */
+function momentIn(argv: string[]): string | null {
+  const parsed = parseCommandLine(argv);
+  if ('problem' in parsed || parsed.options.some(([letter]) => ELSEWHERE.has(letter))) return null;
+  const names = [
+    ...parsed.operands,
+    ...parsed.options.flatMap(([letter, value]) => (letter === 'd' ? value : [])),
+  ];
+  if (names.some((name) => /[=:]/.test(name))) return null;
+  return parsed.options.findLast(([letter]) => letter === 'as-of')?.[1] ?? null;
+}
+
+/** Describes the moment that was found, for the user. */
+export function aboutMoment({ lsn, committedAt, scratch }: PointInTimeStatus): string[] {
+  const last = committedAt === null ? '' : `; the last transaction before is of ${localTime(committedAt)}`;
+  const writes = scratch
+    ? 'It takes writes, which no other compute sees and are gone when it stops.'
+    : 'Nothing can be changed here.';
+  return [`This is ${lsn}${last}.`, writes];
+}
+
+export function warningsOf({ preparedTransactions: count, clockWarning }: PointInTimeStatus): string[] {
+  const clock = clockWarning === undefined ? [] : [clockWarning];
+  if (count === 0) return clock;
+  const who = count === 1 ? '1 prepared transaction holds its' : `${count} prepared transactions hold their`;
+  return [...clock, `${who} locks at that moment, as pg_prepared_xacts shows`];
+}
+
+/** As PostgreSQL prints it here. */
+export function localTime(iso: string): string {
+  return formatMicros(BigInt(Date.parse(iso)) * 1000n);
+}

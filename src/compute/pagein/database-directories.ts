@@ -1,0 +1,155 @@
+/**
+ * The folders of databases, which are made when PostgreSQL first uses them: a start lists only the databases,
+ * and not their relations. The page-in library asks for a folder (library/files/databases.c) that it finds on
+ * the list, and the page agent hands the question on to here.
+ *
+ * Nothing in it can have changed before that: every change goes through its files. So it is made as of the LSN
+ * of the data directory, whenever that is.
+ */
+import { closeSync, openSync, renameSync, rmSync, writeSync } from 'node:fs';
+import path from 'node:path';
+import { setImmediate as turn } from 'node:timers/promises';
+import { sealRelmap } from '../../engine/control/index.js';
+import { DbError } from '../../engine/errors.js';
+import type { DatabaseEntry, RelationFork, RelmapEntry } from '../../engine/pages/types.js';
+import { databaseDir, relationPath } from '../../engine/wal/relation-path.js';
+import { ForkNumber } from '../../engine/wal/types.js';
+import { firstFiles } from './first-reads.js';
+import { createRelation, LateFiles, LocalFiles, RemoteFiles, type FileOwner } from './files.js';
+
+/** See databases.c: magic, number of folders, tablespace and database of each (u32, little-endian), and a byte for the state of each. */
+const MAGIC = 0x4450414f;
+const HEAD_BYTES = 8;
+const PLACE_BYTES = 8;
+const DONE = 1;
+const LIST = 'databases';
+/** Below the maps, where a folder is until it is whole. */
+const UNFINISHED = 'new';
+/** Longest time without yielding to the event loop, which has to send this compute's beats. */
+const TURN_MS = 5;
+
+/** The folder that all databases share. */
+export const SHARED_DIRECTORY = 'global';
+
+export interface DatabaseDirectoriesOptions {
+  readonly dataDir: string;
+  readonly mapsDir: string;
+  readonly owner: FileOwner | null;
+  readonly databases: readonly DatabaseEntry[];
+  readonly relmaps: readonly RelmapEntry[];
+  /** Packed forks of one database in one tablespace. */
+  readonly relations: (place: DatabaseEntry) => Promise<Buffer>;
+  /** Reads whole init forks of unlogged relations (a page or none each). */
+  readonly readFork: (fork: RelationFork) => Promise<Buffer>;
+}
+
+export class DatabaseDirectories {
+  private readonly places: readonly DatabaseEntry[];
+  /** By the folder's path below the data directory: its number on the list. */
+  private readonly numbers: ReadonlyMap<string, number>;
+  private readonly made = new Map<string, Promise<void>>();
+
+  /** Lists them; none is made yet. */
+  constructor(private readonly options: DatabaseDirectoriesOptions) {
+    const order = (a: DatabaseEntry, b: DatabaseEntry): number => a.spcOid - b.spcOid || a.dbOid - b.dbOid;
+    this.places = [...options.databases].sort(order);
+    this.numbers = new Map(this.places.map(({ spcOid, dbOid }, i) => [databaseDir(spcOid, dbOid), i]));
+    const list = Buffer.alloc(HEAD_BYTES + (PLACE_BYTES + 1) * this.places.length);
+    list.writeUInt32LE(MAGIC, 0);
+    list.writeUInt32LE(this.places.length, 4);
+    this.places.forEach(({ spcOid, dbOid }, i) => {
+      list.writeUInt32LE(spcOid, HEAD_BYTES + PLACE_BYTES * i);
+      list.writeUInt32LE(dbOid, HEAD_BYTES + PLACE_BYTES * i + 4);
+    });
+    new LocalFiles(options.mapsDir, options.owner).write(LIST, list);
+  }
+
+  get count(): number {
+    return this.places.length;
+  }
+
+  /**
+   * Returns when the folder is there, also if an earlier request is making it. Throws COMPUTE_AGENT_REQUEST,
+   * NODE_NONE_READABLE, and the file system's errors.
+   */
+  make(directory: string): Promise<void> {
+    const number = this.numbers.get(directory);
+    if (number === undefined)
+      return Promise.reject(
+        new DbError('COMPUTE_AGENT_REQUEST', `not the folder of a database: "${directory}"`),
+      );
+    let making = this.made.get(directory);
+    if (!making) {
+      making = this.makeNow(directory, this.places[number]!, number).catch((err: unknown) => {
+        this.made.delete(directory);
+        throw err;
+      });
+      this.made.set(directory, making);
+    }
+    return making;
+  }
+
+  /**
+   * Makes the folders of these files while PostgreSQL still starts. A folder that fails now is requested again
+   * when it is needed.
+   */
+  makeAhead(files: readonly string[]): void {
+    for (const directory of new Set(files.map((file) => path.dirname(file))))
+      if (this.numbers.has(directory)) this.make(directory).catch(() => undefined);
+  }
+
+  private async makeNow(directory: string, place: DatabaseEntry, number: number): Promise<void> {
+    const { dataDir, mapsDir, owner, relmaps } = this.options;
+    const { late, atOnce } = await firstFiles(await this.options.relations(place));
+    const unfinished = path.join(mapsDir, UNFINISHED);
+    // Removes the leftovers of an attempt that a disk error ended.
+    for (const left of [UNFINISHED, '', 'late'])
+      rmSync(path.join(mapsDir, left, directory), { recursive: true, force: true });
+    const local = new LocalFiles(unfinished, owner);
+    local.mkdir(directory);
+    // Only the main folder of a database has one, and not those in other tablespaces.
+    const map = relmaps.find(({ spcOid, dbOid }) => spcOid === place.spcOid && dbOid === place.dbOid);
+    if (map) {
+      const file = `${directory}/pg_filenode.map`;
+      local.write(file, sealRelmap(map.data, file));
+      if (directory !== SHARED_DIRECTORY) local.write(`${directory}/PG_VERSION`, '18\n');
+    }
+    await this.makeFiles(atOnce, local, new RemoteFiles(unfinished, mapsDir, owner));
+    LateFiles.create(new LocalFiles(mapsDir, owner), directory, late);
+    renameSync(path.join(unfinished, directory), path.join(dataDir, directory));
+    this.note(number);
+  }
+
+  /**
+   * Unlogged relations start empty: their main fork is a copy of the init fork, and they have no other fork.
+   * PostgreSQL looks for them when it starts, so they are there with their folder.
+   */
+  private async makeFiles(
+    forks: readonly RelationFork[],
+    local: LocalFiles,
+    remote: RemoteFiles,
+  ): Promise<void> {
+    let since = performance.now();
+    for (const fork of forks) {
+      createRelation(remote, fork);
+      if (fork.fork === ForkNumber.init)
+        local.write(
+          relationPath(fork, ForkNumber.main),
+          fork.nblocks === 0 ? '' : await this.options.readFork(fork),
+        );
+      if (performance.now() - since < TURN_MS) continue;
+      await turn();
+      since = performance.now();
+    }
+  }
+
+  /** Marks the folder as done on the list: from now on it is there like any other, or removed. */
+  private note(number: number): void {
+    const fd = openSync(path.join(this.options.mapsDir, LIST), 'r+');
+    try {
+      writeSync(fd, Buffer.of(DONE), 0, 1, HEAD_BYTES + PLACE_BYTES * this.places.length + number);
+    } finally {
+      closeSync(fd);
+    }
+  }
+}

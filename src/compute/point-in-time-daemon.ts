@@ -1,0 +1,166 @@
+/** The daemon of a compute as of a moment: it takes no part in the volume's life, and leaves nothing behind. */
+import { promises as fs } from 'node:fs';
+import type { Logger } from 'pino';
+import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
+import { RefusalLog } from '../net/refusal-log.js';
+import type { ComputeConfig, PointInTimeConfig } from './config.js';
+import { computeMetrics } from './control/metrics.js';
+import { controlSocketPath, type ComputeState, type ComputeStatus } from './control/status.js';
+import { statusReport, type PresentPast } from './control/report.js';
+import { ControlServer } from './control/server.js';
+import { ConfigurationWatch } from './nodes/watches.js';
+import { endNoteOf, type EndNote } from './point-in-time/end-note.js';
+import { PointInTimeRun } from './point-in-time/run.js';
+import type { StopMode } from './postgres/process.js';
+import type { RunContext } from './run/context.js';
+import { CrashCount } from './run/postgres-run.js';
+import { makeContext } from './run/make-context.js';
+
+/** Longest timer for the expiry, which is set anew then: Node's timers take some weeks at most. */
+const TIMER_MS_MAX = 3_600_000;
+
+/**
+ * The daemon of a compute of the past. It has no shipper, no epoch, no beats, and can become nothing else. The
+ * storage nodes know it as a tool, from which they take no log. When it ends, its folder and its files go with
+ * it; if no command asked for that, a note says why.
+ */
+export class PointInTimeDaemon {
+  private term: PointInTimeRun | null = null;
+  private state: ComputeState = 'starting';
+  private hasRun = false;
+  private stopMode: StopMode | null = null;
+  private readonly stopping = new AbortController();
+  private readonly crashes = new CrashCount();
+  private expiry: NodeJS.Timeout | undefined;
+
+  private constructor(
+    private readonly context: RunContext,
+    private readonly past: PointInTimeConfig,
+    private readonly configFile: string,
+    private readonly control: ControlServer,
+  ) {}
+
+  /** `configFile` goes with the compute. Throws as makeContext. */
+  static async create(
+    config: ComputeConfig,
+    past: PointInTimeConfig,
+    configFile: string,
+    log: Logger,
+  ): Promise<PointInTimeDaemon> {
+    const { context } = await makeContext(config, log);
+    const refusals = new RefusalLog(log, 'control request');
+    const never = (): never => {
+      throw new DbError('USAGE_ROLE', `compute "${config.name}" is as of a moment of the past`);
+    };
+    const control = new ControlServer(
+      {
+        status: () => daemon.status(),
+        stop: (mode) => daemon.stop(mode),
+        reload: () => daemon.reload(),
+        promote: never,
+        handOver: never,
+        follow: never,
+      },
+      () => computeMetrics(() => daemon.present, context),
+      (where, err) => refusals.refused(where, err),
+    );
+    const daemon: PointInTimeDaemon = new PointInTimeDaemon(context, past, configFile, control);
+    await control.listenOnSocket(controlSocketPath(config.socketDir, config.name));
+    if (config.metricsPort !== null) await control.listenOnPort(config.metricsHost, config.metricsPort, log);
+    return daemon;
+  }
+
+  /** Runs until it is stopped or its time is over. Rejects when it cannot go on, or did not start. */
+  async run(onReady: () => void): Promise<void> {
+    const { links, log } = this.context;
+    links.open();
+    const watch = new ConfigurationWatch(links, log);
+    let reason: DbError | null = null;
+    try {
+      reason = await this.terms(onReady);
+      if (reason && reason.code !== 'PAST_EXPIRED') throw reason;
+    } catch (err) {
+      if (this.stopMode === null) {
+        // A compute that never ran leaves no note: its starter gets the error.
+        if (this.hasRun && isDbError(err)) reason = err;
+        throw err;
+      }
+      log.info({ err: errorMessage(err) }, 'stopped while starting');
+    } finally {
+      clearTimeout(this.expiry);
+      watch.close();
+      await links.close();
+      await this.control.close();
+      await this.leave(reason);
+    }
+  }
+
+  stop(mode: StopMode): void {
+    this.context.log.info({ mode }, 'stopping');
+    this.stopMode = mode;
+    this.state = 'stopping';
+    this.stopping.abort();
+    this.term
+      ?.stop(mode)
+      .catch((err: unknown) => this.context.log.error({ err: errorMessage(err) }, 'stop failed'));
+  }
+
+  /** PostgreSQL reads its settings, which are those of the moment, unless a user changed them here. */
+  reload(): Promise<Lsn> {
+    if (!this.term)
+      throw new DbError('COMPUTE_NOT_READY', 'PostgreSQL is not running yet', { reaction: 'retry' });
+    this.term.parts.postgres.signal('SIGHUP');
+    return Promise.resolve(INVALID_LSN);
+  }
+
+  status(): ComputeStatus {
+    return statusReport(this.context, this.present);
+  }
+
+  private get present(): PresentPast {
+    return { role: 'past', state: this.state, term: null, replica: null, past: this.term, problem: null };
+  }
+
+  /**
+   * Runs terms, and returns why they ended, null after a stop. A PostgreSQL that only read, and crashed, is
+   * started again.
+   */
+  private async terms(onReady: () => void): Promise<DbError | null> {
+    for (;;) {
+      this.state = 'starting';
+      const term = await PointInTimeRun.start(this.context, this.past, this.stopping.signal);
+      this.term = term;
+      this.state = 'running';
+      this.hasRun = true;
+      if (this.stopMode !== null) this.stop(this.stopMode);
+      else onReady();
+      this.watchExpiry(term);
+      const reason = await term.ended;
+      this.term = null;
+      if (reason === null || this.past.scratch || !isDbError(reason, 'COMPUTE_PG_CRASH')) return reason;
+      this.crashes.add(reason);
+      this.context.log.warn({ err: reason.message }, 'PostgreSQL is started again from storage');
+    }
+  }
+
+  private watchExpiry(term: PointInTimeRun): void {
+    clearTimeout(this.expiry);
+    const left = this.past.expiresAt - Date.now();
+    if (left > 0) this.expiry = setTimeout(() => this.watchExpiry(term), Math.min(left, TIMER_MS_MAX));
+    else void term.abandon(new DbError('PAST_EXPIRED', 'its time was over (--expires)'));
+  }
+
+  /** The note comes first: a command that finds neither process nor note knows that it was killed. */
+  private async leave(reason: DbError | null): Promise<void> {
+    const { config, dirs } = this.context;
+    if (reason && !this.past.session) {
+      const ended: EndNote = { at: new Date().toISOString(), code: reason.code, message: reason.message };
+      await fs.writeFile(endNoteOf(this.configFile), JSON.stringify(ended), { mode: 0o600 });
+    } else await fs.rm(this.configFile, { force: true });
+    const pidFile = this.configFile.replace(/\.json$/, '.pid');
+    for (const file of [controlSocketPath(config.socketDir, config.name), dirs.agentSocket, pidFile])
+      await fs.rm(file, { force: true });
+    await fs.rm(config.dir, { recursive: true, force: true });
+  }
+}

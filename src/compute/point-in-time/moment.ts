@@ -1,0 +1,91 @@
+/** The LSN that a moment stands for, held by a lease from the step on in which a storage node finds it. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { formatLsn, parseLsn, type Lsn } from '../../engine/lsn.js';
+import type { Moment } from '../../engine/moment.js';
+import { MOMENTS_FEATURE } from '../../net/features.js';
+import type { RunContext } from '../run/context.js';
+
+/** A node may have to read much log to know which place in it a time is. */
+const ASK_MS = 120_000;
+const RETRY_MS = 100;
+
+type Context = Pick<RunContext, 'links' | 'features' | 'log'>;
+
+export interface FoundMoment {
+  readonly lsn: Lsn;
+  /** The latest time of a commit up to there, in microseconds since 1970. */
+  readonly committedAt: bigint | null;
+  readonly clockWarning: string | null;
+}
+
+/**
+ * Waits for nodes that have not got there yet, or start again. Throws MOMENT_TOO_OLD, MOMENT_AHEAD, NODE_*;
+ * COMPUTE_OLD_STORAGE when no node supports moments.
+ */
+export async function findMoment(
+  context: Context,
+  wanted: { moment: Moment; lease: string; timeoutMs: number },
+): Promise<FoundMoment> {
+  const deadline = performance.now() + wanted.timeoutMs;
+  for (;;) {
+    try {
+      return await askNodes(context, wanted);
+    } catch (err) {
+      if (!isDbError(err) || err.reaction !== 'retry' || performance.now() > deadline) throw err;
+    }
+    await sleep(RETRY_MS);
+  }
+}
+
+/**
+ * Asks the nodes in turn: a rebuilt node has less history than the others, and a lagging one lacks the newest
+ * log.
+ */
+async function askNodes(
+  { links, features, log }: Context,
+  { moment, lease }: { moment: Moment; lease: string },
+): Promise<FoundMoment> {
+  const nodes = links.connected();
+  if (nodes.length === 0)
+    throw new DbError('NODE_NONE_READABLE', 'no storage node can be reached', { reaction: 'retry' });
+  let last: unknown = null;
+  for (const node of nodes) {
+    if (!(await features.has(node, MOMENTS_FEATURE))) continue;
+    try {
+      const found = await node.findMoment({ moment, lease }, ASK_MS);
+      // A query of the past replaces nothing, and scripts that take many need no warning with a right answer.
+      return {
+        ...found,
+        clockWarning: await node.clockWarning(moment, { ...found, doubtsOnly: true }, ASK_MS),
+      };
+    } catch (err) {
+      if (isDbError(err, 'MOMENT_AHEAD')) throw err;
+      log.info({ node: node.nodeId, err: errorMessage(err) }, 'asking another node for the moment');
+      last = isDbError(last) && last.reaction === 'retry' ? last : err;
+    }
+  }
+  throw (
+    last ??
+    new DbError('COMPUTE_OLD_STORAGE', 'the storage nodes run a release that knows nothing of past moments', {
+      reaction: 'usage',
+      hint: 'Restart them with this release: aurora storage stop, aurora storage start.',
+    })
+  );
+}
+
+/** Parses a moment as ComputeConfig has it: an LSN, or microseconds since 1970. */
+export function momentOf(text: string): Moment {
+  return text.includes('/') ? { kind: 'lsn', lsn: parseLsn(text) } : { kind: 'time', micros: BigInt(text) };
+}
+
+/** Formats a moment for ComputeConfig. */
+export function momentText(moment: Moment): string {
+  return moment.kind === 'lsn' ? formatLsn(moment.lsn) : String(moment.micros);
+}
+
+/** The name of the lease that holds the history of a compute of the past. */
+
+export function pointInTimeLease(compute: string): string {
+  return `past ${compute}`;
+}

@@ -1,0 +1,87 @@
+/** The life of a PostgreSQL as of a moment, as the compute daemon handles it. */
+import { errorMessage, type DbError } from '../../engine/errors.js';
+import type { PointInTimeConfig } from '../config.js';
+import type { StopMode } from '../postgres/process.js';
+import type { RunContext } from '../run/context.js';
+import { PostgresRun } from '../run/postgres-run.js';
+import { startPointInTime, type PointInTimeParts } from './start.js';
+
+/** PostgreSQL is killed after this: a busy session may not notice for up to a minute that it is to end. */
+const HURRY_MS = 5000;
+/** Delay before the end, so that a session that read removed history gets its error first. */
+const ERROR_FIRST_MS = 1000;
+
+/**
+ * A term of the third kind, beside a writer's and a replica's: it shows the volume as of a
+ * moment, keeps that moment's history by a lease, and nothing that it writes leaves its disk.
+ */
+export class PointInTimeRun extends PostgresRun {
+  private constructor(
+    context: RunContext,
+    readonly parts: PointInTimeParts,
+  ) {
+    super(context, parts.postgres, 'the compute as of a moment');
+  }
+
+  /** Throws as startPointInTime. */
+  static async start(
+    context: RunContext,
+    past: PointInTimeConfig,
+    stop: AbortSignal,
+  ): Promise<PointInTimeRun> {
+    let term: PointInTimeRun | null = null;
+    let gone: DbError | null = null;
+    const end = (): void => {
+      if (gone) void term?.abandon(gone);
+    };
+    const onGone = (err: DbError): void => {
+      if (!gone) setTimeout(end, ERROR_FIRST_MS);
+      gone = err;
+    };
+    term = new PointInTimeRun(context, await startPointInTime(context, past, onGone, stop));
+    if (gone) end();
+    return term;
+  }
+
+  /** Ends its sessions in order; `ended` says why. */
+  async abandon(reason: DbError): Promise<void> {
+    if (this.stopping) return;
+    this.context.log.error({ code: reason.code }, reason.message);
+    const hurry = setTimeout(() => void this.parts.postgres.kill(), HURRY_MS);
+    await this.end('fast', reason).finally(() => clearTimeout(hurry));
+  }
+
+  protected stopNow(mode: StopMode): Promise<void> {
+    return this.end(mode, null);
+  }
+
+  private end(mode: StopMode, reason: DbError | null): Promise<void> {
+    this.stopping = this.endNow(mode, reason);
+    return this.stopping;
+  }
+
+  private async endNow(mode: StopMode, reason: DbError | null): Promise<void> {
+    const { cache, postgres } = this.parts;
+    await cache?.close();
+    try {
+      if (mode === 'immediate') await postgres.kill();
+      else await postgres.stop(mode);
+    } finally {
+      await this.release();
+      this.finish(reason);
+    }
+  }
+
+  protected async release(): Promise<void> {
+    const { agent, cache, lease, source } = this.parts;
+    await cache?.close();
+    lease.close();
+    await agent.close();
+    // Only a help for the next session.
+    await source
+      .close()
+      .catch((err: unknown) =>
+        this.context.log.warn({ err: errorMessage(err) }, 'could not write the list of first reads'),
+      );
+  }
+}

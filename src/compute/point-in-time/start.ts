@@ -1,0 +1,353 @@
+/**
+ * The start of a PostgreSQL as of a moment: lease, data directory, settings and source of pages. Its log goes
+ * nowhere.
+ */
+import { existsSync, promises as fs } from 'node:fs';
+import path from 'node:path';
+import { splitPages } from '../../engine/copies/catalog.js';
+import { withoutCronJobs } from '../../engine/copies/inherited.js';
+import { disableOnPage, subscriptionCatalog } from '../../engine/copies/subscriptions.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { formatLsn, type Lsn } from '../../engine/lsn.js';
+import { relationPath } from '../../engine/wal/relation-path.js';
+import { ForkNumber } from '../../engine/wal/types.js';
+import { MOMENTS_FEATURE } from '../../net/features.js';
+import type { StorageClient } from '../../net/storage-client.js';
+import type { ComputeConfig, PointInTimeConfig } from '../config.js';
+import type { ComputeDirs, RunDirs } from '../dirs.js';
+import { addBundle, singleFiles } from '../files/volume-bundles.js';
+import { ALTERED_FILE, NAMED_FILES } from '../files/volume-files.js';
+import { anyConnected } from '../nodes/waits.js';
+import { isGone, type ReadRouter } from '../nodes/read-router.js';
+import { LeaseKeeper } from '../nodes/lease.js';
+import type { DatabaseDirectories } from '../pagein/database-directories.js';
+import type { CachedVolume, DiskCache } from '../pagein/disk-cache.js';
+import { FirstReads } from '../pagein/first-reads.js';
+import type { PageAgent, PageSource } from '../pagein/page-agent.js';
+import { VolumeSource } from '../pagein/volume-source.js';
+import type { PostgresProcess } from '../postgres/process.js';
+import { postgresSettings, standbySettings, writeManagedFiles } from '../postgres/settings.js';
+import { roomWith, type Room } from '../postgres/standby-limits.js';
+import { writeBareLog } from '../primary/write-on.js';
+import { makeStartPoint, type StartPoint } from '../primary/start-point.js';
+import type { RunContext } from '../run/context.js';
+import {
+  adoptDirectories,
+  directoriesOfStart,
+  makeDiskCache,
+  onDisk,
+  readWholeFork,
+  startAgent,
+  startPostgres,
+  undoing,
+} from '../run/start-steps.js';
+import { readContents, synthesizeDataDir, type VolumeContents } from '../run/data-dir.js';
+import { untilStopped } from '../../net/time/waiting.js';
+import { findMoment, momentOf, pointInTimeLease } from './moment.js';
+
+const ASK_MS = 30_000;
+
+/** The parts of a running compute of the past. */
+export interface PointInTimeParts {
+  dirs: RunDirs;
+  /** The moment. */
+  lsn: Lsn;
+  /** The latest time of a commit up to there, in microseconds since 1970. */
+  committedAt: bigint | null;
+  clockWarning: string | null;
+  point: StartPoint;
+  /** Prepared transactions that hold their locks there. */
+  prepared: number;
+  lease: LeaseKeeper;
+  source: PointInTimeSource;
+  agent: PageAgent;
+  /** Null: the compute's disk has no limit. */
+  cache: DiskCache | null;
+  postgres: PostgresProcess;
+}
+
+/**
+ * Returns when PostgreSQL lets sessions in. `onGone`: storage does not keep that history any
+ * more. Throws PAST_GONE, USAGE_MOMENT, NODE_*, COMPUTE_*, and leaves nothing running then.
+ */
+export async function startPointInTime(
+  context: RunContext,
+  past: PointInTimeConfig,
+  onGone: (err: DbError) => void,
+  stop: AbortSignal,
+): Promise<PointInTimeParts> {
+  const { config, links, reader, log } = context;
+  const begun = performance.now();
+  const sinceMs = (): number => Math.round(performance.now() - begun);
+  return undoing(context, async (onFailure) => {
+    const [dirs] = await Promise.all([
+      directoriesOfStart(context, onFailure),
+      anyConnected(links, config.electTimeoutMs, stop),
+    ]);
+    const connectedMs = sinceMs();
+    const leaseName = pointInTimeLease(config.name);
+    const wanted = { moment: momentOf(past.moment), lease: leaseName, timeoutMs: config.electTimeoutMs };
+    const { lsn, committedAt, clockWarning } = await untilStopped(findMoment(context, wanted), stop);
+    const lease = new LeaseKeeper(leaseName, links, () => lsn, log);
+    onFailure(() => lease.close());
+    await untilStopped(lease.take(), stop).catch((err: unknown) => {
+      throw isDbError(err, 'NODE_HISTORY_GONE') ? historyGone(lsn, err) : err;
+    });
+    const [state, contents] = await untilStopped(
+      Promise.all([
+        reader.read('the control state', (node) => node.controlState({ lsn }, ASK_MS)),
+        readContents(context, lsn),
+      ]),
+      stop,
+    );
+    const readMs = sinceMs();
+    const point = makeStartPoint(state, lsn, Math.floor(Date.now() / 1000));
+    const subscriptions = relationPath(subscriptionCatalog(contents.frame.relmaps), ForkNumber.main);
+    const noteDir = past.session ? config.socketDir : null;
+    const source = new PointInTimeSource(reader, lsn, past.scratch, subscriptions, onGone, noteDir);
+    const kept: VolumeContents = {
+      frame: contents.frame,
+      relations: (place) => source.whileKept(() => contents.relations(place)),
+    };
+    const directories = await makeDataDir(context, dirs, {
+      lsn,
+      point,
+      contents: kept,
+      isStandby: !past.scratch,
+    });
+    if (past.session) await startWithFewWorkers(dirs.data);
+    const madeMs = sinceMs();
+    const prepared = contents.frame.twoPhase.length;
+    const settings = past.scratch
+      ? scratchSettings(config, dirs, prepared && Math.max(prepared, state.parameters.maxPreparedXacts))
+      : readOnlySettings(config, dirs, roomWith(state.parameters, config.settings));
+    const cache = await makeDiskCache(context, dirs, source, onFailure);
+    const agent = await startAgent(context, dirs, { source: cache ?? source, directories }, onFailure);
+    directories.makeAhead(source.firstFiles);
+    const postgres = await startPostgres(context, dirs, settings, onFailure, { cache, stop });
+    cache?.start(cachedPast(reader, lsn, past.scratch));
+    adoptDirectories(dirs, context);
+    if (past.session)
+      addOtherWorkers(dirs.data, postgres, (err) =>
+        log.warn({ err: errorMessage(err) }, 'PostgreSQL keeps one I/O worker'),
+      );
+    lease.holdBy((node) => holdPages(context, past, { name: leaseName, lsn }, node));
+    const { pid: postgresPid } = postgres;
+    log.info(
+      {
+        lsn: formatLsn(lsn),
+        scratch: past.scratch,
+        prepared,
+        postgresPid,
+        connectedMs,
+        readMs,
+        madeMs,
+        totalMs: sinceMs(),
+      },
+      'PostgreSQL is ready, as of a moment of the past',
+    );
+    return { dirs, lsn, committedAt, clockWarning, point, prepared, lease, source, agent, cache, postgres };
+  });
+}
+
+/** Once it runs, a compute in the past needs pages and no log. */
+async function holdPages(
+  { features }: Pick<RunContext, 'features'>,
+  { scratch, session, expiresAt }: PointInTimeConfig,
+  lease: { name: string; lsn: Lsn },
+  node: StorageClient,
+): Promise<{ horizon: Lsn; ttlMs: number }> {
+  if (!(await features.has(node, MOMENTS_FEATURE))) return node.renewLease(lease, ASK_MS);
+  const purpose = session
+    ? 'a session with the past'
+    : scratch
+      ? 'a scratch compute'
+      : 'a compute in the past';
+  return node.holdPointInTime({ ...lease, purpose, leftMs: Math.max(1, expiresAt - Date.now()) }, ASK_MS);
+}
+
+async function makeDataDir(
+  context: RunContext,
+  dirs: RunDirs,
+  at: { lsn: Lsn; point: StartPoint; contents: VolumeContents; isStandby: boolean },
+): Promise<DatabaseDirectories> {
+  const { config, install, reader } = context;
+  const { lsn, point, contents, isStandby } = at;
+  const { frame, relations } = contents;
+  const files = isStandby ? frame.files : withoutCronJobs({ files: frame.files, state: point.state });
+  const signal = isStandby ? [{ name: 'standby.signal', content: Buffer.alloc(0) }] : [];
+  const directories = await onDisk(context, () =>
+    synthesizeDataDir({
+      dirs,
+      runAs: install.runAs,
+      manifest: { ...frame, files: [...singleFiles(files), ...signal] },
+      relations,
+      state: point.state,
+      controlFile: point.controlFile,
+      walSegments: [],
+      keepStatistics: false,
+      readFork: (fork) => readWholeFork(reader, fork, lsn),
+    }),
+  );
+  await onDisk(context, () => writeBareLog(dirs.data, point, lsn, install.runAs));
+  await onDisk(context, () => writeManagedFiles(config, dirs, install));
+  await onDisk(context, () => addBundle(context, dirs.data, frame.files, NAMED_FILES));
+  return directories;
+}
+
+/**
+ * The volume as the disk cache sees it. Reading changes no more than hints, so storage has every block of a
+ * compute that only reads, as of the moment. A scratch compute's own changes are nowhere else: they stay.
+ */
+function cachedPast(reader: ReadRouter, lsn: Lsn, scratch: boolean): CachedVolume {
+  const size = (rel: Parameters<CachedVolume['size']>[0]): Promise<number | null> =>
+    reader.read('the size of a relation', (node) =>
+      node.relationSize({ ...rel, fork: ForkNumber.main, lsn }),
+    );
+  return {
+    progress: () => Promise.resolve({ lsn, oldestXid: 0 }),
+    applied: () => Promise.resolve(),
+    size: scratch ? () => Promise.resolve(null) : size,
+    moveTo: () => undefined,
+    close: () => Promise.resolve(),
+  };
+}
+
+/**
+ * PostgreSQL starts its I/O workers one by one before it lets a client in, and our settings have many of them,
+ * for scans of storage. So a session starts with one, and the others follow right after.
+ */
+
+const LINE = '\nio_workers = 1 # until the first question is answered\n';
+/** Delay of the other workers: the first query comes at once, and needs the processors for itself. */
+const OTHERS_MS = 500;
+
+async function startWithFewWorkers(dataDir: string): Promise<void> {
+  const file = path.join(dataDir, ALTERED_FILE);
+  if (existsSync(file)) await fs.appendFile(file, LINE);
+}
+
+/**
+ * Raises the I/O workers to their setting. Never throws: without them scans are slower, but no answer changes.
+ */
+function addOtherWorkers(dataDir: string, postgres: PostgresProcess, onError: (err: unknown) => void): void {
+  const add = async (): Promise<void> => {
+    if (!postgres.running) return;
+    const file = path.join(dataDir, ALTERED_FILE);
+    const text = await fs.readFile(file, 'utf8');
+    if (!text.includes(LINE)) return;
+    await fs.writeFile(file, text.replace(LINE, ''));
+    postgres.signal('SIGHUP');
+  };
+  setTimeout(() => void add().catch(onError), OTHERS_MS).unref();
+}
+
+/**
+ * Settings of both kinds: no standby takes their log, and the compute of a session is reached by its socket
+ * alone.
+ */
+function forBoth({ past, host }: ComputeConfig): Record<string, string> {
+  return {
+    listen_addresses: past?.session ? '' : host,
+    synchronous_standby_names: '',
+    // The log before the start is not there to be summarized.
+    summarize_wal: 'off',
+  };
+}
+
+/**
+ * Settings of a hot standby without a primary: it lets readers in at once, and can write nothing, not even a
+ * transaction id.
+ */
+function readOnlySettings(config: ComputeConfig, dirs: ComputeDirs, room: Room): Record<string, string> {
+  return {
+    ...standbySettings(config, dirs, { socketDir: config.socketDir, port: config.port }, room),
+    ...forBoth(config),
+    primary_conninfo: '',
+    // It writes no log.
+    wal_buffers: '64kB',
+    hot_standby_feedback: 'off',
+  };
+}
+
+/** `prepared`: how many prepared transactions PostgreSQL must have room for, or it does not start. */
+function scratchSettings(config: ComputeConfig, dirs: ComputeDirs, prepared: number): Record<string, string> {
+  return {
+    ...postgresSettings(config, dirs),
+    ...forBoth(config),
+    ...(prepared > 0 && { max_prepared_transactions: String(prepared) }),
+  };
+}
+
+/** Pages as of a moment, for as long as the storage nodes keep them. */
+
+class PointInTimeSource implements PageSource {
+  private readonly volume: VolumeSource;
+  private readonly first: FirstReads | null;
+
+  /**
+   * `onGone`: the history is not kept any more, so no absent block will ever come. `noteDir`: the folder for
+   * the note of first reads; null: this compute is not a session's.
+   */
+  constructor(
+    reader: ReadRouter,
+    private readonly lsn: Lsn,
+    private readonly scratch: boolean,
+    /** The file of pg_subscription: no copy runs the original's subscriptions. */
+    private readonly subscriptions: string,
+    private readonly onGone: (err: DbError) => void,
+    noteDir: string | null,
+  ) {
+    this.volume = new VolumeSource(reader, lsn, () => Promise.resolve());
+    const fetch: PageSource['fetch'] = (...blocks) => this.volume.fetch(...blocks);
+    this.first = noteDir === null ? null : new FirstReads(noteDir, fetch);
+    void this.first?.begin();
+  }
+
+  fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
+    return this.whileKept(async () => {
+      const ahead = await this.first?.take(path, firstBlock, count);
+      const pages = ahead ?? (await this.volume.fetch(path, firstBlock, count));
+      if (path === this.subscriptions) splitPages(pages).forEach(disableOnPage);
+      return pages;
+    });
+  }
+
+  /** Reads something else as of the moment. Throws PAST_GONE, and as `read`. */
+  async whileKept<T>(read: () => Promise<T>): Promise<T> {
+    try {
+      return await read();
+    } catch (err) {
+      if (!isGone(err)) throw err;
+      const gone = historyGone(this.lsn, err);
+      this.onGone(gone);
+      throw gone;
+    }
+  }
+
+  get firstFiles(): string[] {
+    return this.first?.files ?? [];
+  }
+
+  async close(): Promise<void> {
+    await this.first?.end();
+  }
+
+  /** ALTER SYSTEM: the file is changed in the data directory, and nowhere else. */
+  putFile(name: string): Promise<void> {
+    if (this.scratch) return Promise.resolve();
+    return Promise.reject(
+      new DbError('COMPUTE_READ_ONLY', `"${name}" is as of a moment of the past, and cannot be changed`, {
+        reaction: 'usage',
+      }),
+    );
+  }
+}
+
+function historyGone(lsn: Lsn, cause: unknown): DbError {
+  return new DbError('PAST_GONE', `the storage nodes do not keep history as of ${formatLsn(lsn)} any more`, {
+    reaction: 'usage',
+    hint: 'Choose a later moment.',
+    cause,
+  });
+}

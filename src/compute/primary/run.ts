@@ -1,0 +1,130 @@
+/** The term of a writer as the compute daemon handles it: start, reload, stop, and a sudden end. */
+import { errorMessage, type DbError } from '../../engine/errors.js';
+import { handOver } from './hand-over.js';
+import { PostgresRun } from '../run/postgres-run.js';
+import type { StopMode } from '../postgres/process.js';
+import { startPrimaryRun, type RunParts } from './start.js';
+import { untilStopped } from '../../net/time/waiting.js';
+import type { RunContext } from '../run/context.js';
+
+/** Timeout for storing changed settings files before a stop: without a write quorum they cannot be stored. */
+const STORE_SETTINGS_MS = 10_000;
+/** A fast stop becomes an immediate one when the write quorum has taken no WAL for this long. */
+const NO_QUORUM_MS = 15_000;
+const QUORUM_CHECK_MS = 500;
+
+/**
+ * One term of a writer: an epoch, a data directory made from storage at the epoch's
+ * start, a PostgreSQL on it, its WAL shipped. It ends with PostgreSQL: by a stop,
+ * by a crash (the next term starts from storage again), or fenced by a newer epoch.
+ */
+export class PrimaryRun extends PostgresRun {
+  /** Fires with the first immediate stop: from then on nothing waits for storage. */
+  private readonly immediate = new AbortController();
+
+  private constructor(
+    context: RunContext,
+    readonly parts: RunParts,
+  ) {
+    super(context, parts.postgres, 'the term');
+    if (parts.writer.fencedBy) void this.abandon(parts.writer.fencedBy);
+    else parts.writer.once('fenced', (err) => void this.abandon(err));
+  }
+
+  /** `stop` ends the start. Throws as startPrimaryRun. */
+  static async start(context: RunContext, stop?: AbortSignal): Promise<PrimaryRun> {
+    let term: PrimaryRun | null = null;
+    // A PostgreSQL that is stopping takes no connections any more, so its waiting commits would never end.
+    const onStreamLost = (err: DbError): void => {
+      if (term?.stopping) term.hurry(err.message);
+      else void term?.abandon(err);
+    };
+    const parts = await startPrimaryRun(context, onStreamLost, stop);
+    term = new PrimaryRun(context, parts);
+    return term;
+  }
+
+  override async stop(mode: StopMode): Promise<void> {
+    if (mode === 'immediate') this.immediate.abort();
+    const quorumCheck = mode === 'fast' ? this.hurryWithoutQuorum() : undefined;
+    return super.stop(mode).finally(() => clearInterval(quorumCheck));
+  }
+
+  /** Commits that wait and the shutdown checkpoint need a write quorum. Those that were answered are safe without. */
+  private hurryWithoutQuorum(): NodeJS.Timeout {
+    const sinceMs = performance.now();
+    return setInterval(() => {
+      if (Math.min(this.parts.writer.stalledForMs, performance.now() - sinceMs) >= NO_QUORUM_MS)
+        this.hurry('there is no write quorum');
+    }, QUORUM_CHECK_MS);
+  }
+
+  /** Makes the stop an immediate one, unless PostgreSQL has ended. */
+  private hurry(reason: string): void {
+    const { postgres } = this.parts;
+    if (!postgres.running || this.immediate.signal.aborted) return;
+    this.context.log.warn({ reason }, 'PostgreSQL stops without a shutdown checkpoint');
+    this.immediate.abort();
+    void postgres.kill();
+  }
+
+  /** Stores the settings files in the volume, then has PostgreSQL read them. */
+  async reload(): Promise<void> {
+    await this.parts.files.sync();
+    this.parts.postgres.signal('SIGHUP');
+  }
+
+  protected async stopNow(mode: StopMode): Promise<void> {
+    const { log } = this.context;
+    const { blocks, cache, files, gate, postgres, shipper, slotWatch } = this.parts;
+    const { signal } = this.immediate;
+    const attempt = (work: Promise<void>, failure: string): Promise<void> =>
+      untilStopped(work, signal).catch((err: unknown) => {
+        if (!signal.aborted) log.error({ err: errorMessage(err) }, failure);
+      });
+    gate.lift(); // or a backend that waits there would not see that PostgreSQL is to stop
+    try {
+      if (!signal.aborted && postgres.running) {
+        const soon = untilStopped(files.sync(), AbortSignal.timeout(STORE_SETTINGS_MS));
+        await attempt(soon, 'settings files could not be stored before the stop');
+      }
+      if (!signal.aborted) {
+        await attempt(files.close(), 'settings files');
+        await attempt(blocks.close(), 'free space maps');
+        await slotWatch.close();
+        await cache?.close();
+        await postgres.stop(mode, () => shipper.senderPid);
+      } else await postgres.kill();
+      // Only of use at the end of a log that is whole.
+      if (!signal.aborted)
+        await attempt(
+          handOver(this.parts, this.context.secret, log),
+          'the files that PostgreSQL wrote at its stop were not stored in the volume',
+        );
+    } finally {
+      await this.release();
+      this.finish(null);
+    }
+  }
+
+  /** Ends PostgreSQL at once: fenced, or cut off from the log. Nothing that it says from now on is true. */
+  async abandon(reason: DbError): Promise<void> {
+    this.context.log.error({ code: reason.code }, reason.message);
+    this.immediate.abort();
+    await this.killFor(reason);
+  }
+
+  protected async release(): Promise<void> {
+    const { blocks, cache, files, gate, lease, shipper, slotWatch, source, writer, agent } = this.parts;
+    gate.close();
+    await cache?.close();
+    lease.close();
+    await files.close();
+    await blocks.close();
+    await slotWatch.close();
+    shipper.close();
+    writer.close();
+    source.close();
+    await agent.close();
+  }
+}

@@ -1,0 +1,228 @@
+/** The life of a replica as the compute daemon handles it: start, reload, stop, and a sudden end. */
+import { readdirSync } from 'node:fs';
+import path from 'node:path';
+import { DbState } from '../../engine/control/index.js';
+import { DbError, errorMessage } from '../../engine/errors.js';
+import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
+import { LagMeter } from './lag-meter.js';
+import { PostgresRun } from '../run/postgres-run.js';
+import { setEditsAside } from '../settings/take-edits.js';
+import { newestFiles, noteSettingsFiles, replaceSettingsFiles } from './settings-files.js';
+import type { ReplicaPoint } from './start-point.js';
+import { startReplica, type ReplicaParts } from './start.js';
+import type { HotStandbyFeedback } from '../replication/codec.js';
+import { lacking, readControlFile } from '../postgres/standby-limits.js';
+import type { StopMode } from '../postgres/process.js';
+import { addBundle } from '../files/volume-bundles.js';
+import { NAMED_FILES } from '../files/volume-files.js';
+import { VolumeSessions } from '../postgres/sessions.js';
+import { SlotWatch } from '../slots/slot-watch.js';
+import type { RunContext } from '../run/context.js';
+
+const WATCH_MS = 1000;
+
+/** The progress of a replica's replay. */
+export interface ReplicaProgress {
+  received: Lsn;
+  replayed: Lsn;
+  lagMs: number;
+  feedback: HotStandbyFeedback;
+}
+
+/**
+ * One life of a read replica: a data directory made from storage, a hot standby on it, the log relayed to it.
+ * It ends with PostgreSQL: by a stop, by a crash, or because storage no longer has the history that it needs
+ * (the next life begins at a newer checkpoint).
+ */
+export class ReplicaRun extends PostgresRun {
+  readonly slotWatch: SlotWatch;
+  private reloading: Promise<void> = Promise.resolve();
+  private readonly watch: NodeJS.Timeout;
+
+  private constructor(
+    context: RunContext,
+    readonly parts: ReplicaParts,
+    private readonly state: ReplicaState,
+  ) {
+    super(context, parts.postgres, 'the replica');
+    const { config, log } = context;
+    const { socketDir, port, superuser } = config;
+    this.slotWatch = new SlotWatch({
+      sessions: new VolumeSessions({ socketDir, port, superuser, log }),
+      log,
+    });
+    state.onLost = (err) => void this.abandon(err);
+    if (state.lost) void this.abandon(state.lost);
+    this.watch = setInterval(() => {
+      this.check();
+      this.noticeSlots();
+    }, WATCH_MS);
+  }
+
+  /** Throws as startReplica. `askCheckpoint`: see ReplicaPointParts. */
+  static async start(
+    context: RunContext,
+    askCheckpoint: (after: Lsn) => void,
+    stop?: AbortSignal,
+  ): Promise<ReplicaRun> {
+    const state = new ReplicaState();
+    const parts = await startReplica(
+      context,
+      {
+        askCheckpoint,
+        onGone: (err) => state.lose(err),
+        onServer: (server, relay, point, lease) => {
+          state.begin(point);
+          relay.onCommit = (commitLsn) => state.committed(commitLsn);
+          server.on('status', ({ flushed, applied }) => state.status(flushed, applied));
+          server.on('feedback', (feedback) => (state.progress.feedback = feedback));
+          server.on('lost', (err) => state.lose(err));
+          // Replayed changes are in this replica's files; it needs history only from there on.
+          lease.moveTo(() => state.progress.replayed);
+        },
+      },
+      stop,
+    );
+    return new ReplicaRun(context, parts, state);
+  }
+
+  /** Committed log, as far as known, that it has not replayed yet. */
+  get lagBytes(): number {
+    return Math.max(0, this.parts.relay.commitLsn - this.progress.replayed);
+  }
+
+  get progress(): ReplicaProgress {
+    return { ...this.state.progress, lagMs: this.state.lag.ms(performance.now()) };
+  }
+
+  /** Notes how much is committed. */
+  heard(commitLsn: Lsn): void {
+    this.parts.relay.heard(commitLsn);
+  }
+
+  /**
+   * Puts the volume's settings files, as of `from` at least, into the data
+   * directory; then PostgreSQL reads them. Throws NODE_NONE_READABLE.
+   */
+  reload(from: Lsn): Promise<void> {
+    // In turns, or a reload would take the files that another is just writing for edits.
+    const next = (): Promise<void> => this.reloadNow(from);
+    return (this.reloading = this.reloading.then(next, next));
+  }
+
+  private async reloadNow(from: Lsn): Promise<void> {
+    const { install, log } = this.context;
+    const { dirs, postgres, relay, settings } = this.parts;
+    const files = await newestFiles(this.context, lsn(Math.max(from, relay.commitLsn)));
+    await setEditsAside(this.context, dirs, settings, 'reload');
+    const changed = await replaceSettingsFiles(dirs.data, files, install.runAs);
+    await addBundle(this.context, dirs.data, files, NAMED_FILES, { replace: true });
+    await noteSettingsFiles(this.context, dirs.data, settings);
+    await this.context.notes.updateFallback(install, dirs.data);
+    log.info({ changed }, 'settings files are those of the volume');
+    postgres.signal('SIGHUP');
+  }
+
+  protected async stopNow(mode: StopMode): Promise<void> {
+    await this.slotWatch.close();
+    await this.parts.cache?.close();
+    try {
+      if (mode === 'immediate') await this.parts.postgres.kill();
+      else await this.parts.postgres.stop(mode);
+    } finally {
+      await this.release();
+      this.finish(null);
+    }
+  }
+
+  private async abandon(reason: DbError): Promise<void> {
+    if (this.stopping) return;
+    this.context.log.warn({ code: reason.code }, reason.message);
+    await this.killFor(reason);
+  }
+
+  protected async release(): Promise<void> {
+    const { cache, dirs, lease, server, agent } = this.parts;
+    clearInterval(this.watch);
+    const needed = readControlFile(dirs.data);
+    if (needed) this.context.standbyLimits.need(needed.parameters);
+    await this.slotWatch.close();
+    await cache?.close();
+    lease.close();
+    await server.close();
+    await agent.close();
+  }
+
+  /** A replica's slots are not reported to the daemon, and their directory is cheaper to ask than PostgreSQL. */
+  private noticeSlots(): void {
+    let names: string[];
+    try {
+      names = readdirSync(path.join(this.parts.dirs.data, 'pg_replslot'));
+    } catch (err) {
+      this.context.log.debug({ err: errorMessage(err) }, 'could not list the replication slots');
+      return;
+    }
+    if (names.length !== this.slotWatch.slots.length) this.slotWatch.changed();
+  }
+
+  /**
+   * A standby pauses for ever when the primary was given more connections than it has room for: then it is made
+   * anew. A PostgreSQL that is no standby any more, in some unforeseen way, writes changes that the volume does
+   * not have: it is ended.
+   */
+  private check(): void {
+    const found = readControlFile(this.parts.dirs.data);
+    if (!found) return;
+    if (found.dbState === DbState.inProduction) {
+      const what =
+        'PostgreSQL is not a standby any more: what it wrote since is not in the volume, and is lost';
+      void this.abandon(
+        new DbError('REPLICA_NO_STANDBY', what, {
+          reaction: 'retry',
+          hint: 'Promote a replica with: aurora promote NAME',
+        }),
+      );
+      return;
+    }
+    const raised = lacking(this.parts.room, found.parameters);
+    if (raised.length === 0) return;
+    const what = `the primary has raised ${raised.join(', ')}: the replica starts again with room for that`;
+    void this.abandon(new DbError('REPLICA_SETTINGS', what, { reaction: 'retry' }));
+  }
+}
+
+/** The replica's progress, noted from the first moment on, before there is a term. */
+class ReplicaState {
+  readonly lag = new LagMeter();
+  readonly progress: Omit<ReplicaProgress, 'lagMs'> = {
+    received: INVALID_LSN,
+    replayed: INVALID_LSN,
+    feedback: { xmin: 0, catalogXmin: 0 },
+  };
+  lost: DbError | null = null;
+  onLost: (err: DbError) => void = () => undefined;
+
+  begin(point: ReplicaPoint): void {
+    this.progress.received = this.progress.replayed = point.lsn;
+  }
+
+  committed(upTo: Lsn): void {
+    if (upTo > this.progress.replayed) this.lag.committed(upTo, performance.now());
+  }
+
+  status(flushed: Lsn, applied: Lsn): void {
+    this.progress.received = lsn(Math.max(this.progress.received, flushed));
+    // Until it has replayed anything it reports 0.
+    this.progress.replayed = lsn(Math.max(this.progress.replayed, applied));
+    this.lag.replayed(applied);
+  }
+
+  lose(err: DbError): void {
+    if (this.lost) return;
+    this.lost = new DbError('REPLICA_TOO_OLD', `the replica was too far behind: ${err.message}`, {
+      reaction: 'retry',
+      cause: err,
+    });
+    this.onLost(this.lost);
+  }
+}

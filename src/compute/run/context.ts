@@ -1,0 +1,43 @@
+/** The context that every start of a PostgreSQL needs, whatever its role: made once by the daemon. */
+import type { Logger } from 'pino';
+import type { ComputeConfig } from '../config.js';
+import type { ComputeDirs } from '../dirs.js';
+import type { PgInstall } from '../postgres/install.js';
+import type { Distances } from '../nodes/distances.js';
+import type { StorageLinks } from '../nodes/links.js';
+import type { ReadRouter } from '../nodes/read-router.js';
+import type { StandbyLimits } from '../postgres/standby-limits.js';
+import type { MemberFeatures } from '../nodes/member-features.js';
+import type { SettingsNotes } from '../settings/trial.js';
+import { QuorumConfig } from '../../engine/quorum/config.js';
+import { quorumOf } from '../../engine/quorum/membership.js';
+export interface RunContext {
+  config: ComputeConfig;
+  dirs: ComputeDirs;
+  install: PgInstall;
+  /** Path of the compiled page-in library. */
+  pageinLibrary: string;
+  secret: Buffer;
+  links: StorageLinks;
+  distances: Distances;
+  reader: ReadRouter;
+  log: Logger;
+  standbyLimits: StandbyLimits;
+  /** The features of the storage nodes, which decide the requests and log formats that may be used. */
+  features: MemberFeatures;
+  notes: SettingsNotes;
+  /** A door held the compute's sockets before this daemon began (sleep/door.ts). */
+  hasActivator: boolean;
+}
+
+interface VoterContext {
+  readonly config: Pick<ComputeConfig, 'storage' | 'quorum'>;
+  readonly links: StorageLinks;
+}
+
+/** Returns the voters and quorums of the newest configuration that this compute knows. */
+export function knownQuorum({ config, links }: VoterContext): QuorumConfig {
+  if (links.configuration) return quorumOf(links.configuration);
+  const { write, read } = config.quorum;
+  return new QuorumConfig({ voters: config.storage.map((n) => n.id), writeQuorum: write, readQuorum: read });
+}

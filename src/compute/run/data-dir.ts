@@ -1,0 +1,279 @@
+/** The making of a data directory from storage: a few real files, and a list of databases. */
+import { appendFileSync, truncateSync } from 'node:fs';
+import path from 'node:path';
+import {
+  absentSlruPages,
+  encodeOrigins,
+  encodeTwoPhaseFile,
+  sealRelmap,
+  twoPhaseFileName,
+  type ControlState,
+} from '../../engine/control/index.js';
+import { isLaterHistory } from '../../engine/copies/timeline.js';
+import type { Lsn } from '../../engine/lsn.js';
+import { SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../engine/page/slru.js';
+import { ForkCursor, PACKED_FORK } from '../../engine/pages/rows/packed-forks.js';
+import type { DatabaseEntry, DataDirFrame, PackedManifest, RelationFork } from '../../engine/pages/types.js';
+import { databaseDir, GLOBAL_TABLESPACE, TABLESPACE_VERSION_DIR } from '../../engine/wal/relation-path.js';
+import { historyFileName } from '../../engine/wal/segments.js';
+import { RELATIONS_FEATURE } from '../../net/features.js';
+import type { RunDirs } from '../dirs.js';
+import { STATISTICS_FILE } from '../files/volume-files.js';
+import {
+  DatabaseDirectories,
+  SHARED_DIRECTORY,
+  type DatabaseDirectoriesOptions,
+} from '../pagein/database-directories.js';
+import { LocalFiles, RemoteFiles } from '../pagein/files.js';
+import { slruSegmentPath } from '../pagein/page-path.js';
+import type { RunAs } from '../postgres/install.js';
+import { readUnchanged, type Position } from '../nodes/unchanged.js';
+import type { RunContext } from './context.js';
+
+/** Directories of an empty PostgreSQL 18 data directory (initdb.c subdirs). */
+const SUBDIRS = [
+  'global', 'base', 'pg_wal', 'pg_wal/archive_status', 'pg_wal/summaries', 'pg_commit_ts', 'pg_dynshmem', 'pg_notify', 'pg_serial',
+  'pg_snapshots', 'pg_subtrans', 'pg_twophase', 'pg_multixact', 'pg_multixact/members', 'pg_multixact/offsets', 'pg_replslot',
+  'pg_tblspc', 'pg_stat', 'pg_stat_tmp', 'pg_xact', 'pg_logical', 'pg_logical/snapshots', 'pg_logical/mappings',
+]; // prettier-ignore
+
+/** Bytes of a WAL segment file, from its start; the rest of the file is zeros. */
+export interface WalSegment {
+  readonly name: string;
+  readonly parts: readonly Buffer[];
+}
+
+/** All of a data directory but its relations, its pages and pg_control. */
+export interface FrameInput {
+  manifest: DataDirFrame;
+  state: ControlState;
+  /** The WAL segments up to the start checkpoint's end. */
+  walSegments: readonly WalSegment[];
+  /** Cumulative statistics are only true for the LSN of the clean stop that wrote them. */
+  keepStatistics: boolean;
+}
+
+export interface SynthesisInput extends FrameInput {
+  dirs: Pick<RunDirs, 'data' | 'maps'>;
+  runAs: RunAs | null;
+  /** The 8192 bytes of global/pg_control. */
+  controlFile: Buffer;
+  relations: DatabaseDirectoriesOptions['relations'];
+  readFork: DatabaseDirectoriesOptions['readFork'];
+}
+
+/**
+ * Writes a PostgreSQL data directory as of the manifest's LSN, as after a clean shutdown. Databases are only
+ * listed: their folders are made when they are first used, by the object that this returns. And of the
+ * relations in these the page-in library makes a file when it is first used, sparse, with a map that says its
+ * blocks are in storage. Nothing is synced: it is a cache.
+ */
+export async function synthesizeDataDir(input: SynthesisInput): Promise<DatabaseDirectories> {
+  const { dirs, runAs: owner, manifest, relations, readFork } = input;
+  const writer = new DataDirFiles(dirs.data, owner);
+  writeFrame(writer, input);
+  const remote = new RemoteFiles(dirs.data, dirs.maps, owner);
+  for (const { path: file, pages } of slruFiles(input)) remote.create(file, pages);
+  const { databases, relmaps } = manifest;
+  const directories = new DatabaseDirectories({
+    dataDir: dirs.data,
+    mapsDir: dirs.maps,
+    owner,
+    databases,
+    relmaps,
+    relations,
+    readFork,
+  });
+  await directories.make(SHARED_DIRECTORY);
+  writer.write('global/pg_control', input.controlFile);
+  return directories;
+}
+
+/** Writes all but the databases: prepared transactions, the volume's files, and the log to begin with. */
+export function writeFrame(writer: DataDirFiles, input: FrameInput): void {
+  const { manifest } = input;
+  writer.mkdir('.');
+  for (const dir of SUBDIRS) writer.mkdir(dir);
+  writer.write('PG_VERSION', '18\n');
+  for (const oid of manifest.tablespaces) {
+    writer.mkdir(`pg_tblspc/${oid}`);
+    writer.mkdir(`pg_tblspc/${oid}/${TABLESPACE_VERSION_DIR}`);
+  }
+  for (const { fullXid, data } of manifest.twoPhase)
+    writer.write(`pg_twophase/${twoPhaseFileName(fullXid)}`, encodeTwoPhaseFile(data));
+  writer.write('pg_logical/replorigin_checkpoint', encodeOrigins(manifest.origins));
+  for (const { name, content } of manifest.files) {
+    if (isLaterHistory(name, input.state.checkpoint.thisTimeLineId)) continue;
+    if (name !== STATISTICS_FILE || input.keepStatistics) writer.write(name, content);
+  }
+  writeHistory(writer, input);
+  for (const segment of input.walSegments) writer.wal(segment, input.state.segmentSize);
+}
+
+/**
+ * A walreceiver, like pg_basebackup, asks for the history of any timeline but the first, unless it has the
+ * file. A history file that was not imported with the cluster is made: the volume has no log of earlier
+ * timelines, and PostgreSQL takes a history without entries for just that.
+ */
+function writeHistory(writer: DataDirFiles, { manifest, state }: FrameInput): void {
+  const timeline = state.checkpoint.thisTimeLineId;
+  const name = `pg_wal/${historyFileName(timeline)}`;
+  if (timeline > 1 && !manifest.files.some((file) => file.name === name))
+    writer.write(name, '# The log of earlier timelines is not kept.\n');
+}
+
+/** A segment file of an SLRU: its first `pages` pages are there. */
+export interface SlruFile {
+  readonly path: string;
+  readonly slru: SlruName;
+  readonly firstPage: number;
+  readonly pages: number;
+}
+
+/**
+ * SLRU segment files, each as long as its last page. Pages that PostgreSQL reads at a clean start must exist
+ * even if nothing was ever logged for them: storage serves those as zeros.
+ */
+export function slruFiles({ manifest, state }: Pick<FrameInput, 'manifest' | 'state'>): SlruFile[] {
+  const exists = (slru: SlruName, pageno: number): boolean =>
+    manifest.slrus.some(
+      (s) => s.slru === slru && s.ranges.some(([first, last]) => first <= pageno && pageno <= last),
+    );
+  const ends = new Map<string, { slru: SlruName; last: number }>();
+  const cover = (slru: SlruName, pageno: number): void => {
+    const path = slruSegmentPath(slru, pageno);
+    const known = ends.get(path);
+    if (!known || known.last < pageno) ends.set(path, { slru, last: pageno });
+  };
+  for (const { slru, ranges } of manifest.slrus) {
+    for (const [first, last] of ranges) {
+      for (let page = first; page <= last; page += SLRU_PAGES_PER_SEGMENT - (page % SLRU_PAGES_PER_SEGMENT)) {
+        cover(slru, Math.min(last, page - (page % SLRU_PAGES_PER_SEGMENT) + SLRU_PAGES_PER_SEGMENT - 1));
+      }
+    }
+  }
+  for (const { slru, pageno } of absentSlruPages(state, exists)) cover(slru, pageno);
+  return [...ends].map(([path, { slru, last }]) => {
+    const pages = (last % SLRU_PAGES_PER_SEGMENT) + 1;
+    return { path, slru, firstPage: last + 1 - pages, pages };
+  });
+}
+
+/** Returns a test for the forks of unlogged relations, which are those with one of these init forks. */
+export function unloggedAmong(inits: readonly RelationFork[]): (fork: RelationFork) => boolean {
+  const name = (r: RelationFork): string => `${r.spcOid}/${r.dbOid}/${r.relNumber}`;
+  const unlogged = new Set(inits.map(name));
+  const numbers = new Set(inits.map((r) => r.relNumber));
+  return (fork) => numbers.has(fork.relNumber) && unlogged.has(name(fork));
+}
+
+/** Writes the folders of databases, for a data directory that has all of them from the beginning. */
+export function writeDatabases(
+  writer: DataDirFiles,
+  { databases, relmaps }: Pick<DataDirFrame, 'databases' | 'relmaps'>,
+): void {
+  for (const { spcOid, dbOid } of databases) {
+    const dir = databaseDir(spcOid, dbOid);
+    if (dir !== SHARED_DIRECTORY) writer.write(`${dir}/PG_VERSION`, '18\n');
+  }
+  for (const map of relmaps) {
+    const file = `${databaseDir(map.spcOid, map.dbOid)}/pg_filenode.map`;
+    writer.write(file, sealRelmap(map.data, file));
+  }
+}
+
+export class DataDirFiles extends LocalFiles {
+  files = 0;
+
+  override write(relPath: string, content: Buffer | string): void {
+    super.write(relPath, content);
+    this.files++;
+  }
+
+  wal({ name, parts }: WalSegment, segmentSize: number): void {
+    const file = path.join(this.root, 'pg_wal', name);
+    this.write(`pg_wal/${name}`, '');
+    for (const part of parts) appendFileSync(file, part);
+    truncateSync(file, segmentSize);
+  }
+}
+
+// ---- the contents of a volume as of one LSN ----
+
+/** All of a data directory but the relations, which are asked for by database, when that is used. */
+export interface VolumeContents {
+  /** `databases` has each folder that a database has anywhere, and the one that all share. */
+  readonly frame: DataDirFrame;
+  /** Packed forks of one database in one tablespace. */
+  relations(place: DatabaseEntry): Promise<Buffer>;
+}
+
+type Context = Pick<RunContext, 'reader' | 'features'>;
+
+const SHARED: DatabaseEntry = { spcOid: GLOBAL_TABLESPACE, dbOid: 0 };
+
+/** Throws NODE_NONE_READABLE. */
+export async function readContents(
+  context: Context,
+  lsn: Lsn,
+  position: Position | null = null,
+): Promise<VolumeContents> {
+  const { reader, features } = context;
+  const frame = await reader.read('the list of databases', async (node) =>
+    (await features.has(node, RELATIONS_FEATURE)) ? node.dataDirFrame({ lsn }) : node.packedManifest({ lsn }),
+  );
+  // Only the list of all relations shows which tablespaces a database has files in; few users make tablespaces.
+  if (frame.tablespaces.length > 0) return contentsOf(await readAll(context, lsn));
+  if (frame.relations.length > 0) return contentsOf(frame);
+  return {
+    frame: { ...frame, databases: distinct([SHARED, ...frame.databases]) },
+    relations: (place) =>
+      readUnchanged(lsn, position, (at) =>
+        reader.read('the relations of a database', async (node) =>
+          (await features.has(node, RELATIONS_FEATURE))
+            ? node.relations({ ...place, lsn: at })
+            : among((await node.packedManifest({ lsn: at })).relations, place),
+        ),
+      ),
+  };
+}
+
+/** Reads the manifest with all relations, of which there may be 100,000s. Throws NODE_NONE_READABLE. */
+export function readAll({ reader }: Pick<Context, 'reader'>, lsn: Lsn): Promise<PackedManifest> {
+  return reader.read('the list of relations', (node) => node.packedManifest({ lsn }));
+}
+
+/** Makes the contents from a manifest that was read already. */
+export function contentsOf(manifest: PackedManifest): VolumeContents {
+  const { relations, databases } = manifest;
+  const places: DatabaseEntry[] = [];
+  for (const fork = new ForkCursor(relations); fork.next();) {
+    const { spcOid, dbOid } = fork;
+    const last = places.at(-1);
+    if (last?.spcOid !== spcOid || last.dbOid !== dbOid) places.push({ spcOid, dbOid });
+  }
+  return {
+    frame: { ...manifest, databases: distinct([SHARED, ...databases, ...places]) },
+    relations: (place) => Promise.resolve(among(relations, place)),
+  };
+}
+
+function distinct(places: readonly DatabaseEntry[]): DatabaseEntry[] {
+  return [...new Map(places.map(({ spcOid, dbOid }) => [`${spcOid}/${dbOid}`, { spcOid, dbOid }])).values()];
+}
+
+/** Finds the forks of one place: they lie together, in the order of places. */
+function among(packed: Buffer, { spcOid, dbOid }: DatabaseEntry): Buffer {
+  const from = (spc: number, db: number): number => {
+    let [low, high] = [0, packed.length / PACKED_FORK];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const at = middle * PACKED_FORK;
+      const order = packed.readUInt32LE(at) - spc || packed.readUInt32LE(at + 4) - db;
+      if (order < 0) low = middle + 1;
+      else high = middle;
+    }
+    return low * PACKED_FORK;
+  };
+  return packed.subarray(from(spcOid, dbOid), from(spcOid, dbOid + 1));
+}

@@ -1,0 +1,76 @@
+/**
+ * The preparation of a compute's daemon before it reaches storage: PostgreSQL, folders, connections that are
+ * not open yet.
+ */
+import { rmSync } from 'node:fs';
+import type { Logger } from 'pino';
+import { loadFileSecret, loadSecret } from '../../net/secret.js';
+import { TlsCredentials } from '../../net/tls.js';
+import type { ComputeConfig } from '../config.js';
+import { computeDirs, activatorSocketPath } from '../dirs.js';
+import { Distances } from '../nodes/distances.js';
+import { StorageLinks } from '../nodes/links.js';
+import { MemberFeatures } from '../nodes/member-features.js';
+import { ReadRouter } from '../nodes/read-router.js';
+import { evictFormerPostgres } from '../postgres/former.js';
+import { StandbyLimits } from '../postgres/standby-limits.js';
+import { SettingsNotes } from '../settings/trial.js';
+import { knownQuorum, type RunContext } from './context.js';
+import { triedPostgres } from './tried-postgres.js';
+
+/**
+ * A compute of a moment of the past is a tool to the storage nodes: these read
+ * for it, and take no log, no vote and no beat from it. Throws CLUSTER_*, USAGE_*.
+ */
+export async function makeContext(
+  config: ComputeConfig,
+  log: Logger,
+  hasActivator = false,
+): Promise<{ context: RunContext; tls: TlsCredentials | null }> {
+  const secret = loadSecret(config.secretFile);
+  const tls = config.tls === null ? null : TlsCredentials.load(config.tls);
+  const role = config.past === null ? 'compute' : 'tool';
+  if (role === 'compute') tls?.assertOf(`compute:${config.name}`);
+  const { volumeId, name: clientId, configuration, routes, switches } = config;
+  const distances = new Distances(switches.roundTripUs);
+  const links = new StorageLinks(
+    config.storage,
+    { secret, tls, volumeId, role, clientId, routes, wayTo: (id) => distances.to(id), log },
+    configuration,
+  );
+  const copies = (): number => knownQuorum({ config, links }).voters.length;
+  const reader = new ReadRouter({ hedges: switches.hedgedReads, gossip: true, copies });
+  // A node without a vote yet may have no pages.
+  const serves = (id: string): boolean =>
+    links.configuration?.members.some((member) => member.id === id && member.voter) ?? true;
+  links.on('up', (client) => serves(client.nodeId) && reader.add(client));
+  links.on('down', (client) => reader.remove(client));
+  links.on('configuration', () => {
+    for (const client of links.connected())
+      if (serves(client.nodeId)) reader.add(client);
+      else reader.remove(client);
+  });
+  // A user waits for a compute of the past, and it needs no listeners before it connects.
+  if (config.past !== null) links.open();
+  const { install, pageinLibrary } = await triedPostgres(config, log);
+  const dirs = computeDirs(config.dir, config.socketDir, config.name);
+  await evictFormerPostgres(dirs.current, config.socketDir, config.port, log, hasActivator);
+  // A door that was killed has left its socket.
+  if (!hasActivator) rmSync(activatorSocketPath(config.socketDir, config.name), { force: true });
+  const context: RunContext = {
+    config,
+    dirs,
+    install,
+    pageinLibrary,
+    secret: loadFileSecret(config.secretFile),
+    links,
+    distances,
+    reader,
+    log,
+    standbyLimits: new StandbyLimits(),
+    features: new MemberFeatures(links, log),
+    notes: new SettingsNotes(),
+    hasActivator,
+  };
+  return { context, tls };
+}

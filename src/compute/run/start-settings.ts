@@ -1,0 +1,168 @@
+/** The settings of a start: those of the files, or as many of them as PostgreSQL starts with. */
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import { errorMessage, isAbsent, isDbError } from '../../engine/errors.js';
+import type { RunDirs } from '../dirs.js';
+import { writeFiles } from '../files/file-bundle.js';
+import { confEntries, settingValues, type NamedFiles } from '../files/named-files.js';
+import { ALTERED_FILE } from '../files/volume-files.js';
+import { settingAtStart } from '../settings/check.js';
+import { FALLBACK_FILE, writeFallback } from '../settings/flattened.js';
+import { repairSettings, type Repair } from '../settings/repair.js';
+import { withPlaces } from '../settings/trial.js';
+import type { RunContext } from './context.js';
+
+type Settings = Readonly<Record<string, string>>;
+type Context = Pick<RunContext, 'install' | 'log' | 'notes'>;
+
+/** Values at the last start that went well, in the compute's folder: only a help, which may be missing. */
+const LAST_GOOD = 'last-good-settings.json';
+/** Without room for one of each the log has no way out. */
+const AT_LEAST_ONE = ['max_wal_senders', 'max_replication_slots'];
+
+/** PostgreSQL's default for each setting that raiseTooSmall() looks at. */
+const DEFAULT_COUNT = 10;
+/** pg_logical/replorigin_checkpoint has this much for each origin, and less than that besides. */
+const ORIGIN_BYTES = 16;
+
+/**
+ * Runs `start`, again with other settings if those of the files are why it fails. `given`: the command line, to which
+ * this may add. Throws as `start`.
+ */
+export async function withSettings<T>(
+  context: Context,
+  dirs: RunDirs,
+  given: Settings,
+  start: (settings: Settings) => Promise<T>,
+): Promise<T> {
+  const { notes, log, install } = context;
+  notes.set('ignored', null);
+  notes.set('next', null);
+  notes.set('unstored', null);
+  notes.rewritten.clear();
+  notes.fallback = null;
+  let settings = given;
+  const ignored: string[] = [];
+  const without = async (repair: Repair): Promise<void> => {
+    if (repair.fallback) {
+      notes.fallback = repair.fallback;
+      await writeFallback(install, dirs.data, repair.fallback);
+      settings = { ...settings, config_file: path.join(dirs.data, FALLBACK_FILE) };
+    }
+    await use(context, dirs, settings, repair);
+    ignored.push(...repair.said);
+    notes.set('ignored', ignored.join('; '));
+  };
+  const tooSmall = await withoutTooSmall(dirs, settings);
+  if (tooSmall) await without(tooSmall);
+  let values = await settingValues(dirs.data);
+  settings = { ...(await raiseTooSmall(context, dirs, values, given)), ...given };
+  let started: T;
+  try {
+    started = await start(settings);
+  } catch (err) {
+    if (!isDbError(err) || !['COMPUTE_PG_START', 'COMPUTE_CUSTOM_RMGR'].includes(err.code)) throw err;
+    log.warn({ err: err.message }, 'PostgreSQL did not start; trying whether it is for its settings');
+    const server = { install, dataDir: dirs.data, settings, beside: false };
+    const repair = await repairSettings(server, await lastGood(dirs));
+    if (!repair) throw err;
+    await without(repair);
+    started = await start(settings);
+    values = await settingValues(dirs.data, repair.fallback && FALLBACK_FILE);
+  }
+  await remember(dirs, values).catch((err: unknown) =>
+    log.warn({ err: errorMessage(err) }, 'the settings of this start could not be noted'),
+  );
+  return started;
+}
+
+async function use(
+  { install, log, notes }: Context,
+  dirs: RunDirs,
+  settings: Settings,
+  { files, said }: Repair,
+): Promise<void> {
+  const before = new Map(await texts(dirs)).get(ALTERED_FILE)!;
+  const write = async (name: string, content: Buffer): Promise<void> => {
+    await writeFiles(dirs.data, [{ name, content }], install.runAs, true);
+    notes.rewritten.set(name, content);
+  };
+  for (const [name, content] of files) await write(name, content);
+  const altered = files.get(ALTERED_FILE);
+  if (altered) {
+    const inUse = (name: string): Promise<string> => settingAtStart(install, dirs.data, settings, name);
+    await write(ALTERED_FILE, Buffer.from(await withPlaces(before, altered.toString(), inUse)));
+  }
+  for (const line of said) log.error({ code: 'COMPUTE_SETTINGS_IGNORED' }, line);
+}
+
+/** Returns values for the command line in the place of those, in any file, that a trial does not find too small. */
+async function raiseTooSmall(
+  { notes, log }: Context,
+  dirs: RunDirs,
+  values: NamedFiles['values'],
+  given: Settings,
+): Promise<Settings> {
+  const { size } = await fs.stat(path.join(dirs.data, 'pg_logical/replorigin_checkpoint'));
+  const needs: [string, number][] = [
+    ...AT_LEAST_ONE.map((name): [string, number] => [name, 1]),
+    ['max_active_replication_origins', Math.floor(size / ORIGIN_BYTES)],
+  ];
+  const raised: Record<string, string> = {};
+  const said: string[] = [];
+  for (const [name, needed] of needs) {
+    const { value = DEFAULT_COUNT, where = 'by default' } = values.get(name) ?? {};
+    if (name in given || !(Number(value) < needed)) continue;
+    raised[name] = String(Math.max(needed, DEFAULT_COUNT));
+    said.push(`"${name}" is ${value} (${where}) and is raised to ${raised[name]}: the start needs ${needed}`);
+  }
+  notes.set('raised', said.join('; ') || null);
+  for (const line of said) log.error({ code: 'COMPUTE_SETTINGS_IGNORED' }, line);
+  return raised;
+}
+
+async function withoutTooSmall(dirs: RunDirs, settings: Settings): Promise<Repair | null> {
+  const files = new Map<string, Buffer>();
+  const said: string[] = [];
+  for (const [file, text] of await texts(dirs)) {
+    const lines = text.split('\n');
+    for (const { name, value, index } of confEntries(text)) {
+      if (!AT_LEAST_ONE.includes(name) || name in settings || Number(value) !== 0) continue;
+      lines[index] = `# left out, the log needs one: ${lines[index]}`;
+      files.set(file, Buffer.from(lines.join('\n')));
+      said.push(`"${name}" in ${file} is 0 and left out: the log leaves PostgreSQL through one`);
+    }
+  }
+  return said.length === 0 ? null : { files, said };
+}
+
+/** Notes the values of this start. */
+async function remember(dirs: RunDirs, placed: NamedFiles['values']): Promise<void> {
+  const values = [...placed].map(([name, { value }]) => [name, value]);
+  const file = path.join(dirs.root, LAST_GOOD);
+  await fs.writeFile(`${file}.new`, JSON.stringify(Object.fromEntries(values)), { mode: 0o600 });
+  await fs.rename(`${file}.new`, file);
+}
+
+async function lastGood(dirs: RunDirs): Promise<Map<string, string>> {
+  try {
+    const text = await fs.readFile(path.join(dirs.root, LAST_GOOD), 'utf8');
+    return new Map(Object.entries(JSON.parse(text) as Record<string, string>));
+  } catch (err) {
+    if (err instanceof SyntaxError || isAbsent(err)) return new Map();
+    throw err;
+  }
+}
+
+async function texts(dirs: RunDirs): Promise<[string, string][]> {
+  const names = ['postgresql.conf', ALTERED_FILE];
+  const read = names.map(async (name): Promise<[string, string]> => {
+    // Just made from storage; a volume without it has nothing to say there.
+    const text = await fs.readFile(path.join(dirs.data, name), 'utf8').catch((err: NodeJS.ErrnoException) => {
+      if (err.code === 'ENOENT') return '';
+      throw err;
+    });
+    return [name, text];
+  });
+  return Promise.all(read);
+}

@@ -1,0 +1,210 @@
+/**
+ * The daemon's side of the door (pagein/library/door/door.h), the small process that holds a sleeping compute's port and
+ * starts the next daemon. A compute gets its door when it is first told to sleep, and keeps it until it stops.
+ */
+import { spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import net from 'node:net';
+import path from 'node:path';
+import { createInterface } from 'node:readline';
+import type { Logger } from 'pino';
+import { DbError, errorMessage } from '../../engine/errors.js';
+import { PID_FILE_VARIABLE, writePid } from '../../net/pid-file.js';
+import { heldBy, type ComputeConfig } from '../config.js';
+import { controlSocketPath, type ComputeStatus } from '../control/status.js';
+import { activatorSocketPath } from '../dirs.js';
+
+/** Set by the door for the daemons that it starts: their predecessor's WakeNote. */
+const WOKEN_VARIABLE = 'AURORA_WOKEN';
+const LINK_FD = 3;
+const ANSWER_MS = 30_000;
+const REASON_CHARACTERS_MAX = 900;
+/** The number under which a new door reports that it listens. */
+const GREETING = 0;
+
+/** The parts of the configuration that change while a compute runs. */
+export type WakeNote = Pick<ComputeConfig, 'role' | 'volumeId' | 'configuration'>;
+
+export class Activator {
+  private link: net.Socket | null = null;
+  /** The first daemon's: the door's process, which the pid file names from then on. */
+  private pid: number | null = null;
+  private starting: Promise<void> | null = null;
+  private readonly awaited = new Map<number, () => void>();
+  private orders = GREETING;
+  private readonly pidFile = process.env[PID_FILE_VARIABLE];
+  private readonly note = process.env[WOKEN_VARIABLE];
+
+  /** Must be made before the daemon takes the name of its pid file out of the environment. */
+  constructor(private readonly log: Logger) {
+    delete process.env[WOKEN_VARIABLE];
+    if (this.note === undefined) return;
+    this.link = this.listenTo(new net.Socket({ fd: LINK_FD, readable: true, writable: true }));
+  }
+
+  get exists(): boolean {
+    return this.link !== null;
+  }
+
+  /** Whether the door has started this daemon. */
+  get hasWoken(): boolean {
+    return this.note !== undefined;
+  }
+
+  /** Completes the configuration file by the last daemon's note. Another compute may be the primary by now. */
+  resumed(config: ComputeConfig): ComputeConfig {
+    if (this.note === undefined) return config;
+    const { role, volumeId, configuration } = JSON.parse(this.note) as WakeNote;
+    return { ...config, role, volumeId, yields: true, ...(configuration && heldBy(configuration)) };
+  }
+
+  /** Starts the door's process, unless there is one. Throws COMPUTE_DOOR. */
+  async ensure(config: ComputeConfig, library: string, note: WakeNote): Promise<void> {
+    if (this.exists) return;
+    this.starting ??= this.start(config, library, note).finally(() => (this.starting = null));
+    await this.starting;
+  }
+
+  /** Lets this postmaster accept clients, first those that wait. Throws COMPUTE_DOOR. */
+  open(postmaster: number): Promise<void> {
+    return this.order('open', postmaster);
+  }
+
+  /** From its return on, only the daemon's own sessions reach the postmaster. Throws COMPUTE_DOOR. */
+  shut(postmaster: number): Promise<void> {
+    return this.order('shut', postmaster);
+  }
+
+  remember(note: WakeNote): void {
+    this.send(`note ${JSON.stringify(note)}`);
+  }
+
+  /** Gives the door its answers for the time without a daemon. */
+  describe(status: ComputeStatus): void {
+    // JSON has no undefined: the door fills these in.
+    const doors = { pid: undefined, state: undefined, asleepSince: undefined, problem: undefined };
+    const gone = { postgresPid: null, replica: null, storage: [], slots: [], clockMs: undefined };
+    this.send(`status ${JSON.stringify({ ...status, ...gone, ...doors })}`);
+    const gauges = Object.entries({ up: 1, asleep: 1, primary: Number(status.role === 'primary') });
+    const lines = gauges.map(([name, value]) => [`aurora_compute_${name}`, value] as const);
+    this.send(`metrics ${lines.map(([name, value]) => `# TYPE ${name} gauge\n${name} ${value}\n`).join('')}`);
+  }
+
+  /** Names the files that the next daemon cannot start without. */
+  needs({ secretFile, tls, pgBindir }: ComputeConfig): void {
+    const program = process.argv.slice(1, 2);
+    const configuration = process.argv.slice(-1);
+    const postgres = pgBindir === null ? [] : [path.join(pgBindir, 'postgres')];
+    const files = [...program, ...configuration, secretFile, ...Object.values(tls ?? {}), ...postgres];
+    this.send(`needs ${files.filter((file) => existsSync(file) && !file.includes('\n')).join('\n')}`);
+  }
+
+  /** Gives the clients that wait an error with this reason. */
+  refuse(reason: string): void {
+    this.send(`refuse ${reason.slice(0, REASON_CHARACTERS_MAX)}`);
+  }
+
+  /** Tells the door, before the daemon exits, to wait for the next client; after a failed start, with its reason. */
+  leaveAsleep(failure?: string): Promise<void> {
+    this.writePid();
+    return this.leave(failure === undefined ? 'asleep' : `failed ${failure.slice(0, REASON_CHARACTERS_MAX)}`);
+  }
+
+  /** Tells the door to exit behind the daemon, with this status. */
+  leaveForGood(status: number): Promise<void> {
+    return this.leave(`end ${status}`);
+  }
+
+  private async leave(words: string): Promise<void> {
+    // The link stays open: the door takes its end for the daemon's exit.
+    if (this.link) await new Promise<void>((resolve) => this.send(words, () => resolve()));
+  }
+
+  private async start(config: ComputeConfig, library: string, note: WakeNote): Promise<void> {
+    const { socketDir, name, metricsHost, metricsPort } = config;
+    const daemon = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
+    // The library takes the process over before the shell begins.
+    const child = spawn('/bin/sh', ['-c', 'exit 1', ...daemon], {
+      argv0: 'aurora-door',
+      detached: true,
+      stdio: ['ignore', 'inherit', 'inherit', 'pipe'],
+      env: {
+        ...process.env,
+        LD_PRELOAD: library,
+        AURORA_DOOR_RUN: '1',
+        AURORA_DOOR_PRELOAD: process.env['LD_PRELOAD'],
+        AURORA_DOOR_SOCKET: activatorSocketPath(socketDir, name),
+        AURORA_DOOR_CONTROL: controlSocketPath(socketDir, name),
+        AURORA_DOOR_METRICS_HOST: metricsHost,
+        AURORA_DOOR_METRICS_PORT: metricsPort?.toString(),
+        [WOKEN_VARIABLE]: JSON.stringify(note),
+      },
+    });
+    const ended = new Promise<never>((_, reject) => {
+      child.once('error', reject);
+      child.once('exit', (code, signal) => reject(new Error(`it ended (${signal ?? `exit code ${code}`})`)));
+    });
+    try {
+      const link = this.listenTo(child.stdio[LINK_FD] as net.Socket);
+      await Promise.race([ended, this.answer(GREETING)]);
+      this.pid = child.pid!;
+      this.writePid();
+      this.link = link;
+    } catch (cause) {
+      child.kill('SIGKILL');
+      throw new DbError(
+        'COMPUTE_DOOR',
+        `could not start the process that holds the port: ${errorMessage(cause)}`,
+        {
+          hint: 'The compute stays awake. It needs a /bin/sh that is linked dynamically with glibc; see: aurora logs',
+          cause,
+        },
+      );
+    }
+  }
+
+  private writePid(): void {
+    if (this.pidFile !== undefined && this.pid !== null) writePid(this.pidFile, this.pid);
+  }
+
+  private listenTo(link: net.Socket): net.Socket {
+    createInterface({ input: link })
+      .on('line', (line) => this.awaited.get(Number(line))?.())
+      .on('error', () => link.destroy()); // 'close' follows
+    link.on('close', () => {
+      if (link !== this.link) return;
+      // The pid file names the door: to kill that process is to kill the compute, and replicas may take over.
+      this.log.fatal({ code: 'COMPUTE_DOOR' }, 'the door was killed: the daemon ends with it');
+      process.kill(process.pid, 'SIGKILL');
+    });
+    return link;
+  }
+
+  private order(word: string, postmaster: number): Promise<void> {
+    // The door answers only the newest order.
+    for (const answered of [...this.awaited.values()]) answered();
+    this.send(`${word} ${++this.orders} ${postmaster}`);
+    return this.answer(this.orders);
+  }
+
+  private answer(number: number): Promise<void> {
+    return new Promise<void>((resolve, reject) => {
+      const late = (): void => {
+        this.awaited.delete(number);
+        reject(
+          new DbError('COMPUTE_DOOR', `the door or PostgreSQL did not answer within ${ANSWER_MS / 1000} s`),
+        );
+      };
+      const timer = setTimeout(late, ANSWER_MS);
+      this.awaited.set(number, () => {
+        this.awaited.delete(number);
+        clearTimeout(timer);
+        resolve();
+      });
+    });
+  }
+
+  private send(text: string, sent?: () => void): void {
+    this.link?.write(`${text.replaceAll('\0', ' ')}\0`, sent);
+  }
+}

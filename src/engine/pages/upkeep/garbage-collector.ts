@@ -1,0 +1,113 @@
+/**
+ * Removes history: everything that no read at or after a horizon H can see. A page keeps its newest base at
+ * or before H and all newer versions; a fork or a fact keeps its newest version at or before H and all newer
+ * ones. Removed are:
+ *   - versions behind that base,
+ *   - versions that a drop, a new incarnation or a floor has hidden at H, and so for good, since these only
+ *     ever hide more,
+ *   - objects that had ceased to exist by H.
+ * Versions that a read as of a point before H sees (points.ts) stay, too. A page that has not changed since H
+ * and still needs a chain of deltas gets an image first, and the chain goes; so does any with a long chain.
+ *
+ * A pass visits the objects that ingest has listed as changed, in slices; ingest and reads come in between,
+ * and so may a crash. At each of these moments the store answers as before: a drop marker is removed after
+ * all that it hides. The next pass finds the rest.
+ */
+import type { Lsn } from '../../lsn.js';
+import { FactClass } from '../rows/facts.js';
+import { spaceKey, KeySpace, prefixEnd } from '../rows/keys.js';
+import type { PageStore } from '../store.js';
+import { HeldSweep, ListedSweep, RowSweep, WholeSweep } from './sweeps.js';
+import type { KeyRange, Pass, Sweep, GcCounters } from './pass.js';
+
+/** Keys of one step: some milliseconds. */
+const STEP_KEYS = 64;
+
+export class GarbageCollector {
+  readonly counters: GcCounters = {
+    passes: 0,
+    keysVisited: 0,
+    versionsRemoved: 0,
+    forksRemoved: 0,
+    imagesWritten: 0,
+    failures: 0,
+  };
+  private sweeps: Sweep[] = [];
+  /** PageStore.replacements when the pass began. */
+  private replacements = 0;
+  /** Points.removals when the pass began. */
+  private removals = 0;
+  private failure: Error | null = null;
+
+  constructor(
+    private readonly store: PageStore,
+    private readonly stepKeys = STEP_KEYS,
+  ) {}
+
+  /** A pass is under way. */
+  get running(): boolean {
+    return this.sweeps.length > 0;
+  }
+
+  /** True when a point was released: there is work even if the horizon has not moved. */
+  get isDue(): boolean {
+    return this.removals !== this.store.parts.points.removals;
+  }
+
+  /**
+   * Gives up history before `horizon` and begins a pass, in place of
+   * one that is under way. Throws RangeError beyond the applied LSN.
+   */
+  begin(horizon: Lsn): void {
+    this.store.raiseHorizon(horizon);
+    const { parts, unlistedLsn } = this.store;
+    this.replacements = this.store.replacements;
+    this.removals = parts.points.removals;
+    const pass: Pass = {
+      parts,
+      horizon: this.store.horizon,
+      points: parts.points.before(this.store.horizon),
+      batch: parts.db.batch(),
+      counters: this.counters,
+      stepKeys: this.stepKeys,
+      failed: (err) => (this.failure = err),
+    };
+    this.sweeps = [new RowSweep(pass, controlStates()), new ListedSweep(pass), new HeldSweep(pass)];
+    if (unlistedLsn > 0 && unlistedLsn <= pass.horizon) this.sweeps.push(new WholeSweep(this.store, pass));
+  }
+
+  /**
+   * Works on the pass until `over` says so, once at least; true when the pass is complete. Never in the
+   * middle of an ingest batch. An error ends the pass; the next one does the rest.
+   */
+  slice(over: () => boolean): boolean {
+    // The store's content was replaced since the pass began.
+    if (this.replacements !== this.store.replacements) this.sweeps = [];
+    try {
+      while (this.sweeps.length > 0) {
+        this.step();
+        if (over()) break;
+      }
+    } catch (err) {
+      // A resumed sweep would visit keys a second time, and take them for older versions.
+      this.sweeps = [];
+      throw err;
+    }
+    return !this.running;
+  }
+
+  private step(): void {
+    const { failure } = this;
+    this.failure = null;
+    if (failure) throw failure;
+    if (this.sweeps[0]!.step()) return;
+    this.sweeps.shift();
+    if (this.sweeps.length === 0) this.counters.passes++;
+  }
+}
+
+/** The key range of the control states. Each batch adds one, and they are not in the change list. */
+function* controlStates(): Generator<KeyRange, void> {
+  const from = Buffer.concat([spaceKey(KeySpace.fact), Buffer.from([FactClass.control])]);
+  yield { from, end: prefixEnd(from) };
+}

@@ -1,0 +1,121 @@
+/**
+ * Plain records: changes of rows and B-tree leaves that are deltas of one or two existing pages and nothing more.
+ * They are most of any log, and are read where they lie, without an object for each.
+ *
+ * Each plain record passes decodeRecord() and assertReplayable(), changes all its blocks, and has no effects
+ * (plain.test.ts). Whatever is not plain, damage included, takes the general way and is judged there.
+ */
+import { BKPBLOCK_HAS_DATA, BKPBLOCK_SAME_REL, ID_DATA_SHORT, RECORD_HEADER } from '../wal/format.js';
+import { Rmgr, type RelFileLocator } from '../wal/types.js';
+import { BTREE_LEAF_OP } from './btree.js';
+import {
+  DELETE_FLAG,
+  HEAP2_OP,
+  HEAP_OP,
+  INFOBITS_ALL,
+  INSERT_FLAG,
+  PRUNE_FLAG,
+  UPDATE_FLAG,
+} from './heap-records.js';
+
+/** The value of `oldBlkno` in a record of one page. */
+export const NO_BLOCK = -1;
+
+/** Id, flags, data length, relation, block; the second has no relation. */
+const FIRST_BLOCK_HEADER = 20;
+const SECOND_BLOCK_HEADER = 8;
+/** Id 1, the main fork of the same relation, and no data, as a u32. */
+const SECOND_BLOCK = 1 | (BKPBLOCK_SAME_REL << 8);
+const MAIN_HEADER = 2;
+const SHORTEST = RECORD_HEADER + FIRST_BLOCK_HEADER + MAIN_HEADER;
+
+/** The last plain record that was read. Its pages are of the main fork. */
+export class FastPathRecord implements RelFileLocator {
+  spcOid = 0;
+  dbOid = 0;
+  relNumber = 0;
+  blkno = 0;
+  /** The page that an update leaves. */
+  oldBlkno = NO_BLOCK;
+
+  /** Reads the record of `length` bytes at `at`. False if it is not plain. Its checksum and link are not looked at. */
+  read(log: DataView, at: number, length: number): boolean {
+    if (length < SHORTEST) return false;
+    const end = at + length;
+    const first = at + RECORD_HEADER;
+    const dataLength = log.getUint16(first + 2, true);
+    if (log.getUint16(first, true) !== (dataLength > 0 ? BKPBLOCK_HAS_DATA << 8 : 0)) return false;
+    let next = first + FIRST_BLOCK_HEADER;
+    const blkno = log.getUint32(next - 4, true);
+    let oldBlkno = NO_BLOCK;
+    if (length >= SHORTEST + SECOND_BLOCK_HEADER && log.getUint32(next, true) === SECOND_BLOCK) {
+      oldBlkno = log.getUint32(next + 4, true);
+      next += SECOND_BLOCK_HEADER;
+    }
+    const main = next + MAIN_HEADER + dataLength;
+    const mainLength = log.getUint8(next + 1);
+    if (log.getUint8(next) !== ID_DATA_SHORT || main + mainLength !== end) return false;
+    const info = log.getUint8(at + 16);
+    const rmid = log.getUint8(at + 17);
+    const isPlain =
+      oldBlkno === NO_BLOCK
+        ? isFastPathOnOnePage(rmid, info, log, main, mainLength)
+        : rmid === Rmgr.Heap &&
+          info === HEAP_OP.UPDATE &&
+          oldBlkno !== blkno &&
+          mainLength === 14 &&
+          hasOnly(log, main, UPDATE_FLAG.CONTAINS_NEW_TUPLE);
+    if (!isPlain) return false;
+    this.spcOid = log.getUint32(first + 4, true);
+    this.dbOid = log.getUint32(first + 8, true);
+    this.relNumber = log.getUint32(first + 12, true);
+    this.blkno = blkno;
+    this.oldBlkno = oldBlkno;
+    return true;
+  }
+}
+
+// Flags that announce no more data, and clear no bit of a visibility map.
+const INSERT_FLAGS = INSERT_FLAG.IS_SPECULATIVE | INSERT_FLAG.CONTAINS_NEW_TUPLE | INSERT_FLAG.ON_TOAST;
+const DELETE_FLAGS = DELETE_FLAG.IS_SUPER | DELETE_FLAG.IS_PARTITION_MOVE;
+const UPDATE_FLAGS =
+  UPDATE_FLAG.CONTAINS_NEW_TUPLE | UPDATE_FLAG.PREFIX_FROM_OLD | UPDATE_FLAG.SUFFIX_FROM_OLD;
+
+/** `main` and `length`: the place of the main data, whose layouts are with the types' checks. */
+function isFastPathOnOnePage(
+  rmid: number,
+  info: number,
+  log: DataView,
+  main: number,
+  length: number,
+): boolean {
+  if (rmid === Rmgr.Btree) {
+    const { INSERT_LEAF, INSERT_POST, DEDUP } = BTREE_LEAF_OP;
+    return length === 2 && (info === INSERT_LEAF || info === INSERT_POST || info === DEDUP);
+  }
+  if (rmid === Rmgr.Heap2) {
+    if (info !== HEAP2_OP.PRUNE_ON_ACCESS || length < 2) return false;
+    const flags = log.getUint8(main + 1);
+    const isKnown = (flags & 1) === 0 && (flags & PRUNE_FLAG.CLEANUP_LOCK) !== 0;
+    return isKnown && length === (flags & PRUNE_FLAG.HAS_CONFLICT_HORIZON ? 6 : 2);
+  }
+  if (rmid !== Rmgr.Heap) return false;
+  switch (info) {
+    case HEAP_OP.INSERT:
+      return length === 3 && (log.getUint8(main + 2) & ~INSERT_FLAGS) === 0;
+    case HEAP_OP.DELETE:
+      return length === 8 && hasOnly(log, main, DELETE_FLAGS);
+    case HEAP_OP.LOCK:
+      return length === 8 && hasOnly(log, main, 0);
+    case HEAP_OP.UPDATE:
+    case HEAP_OP.HOT_UPDATE:
+      return length === 14 && hasOnly(log, main, UPDATE_FLAGS);
+    default:
+      return false;
+  }
+}
+
+/** Whether a delete, lock or update has known infobits, and no flags but these. */
+function hasOnly(log: DataView, main: number, flags: number): boolean {
+  return (log.getUint8(main + 6) & ~INFOBITS_ALL) === 0 && (log.getUint8(main + 7) & ~flags) === 0;
+}

@@ -1,0 +1,486 @@
+/**
+ * The retention of a volume's history: the window that is kept, the horizon, and the removal of older pages and log.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Logger } from 'pino';
+import { DbError, errorMessage } from '../../../engine/errors.js';
+import type { LogStore } from '../../../engine/log/index.js';
+import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
+import type { PageStore } from '../../../engine/pages/store.js';
+import type { PageReader } from '../../../engine/pages/types.js';
+import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
+import { GarbageCollector } from '../../../engine/pages/upkeep/garbage-collector.js';
+import type { DiskUse, HistoryWindow, GcStatus } from '../../../net/node-status.js';
+import type { Pace } from '../../../net/time/pace.js';
+import type { RetentionConfig, GcConfig } from '../../config.js';
+import { VolumeDiskUse, OpenFilesWatch } from '../disk.js';
+import type { WindowMemory } from '../../identity.js';
+import type { ConnectedPeer, Peer } from '../members/peers.js';
+import { Leases, type Lease } from './leases.js';
+import type { LogTimes } from './moments.js';
+
+export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
+  readonly dir: string;
+  readonly times: LogTimes;
+  readonly window: Pick<WindowSetting, 'current'>;
+  /** Whether no page versions may be removed at present. */
+  isHeld(): boolean;
+  /** Whether the disk runs short, so that leases on the past must go. */
+  isShort(): boolean;
+  readonly pace: Pace;
+}
+
+type Work = 'round' | 'pass' | 'times';
+
+const DISK_USE_MS = 5000;
+/** At rest the folders are measured this many times less often. */
+const REST_MEASURES = 12;
+/** Intervals from one round to the next at rest, unless that is more than these shares of the times that rounds keep. */
+const IDLE_INTERVALS = 6;
+const REST_SHARE_OF_RETENTION = 1 / 20;
+const REST_SHARE_OF_LEASE = 1 / 2;
+/** Pause before checking again whether page versions may be removed. */
+const HELD_MS = 50;
+
+/**
+ * Moves the horizon, before which no history is kept: the lowest of the retention point, the leases and the applied
+ * LSN. It never goes back. Log that is no longer needed is removed at once. Page versions are removed by passes of
+ * the vacuum, which take a bounded share of the thread however long they last.
+ */
+export class GcService {
+  readonly leases: Leases;
+  /** The start of the history that computes can start in. */
+  readonly starts: StartHorizon;
+  disk: DiskUse = { logBytes: 0, pagesBytes: 0, freeBytes: 0 };
+  readonly diskUse: VolumeDiskUse;
+  readonly openFiles: OpenFilesWatch;
+  busyMs = 0;
+  /** The last error of each kind of work, until it succeeds again. */
+  private readonly errors: Record<Work, string | null> = { round: null, pass: null, times: null };
+  private readonly vacuum: GarbageCollector;
+  private readonly logRetention: LogRetention;
+  private readonly time: RunningTime;
+  private readonly stopping = new AbortController();
+  private running: Promise<unknown> = Promise.resolve();
+  private passing: Promise<void> | null = null;
+  private updatingTimes: Promise<void> | null = null;
+  /** The pass begun last: when, and as of which horizon. */
+  private begun: { readonly atMs: number; readonly horizon: Lsn } = { atMs: -Infinity, horizon: INVALID_LSN };
+  private diskMeasuredMs = -Infinity;
+  /** The history that computes can start in, and the horizon that it was looked up for. */
+  private kept: { readonly horizon: Lsn; readonly lsn: Lsn; readonly since: number } | null = null;
+
+  constructor(
+    private readonly parts: GcParts,
+    private readonly retention: RetentionConfig,
+    private readonly config: GcConfig,
+    private readonly logger: Logger,
+  ) {
+    const now = parts.now();
+    this.diskUse = new VolumeDiskUse(parts.dir);
+    this.openFiles = new OpenFilesWatch(logger);
+    this.leases = new Leases(retention.leaseMs, now);
+    this.vacuum = new GarbageCollector(parts.pages);
+    this.starts = new StartHorizon(parts);
+    this.logRetention = new LogRetention({ ...parts, starts: this.starts }, retention, logger);
+    this.time = new RunningTime(parts.pages, retention, now);
+  }
+
+  start(): void {
+    this.running = this.run();
+  }
+
+  /** Ends after the slice in progress. */
+  async stop(): Promise<void> {
+    this.stopping.abort();
+    await this.running;
+    await this.passing;
+  }
+
+  /** History before it is not kept. */
+  get horizon(): Lsn {
+    return this.parts.pages.horizon;
+  }
+
+  get logDroppedBytes(): number {
+    return this.logRetention.droppedBytes;
+  }
+
+  get counters(): Readonly<GarbageCollector['counters']> {
+    return this.vacuum.counters;
+  }
+
+  status(): GcStatus {
+    const { timeMs, bytes } = this.retention;
+    return {
+      state: !this.config.enabled ? 'off' : this.vacuum.running ? 'running' : 'idle',
+      retention: { timeMs, bytes },
+      window: this.parts.window.current,
+      history: this.kept && {
+        lsn: this.kept.lsn,
+        since: this.kept.since,
+        bytes: Math.max(0, this.parts.pages.appliedLsn - this.kept.lsn),
+      },
+      passes: this.vacuum.counters.passes,
+      leases: this.leases.list(this.parts.now()),
+      disk: this.disk,
+      lastError: this.errors.round ?? this.errors.pass ?? this.errors.times,
+    };
+  }
+
+  /** Takes, renews or ends a lease. Throws USAGE_LEASE, LEASE_ENDED. */
+  lease(lease: Lease, release: boolean): { horizon: Lsn; ttlMs: number } {
+    if (lease.past && !release && this.parts.isShort())
+      throw new DbError(
+        'LEASE_ENDED',
+        `the disk of this node runs short: it holds no past for "${lease.name}"`,
+        {
+          reaction: 'retry',
+          hint: 'Reads there may fail from now on. Make room on the disks of the storage nodes, then start again.',
+        },
+      );
+    if (release) this.leases.release(lease.name);
+    else this.leases.renew(lease, this.parts.now());
+    return { horizon: this.parts.pages.horizon, ttlMs: this.leases.ttlMs };
+  }
+
+  /**
+   * The LSN before which history is not needed any more, by the rules of retention
+   * and by the leases. `withLog`: by those that need log as well as pages.
+   */
+  target(withLog = false): Lsn {
+    const now = this.parts.now();
+    const { appliedLsn } = this.parts.pages;
+    const point = Math.max(this.time.keptFrom(now), appliedLsn - this.retention.bytes, 0);
+    return lsn(Math.min(point, this.leases.lowest(now, withLog), appliedLsn));
+  }
+
+  private async run(): Promise<void> {
+    const { signal } = this.stopping;
+    while (!signal.aborted) {
+      await this.watched('round', () => this.round());
+      await this.parts.pace.pause(this.config.intervalMs, this.restMs, signal);
+    }
+  }
+
+  private get restMs(): number {
+    const { intervalMs } = this.config;
+    const { timeMs, leaseMs } = this.retention;
+    const limitMs = Math.min(timeMs * REST_SHARE_OF_RETENTION, leaseMs * REST_SHARE_OF_LEASE);
+    return Math.max(intervalMs, Math.min(IDLE_INTERVALS * intervalMs, limitMs));
+  }
+
+  /** Logs a failure. A failed removal loses nothing, and the next round tries again. */
+  private async watched(what: Work, work: () => Promise<void>): Promise<void> {
+    try {
+      await work();
+      this.errors[what] = null;
+    } catch (err) {
+      if (this.stopping.signal.aborted) return;
+      this.errors[what] = errorMessage(err);
+      this.logger.error({ err }, `vacuum: ${this.errors[what]}`);
+    }
+  }
+
+  private async round(): Promise<void> {
+    const { pages, now } = this.parts;
+    if (pages.appliedLsn === 0) return; // a learner without pages
+    this.time.note(now());
+    this.updatingTimes ??= this.watched('times', () => this.updateTimes()).finally(
+      () => (this.updatingTimes = null),
+    );
+    await this.measure();
+    if (!this.config.enabled) return;
+    if (this.parts.isShort()) this.endPointInTime();
+    pages.raiseHorizon(this.target());
+    this.starts.raise(this.target(true));
+    this.parts.times.trim(this.starts.lsn);
+    if (this.errors.pass !== null || this.isDue())
+      this.passing ??= this.watched('pass', () => this.pass()).finally(() => (this.passing = null));
+    await this.logRetention.drop();
+  }
+
+  private endPointInTime(): void {
+    const leases = this.leases.endPointInTime();
+    if (leases.length > 0)
+      this.logger.warn(
+        { leases },
+        'the disk runs short: leases on the past are ended, and the history that only they held is removed',
+      );
+  }
+
+  /** Whether the horizon has moved far enough since the last pass began, or at all for long enough. */
+  private isDue(): boolean {
+    if (this.vacuum.isDue) return true;
+    const ahead = this.parts.pages.horizon - this.begun.horizon;
+    const waited = this.parts.now() - this.begun.atMs >= this.config.passMs;
+    return ahead > 0 && (ahead >= this.config.passBytes || waited);
+  }
+
+  /**
+   * Runs a pass to its end. If the next one is due earlier it takes over: both work off the same list, the oldest
+   * changes first.
+   */
+  private async pass(): Promise<void> {
+    const { signal } = this.stopping;
+    const { pages, now } = this.parts;
+    const before = { ...this.vacuum.counters };
+    const begunMs = now();
+    for (let done = false; !done && !signal.aborted;) {
+      if (this.parts.isHeld()) {
+        await sleep(HELD_MS, undefined, { signal }).catch(() => undefined);
+        continue;
+      }
+      if (!this.vacuum.running || this.isDue()) {
+        this.vacuum.begin(pages.horizon);
+        this.begun = { atMs: now(), horizon: pages.horizon };
+      }
+      const sliceBegun = now();
+      done = this.vacuum.slice(() => now() - sliceBegun >= this.config.sliceMs);
+      const tookMs = now() - sliceBegun;
+      this.busyMs += tookMs;
+      await sleep(tookMs * (100 / this.config.dutyPercent - 1), undefined, { signal }).catch(() => undefined);
+    }
+    if (signal.aborted) return;
+    const { versionsRemoved, forksRemoved, imagesWritten, keysVisited } = this.vacuum.counters;
+    this.logger.info(
+      {
+        horizon: formatLsn(this.begun.horizon),
+        visited: keysVisited - before.keysVisited,
+        removed: versionsRemoved - before.versionsRemoved,
+        forks: forksRemoved - before.forksRemoved,
+        images: imagesWritten - before.imagesWritten,
+        tookMs: Math.round(now() - begunMs),
+      },
+      'history removed',
+    );
+  }
+
+  /** Brings the samples of times up to date, and finds the time at which the history begins. */
+  private async updateTimes(): Promise<void> {
+    const { times } = this.parts;
+    await times.ready();
+    const horizon = this.starts.lsn;
+    if (this.kept?.horizon === horizon) return;
+    const { lsn: begin, time } = await times.from(horizon);
+    this.kept = { horizon, lsn: begin, since: time };
+  }
+
+  private async measure(): Promise<void> {
+    const { now, pace } = this.parts;
+    const everyMs = Math.min(DISK_USE_MS, this.config.intervalMs) * (pace.isIdleMode ? REST_MEASURES : 1);
+    if (now() - this.diskMeasuredMs < everyMs) return;
+    this.diskMeasuredMs = now();
+    this.disk = await this.diskUse.measure();
+    this.openFiles.check(this.diskUse.pageFiles);
+  }
+}
+
+// The log that a volume still needs; older files are removed. Each need is an LSN:
+//
+//   starts   A compute that starts in the history gets the control state kept before its LSN, the records from
+//            there on, and the whole of the WAL segments that they lie in. Which LSN it was at a time is read
+//            there, too. Leases on the past hold pages only. Replicas and nodes that are
+//            rebuilt hold the horizon by a lease, so what they read is among this.
+//   peers    The log that a recently connected peer lacks, but no more than the retention allows.
+//   archive  The log that is not in the volume's backups yet, up to a bound (volume/archive).
+//   pages    The log whose pages are not synced yet: they are made from it again after a crash.
+//   slots    The log from which replication slots decode, unless the disk runs short: then they are lost.
+//
+// Nothing else needs log. Versions of pages hold the records that they are made of, so neither
+// reads of the past nor the vacuum, however far behind it is, ever go back to the log.
+
+export interface LogRetentionParts {
+  readonly log: LogStore;
+  readonly pages: PageStore;
+  readonly starts: Pick<StartHorizon, 'neededLog'>;
+  peers(): readonly Peer[];
+  /** First LSN that backups still need; null without backups. */
+  archiveNeeds?(): Lsn | null;
+  /** First LSN that replication slots still need; null without any. */
+  slotsNeed?(): Lsn | null;
+  now(): number;
+}
+
+export class LogRetention {
+  droppedBytes = 0;
+  /** When each peer was last connected. A peer that never was counts from this node's start. */
+  private readonly peersSeenMs = new Map<string, number>();
+  private readonly begunMs: number;
+
+  constructor(
+    private readonly parts: LogRetentionParts,
+    private readonly retention: RetentionConfig,
+    private readonly logger: Logger,
+  ) {
+    this.begunMs = parts.now();
+  }
+
+  /** Removes the log files that are no longer needed. */
+  async drop(): Promise<void> {
+    const { log, pages } = this.parts;
+    this.notePeers();
+    const starts = this.parts.starts.neededLog || log.startLsn;
+    const peers = this.peersNeed();
+    const archive = this.parts.archiveNeeds?.() ?? log.durableEnd;
+    const slots = this.parts.slotsNeed?.() ?? log.durableEnd;
+    const needed = lsn(Math.min(starts, peers, archive, slots, log.durableEnd));
+    if (needed <= log.startLsn || !log.hasFilesBefore(needed)) return;
+    const synced = pages.sync();
+    const dropped = await log.dropBefore(lsn(Math.min(needed, synced)));
+    this.droppedBytes += dropped;
+    if (dropped === 0) return;
+    const neededBy = {
+      starts: formatLsn(starts),
+      peers: formatLsn(peers),
+      archive: formatLsn(archive),
+      slots: formatLsn(slots),
+      pages: formatLsn(synced),
+    };
+    this.logger.info({ logStart: formatLsn(log.startLsn), bytes: dropped, neededBy }, 'old log removed');
+  }
+
+  private notePeers(): void {
+    const now = this.parts.now();
+    for (const { id, client } of this.parts.peers()) if (client) this.peersSeenMs.set(id, now);
+  }
+
+  /** Gives the oldest LSN that a peer lacks. Peers that have been away too long do not count. */
+  private peersNeed(): Lsn {
+    const { log, peers, now } = this.parts;
+    let need: number = log.durableEnd;
+    for (const { id, status } of peers()) {
+      if (now() - (this.peersSeenMs.get(id) ?? this.begunMs) > this.retention.peerMs) continue;
+      need = Math.min(need, status?.scl ?? 0, ...(status?.damaged ?? []).map(({ begin }) => begin));
+    }
+    return lsn(Math.max(need, log.durableEnd - this.retention.bytes, 0));
+  }
+}
+
+/**
+ * The start of the history that a compute can start in. A start needs log as well as pages, and log may go earlier: a
+ * reader of past pages holds no log.
+ */
+export interface StartHorizonParts {
+  readonly log: Pick<LogStore, 'startLsn'>;
+  readonly pages: Pick<PageReader, 'horizon' | 'appliedLsn' | 'controlSnapshot'>;
+  readonly times: Pick<LogTimes, 'neededFrom' | 'begun'>;
+}
+
+export class StartHorizon {
+  private raised = INVALID_LSN;
+  /** The last result, with its inputs. */
+  private found = { lsn: INVALID_LSN, from: INVALID_LSN, logStart: INVALID_LSN };
+
+  constructor(private readonly parts: StartHorizonParts) {}
+
+  /** No compute starts before `to` any more, so that log may go. */
+  raise(to: Lsn): void {
+    if (to > this.raised) this.raised = to;
+  }
+
+  get lsn(): Lsn {
+    const { log, pages, times } = this.parts;
+    const from = lsn(Math.min(Math.max(this.raised, pages.horizon || times.begun), pages.appliedLsn));
+    if (this.found.from !== from || this.found.logStart !== log.startLsn)
+      this.found = { lsn: this.withLog(from), from, logStart: log.startLsn };
+    return this.found.lsn;
+  }
+
+  /** Start of the log that is needed; 0: all of it is. */
+  get neededLog(): Lsn {
+    const from = this.lsn;
+    const needed = this.logOf(from);
+    return lsn(Math.min(needed, this.parts.times.neededFrom(from)));
+  }
+
+  /**
+   * Gives the first LSN at or after `from` whose log is still there: an earlier run of the node may have removed it.
+   */
+  private withLog(from: Lsn): Lsn {
+    const { log, pages } = this.parts;
+    if (from === INVALID_LSN || this.logOf(from) >= log.startLsn) return from;
+    let found: number = pages.appliedLsn;
+    for (let below: number = from; found - below > 1;) {
+      const middle = below + Math.floor((found - below) / 2);
+      if (this.logOf(lsn(middle)) >= log.startLsn) found = middle;
+      else below = middle;
+    }
+    return lsn(found);
+  }
+
+  /** Gives the log that a start at `at` needs: from the control state kept before it on, in whole WAL segments. */
+  private logOf(at: Lsn): Lsn {
+    const snapshot = at === INVALID_LSN ? null : this.parts.pages.controlSnapshot(at);
+    if (!snapshot) return INVALID_LSN;
+    const { segmentSize, lastRecordLsn } = snapshot.state;
+    const first = lastRecordLsn === 0 ? snapshot.lsn : Math.min(lastRecordLsn, snapshot.lsn);
+    return lsn(Math.floor(first / segmentSize) * segmentSize);
+  }
+}
+
+/**
+ * The history window that a command has set for all nodes of the volume. A node keeps the newest version and reports
+ * it in its status, so nodes that were down or are added later get it from their peers. Until a command sets one,
+ * each node goes by its own configuration.
+ */
+export class WindowSetting {
+  private chosen: HistoryWindow | null;
+
+  /** `retention`: the vacuum's settings, which this object changes. */
+  constructor(
+    private readonly memory: WindowMemory,
+    private readonly retention: RetentionConfig,
+    private readonly logger: Logger,
+  ) {
+    this.chosen = memory.load();
+    if (this.chosen) this.apply(this.chosen);
+  }
+
+  /** `version` 0: no command has set a window. */
+  get current(): HistoryWindow {
+    const { timeMs, bytes } = this.retention;
+    return this.chosen ?? { version: 0, timeMs, bytes };
+  }
+
+  /** Keeps the newer of the two windows, and gives it. Throws USAGE_HISTORY_WINDOW. */
+  configure(window: HistoryWindow): HistoryWindow {
+    checkWindow(window);
+    if (isNewer(window, this.current)) {
+      const { version, timeMs, bytes } = window;
+      this.memory.save({ version, timeMs, bytes });
+      this.chosen = { version, timeMs, bytes };
+      this.apply(this.chosen);
+      this.logger.info({ ...this.chosen }, 'the history window has changed');
+    }
+    return this.current;
+  }
+
+  /** Takes over a newer window from the peers. */
+  learn(peers: readonly Pick<ConnectedPeer, 'id' | 'status'>[]): void {
+    for (const { id, status } of peers) {
+      const { window } = status;
+      if (!window || !isNewer(window, this.current)) continue;
+      try {
+        this.configure(window);
+      } catch (err) {
+        this.logger.error({ peer: id, err }, `history window of node ${id} refused: ${errorMessage(err)}`);
+      }
+    }
+  }
+
+  private apply({ timeMs, bytes }: HistoryWindow): void {
+    Object.assign(this.retention, { timeMs, bytes });
+  }
+}
+
+/** Two commands at once may have made the same version: then all nodes go by the larger window. */
+function isNewer(a: HistoryWindow, b: HistoryWindow): boolean {
+  return (a.version - b.version || a.timeMs - b.timeMs || a.bytes - b.bytes) > 0 && a.version > 0;
+}
+
+function checkWindow({ version, timeMs, bytes }: HistoryWindow): void {
+  for (const value of [version, timeMs, bytes])
+    if (!Number.isSafeInteger(value) || value <= 0)
+      throw new DbError('USAGE_HISTORY_WINDOW', `history cannot be kept for ${timeMs} ms and ${bytes} bytes`);
+}
