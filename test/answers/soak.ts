@@ -1,6 +1,7 @@
 /**
- * npm run soak:answers: answers.test.ts seed after seed, with tables up to three times as large as the cache, rewrites
- * and a replica. MINUTES (60), SEED (1; the first). Ends with 1 at the first difference, and names its seed.
+ * npm run soak:answers: answers.test.ts seed after seed, with tables up to three times as large as the cache,
+ * rewrites and a replica. MINUTES (60), SEED (1; the first). Exits with 1 at the first difference, and prints
+ * its seed.
  */
 import { eventually } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
@@ -39,7 +40,7 @@ try {
         await trial.check();
         await checkReplica();
       }
-      // The cache gives up no more than it must, and this needs all of a table gone.
+      // The cache evicts no more than it must, and this needs a whole table evicted.
       await twins.setBallast(1);
       await trial.splitBehindGc();
       await twins.cluster.amcheck();

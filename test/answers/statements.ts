@@ -106,7 +106,7 @@ export class Script {
     return levels.length === 0 ? [] : [...levels.flat().map((name) => `fetch all ${name}`), verb];
   }
 
-  /** Gets out of a statement's error. */
+  /** Recovers from a statement's error. */
   recover(): string {
     if (this.levels.length > 1) return this.rollBackSavepoint();
     this.levels = [];

@@ -5,13 +5,13 @@ import { GATE, pick, schema, Script, searches, SESSIONS, type Search } from './s
 import { assertSame, type Session, type Twins } from './twins.js';
 
 export const ALL_ROWS = 'select id, k, n, hashtext(pad) from item';
-/** One turn in this many pushes the table off the disk, in the middle of its statement if that has a gate. */
+/** One turn in this many evicts the table, in the middle of its statement if that has a gate. */
 const SQUEEZE_EVERY = 15;
 
 export interface TrialOptions {
   seed: number;
   rows: number;
-  /** Share of the cache that is taken by pages that can never go. */
+  /** Share of the cache that is taken by pages that cannot be evicted. */
   ballast: number;
 }
 
@@ -30,7 +30,7 @@ export class Trial {
     this.scripts = sessions.map((_, i) => new Script(this.random, i, rows));
   }
 
-  /** Makes the tables anew, and ends its sessions after `work`. */
+  /** Makes the tables again, and ends its sessions after `work`. */
   static async run(
     twins: Twins,
     options: TrialOptions,

@@ -11,7 +11,7 @@ const CACHE_BYTES = 8 * 1024 * 1024;
 const SETTINGS = { shared_buffers: '4MB', max_prepared_transactions: '8', autovacuum: 'off', jit: 'off' };
 /** Errors that statements ask for: a row twice in ON CONFLICT, and a lock on a row that is newer than the snapshot. */
 const ASKED_FOR = new Set(['21000', '40001']);
-/** Tries to get a table off the disk. Some of its pages have to stay, so there is no end to wait for. */
+/** Tries to evict a table. Some of its pages have to stay, so there is no final state to wait for. */
 const SQUEEZES = 25;
 
 export const withSmallDisk = <T>(start: () => Promise<T>): Promise<T> =>
@@ -87,12 +87,12 @@ export class Twins {
     return { ours, theirs, run };
   }
 
-  /** Fills a share of the cache with pages that can never go. */
+  /** Fills a share of the cache with pages that cannot be evicted. */
   async setBallast(share: number): Promise<void> {
     await this.fill('ballast', CACHE_BYTES * share);
   }
 
-  /** Pushes a table and its indexes out of the buffers, and off the disk as far as the cache lets them go. */
+  /** Evicts a table and its indexes from the buffers, and from the disk as far as the cache allows. */
   async squeeze(table: string, most = SQUEEZES): Promise<void> {
     const { rows } = await this.stagehand.query<{ file: string; blocks: number }>(
       `select pg_relation_filepath(r) file, (pg_relation_size(r) / 8192)::int blocks, pg_buffercache_evict_relation(r)
@@ -105,7 +105,7 @@ export class Twins {
     const isOnDisk = (mark: number): boolean => mark !== 0;
     let tries = 0;
     await eventually(`${table} has left the disk`, async () => {
-      // The cache gives up changed blocks only when there are enough of them.
+      // The cache evicts changed blocks only when there are enough of them.
       if (tries % 8 === 0) await this.fill('churn', CACHE_BYTES / 8);
       const now = marks();
       return now.filter(isOnDisk).length <= now.length / 25 || ++tries === most;

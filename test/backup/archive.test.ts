@@ -1,6 +1,6 @@
 /**
- * The archive of the log: after any failure or change of node, the store has the log without a gap, or a record of the
- * gap.
+ * The archive of the WAL: after any failure or change of node, the store has the WAL without a gap, or a
+ * record of the gap.
  */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -21,7 +21,7 @@ const MIB = 1024 * 1024;
 const FORM = { timeline: 1, segmentSize: MIB };
 const RETRIES = { attempts: 1, firstMs: 1, longestMs: 1 };
 
-/** Log that grows at its end, and can lose its beginning. */
+/** WAL that grows at its end and can be trimmed at its start. */
 class GrowingLog implements CommittedSource {
   start: Lsn;
   constructor(
@@ -44,7 +44,7 @@ class GrowingLog implements CommittedSource {
   }
 }
 
-describe('the archive of the log', () => {
+describe('the WAL archive', () => {
   let server: S3Server;
   before(async () => (server = await S3Server.start()));
   afterEach(() => (server.faults = []));
@@ -74,7 +74,7 @@ describe('the archive of the log', () => {
   }
 
   for (const key of [null, randomBytes(32)])
-    it(`has all committed log, ${key ? 'encrypted' : 'as segments that any tool can unpack'}`, async () => {
+    it(`has all committed WAL, ${key ? 'encrypted' : 'as segments that any tool can unpack'}`, async () => {
       const store = storeOf(key ? 'sealed' : 'plain', key);
       const log = new GrowingLog(lsn(3 * MIB));
       const archive = await LogArchive.open(store, FORM, log);
@@ -117,7 +117,7 @@ describe('the archive of the log', () => {
     }
   });
 
-  it('goes on after a failure at any request, by the same node or another', async () => {
+  it('continues after a failure at any request, by the same node or another', async () => {
     const store = storeOf('faults');
     const log = new GrowingLog(lsn(MIB));
     let archive = await LogArchive.open(store, FORM, log);
@@ -143,7 +143,7 @@ describe('the archive of the log', () => {
     assert.ok(failures > 30);
   });
 
-  it('begins where the first base needs it, and another node goes on from there, whatever log it has', async () => {
+  it('begins where the first base backup needs it, and another node continues from there, whatever WAL it has', async () => {
     const store = storeOf('late');
     const log = new GrowingLog(lsn(MIB));
     log.grow(6 * MIB + 500);
@@ -168,7 +168,7 @@ describe('the archive of the log', () => {
     await sameLog(small, log, lsn(10 * MIB), log.end());
   });
 
-  it('records a gap for log that was dropped before it was archived, and goes on after it', async () => {
+  it('records a gap for WAL that was dropped before it was archived, and continues after it', async () => {
     const store = storeOf('gap');
     const log = new GrowingLog(lsn(MIB));
     log.grow(MIB + 1000);
@@ -185,7 +185,7 @@ describe('the archive of the log', () => {
     assert.equal((await ArchivedLog.open(store, FORM, lsn(MIB))).end, 2 * MIB + 1000);
   });
 
-  it('knows of a gap also when no segment was whole before it', async () => {
+  it('records a gap even if no complete segment precedes it', async () => {
     const store = storeOf('early-gap');
     const log = new GrowingLog(lsn(MIB));
     log.grow(5000);
@@ -198,7 +198,7 @@ describe('the archive of the log', () => {
     assert.deepEqual(other.lastGap, { begin: MIB + 5000, end: 3 * MIB });
   });
 
-  it('is refilled with log that vanished from the store, as far as the node has it', async () => {
+  it('is refilled with WAL that vanished from the store, as far as the node has it', async () => {
     const store = storeOf('refill');
     const log = new GrowingLog(lsn(MIB));
     const archive = await LogArchive.open(store, FORM, log);
@@ -216,7 +216,7 @@ describe('the archive of the log', () => {
     await sameLog(store, log, log.start, log.end());
   });
 
-  it('takes no log of a cluster that was set back', async () => {
+  it('accepts no WAL from a cluster that was rewound', async () => {
     const store = storeOf('set-back');
     const log = new GrowingLog(lsn(MIB));
     log.grow(MIB + 5000);

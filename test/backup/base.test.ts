@@ -1,6 +1,6 @@
 /**
- * Bases: each that has a manifest gives the pages of its moment, wherever a later one fails. Unchanged pages are
- * neither read nor written again.
+ * Base backups: each one with a manifest holds the pages as of its LSN, wherever a later one fails. Unchanged
+ * pages are neither read nor written again.
  */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -101,7 +101,7 @@ async function baseIds(store: VolumeStore): Promise<string[]> {
   return idsAmong(await store.names(BASES));
 }
 
-describe('bases', function () {
+describe('base backups', function () {
   this.timeout(120_000);
   let server: S3Server;
   before(async () => (server = await S3Server.start()));
@@ -136,7 +136,7 @@ describe('bases', function () {
     for (const [name, page] of state) assert.deepEqual(found.get(name), page, name);
   }
 
-  it('read and write only the pages that changed since the last base', async () => {
+  it('read and write only the pages that changed since the previous one', async () => {
     const store = storeOf('incremental');
     const pages = new Pages();
     let last: BaseManifest | null = null;
@@ -156,7 +156,7 @@ describe('bases', function () {
     for (const [manifest, state] of all) await assertIs(store, manifest, state, pages.parts);
   });
 
-  it('are whole once they have a manifest, whichever request of the next one fails', async () => {
+  it('are complete once they have a manifest, whichever request of the next one fails', async () => {
     const store = storeOf('faults');
     const pages = new Pages();
     pages.change(300);
@@ -186,7 +186,7 @@ describe('bases', function () {
     assert.ok(requests >= 5, `${requests} places to fail at`);
   });
 
-  it('count as broken when any one object is missing or truncated, and the next one is whole again', async () => {
+  it('count as broken when any one object is missing or truncated, and the next one is complete again', async () => {
     const pages = new Pages();
     pages.change(50);
     for (const harm of ['gone', 'cut'])
@@ -208,7 +208,7 @@ describe('bases', function () {
       }
   });
 
-  it('stay beyond the retention while no later one is whole, and are not whole without their log', async () => {
+  it('outlive the retention until a later one is complete, and are incomplete without their WAL', async () => {
     const store = storeOf('last-whole');
     const pages = new Pages();
     await store.write(walName(pages.at, FORM), Buffer.from('log'));
@@ -241,7 +241,7 @@ describe('bases', function () {
     const ids = await baseIds(store);
     const manifests = await Promise.all(ids.map((id) => readManifest(store, id)));
     const before = (await store.names('')).length;
-    // As of two days later: a window that begins right after the third base.
+    // As of two days later: a window that begins right after the third base backup.
     const now = new Date(Date.now() + 2 * day);
     const retentionMs = now.getTime() - Date.parse(manifests[2]!.finishedAt) - 1;
     const removed = await applyRetention(store, FORM, { retentionMs, now });

@@ -1,6 +1,6 @@
 /**
- * Temporary keys for S3: they come from the source that the environment names, and are renewed before they expire.
- * Every source here is a server of this test, on loopback.
+ * Temporary credentials for S3: they come from the source that the environment names, and are renewed before
+ * they expire. Every source here is a server of this test, on loopback.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -22,7 +22,7 @@ const failsWith = (code: string, words: RegExp) => (err: unknown) =>
 
 type Answer = (request: IncomingMessage, body: string) => string | number;
 
-describe('temporary keys for S3', () => {
+describe('temporary S3 credentials', () => {
   let dir: string;
   let store: S3Server;
   let giver: Server;
@@ -133,7 +133,7 @@ describe('temporary keys for S3', () => {
     assert.equal(given, 2);
   });
 
-  it("come from a container's agent, with a token that is read anew from its file", async () => {
+  it("come from a container's agent, with a token that is read again from its file", async () => {
     const file = path.join(dir, 'token');
     await fs.writeFile(file, 'first\n');
     let wanted = 'first';

@@ -1,6 +1,6 @@
 /**
- * Objects vanish from the place for backups, or are damaged there: the commands report it, and the storage nodes repair
- * it.
+ * Objects vanish from the backup destination, or are damaged there: the commands report it, and the storage
+ * nodes repair it.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -21,7 +21,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 
 const passphrase = 'correct horse';
 
-describe('losses in the place for backups', function () {
+describe('when the backup destination loses objects,', function () {
   this.timeout(300_000);
   let cluster: TestCluster;
   let directory: Awaited<ReturnType<typeof tempDirectory>>;
@@ -51,7 +51,7 @@ describe('losses in the place for backups', function () {
       .sort()
       .map((name) => path.join(place, name));
 
-  /** Ends the segment with a row, so that nothing waits for the next piece of log. */
+  /** Ends the segment with a row, so that nothing waits for the next piece of WAL. */
   async function writeSegment(): Promise<number> {
     await cluster.sql('insert into item values (1)');
     return parseLsn(String((await cluster.sql('select pg_switch_wal() as at'))[0]!['at']));
@@ -92,7 +92,7 @@ describe('losses in the place for backups', function () {
     await fs.writeFile(file, bytes);
   }
 
-  it('a restore takes the base before a damaged one, and fails when log is damaged', async () => {
+  it('a restore uses the base backup before a damaged one, and fails on damaged WAL', async () => {
     const first = await baseSince(0);
     await archived(await writeSegment());
     const second = await baseSince((await startBase(root)).baseAfterMs);
@@ -118,7 +118,7 @@ describe('losses in the place for backups', function () {
     await flipBit(segment);
   });
 
-  it('check fails when old objects are removed, and the next base is whole', async () => {
+  it('check fails after old objects are removed, and the next base backup is complete', async () => {
     assert.equal((await checkBackups(root)).backup?.problem, null);
     const [pack] = await files(/packs\/.*\.gz/);
     for (const file of [pack!, ...(await files(/(wals|tail)\/.*\.gz/))]) await fs.rm(file);
@@ -137,7 +137,7 @@ describe('losses in the place for backups', function () {
     assert.equal((await checkBackups(root)).backup?.problem, null);
   });
 
-  it('a folder that is not mounted takes nothing, and the archive has no hole afterwards', async () => {
+  it('nothing is written to an unmounted directory, and the archive has no gap afterwards', async () => {
     await fs.rename(place, `${place}-away`);
     await fs.mkdir(place);
     const end = await writeSegment();

@@ -27,7 +27,7 @@ const MOMENTS = Number(process.env['MOMENTS'] ?? 2);
 const ROWS = `select (select md5(string_agg(a::text, ',' order by id)) from account a) as accounts,
   (select md5(string_agg(j::text, ',' order by id)) from journal j) as journal, (select count(*)::int from journal) as n`;
 
-describe('restores, beside the recovery of PostgreSQL', function () {
+describe("restores, compared with PostgreSQL's recovery,", function () {
   this.timeout((60 + 30 * MOMENTS) * 1000 * 3);
   let main: TestCluster;
   let cluster: TestCluster;
@@ -66,7 +66,7 @@ describe('restores, beside the recovery of PostgreSQL', function () {
     await main?.destroy();
   });
 
-  it('have the same rows at any moment, also after a failover', async () => {
+  it('have the same rows at any moment, even after a failover', async () => {
     const client = await cluster.client();
     await createBank(client);
     await client.end();

@@ -67,7 +67,7 @@ describe('backups of a cluster', function () {
     return { copy, made };
   }
 
-  it('restore any moment since the first base', async () => {
+  it('restore any moment since the first base backup', async () => {
     await cluster.sql(`create table item (id int primary key, name text); create index on item (name);
       insert into item select i, 'item ' || i from generate_series(1, ${ROWS}) i`);
     await configureBackup(cluster.layout.root, { to: to(), schedule: null });
@@ -76,7 +76,7 @@ describe('backups of a cluster', function () {
       async () => (await restorable(await openCatalog(to(), null)).catch(() => []))[0],
     );
     assert.ok(base.base.pages > 500);
-    // A setting that is changed after the base, and a forged one, which any SQL user can write.
+    // A setting that is changed after the base backup, and a forged one, which any SQL user can write.
     await cluster.sql("alter system set work_mem = '9MB'");
     await cluster.sql(
       `select pg_logical_emit_message(false, 'aurora.file', '{"name":"postgresql.auto.conf","mac":"00"}' || chr(10) || 'work_mem = 66MB', true)`,
@@ -133,7 +133,7 @@ describe('backups of a cluster', function () {
     assert.deepEqual(await copy.sql('show work_mem'), [{ work_mem: '7MB' }]);
   });
 
-  it('are restored whole by the command, which lists them when it gets no -D', async () => {
+  it('are restored in full by the command, which lists them when it gets no -D', async () => {
     const { dir, remove } = await tempDirectory();
     const root = path.join(dir, 'new');
     const options = { env: { ...server.environment, AURORA_HOME: root } };

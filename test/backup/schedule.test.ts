@@ -1,10 +1,10 @@
-/** Schedules as cron has them. */
+/** Schedules in cron's syntax. */
 import assert from 'node:assert/strict';
 import { lastDue } from '../../src/archive/schedule.js';
 import { isDbError } from '../../src/engine/errors.js';
 
-describe('schedules of backups', () => {
-  it('give the last time at which a base was due', () => {
+describe('backup schedules', () => {
+  it('return the last time at which a base backup was due', () => {
     const now = new Date(2026, 1, 4, 10, 12, 30); // a Wednesday
     const cases: [string, Date][] = [
       ['* * * * *', new Date(2026, 1, 4, 10, 12)],

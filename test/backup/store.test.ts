@@ -1,6 +1,7 @@
 /**
- * Places for backups: a folder and an S3 server behave alike, also when the server is busy, cuts answers, forgets to
- * answer, is full, or has another clock. That the server itself is right is shown by the vendor's own client.
+ * Backup destinations: a directory and an S3 server behave alike, even when the server is busy, truncates
+ * responses, does not respond, is full, or has a skewed clock. The vendor's own client shows that the test
+ * server is correct.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -18,7 +19,7 @@ import { S3Server } from '../helpers/s3-server.js';
 const RETRIES = { attempts: 4, firstMs: 5, longestMs: 20 };
 const failsWith = (code: string) => (err: unknown) => isDbError(err, code);
 
-describe('places for backups', () => {
+describe('with backup destinations,', () => {
   let dir: string;
   let server: S3Server;
 
@@ -41,7 +42,7 @@ describe('places for backups', () => {
     );
 
   for (const kind of ['a folder', 'S3'])
-    it(`${kind} keeps, gives, lists and removes objects`, async () => {
+    it(`${kind} stores, returns, lists and removes objects`, async () => {
       server.pageKeys = 2;
       const store = kind === 'S3' ? s3('team a/all') : openStore({ url: `file://${dir}`, access: null });
       assert.deepEqual(await listAll(store, ''), []);
@@ -96,7 +97,7 @@ describe('places for backups', () => {
     client.destroy();
   });
 
-  it('a server that is busy, away, or cuts its answers is asked again', async () => {
+  it('a request is retried when the server is busy or down, or truncates its response', async () => {
     const store = s3('faults');
     const body = Buffer.alloc(100_000, 'x');
     for (const kind of ['busy', 'away', 'cut'] as const) {
@@ -118,7 +119,7 @@ describe('places for backups', () => {
     assert.equal(String(await store.get('one')), '1');
   });
 
-  it('a server with another clock gets requests signed with its time', async () => {
+  it('a server with a skewed clock gets requests signed with its time', async () => {
     server.clockMs = 40 * 60_000;
     const store = s3('clock');
     await store.put('one', Buffer.from('1'));
@@ -129,12 +130,12 @@ describe('places for backups', () => {
     }
   });
 
-  it('a bucket with Object Lock takes objects', async () => {
+  it('a bucket with Object Lock accepts objects', async () => {
     server.locked = true;
     assert.equal(await s3('locked').put('one', Buffer.alloc(2_500_000, 'abc')), true);
   });
 
-  it('an upload that was changed on its way, or met another, is sent again', async () => {
+  it('an upload is sent again if it was altered in transit or conflicted with another', async () => {
     for (const [status, code] of [
       [400, 'XAmzContentSHA256Mismatch'],
       [409, 'ConditionalRequestConflict'],
@@ -158,7 +159,7 @@ describe('places for backups', () => {
     }
   });
 
-  it('a server with an authority of its own is trusted by AWS_CA_BUNDLE, and only so', async () => {
+  it('a server with a private CA is trusted through AWS_CA_BUNDLE, and not otherwise', async () => {
     const authority = await CertificateAuthority.create(path.join(dir, 'tls'), 'test');
     const { caFile, certFile } = await authority.issue('node:1', ['127.0.0.1']);
     const secure = await S3Server.start('backups', await fs.readFile(certFile, 'utf8'));
@@ -197,7 +198,7 @@ describe('places for backups', () => {
     assert.equal(await store.put('one', Buffer.from('1'), { ifAbsent: true }), true);
   });
 
-  it('wrong keys and buckets fail at once', async () => {
+  it('wrong credentials and buckets fail at once', async () => {
     const place = { url: `s3://${server.bucket}/x`, access: { ...server.access, secretAccessKey: 'wrong' } };
     const asked = server.requests.length;
     await assert.rejects(openStore(place).get('one'), failsWith('BACKUP_STORE_DENIED'));
@@ -208,7 +209,7 @@ describe('places for backups', () => {
     assert.equal(server.requests.length - asked, 2);
   });
 
-  it('a folder that is not there is not made: it may be a disk that is not mounted', async () => {
+  it('a missing directory is not created, since it may be an unmounted disk', async () => {
     const store = openStore({ url: `file://${dir}/none`, access: null });
     await assert.rejects(store.put('one', Buffer.from('1')), failsWith('BACKUP_STORE_AWAY'));
   });

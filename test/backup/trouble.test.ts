@@ -15,14 +15,14 @@ import { S3Server } from '../helpers/s3-server.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 
 const MIB = 1024 * 1024;
-/** Log is dropped as soon as no lease, peer or archive needs it. */
+/** WAL is dropped as soon as no lease, peer or archive needs it. */
 const SETTINGS = {
   logFileBytes: 4 * MIB,
   retention: { timeMs: 1000, bytes: 16 * MIB, leaseMs: 2000, peerMs: 2000 },
   vacuum: { intervalMs: 500 },
 };
 
-describe('backups in trouble', function () {
+describe('when backups run into trouble,', function () {
   this.timeout(500_000);
   let cluster: TestCluster;
   let copy: TestCluster | null = null;
@@ -53,7 +53,7 @@ describe('backups in trouble', function () {
   const archived = (what: string, upTo: number): Promise<unknown> =>
     eventually(what, async () => parseLsn((await backup()).archivedLsn ?? '0/0') >= upTo);
 
-  it('another storage node goes on when the one that makes them dies', async () => {
+  it('another storage node continues when the one that makes them dies', async () => {
     const { node } = await backup();
     assert.equal(node, '1');
     await cluster.killStorage('1');
@@ -67,12 +67,12 @@ describe('backups in trouble', function () {
     });
   });
 
-  it('an unreachable store blocks no commit and fills no disk, and a new base follows the gap', async () => {
+  it('an unreachable store blocks no commit and fills no disk, and a new base backup follows the gap', async () => {
     server.faults = [{ kind: 'away' }];
     const slowest = { ms: 0 };
     for (let i = 0; i < 36; i++) {
       const begun = performance.now();
-      // Mostly log of which no pages are made: how much there is of it is what counts here.
+      // Mostly WAL that changes no pages: only its amount matters here.
       await cluster.sql(`insert into item values (${i}, 'while it is away');
         select pg_logical_emit_message(true, 'filler', repeat(md5('${i}'), 85000))`);
       slowest.ms = Math.max(slowest.ms, performance.now() - begun);

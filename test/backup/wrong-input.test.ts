@@ -1,10 +1,10 @@
-/** Wrong input to the commands of backups: one clear line, and what to do. */
+/** Invalid input to the backup commands yields one clear line and a hint. */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { aurora, tempDirectory } from '../commands/cli.js';
 
-describe('wrong input to the commands of backups', function () {
+describe('invalid input to the backup commands', function () {
   this.timeout(120_000);
   let directory: { dir: string; remove: () => Promise<void> };
   before(async () => (directory = await tempDirectory()));

@@ -74,7 +74,7 @@ export class ChaosCluster {
   }
 
   async startNode(id: string): Promise<void> {
-    // There is one environment to hand on, and faults start several nodes at once: they take turns.
+    // There is one environment to pass on, and faults start several nodes at once: they take turns.
     const turn = this.starting.then(() =>
       withEnvironment(this.environmentOf(id), () => this.base.startStorage(id)),
     );
@@ -82,7 +82,7 @@ export class ChaosCluster {
     await turn;
   }
 
-  /** Starts the primary as it was started the first time; its folder may be empty. */
+  /** Starts the primary as it was started the first time; its directory may be empty. */
   async startPrimary(): Promise<void> {
     const name = computeDaemonName(PRIMARY);
     const { run } = this.base.layout;
@@ -143,7 +143,7 @@ export class ChaosCluster {
 
   private async destroyNow(): Promise<void> {
     this.healEverything();
-    // A stopped process does not even end in order.
+    // A stopped process cannot even shut down cleanly.
     for (const party of this.parties) for (const pid of this.pidsOf(party)) signalIfThere(pid, 'SIGCONT');
     await this.base.destroy();
     await this.net.close();

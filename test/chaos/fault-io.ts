@@ -35,7 +35,7 @@ export async function buildFaultIo(dir: string): Promise<string> {
 export class FaultIo {
   private readonly fd: number;
 
-  /** `dir` is the real path of the folder whose disk has the faults. It must exist. */
+  /** `dir` is the real path of the directory whose disk has the faults. It must exist. */
   constructor(
     private readonly library: string,
     private readonly file: string,
@@ -51,7 +51,7 @@ export class FaultIo {
     return { LD_PRELOAD: this.library, CHAOS_CONTROL: this.file, CHAOS_DIR: this.dir };
   }
 
-  /** Gives the control file to a PostgreSQL that runs as another account. */
+  /** Returns the control file to a PostgreSQL that runs as another account. */
   async shareWith(uid: number, gid: number): Promise<void> {
     await fs.chown(this.file, uid, gid);
   }
@@ -79,7 +79,7 @@ export class FaultIo {
     this.setClock(0);
   }
 
-  /** How often the faults have really met the daemon: a fault that never did has shown nothing. */
+  /** How often the faults really hit the daemon: a fault that never did proves nothing. */
   bites(): { syncsDelayed: number; writesRefused: number; clockReads: number; roomTold: number } {
     return {
       syncsDelayed: this.get(AT.syncsDelayed),

@@ -1,6 +1,5 @@
 /**
- * The faults of the matrix: how each comes over a party of a
- * running cluster, how long it stays, and how it goes away.
+ * The faults of the matrix: how each hits a party of a running cluster, how long it lasts, and how it ends.
  */
 import {
   closeSync,
@@ -50,7 +49,7 @@ export interface Fault {
    */
   readonly namedBy: RegExp | null;
   begin(context: FaultContext, party: string): Promise<void>;
-  /** Returns when the fault has been there long enough, and has shown that it bites. */
+  /** Returns when the fault has lasted long enough and has had a visible effect. */
   hold(context: FaultContext, parties: readonly string[]): Promise<void>;
   /** Ends the fault. It is called for the nodes first, and for the primary last. */
   end(context: FaultContext, party: string): Promise<void>;
@@ -76,8 +75,8 @@ async function pause(context: FaultContext, longMs: number, shortMs: number): Pr
 }
 
 /**
- * Waits until the fault has met `enough` of the parties. That may be fewer than
- * all: once so many are hit, the others may have nothing to do any more.
+ * Waits until the fault has hit `enough` of the parties. That may be fewer than all: once so many are hit,
+ * the others may have nothing to do any more.
  */
 async function bitten(
   { cluster }: FaultContext,
@@ -175,7 +174,7 @@ const full: Fault = {
   },
   async end({ cluster }, party) {
     cluster.faultsOf(party).setRoom(null);
-    // A daemon that gave up is started again by its supervisor, as soon as there is room.
+    // A daemon that gave up is started again by its supervisor, as soon as there is free space.
     if (party === PRIMARY ? cluster.base.computePid() === null : cluster.base.storagePid(party) === null)
       await (party === PRIMARY ? cluster.startPrimary() : cluster.startNode(party));
   },
@@ -250,7 +249,7 @@ const flippedLog: Fault = {
     const { cluster, random, tell } = context;
     const stopFirst = random.below(2) === 0;
     if (stopFirst) await kill(context, party);
-    // Away from where the other nodes lose theirs: no two copies of the same log are hit.
+    // Away from where the other nodes lose theirs: no two copies of the same WAL are hit.
     const share = (cluster.nodeIds.indexOf(party) + random.next() * 0.5) / cluster.nodeIds.length;
     const files = filesIn(path.join(cluster.dirOf(party), 'log'), '.log');
     const where = flipBit(files, share, random);
@@ -301,7 +300,7 @@ function filesIn(dir: string, extension: string): string[] {
     : [];
 }
 
-/** Flips one bit at `share` of all the files' bytes. Returns a description of the place. */
+/** Flips one bit at `share` of all the files' bytes. Returns a description of the position. */
 function flipBit(files: readonly string[], share: number, random: Random): string {
   const sizes = files.map((file) => statSync(file).size);
   const bytes = sizes.reduce((sum, size) => sum + size, 0);

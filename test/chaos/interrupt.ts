@@ -1,4 +1,4 @@
-/** A run that is interrupted takes its cluster with it. */
+/** Destroys the cluster of a run that is interrupted. */
 export function onInterrupt(cleanUp: () => Promise<void>): void {
   for (const signal of ['SIGINT', 'SIGTERM'] as const)
     process.once(signal, () => {

@@ -1,6 +1,6 @@
 /**
- * One round of the matrix: a fault comes over a target while
- * clients work; then everything that was promised is checked.
+ * One round of the matrix: a fault hits a target while clients work; then everything that was promised is
+ * checked.
  */
 import { strict as assert } from 'node:assert';
 import type pg from 'pg';
@@ -13,7 +13,9 @@ import { SCHEMA, Workload, type LoadReport } from './workload.js';
 
 export const CLIENTS = 6;
 const HEAL_MS = 180_000;
-/** While a write quorum lives no client waits longer for a commit, on a machine however loaded. */
+/**
+ * While a write quorum is up, no client waits longer than this for a commit, however loaded the machine is.
+ */
 const WAIT_MS_MAX = 20_000;
 const TABLES = ['account', 'entry', 'ballast'];
 
@@ -54,7 +56,7 @@ export interface Hit {
   healMs: number;
 }
 
-/** A fault over a target. Throws when anything that was promised to clients does not hold. */
+/** Injects a fault into a target. Throws when anything that was promised to clients does not hold. */
 export async function runRound(
   cluster: ChaosCluster,
   load: Workload,
@@ -73,7 +75,7 @@ export async function runRound(
   });
 }
 
-/** Clients work while `script` breaks and mends; then everything is checked. */
+/** Clients work while `script` breaks and repairs; then everything is checked. */
 export async function conduct(
   cluster: ChaosCluster,
   load: Workload,
@@ -131,7 +133,9 @@ async function hit(context: FaultContext, load: Workload, fault: Fault, group: s
   });
 }
 
-/** Harms and mends `parties`; measures how long it took until that was seen, and until all was well again. */
+/**
+ * Breaks and repairs `parties`; measures how long it took until that was seen, and until all was well again.
+ */
 export async function watched(
   { cluster, tell }: FaultContext,
   load: Workload,

@@ -1,4 +1,4 @@
-/** A second fault while the first is being mended, and faults of single directions of the network. */
+/** A second fault while the first is being repaired, and faults of single directions of the network. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RebuildStatus } from '../../src/net/node-status.js';
 import { eventually } from '../helpers/cluster.js';
@@ -17,7 +17,7 @@ export interface Combined {
 const SESSIONS_GO_ON = { endsSessions: false, namedBy: null };
 
 interface Script {
-  /** Whether commits go on all the while. */
+  /** Whether commits continue throughout. */
   readonly alwaysWorks: boolean;
   play(context: FaultContext, load: Workload): Promise<Hit>;
 }
@@ -33,7 +33,7 @@ const kill = (context: FaultContext, party: string): Promise<void> => fault('kil
 const wipe = (context: FaultContext, party: string): Promise<void> =>
   fault('wiped disk').begin(context, party);
 
-/** A fault of the network alone: some flows are other than they should be for a while. */
+/** A fault of the network alone: some flows are disturbed for a while. */
 function network(
   name: string,
   alwaysWorks: boolean,

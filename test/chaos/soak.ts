@@ -1,10 +1,11 @@
 /**
  * npm run soak:mixed: everything at once for a long time (transfers and appends, reads, DDL, vacuum, bulk
- * loads, a storage node that is started anew now and then), while memory and file descriptors of each daemon
+ * loads, a storage node that is started again now and then), while memory and file descriptors of each daemon
  * are measured. Both must be flat in the second half; restarts of nodes are in the first, for a process that
  * is new has a warm-up to grow in.
  *
- *   npm run soak:mixed -- --minutes 30 [--every 10] [--seed 1] [--write]     (--write: into docs/results/soak-mixed.md)
+ *   npm run soak:mixed -- --minutes 30 [--every 10] [--seed 1] [--write]     (--write: into
+ *   docs/results/soak-mixed.md)
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import os from 'node:os';
@@ -43,7 +44,7 @@ if (!(minutes > 0) || !(everyMs > 0)) throw new Error('--minutes and --every are
 interface Series {
   rss: Point[];
   fds: Point[];
-  /** A process that was started anew begins a series anew. */
+  /** A restarted process begins a new series. */
   pid: number;
 }
 

@@ -85,7 +85,7 @@ export class Workload {
     private readonly connect: () => Promise<pg.Client>,
     clients: number,
     private readonly seed: number,
-    /** The longest rest of a session after each transaction. */
+    /** The longest pause of a session after each transaction. */
     private readonly restMs = 0,
   ) {
     this.books = Array.from({ length: clients }, (_, client) => ({
@@ -96,7 +96,7 @@ export class Workload {
     }));
   }
 
-  /** Begins a round: errors and waits count anew, the books go on. */
+  /** Begins a round: errors and waits are counted from zero, and the books carry over. */
   start(): void {
     this.errors.length = this.outages.length = this.waits.length = 0;
     this.commits = this.reads = this.cancelled = 0;

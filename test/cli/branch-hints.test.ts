@@ -20,7 +20,7 @@ describe('commands about a branch', () => {
   const branch = { name: 'pr/7', root: '/my data/branches/0a', home: '/my data' };
   const rewritten = (text: string): string => withBranch(text, branch, commands);
 
-  it('all take --branch', () => {
+  it('all accept --branch', () => {
     assert.ok(commands.length > 50);
     for (const { id, flags } of commands) assert.equal('branch' in flags, !WITHOUT_BRANCH.test(id), id);
   });
@@ -34,7 +34,7 @@ describe('commands about a branch', () => {
     for (const dir of ['src', 'commands'])
       for (const file of readdirSync(path.join(packageRoot(), dir), { recursive: true, encoding: 'utf8' }))
         for (const line of file.endsWith('.ts') ? read(path.join(dir, file)).split('\n') : []) {
-          // Each string by itself, as it is printed.
+          // Each string on its own, as it is printed.
           const texts = /^\s*(\/\/|\/?\*)/.test(line) ? [] : line.split(/['`]/).map((text) => ` ${text}`);
           for (const text of texts.filter((one) => bare.test(one))) {
             assert.doesNotMatch(rewritten(text), bare, `${dir}/${file}`);
@@ -77,7 +77,7 @@ describe('commands about a branch', () => {
     ]);
   });
 
-  it('take a lifetime or a date', () => {
+  it('accept a lifetime or a date', () => {
     const now = new Date('2026-02-01T10:00Z');
     assert.deepEqual(parseLifetime('30m', now), new Date('2026-02-01T10:30Z'));
     assert.deepEqual(parseLifetime('2026-03-01 12:00+01', now), new Date('2026-03-01T11:00Z'));

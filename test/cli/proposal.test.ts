@@ -1,4 +1,4 @@
-/** A proposal for an unknown command is of the same kind, and never removes or stops anything. */
+/** A suggestion for an unknown command is of the same kind, and never removes or stops anything. */
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
@@ -11,7 +11,7 @@ const NAMES = readdirSync(path.resolve(import.meta.dirname, '../../commands'), {
   .filter((file) => file.endsWith('.ts'))
   .map((file) => file.slice(0, -'.ts'.length).replace(path.sep, ' '));
 
-describe('the proposal for an unknown command', () => {
+describe('the suggestion for an unknown command', () => {
   it('is of the same kind, or the one that was misspelt', () => {
     const expected = {
       'replica create r1': 'replica add',
@@ -35,7 +35,7 @@ describe('the proposal for an unknown command', () => {
     assert.deepEqual(Object.fromEntries(given), expected);
   });
 
-  it('never destroys, whichever letter of a command is missing or wrong', () => {
+  it('is never a destructive command, whichever letter is missing or wrong', () => {
     for (const name of NAMES)
       for (let i = 0; i < name.length; i++)
         for (const letter of ['', 'x']) {

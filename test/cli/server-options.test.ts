@@ -1,6 +1,6 @@
 /**
- * Server options as pg_ctl takes them; settings that the
- * cluster rests on are refused however they are written.
+ * Server options as pg_ctl accepts them; settings that the cluster depends on are refused however they are
+ * written.
  */
 import assert from 'node:assert/strict';
 import { parseServerOptions } from '../../src/cli/server-options.js';
@@ -19,7 +19,7 @@ const refused = (text: string): void =>
   );
 
 describe('the parser of server options', () => {
-  it('takes -c name=value, -cname=value and --name=value', () => {
+  it('accepts -c name=value, -cname=value and --name=value', () => {
     assert.deepEqual(settings('-c work_mem=64MB -cio_workers=3 --wal-buffers=1MB'), {
       work_mem: '64MB',
       io_workers: '3',
@@ -43,7 +43,7 @@ describe('the parser of server options', () => {
       refused(text);
   });
 
-  it("takes the postmaster's options of one letter, apart or together", () => {
+  it("accepts the postmaster's single-letter options, separate or combined", () => {
     assert.deepEqual(settings('-N 50 -B128MB -S 8192 -sEd 2'), {
       max_connections: '50',
       shared_buffers: '128MB',

@@ -1,4 +1,4 @@
-// A branch's parent is the one that the user named then, whatever names have changed places since.
+// A branch's parent is the one that the user named at its creation, however names have been swapped since.
 import assert from 'node:assert/strict';
 import { formerStates } from '../../src/cluster/branches/former.js';
 import { parentOf, type Branch } from '../../src/cluster/branches/registry.js';
@@ -35,7 +35,7 @@ describe("a branch's former states", () => {
     assert.deepEqual([at('dev', '2026-01-07'), at('dev', '2026-01-09')], [['dev_old'], []]);
   });
 
-  it('for an LSN are the branches whose log it continues', () => {
+  it('for an LSN are the branches whose WAL it continues', () => {
     assert.deepEqual([at('main', '0/60'), at('main', '0/78')], [['first'], []]);
     assert.deepEqual([at('dev', '0/88'), at('dev', '0/78')], [['dev_old'], []]);
   });
@@ -57,7 +57,7 @@ describe("a branch's parent", () => {
     assert.equal(parentOf([], branch('new', 'v-main', 5), 'v-main'), 'main');
   });
 
-  it('stays when it is set back to its own past, again and again', () => {
+  it('stays the same when the branch is rewound repeatedly', () => {
     const line = { lineId: 'v-first' };
     const all = [
       branch('staging', 'v-main', 1),

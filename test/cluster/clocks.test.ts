@@ -14,7 +14,7 @@ function linesOf(...minutes: (number | null)[]): string[] {
 }
 
 describe('clocks of hosts', () => {
-  it('agree within a minute, and when they are not known', () => {
+  it('count as agreeing within a minute, or when they are unknown', () => {
     assert.deepEqual([linesOf(), linesOf(1, -1), linesOf(null, 0)], [[], [], []]);
   });
 

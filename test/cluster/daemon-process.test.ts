@@ -68,7 +68,7 @@ describe('a storage daemon', function () {
       assert.ok(await gone(pid, PATIENCE_MS));
     }
 
-    /** Kills the node and holds its successor, so that the pause lasts as long as the test needs. */
+    /** Kills the node and holds its watchdog, so that the pause lasts as long as the test needs. */
     async function killAndHold(): Promise<number> {
       const successor = successorPid(cluster.layout.run, storageDaemonName('1'))!;
       freeze(successor);
@@ -116,7 +116,7 @@ describe('a storage daemon', function () {
     });
 
     for (const owner of ['node', 'cluster'])
-      it(`stays down when the ${owner}'s folder is gone`, async () => {
+      it(`stays down when the ${owner}'s directory is gone`, async () => {
         const dir = owner === 'node' ? cluster.storageNodes[0]!.dir : cluster.layout.root;
         const successor = await killAndHold();
         renameSync(dir, `${dir}.away`);

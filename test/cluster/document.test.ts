@@ -1,4 +1,4 @@
-/** The document about the members, as commands of several hosts use it beside each one's cluster.db. */
+/** The membership document, as commands on several hosts use it alongside their own cluster.db. */
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import {
@@ -32,7 +32,7 @@ function add(host: DocumentAccess, id: string): Promise<Kept> {
 const membersOf = ({ record }: DocumentAccess): string =>
   `${record.membership.generation}: ${record.membership.members.map(({ id }) => id).join(' ')}`;
 
-describe('the document about the members', () => {
+describe('the membership document', () => {
   let cluster: DocumentCluster;
   beforeEach(async () => {
     cluster = new DocumentCluster();
@@ -76,7 +76,7 @@ describe('the document about the members', () => {
     assert.deepEqual(dirs, [path.join(host.layout.root, 'storage', '4'), '']);
   });
 
-  it('is changed with a minority of the nodes gone, and says which ones are when there are more', async () => {
+  it('can be changed with a minority of the nodes down, and lists them when more are down', async () => {
     const host = cluster.host('a');
     await cluster.nodes[0]!.close();
     assert.ok((await add(host, '4')).document);
@@ -124,7 +124,7 @@ describe('the document about the members', () => {
     });
     afterEach(() => two.destroy());
 
-    it('lets the only host take it out with its cluster.db', async () => {
+    it('lets the only host remove it with its cluster.db', async () => {
       const host = two.host('a');
       await two.nodes[1]!.close();
       assert.deepEqual(await remove(host, '2'), { isKept: false, document: null });

@@ -1,4 +1,6 @@
-/** Tokens to join with: only a token's holder can read or make its invitation, and each invitation serves one host. */
+/**
+ * Join tokens: only a token's holder can read or make its invitation, and each invitation serves one host.
+ */
 import assert from 'node:assert/strict';
 import {
   newToken,
@@ -31,7 +33,7 @@ const nodes = [
   { host: 'node-3.example.org', port: 5442 },
 ];
 
-describe('a token to join with', () => {
+describe('a join token', () => {
   it('opens its invitation after it was copied as text, also with blanks around it', () => {
     const token = { ...newToken(), nodes };
     const parsed = parseToken(` ${tokenText(token)}\n`);
@@ -69,7 +71,7 @@ describe('a token to join with', () => {
 });
 
 describe('invitations on a storage node', () => {
-  it('are given out once, and only while they are good', () => {
+  it('are handed out once, and only while they are valid', () => {
     let now = 0;
     const invitations = new Invitations(() => now);
     assert.equal(invitations.isOpen, false);
@@ -82,7 +84,7 @@ describe('invitations on a storage node', () => {
     assert.equal(invitations.take('b'), null);
   });
 
-  it('are taken back, and bounded in number', () => {
+  it('can be revoked, and are limited in number', () => {
     const invitations = new Invitations();
     for (let i = 0; i < 64; i++) invitations.offer(String(i), 60_000, Buffer.alloc(1));
     assert.throws(() => invitations.offer('more', 60_000, Buffer.alloc(1)), { code: 'USAGE_INVITATIONS' });

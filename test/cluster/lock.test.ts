@@ -8,9 +8,9 @@ import { isDbError } from '../../src/engine/errors.js';
 
 const PATIENCE_MS = 10_000;
 
-describe("the locks of a cluster's folder", () => {
+describe("the locks of a cluster's directory", () => {
   let layout: ClusterLayout;
-  /** Lets the holder of the lock go. */
+  /** Releases the holder of the lock. */
   let letGo: () => void;
   let holder: Promise<string>;
   const log: string[] = [];

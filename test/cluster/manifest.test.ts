@@ -35,7 +35,7 @@ describe('the manifest of a cluster that was restored in place', function () {
     );
   });
 
-  it('shares one record per volume with the folders of branches, which have no storage nodes to start', () => {
+  it('shares one record per volume with the directories of branches, which have no storage nodes to start', () => {
     for (const [volumeId, generation] of [
       [firstId, 7],
       [mainId, 9],
@@ -52,7 +52,7 @@ describe('the manifest of a cluster that was restored in place', function () {
     assert.equal(cluster.manifest.membership.settled, 9);
   });
 
-  it('keeps the first volume when a log record is left out', () => {
+  it('keeps the first volume when a WAL record is left out', () => {
     const { manifest } = cluster;
     const before = manifest.cluster.firstVolume.info;
     manifest.addLeftOut('0/1000');

@@ -1,6 +1,6 @@
 /**
- * Creating a cluster in a folder, and undoing that: other files stay untouched, and of two processes the first gets
- * it.
+ * Creating a cluster in a directory, and undoing that: other files stay untouched, and of two processes the
+ * first gets it.
  */
 import assert from 'node:assert/strict';
 import {
@@ -21,7 +21,7 @@ import {
   NewClusterDirectory,
 } from '../../src/cluster/directory/new-directory.js';
 
-describe('the folder of a new cluster', () => {
+describe('the directory of a new cluster', () => {
   let dir: string;
   const at = (name: string): string => path.join(dir, name);
 
@@ -40,7 +40,7 @@ describe('the folder of a new cluster', () => {
     assert.throws(() => assertEmpty(at('a/b')), { code: 'CLUSTER_NOT_EMPTY' });
   });
 
-  it('is removed with the folders above it that were made for it, and with its folders elsewhere', () => {
+  it('is removed with the directories above it that were made for it, and with its directories elsewhere', () => {
     mkdirSync(at('before'));
     mkdirSync(at('elsewhere'));
     const directory = NewClusterDirectory.claim(at('before/a/b'));
@@ -63,7 +63,7 @@ describe('the folder of a new cluster', () => {
     assert.deepEqual(readdirSync(at('new')), ['notes']);
   });
 
-  it('is not made of a link whose target is not there, and the link stays', () => {
+  it('is not created through a dangling link, and the link stays', () => {
     symlinkSync(at('not-mounted'), at('data'));
     for (const claim of [
       assertEmpty,

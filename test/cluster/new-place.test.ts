@@ -1,7 +1,6 @@
 /**
- * A cluster that was copied or moved has nothing in common with the one that it was
- * made of, from before its first daemon on: neither ports nor secret nor folders.
- * No daemon runs here; ../cluster/stored.test.ts has two clusters side by side.
+ * A copied or moved cluster shares nothing with its original, even before its first daemon starts: no ports,
+ * secret or directories. No daemon runs here; stored.test.ts runs two clusters side by side.
  */
 import assert from 'node:assert/strict';
 import {
@@ -35,7 +34,7 @@ interface Told {
   fileSecret: string;
 }
 
-describe('a cluster in a new place', function () {
+describe('a copied or moved cluster', function () {
   this.timeout(60_000);
   let dir: string;
   let original: string;
@@ -67,7 +66,7 @@ describe('a cluster in a new place', function () {
     cpSync(from, at(to), { recursive: true, verbatimSymlinks: true });
     return at(to);
   };
-  /** All of a start but the daemons. */
+  /** Does everything that a start does, except starting the daemons. */
   const start = async (root: string): Promise<string[]> => {
     const said: string[] = [];
     const turn = { timeoutMs: 10_000, progress: (line: string): unknown => said.push(line) };
@@ -164,7 +163,7 @@ describe('a cluster in a new place', function () {
     assertApart(told(root), told(original));
   });
 
-  it('keeps its place when it is reached by a link, also when the link is gone', async () => {
+  it('does not count as moved when it is reached through a link, even after the link is gone', async () => {
     copy(original, 'real');
     symlinkSync(at('real'), at('link'));
     await start(at('link'));
@@ -177,7 +176,7 @@ describe('a cluster in a new place', function () {
     assert.ok(now.directories.every((directory) => directory.startsWith(at('real'))));
   });
 
-  it('counts as a copy also when it was put back in the same folder', async () => {
+  it('counts as a copy also when it was put back in the same directory', async () => {
     const root = copy(original, 'back');
     await start(root);
     const before = told(root);
@@ -202,7 +201,7 @@ describe('a cluster in a new place', function () {
     assert.deepEqual(told(root), { ...before, secret });
   });
 
-  it('gets its sockets in the temporary directory, where a long name puts them, again when that was cleared', async () => {
+  it('recreates its sockets in the temporary directory, where a long path puts them, after that was cleared', async () => {
     const root = copy(original, 'long'.repeat(30));
     const outside = (): string => path.dirname(told(root).directories.at(-1)!);
     await start(root);

@@ -9,7 +9,7 @@ describe('withNodes', () => {
   before(() => cluster.start());
   after(() => cluster.destroy());
 
-  it('leaves no connection open, also when several questions connect at once', async () => {
+  it('leaves no connection open, even when several requests connect at once', async () => {
     const used = new Set<StorageClient>();
     const note = async (client: StorageClient): Promise<unknown> => used.add(client);
     await withNodes(cluster.host('a').layout.root, 'test', (nodes) =>

@@ -1,4 +1,7 @@
-/** Branches that an earlier release made open in this one, which can then set the cluster back: stored/branches/make.sh. */
+/**
+ * Branches that an earlier release made open in this one, which can then restore the cluster in place:
+ * stored/branches/make.sh.
+ */
 import assert from 'node:assert/strict';
 import { aurora, tempDirectory } from '../commands/cli.js';
 import { freePort } from '../../src/cluster/ports.js';
@@ -35,7 +38,7 @@ describe('branches that were made by 9426090', function () {
     await remove();
   });
 
-  it('keep their data, also when one of them becomes main', async () => {
+  it('keep their data, even when one of them becomes main', async () => {
     await run('start', '-p', String(await freePort()));
     assert.deepEqual(
       [await items('main'), await items('dev'), await items('inner')],

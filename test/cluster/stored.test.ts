@@ -39,7 +39,7 @@ const WITH_SLOTS = '2d8c38b4';
 for (const name of storedClusters)
   describe(`a cluster that was made by ${name}`, function () {
     this.timeout(240_000);
-    // A copy is made of a cluster that this release has opened: one with all kinds of folders shows it.
+    // A copy is made of a cluster that this release has opened: one with all kinds of directories shows it.
     const isCopied = THOROUGH || name === RESTORED;
     let dir: string;
     let remove: () => Promise<void>;
@@ -140,7 +140,7 @@ for (const name of storedClusters)
       });
 
     if (name === RESTORED)
-      it('goes back to the state that its restore kept, and forth again', async () => {
+      it('goes back to the state that its restore kept, and forward again', async () => {
         const restore = async (...args: string[]): Promise<{ kept: { name: string }[]; keptAs: string }> => {
           const { status, stdout, stderr } = await aurora(['restore', '-D', root, '--json', ...args]);
           assert.equal(status, 0, stderr);
@@ -153,7 +153,7 @@ for (const name of storedClusters)
         assert.equal(await sql(root, 'select count(*) from item'), '2000');
       });
 
-    it('takes new rows, commits its prepared transaction, and keeps both over a restart', async () => {
+    it('accepts new rows, commits its prepared transaction, and keeps both over a restart', async () => {
       await sql(root, `commit prepared 'left open'`);
       await sql(root, `insert into item select * from item where id = 1234`);
       await sql(root, 'create extension amcheck');

@@ -31,7 +31,7 @@ describe('placement over zones', () => {
     assert.equal(zoneTolerance(spread('---')), null);
   });
 
-  it('puts a new node where the fewest are, and refuses one elsewhere, or the last of a zone gone', () => {
+  it("puts a new node in the smallest zone, and refuses other zones and the removal of a zone's last node", () => {
     assert.equal(emptiestZone(spread('abcab')), 'c');
     assert.equal(emptiestZone(spread('---')), '');
     const uneven = (from: string, to: string): void =>

@@ -62,7 +62,7 @@ export async function aurora(args: readonly string[], options: CliOptions = {}):
   return result;
 }
 
-/** A folder of its own below the temporary directory, for accounts other than ours to pass through. */
+/** A directory of its own below the temporary directory, for accounts other than ours to pass through. */
 export async function tempDirectory(): Promise<{ dir: string; remove: () => Promise<void> }> {
   const dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-cli-'));
   await fs.chmod(dir, 0o711);

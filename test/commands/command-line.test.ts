@@ -11,7 +11,7 @@ import { aurora, PROGRAM } from './cli.js';
 describe('the command line', function () {
   this.timeout(60_000);
 
-  it('takes -h, -? and help for --help, of aurora and of a command', async () => {
+  it('accepts -h, -? and help for --help, for aurora and for a command', async () => {
     const whole = (await aurora(['--help'])).stdout;
     assert.match(whole, /COMMANDS/);
     for (const args of [['-h'], ['-?'], ['help']]) assert.equal((await aurora(args)).stdout, whole);
@@ -24,7 +24,7 @@ describe('the command line', function () {
       assert.equal((await aurora(args)).stdout, add);
   });
 
-  it('takes -V and --version, also after a command', async () => {
+  it('accepts -V and --version, also after a command', async () => {
     const { stdout } = await aurora(['--version']);
     assert.equal((await aurora(['-V'])).stdout, stdout);
     const version = /openaurora\/(\S+)/.exec(stdout)![1]!;
@@ -34,7 +34,7 @@ describe('the command line', function () {
     }
   });
 
-  it('takes -D before the command, and all options before the commands of pg_ctl', () => {
+  it('accepts -D before the command, and all options before the commands of pg_ctl', () => {
     const expected = {
       '-D c status': 'status -D c',
       '-Dc storage stop 1 -m fast': 'storage stop 1 -Dc -m fast',

@@ -14,7 +14,7 @@ import { assertFailed, runCases, type Cases } from './error-case.js';
 
 const NOBODY = 65534;
 
-describe('commands at a running cluster, given wrong input or interrupted,', function () {
+describe('commands on a running cluster, given invalid input or interrupted,', function () {
   this.timeout(180_000);
   let cluster: TestCluster;
   let holder: net.Server;
@@ -139,7 +139,7 @@ describe('commands at a running cluster, given wrong input or interrupted,', fun
     assert.deepEqual(await processesWith(directory), []);
   });
 
-  it('say that a new replica waits for a transaction with many subtransactions, and go on once that has ended', async () => {
+  it('say that a new replica waits for a transaction with many subtransactions, and continue once that has ended', async () => {
     const busy = await cluster.client();
     await busy.query('create table sub (n int)');
     await busy.query('begin');
@@ -161,7 +161,7 @@ describe('commands at a running cluster, given wrong input or interrupted,', fun
     assert.equal((await aurora(['replica', 'remove', 'r1'], here())).status, 0);
   });
 
-  it('say what a start that timed out waits for, and let it go on', async () => {
+  it('say what a start that timed out waits for, and let it continue', async () => {
     assert.equal((await aurora(['compute', 'stop', 'primary'], here())).status, 0);
     const stopped = (await cluster.status()).storage.slice(1).map(({ pid }) => pid!);
     try {

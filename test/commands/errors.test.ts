@@ -8,15 +8,15 @@ import path from 'node:path';
 import { aurora, tempDirectory, type CliResult } from './cli.js';
 import { assertFailed, runCases, type Cases } from './error-case.js';
 
-describe('wrong input to the commands', function () {
+describe('invalid input to a command', function () {
   this.timeout(120_000);
   let dir: string;
   let remove: () => Promise<void>;
   let results: Map<string, Promise<CliResult>>;
   const at = (name: string): string => path.join(dir, name);
   /**
-   * Counts the new folders. Each case has its own: they run side by side, and a command keeps a folder that
-   * existed before.
+   * Counts the new directories. Each case has its own: they run side by side, and a command keeps a directory
+   * that existed before.
    */
   let directories = 0;
   const fresh = (): string => at(`new-${++directories}`);

@@ -1,5 +1,5 @@
-// aurora export: a running cluster becomes the data directory of a plain PostgreSQL, row for row the same, with
-// checksums on each page, and aurora import takes that back. An unfinished export cannot be started.
+// aurora export: a running cluster becomes the data directory of a plain PostgreSQL, row for row the same,
+// with checksums on each page, and aurora import imports it again. An unfinished export cannot be started.
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { existsSync, promises as fs, readdirSync, statSync } from 'node:fs';
@@ -72,7 +72,7 @@ describe('aurora export', function () {
   const fingerprint = async (client: pg.Client): Promise<string[]> => {
     const lines = [...(await exactFingerprint(client)), ...(await logicalFingerprint(client))];
     await client.end();
-    // PostgreSQL logs a sequence 32 values ahead: behind those it goes on.
+    // PostgreSQL logs a sequence 32 values ahead: it continues after those.
     return lines.filter((line) => !line.startsWith('sequenceState: '));
   };
 
@@ -113,7 +113,7 @@ describe('aurora export', function () {
     });
   });
 
-  it('is taken back by aurora import, with what was written there', async () => {
+  it('can be imported again by aurora import, with what was written since', async () => {
     await plain!.sql(`commit prepared 'later'`);
     await plain!.sql(`insert into item (name) values ('written elsewhere')`);
     await plain!.stop();
@@ -143,7 +143,7 @@ describe('aurora export', function () {
     }
   });
 
-  it('makes a base from which the log of a storage node recovers to any LSN', async () => {
+  it("makes a base backup from which a storage node's WAL recovers to any LSN", async () => {
     await cluster.sql('checkpoint');
     const made = await exportTo('base', ['--for-recovery', '--json']);
     assert.equal(made.status, 0, made.stderr);
@@ -182,7 +182,7 @@ describe('aurora export', function () {
     }
   });
 
-  it('goes back to a moment of the past, and takes what a stopped primary had committed last', async () => {
+  it('exports an earlier point in time, and the last commits of a stopped primary', async () => {
     await cluster.sql(`insert into item (name) values ('the last')`);
     const [last] = await cluster.sql('select count(*)::int as rows, max(id) from item');
     await cluster.stopPrimary();
@@ -221,7 +221,7 @@ describe('aurora export', function () {
     assert.ok(existsSync(path.join(dir, 'global/pg_control')));
   });
 
-  it('refuses a folder that is not empty, the cluster itself, and invalid times or times without history', async () => {
+  it('refuses a directory that is not empty, the cluster itself, and invalid times or times without history', async () => {
     await fs.mkdir(path.join(directory.dir, 'full/global'), { recursive: true });
     const cases: [string, string[], RegExp, RegExp][] = [
       ['full', [], /error: directory .*full" exists but is not empty/, /hint: Name a new directory/],

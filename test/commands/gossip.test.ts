@@ -1,6 +1,6 @@
-// `aurora inspect gossip` against storage nodes: each node's view, one node's, as JSON, a
-// node that is down, an unknown name; --watch through a pipe goes on until its reader
-// leaves or ^C, on a terminal it redraws and ends at q and ^C with the terminal as it was.
+// `aurora inspect gossip` against storage nodes: each node's view, one node's, as JSON, a node that is down,
+// an unknown name; --watch through a pipe runs until its reader leaves or ^C, on a terminal it redraws and
+// ends at q and ^C with the terminal as it was.
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { withNodes } from '../../src/cluster/status/node-clients.js';
@@ -107,7 +107,7 @@ describe('aurora inspect gossip', function () {
     );
   });
 
-  it('--watch through a pipe goes on, and ends in order at ^C and when its reader has gone', async () => {
+  it('keeps --watch running through a pipe, and exits cleanly at ^C or when its reader is gone', async () => {
     const watched = await aurora(['inspect', 'gossip', '-D', volume.root, '--watch', '--json'], {
       started: (child) => {
         let seen = '';
@@ -131,7 +131,7 @@ describe('aurora inspect gossip', function () {
     ['q', 'q'],
     ['^C', '\x03'],
   ] as const)
-    it(`--watch on a terminal redraws, and ends at ${name} with the terminal as it was`, async function () {
+    it(`redraws with --watch on a terminal, and exits at ${name} with the terminal as it was`, async function () {
       if (!hasTerminal()) this.skip();
       const command = `${process.execPath} ${PROGRAM} inspect gossip -D ${volume.root} --watch`;
       const { screen, status, modesKept } = await playTerminal(command, { rows: 30, columns: 150 }, (seen) =>

@@ -76,7 +76,7 @@ describe('aurora import', function () {
     assert.equal(existsSync(path.join(directory.dir, 'none')), false);
   };
 
-  it('refuses a running server, a folder that is no data directory, and a server that was not stopped cleanly', async () => {
+  it('refuses a running server, a directory that is not a data directory, and a server that was not stopped cleanly', async () => {
     await refused(server.dataDir, /error: a server may be running in /, /hint: .*pg_ctl stop/);
     await refused(
       directory.dir,
@@ -194,7 +194,7 @@ describe('aurora import', function () {
     assert.match(history.stdout, /^00000002\.history\|1\t\w+\/\w+\t/, 'as a base backup asks for it');
   });
 
-  it('gives a cluster on a later timeline replicas', async () => {
+  it('makes a cluster on a later timeline that can have replicas', async () => {
     const replicaPort = await freePort();
     const added = await aurora(['replica', 'add', 'second', '-D', root, '-p', String(replicaPort)]);
     assert.equal(added.status, 0, added.stderr);
@@ -218,14 +218,14 @@ describe('aurora import', function () {
     assert.equal((await aurora(['stop', '-D', root])).status, 0);
   });
 
-  it('leaves the original as it was: it starts again by itself', async () => {
+  it('leaves the original as it was: it starts again on its own', async () => {
     await server.start();
     const stdout = await psql(server.socketDir, server.port, 'boss', 'select count(*) from item');
     assert.equal(stdout, '5000\n');
     await server.stop();
   });
 
-  it('refuses settings that cannot be kept, a tablespace whose folder is missing, and another version', async () => {
+  it('refuses settings that cannot be kept, a tablespace whose directory is missing, and another version', async () => {
     const conf = path.join(server.dataDir, 'postgresql.conf');
     const text = await fs.readFile(conf, 'utf8');
     await fs.writeFile(conf, `${text}\ninclude 'gone.conf'\n`);

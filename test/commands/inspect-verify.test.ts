@@ -1,4 +1,7 @@
-/** `aurora inspect wal --verify` on the log of a real PostgreSQL: its findings, its output and its exit status. */
+/**
+ * `aurora inspect wal --verify` on the WAL of a real PostgreSQL: its findings, its output and its exit
+ * status.
+ */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -41,7 +44,7 @@ describe('aurora inspect wal --verify', function () {
   let log: RecordedLog;
   let dir: string;
   let remove: () => Promise<void>;
-  /** The log's last segment is not full; it begins with this LSN. */
+  /** The WAL's last segment is not full; it begins with this LSN. */
   let lastLsn: Lsn;
 
   before(async () => {
@@ -69,7 +72,7 @@ describe('aurora inspect wal --verify', function () {
     return JSON.parse(result.stdout) as Report;
   }
 
-  /** A copy of the log's folder, in which `change` changed the segment that holds `at`. */
+  /** A copy of the WAL's directory, in which `change` changed the segment that holds `at`. */
   async function changedLog(name: string, at: Lsn, change: (bytes: Buffer) => void): Promise<string> {
     const directory = path.join(dir, name);
     await fs.cp(wal(), directory, { recursive: true });
@@ -80,7 +83,7 @@ describe('aurora inspect wal --verify', function () {
     return directory;
   }
 
-  it('verifies a log upon its base: status 0, a table of record types', async () => {
+  it('verifies WAL against its base backup, prints a table of record types and exits with 0', async () => {
     const { status, stdout, stderr } = await verify('--base', log.baseDir, wal());
     assert.deepEqual([status, withoutProgress(stderr)], [0, '']);
     assert.match(stdout, /^record type +seen +applied +restored +compared +mismatched$/m);
@@ -92,7 +95,7 @@ describe('aurora inspect wal --verify', function () {
     assert.match(stdout, /^\d+ pages compared, all as PostgreSQL made them$/m);
   });
 
-  it('says the same as JSON', async () => {
+  it('prints the same as JSON', async () => {
     const report = await json('--base', log.baseDir, log.finalDir);
     assert.deepEqual([report.verified, report.mismatched, report.failed, report.problem], [true, 0, 0, null]);
     assert.equal(report.end, formatLsn(log.records.at(-1)!.endLsn));
@@ -110,7 +113,7 @@ describe('aurora inspect wal --verify', function () {
     assert.ok(insert.adopted > 0 && insert.compared > 0 && insert.adopted + insert.compared === insert.seen);
   });
 
-  it('finds one altered byte, shows both pages and the record: status 1', async () => {
+  it('finds one altered byte, shows both pages and the record, and exits with 1', async () => {
     let place = '';
     const directory = await changedLog('altered', log.importLsn, (bytes) => {
       const offset = log.importLsn % SEGMENT;
@@ -128,13 +131,13 @@ describe('aurora inspect wal --verify', function () {
     const report = await json('--base', log.baseDir, directory);
     assert.ok(!report.verified && report.mismatched > 0);
     assert.equal(report.mismatches.length, report.mismatched);
-    // Judged by other types, or up to there, the log is right.
+    // Judged by other types, or up to there, the WAL is right.
     assert.equal((await verify('--base', log.baseDir, directory, '-q', '--rmgr', 'Btree')).status, 0);
     const before = await verify('--base', log.baseDir, directory, '-q', '--end', place);
     assert.deepEqual([before.status, before.stdout, withoutProgress(before.stderr)], [0, '', '']);
   });
 
-  it('judges what --start, --limit and the filters say, upon a replay of everything', async () => {
+  it('checks only what --start, --limit and the filters select, but replays everything', async () => {
     const from = log.records[Math.floor(log.records.length / 2)]!;
     const report = await json('--base', log.baseDir, '--start', formatLsn(from.startLsn), '-n', '50', wal());
     assert.deepEqual([report.start, report.records, report.mismatched], [formatLsn(from.startLsn), 50, 0]);
@@ -145,7 +148,7 @@ describe('aurora inspect wal --verify', function () {
     assert.equal(Math.floor(parseInt(heap.start.slice(2), 16) / SEGMENT), Math.floor(lastLsn / SEGMENT));
   });
 
-  it('distinguishes a damaged log from its end: status 1', async () => {
+  it('distinguishes damaged WAL from its end, and exits with 1', async () => {
     const at = log.records[Math.floor(log.records.length / 3)]!;
     const directory = await changedLog('damaged', at.startLsn, (bytes) => {
       const offset = (at.startLsn % SEGMENT) + 30;
@@ -164,7 +167,7 @@ describe('aurora inspect wal --verify', function () {
     assert.match(zeros.stdout, /the cluster's last checkpoint is at/);
   });
 
-  it('verifies nothing in a log without images, and names the setting for them', async () => {
+  it('verifies nothing in WAL without images, and names the setting for them', async () => {
     const plain = await recordLog({}, async (server) => {
       await server.sql('CREATE TABLE t (id int); INSERT INTO t SELECT generate_series(1, 100)');
     });
@@ -180,7 +183,7 @@ describe('aurora inspect wal --verify', function () {
     }
   });
 
-  it('refuses invalid bases', async () => {
+  it('refuses invalid base backups', async () => {
     for (const [args, says] of [
       [['--base', path.join(dir, 'none'), wal()], /is not a PostgreSQL data directory/],
       [
@@ -197,7 +200,7 @@ describe('aurora inspect wal --verify', function () {
     assert.match(stderr, /--verify/);
   });
 
-  it("takes a stopped node's own pages as the base, and leaves them as they are", async () => {
+  it("uses a stopped node's own pages as the base, and leaves them as they are", async () => {
     const volume = await TestVolume.create(
       ['n1', 'n2'],
       [

@@ -1,6 +1,7 @@
 /**
- * A cluster's life through the installed command: made with a password, started, used, looked into, refused
- * where PostgreSQL's programs refuse, interrupted, stopped. Real processes; whatever happens, none is left.
+ * A cluster's lifecycle through the installed command: it is created with a password, started, used,
+ * inspected, interrupted and stopped, and commands refuse what PostgreSQL's programs refuse. The processes
+ * are real, and none is left behind, whatever happens.
  */
 import assert from 'node:assert/strict';
 import { promises as fs, existsSync } from 'node:fs';
@@ -12,7 +13,7 @@ import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { aurora, processesWith, tempDirectory, type CliResult } from './cli.js';
 import { cancelRestart } from '../../src/cluster/daemons/daemon-process.js';
 
-describe('the life of a cluster', function () {
+describe('over the lifecycle of a cluster,', function () {
   this.timeout(240_000);
   let dir: string;
   let remove: () => Promise<void>;
@@ -180,7 +181,7 @@ describe('the life of a cluster', function () {
     await ok('dropdb', '--if-exists', 'none');
   });
 
-  it('inspect wal prints the live log, and the same from a node and from pg_wal', async () => {
+  it('inspect wal prints the live WAL, and the same from a node and from pg_wal', async () => {
     const live = (await ok('inspect', 'wal')).split('\n');
     const create = live.findIndex((line) => /rmgr: Database .* desc: CREATE_FILE_COPY /.test(line));
     assert.notEqual(create, -1, 'createdb is in the log');
@@ -214,7 +215,7 @@ describe('the life of a cluster', function () {
     assert.match(stats, /^Heap\/INSERT +\d+ \(/m);
   });
 
-  it('inspect wal at the end of a pg_wal folder fails as pg_waldump does', async () => {
+  it('inspect wal at the end of a pg_wal directory fails as pg_waldump does', async () => {
     const { stdout, status, stderr } = await aurora([
       'inspect',
       'wal',
@@ -226,7 +227,7 @@ describe('the life of a cluster', function () {
     assert.match(stderr, /^aurora inspect wal: error: error in WAL record at [0-9A-F]+\/[0-9A-F]+: /);
   });
 
-  it('the first compute has a name that no failover makes wrong, and answers to "primary" as well', async () => {
+  it('the first compute has a name that stays right after a failover, and also answers to "primary"', async () => {
     const [compute] = (await report()).computes;
     assert.deepEqual([compute!.name, compute!.role], ['compute1', 'primary']);
     assert.match(await ok('compute', 'status', 'primary'), /^compute1 +primary +running/m);
@@ -234,7 +235,7 @@ describe('the life of a cluster', function () {
     assert.equal((JSON.parse(line) as { log: string }).log, 'compute-compute1');
   });
 
-  it('inspect wal --follow shows a commit as it happens, and ends in order', async () => {
+  it('inspect wal --follow shows a commit as it happens, and exits cleanly', async () => {
     const { commitLsn } = (await report()).volume;
     await ok('createdb', 'early');
     let late: Promise<string> | null = null;
@@ -256,7 +257,7 @@ describe('the life of a cluster', function () {
     assert.equal(seen.stdout.trimEnd().split('\n').length, 2);
   });
 
-  it('inspect wal --follow begins at the end, or a few records before it: of a volume and of a pg_wal folder', async () => {
+  it('inspect wal --follow begins at the end, or a few records before it: of a volume and of a pg_wal directory', async () => {
     const { computes } = await report();
     const directory = path.join(root, 'compute', computes[0]!.name, 'pgdata/pg_wal');
     const before = (await ok('inspect', 'wal', '--rmgr', 'Database')).trimEnd().split('\n').slice(-2);
@@ -285,7 +286,7 @@ describe('the life of a cluster', function () {
     );
   });
 
-  it('inspect page decodes a table, its index and its past', async () => {
+  it('inspect page decodes a table, its index and its earlier versions', async () => {
     const client = login('open sesame');
     await client.connect();
     await client.query(
@@ -376,7 +377,7 @@ describe('the life of a cluster', function () {
     assert.match(await ok('inspect', 'wal', path.join(root, 'storage/1'), '-n', '1'), /^rmgr: /);
   });
 
-  it("inspect wal shows a node's log up to a torn tail, or to damage, and says where", async () => {
+  it("inspect wal shows a node's WAL up to a torn tail, or to damage, and says where", async () => {
     const whole = (await ok('inspect', 'wal', path.join(root, 'storage/1'))).trimEnd().split('\n');
     const spoil = async (
       name: string,

@@ -17,13 +17,13 @@ import { freeze } from '../helpers/freeze.js';
 import { aurora, type CliResult } from './cli.js';
 
 const MIB = 1024 * 1024;
-/** History is removed after 4 MiB of log, unless a lease holds it. */
+/** History is removed after 4 MiB of WAL, unless a lease holds it. */
 const STORAGE = {
   retention: { timeMs: 600_000, bytes: 4 * MIB, leaseMs: 3000, peerMs: 60_000 },
   vacuum: { enabled: true, intervalMs: 200, dutyPercent: 90, passBytes: 64 * 1024, passMs: 500 },
 };
 
-describe('commands that show the past', function () {
+describe('among the point-in-time commands,', function () {
   this.timeout(PATIENCE_MS * 3);
   let cluster: TestCluster;
   let env: Record<string, string>;
@@ -65,7 +65,7 @@ describe('commands that show the past', function () {
     return stdout;
   }
 
-  /** Waits until no process, folder or record of a session is left. */
+  /** Waits until no process, directory or record of a session is left. */
   async function tidy(): Promise<void> {
     const leftovers = async (): Promise<string[]> => [
       ...pointInTimeComputes(cluster.layout).map(({ name }) => name),
@@ -77,7 +77,7 @@ describe('commands that show the past', function () {
     );
   }
 
-  it('psql --as-of shows the past to -c, to a pipe, and in another database, and leaves nothing', async () => {
+  it('psql --as-of shows earlier data with -c, through a pipe, and in another database, and leaves nothing', async () => {
     const at = await momentBefore('delete from item where id > 2');
     const count = 'select count(*) from item';
     assert.equal(await said(run(['psql', '-At', '-c', count, '--as-of', at, 'postgres'])), '5\n');
@@ -122,7 +122,7 @@ describe('commands that show the past', function () {
     await tidy();
   });
 
-  it('a session removes the folder of a psql that was killed before its compute began, but not that of one which starts', async () => {
+  it('a session removes the directory of a psql that was killed before its compute began, but not that of one which starts', async () => {
     const [left, starting] = ['session-7', 'session-8'].map((name) =>
       path.join(path.dirname(cluster.computeDir), name),
     ) as [string, string];
@@ -256,7 +256,7 @@ describe('commands that show the past', function () {
     const [row] = await cluster.sql(
       `insert into "My Shop"."Ord ers_restored" (t) values ('new') returning id, big, m`,
     );
-    // A sequence is up to 32 values ahead in the log.
+    // A sequence is up to 32 values ahead in the WAL.
     const { id, big, m } = row as { id: number; big: string; m: string };
     assert.ok(id > 2000 && id <= 2033, String(id));
     assert.ok(Number(big) >= 100 + 5 * 2000 && Number(big) % 5 === 0, big);
@@ -273,7 +273,7 @@ describe('commands that show the past', function () {
     await tidy();
   });
 
-  it('table restore takes long names, parents and partitions, and refuses parts without history', async () => {
+  it('table restore accepts long names, parents and partitions, and refuses parts without history', async () => {
     const long = `${'long'.repeat(15)}est`;
     await cluster.sql(`create table ${long} (id int primary key, check (id < 2) no inherit);
       create table child (more text) inherits (${long});

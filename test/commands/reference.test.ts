@@ -50,7 +50,7 @@ describe('the reference', function () {
     }
   });
 
-  it('has tables whose rows are as wide as their heads', () => {
+  it('has tables whose rows are as wide as their headers', () => {
     const rows = readFileSync(path.join(ROOT, PAGE), 'utf8').split('\n');
     let width = 0;
     let counted = 0;

@@ -18,7 +18,7 @@ import { aurora, tempDirectory } from './cli.js';
 const NOBODY = 65534;
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
-/** The modules and folders that cost most to load, relative to the package. */
+/** The modules and directories that cost most to load, relative to the package. */
 const HEAVY = {
   terminal: [
     'node_modules/ink',
@@ -202,7 +202,7 @@ describe("V8's compiled code of the bundle", function () {
     );
   };
 
-  it('is not missed where it cannot be written', async () => {
+  it('is not needed where it cannot be written', async () => {
     await fs.chmod(cli, 0o555);
     await version(process.getuid?.() === 0 ? NOBODY : undefined);
     await fs.chmod(cli, 0o755);
@@ -219,7 +219,7 @@ describe("V8's compiled code of the bundle", function () {
     assert.deepEqual(await kept(), first, 'V8 took it, or it would have been made again');
   });
 
-  it('is made again when it is cut short', async () => {
+  it('is regenerated when it is truncated', async () => {
     const [whole] = await kept();
     await fs.truncate(path.join(cli, whole!.name), Math.floor(whole!.size / 2));
     await version();
@@ -228,7 +228,7 @@ describe("V8's compiled code of the bundle", function () {
     assert.ok(mended!.size > whole!.size / 2);
   });
 
-  it('is made again when a block in its middle is lost, as by a power failure', async () => {
+  it('is regenerated when a block in its middle is lost, as by a power failure', async () => {
     const [whole] = await kept();
     const file = path.join(cli, whole!.name);
     await fs.writeFile(file, (await fs.readFile(file)).fill(0, 4096, 8192));

@@ -1,5 +1,5 @@
 /**
- * A log that storage cannot replay, or not even decode: ingest stops before the record on every node, nothing
+ * WAL that storage cannot replay, or not even decode: ingest stops before the record on every node, nothing
  * is skipped, and `aurora status`, `aurora inspect` and `aurora start` say where and why, in words and as
  * JSON. The record is appended by a writer of our own: an extension's record, and one whose checksum is
  * wrong, which PostgreSQL itself would not have sent.
@@ -194,7 +194,7 @@ describe('a record that cannot be replayed', function () {
     assert.match(before.stdout, /Heap/i);
   });
 
-  it('keeps a compute from starting, which says why', async () => {
+  it('keeps a compute from starting, and the compute says why', async () => {
     const { status, stderr } = await broken.run('start', '--timeout', '60');
     assert.equal(status, 1);
     assert.match(stderr, /resource manager 128/);

@@ -1,6 +1,6 @@
 /**
- * The storage topic through the installed command: zones, a node in a folder of its own on another address that
- * joins and is added, refusals, and a removed node that serves no client any more.
+ * The storage topic through the installed command: zones, a node in a directory of its own on another address
+ * that joins and is added, refusals, and a removed node that serves no client any more.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -112,7 +112,7 @@ describe('aurora storage', function () {
     assert.equal((await report()).volume.generation, 1);
   });
 
-  it('lets a node in a folder of its own join, and take the place of another', async () => {
+  it('lets a node in a directory of its own join, and replace another', async () => {
     const { volume, storage } = await report();
     const address = `${ELSEWHERE}:${await freePort(ELSEWHERE)}`;
     const members = storage.map(({ host, port }) => `${host}:${port}`).join(',');

@@ -237,7 +237,7 @@ describe('templates', () => {
     assert.equal(status, 0, stderr);
   });
 
-  it("have a line in the operators' page for each alert, and rules that promtool accepts", () => {
+  it('have a line in the operations manual for each alert, and rules that promtool accepts', () => {
     const file = path.join(TEMPLATES, 'monitoring/alerts.yml');
     const { groups } = load(readFileSync(file, 'utf8')) as { groups: { rules: { alert: string }[] }[] };
     const page = readFileSync(path.join(ROOT, 'docs/OPERATIONS.md'), 'utf8');
@@ -253,7 +253,7 @@ describe('templates', () => {
     assert.equal(status, 0, stderr);
   });
 
-  it('let the unit restart a compute that died, but none that was stopped, fenced or of the past', async () => {
+  it('let the unit restart a compute that died, but not a stopped, fenced or point-in-time one', async () => {
     const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-watch-'));
     const write = (file: string, text: string): void =>
       writeFileSync(path.join(dir, file), `${text}\n`, { mode: 0o755 });

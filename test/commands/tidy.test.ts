@@ -1,4 +1,4 @@
-/** Rules that keep the sources easy to find one's way in. */
+/** Rules that keep the sources easy to navigate. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -6,7 +6,7 @@ import { circles, importsOf } from '../helpers/imports.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 /**
- * The map of docs/ARCHITECTURE.md, the ground floor first: a folder imports what is on floors below its own.
+ * The map of docs/ARCHITECTURE.md, lowest layer first: a directory imports only from layers below its own.
  */
 const FLOORS = [
   ['src/engine'],
@@ -26,23 +26,23 @@ describe('the sources', () => {
   const files = [...imports.keys()];
   const arrows = [...imports].flatMap(([from, all]) => all.map((to) => [from, to] as const));
 
-  it('import one another in no circle', () => {
+  it('have no import cycle between files', () => {
     assert.ok(imports.get('src/storage/node/node.ts')!.includes('src/engine/lsn.ts'), 'imports are found');
     assert.deepEqual(circles(imports), []);
   });
 
-  it('import no folder in a circle', () => {
+  it('have no import cycle between directories', () => {
     const directories = new Set(files.map((file) => path.dirname(file)));
     const isParent = (directory: string): boolean =>
       [...directories].some((one) => one.startsWith(`${directory}/`));
-    /** A file beside folders stands for itself: it may join what is in them, or be what they share. */
+    /** A file beside directories stands for itself: it may join what is in them, or be what they share. */
     const room = (file: string): string => (isParent(path.dirname(file)) ? file : path.dirname(file));
     const rooms = new Map<string, Set<string>>(files.map((file) => [room(file), new Set()]));
     for (const [from, to] of arrows) if (room(from) !== room(to)) rooms.get(room(from))!.add(room(to));
     assert.deepEqual(circles(rooms), []);
   });
 
-  it('import what is on a lower floor only', () => {
+  it('import only from lower layers', () => {
     const floor = (file: string): number =>
       FLOORS.findIndex((directories) =>
         directories.some((directory) => file === directory || file.startsWith(`${directory}/`)),
@@ -70,7 +70,7 @@ describe('the sources', () => {
     );
   });
 
-  it('name in their comments only files that there are', () => {
+  it('mention only existing files in their comments', () => {
     const all = ['src', 'commands', 'lab', 'test', 'docs', 'bin'].flatMap((directory) =>
       readdirSync(path.join(ROOT, directory), { recursive: true, encoding: 'utf8' }).map(
         (name) => `${directory}/${name}`,
@@ -87,7 +87,7 @@ describe('the sources', () => {
     assert.deepEqual(missing, []);
   });
 
-  it('would have a circle named whole', () => {
+  it('are checked by a search that reports a whole cycle', () => {
     const made = new Map([
       ['a', ['b']],
       ['b', ['c', 'd']],

@@ -1,5 +1,5 @@
-// The commands that inspect or steer a running cluster, against one: top, isready, controldata, config, logs, and
-// inspect of volume, leases, relations, pages between LSNs and the log as tables.
+// The commands that inspect or steer a running cluster, against one: top, isready, controldata, config, logs,
+// and inspect of volume, leases, relations, pages between LSNs and the WAL as tables.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { appendFileSync, promises as fs, renameSync } from 'node:fs';
@@ -16,7 +16,7 @@ import { TestCluster, eventually } from '../helpers/cluster.js';
 import { hasTerminal, playTerminal } from '../helpers/terminal.js';
 import { PROGRAM, aurora, type CliOptions, type CliResult } from './cli.js';
 
-describe('tools at a running cluster', function () {
+describe('on a running cluster,', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   const run = (args: string[], options: CliOptions = {}): Promise<CliResult> =>
@@ -48,7 +48,7 @@ describe('tools at a running cluster', function () {
       });
     });
 
-    it('--json prints a report a line, with rates; ^C ends it in order', async () => {
+    it('--json prints one report per line, with rates, and exits cleanly at ^C', async () => {
       const client = await cluster.client();
       await client.query('create table busy (n int)');
       const seen = await run(['top', '--json', '-i', '0.3'], {
@@ -210,7 +210,7 @@ describe('tools at a running cluster', function () {
   });
 
   describe('config', () => {
-    it('sets, shows and takes back settings; the volume keeps them', async () => {
+    it('sets, shows and resets settings; the volume keeps them', async () => {
       assert.equal(await ok('config', 'set', 'work_mem=5MB', "log_line_prefix=it's "), '');
       assert.equal(await ok('config', 'get', 'work_mem', 'log_line_prefix'), "5MB\nit's \n");
       assert.match(
@@ -321,7 +321,7 @@ describe('tools at a running cluster', function () {
       assert.match(stderr, /there is no log "none"\n.*hint: There are: storage-1, /);
     });
 
-    it('--follow goes on over a rotation', async () => {
+    it('--follow continues across a rotation', async () => {
       const file = path.join(cluster.computeDir, 'postgresql.log');
       let step = 0;
       const seen = await run(['logs', 'postgresql', '-f', '-n', '1'], {
@@ -474,8 +474,8 @@ describe('tools at a running cluster', function () {
     });
   });
 
-  describe('once it is stopped', () => {
-    it("controldata reads the cluster's folders; isready reports no response", async () => {
+  describe('after a stop,', () => {
+    it("controldata reads the cluster's directories; isready reports no response", async () => {
       await cluster.stop();
       const text = await ok('controldata');
       assert.match(text, /^Database cluster state: +shut down$/m);

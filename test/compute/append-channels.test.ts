@@ -1,4 +1,7 @@
-/** A busy writer over nodes that answer by hand: its lanes, its spare node, and the cost of one commit. */
+/**
+ * A busy writer over nodes that the test drives by hand: its append channels, its spare node, and the cost of
+ * one commit.
+ */
 import assert from 'node:assert/strict';
 import { ROUNDS_BEFORE_CHANNELS } from '../../src/compute/shipping/append-channels.js';
 import { VolumeWriter } from '../../src/compute/shipping/volume-writer.js';
@@ -61,7 +64,7 @@ describe('a busy writer', () => {
   const hasAll = ({ client }: FakeChannel): boolean =>
     client.node.log.subarray(X - BASE).equals(bytes.subarray(0, writer.endLsn - X));
 
-  /** Sends a round that goes to two nodes. Gives their lanes, then the spare one. */
+  /** Sends a round that goes to two nodes. Returns their append channels, then the spare one. */
   function sendToQuorum(): FakeChannel[] {
     const before = lanes.map(({ sends }) => sends);
     send();
@@ -118,7 +121,7 @@ describe('a busy writer', () => {
     assert.equal(sendToQuorum()[2], stalled);
   });
 
-  it('sends by the session what a lane lost before it closed', async () => {
+  it('resends over the session what an append channel lost before it closed', async () => {
     for (const lane of lanes) lane.isCut = true;
     const committed = commit();
     for (const { handlers } of lanes) handlers.onClose(new DbError('NET_CLOSED', 'cut'));
@@ -126,7 +129,7 @@ describe('a busy writer', () => {
     assert.ok(lanes.every(hasAll));
   });
 
-  it('gives up lanes that swallow appends without a word', async () => {
+  it('abandons append channels that silently drop appends', async () => {
     for (const lane of lanes) lane.isCut = true;
     nowMs += 10;
     const committed = commit();
@@ -134,7 +137,7 @@ describe('a busy writer', () => {
     await committed;
   });
 
-  it('notices a swallowed append that followed an acknowledged one', async () => {
+  it('notices a dropped append that followed an acknowledged one', async () => {
     for (const { client } of lanes) client.node.autoAck = false;
     nowMs += 10;
     send();
@@ -149,7 +152,7 @@ describe('a busy writer', () => {
     await writer.committed(writer.endLsn, 30_000);
   });
 
-  it('leaves all log with all nodes when it closes', () => {
+  it('leaves all WAL with all nodes when it closes', () => {
     for (const lane of lanes) lane.isCut = true;
     sendToQuorum();
     writer.close();

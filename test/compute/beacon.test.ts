@@ -1,4 +1,4 @@
-/** Beats reach a node one after the other, however long the way there has become. */
+/** Heartbeats reach a node one after the other, however high the latency has become. */
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { Beacon } from '../../src/compute/failover/beacon.js';
@@ -8,10 +8,10 @@ import { INVALID_LSN } from '../../src/engine/lsn.js';
 import { Pace } from '../../src/net/time/pace.js';
 import { silent } from './fake-storage.js';
 
-describe('beats', () => {
+describe('heartbeats', () => {
   const view: ComputesView = { computes: [], commitLsn: INVALID_LSN, promisedEpoch: 1, promisedTo: '' };
 
-  it('go on while the answers to earlier ones are under way, and stop where none comes', async () => {
+  it('continue while the answers to earlier ones are in flight, and stop when none arrives', async () => {
     const answers: (() => void)[] = [];
     const client = {
       nodeId: '1',

@@ -1,6 +1,6 @@
 /**
- * The limit on bulk loads: with nodes of any speed that a load outruns, little log is on its way to the write
- * quorum and pages are as far behind as is wanted; a load that is not ahead of storage is not slowed.
+ * The bulk load limit: whatever the speed of the nodes that a load outruns, little WAL is in flight to the
+ * write quorum and pages lag by the target amount. A load that is not ahead of storage is not slowed.
  */
 import assert from 'node:assert/strict';
 import { BulkLoadLimit } from '../../src/compute/shipping/back-pressure.js';
@@ -9,7 +9,7 @@ const MIB = 1024 * 1024;
 const WANTED = 64 * MIB;
 
 interface Load {
-  /** MiB a second that it could write, that the quorum takes, and of which nodes make pages. */
+  /** MiB per second that the load could write, that the quorum accepts, and that nodes turn into pages. */
   writes: number;
   takes: number | ((second: number) => number);
   applies: number;
@@ -24,11 +24,11 @@ interface Played {
   /** Lags in MiB at the end of each second. */
   undurable: number[];
   lags: number[];
-  /** For each second, the longest that log had waited which became durable in it: a commit's wait. */
+  /** For each second, the longest that WAL had waited which became durable in it: a commit's wait. */
   waitsMs: number[];
   written: number;
   limit: BulkLoadLimit;
-  /** Lets the quorum take the rest of the log in `lastMs`, and gives the window a minute later. */
+  /** Lets the quorum accept the remaining WAL in `lastMs`, and returns the window a minute later. */
   windowAtRest(lastMs: number): number;
 }
 
@@ -73,13 +73,13 @@ function play({ writes, takes, applies, seconds, awayMs = 0, everyMs = 1 }: Load
   return { ...played, written: written / MIB };
 }
 
-describe('the limit on bulk loads', () => {
+describe('the bulk load limit', () => {
   for (const [takes, applies] of [
     [100, 20],
     [40, 30],
     [30, 60],
   ] as const)
-    it(`lets a load run at the rate of nodes that take ${takes} MiB/s and apply ${applies}`, () => {
+    it(`lets a load run at the rate of nodes that accept ${takes} MiB/s and apply ${applies}`, () => {
       const { undurable, lags, written } = play({ writes: 300, takes, applies, seconds: 60 });
       const able = Math.min(takes, applies);
       assert.ok(Math.max(...undurable.slice(12)) < 1, `on the way: ${undurable.join(' ')}`);
@@ -87,7 +87,7 @@ describe('the limit on bulk loads', () => {
       assert.ok(written > 0.85 * able * 60, `only ${written} MiB were written`);
     });
 
-  it('leaves more on the way to a quorum that is far away, or that would stand idle', () => {
+  it('allows more WAL in flight to a quorum that is far away or would be idle', () => {
     const { undurable, written } = play({ writes: 300, takes: 60, applies: 90, seconds: 60, awayMs: 8 });
     assert.ok(written > 0.85 * 60 * 60, `only ${written} MiB were written`);
     assert.ok(Math.max(...undurable.slice(5)) < 2.5, `on the way: ${undurable.join(' ')}`);
@@ -130,7 +130,7 @@ describe('the limit on bulk loads', () => {
     assert.ok(slow < 200 * 1024, `${slow} bytes`);
   });
 
-  it('does not slow a load that writes less than nodes can take', () => {
+  it('does not slow a load that writes less than nodes can accept', () => {
     const { written, limit } = play({ writes: 20, takes: 100, applies: 30, seconds: 10 });
     assert.ok(Math.abs(written - 200) < 0.01);
     assert.equal(limit.isActive(10_000), false);

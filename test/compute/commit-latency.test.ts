@@ -15,7 +15,7 @@ function xactData(atMs: number, length = 8): Buffer {
 }
 
 describe('commit latency', () => {
-  it('takes the time of each commit record, wherever pages and chunks cut it', () => {
+  it('reads the time of each commit record, wherever pages and chunks split it', () => {
     const xact = { rmid: Rmgr.Transaction };
     for (let before = 8; before <= 200; before += 8) {
       const start = lsn(SEGMENT + 8192 - before);
@@ -40,7 +40,7 @@ describe('commit latency', () => {
     }
   });
 
-  it('counts a commit once, when it is durable, and none as faster than no time', () => {
+  it('counts a commit once, when it is durable, and is never negative', () => {
     let nowMs = NOW_MS;
     const latency = new CommitLatency(() => nowMs);
     const filled = (): number[] =>

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { CommitNotifier } from '../../src/compute/shipping/commits.js';
 
-describe('news of the commit LSN', () => {
+describe('notifications of the commit LSN', () => {
   it('are sent alone only when no append has carried them in time', async () => {
     let told = 0;
     let news!: CommitNotifier;

@@ -31,7 +31,7 @@ describe('compute configuration', () => {
     return loadComputeConfig(file);
   };
 
-  it('takes settings of the environment before those of the file', async () => {
+  it('prefers settings from the environment to those of the file', async () => {
     process.env['AURORA_COMPUTE_SETTINGS'] = JSON.stringify({ port: 6543, electTimeoutMs: 5000 });
     try {
       const config = await load(GOOD);
@@ -93,7 +93,7 @@ describe('compute configuration', () => {
     });
   }
 
-  it('refuses files that are no object, no JSON, or not there', async () => {
+  it('refuses a file that is missing, is not JSON, or holds no object', async () => {
     for (const content of ['', '{', 'null', '[]', '3'])
       await assert.rejects(load(content), (err) => isDbError(err, 'USAGE_CONFIG'));
     assert.throws(

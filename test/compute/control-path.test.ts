@@ -1,4 +1,4 @@
-/** Sockets are made only where the system takes their names. */
+/** Sockets are created only at paths that the system accepts. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
@@ -8,7 +8,7 @@ import { controlSocketPath, fitsSocketPaths } from '../../src/compute/control/st
 import { tempDirectory } from '../commands/cli.js';
 
 describe('the control socket', () => {
-  it('fits into every accepted folder, with the longest name of a compute', async () => {
+  it('fits into every accepted directory, with the longest name of a compute', async () => {
     const { dir, remove } = await tempDirectory();
     try {
       let directory = path.join(dir, 'f');

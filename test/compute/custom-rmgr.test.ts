@@ -1,5 +1,5 @@
 /**
- * A library that registers a resource manager of its own is found out by PostgreSQL's own account, before a
+ * A library that registers a resource manager of its own is detected by asking PostgreSQL itself, before a
  * start and before the setting is stored; a record of it stops redo with its id and LSN, and prints as
  * pg_waldump prints it.
  */
@@ -91,7 +91,7 @@ describe('custom resource managers', function () {
       await write('postgresql.conf', `${text}\nshared_preload_libraries = '${library}'\n`);
       await assert.rejects(check(), named);
       await assert.rejects(refuseCustomRmgrs({ install, dataDir, settings: {} }), named);
-      // The way out that the hint names.
+      // The remedy that the hint suggests.
       await refuseCustomRmgrs({ install, dataDir, settings: { shared_preload_libraries: '' } });
 
       await write('more.conf', `shared_preload_libraries = '${library}'\n`);

@@ -1,4 +1,7 @@
-/** Edits in the former data directory at a start: taken, or copied aside with the reason. PostgreSQL judges them. */
+/**
+ * Edits in the former data directory at a start: applied, or copied aside with the reason. PostgreSQL
+ * validates them.
+ */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
@@ -29,7 +32,7 @@ const VOLUME: Record<string, string> = {
   'conf.d/old.conf': 'jit = off\n',
 };
 
-describe('compute: edits that the volume does not have', () => {
+describe('a start with edits that the volume does not have', () => {
   let server: PlainPostgres;
   let former: RunDirs;
   let next: RunDirs;
@@ -79,7 +82,7 @@ describe('compute: edits that the volume does not have', () => {
     assert.equal(await read(copies[0]!.directory, name), await read(former.data, name));
   }
 
-  it('takes changed, new and removed files, also after room was made on a full disk', async () => {
+  it('applies changed, new and removed files, even after space was freed on a full disk', async () => {
     await put(former, { [HBA]: 'local all all reject\n', 'conf.d/new.conf': 'jit = on\n' });
     for (const name of ['conf.d/old.conf', ALTERED]) await fs.rm(path.join(former.data, name));
     await removeOtherRuns(next, former.data);
@@ -91,7 +94,7 @@ describe('compute: edits that the volume does not have', () => {
     assert.equal(context.notes.text, null);
   });
 
-  it('takes an edit beside a stored value that the start will go without', async () => {
+  it('applies an edit next to a stored value that the start will leave out', async () => {
     await put(next, { [ALTERED]: "shared_preload_libraries = 'not_there'\n" });
     await put(former, { [HBA]: 'local all all reject\n' });
     assert.ok(await takeEdits(context, next, {}));
@@ -127,7 +130,7 @@ describe('compute: edits that the volume does not have', () => {
     await assertCopied(HBA, /has changed in the volume, too/);
   });
 
-  it('does not take a file that a power failure has emptied', async () => {
+  it('does not apply a file that a power failure has emptied', async () => {
     await put(former, { [CONF]: '' });
     await fs.utimes(path.join(former.data, CONF), 1, 1);
     await assertCopied(CONF, /cut off/);

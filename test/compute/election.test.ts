@@ -1,6 +1,6 @@
 /**
- * Elections over nodes that answer by hand: which node is the donor, and elections that are overtaken, refused,
- * or short of nodes.
+ * Elections over nodes that the test drives by hand: which node is the donor, and elections that are
+ * overtaken, refused, or short of nodes.
  */
 import assert from 'node:assert/strict';
 import { elect } from '../../src/compute/primary/election.js';
@@ -26,7 +26,7 @@ describe('elect', () => {
   const run = (timeoutMs = 5000): ReturnType<typeof elect> =>
     elect(links.asLinks(), config, silent, timeoutMs);
 
-  it('takes the longest log of the newest epoch, and its end and state from that node', async () => {
+  it('chooses the longest WAL of the newest epoch, and its end and state from that node', async () => {
     up(1, 2, 3);
     nodes[2]!.write(Buffer.alloc(500)); // longer, but only with a torn record
     const { core, recoveryLsn, state } = await run();
@@ -36,7 +36,7 @@ describe('elect', () => {
     assert.ok(nodes.every((node) => node.promised === core.epoch));
   });
 
-  it('prefers a newer epoch to a longer log', async () => {
+  it('prefers a newer epoch to a longer WAL', async () => {
     nodes[0]!.history = [
       { epoch: 0, startLsn: BASE },
       { epoch: 4, startLsn: lsn(BASE + 50) },
@@ -57,7 +57,7 @@ describe('elect', () => {
     assert.ok(nodes.every((node) => node.promised === 0));
   });
 
-  it('goes above every epoch that a node has promised', async () => {
+  it('chooses an epoch above every one that a node has promised', async () => {
     nodes[1]!.promised = 41;
     up(1, 2, 3);
     assert.equal((await run()).core.epoch, 42);
@@ -76,7 +76,7 @@ describe('elect', () => {
     assert.deepEqual(links.eventNames(), []);
   });
 
-  it('does without a node that hangs', async () => {
+  it('succeeds without a node that hangs', async () => {
     up(1, 2, 3);
     links.client('2')!.promise = () => new Promise(() => undefined);
     const begun = Date.now();
@@ -120,7 +120,7 @@ describe('elect', () => {
     assert.equal(recoveryLsn, BASE + 200);
   });
 
-  it('never starts from a shorter log because the only others cannot be read', async () => {
+  it('never starts from a shorter WAL because the only others cannot be read', async () => {
     nodes[1]!.failing.logTail = new DbError('LOG_DAMAGED', 'damaged');
     up(1, 2);
     await assert.rejects(run(SOON_MS), (err) => isDbError(err, 'QUORUM_LOST'));

@@ -4,8 +4,8 @@ import { enoughAnswers } from '../../src/net/time/waiting.js';
 
 const never = new Promise<never>(() => undefined);
 
-describe('questions to all storage nodes', () => {
-  it('are over when all have ended, also by failing', async () => {
+describe('requests to all storage nodes', () => {
+  it('finish when all have ended, even by failing', async () => {
     const seen: string[] = [];
     const asked = [
       Promise.resolve().then(() => seen.push('a')),
@@ -16,14 +16,14 @@ describe('questions to all storage nodes', () => {
     assert.deepEqual(seen, ['a', 'b']);
   });
 
-  it('are over soon after enough were answered, though one hangs', async () => {
+  it('finish soon after enough were answered, although one hangs', async () => {
     assert.deepEqual(await enoughAnswers([Promise.resolve('a'), Promise.resolve('b'), never], 2, 1), [
       'a',
       'b',
     ]);
   });
 
-  it('go on while too few were answered', async () => {
+  it('continue while too few were answered', async () => {
     const isOver = enoughAnswers([Promise.resolve(), Promise.reject(new Error('away')), never], 2, 1).then(
       () => true,
     );

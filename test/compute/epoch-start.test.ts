@@ -1,5 +1,5 @@
-// The donor of an election dies as soon as it was elected from,
-// with log that no other node has: the others go on without it.
+// The donor of an election dies right after it was chosen, with WAL that no other node has. The others
+// continue without it.
 import assert from 'node:assert/strict';
 import { pino } from 'pino';
 import { beginEpoch, type BegunEpoch } from '../../src/compute/primary/epoch.js';
@@ -26,7 +26,7 @@ describe('the beginning of an epoch', function () {
     await volume?.destroy();
   });
 
-  it('does not wait for a donor that died with log of its own: the others elect again, and it follows them when it is back', async () => {
+  it('does not wait for a donor that died with WAL of its own: the others elect again, and it follows them when it is back', async () => {
     const { recordEnds } = volume.recording;
     const common = recordEnds[Math.floor(recordEnds.length / 3)]!;
     const alone = recordEnds[Math.floor(recordEnds.length / 2)]!;

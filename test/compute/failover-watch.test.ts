@@ -29,7 +29,7 @@ class FakeBeacon extends EventEmitter {
   }
 }
 
-describe('failover watch', () => {
+describe('the failover watch', () => {
   const promoted: string[] = [];
   const watch = (
     beacon: FakeBeacon,
@@ -63,7 +63,7 @@ describe('failover watch', () => {
     assert.deepEqual(promoted, ['a: p is gone, its epoch 3 is followed'], 'once');
   });
 
-  it('does not take the word of nodes that were removed meanwhile', () => {
+  it('ignores reports from nodes that were removed meanwhile', () => {
     const beacon = new FakeBeacon();
     const voters = ['1', '2', '3'];
     const asked: (() => void)[] = [];
@@ -79,7 +79,7 @@ describe('failover watch', () => {
     assert.equal(promoted.length, 1, 'the present members are believed');
   });
 
-  it('leaves the first in line its turn, and forgets a primary that is back', async () => {
+  it('waits for the first in line, and stands down when the primary is back', async () => {
     const beacon = new FakeBeacon();
     const second = watch(beacon, 'b', ['1', '2', '3']);
     beacon.news('1', '2');

@@ -39,7 +39,7 @@ export function refusal(sqlstate: string, text: string): Buffer {
   return message('E', Buffer.from(`SFATAL\0C${sqlstate}\0M${text}\0\0`));
 }
 
-/** `serverEnd`: how far there is log to send. */
+/** `serverEnd`: how far there is WAL to send. */
 export function walData(begin: Lsn, bytes: Buffer, serverEnd = lsn(begin + bytes.length)): Buffer {
   const header = Buffer.alloc(25);
   header[0] = 0x77;

@@ -22,7 +22,7 @@ import type { AppendRequest, StorageClient } from '../../src/net/storage-client.
 
 export const silent = pino({ level: 'silent' });
 
-/** One node: a log from `base` on, and the requests that it got. */
+/** One node: a WAL from `base` on, and the requests that it got. */
 export class FakeNode {
   promised = 0;
   promisedWriter = '';
@@ -30,7 +30,7 @@ export class FakeNode {
   postgresMajor: number | undefined;
   history: EpochHistory;
   learner: LearnerReason | null = null;
-  /** Answers appends by itself, as after a sync. */
+  /** Answers appends on its own, as after a sync. */
   autoAck = true;
   /** Not null: requests of that kind fail with it. */
   failing: Partial<Record<'promise' | 'startEpoch' | 'logTail' | 'readLog', DbError>> = {};
@@ -44,7 +44,7 @@ export class FakeNode {
   constructor(
     readonly id: string,
     readonly base: Lsn,
-    /** End of the last complete record; the log may go on behind it. */
+    /** End of the last complete record; the WAL may continue after it. */
     public recordEnd: Lsn = base,
   ) {
     this.history = [{ epoch: 0, startLsn: base }];
@@ -153,7 +153,7 @@ export class FakeClient extends EventEmitter {
     return { bytes: this.node.log.subarray(from, Math.min(end - this.node.base, from + maxBytes)) };
   }
 
-  /** As a node of a release without lanes. */
+  /** As a node of a release without append channels. */
   openChannel: StorageClient['openChannel'] = () => Promise.resolve(null);
 
   sendEncodedLog(frame: Buffer): void {
@@ -176,7 +176,7 @@ export class FakeClient extends EventEmitter {
     }
   }
 
-  /** Reports to the writer how far the log is durable here. */
+  /** Reports to the writer how far the WAL is durable here. */
   ack(scl: Lsn = this.node.scl): void {
     const epoch = this.node.history.at(-1)!.epoch;
     this.later('ack', { kind: 'accepted', epoch, scl, learner: this.node.learner, appliedLsn: lsn(0) });
@@ -242,7 +242,7 @@ export class FakeLinks extends EventEmitter {
   }
 }
 
-/** Lets everything that waits for its turn have it, `turns` times. */
+/** Lets the event loop run `turns` times. */
 export async function settle(turns = 20): Promise<void> {
   for (let i = 0; i < turns; i++) await new Promise((resolve) => setImmediate(resolve));
 }

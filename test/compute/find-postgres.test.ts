@@ -40,7 +40,7 @@ describe('PostgreSQL', function () {
     await fs.writeFile(file, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   }
 
-  /** A folder with programs that say they are of this version. */
+  /** A directory with programs that say they are of this version. */
   async function installed(
     name: string,
     version: string,
@@ -75,7 +75,7 @@ describe('PostgreSQL', function () {
       assert.equal(await first(directories.slice(0, 4)), undefined);
     });
 
-    it('is searched on PATH, in absolute folders only, then where packages put it', async () => {
+    it('is searched on PATH, in absolute directories only, then where packages put it', async () => {
       process.env['PATH'] = ['relative', '', path.join(dir, 'a'), path.join(dir, 'b')].join(path.delimiter);
       assert.deepEqual(systemDirectories().slice(0, 4), [
         path.join(dir, 'a'),
@@ -85,14 +85,14 @@ describe('PostgreSQL', function () {
       ]);
     });
 
-    it('has its other programs where a link leads to', async () => {
+    it('has its other programs in the target directory of a link', async () => {
       const real = await installed('real', '18.4');
       await fs.mkdir(path.join(dir, 'links'));
       await fs.symlink(path.join(real, 'postgres'), path.join(dir, 'links', 'postgres'));
       assert.equal(await first([path.join(dir, 'links')]), real);
     });
 
-    it('in a conda environment is passed over, or refused, where its account cannot read it', async () => {
+    it('in a conda environment is skipped, or refused, where its account cannot read it', async () => {
       const bindir = await installed('closed/bin', '18.4');
       await fs.mkdir(path.join(dir, 'closed', 'conda-meta'));
       await fs.chmod(path.join(dir, 'closed'), 0o700);
@@ -105,9 +105,9 @@ describe('PostgreSQL', function () {
     });
   });
 
-  describe('of conda-forge', () => {
+  describe('from conda-forge', () => {
     const made = (): string[] => readdirSync(path.join(dir, 'kept')).sort();
-    /** Writes down how it was called, and makes what `then` says in the folder "$prefix". */
+    /** Records how it was called, and makes what `then` says in the directory "$prefix". */
     async function tool(then: string): Promise<string> {
       const file = path.join(dir, 'micromamba');
       await program(file, `echo "$@" >> '${dir}/calls'\nprefix="$5"\nmkdir -p "$prefix/bin"\n${then}`);
@@ -158,7 +158,7 @@ done`;
       assert.deepEqual(made(), []);
     });
 
-    it('is never one whose maker was killed: that is removed', async () => {
+    it('is removed, not used, if its installer was killed', async () => {
       const { stdout } = await run('sh', ['-c', 'echo $$']); // a process that has ended
       const half = path.join(dir, 'kept', `postgres-18.${stdout.trim()}.0badcafe`);
       await fs.mkdir(path.join(half, 'bin'), { recursive: true });
@@ -176,7 +176,7 @@ done`;
       assert.ok(existsSync(path.join(bindir, 'postgres')));
     });
 
-    it('is made anew when the target of its link was removed', async () => {
+    it('is made again when the target of its link was removed', async () => {
       await fs.mkdir(path.join(dir, 'kept'));
       await fs.symlink('postgres-18.1.gone', path.join(dir, 'kept', 'postgres-18'));
       assert.ok(existsSync(await makeEnvironment(await tool(WORKS), path.join(dir, 'kept'))));

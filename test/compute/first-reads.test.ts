@@ -1,6 +1,6 @@
 /**
- * The blocks that a session with the past read first are fetched ahead for the next: the same bytes, and
- * nothing kept for long.
+ * The blocks that one point-in-time session read first are prefetched for the next. The bytes are the same,
+ * and nothing is kept for long.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -13,7 +13,7 @@ const page = (file: string, block: number): Buffer => Buffer.alloc(BLCKSZ, `${fi
 const pages = (file: string, first: number, count: number): Buffer =>
   Buffer.concat(Array.from({ length: count }, (_, i) => page(file, first + i)));
 
-describe('first reads of a session with the past', () => {
+describe('the first reads of a point-in-time session', () => {
   let dir: string;
   let remove: () => Promise<void>;
   let asked: string[] = [];
@@ -33,7 +33,7 @@ describe('first reads of a session with the past', () => {
     return reads;
   };
 
-  it('come ahead in the next one, also cut otherwise, and each block once', async () => {
+  it('are prefetched for the next one, each block once, even if it is requested in other ranges', async () => {
     const first = await session();
     assert.equal(await first.take('base/5/1259', 0, 3), null);
     assert.equal(await first.take('global/1260', 7, 1), null);
@@ -49,7 +49,7 @@ describe('first reads of a session with the past', () => {
     await second.end();
   });
 
-  it('are fetched again on demand when they fail, and an invalid note is ignored', async () => {
+  it('are fetched again on demand when they fail, and an invalid list is ignored', async () => {
     const first = await session();
     await first.take('base/5/1259', 0, 1);
     await first.end();
@@ -64,7 +64,7 @@ describe('first reads of a session with the past', () => {
     }
   });
 
-  it('are no more than the first, and a scan of a large table is not among them', async () => {
+  it('are limited in number, and exclude a scan of a large table', async () => {
     const first = await session();
     await first.take('base/5/1259', 0, 1);
     for (let at = 0; at < 4096; at += 128) await first.take('base/5/50000', at, 128);

@@ -70,7 +70,7 @@ describe('a primary without storage nodes', () => {
     assert.equal(gaveUp({ silent: ['1', '2', '3'] }, { timeoutMs: 0 }), false);
   });
 
-  it('does not take its own sleep for a lost network', () => {
+  it('does not mistake its own sleep for a lost network', () => {
     assert.equal(gaveUp({ silent: ['1', '2', '3'] }, { stepMs: 2 * TIMEOUT_MS }), false);
   });
 });

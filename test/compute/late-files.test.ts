@@ -1,6 +1,6 @@
 /**
- * Folders of databases and relation files that are made when they are first used: a process that asks for one
- * finds it as if it had been there from the beginning, and it is made once at most.
+ * Directories of databases and relation files that are made when they are first used: a process that asks for
+ * one finds it as if it had been there from the beginning, and it is made once at most.
  */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -46,7 +46,7 @@ const FILES = [
   file(1663, 5, 300, 0, 0),
 ];
 
-describe('files that are made late', function () {
+describe('files that are created on first use', function () {
   let root: string;
   let program: string;
   let library: string;
@@ -147,7 +147,7 @@ describe('files that are made late', function () {
     assert.equal(await d.call('fopen base/16/100'), '8192 1x8192');
   });
 
-  it('include the folder of a database, with its contents', async () => {
+  it('include the directory of a database, with its contents', async () => {
     const all = Array.from({ length: 6 }, drive);
     assert.equal(isMade('base/5'), false);
     const calls = [
@@ -167,7 +167,7 @@ describe('files that are made late', function () {
     assert.deepEqual(readdirSync(path.join(root, 'data/base')).sort(), ['5', '77']);
   });
 
-  it('report a folder that cannot be made as an error, not as missing', async () => {
+  it('report a directory that cannot be made as an error, not as missing', async () => {
     const d = drive();
     failure = new Error('no node can be asked');
     for (const call of [
@@ -196,7 +196,7 @@ describe('files that are made late', function () {
         assert.equal(await d.call(`${call} ${name} r`), '-1 No such file or directory', `${call} ${name}`);
   });
 
-  it('cannot be created anew before they are removed, and are empty then', async () => {
+  it('cannot be created again before they are removed, and are empty then', async () => {
     const d = drive();
     assert.equal(await d.call('open base/5/200 wcx'), '-1 File exists');
     assert.equal(await d.call('unlink base/5/200'), '0');
@@ -220,7 +220,7 @@ describe('files that are made late', function () {
     assert.equal(await d.call('access base/16/100'), '-1 No such file or directory');
   });
 
-  it('are listed once in their folder, made or not', async () => {
+  it('are listed once in their directory, made or not', async () => {
     const d = drive();
     const all = ['100', '100_fsm', '200', '300'];
     assert.deepEqual(await names(d, 'base/5'), all);

@@ -5,7 +5,7 @@ import { withLeftOut, withPlaces } from '../../src/compute/settings/trial.js';
 const VOLUME = `# Do not edit\nshared_buffers = '3000GB'\nwork_mem = '5MB'\nold.name = 'it''s'\n`;
 const STARTED = `# Do not edit\n# left out: shared_buffers = '3000GB'\nwork_mem = '5MB'\n# left out: old.name\n`;
 
-describe('compute: settings that a start went without', () => {
+describe('settings that a start left out', () => {
   it('are replaced by the value in use, if PostgreSQL knows them', async () => {
     const inUse = (name: string): Promise<string> =>
       name === 'shared_buffers'

@@ -1,6 +1,6 @@
 /**
- * The log buffer against one plain Buffer: the same bytes for any
- * pushes, trims and reads; what was trimmed is refused, never wrong.
+ * The WAL buffer against one plain Buffer: the same bytes for any pushes, trims and reads; what was trimmed
+ * is refused, never wrong.
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
@@ -69,14 +69,14 @@ describe('LogBuffer', () => {
     assert.equal(buffer.slice(lsn(101), lsn(103)).toString(), 'bc');
   });
 
-  it('gives a range within one chunk without copying it', () => {
+  it('returns a range within one chunk without copying it', () => {
     const buffer = new LogBuffer(lsn(0));
     const bytes = Buffer.from('abcdef');
     buffer.push(bytes);
     assert.equal(buffer.slice(lsn(1), lsn(3)).buffer, bytes.buffer);
   });
 
-  it('lets go of trimmed bytes at once', async () => {
+  it('releases trimmed bytes at once', async () => {
     const buffer = new LogBuffer(lsn(0));
     const freed = { count: 0 };
     const registry = new FinalizationRegistry(() => freed.count++);

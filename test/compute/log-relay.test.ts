@@ -1,7 +1,7 @@
 /**
- * The committed log as one stream from whichever node lives: every byte once and in order over any change of
- * nodes; a node that is behind is left for one that is not; a node with another past is never believed; and
- * when the log is gone everywhere, that is reported.
+ * The committed WAL as one stream from whichever node is up: every byte once and in order over any change of
+ * nodes; a node that is behind is left for one that is not; a node with another history is never trusted; and
+ * when the WAL is gone everywhere, that is reported.
  */
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
@@ -19,7 +19,7 @@ const HISTORY: EpochHistory = [
   { epoch: 2, startLsn: lsn(BEGIN + 1000) },
 ];
 
-/** A node that has committed log up to `commit`, and gives it in pieces. */
+/** A node that has committed WAL up to `commit`, and returns it in pieces. */
 class Node {
   isOpen = true;
   history = HISTORY;
@@ -71,10 +71,10 @@ async function readTo(
   return Buffer.concat(parts);
 }
 
-describe('log relay', () => {
+describe('the WAL relay', () => {
   const random = (): number => 0;
 
-  it('goes on with another node at the very byte where the first one ended', async () => {
+  it('continues with another node at the very byte where the first one ended', async () => {
     const nodes = [new Node('1', BEGIN + 5000), new Node('2', BEGIN + 5000), new Node('3', BEGIN + 5000)];
     const relay = new LogRelay(linksOf(nodes), silent, { random });
     const log = await readTo(relay, BEGIN + 5000, (at) => {
@@ -105,10 +105,10 @@ describe('log relay', () => {
     assert.equal(relay.commitLsn, 40);
   });
 
-  it('never takes log of another past', async () => {
+  it('never accepts WAL from another history', async () => {
     const honest = new Node('1', BEGIN + 2000);
     const other = new Node('2', BEGIN + 5000);
-    // Epoch 1 began where ours was still writing epoch 0: its bytes are others from there on.
+    // Epoch 1 began where ours was still writing epoch 0: its bytes differ from there on.
     other.history = [HISTORY[0]!, { epoch: 1, startLsn: lsn(BEGIN + 800) }];
     other.log = Buffer.alloc(5000, 0xff);
     const relay = new LogRelay(linksOf([honest, other]), silent, { random });
@@ -120,7 +120,7 @@ describe('log relay', () => {
     assert.ok(log.equals(LOG));
   });
 
-  it('ends when no node has the log any more, and not before', async () => {
+  it('ends when no node has the WAL any more, and not before', async () => {
     const nodes = [new Node('1', BEGIN + 5000), new Node('2', BEGIN + 5000)];
     nodes[0]!.failure = new DbError('LOG_GONE', 'gone', { reaction: 'retry' });
     const relay = new LogRelay(linksOf(nodes), silent, { random });

@@ -1,4 +1,4 @@
-// A compute goes on with another main branch when most storage nodes tell of one, and not before.
+// A compute switches to another main branch when most storage nodes report one, and not before.
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import type { StorageLinks } from '../../src/compute/nodes/links.js';
@@ -39,7 +39,7 @@ describe('the main branch', () => {
     return moved;
   };
 
-  it('is another one for a compute when a read quorum says the same, as of its newest members', async () => {
+  it('changes for a compute when a read quorum of the newest members agrees', async () => {
     assert.deepEqual(await moves(told('new'), told('new', true, 3), told('old')), [told('new', true, 3)]);
     assert.deepEqual(await moves(told('new'), new Error('away'), told('new')), [told('new')]);
   });
@@ -51,7 +51,7 @@ describe('the main branch', () => {
     assert.deepEqual(await moves(told('new', false), told('new', false), told('new', false)), []);
   });
 
-  it('is for a storage node what hosts have agreed on, else what it was told, else what it began with', () => {
+  it('is, on a storage node, the one that hosts agreed on, else the one it was told, else its initial one', () => {
     const members = {
       configuration: {
         generation: 1,

@@ -53,7 +53,7 @@ describe('features of storage nodes', () => {
     assert.deepEqual(await features.lacking('maps'), []);
   });
 
-  it('of a member that never connected are not there', async () => {
+  it('are absent for a member that never connected', async () => {
     const node = new Connection('n1', able);
     const endpoints = ['n1', 'n2'].map((id) => ({ id, host: '', port: 0 }));
     const links = { connected: () => [node as unknown as StorageClient], endpoints };
@@ -78,7 +78,7 @@ describe('features of storage nodes', () => {
     assert.deepEqual([first.news(), await first.lacking()], [null, []]);
   });
 
-  it('are asked for before a PostgreSQL starts whose log an older node cannot replay; a node that is away is not waited for', async () => {
+  it('are asked for before a PostgreSQL starts whose WAL an older node cannot replay; a node that is away is not waited for', async () => {
     const endpoints = ['n1', 'n2', 'n3'].map((id) => ({ id, host: '', port: 0 }));
     const start = (version: string, ...nodes: Connection[]): Promise<void> =>
       refuseOldStorage(

@@ -31,7 +31,7 @@ describe('files that settings name', () => {
     return files.map(({ name }) => name);
   };
 
-  it('do not include a file beside the data directory', async () => {
+  it('do not include a file outside the data directory', async () => {
     await put('../beside.conf', 'jit = off');
     await put('postgresql.conf', "include '../beside.conf'");
     assert.deepEqual(await names(), []);
@@ -64,7 +64,7 @@ describe('files that settings name', () => {
     assert.deepEqual(await names({ ssl_cert_file: '' }), ['server.crt', 'server.key']);
   });
 
-  it('are refused with an absolute name in a folder that the next start removes', async () => {
+  it('are refused with an absolute name in a directory that the next start removes', async () => {
     await put('server.crt', 'a certificate');
     await put('postgresql.conf', `work_mem = 5MB\nssl_cert_file = '${dir}/server.crt'\n`);
     const { problem } = await namedFiles(dir, {}, root);
@@ -80,7 +80,7 @@ describe('files that settings name', () => {
     assert.match(problem!, /^more\.conf, line 2: "io_method" cannot be "io_uring" here: /);
   });
 
-  it('are the same in the next data directory, for their owner only, and encrypted on the way', async () => {
+  it('are the same in the next data directory, for their owner only, and encrypted in transit', async () => {
     const secret = Buffer.from('a secret of the cluster');
     await put('server.key', 'a private key');
     const mine = path.join(await fs.realpath(root), 'mine.crt');

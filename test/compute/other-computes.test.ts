@@ -60,7 +60,7 @@ describe('a compute among others', () => {
   }
   afterEach(() => beacon.close());
 
-  it('gives way to one that was promised a newer epoch and lives', async () => {
+  it('yields to a live one that was promised a newer epoch', async () => {
     for (const b of [
       knownCompute('b', { role: 'primary', state: 'running' }),
       knownCompute('b', { state: 'promoting' }),
@@ -72,7 +72,7 @@ describe('a compute among others', () => {
     }
   });
 
-  it('goes on when the newest promise is its own, or of one that is gone or does not want to be the primary', async () => {
+  it('continues when the newest promise is its own, or of one that is gone or does not want to be the primary', async () => {
     await among([knownCompute('b', { role: 'primary' })], 5, 'a:x');
     assert.equal(await computes.overtaken(2), false);
     for (const b of [

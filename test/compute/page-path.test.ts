@@ -1,4 +1,6 @@
-/** Paths of a data directory to the volume's terms and back; anything that is not a page file is refused. */
+/**
+ * Conversion between paths in a data directory and page keys. Anything that is not a page file is refused.
+ */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { parseDataPath, slruSegmentPath } from '../../src/compute/pagein/page-path.js';
@@ -6,8 +8,8 @@ import { isDbError } from '../../src/engine/errors.js';
 import { SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../src/engine/page/slru.js';
 import { databaseDir, relationPath } from '../../src/engine/wal/relation-path.js';
 
-describe('page paths', () => {
-  it('names what PostgreSQL names', () => {
+describe('the conversion of page paths', () => {
+  it('uses the same names as PostgreSQL', () => {
     const rel = (path: string): unknown => {
       const { kind, ...rest } = parseDataPath(path) as ReturnType<typeof parseDataPath> & {
         kind: 'relation';
@@ -35,7 +37,7 @@ describe('page paths', () => {
     });
   });
 
-  it('gives back what it was made of', () => {
+  it('round-trips', () => {
     const oid = fc.integer({ min: 1, max: 0xffffffff });
     fc.assert(
       fc.property(fc.constantFrom(1663, 1664, 16500), oid, oid, fc.nat(3), (spcOid, db, relNumber, fork) => {

@@ -58,7 +58,7 @@ describe('demand paging in the daemon', () => {
   });
   afterEach(async () => fs.rm(root, { recursive: true, force: true }));
 
-  describe('page agent', () => {
+  describe('through the page agent', () => {
     let agent: PageAgent;
     const source: PageSource & { put: string[]; slow: number } = {
       put: [],
@@ -191,7 +191,7 @@ describe('demand paging in the daemon', () => {
       assert.equal((await exchange(request(1, FILE, 3, 1), 1)).length, 1, 'others are served on');
     });
 
-    it('takes the place of a dead agent, and lets only the owner connect', async () => {
+    it('replaces a dead agent, and lets only the owner connect', async () => {
       await agent.close();
       await fs.writeFile(path.join(root, 'agent'), '');
       agent = new PageAgent(source, { socketPath: path.join(root, 'agent') });
@@ -202,14 +202,14 @@ describe('demand paging in the daemon', () => {
     });
   });
 
-  describe('reading ahead', () => {
+  describe('read-ahead', () => {
     /** All blocks below `end` are remote. */
     const mapOf = (end: number): RemoteMaps => ({
       remoteRun: (_path, first, count) =>
         first < end ? { first, count: Math.min(count, end - first) } : null,
     });
 
-    it('runs ahead of a scan, by more and more, up to the end of the file', async () => {
+    it('runs ahead of a scan, by a growing distance, up to the end of the file', async () => {
       const fetched: [number, number][] = [];
       const ahead = new ReadAhead((_p, first, count) => {
         fetched.push([first, count]);
@@ -237,7 +237,7 @@ describe('demand paging in the daemon', () => {
       assert.equal(ahead.counters.blocksPrefetched, 0);
     });
 
-    it('does not keep more than it may', async () => {
+    it('stays within its memory limit', async () => {
       const ahead = new ReadAhead(
         (_p, first, count) => Promise.resolve(pagesOf(first, count)),
         mapOf(100_000),
@@ -251,7 +251,7 @@ describe('demand paging in the daemon', () => {
       assert.ok(ahead.counters.prefetchDropped >= 20 * 100 - 256);
     });
 
-    it('does not fail a reader when a fetch ahead fails', async () => {
+    it('does not fail a reader when a prefetch fails', async () => {
       let healthy = false;
       const ahead = new ReadAhead(
         (_p, first, count) =>
@@ -333,7 +333,7 @@ describe('demand paging in the daemon', () => {
       assert.deepEqual(map.remoteRun('base/5/1.1', 1, 4), { first: 2, count: 2 });
     });
 
-    it('make do with a file system that cannot spread folders', async () => {
+    it('work on a file system that cannot spread directories', async () => {
       assert.equal(await spreadDirectories(path.join(root, 'missing')), false);
     });
   });
@@ -380,7 +380,7 @@ describe('demand paging in the daemon', () => {
       );
     });
 
-    it('is for Linux', async () => {
+    it('requires Linux', async () => {
       const real = Object.getOwnPropertyDescriptor(process, 'platform')!;
       Object.defineProperty(process, 'platform', { value: 'darwin' });
       try {

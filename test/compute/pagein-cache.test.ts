@@ -1,7 +1,8 @@
 /**
- * The disk cache without PostgreSQL: processes with threads read, write, add and cut off blocks at random, while
- * the real sweeper gives up what it may, and a storage that has pages as of each LSN, no newer, fetches them again.
- * Each page that is read must be the last one that was written. SEED=n repeats a run, CACHE_MS=n makes it longer.
+ * The disk cache without PostgreSQL: processes with threads read, write, add and cut off blocks at random,
+ * while the real sweeper evicts what it may, and a storage that has pages as of each LSN, no newer, fetches
+ * them again. Each page that is read must be the last one that was written. SEED=n repeats a run, CACHE_MS=n
+ * makes it longer.
  */
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
@@ -35,7 +36,7 @@ const LOG_AT = 16 + 4 * BLOCKS_MAX;
 const SEED = Number(process.env['SEED'] ?? 1);
 const CACHE_MS = Number(process.env['CACHE_MS'] ?? 3000);
 
-/** Pages made of the drivers' log, as of the LSN that the cache asks for. */
+/** Pages made of the drivers' WAL, as of the LSN that the cache asks for. */
 class LoggedStorage implements PageSource, CachedVolume {
   private readonly versions = new Uint32Array(BLOCKS_MAX);
   private length = BLOCKS;
@@ -47,7 +48,7 @@ class LoggedStorage implements PageSource, CachedVolume {
     this.versions.fill(1, 0, BLOCKS);
   }
 
-  /** Waits for what was begun before: then it is in the log to its end. */
+  /** Waits for what was begun before: then it is in the WAL to its end. */
   async progress(): Promise<Progress> {
     const length = Number(this.read(0, 8).readBigUInt64LE());
     for (let i = this.taken; i < length; i++)
@@ -230,12 +231,12 @@ describe('disk cache', function () {
     return cache;
   }
 
-  it('gives every reader the last page that was written', async () => {
+  it('returns to every reader the last page that was written', async () => {
     const cache = await workOn('plain', SEED, async () => undefined);
     assert.ok(cache.counters.blocksGivenUp > BLOCKS / 8, 'blocks came and went');
   });
 
-  it('gives the right pages also when the sweeper is killed again and again', async () => {
+  it('returns the right pages even when the sweeper is killed repeatedly', async () => {
     const until = Date.now() + CACHE_MS;
     await workOn('killed', SEED + 1, async (cache) => {
       while (Date.now() < until) {

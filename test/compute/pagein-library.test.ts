@@ -30,7 +30,7 @@ const BLOCK = 8192;
 const FILE = 'base/5/100';
 const BLOCKS = 300;
 
-describe('page-in library', function () {
+describe('the page-in library', function () {
   let root: string;
   let program: string;
   let library: string;
@@ -140,7 +140,7 @@ describe('page-in library', function () {
     assert.equal(agent.counters.blocksServed, BLOCKS);
   });
 
-  it('knows absolute paths, and leaves files outside its folders alone', async () => {
+  it('knows absolute paths, and leaves files outside its directories alone', async () => {
     const d = drive();
     const fd = await d.call(`open ${dataFile()} r`);
     assert.equal(await d.call(`pread ${fd} 8192 0`), '8192 1x8192');
@@ -164,7 +164,7 @@ describe('page-in library', function () {
     assert.equal(await d.call(`pread ${fd} 8192 0`), `8192 202x10 1x${BLOCK - 10}`);
   });
 
-  it('never brings back what was cut off', async () => {
+  it('never brings back what was truncated', async () => {
     const d = drive();
     const fd = await d.call(`open ${FILE} w`);
     assert.equal(await d.call(`ftruncate ${fd} ${10 * BLOCK + 5}`), '0');
@@ -204,7 +204,7 @@ describe('page-in library', function () {
     assert.equal(source.asked.size, 0);
   });
 
-  it('does not take up the map that an older file left behind', async () => {
+  it('does not adopt the map that an older file left behind', async () => {
     rmSync(dataFile());
     const d = drive();
     const fd = await d.call(`open ${FILE} wc`);
@@ -293,7 +293,7 @@ describe('page-in library', function () {
     assert.equal(await answer, '8192 1x8192');
   });
 
-  it('outlives a restart of the agent', async () => {
+  it('survives a restart of the agent', async () => {
     const d = drive();
     const fd = await d.call(`open ${FILE} r`);
     await d.call(`pread ${fd} 8192 0`);
@@ -369,7 +369,7 @@ describe('page-in library', function () {
     assert.equal(readFileSync(conf!, 'utf8'), "work_mem = '64MB'\n");
   });
 
-  it('notes what is written to free space maps and init forks, and to nothing else', async () => {
+  it('records writes to free space maps and init forks, and to nothing else', async () => {
     const d = drive();
     const notes = path.join(root, 'maps', 'written');
     const writeTo = async (file: string): Promise<void> => {

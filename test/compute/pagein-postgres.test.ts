@@ -67,7 +67,9 @@ const CHANGES = [
   `alter table elsewhere set tablespace pg_default`,
 ];
 
-/** All relation files of a database with their sizes, as PostgreSQL finds them in its folder and by name. */
+/**
+ * All relation files of a database with their sizes, as PostgreSQL finds them in its directory and by name.
+ */
 async function filesOf(server: Sql, database: string): Promise<Record<string, unknown>[]> {
   return server.sql(
     `select name, (pg_stat_file(dir || name)).size from pg_database d, format('base/%s/', d.oid) dir, pg_ls_dir(dir) name
@@ -248,7 +250,7 @@ describe('PostgreSQL on demand-paged files', function () {
     assert.deepEqual(await digest(server, ['goods'], 'c'), expectedGoods);
   });
 
-  it('gives a base backup that is a complete, plain data directory', async () => {
+  it('produces a base backup that is a complete, plain data directory', async () => {
     const server = await coldStart({ settings: { wal_level: 'replica', max_wal_senders: '2' } });
     const target = path.join(server.root, 'backup');
     const config = { host: server.root, port: server.port, user: 'postgres', database: 'postgres' };
@@ -362,7 +364,7 @@ describe('PostgreSQL on demand-paged files', function () {
     }
   });
 
-  it('holds each kind of bulk work at the window, with its log flushed, and lets other sessions go on', async () => {
+  it('holds each kind of bulk work at the window, with its WAL flushed, and lets other sessions continue', async () => {
     const file = path.join(plain.socketDir, 'window');
     const gate = WalGate.create(file, 16 * 1024 ** 2, lsn(0));
     gate.received(lsn(2 ** 40));
@@ -380,7 +382,7 @@ describe('PostgreSQL on demand-paged files', function () {
         );
       await other.query('vacuum accounts'); // no pruning adds to the log below
       gate.setBulkLoadWindow(64 * 1024);
-      /** Gives the bytes that the load logs before it is held. */
+      /** Returns the bytes that the load logs before it is held. */
       const loggedBy = async (load: string): Promise<number> => {
         const session = await server.client();
         const before = await position('pg_current_wal_insert_lsn');
@@ -418,7 +420,7 @@ describe('PostgreSQL on demand-paged files', function () {
         assert.ok(logged.filter((bytes) => bytes < 160 * 1024).length >= 2, `${load}: ${logged.join(', ')}`);
       }
       const session = await server.client();
-      // Log without a transaction id, as a query that prunes pages writes it.
+      // WAL without a transaction id, as a query that prunes pages writes it.
       await session.query(
         `select pg_logical_emit_message(false, 'test', repeat('x', 10000)) from generate_series(1, 100)`,
       );

@@ -1,6 +1,6 @@
 /**
- * The blocks that a primary fetches ahead for its first clients are storage's, and are forgotten before they
- * could be old.
+ * The blocks that a primary prefetches for its first clients come from storage, and are dropped before they
+ * could be stale.
  */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
@@ -72,7 +72,7 @@ describe('the blocks that a primary reads first', () => {
     asked = [];
   };
 
-  it('come ahead with the first request, if they are of catalogs, and each once', async () => {
+  it('are prefetched with the first request, each once, if they belong to catalogs', async () => {
     await note();
     const source = start();
     assert.deepEqual(asked, [], 'PostgreSQL does not run yet');
@@ -85,7 +85,7 @@ describe('the blocks that a primary reads first', () => {
     assert.equal(asked.length, 3);
   });
 
-  it('are asked for anew once changed blocks may be given up', async () => {
+  it('are requested again once changed blocks may be evicted', async () => {
     await note();
     const source = start();
     await source.fetch(CATALOG, 0, 1);

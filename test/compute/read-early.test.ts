@@ -1,4 +1,4 @@
-/** The log that a start reads before it needs it: the same bytes, each asked for once. */
+/** The WAL that a start reads before it needs it: the same bytes, each asked for once. */
 import assert from 'node:assert/strict';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { EarlyLog } from '../../src/compute/primary/start-point.js';
@@ -6,7 +6,7 @@ import { EarlyLog } from '../../src/compute/primary/start-point.js';
 const MIB = 1024 * 1024;
 const SEGMENT = 4 * MIB;
 
-describe('log that is read early', () => {
+describe('WAL that is read early', () => {
   /** Each MiB has bytes of its own, and so has what is at the border of two. */
   const log = Buffer.alloc(3 * SEGMENT);
   for (let at = 0; at < log.length; at += 4) log.writeUInt32LE(at, at);
@@ -20,7 +20,7 @@ describe('log that is read early', () => {
 
   beforeEach(() => (asked = []));
 
-  it('gives any part of itself, and asks again only for what it does not have', async () => {
+  it('returns any range, and requests only what it does not have', async () => {
     const X = SEGMENT + 2 * MIB + 100;
     const early = new EarlyLog(read, lsn(X), SEGMENT);
     for (const [begin, end] of [
@@ -39,7 +39,7 @@ describe('log that is read early', () => {
     assert.deepEqual(asked.at(-1), [SEGMENT - 8, X]);
   });
 
-  it('gives the segment that is written on, also when log was added since', async () => {
+  it('returns the current segment, even if WAL was added since', async () => {
     const X = 2 * SEGMENT - 100;
     const early = new EarlyLog(read, lsn(X), SEGMENT);
     for (const end of [X, X + 60, 2 * SEGMENT, 2 * SEGMENT + 60]) {

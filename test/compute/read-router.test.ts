@@ -1,6 +1,6 @@
 /**
- * Reads go to the nodes that answer soonest, a failed one is
- * made good elsewhere, and a node that stalls costs no more than the hedge.
+ * Reads go to the nodes that answer soonest, a failed one is retried elsewhere, and a node that stalls costs
+ * no more than the hedge.
  */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -70,7 +70,7 @@ describe('ReadRouter', () => {
     for (const node of nodes) assert.ok(node.asked > 30, `${node.nodeId} was asked ${node.asked} times`);
   });
 
-  it('leaves a slow node alone, and counts reads per node', async () => {
+  it('avoids a slow node, and counts reads per node', async () => {
     const { now, taking } = clock();
     const slow = new FakeClient('slow', taking(20));
     const { router, read } = setWith(
@@ -123,7 +123,7 @@ describe('ReadRouter', () => {
     await assert.rejects(set().read(), { code: 'NODE_NONE_READABLE', message: /none is connected/ });
   });
 
-  it('a node that stalls costs page reads the hedge, and after a few it is not asked any more', async () => {
+  it('delays page reads by only the hedge when a node stalls, and soon stops asking that node', async () => {
     const nodes = ['a', 'b', 'c'].map((name) => new FakeClient(name, prompt(name)));
     const { router, readPages } = set(...nodes);
     for (let i = 0; i < 20; i++) await Promise.all(Array.from({ length: 6 }, readPages));

@@ -68,7 +68,7 @@ describe('ReplicationClient and PostgreSQL', function () {
     return { client, begin: flushLsn, received: () => Buffer.concat(parts), ended };
   }
 
-  it('stream the very bytes of the WAL', async () => {
+  it('stream the exact bytes of the WAL', async () => {
     const { begin, received } = await stream();
     await plain.sql(
       `create table if not exists s (v text); insert into s select repeat('x', 500) from generate_series(1, 3000); select pg_switch_wal()`,
@@ -260,7 +260,7 @@ describe('ReplicationClient, with a server that sends invalid messages,', functi
     message('c'),
   ]);
 
-  it('knows its part of the conversation', async () => {
+  it('completes a valid conversation', async () => {
     // Answers wait for their questions, so that this is the one that all the others are cut from.
     const got: Buffer[] = [];
     const fake = await FakePostgres.walsender('7', (socket) => {
@@ -293,7 +293,7 @@ describe('ReplicationClient, with a server that sends invalid messages,', functi
     for (let cut = 0; cut < SCRIPT.length; cut += 3) await talk([SCRIPT.subarray(0, cut)], true);
   });
 
-  it('fails with a code on random bytes, and on any damage to good ones', async () => {
+  it('fails with a code on random bytes, and on any damage to valid ones', async () => {
     const junk = fc.uint8Array({ maxLength: 80 }).map((bytes) => Buffer.from(bytes));
     const damaged = fc
       .array(fc.tuple(fc.nat(SCRIPT.length - 1), fc.nat(255)), { minLength: 1, maxLength: 6 })

@@ -1,7 +1,7 @@
 /**
- * The replica's WAL sender, against a walreceiver of our own making: what PostgreSQL's asks is
- * answered as PostgreSQL does, every byte of log arrives once and ends within a record only at
- * the end of a WAL page; what no walreceiver would send ends the connection with a code.
+ * The replica's WAL sender, against a walreceiver of our own making: what PostgreSQL's asks is answered as
+ * PostgreSQL does, every byte of WAL arrives once and ends within a record only at the end of a WAL page;
+ * what no walreceiver would send ends the connection with a code.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -35,7 +35,7 @@ const LOG = buildLog(
 );
 const END = LOG.records.at(-1)!.endLsn;
 
-/** The log in pieces that end at any byte, as nodes give it that are behind the commit LSN. */
+/** The WAL in pieces that end at any byte, as it comes from nodes that are behind the commit LSN. */
 class Source implements CommittedSource {
   readonly commitLsn = END;
   async *read(
@@ -82,7 +82,7 @@ describe('whole records for a standby', () => {
   });
 });
 
-describe('replication server', () => {
+describe('the replication server', () => {
   let dir: string;
   let server: ReplicationServer;
 
@@ -185,7 +185,7 @@ describe('replication server', () => {
     client.destroy();
   });
 
-  it('survives any bytes: a message or a coded error', () => {
+  it('answers any bytes with a message or a coded error', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), fc.integer({ min: 1, max: 7 }), (bytes, step) => {
         const reader = new FrontendReader();
@@ -205,8 +205,8 @@ describe('replication server', () => {
   });
 });
 
-describe('lag meter', () => {
-  it('measures how long the oldest log that is not replayed has waited', () => {
+describe('the lag meter', () => {
+  it('measures how long the oldest WAL that is not replayed has waited', () => {
     const lag = new LagMeter();
     assert.equal(lag.ms(0), 0);
     lag.committed(lsn(10), 100);

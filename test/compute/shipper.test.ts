@@ -1,7 +1,7 @@
 /**
- * The shipper between a PostgreSQL and the volume: it reports as flushed only what a write
- * quorum holds, stops reading while too much is uncommitted (also after it had to connect
- * anew, and never in the middle of one long record), and asks only for what the log lacks.
+ * The shipper between a PostgreSQL and the volume: it reports as flushed only what a write quorum holds,
+ * stops reading while too much is uncommitted (also after it had to connect again, and never in the middle of
+ * one long record), and asks only for what the WAL lacks.
  */
 import assert from 'node:assert/strict';
 import { promises as fs, readFileSync } from 'node:fs';
@@ -92,7 +92,7 @@ describe('Shipper', function () {
     assert.ok(postgres.flushed.every((at) => at <= writer.commitLsn));
   });
 
-  it('stops reading while too much waits, goes on when it is committed, and connects anew with the same care', async () => {
+  it('stops reading while too much waits, continues when it is committed, and connects again with the same care', async () => {
     wal = records(100, MIB);
     down();
     await shipper.start(SYSTEM);
@@ -127,7 +127,7 @@ describe('Shipper', function () {
     assert.ok(writer.uncommittedBytes < held + 6 * MIB, `${writer.uncommittedBytes} bytes are held`);
   });
 
-  it('is not slowed down before it has caught up, for no commit returns before; meanwhile no more may be written', async () => {
+  it('is not throttled before it has caught up, since no commit returns until then, and allows no more writes meanwhile', async () => {
     const dir = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-gate-'));
     const file = path.join(dir, 'gate');
     const gate = WalGate.create(file, SEGMENT, X);
@@ -213,7 +213,7 @@ describe('Shipper', function () {
     await eventually('the connection has ended', () => postgres.sockets.every((socket) => socket.destroyed));
   });
 
-  it('says which settings are to blame when PostgreSQL has no room for it', async () => {
+  it('says which settings are to blame when PostgreSQL has no free connection or slot for it', async () => {
     const full = await FakePostgres.listen((socket) => {
       socket.end(refusal('53300', 'number of requested standby connections exceeds "max_wal_senders"'));
     });
@@ -233,7 +233,7 @@ describe('Shipper', function () {
     }
   });
 
-  it('gives up on a PostgreSQL that takes it no more, and says so once', async () => {
+  it('gives up on a PostgreSQL that no longer accepts it, and reports that once', async () => {
     wal = records(1, 100);
     await shipper.start(SYSTEM);
     await postgres.close();

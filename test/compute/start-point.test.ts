@@ -1,8 +1,8 @@
 /**
  * PostgreSQL starts from the checkpoint that we write at X, wherever X falls: on a page or segment boundary,
- * or so close before one that the checkpoint record is cut in two there, headers and all. The log is steered
- * to each such place by a padding record, then the compute is killed; after the start the log must have gone
- * on from exactly there, and everything must be right and writable.
+ * or so close before one that the checkpoint record is cut in two there, headers and all. The WAL is steered
+ * to each such position by a padding record, then the compute is killed; after the start the WAL must have
+ * continued from exactly there, and everything must be right and writable.
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -59,8 +59,8 @@ describe('PostgreSQL starts from our checkpoint when', function () {
   }
 
   /**
-   * Writes padding that ends exactly where `choose` says, the first
-   * such place far enough ahead. Another record may come between.
+   * Writes padding that ends exactly where `choose` says, the first such position far enough ahead. Another
+   * record may come between.
    */
   async function steer(choose: (from: number) => number): Promise<Lsn> {
     const client = await cluster.client();
@@ -89,8 +89,8 @@ describe('PostgreSQL starts from our checkpoint when', function () {
     nextPage(from) % SEGMENT === 0 ? nextPage(from) + PAGE : nextPage(from);
 
   /**
-   * Lets the log end where `steered` says, kills the compute
-   * and starts it again: then the log must have gone on there.
+   * Lets the WAL end where `steered` says, kills the compute and starts it again: then the WAL must have
+   * continued there.
    */
   async function restartAt(steered: () => Promise<Lsn>): Promise<void> {
     for (let attempt = 0; attempt < 4; attempt++) {

@@ -1,4 +1,4 @@
-/** The folders of a start: a disk error is reported, with the folder and the way out. */
+/** The directories of a start: a disk error is reported, with the directory and a remedy. */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, promises as fs, writeFileSync } from 'node:fs';
 import os from 'node:os';
@@ -8,7 +8,7 @@ import { directoriesOfStart, onDisk } from '../../src/compute/run/start-steps.js
 import { DbError, isDbError } from '../../src/engine/errors.js';
 import type { RunContext } from '../../src/compute/run/context.js';
 
-describe('folders of a start', () => {
+describe('the directories of a start', () => {
   let dir: string;
   const contextIn = (root: string): RunContext =>
     ({
@@ -29,7 +29,7 @@ describe('folders of a start', () => {
     assert.equal(existsSync(path.dirname(dirs.data)), false);
   });
 
-  it('replace those of earlier lives, which cost the daemon next to nothing to remove', async () => {
+  it('replace those of earlier runs, which cost the daemon next to nothing to remove', async () => {
     const dirs = computeDirs(path.join(dir, 'primary'), path.join(dir, 'sockets'), 'primary');
     const [former, own] = [await newRunDirs(dirs), await newRunDirs(dirs)];
     for (const { data } of [former, own]) mkdirSync(data);
@@ -38,11 +38,12 @@ describe('folders of a start', () => {
     await removeOtherRuns(own);
     const { user, system } = process.cpuUsage(before);
     assert.deepEqual(await fs.readdir(dirs.root), [path.basename(path.dirname(own.data))]);
-    // A request for each file takes more than twice of that, most of it in one go: no beat is sent meanwhile.
+    // A request for each file takes more than twice of that, most of it in one go: no heartbeat is sent
+    // meanwhile.
     assert.ok(user + system < 200_000, `${(user + system) / 1000} ms of processor time`);
   });
 
-  it('cannot be made: the error names the folder and the cause, and is not one to try again', async () => {
+  it('fail with a final error that names the directory and the cause when they cannot be created', async () => {
     await fs.writeFile(path.join(dir, 'file'), '');
     const root = path.join(dir, 'file', 'primary');
     await assert.rejects(

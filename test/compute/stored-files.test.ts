@@ -10,7 +10,7 @@ import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgre
 
 const ALTERED = 'postgresql.auto.conf';
 
-describe('compute: settings files that change', function () {
+describe('changes to settings files', function () {
   this.timeout(60_000);
   let server: PlainPostgres;
   let files: ConfigFiles;
@@ -42,7 +42,7 @@ describe('compute: settings files that change', function () {
     const file = path.join(server.dataDir, ALTERED);
     const started = `work_mem = '5MB'\nshared_buffers = '16384'\n`;
     await fs.writeFile(file, started);
-    // The start has gone without what the volume has.
+    // The start has left out what the volume has.
     const volume = `work_mem = '5MB'\nshared_buffers = '3000GB'\n`;
     notes.rewritten.set(ALTERED, Buffer.from(started));
     notes.set('ignored', 'shared_buffers');

@@ -1,7 +1,7 @@
 /**
- * Back-pressure settles: with nodes of any speed that a bulk load outruns, the lag ends
- * near the wanted one and stays there, without swinging, and the load goes on at the nodes'
- * rate; nodes that keep up are not noticed; nodes that stand still let a trickle through.
+ * Back-pressure settles: with nodes of any speed that a bulk load outruns, the lag ends near the target and
+ * stays there, without oscillating, and the load continues at the nodes' rate; nodes that keep up are not
+ * noticed; nodes that stand still let a trickle through.
  */
 import assert from 'node:assert/strict';
 import { StreamLimit } from '../../src/compute/shipping/back-pressure.js';
@@ -51,7 +51,7 @@ describe('back-pressure', () => {
     [80, 60],
     [200, 1],
   ] as const)
-    it(`settles near the wanted lag when ${writes} MiB/s meet nodes that apply ${applies} MiB/s`, () => {
+    it(`settles near the target lag when ${writes} MiB/s meet nodes that apply ${applies} MiB/s`, () => {
       const { lags, written } = run({ writes, applies: () => applies, seconds: 120 });
       const settled = lags.slice(60);
       assert.ok(Math.max(...lags) < 2.5 * 64, `the lag reached ${Math.max(...lags)} MiB`);
@@ -74,7 +74,7 @@ describe('back-pressure', () => {
     assert.ok(lags[79]! < 110 && lags[119]! < 110, lags.join(' '));
   });
 
-  it('lets writers go on, slowly, when the nodes stand still', () => {
+  it('lets writers continue, slowly, when the nodes stand still', () => {
     const { written } = run({ writes: 300, applies: (s) => (s < 5 ? 40 : 0), seconds: 300 });
     const { written: earlier } = run({ writes: 300, applies: (s) => (s < 5 ? 40 : 0), seconds: 200 });
     const rate = (written - earlier) / 100;

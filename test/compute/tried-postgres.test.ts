@@ -18,7 +18,7 @@ import {
 const NOBODY = 65534;
 const log = pino({ level: 'silent' });
 
-describe('the note on the PostgreSQL of the last start', function () {
+describe("the cached check of the last start's PostgreSQL", function () {
   this.timeout(60_000);
   let dir: string;
   let program: string;
@@ -47,7 +47,7 @@ describe('the note on the PostgreSQL of the last start', function () {
   });
   after(() => fs.rm(dir, { recursive: true }));
 
-  it('saves the next start from running it', async () => {
+  it('saves the next start from running the program', async () => {
     assert.equal(lastInstall(wishes('sockets')), null);
     const first = await triedPostgres(wishes('sockets'), log);
     assert.ok((await asked()) > 0);
@@ -56,13 +56,13 @@ describe('the note on the PostgreSQL of the last start', function () {
     assert.equal(await asked(), 0);
   });
 
-  it('holds for a compute that is made like that one', async () => {
+  it('is valid for a compute with the same setup', async () => {
     await copyTried(wishes('sockets').socketDir, wishes('others').socketDir);
     await triedPostgres(wishes('others'), log);
     assert.equal(await asked(), 0);
   });
 
-  it('does not hold for another program, account, or wish', async () => {
+  it('is not valid for another program, account or preference', async () => {
     const later = new Date(Date.now() + 60_000);
     await fs.utimes(program, later, later);
     assert.equal(lastInstall(wishes('sockets')), null);
@@ -81,7 +81,7 @@ describe('the note on the PostgreSQL of the last start', function () {
     assert.equal(lastInstall(wishes('sockets')), null);
   });
 
-  it('gives way to a release that replaces the program while the daemon runs', async () => {
+  it('is invalidated by a release that replaces the program while the daemon runs', async () => {
     const { install } = await triedPostgres(wishes('others'), log);
     await asked();
     assert.deepEqual(await currentInstall(wishes('others'), install), install);
@@ -92,7 +92,7 @@ describe('the note on the PostgreSQL of the last start', function () {
     await assert.rejects(currentInstall(wishes('others'), install), { code: 'CLUSTER_WRONG_POSTGRES' });
   });
 
-  it('the server runs with all groups of its account', async function () {
+  it('lets the server run with all groups of its account', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     const runAs = { name: 'pg', uid: NOBODY, gid: NOBODY };
     await fs.writeFile(path.join(dir, 'group'), 'ssl-cert:x:4101:www,pg\nother:x:4102:pg2\n');

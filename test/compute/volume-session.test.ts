@@ -29,7 +29,7 @@ describe('sessions for the volume', () => {
     await fs.rm(dir, { recursive: true });
   });
 
-  it('are ended while they wait for a server that says nothing', async () => {
+  it('are ended while they wait for a server that is silent', async () => {
     const running = assert.rejects(sessions.run('checkpoint'), { code: 'COMPUTE_STOPPED' });
     const [socket] = (await once(server, 'connection')) as [Socket];
     await once(socket, 'data');

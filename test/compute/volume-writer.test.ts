@@ -1,6 +1,6 @@
 /**
- * The writer over nodes that answer by hand: what counts as committed, what a node that was
- * away or fell behind is sent, and that a fenced or closed writer says and keeps nothing.
+ * The writer over nodes that the test drives by hand: what counts as committed, what a node that was away or
+ * fell behind is sent, and that a fenced or closed writer sends and keeps nothing.
  */
 import assert from 'node:assert/strict';
 import { BACKLOG_BYTES_MAX, VolumeWriter } from '../../src/compute/shipping/volume-writer.js';
@@ -82,7 +82,7 @@ describe('VolumeWriter', () => {
     );
   });
 
-  it('resends the log that a node reports as missing', async () => {
+  it('resends the WAL that a node reports as missing', async () => {
     append(0, 5000);
     await settle();
     node('2').cut(lsn(X + 1000)); // as if later appends overtook a lost one
@@ -110,7 +110,7 @@ describe('VolumeWriter', () => {
     assert.ok(nodes.every(hasAll));
   });
 
-  it('sends log that came while a node started the epoch without waiting for a heartbeat', async () => {
+  it('sends WAL that came while a node started the epoch without waiting for a heartbeat', async () => {
     links.down('3');
     append(0, 4000);
     await settle();
@@ -150,7 +150,7 @@ describe('VolumeWriter', () => {
     }
   });
 
-  it('sends no more than a few seconds of log to a node that does not acknowledge', async () => {
+  it('sends no more than a few seconds of WAL to a node that does not acknowledge', async () => {
     const slow = node('3');
     slow.autoAck = false;
     const { bytes: much } = buildLog(
@@ -259,14 +259,14 @@ describe('VolumeWriter', () => {
     assert.deepEqual(links.eventNames(), []);
   });
 
-  it('refuses bytes that do not follow the log', () => {
+  it('refuses bytes that do not follow the WAL', () => {
     assert.throws(
       () => writer.sendLog(lsn(X + 8), Buffer.alloc(8)),
       (err) => isDbError(err, 'BUG_LOG_GAP'),
     );
   });
 
-  it('reads log from nodes that have adopted the epoch, whichever of them fails', async () => {
+  it('reads WAL from nodes that have adopted the epoch, whichever of them fails', async () => {
     append(0, 9000);
     await settle();
     const stranger = new FakeNode('3', BASE, lsn(X + 20_000)); // holds other bytes, written by a writer that lost
@@ -283,7 +283,7 @@ describe('VolumeWriter', () => {
     await assert.rejects(writer.readLog(X, lsn(X + 8)), (err) => isDbError(err, 'NODE_NONE_READABLE'));
   });
 
-  it('keeps a bounded log for a node that lags; what is older comes from another node', async () => {
+  it('keeps a bounded amount of WAL for a lagging node, and reads older WAL from another node', async () => {
     const big = buildLog(
       X,
       Array.from({ length: 80 }, (_, i) => ({ mainData: Buffer.alloc(MIB, i) })),

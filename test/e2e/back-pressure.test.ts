@@ -18,7 +18,7 @@ const ROW_BYTES = 400;
 const ROWS = Math.ceil((LOAD_MIB * MIB) / (ROW_BYTES + 60));
 /** The lag that is allowed: small enough that nodes of any speed exceed it. */
 const LAG_BYTES = 2 * MIB;
-/** Log that was in flight when back-pressure set in comes on top. */
+/** WAL that was in flight when back-pressure set in comes on top. */
 const LAG_BYTES_SEEN = LAG_BYTES + 30 * MIB;
 const COMPUTE = {
   AURORA_COMPUTE_SETTINGS: JSON.stringify({
@@ -114,7 +114,7 @@ describe('e2e: back-pressure', function () {
     await eventually('the load to be over', async () => (await status()).state === 'running', 60_000);
   });
 
-  it('lets commits of other sessions go on meanwhile', async () => {
+  it('lets commits of other sessions continue meanwhile', async () => {
     const [session, other] = [await cluster.client(), await cluster.client()];
     await other.query('create table small (id int)');
     const { pid } = (await session.query('select pg_backend_pid() as pid')).rows[0];
@@ -133,7 +133,7 @@ describe('e2e: back-pressure', function () {
     console.log(
       `      ${took.length} commits: ${middle.toFixed(0)} ms, the longest ${longest.toFixed(0)} ms`,
     );
-    // A commit that waited for all of the load's log would take as long as nodes need for 50 MiB and more.
+    // A commit that waited for all of the load's WAL would take as long as nodes need for 50 MiB and more.
     assert.ok(middle < 1000, `${took.length} commits, half of them above ${middle} ms`);
   });
 

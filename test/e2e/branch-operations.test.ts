@@ -139,7 +139,7 @@ describe('a branch in use', function () {
     assert.deepEqual(await throughGateway(), ['9MB', '61']);
   });
 
-  it('comes back with its cluster, asleep if it slept, unless it was stopped by itself', async () => {
+  it('comes back with its cluster, asleep if it slept, unless it was stopped on its own', async () => {
     await onBranch('replica', 'remove', 'primary');
     await eventually(
       'it sleeps',

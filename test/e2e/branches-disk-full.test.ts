@@ -1,6 +1,6 @@
 /**
- * Many branches on storage nodes whose disks are full: all of them wait, are read, and go on once there is room; and
- * a branch that cannot be made then leaves nothing behind.
+ * Many branches on storage nodes whose disks are full: all of them wait, are read, and continue once there is
+ * free space; and a branch that cannot be made then leaves nothing behind.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync } from 'node:fs';

@@ -39,7 +39,7 @@ describe('branches', function () {
     if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
   });
 
-  it('each have their own data, and that of the moment they were made', async () => {
+  it('each have their own data, plus the data as of their creation', async () => {
     await run('branch', 'create', 'dev');
     await sql('main', `update item set v = 'main later' where id <= 1000; create table only_main ()`);
     await sql(
@@ -89,7 +89,7 @@ describe('branches', function () {
     if (!THOROUGH) await sql('dev', 'drop database shop'); // its pages would be copied for two branches
   });
 
-  it('are made of branches, and of moments', async () => {
+  it('can be created from branches, and from points in time', async () => {
     const before = await sql('dev', 'select pg_current_wal_flush_lsn()');
     await sql('dev', 'delete from item');
     await run('branch', 'create', 'rescue', '--parent', `dev@${before}`, '--no-compute');

@@ -14,10 +14,10 @@ import { FaultNet } from '../../lab/servers/fault-net.js';
 import { flatness, slope } from '../chaos/flatness.js';
 import { eventually } from '../helpers/cluster.js';
 
-describe('tools of the fault matrix', function () {
+describe('among the tools of the fault matrix,', function () {
   this.timeout(60_000);
 
-  describe('network', () => {
+  describe('in the network proxy,', () => {
     let network: FaultNet;
     let echo: net.Server;
     let port: number;
@@ -56,7 +56,7 @@ describe('tools of the fault matrix', function () {
       return { socket, text: () => text, ended: () => ended };
     }
 
-    it('a dropped direction reports no error to either side, and data sent meanwhile arrives when it is mended', async () => {
+    it('a dropped direction reports no error to either side, and data sent meanwhile arrives when it is repaired', async () => {
       const one = await connect();
       one.socket.write('before ');
       await eventually('the echo', () => one.text() === 'before ');
@@ -89,7 +89,7 @@ describe('tools of the fault matrix', function () {
     });
   });
 
-  describe('disk and clock', () => {
+  describe('in the disk and clock library,', () => {
     let dir: string;
     let io: FaultIo;
 
@@ -103,7 +103,7 @@ describe('tools of the fault matrix', function () {
       await fs.rm(dir, { recursive: true });
     });
 
-    /** Runs a script in a Node.js of its own under the library; gives what it prints as JSON. */
+    /** Runs a script in a Node.js of its own under the library; returns what it prints as JSON. */
     async function under(script: string): Promise<Record<string, unknown>> {
       const code = `const fs = require('node:fs'); const at = (name) => require('node:path').join(${JSON.stringify(path.join(dir, 'disk'))}, name);
         (async () => { ${script} })().then((found) => console.log(JSON.stringify(found)));`;
@@ -117,7 +117,7 @@ describe('tools of the fault matrix', function () {
       return JSON.parse(text) as Record<string, unknown>;
     }
 
-    it('a disk with little room takes what fits, and overwrites; elsewhere there is room', async () => {
+    it('a nearly full disk accepts what fits and allows overwrites, and other directories are unaffected', async () => {
       io.setRoom(10_000);
       const found = await under(`
         const fd = fs.openSync(at('file'), 'w+');

@@ -21,7 +21,7 @@ const ROUNDS = [
 
 /**
  * The others have tests of their own: full and slow disks (disk-full, slow-node), a clock that jumps
- * (net/connection, sim), damage in the log (scrub), and the end of all processes at once (faults).
+ * (net/connection, sim), damage in the WAL (scrub), and the end of all processes at once (faults).
  */
 const OFTEN = new Set(['partition/one node']);
 

@@ -1,7 +1,7 @@
 /**
- * Programs that people use with PostgreSQL, against a cluster's primary: pg_dump
- * and pg_restore give back a schema with all kinds of objects, its rows and large
- * objects; the catalog queries that graphical clients live on are answered.
+ * Programs that people use with PostgreSQL, against a cluster's primary: pg_dump and pg_restore reproduce a
+ * schema with all kinds of objects, its rows and large objects; the catalog queries that graphical clients
+ * depend on are answered.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -92,7 +92,7 @@ describe('client programs on a cluster', function () {
     const env = await environment();
     const dump = async (database: string): Promise<string> => {
       const { stdout } = await run('pg_dump', [database], { env, maxBuffer: 64 * 1024 * 1024 });
-      // Drops a key that is random each time, and the note that 18.7 makes of each new column.
+      // Drops a key that is random each time, and the option that 18.7 makes of each new column.
       return stdout.replace(/^(\\(un)?restrict |ALTER .* SET \(pg_attver=\d+\);).*$\n?/gm, '');
     };
     const before = await dump('shop');

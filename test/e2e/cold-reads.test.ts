@@ -23,7 +23,7 @@ interface Pages {
   prefetchHits: number;
 }
 
-describe('e2e: cold reads', function () {
+describe('e2e: on a cold compute,', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   let client: pg.Client;

@@ -17,7 +17,7 @@ const MIB = 1024 * 1024;
 const SETTINGS = {
   max_prepared_transactions: '10',
   allow_in_place_tablespaces: 'on',
-  // To log a statement's duration is to check for interrupts between its commit and its answer.
+  // Logging a statement's duration checks for interrupts between its commit and its response.
   log_min_duration_statement: '0',
 };
 const ASYNC = 'set synchronous_commit = off';
@@ -37,7 +37,7 @@ interface Session extends Case {
   answer: string;
 }
 
-describe('e2e: commits', function () {
+describe('e2e: the commit path', function () {
   this.timeout(PATIENCE_MS * 3);
   let cluster: TestCluster;
   let watcher: pg.Client;
@@ -307,7 +307,7 @@ describe('e2e: commits', function () {
     assert.ok(parseLsn(String(row!['at'])) >= Math.max(before + 1.5 * MIB, follower.received()));
   });
 
-  it('drops all slots in one statement, but for its own', async () => {
+  it('drops all slots in one statement, except its own', async () => {
     await watcher.query(
       `select pg_create_physical_replication_slot('a'), pg_create_physical_replication_slot('b')`,
     );

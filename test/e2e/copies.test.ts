@@ -20,7 +20,7 @@ const ENABLE = `ALTER SUBSCRIPTION ${NAME} ENABLE;`;
 const ENABLED = 'select bool_or(subenabled) from pg_subscription';
 const TIMELINE = 'select timeline_id from pg_control_checkpoint()';
 
-describe('copies and rewinds', function () {
+describe('on copies and rewinds, the cluster', function () {
   this.timeout(PATIENCE_MS * 3);
   let cluster: TestCluster;
   let dir: string;
@@ -208,7 +208,7 @@ describe('copies and rewinds', function () {
     assert.equal(connections.length, 3);
   });
 
-  it('undoes a restore on a later timeline still, also while the cluster is stopped', async () => {
+  it('undoes a restore on a later timeline still, even while the cluster is stopped', async () => {
     await cluster.stop();
     assert.equal((await restore(kept)).timeline, 3);
     await cluster.start();

@@ -1,6 +1,6 @@
 /**
- * CREATE DATABASE without a strategy copies files: its log is short. The copy is there for a new compute and for
- * a replica, a prepared statement can be used again, and a strategy that is named is used.
+ * CREATE DATABASE without a strategy copies files: its WAL is short. The copy is there for a new compute and
+ * for a replica, a prepared statement can be used again, and a strategy that is named is used.
  */
 import { strict as assert } from 'node:assert';
 import { eventually, TestCluster } from '../helpers/cluster.js';
@@ -25,7 +25,7 @@ describe('e2e: databases are copied', function () {
     if (this.currentTest?.state === 'failed') console.error(await cluster?.logs());
   });
 
-  /** KiB of log that a statement writes. */
+  /** KiB of WAL that a statement writes. */
   async function logOf(sql: string): Promise<number> {
     const end = async (): Promise<string> =>
       (await cluster.sql('select pg_current_wal_insert_lsn()::text lsn'))[0]!['lsn'] as string;
@@ -35,7 +35,7 @@ describe('e2e: databases are copied', function () {
     return (row!['bytes'] as number) / KIB;
   }
 
-  it('with little log, unless a strategy is named', async () => {
+  it('with little WAL, unless a strategy is named', async () => {
     assert.ok((await logOf('create database copy1 template shop')) < 200);
     assert.ok((await logOf('create database copy2 template shop strategy wal_log')) > 2000);
     assert.ok(

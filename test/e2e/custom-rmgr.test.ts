@@ -1,7 +1,7 @@
 /**
- * An extension with a resource manager of its own: initdb, start -o and ALTER SYSTEM refuse it by name, before
- * PostgreSQL accepts a client; a start goes without a stored one. Should a record of one get into the log all the
- * same, ingest stops right before it, and the status says why.
+ * An extension with a resource manager of its own: initdb, start -o and ALTER SYSTEM refuse it by name,
+ * before PostgreSQL accepts a client; a start goes without a stored one. Should a record of one get into the
+ * WAL all the same, ingest stops right before it, and the status says why.
  */
 import { strict as assert } from 'node:assert';
 import { copyFile } from 'node:fs/promises';
@@ -59,7 +59,7 @@ describe('e2e: custom resource managers', function () {
     assert.deepEqual(await cluster.sql('show shared_preload_libraries'), [{ shared_preload_libraries: '' }]);
   });
 
-  it('stop ingest before their first record; the status names it, and the log goes on', async () => {
+  it('stop ingest before their first record; the status names it, and the WAL continues', async () => {
     await cluster.sql(
       `create function write_note() returns bigint language c as '${libraries.unregistered}'`,
     );

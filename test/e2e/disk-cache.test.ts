@@ -14,13 +14,13 @@ import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 const MIB = 1024 * 1024;
 const LIMIT = (THOROUGH ? 12 : 8) * MIB;
-/** Room for the blocks that readers fetch between two sweeps, and the dirty buffers that they write. */
+/** Space for the blocks that readers fetch between two sweeps, and the dirty buffers that they write. */
 const SLACK = 16 * MIB;
 const ROWS = THOROUGH ? 27_000 : 18_000;
 const TEXT = 'repeat(md5(g::text), 60)';
 const SETTINGS = { AURORA_COMPUTE_SETTINGS: JSON.stringify({ cacheBytes: LIMIT }) };
 
-describe('e2e: a disk smaller than the database', function () {
+describe('e2e: a compute whose disk is smaller than the database', function () {
   this.timeout(240_000);
   let cluster: TestCluster;
   let expected: unknown;
@@ -54,7 +54,7 @@ describe('e2e: a disk smaller than the database', function () {
     }
   }
 
-  it('is filled beyond its limit, and keeps that while the transaction still runs', async () => {
+  it('accepts more data than its limit, and keeps to the limit while the transaction still runs', async () => {
     const loader = await cluster.client();
     await loader.query(`begin; create table big (id int primary key, v int not null, b text);
       alter table big alter b set storage plain;

@@ -1,7 +1,7 @@
 /**
- * Storage nodes whose disk is full, to the last byte, while clients work: such a node acknowledges
- * nothing and says so, serves what it has, and the others carry the quorum; it goes on by itself
- * when there is room. With all disks full commits wait, reads go on, and nothing is lost.
+ * Storage nodes whose disk is full, to the last byte, while clients work: such a node acknowledges nothing
+ * and says so, serves what it has, and the others carry the quorum; it resumes on its own when there is free
+ * space. With all disks full commits wait, reads continue, and nothing is lost.
  */
 import { strict as assert } from 'node:assert';
 import { mkdirSync } from 'node:fs';
@@ -27,7 +27,7 @@ const SETTINGS = {
 const FEW = THOROUGH ? 50 : 30;
 const MANY = THOROUGH ? 200 : 50;
 
-describe('e2e: full disk', function () {
+describe('e2e: a full disk', function () {
   this.timeout(240_000);
   let cluster: TestCluster;
   let watcher: pg.Client;
@@ -82,7 +82,7 @@ describe('e2e: full disk', function () {
     });
   }
 
-  /** Waits until the node has the log committed so far, and votes. */
+  /** Waits until the node has the WAL committed so far, and votes. */
   async function recovers(id: string): Promise<void> {
     const commit = parseLsn((await cluster.status()).volume.commitLsn!);
     await eventually(
@@ -96,7 +96,7 @@ describe('e2e: full disk', function () {
     );
   }
 
-  it('on one node: the node reports it, acknowledges nothing and serves what it has; the others carry on', async () => {
+  it('on one node is reported; that node acknowledges nothing but serves reads, and the others continue', async () => {
     await progress(FEW);
     const { scl, appliedLsn } = await becomesFull('2');
     await progress(MANY);
@@ -128,7 +128,7 @@ describe('e2e: full disk', function () {
     await recovers('2');
   });
 
-  it('on all nodes: commits wait, reads go on, and all resumes when there is room', async () => {
+  it('on all nodes makes commits wait while reads continue, until there is free space', async () => {
     await progress(FEW);
     for (const { id } of cluster.storageNodes) await becomesFull(id);
     await eventually(

@@ -12,7 +12,7 @@ const ROUNDS = Number(process.env['ROUNDS'] ?? (THOROUGH ? 3 : 2));
 const LOAD_MS = Number(process.env['LOAD_MS'] ?? 1500);
 const CLIENTS = 8;
 
-describe('e2e: the disk is a cache', function () {
+describe('e2e: a compute whose disk is only a cache', function () {
   this.timeout(60_000 + ROUNDS * 60_000);
   let cluster: TestCluster;
 

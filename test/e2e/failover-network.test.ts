@@ -1,7 +1,7 @@
 /**
- * A primary that lives and is cut off from storage nodes by the network alone: a replica takes over
- * automatically, writes that it could not make durable are nowhere, and once the network is mended it becomes a
- * replica by itself. Runs two of the faults; all with ROUNDS (npm run soak:failover).
+ * A running primary that is cut off from storage nodes by the network alone: a replica takes over
+ * automatically, writes that it could not make durable are nowhere, and once the network is repaired it
+ * becomes a replica on its own. Runs two of the faults; all with ROUNDS (npm run soak:failover).
  */
 import { strict as assert } from 'node:assert';
 import pg from 'pg';
@@ -29,7 +29,7 @@ interface Fault {
   soak?: true;
 }
 
-describe('failover: the network', function () {
+describe('failover after a network fault:', function () {
   this.timeout(PATIENCE_MS * 4);
   const net = new FaultNet();
   let cluster: TestCluster;
@@ -91,7 +91,7 @@ describe('failover: the network', function () {
   };
   for (const [what, fault] of Object.entries(FAULTS)) {
     if (fault.soak && process.env['ROUNDS'] === undefined) continue;
-    it(`a primary that is cut off (${what}) is followed, and comes back as a replica`, async () => {
+    it(`a primary that is cut off (${what}) is replaced, and comes back as a replica`, async () => {
       const ghost = bank.nextId++;
       const stale = await computes.client(OLD);
       await stale.query('begin');

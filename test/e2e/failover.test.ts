@@ -25,7 +25,7 @@ import { isAlive } from '../../src/net/pid-file.js';
 const ROUNDS = Number(process.env['ROUNDS'] ?? 1);
 const run = promisify(execFile);
 
-describe('failover', function () {
+describe('failover:', function () {
   this.timeout(PATIENCE_MS * 4 + ROUNDS * PATIENCE_MS);
   let cluster: TestCluster;
   let computes: Computes;
@@ -58,7 +58,7 @@ describe('failover', function () {
     await client.end();
   }
 
-  it("has TLS for clients, set up as in PostgreSQL's manual, and a file of users on the replicas too", async () => {
+  it("clients can use TLS, set up as in PostgreSQL's manual, and a file of users, on the replicas too", async () => {
     const authority = await CertificateAuthority.create(path.join(cluster.root, 'authority'), 'for clients');
     const { certFile } = await authority.issue('node:db', ['localhost']);
     const data = path.join(cluster.computeDir, 'pgdata');
@@ -84,7 +84,7 @@ describe('failover', function () {
       );
   });
 
-  it('switchover: the primary hands over to the replica that is named, and becomes its replica', async () => {
+  it('in a switchover the primary hands over to the named replica, and becomes its replica', async () => {
     let tookMs = 0;
     await bank.loadUntilBroken('primary', async () => {
       ({ tookMs } = await promote({
@@ -109,7 +109,7 @@ describe('failover', function () {
     await Promise.all([old.end(), now.end()]);
   });
 
-  it('finds the writer and the readers by one string: libpq, and any driver that asks each host', async () => {
+  it('one connection string finds the writer and the readers, in libpq and any driver that tries each host', async () => {
     const { endpoints, superuser } = await cluster.status();
     // load_balance_hosts came with libpq 16; the rest of the string is tested as well with an older one.
     const version = Number(/\d+/.exec((await run('psql', ['--version'])).stdout)![0]);
@@ -127,7 +127,7 @@ describe('failover', function () {
     assert.equal(await ask(endpoints.writer), `f|${computes.port('r1')}`);
     assert.match(await ask(endpoints.reader), /^t\|/);
     assert.match(await ask(endpoints.any), /^[tf]\|/);
-    // node-postgres takes one host; with several it is asked which of them is the primary.
+    // node-postgres accepts one host; with several it is asked which of them is the primary.
     let writer: pg.Client | null = null;
     for (const { port } of (await cluster.status()).computes) {
       const client = new pg.Client({ host: cluster.socketDir, port, user: superuser, database: 'postgres' });
@@ -140,7 +140,7 @@ describe('failover', function () {
     await writer.end();
   });
 
-  it('a primary that is killed is followed automatically by an eligible replica; restarted it is a replica', async () => {
+  it('a killed primary is replaced automatically by an eligible replica, and restarts as a replica', async () => {
     const times: number[] = [];
     // "primary" is the replica now, and as eligible as the first compute is.
     let [from, to] = ['r1', 'primary'];
@@ -173,8 +173,8 @@ describe('failover', function () {
   });
 
   /**
-   * Asserts that the file of a transaction that the crash ended is gone: the new primary drops it, and the other
-   * replicas see that in the log.
+   * Asserts that the file of a transaction that the crash ended is gone: the new primary drops it, and the
+   * other replicas see that in the WAL.
    */
   async function goneFrom(names: readonly string[], path: string): Promise<void> {
     const [primary, ...others] = await Promise.all(names.map((name) => computes.client(name)));
@@ -205,7 +205,7 @@ describe('failover', function () {
       const since = performance.now();
       for (const p of paused) freeze(p);
       try {
-        // A live daemon goes on sending heartbeats: then only an operator can see that its PostgreSQL hangs.
+        // A live daemon keeps sending heartbeats: then only an operator can see that its PostgreSQL hangs.
         if (!paused.includes(pid!))
           await promote({ root: cluster.layout.root, name: heir, force: true, timeoutMs: PATIENCE_MS });
         const first = await bank.firstWrite([heir], since);
@@ -225,7 +225,7 @@ describe('failover', function () {
       await Promise.all([writer.end(), reader.end()]);
     });
 
-  it('promotes just one of several eligible replicas, the first in line', async () => {
+  it('only one of several eligible replicas is promoted, the first in line', async () => {
     await computes.add('r3', { failover: true, priority: 90 });
     await computes.add('r4', { failover: true, priority: 85 });
     const line = ['r3', 'r4', 'r1', 'primary'];

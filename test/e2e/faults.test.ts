@@ -22,7 +22,7 @@ import { gone, isAlive } from '../../src/net/pid-file.js';
 const CLIENTS = 8;
 const SEGMENT_BYTES = 16 * 1024 * 1024;
 
-describe('e2e: faults', function () {
+describe('e2e: under faults,', function () {
   this.timeout(300_000);
   let cluster: TestCluster;
   const acknowledged = new Set<number>();
@@ -70,7 +70,7 @@ describe('e2e: faults', function () {
     await eventually(`${n} more transfers`, async () => (await journalRows(client)) >= before + n);
   }
 
-  it('one of three storage nodes killed under load: no error at any client', async () => {
+  it('no client sees an error when one of three storage nodes is killed under load', async () => {
     const watcher = await cluster.client();
     const load = await startLoad();
     await progress(watcher, 100);
@@ -130,7 +130,7 @@ describe('e2e: faults', function () {
     );
   });
 
-  it('two of three killed: commits wait, cached reads go on, all resumes when one returns', async () => {
+  it('commits wait and cached reads continue with two of three nodes killed, until one returns', async () => {
     const watcher = await cluster.client();
     const load = await startLoad();
     await progress(watcher, 100);
@@ -165,7 +165,7 @@ describe('e2e: faults', function () {
     await session.end();
   });
 
-  it('a subscription confirms COMMIT PREPARED only when a write quorum has it, also if its worker is terminated', async () => {
+  it('a subscription confirms COMMIT PREPARED only when a write quorum has it, even if its worker is terminated', async () => {
     const settings = { wal_level: 'logical', max_prepared_transactions: '1' };
     const publisher = await startPlainPostgres({ settings });
     const paused = ['1', '3'].map((id) => cluster.storagePid(id)!);
@@ -206,7 +206,7 @@ describe('e2e: faults', function () {
     }
   });
 
-  it('a standby outside of the cluster gets no log before a write quorum has it, and cannot pass for the quorum', async () => {
+  it('a standby outside of the cluster gets no WAL before a write quorum has it, and cannot pass for the quorum', async () => {
     const options = { socketDir: cluster.socketDir, port: cluster.port, user: cluster.superuser };
     const impostor = await ReplicationClient.connect({ ...options, applicationName: 'Aurora' });
     await assert.rejects(impostor.identifySystem(), /the name "aurora" is taken by the write quorum/);
@@ -292,7 +292,7 @@ describe('e2e: faults', function () {
     await auditBank(await cluster.client(), acknowledged, unknown);
   });
 
-  it('everything killed at once under load (a power cut of the processes): nothing acknowledged is lost', async () => {
+  it('nothing acknowledged is lost when all processes are killed at once under load', async () => {
     const load = await startLoad();
     await progress(await cluster.client(), 100);
     const nodes = cluster.storageNodes.map((node) => cluster.storagePid(node.id)!);

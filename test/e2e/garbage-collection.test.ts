@@ -1,7 +1,7 @@
 /**
- * History is removed while a cluster runs: under a steady load of updates the disk use of
- * every node levels off; a primary goes on reading blocks that it has not touched since its
- * start, long after the horizon has passed that; a new compute starts from what is left.
+ * History is removed while a cluster runs: under a steady load of updates the disk use of every node levels
+ * off; a primary keeps reading blocks that it has not touched since its start, long after the horizon has
+ * passed that; a new compute starts from what is left.
  */
 import { strict as assert } from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -14,10 +14,10 @@ import { withStorageSettings } from '../helpers/storage-settings.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
 const MIB = 1024 * 1024;
-/** Log that each of two loads writes at least, and how long it runs at least. */
+/** The minimum WAL and the minimum duration of each of two loads. */
 const LOAD_BYTES = Number(process.env['LOAD_MIB'] ?? 20) * MIB;
 const LOAD_MS = Number(process.env['LOAD_MS'] ?? (THOROUGH ? 5000 : 2000));
-/** Each node removes its history by itself, so one shows it. */
+/** Each node removes its history on its own, so one shows it. */
 const NODES = THOROUGH || process.env['LOAD_MIB'] ? 3 : 1;
 const RETAINED_BYTES = 16 * MIB;
 
@@ -31,7 +31,7 @@ const SETTINGS = {
 
 const mib = (bytes: number): string => (bytes / MIB).toFixed(0).padStart(4);
 
-describe('e2e: vacuum', function () {
+describe('e2e: garbage collection', function () {
   this.timeout(900_000 + 2 * LOAD_MS);
   let cluster: TestCluster;
 
@@ -116,8 +116,8 @@ describe('e2e: vacuum', function () {
     };
     let round = 0;
     /**
-     * Updates until so much log is written; then waits until the vacuum
-     * has nothing to do, and gives the bytes on disk of the largest node.
+     * Updates until so much WAL is written; then waits until garbage collection has nothing to do, and
+     * returns the bytes on disk of the largest node.
      */
     const loadAndSettle = async (): Promise<number> => {
       const begun = performance.now();
@@ -145,14 +145,16 @@ describe('e2e: vacuum', function () {
         },
         120_000,
       );
-      // RocksDB goes on merging, on a busy machine for longer: it has settled when it takes no less than a moment ago.
+      // RocksDB keeps merging, on a busy machine for longer: it has settled when it takes no less than a
+      // moment ago.
       for (let before = Infinity, now = (await diskUse()).all; now < before;) {
         await sleep(2500);
         [before, now] = [now, (await diskUse()).all];
       }
       return note('settled');
     };
-    // How much RocksDB has merged when it rests is chance, and less than a load adds to what never levels off.
+    // How much RocksDB has merged when it becomes idle is chance, and less than a load adds to what never
+    // levels off.
     let highest = await loadAndSettle();
     let last = await loadAndSettle();
     for (let more = 3; more > 0 && last >= highest * 1.3 + 8 * MIB; more--) {

@@ -1,6 +1,6 @@
 /**
- * Clients that know nothing but a gateway's address: they reach the primary and the replica,
- * go on by themselves when the primary is killed, and are told when there is none.
+ * Clients that know nothing but a gateway's address: they reach the primary and the replica, recover on their
+ * own when the primary is killed, and are told when there is none.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -69,7 +69,7 @@ class GatewayProcess {
   }
 }
 
-describe('gateway', function () {
+describe('the gateway', function () {
   this.timeout(PATIENCE_MS * 2);
   let cluster: TestCluster;
   let computes: Computes;
@@ -107,7 +107,7 @@ describe('gateway', function () {
   const isReplica = async (client: pg.Client): Promise<boolean> =>
     (await client.query('select pg_is_in_recovery() as so')).rows[0].so as boolean;
 
-  it('takes writers to the primary and readers to the replica', async () => {
+  it('routes writers to the primary and readers to the replica', async () => {
     const writer = await connect(gateway.ports.write);
     assert.equal(await isReplica(writer), false);
     await writer.query('create table t (id int)');
@@ -137,7 +137,7 @@ describe('gateway', function () {
     assert.equal(stdout.length, 20_000 * 1001);
   });
 
-  it('brings a cancel request to the server that the session is on', async () => {
+  it('forwards a cancel request to the server that the session is on', async () => {
     for (const port of [gateway.ports.write, gateway.ports.read]) {
       const client = await connect(port);
       const { processID, secretKey } = client as unknown as { processID: number; secretKey: number };
@@ -180,7 +180,7 @@ describe('gateway', function () {
     assert.equal((await writer.query('select * from t')).rowCount, 1);
   });
 
-  it('leads to servers with TCP keepalives, which settings of users override', async () => {
+  it('connects to servers with TCP keepalives, which settings of users override', async () => {
     const idle = async (): Promise<string> => {
       const client = await connect(gateway.ports.write);
       return (await client.query('show tcp_keepalives_idle')).rows[0].tcp_keepalives_idle as string;
@@ -215,7 +215,7 @@ describe('gateway', function () {
     assert.match(stdout, /gateway 127.0.0.1:\d+: running \(PID: \d+\); died and was restarted once/);
   });
 
-  it('frees its ports when its supervisor is killed, and the next one goes on counting', async () => {
+  it('frees its ports when its supervisor is killed, and the next one continues the count', async () => {
     process.kill((await cluster.status()).gateways[0]!.pid, 'SIGKILL');
     await gateway.ended;
     assert.deepEqual((await cluster.status()).gateways, []);
@@ -223,7 +223,7 @@ describe('gateway', function () {
     await eventually('it is back', async () => (await cluster.status()).gateways[0]?.restarts.count === 2);
   });
 
-  it('takes clients to the next primary when the first is killed', async () => {
+  it('routes clients to the next primary when the first is killed', async () => {
     const idle = await connect(gateway.ports.write);
     const lost = new Promise<void>((resolve) => idle.once('end', () => resolve()));
     await computes.kill('primary');

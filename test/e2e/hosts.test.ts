@@ -1,4 +1,4 @@
-/** Three hosts, one command each; clients and commands go on when the first one is cut off. */
+/** Three hosts, one command each; clients and commands continue when the first one is cut off. */
 import assert from 'node:assert/strict';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
@@ -88,7 +88,7 @@ describe('a cluster on three hosts', function () {
     assert.deepEqual([await names(3), await names(2)], [[], []]);
   });
 
-  it('is set back from any host, and a host that is cut off meanwhile follows when it is back', async () => {
+  it('is restored in place from any host, and a host that is cut off meanwhile follows when it is back', async () => {
     const rows = async (host: number): Promise<string> =>
       (await hosts!.aurora(host, 'psql', '-Atc', 'select string_agg(v, $$ $$ order by v) from kept')).trim();
     const everywhere = async (hostsThere: readonly number[], expected: string): Promise<void> => {
@@ -123,7 +123,7 @@ describe('a cluster on three hosts', function () {
     await everywhere([1], 'tea wrong');
   });
 
-  it('makes another compute the primary from a third host, and goes on without it and its copy', async () => {
+  it('makes another compute the primary from a third host, and continues without it and its copy', async () => {
     const { computes } = await statusOn(hosts!, 3);
     const place = [1, 2].find((n) =>
       computes.some(({ role, host }) => role === 'replica' && host === hosts!.address(n)),

@@ -11,7 +11,7 @@ import { auditBank, createBank, LONG_IDLE_MS, runBank, type BankResult } from '.
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
-describe('e2e: changes of membership', function () {
+describe('e2e: in changes of membership,', function () {
   this.timeout(600_000);
   let cluster: TestCluster;
   let stop = new AbortController();
@@ -69,7 +69,7 @@ describe('e2e: changes of membership', function () {
     return `${volume.copies}/${volume.writeQuorum}/${volume.readQuorum}: ${nodes.map((n) => `${n.id} ${n.member} ${n.state}`).join(', ')}`;
   };
 
-  it('a node is added by a command that is killed as soon as it has begun, and goes on when it is run again', async () => {
+  it('a node is added by a command that is killed as soon as it has begun, and continues when it is run again', async () => {
     await startLoad();
     let kill: () => void = () => undefined;
     const killed = await aurora(['storage', 'add', '4', '-D', cluster.layout.root], {
@@ -105,7 +105,7 @@ describe('e2e: changes of membership', function () {
     assert.equal(await members(), '3/2/2: 3 voter running, 4 voter running, 5 voter running');
   });
 
-  it('commits go on with the new nodes alone, and a compute starts from them with everything there', async () => {
+  it('commits continue with the new nodes alone, and a compute starts from them with everything there', async () => {
     await cluster.killStorage('3');
     await startLoad();
     const client = await cluster.client();

@@ -32,7 +32,7 @@ const SERVER = [
   'revoke connect on database app from public',
 ];
 
-/** One of each thing that logical replication does not carry by itself, or that a publication can break. */
+/** One of each thing that logical replication does not carry on its own, or that a publication can break. */
 const DATABASE = `
   create extension citext;
   create schema "Odd ""name"".*";

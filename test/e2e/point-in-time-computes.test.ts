@@ -1,6 +1,6 @@
 /**
- * A compute as of a moment of a volume under load equals, row for row and catalog for catalog, PostgreSQL's own
- * recovery of the same log up to there; and writes of a scratch compute never reach the volume.
+ * A compute as of a moment of a volume under load equals, row for row and catalog for catalog, PostgreSQL's
+ * own recovery of the same WAL up to there; and writes of a scratch compute never reach the volume.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -26,7 +26,7 @@ const SEGMENT = 16 * 1024 * 1024;
 const LOAD_MS = 1000;
 const SETTINGS = { max_prepared_transactions: '5', autovacuum: 'off' };
 
-describe('computes as of a moment', function () {
+describe('point-in-time computes', function () {
   this.timeout(PATIENCE_MS * 6);
   let plain: PlainPostgres;
   let cluster: TestCluster;
@@ -69,7 +69,7 @@ describe('computes as of a moment', function () {
     expiresMs: 3_600_000,
   });
 
-  /** The volume's log from where the import ended, as an archive that PostgreSQL can recover from. */
+  /** The volume's WAL from where the import ended, as an archive that PostgreSQL can recover from. */
   async function archive(to: Lsn): Promise<string> {
     const { log: imported, control } = await openSourceCluster(plain.dataDir);
     const dir = path.join(plain.socketDir, 'archive');
@@ -93,7 +93,7 @@ describe('computes as of a moment', function () {
     return dir;
   }
 
-  it('are what PostgreSQL recovers of the log, under a load', async () => {
+  it("equal PostgreSQL's recovery of the same WAL, under load", async () => {
     const primary = await cluster.client();
     await createBank(primary);
     const found: StartedPointInTime[] = [];
@@ -144,7 +144,7 @@ describe('computes as of a moment', function () {
     }
   });
 
-  it('take writes for themselves, and the volume does not notice', async () => {
+  it('accept writes that never reach the volume', async () => {
     const primary = await cluster.client();
     const before = await exactFingerprint(primary);
     const { rows } = await primary.query<{ at: string }>('select pg_current_wal_insert_lsn()::text as at');

@@ -1,8 +1,8 @@
 /**
  * Pages, sizes, SLRUs and control state of any LSN make a PostgreSQL that is, row for row and catalog for
- * catalog, the one that PostgreSQL's own recovery makes of the same log up to that LSN (recovery_target_lsn); its
- * heaps, btree and gin indexes are sound by amcheck; and every page equals the recovered one's, of whatever kind
- * of index.
+ * catalog, the one that PostgreSQL's own recovery makes of the same WAL up to that LSN (recovery_target_lsn);
+ * its heaps, btree and gin indexes are sound by amcheck; and every page equals the recovered one's, of
+ * whatever kind of index.
  */
 import assert from 'node:assert/strict';
 import path from 'node:path';
@@ -38,11 +38,11 @@ const SETTINGS = {
   autovacuum: 'off',
   full_page_writes: 'off',
 };
-/** The places to compare, as fractions of the log's records. */
+/** The positions to compare, as fractions of the WAL's records. */
 const POINTS = THOROUGH || process.env['WORKLOADS'] ? [0.31, 0.55, 0.83, 1] : [0.83];
 
 for (const workloads of GROUPS)
-  describe(`a compute at the LSNs of a log: ${workloads.join(', ')}`, function () {
+  describe(`a compute at the LSNs of a WAL: ${workloads.join(', ')}`, function () {
     this.timeout(Number(process.env['TEST_TIMEOUT_MS'] ?? 180_000));
     let log: RecordedLog;
     let directory: StoreDirectory;

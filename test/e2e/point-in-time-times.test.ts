@@ -1,7 +1,8 @@
 /**
- * The LSN that a storage node gives for a time is the one at which PostgreSQL's own recovery stops with that
- * recovery_target_time: at the times of commits and aborts and a microsecond beside them, also when clocks were
- * set back and forward in between, unless the log shows that one was ahead. `npm run soak:times` takes them all.
+ * The LSN that a storage node returns for a time is the one at which PostgreSQL's own recovery stops with
+ * that recovery_target_time: at the times of commits and aborts and a microsecond beside them, also when
+ * clocks were set back and forward in between, unless the WAL shows that one was ahead. `npm run soak:times`
+ * takes them all.
  */
 import assert from 'node:assert/strict';
 import path from 'node:path';
@@ -37,7 +38,7 @@ const SECOND = 1_000_000;
 const STEPS = [1, 0.000_001, 0, 2, -3600, 0.5, 3601, 0.25, -0.000_001, 3, 0, 30, -29, 0.1, 1, 30].map(
   (seconds) => Math.round(seconds * SECOND),
 );
-/** All times of the log are over by then. */
+/** All times of the WAL are over by then. */
 const LATER = Date.now() * 1000 + 86_400 * SECOND;
 const REPLAY_MS = 60_000;
 
@@ -49,7 +50,7 @@ describe('the LSN of a time', function () {
   let stored: LogStore;
   let times: LogTimes;
   let records: WalRecord[];
-  /** The rows of time samples after a third of the log was ingested. */
+  /** The rows of time samples after a third of the WAL was ingested. */
   let halfway: Buffer[];
 
   const SAMPLES = spaceKey(KeySpace.times);
@@ -174,7 +175,7 @@ describe('the LSN of a time', function () {
     }
   });
 
-  it('is the same when an older release has ingested some of the log, or all of it', async () => {
+  it('is the same when an older release has ingested some of the WAL, or all of it', async () => {
     const whole = sampleRows();
     assert.ok(whole.length > 2 * 8, `${whole.length / 2} rows`);
     for (const rows of [halfway, []]) {
@@ -189,7 +190,7 @@ describe('the LSN of a time', function () {
   });
 });
 
-/** Puts the recorded log, which lies in one segment, into a folder of backups. */
+/** Puts the recorded WAL, which lies in one segment, into a directory of backups. */
 async function archived(log: RecordedLog, dir: string): Promise<Catalog> {
   const volume = { segmentSize: SEGMENT, timeline: 1 } as Catalog['volume'];
   const store = new VolumeStore(openStore(storePlace(`file://${dir}`, {}), { env: {} }), 'backups', null);

@@ -1,4 +1,7 @@
-/** Replication slots outlive their compute, hold their log on the storage nodes, and give out only durable changes. */
+/**
+ * Replication slots outlive their compute, hold their WAL on the storage nodes, and send only durable
+ * changes.
+ */
 import { strict as assert } from 'node:assert';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -19,7 +22,7 @@ import { thorough } from '../helpers/thorough.js';
 import { freeze } from '../helpers/freeze.js';
 
 const MIB = 1024 * 1024;
-/** Without slots the nodes would keep next to no log. */
+/** Without slots the nodes would keep next to no WAL. */
 const STORAGE = {
   retention: { timeMs: 500, bytes: MIB, leaseMs: 1500, peerMs: 60_000 },
   vacuum: { enabled: true, intervalMs: 200 },
@@ -97,7 +100,7 @@ describe('publishing', function () {
     await drop('standby');
   });
 
-  it('goes on where a checkpoint, or a clean stop, found the consumer', async () => {
+  it("resumes from the consumer's position at the last checkpoint or clean stop", async () => {
     await cluster.sql('checkpoint');
     await crash();
     assert.deepEqual(await changes('kept'), []);
@@ -109,7 +112,7 @@ describe('publishing', function () {
     assert.deepEqual(await changes('kept'), inserted('waiting'));
   });
 
-  it('decodes from a restart point among running transactions, which takes its snapshot', async () => {
+  it('decodes from a restart point among running transactions, which needs its snapshot', async () => {
     const [first, second] = [await cluster.client(), await cluster.client()];
     const mark = (client: pg.Client): Promise<unknown> => client.query('select pg_log_standby_snapshot()');
     await first.query(`begin; insert into t values ('first')`);
@@ -128,7 +131,7 @@ describe('publishing', function () {
     assert.deepEqual(await changes('kept'), inserted('second'));
   });
 
-  it('decodes changes of before a rewrite of the catalogs, which takes its mappings', async () => {
+  it('decodes changes from before a rewrite of the catalogs, which needs its mappings', async () => {
     await cluster.sql(`create table grows (a int); insert into grows values (1);
       alter table grows add b int; insert into grows values (2, 3)`);
     await cluster.sql('vacuum full pg_attribute, pg_class');
@@ -139,7 +142,7 @@ describe('publishing', function () {
     ]);
   });
 
-  it("holds a lagging slot's log on the storage nodes, also on a new one, and not on the compute", async () => {
+  it("holds a lagging slot's WAL on the storage nodes, also on a new one, and not on the compute", async () => {
     await cluster.sql(`insert into t values ('early')`);
     await writeLog(8);
     await cluster.sql(`insert into t values ('late')`);
@@ -177,7 +180,7 @@ describe('publishing', function () {
     });
   });
 
-  it('gives out no change, and answers no creation of a slot, that a write quorum lacks', async () => {
+  it('sends no change, and confirms no new slot, that a write quorum lacks', async () => {
     const [writer, reader, maker] = await Promise.all([cluster.client(), cluster.client(), cluster.client()]);
     const { rows } = await reader.query('select pg_backend_pid() as pid');
     await create('streamed');
@@ -314,7 +317,7 @@ describe('publishing', function () {
     await drop('abandoned');
   });
 
-  it('marks a slot lost at a start when short disks have given up its log', async () => {
+  it('marks a slot lost at a start when its WAL was dropped because disks filled up', async () => {
     await create('starved');
     const restart = await restartOf('starved');
     await writeLog(4);

@@ -1,7 +1,7 @@
 /**
- * A storage node that lost its folder, its pages or its log while clients work: it is rebuilt from its peers
- * unnoticed by clients, also when it is killed in the middle, and then truly counts: with another node gone,
- * commits go on.
+ * A storage node that lost its directory, its pages or its WAL while clients work: it is rebuilt from its
+ * peers unnoticed by clients, also when it is killed in the middle, and then truly counts: with another node
+ * gone, commits continue.
  */
 import { strict as assert } from 'node:assert';
 import { promises as fs } from 'node:fs';
@@ -14,7 +14,7 @@ import { withStorageSettings } from '../helpers/storage-settings.js';
 import { assertSamePages } from '../helpers/same-pages.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 
-describe('e2e: rebuild of a storage node', function () {
+describe('e2e: the rebuild of a storage node', function () {
   this.timeout(300_000);
   let cluster: TestCluster;
   let watcher: pg.Client;
@@ -68,7 +68,7 @@ describe('e2e: rebuild of a storage node', function () {
     await cluster.startStorage(id);
   }
 
-  it('that lost its whole folder: it votes again, and commits go on without another node', async () => {
+  it('that lost its whole directory lets it vote again, so commits continue without another node', async () => {
     await progress(100);
     await lose('2');
     await progress(100);

@@ -1,6 +1,6 @@
 /**
- * A hot standby must have room for as many connections, locks and
- * prepared transactions as its primary: the replica follows by itself.
+ * A hot standby must allow as many connections, locks and prepared transactions as its primary: the replica
+ * follows on its own.
  */
 import { strict as assert } from 'node:assert';
 import { promote } from '../../src/cluster/computes/promote.js';
@@ -60,7 +60,7 @@ describe('the limits of a replica', function () {
     await cluster.sql('create table if not exists t (n int); insert into t values (0)');
   };
 
-  /** Waits until the replica has all of the primary's log; resolves with its settings. */
+  /** Waits until the replica has all of the primary's WAL; resolves with its settings. */
   const follows = async (name: string): Promise<Record<string, string>> => {
     const primary = await computes.client('primary');
     await primary.query('insert into t values (1)');

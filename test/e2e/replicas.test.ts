@@ -37,8 +37,8 @@ describe('read replicas', function () {
   let nextId = 1;
 
   before(async () => {
-    // A long query on a replica keeps the primary's vacuum from
-    // removing rows; so when it runs is the test's business.
+    // A long query on a replica keeps the primary's VACUUM from removing rows; so when it runs is the test's
+    // business.
     cluster = await TestCluster.start({ hasTemplates: true, settings: { autovacuum: 'off' } });
     computes = new Computes(cluster);
     primary = await cluster.client();
@@ -94,7 +94,7 @@ describe('read replicas', function () {
     for (const name of names) await audit(name);
   });
 
-  it("take the primary's settings: those of before their start, those that change by a command, and files that were edited", async () => {
+  it("get the primary's settings: earlier ones, those changed by a command, and edited files", async () => {
     const env = { AURORA_HOME: cluster.layout.root };
     const shown = async (name: string, setting: string): Promise<string> => {
       const client = await computes.client(name);
@@ -227,7 +227,7 @@ describe('read replicas', function () {
     await replica.end();
   });
 
-  it('go on with another storage node when the one that they stream from is killed', async () => {
+  it('continue with another storage node when the one that they stream from is killed', async () => {
     const { replica: before } = await computes.report('r1');
     await underLoad(async () => {
       await cluster.killStorage(before!.relayNode!);
@@ -294,7 +294,7 @@ describe('read replicas', function () {
     }
   });
 
-  it('say in their metrics and in the status how far they are, and how much their caches spare', async () => {
+  it('report their lag and their cache savings in metrics and in the status', async () => {
     const client = await computes.client('r1');
     await caughtUp(primary, client);
     await client.query('select count(*) from account');
@@ -327,7 +327,7 @@ describe('read replicas', function () {
     assert.match(list.stdout, /cache hit[^]*r1 .* \d+\.\d %/);
   });
 
-  it('say how far they are behind what is committed, also when they cannot take any more of it', async () => {
+  it('report their lag behind the commit LSN, even when they cannot accept more WAL', async () => {
     const replica = await computes.client('r1');
     const { rows } = await replica.query('select pid from pg_stat_wal_receiver');
     const pid = rows[0].pid as number;
@@ -383,7 +383,7 @@ describe('read replicas', function () {
     const again = await computes.client('r1');
     assert.equal((await again.query('select pg_is_in_recovery() as yes')).rows[0].yes, true);
     await again.end();
-    // A server that has left standby mode in any other way is ended, and made anew.
+    // A server that has left standby mode in any other way is ended, and made again.
     const { dataDir: now, pid: before } = await postgresOf('r1');
     const control = path.join(now, 'global/pg_control');
     const image = await fs.readFile(control);
@@ -398,10 +398,10 @@ describe('read replicas', function () {
     await audit('r1');
   });
 
-  it('begin at a checkpoint whose redo record lies across two pages of the log', async () => {
+  it('begin at a checkpoint whose redo record lies across two pages of the WAL', async () => {
     const { stdout } = await aurora(['compute', 'stop', 'r1'], { env: { AURORA_HOME: cluster.layout.root } });
     assert.match(stdout, /stopped/);
-    /** Writes a message of `bytes` bytes. Returns the room that is left on the page of the log. */
+    /** Writes a message of `bytes` bytes. Returns the space left on the WAL page. */
     const emit = async (bytes: number): Promise<number> => {
       await primary.query(`select pg_logical_emit_message(false, 'x', repeat('x', ${bytes}))`);
       return left('select pg_current_wal_insert_lsn()::text as at');
@@ -411,13 +411,13 @@ describe('read replicas', function () {
     await eventually('a checkpoint at the end of a page', async () => {
       let room = await emit(1);
       if (room < 1000) room = await emit(1000);
-      // A message has 55 bytes around it; just the header of the next
-      // record, which must lie in one piece, has room behind it.
+      // A message has 55 bytes around it; just the header of the next record, which must lie in one piece,
+      // fits after it.
       await emit(room - 55 - 24);
       await primary.query('checkpoint');
       return (await left('select redo_lsn::text as at from pg_control_checkpoint()')) === 24;
     });
-    // More log behind it that is committed.
+    // More WAL behind it that is committed.
     await primary.query(`select pg_logical_emit_message(true, 'x', repeat('x', 20000))`);
     await computes.start('r1');
     await audit('r1');
@@ -477,8 +477,8 @@ describe('read replicas', function () {
   }
 
   /**
-   * Asserts that the replica was sent no bad record. A standby that finds one reads its segment again, so only
-   * its log shows that.
+   * Asserts that the replica was sent no bad record. A standby that finds one reads its segment again, so
+   * only its server log shows that.
    */
   async function assertCleanLog(name: string): Promise<void> {
     const log = await fs.readFile(

@@ -61,7 +61,7 @@ describe('restore in place', function () {
     if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
   });
 
-  it('gives back rows that a mistake has deleted, and keeps the settings of backups and history', async () => {
+  it('brings back rows deleted by mistake, and keeps the settings of backups and history', async () => {
     const env = { AURORA_HOME: cluster.layout.root };
     const directory = path.join(path.dirname(cluster.layout.root), 'backups');
     await fs.mkdir(directory);
@@ -121,7 +121,7 @@ describe('restore in place', function () {
     await assert.rejects(openCatalog(backups, null), {
       hint: /oldest base of \d{4}-.*, newest log of \d{4}-/,
     });
-    // Each further restore would begin with a whole base.
+    // Each further restore would begin with a full base backup.
     if (!THOROUGH) await endBackups(cluster.layout.root);
   });
 
@@ -140,7 +140,7 @@ describe('restore in place', function () {
     await deleteBranch(wishes);
   });
 
-  it('has a server that summarizes its log, as has its replica', async () => {
+  it('has a server that summarizes its WAL, as has its replica', async () => {
     const set = await aurora(['config', 'set', 'summarize_wal=on'], {
       env: { AURORA_HOME: cluster.layout.root },
     });
@@ -178,7 +178,7 @@ describe('restore in place', function () {
     assert.match(branches.stdout, new RegExp(`^${kept} +- +- +stopped `, 'm'));
   });
 
-  it('leaves the cluster as it is when it is broken off, or cannot be done', async () => {
+  it('leaves the cluster as it is when it is interrupted, or cannot be done', async () => {
     const branches = path.join(cluster.layout.root, 'branches');
     const directories = (await fs.readdir(branches)).sort();
     await assert.rejects(restore(moment, AbortSignal.abort(new Error('enough'))), /enough/);

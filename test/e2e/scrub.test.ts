@@ -1,7 +1,7 @@
 /**
- * Damage on one node's disk is found, named and repaired from the others while clients work: a page with a right
- * checksum and wrong content, a block or a file of RocksDB, the log. Without a majority that agrees, nothing is
- * changed.
+ * Damage on one node's disk is found, named and repaired from the others while clients work: a page with a
+ * right checksum and wrong content, a block or a file of RocksDB, the WAL. Without a majority that agrees,
+ * nothing is changed.
  */
 import { strict as assert } from 'node:assert';
 import {
@@ -40,7 +40,7 @@ interface Rel {
   relNumber: number;
 }
 
-describe('e2e: scrub', function () {
+describe('e2e: the scrub', function () {
   this.timeout(400_000);
   let cluster: TestCluster;
   let watcher: pg.Client;
@@ -107,7 +107,7 @@ describe('e2e: scrub', function () {
     });
   }
 
-  /** Whether two nodes serve it alike, as of one LSN: a vacuum may come by between two. */
+  /** Whether two nodes serve it alike, as of one LSN: a VACUUM may run between two reads. */
   async function same(one: string, other: string): Promise<boolean> {
     const at = parseLsn((await cluster.status()).volume.commitLsn!);
     return (await block(one, at)).equals(await block(other, at));
@@ -227,7 +227,7 @@ describe('e2e: scrub', function () {
     assert.ok(await same('2', '3'));
   });
 
-  it('rebuilds the pages of a node with a damaged block, which votes on meanwhile', async () => {
+  it('rebuilds the pages of a node with a damaged block, which keeps voting meanwhile', async () => {
     await restScrubs('2');
     await cluster.killStorage('3', 'SIGTERM');
     const file = await largest(path.join(directory('3'), 'pages'), /\.sst$/);
@@ -236,7 +236,7 @@ describe('e2e: scrub', function () {
     await rebuilt('3', /are made anew from node \d: .*damaged: Corruption/);
   });
 
-  it('makes the pages of a node anew whose list of relations is not that of the majority', async () => {
+  it("rebuilds the pages of a node whose list of relations differs from the majority's", async () => {
     await cluster.killStorage('3', 'SIGTERM');
     await rot('3', 'size');
     await start('3');
@@ -257,7 +257,7 @@ describe('e2e: scrub', function () {
     await rebuilt('1', /are rebuilt from its peers: .*damaged: Corruption/);
   });
 
-  it('heals the log of a node that goes on running', async () => {
+  it('repairs the WAL of a node while it keeps running', async () => {
     await restScrubs('3');
     const { logStart, scl } = await status('2');
     assert.ok(scl - logStart > 3 * 1024 * 1024);

@@ -125,7 +125,7 @@ describe('a cluster with TLS, from outside', function () {
       TlsCredentials.load(memberFiles(cluster.layout.tls, name as 'node:4'));
   });
 
-  it('psql --as-of reads the past over TLS', async () => {
+  it('psql --as-of reads an earlier point in time over TLS', async () => {
     const [then] = await cluster.sql('select pg_current_wal_flush_lsn()::text as at');
     await cluster.sql('delete from t where g > 10');
     const count = ['psql', '-At', '-c', 'select count(*) from t where g > 0', 'postgres'];
@@ -153,7 +153,7 @@ describe('a cluster with TLS, from outside', function () {
     seen.set('errors', errors.map((err) => `${(err as Error).stack} ${JSON.stringify(err)}`).join('\n'));
   });
 
-  it('a tool may ask, but neither write log nor elect: rights are by role', async () => {
+  it('a tool may query, but neither write WAL nor elect, since rights depend on the role', async () => {
     const [node] = cluster.storageNodes;
     const client = await StorageClient.connect(node!, { ...access(), clientId: 'test' });
     const { scl, promisedEpoch } = await client.status();
@@ -273,7 +273,7 @@ describe('a cluster with TLS, from outside', function () {
       for (const file of await filesBelow(directory)) {
         const stat = await fs.lstat(file).catch(() => null); // PostgreSQL removes files meanwhile
         if (!stat || stat.isSymbolicLink() || file.endsWith('.crt')) continue;
-        // PostgreSQL's managed settings and the limit of its log: its account must read them, and they are no
+        // PostgreSQL's managed settings and the limit of its WAL: its account must read them, and they are no
         // secret.
         const forAll = /\/compute\/[^/]+\/managed(\/|$)/.test(file) || path.basename(file) === 'walgate';
         const wrong = stat.mode & 0o022 || (!forAll && stat.mode & 0o044 && (await reachable(file)));
@@ -289,7 +289,7 @@ describe('a cluster with TLS, from outside', function () {
     TlsCredentials.load(memberFiles(layout.tls, 'tool'));
   });
 
-  /** Whether others can get to a file at all: search permission on every folder above it. */
+  /** Whether others can get to a file at all: search permission on every directory above it. */
   async function reachable(file: string): Promise<boolean> {
     for (let dir = path.dirname(file); dir !== path.dirname(dir); dir = path.dirname(dir))
       if (((await fs.stat(dir)).mode & 0o001) === 0) return false;

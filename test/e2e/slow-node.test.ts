@@ -1,7 +1,7 @@
 /**
- * A storage node that hangs does not slow the readers: a page that it does not give is asked
- * of another node after the time in which most reads are done (the hedge), and soon it is not
- * asked any more. Measured at the client, each read a block that PostgreSQL does not have.
+ * A storage node that hangs does not slow the readers: a page that it does not return is requested from
+ * another node after the time in which most reads are done (the hedge), and soon it is not asked any more.
+ * Measured at the client, each read a block that PostgreSQL does not have.
  */
 import { strict as assert } from 'node:assert';
 import type pg from 'pg';
@@ -14,7 +14,7 @@ const READS = 300;
 /** Time that a loaded machine may add to the hedge, which is the 95th percentile of reads and 5 ms at least. */
 const SLACK_MS = 100;
 
-describe('e2e: slow storage node', function () {
+describe('e2e: a slow storage node', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   let client: pg.Client;

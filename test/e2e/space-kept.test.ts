@@ -13,10 +13,10 @@ import { Computes } from '../helpers/computes.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
 const ROWS = THOROUGH ? 20_000 : 8000;
-/** VACUUM does not wait for its log to be durable; this commit does. */
+/** VACUUM does not wait for its WAL to be durable; this commit does. */
 const DURABLE = `select pg_logical_emit_message(true, 'test', '')`;
 
-describe('e2e: space of deleted rows, and unlogged indexes, over restarts', function () {
+describe('e2e: for free space and unlogged indexes,', function () {
   this.timeout(300_000);
   let cluster: TestCluster;
 
@@ -82,7 +82,7 @@ describe('e2e: space of deleted rows, and unlogged indexes, over restarts', func
     }
   });
 
-  it('a crash right after VACUUM loses next to nothing of the room it made, as on a plain PostgreSQL', async () => {
+  it('a crash right after VACUUM loses next to nothing of the space it freed, as on a plain PostgreSQL', async () => {
     await empty('hall');
     await cluster.sql(DURABLE);
     const before = await pages('hall');
@@ -90,13 +90,13 @@ describe('e2e: space of deleted rows, and unlogged indexes, over restarts', func
     await cluster.start();
     await refill('hall');
     const after = await pages('hall');
-    // Without the room it would be half as many again.
+    // Without the free space it would be half as many again.
     assert.ok(after <= before * 1.05, `${before} pages, then ${after}`);
   });
 
   /**
-   * Crashes in the middle of a CREATE DATABASE, whose folder it gives, and starts again. Where the
-   * copy had been quicker than the crash, there is twice as much to copy the next time.
+   * Crashes in the middle of a CREATE DATABASE, whose directory it returns, and starts again. Where the copy
+   * had been quicker than the crash, there is twice as much to copy the next time.
    */
   async function crashWhileCopying(): Promise<string> {
     const directories = (): string[] => readdirSync(nodePath.join(cluster.computeDir, 'pgdata/base'));

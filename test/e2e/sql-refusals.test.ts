@@ -1,7 +1,7 @@
 /**
- * Operations that this release cannot replay are refused, or stop ingest with an error: a tablespace outside the
- * data directory is refused before anything is logged; a record that cannot be replayed stops ingest at its LSN,
- * which the status reports, while the log goes on and nothing beyond is ever served.
+ * Operations that this release cannot replay are refused, or stop ingest with an error: a tablespace outside
+ * the data directory is refused before anything is logged; a record that cannot be replayed stops ingest at
+ * its LSN, which the status reports, while the WAL continues and nothing beyond is ever served.
  */
 import { strict as assert } from 'node:assert';
 import { promises as fs } from 'node:fs';
@@ -16,7 +16,7 @@ import { lsn, parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { buildCustomRmgr, type CustomRmgrLibraries } from '../helpers/custom-rmgr.js';
 
-describe('e2e: refusals', function () {
+describe('e2e: among unsupported operations,', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   let libraries: CustomRmgrLibraries;
@@ -58,7 +58,7 @@ describe('e2e: refusals', function () {
     await ingestKeepsUp();
   });
 
-  it('a backup by copying the files is refused, for most pages are not in them; the server still gives one', async () => {
+  it('a backup by copying the files is refused, because most pages are not in them; the server still provides one', async () => {
     const refused = (err: pg.DatabaseError): boolean =>
       err.code === '0A000' && /no backup here/.test(err.message) && /pg_basebackup/.test(err.hint ?? '');
     const superuser = await cluster.client();
@@ -81,7 +81,7 @@ describe('e2e: refusals', function () {
     }
   });
 
-  it('a record of an extension stops ingest, loudly; the log and the session go on', async () => {
+  it('a record of an extension stops ingest, loudly; the WAL and the session continue', async () => {
     const client = await cluster.client();
     await client.query('create table after (id int primary key, v text)');
     await client.query(
@@ -109,7 +109,7 @@ describe('e2e: refusals', function () {
     assert.equal(later.applied, node.applied, 'nothing beyond may be applied');
   });
 
-  it('nothing beyond that place is served', async () => {
+  it('nothing beyond that record is served', async () => {
     const { storage, volume } = await cluster.status();
     const client = await StorageClient.connect(cluster.storageNodes[0]!, {
       secret: loadSecret(cluster.layout.secret),

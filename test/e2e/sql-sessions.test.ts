@@ -19,7 +19,7 @@ const run = promisify(execFile);
 const COPY_ROWS = THOROUGH ? 100_000 : 20_000;
 const SESSIONS = 60;
 
-describe('e2e: sessions and what outlives them', function () {
+describe('e2e: across sessions and restarts,', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   const sequenceAtLeast: Record<string, number> = {};
@@ -195,7 +195,7 @@ describe('e2e: sessions and what outlives them', function () {
     assert.deepEqual(rows, [{ n: 3000, changed: 2000, kept: 1001 }]);
   }
 
-  it('prepares transactions: with shared locks, with subtransactions, with DDL', async () => {
+  it('transactions can be prepared with shared locks, subtransactions and DDL', async () => {
     await cluster.sql(
       'create table counted (id int); create table dropped_later (id int); insert into dropped_later values (1); create table locked (id int primary key); insert into locked values (1), (2)',
     );

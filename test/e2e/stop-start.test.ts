@@ -1,7 +1,7 @@
 /**
- * Stopping and starting, in order and not: the three stop modes with sessions open and with the write quorum
- * lost, a start that is killed or stopped half-way, a storage node whose folder is gone, settings that would
- * keep the next start from succeeding. After each the data is right, and after the last nothing of the
+ * Stopping and starting, cleanly and not: the three stop modes with sessions open and with the write quorum
+ * lost, a start that is killed or stopped half-way, a storage node whose directory is gone, settings that
+ * would keep the next start from succeeding. After each the data is right, and after the last nothing of the
  * cluster is left on the machine.
  */
 import { strict as assert } from 'node:assert';
@@ -26,7 +26,7 @@ import { gone } from '../../src/net/pid-file.js';
 import { computeDaemonName } from '../../src/cluster/directory/running.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
 
-describe('e2e: stop and start', function () {
+describe('e2e: on stop and start,', function () {
   this.timeout(300_000);
   let cluster: TestCluster;
   const acknowledged = new Set<number>();
@@ -119,7 +119,7 @@ describe('e2e: stop and start', function () {
     await audit();
   });
 
-  it('ends a replication client that confirms nothing, and the stop stays clean', async () => {
+  it('a replication client that confirms nothing is disconnected, and the stop stays clean', async () => {
     const { socketDir, port, superuser: user } = cluster;
     const silent = await ReplicationClient.connect({ socketDir, port, user, applicationName: 'silent' });
     const { flushLsn, timeline } = await silent.identifySystem();
@@ -319,7 +319,7 @@ describe('e2e: stop and start', function () {
     const stored = ['port', 'shared_preload_libraries', 'max_wal_senders', 'shared_buffers'];
     await assert.rejects(resetAtNextStart(cluster.layout.root, ['shared_bufers']), /unrecognized/);
     await cluster.start();
-    // Another ALTER SYSTEM keeps what this start went without; one about it does not.
+    // Another ALTER SYSTEM keeps what this start left out; one about it does not.
     await cluster.sql(`alter system set work_mem = '6MB'`);
     await cluster.sql(`alter system reset shared_preload_libraries`);
     await stopCompute();
@@ -339,7 +339,7 @@ describe('e2e: stop and start', function () {
     await audit();
   });
 
-  it('leaves out only the faulty lines of included files, wherever these are, and changes none of them', async () => {
+  it('only the faulty lines of included files are left out, wherever these are, and no file is changed', async () => {
     const data = path.join(cluster.computeDir, 'pgdata');
     const outside = path.join(cluster.root, 'site.conf');
     const nested = path.join(cluster.root, 'site.d', 'more.conf');
@@ -408,7 +408,7 @@ describe('e2e: stop and start', function () {
     assert.equal(await setting('max_connections'), '150');
   });
 
-  it('works without template1 and postgres being there for it', async () => {
+  it('the compute works without access to template1 and postgres', async () => {
     await cluster.sql('create database mine');
     await cluster.sql('alter database postgres with allow_connections false', 'mine');
     await cluster.sql('alter system set work_mem = 6000', 'mine');
@@ -422,7 +422,7 @@ describe('e2e: stop and start', function () {
     await cluster.amcheck();
   });
 
-  it('starts, stores settings and sleeps whatever the defaults of sessions are, and commands can undo them', async () => {
+  it('the compute starts, stores settings and sleeps whatever the session defaults are, and commands can undo them', async () => {
     const run = (...args: string[]): ReturnType<typeof aurora> =>
       aurora([...args, '-D', cluster.layout.root]);
     const defaults = Object.entries({
@@ -472,7 +472,7 @@ describe('e2e: stop and start', function () {
     assert.equal(undone.status, 0, undone.stderr);
   });
 
-  it('leaves nothing behind when it is destroyed', async () => {
+  it('a destroyed cluster leaves nothing behind', async () => {
     const { root } = cluster;
     const ofCluster = (): number[] =>
       readdirSync('/proc').flatMap((entry) => {
@@ -489,7 +489,7 @@ describe('e2e: stop and start', function () {
     assert.equal(existsSync(root), false);
   });
 
-  describe('with three storage nodes', () => {
+  describe('with three storage nodes,', () => {
     before(async () => {
       if (existsSync(cluster.root)) await cluster.destroy();
       acknowledged.clear();
@@ -497,7 +497,7 @@ describe('e2e: stop and start', function () {
       await inSession(createBank);
     });
 
-    it('without a write quorum: smart and fast time out with a hint, immediate works', async () => {
+    it('smart and fast time out with a hint without a write quorum, and immediate works', async () => {
       const client = await cluster.client();
       await cluster.killStorage('1');
       await cluster.killStorage('2');
@@ -535,7 +535,7 @@ describe('e2e: stop and start', function () {
       await audit();
     });
 
-    it('does not start without two nodes of three; without one it does, with a warning that says which', async () => {
+    it('a start fails without two nodes, and succeeds with a warning without one', async () => {
       await cluster.stop();
       const [, second, third] = cluster.storageNodes.map((node) => node.dir);
       await fs.rename(second!, `${second}.away`);

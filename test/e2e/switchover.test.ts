@@ -1,7 +1,7 @@
 /**
- * A switchover whose successor dies on the way, at each of its steps: the caller gets a clear error, the primary
- * goes on (or, if it dies as well, an eligible replica follows), there is one writer, and nothing that was
- * acknowledged is lost.
+ * A switchover whose successor dies on the way, at each of its steps: the caller gets a clear error, the
+ * primary continues (or, if it dies as well, an eligible replica follows), there is one writer, and nothing
+ * that was acknowledged is lost.
  */
 import { strict as assert } from 'node:assert';
 import { readFileSync, statSync } from 'node:fs';
@@ -133,7 +133,7 @@ describe('a switchover whose successor dies', function () {
     await assertOneWriter('primary');
   });
 
-  it('after the primary has stopped, before it takes over', async () => {
+  it('after the primary has stopped, but before it takes over, loses nothing', async () => {
     await bank.loadUntilBroken('primary', async () => {
       const told = await handOver(async (pids) => {
         signal(pids, 'SIGSTOP');
@@ -145,7 +145,7 @@ describe('a switchover whose successor dies', function () {
     await assertOneWriter('primary');
   });
 
-  it('in its election, with an epoch of its own promised', async () => {
+  it('in its election, after its own epoch was promised, loses nothing', async () => {
     await bank.loadUntilBroken('primary', async () => {
       const told = await handOver(async (pids) => {
         await cluster.withNode('1', (node) =>
@@ -176,7 +176,7 @@ describe('a switchover whose successor dies', function () {
     await assertOneWriter('primary');
   });
 
-  it('together with the primary: an eligible replica follows', async () => {
+  it('together with the primary is completed by an eligible replica', async () => {
     await computes.add('r2', { failover: true });
     await bank.loadUntilBroken('primary', async () => {
       const told = await handOver(async (pids) => {

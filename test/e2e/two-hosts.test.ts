@@ -1,7 +1,7 @@
 /**
- * Two folders of one cluster, as two hosts have them, change its members at the same time: one takes the next
- * generation, the other learns of it and goes on after it; both know the same members afterwards. Then the first
- * folder cannot be used for a while, and the second one alone changes members.
+ * Two directories of one cluster, as two hosts have them, change its members at the same time: one takes the
+ * next generation, the other learns of it and continues after it; both know the same members afterwards. Then
+ * the first directory cannot be used for a while, and the second one alone changes members.
  */
 import assert from 'node:assert/strict';
 import { copyFileSync, mkdirSync, renameSync } from 'node:fs';
@@ -16,7 +16,7 @@ import { openSqlite } from '../../src/engine/sqlite.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 
-/** A folder that knows the cluster and keeps nothing of it, as on another host. */
+/** A directory that knows the cluster and keeps nothing of it, as on another host. */
 function directoryOfAnotherHost(from: ClusterLayout, root: string): ClusterLayout {
   const layout = clusterLayout(root);
   mkdirSync(layout.run, { recursive: true, mode: 0o700 });
@@ -53,7 +53,7 @@ describe('two hosts that change the members of a cluster', function () {
   const storage = (layout: ClusterLayout, ...args: string[]): Promise<CliResult> =>
     aurora(['storage', ...args, '-D', layout.root]);
 
-  /** Gives the members that the folder knows after it has asked the storage nodes. */
+  /** Returns the members that the directory knows after it has asked the storage nodes. */
   const members = ({ root }: ClusterLayout): Promise<string> =>
     Cluster.use(root, async ({ layout, manifest }) => {
       const nodes = new NodeClients(root);
@@ -69,7 +69,7 @@ describe('two hosts that change the members of a cluster', function () {
       return `${generation}: ${names.sort().join(' ')}; gone: ${retired.join(' ')}`;
     });
 
-  it('take turns: the slower one gets an error, and goes on afterwards', async () => {
+  it('take turns: the slower one gets an error, and continues afterwards', async () => {
     const directories = [cluster.layout, other!];
     const add = (layout: ClusterLayout, i: number): Promise<CliResult> => storage(layout, 'add', `${4 + i}`);
     const results = await Promise.all(directories.map(add));
@@ -87,7 +87,7 @@ describe('two hosts that change the members of a cluster', function () {
     assert.equal(await members(directories[1]!), '5: 1 2 3 4 5; gone: ');
   });
 
-  it('need not both be there: the first folder follows a change that was made while it was unusable', async () => {
+  it('need not both be there: the first directory follows a change that was made while it was unusable', async () => {
     const { manifest } = cluster.layout;
     renameSync(manifest, `${manifest}.lost`);
     try {

@@ -16,7 +16,7 @@ const ENVIRONMENT = {
   AURORA_COMPUTE_SETTINGS: JSON.stringify({ cacheBytes: 4 * 1024 * 1024 }),
 };
 
-describe('e2e: pages that only storage has changed', function () {
+describe('e2e: for pages that only storage has changed, the cluster', function () {
   this.timeout(240_000);
   let cluster: TestCluster;
   let computes: Computes;

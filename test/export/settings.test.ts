@@ -23,7 +23,7 @@ describe('settings files of an export', () => {
     );
   });
 
-  it('have comments in the place of settings that the cluster ignored', () => {
+  it('have comments in place of settings that the cluster ignored', () => {
     const names: string[] = [];
     const text = "archive_mode = on\nwork_mem='8MB'\n  FSYNC off # fast\n#wal_level = minimal\n";
     const plain = withoutIgnored(text, (name) => names.push(name));

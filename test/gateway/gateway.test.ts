@@ -27,7 +27,7 @@ describe('a gateway without a cluster', () => {
     client.on('error', () => undefined); // it fails by its promise
     await client.connect();
   };
-  /** Sends these bytes, and gives the answer up to the end of the connection. */
+  /** Sends these bytes, and returns the response up to the end of the connection. */
   const answerTo = (port: number, bytes: Buffer | string): Promise<string> =>
     text(
       net.connect({ port, host: '127.0.0.1' }, function (this: net.Socket) {
@@ -39,7 +39,7 @@ describe('a gateway without a cluster', () => {
     await assert.rejects(connect(await start()), { code: '57P03', severity: 'FATAL' });
   });
 
-  it('refuses clients beyond the limit, and accepts others when there is room again', async () => {
+  it('refuses clients beyond the limit, and accepts others when it is below the limit again', async () => {
     const port = await start();
     const silent = [1, 2].map(() => net.connect(port, '127.0.0.1').on('error', () => undefined));
     await Promise.all(silent.map((socket) => new Promise((resolve) => socket.once('connect', resolve))));
@@ -53,7 +53,7 @@ describe('a gateway without a cluster', () => {
     );
   });
 
-  it('sends clients away when it stops', async () => {
+  it('disconnects clients when it stops', async () => {
     const port = await start({ waitMs: 60_000 });
     const refused = assert.rejects(connect(port), { code: '57P03', message: /shutting down/ });
     await eventually('the client waits', () => gateways[0]!.listenerCount('routing') > 0);

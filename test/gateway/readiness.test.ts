@@ -4,7 +4,7 @@ import { StorageNodes } from '../../src/gateway/nodes.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 
 describe("a gateway's own storage node", () => {
-  it('is a problem until it has the log that the others have committed', async () => {
+  it('is a problem until it has the WAL that the others have committed', async () => {
     const nodes = new StorageNodes({
       volumeId: 'v',
       secret: Buffer.alloc(0),

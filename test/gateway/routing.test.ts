@@ -25,7 +25,7 @@ const names = ({ writer, readers }: Routing): [string | null, string[]] => [
   readers.map(({ name }) => name),
 ];
 
-describe('routing of a gateway', () => {
+describe("a gateway's routing", () => {
   const usual = routingOf(all(primary('p'), knownCompute('a'), knownCompute('b')), RULES, NOWHERE);
 
   it('sends writers to the primary, readers to the replicas', () => {
@@ -101,13 +101,13 @@ describe('routing of a gateway', () => {
     assert.equal(endOf({ purpose: 'write', server: 'p' }, heard), null);
   });
 
-  it('does not end sessions because connections to storage nodes broke: they are soon made anew', () => {
+  it('does not end sessions because connections to storage nodes broke: they are soon made again', () => {
     const now = routingOf(all(primary('p', { ageMs: 2000, connected: false })), RULES, usual);
     assert.equal(names(now)[0], null, 'new sessions wait');
     assert.equal(endOf({ purpose: 'write', server: 'p' }, now), null);
   });
 
-  it('goes on as before while storage nodes are away, or have just been started and know no compute', () => {
+  it('routes as before while storage nodes are down, or have just started and know no compute', () => {
     for (const reports of [
       [],
       [report('1', [primary('x')])],
@@ -130,7 +130,7 @@ describe('routing of a gateway', () => {
     assert.equal(hostOf('db1.example'), 'db1.example');
   });
 
-  it('picks the reader with the fewest sessions, and one by chance of several', () => {
+  it('picks the reader with the fewest sessions, and one at random in a tie', () => {
     const { readers } = usual;
     assert.equal(pickReader(readers, (name) => (name === 'a' ? 2 : 1))?.name, 'b');
     const pick = (random: number): string | undefined =>

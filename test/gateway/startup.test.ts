@@ -18,7 +18,7 @@ const message = (type: string, body: string): Buffer => {
 };
 
 describe('the start of a session, as a gateway sees it', () => {
-  it('gives the kind of the first packet, once all of it has come', () => {
+  it('yields the kind of the first packet, once all of it has come', () => {
     const startup = packet(196608, 'user\0me\0\0');
     assert.equal(parseOpening(startup.subarray(0, 7)), null);
     assert.equal(parseOpening(startup.subarray(0, -1)), null);

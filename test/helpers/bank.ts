@@ -13,12 +13,15 @@ import { THOROUGH } from './thorough.js';
 const ACCOUNTS = 200;
 
 /**
- * The longest rest of a client after a transfer. Without it, a load of two clients takes a whole processor from
- * the daemons under test, and proves no more: some transfer is always under way.
+ * The longest pause of a client after a transfer. Without it, a load of two clients takes a whole processor
+ * from the daemons under test, and proves no more: some transfer is always under way.
  */
 const REST_MS = THOROUGH ? 0 : 30;
 
-/** The longest rest in a load that runs for many seconds beside work of the storage nodes, and is not broken off. */
+/**
+ * The longest pause in a load that runs for many seconds beside work of the storage nodes, and is not
+ * interrupted.
+ */
 export const LONG_IDLE_MS = THOROUGH ? 0 : 150;
 
 export interface BankResult {

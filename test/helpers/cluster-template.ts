@@ -1,8 +1,8 @@
 /**
- * New clusters for tests at a tenth of the price. initdb and the import into the nodes give the same result each
- * time, and take 2 to 3 s of processor time; so where OA_TEST_TEMPLATES names a folder (npm test makes one for a
- * run), they run once for each kind of cluster, and the others get a copy of the nodes' folders, with a secret
- * and a manifest of their own.
+ * New clusters for tests at a tenth of the price. initdb and the import into the nodes give the same result
+ * each time, and take 2 to 3 s of processor time; so where OA_TEST_TEMPLATES names a directory (npm test
+ * makes one for a run), they run once for each kind of cluster, and the others get a copy of the nodes'
+ * directories, with a secret and a manifest of their own.
  */
 import { execFile } from 'node:child_process';
 import { promises as fs } from 'node:fs';

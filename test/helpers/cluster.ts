@@ -1,6 +1,6 @@
 /**
- * A whole cluster for end-to-end tests: real daemons, real
- * PostgreSQL, in a temporary folder, removed at the end.
+ * A whole cluster for end-to-end tests: real daemons, real PostgreSQL, in a temporary directory, removed at
+ * the end.
  */
 import { execFile } from 'node:child_process';
 import { existsSync, promises as fs, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
@@ -31,8 +31,8 @@ import { gone, isAlive } from '../../src/net/pid-file.js';
 import { storageDaemonName, computePid, storagePid } from '../../src/cluster/directory/running.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
 
-// Tests, the fault matrix and soaks decide when a killed node comes back, and must notice one that dies by itself.
-// Clusters that commands start (test/commands/cli.ts) restart their nodes, as users' do.
+// Tests, the fault matrix and soaks decide when a killed node comes back, and must notice one that dies on
+// its own. Clusters that commands start (test/commands/cli.ts) restart their nodes, as users' do.
 process.env['AURORA_RESTART'] = 'off';
 
 const run = promisify(execFile);
@@ -51,7 +51,7 @@ export interface TestClusterOptions {
   hasTemplates?: boolean;
   /** More options for PostgreSQL's initdb. */
   initdbArgs?: string[];
-  /** TLS between the daemons, with an authority of the cluster's own. */
+  /** TLS between the daemons, with the cluster's own CA. */
   tls?: boolean;
   /** Allows the laboratory's switches in its daemons. */
   laboratory?: boolean;
@@ -86,7 +86,7 @@ export class TestCluster {
     this.layout = clusterLayout(directory);
   }
 
-  /** A place for a cluster that the test makes in its own way; look() finds it there. */
+  /** A directory for a cluster that the test makes in its own way; look() finds it there. */
   static async place(options: TestClusterOptions = {}): Promise<TestCluster> {
     const root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-e2e-'));
     await fs.chmod(root, 0o711);
@@ -177,7 +177,7 @@ export class TestCluster {
     return branch;
   }
 
-  /** Stops the primary alone, in order; storage and replicas go on. */
+  /** Stops the primary alone, cleanly; storage and replicas continue. */
   async stopPrimary(): Promise<void> {
     await this.dropClients();
     await stopComputeNamed({ root: this.layout.root, name: 'primary', mode: 'fast', timeoutMs: 60_000 });
@@ -385,7 +385,7 @@ export class TestCluster {
   private async dropClients(): Promise<void> {
     const clients = [...this.clients];
     this.clients.clear();
-    // A session whose server has died cannot be ended in order; there is nothing to report about that.
+    // A session whose server has died cannot be ended cleanly; there is nothing to report about that.
     await Promise.allSettled(clients.map((client) => client.end()));
   }
 
@@ -405,9 +405,10 @@ function lockFileIn(computeDir: string): string {
 }
 
 /**
- * Waits until `probe` gives something truthy; fails with `what` after the deadline. For states that have no event
- * to wait for. A cluster's status costs some 30 ms of processor time, which the daemons need as well: so the
- * pauses grow with the wait, and a probe that takes long, as a command does, is followed by as long a pause.
+ * Waits until `probe` returns something truthy; fails with `what` after the deadline. For states that have no
+ * event to wait for. A cluster's status costs some 30 ms of processor time, which the daemons need as well:
+ * so the pauses grow with the wait, and a probe that takes long, as a command does, is followed by as long a
+ * pause.
  */
 export async function eventually<T>(
   what: string,

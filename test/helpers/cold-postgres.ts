@@ -174,12 +174,15 @@ export class ColdPostgres {
   }
 }
 
-/** Gives the library that a compute would load: that of the last build, unless its sources have changed since. */
+/**
+ * Returns the library that a compute would load: that of the last build, unless its sources have changed
+ * since.
+ */
 export async function testedLibrary(): Promise<string> {
   return usablePagein(await findPostgres(), () => true);
 }
 
-/** The parent of these servers' folders. */
+/** The parent of these servers' directories. */
 export function serversDir(): string {
   return path.join(os.tmpdir(), `openaurora-test-${process.getuid?.() ?? 0}`);
 }

@@ -1,7 +1,7 @@
 /**
- * Data directories of plain PostgreSQL for tests, at a fifth of initdb's price: it runs once for each set of arguments where
- * OA_TEST_TEMPLATES names a folder (npm test makes one for a run), and the others get a copy with a system identifier
- * of its own, as two clusters have.
+ * Data directories of plain PostgreSQL for tests, at a fifth of initdb's price: it runs once for each set of
+ * arguments where OA_TEST_TEMPLATES names a directory (npm test makes one for a run), and the others get a
+ * copy with a system identifier of its own, as two clusters have.
  */
 import { execFile } from 'node:child_process';
 import { createHash, randomInt } from 'node:crypto';
@@ -36,7 +36,7 @@ export async function newDataDir(
   await identify(dataDir);
 }
 
-/** Another system identifier: in pg_control, and in each segment of the log. */
+/** Another system identifier: in pg_control, and in each segment of the WAL. */
 async function identify(dataDir: string): Promise<void> {
   const file = path.join(dataDir, 'global/pg_control');
   const control = await fs.readFile(file);

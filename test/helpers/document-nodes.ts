@@ -1,4 +1,4 @@
-/** Fake storage nodes that hold only the members' document, and folders of hosts that share them. */
+/** Fake storage nodes that hold only the members' document, and directories of hosts that share them. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -20,7 +20,7 @@ export class DocumentNode {
   features: readonly string[] = FEATURES;
   known = new KnownConfiguration(undefined);
   record: RegisterRecord | null = null;
-  /** Called with the name of each message that the node takes. */
+  /** Called with the name of each message that the node receives. */
   onMessage: (name: string) => void = () => undefined;
   port = 0;
   close: () => Promise<void> = () => Promise.resolve();
@@ -76,7 +76,7 @@ export class DocumentCluster {
     }
   }
 
-  /** A host's folder, with the members as of the cluster's creation. */
+  /** A host's directory, with the members as of the cluster's creation. */
   host(name: string): DocumentAccess {
     const layout = clusterLayout(path.join(this.root, name));
     mkdirSync(layout.run, { recursive: true });

@@ -1,4 +1,4 @@
-/** A page source for tests: serves blocks out of another data directory's files, and keeps book. */
+/** A page source for tests: serves blocks out of another data directory's files, and counts the requests. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,7 +10,7 @@ export class FakePageSource implements PageSource {
   /** How often each block was asked for, by "path:block". */
   readonly asked = new Map<string, number>();
   readonly files = new Map<string, string>();
-  /** Pretended network time of each fetch. */
+  /** Simulated network time of each fetch. */
   delayMs = 0;
   /** Set: every fetch fails with it. */
   failure: Error | null = null;

@@ -17,8 +17,8 @@ function hasRunningThread(pid: number): boolean {
 }
 
 /**
- * Sends SIGSTOP, and returns when all threads stand. One thread takes the signal and then stops the others: while it
- * waits for a processor, a storage node's log thread still acknowledges commits.
+ * Sends SIGSTOP, and returns when all threads have stopped. One thread takes the signal and then stops the
+ * others: while it waits for a processor, a storage node's log thread still acknowledges commits.
  */
 export function freeze(pid: number): void {
   process.kill(pid, 'SIGSTOP');

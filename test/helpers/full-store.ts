@@ -1,7 +1,7 @@
 /**
- * A process with a page store on a disk that fills up: writes until it is refused, waits
- * for a line on its standard input, opens the store anew, and checks that all which was
- * accepted is there. One argument: the folder. Says "full", then "whole" and what it saw.
+ * A process with a page store on a disk that fills up: writes until it is refused, waits for a line on its
+ * standard input, opens the store again, and checks that all which was accepted is there. One argument: the
+ * directory. Says "full", then "whole" and what it saw.
  */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -36,7 +36,7 @@ assert.throws(
   },
   (err) => isDbError(err, 'NODE_DISK_FULL') && /No space left/.test(err.message),
 );
-// RocksDB goes on reading, and refuses to write.
+// RocksDB keeps reading, and refuses to write.
 assert.equal(db.get(key(100))!.length, VALUE.length);
 assert.throws(write, (err) => isDbError(err, 'NODE_DISK_FULL'));
 console.log('full');

@@ -4,8 +4,8 @@ import path from 'node:path';
 import ts from '@typescript/typescript6';
 
 /**
- * Files below these folders of the project, and for each
- * the files that it imports; paths as "src/engine/lsn.ts".
+ * Files below these directories of the project, and for each the files that it imports; paths as
+ * "src/engine/lsn.ts".
  */
 export function importsOf(root: string, directories: readonly string[]): Map<string, string[]> {
   const files = directories.flatMap((directory) =>
@@ -27,7 +27,7 @@ export function importsOf(root: string, directories: readonly string[]): Map<str
   );
 }
 
-/** One way round for each import that closes a circle: "a -> b -> a". */
+/** Returns one cycle for each import that closes one: "a -> b -> a". */
 export function circles(imports: ReadonlyMap<string, Iterable<string>>): string[] {
   const found: string[] = [];
   const done = new Set<string>();

@@ -9,7 +9,7 @@ const READY_FOR_QUERY = 'Z'.charCodeAt(0);
 const PARAMETER_STATUS = 'S'.charCodeAt(0);
 
 export interface OlderServer {
-  /** Folder of the proxy's socket; its port is the server's. */
+  /** Directory of the proxy's socket; its port is the server's. */
   readonly socketDir: string;
   close(): Promise<void>;
 }

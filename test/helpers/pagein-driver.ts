@@ -7,7 +7,7 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 
-/** Its path, in a folder of its own. */
+/** Its path, in a directory of its own. */
 export async function compileDriver(): Promise<string> {
   const program = path.join(await fs.mkdtemp(path.join(os.tmpdir(), 'oa-driver-')), 'driver');
   const source = path.join(import.meta.dirname, '../compute/pagein-driver.c');

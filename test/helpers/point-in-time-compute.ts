@@ -1,6 +1,6 @@
 /**
- * A PostgreSQL started from a page store as of any LSN in its
- * log: the way a compute starts, without a cluster around it.
+ * A PostgreSQL started from a page store as of any LSN in its WAL: the way a compute starts, without a
+ * cluster around it.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -31,7 +31,8 @@ export interface PointInTimeComputeOptions {
   readonly store: PageStore;
   readonly readLog: ReadLog;
   /**
-   * A record's end at which a batch was ingested, so that the store has the control state of that very place.
+   * A record's end at which a batch was ingested, so that the store has the control state of that exact
+   * position.
    */
   readonly lsn: Lsn;
   readonly settings?: Record<string, string>;

@@ -1,4 +1,4 @@
-/** Other times for the transactions of a recorded log, such as of clocks that were set in between. */
+/** Other times for the transactions of a recorded WAL, such as of clocks that were set in between. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { crc32c } from '@node-rs/crc32';
@@ -20,7 +20,10 @@ export function retimed(rec: WalRecord, time: number): Buffer | null {
   return bytes;
 }
 
-/** Gives each end of a transaction in the WAL segments of `dir` the time that `timeOf` says. Returns how many changed. */
+/**
+ * Sets each transaction end in the WAL segments of `dir` to the time that `timeOf` returns. Returns how many
+ * changed.
+ */
 export async function retime(
   dir: string,
   records: readonly WalRecord[],

@@ -15,8 +15,8 @@ import { signatureProblem } from './s3-signature.js';
 
 export interface Fault {
   /**
-   * busy: 503; away: the connection ends without an answer; cut: half of the body of an answer; late: it is done, and
-   * the answer never comes; full: no room; answer: it says `answer`, and does nothing.
+   * busy: 503; away: the connection ends without an answer; cut: half of the body of an answer; late: it is
+   * done, and the answer never comes; full: no free space; answer: it says `answer`, and does nothing.
    */
   readonly kind: 'busy' | 'away' | 'cut' | 'late' | 'full' | 'answer';
   readonly answer?: readonly [status: number, body: string];

@@ -9,9 +9,9 @@ const RUN = 500;
 const CHANNELS = 8;
 
 /**
- * Throws unless all nodes give the same relations and the same bytes of
- * every page as of one LSN; gives how many pages were compared. `tables`:
- * pages of these tables and their indexes alone, in the database postgres.
+ * Throws unless all nodes return the same relations and the same bytes of every page as of one LSN; returns
+ * how many pages were compared. `tables`: pages of these tables and their indexes alone, in the database
+ * postgres.
  */
 export async function assertSamePages(
   cluster: TestCluster,

@@ -1,6 +1,6 @@
 /**
- * A disk for a folder, that can be filled and emptied at will. A file system of its own in memory where
- * we may mount one; else a library that is preloaded into the processes that use the folder
+ * A disk for a directory, that can be filled and emptied at will. A file system of its own in memory where we
+ * may mount one; else a library that is preloaded into the processes that use the directory
  * (chaos/faultio.c), which refuses what a full disk refuses. SMALL_DISK=mount or preload insists on one.
  */
 import { execFileSync } from 'node:child_process';
@@ -13,11 +13,13 @@ const CHUNK = Buffer.alloc(64 * 1024);
 export class SmallDisk {
   private constructor(
     private readonly dir: string,
-    /** Null: the folder is a file system of its own. */
+    /** Null: the directory is a file system of its own. */
     private readonly faults: FaultIo | null,
   ) {}
 
-  /** `dir` may hold files; nothing may use it. `scratch`: a folder elsewhere for what is needed beside it. */
+  /**
+   * `dir` may hold files; nothing may use it. `scratch`: a directory elsewhere for what is needed beside it.
+   */
   static async create(dir: string, scratch: string, sizeMib: number): Promise<SmallDisk> {
     const wanted = process.env['SMALL_DISK'];
     if (wanted !== 'preload') {
@@ -40,7 +42,7 @@ export class SmallDisk {
     return this.faults ? 'preloaded library' : 'file systems in memory';
   }
 
-  /** The environment of processes that use the folder. */
+  /** The environment of processes that use the directory. */
   get environment(): Record<string, string> {
     return this.faults?.environment ?? {};
   }
@@ -66,7 +68,7 @@ export class SmallDisk {
     else rmSync(path.join(this.dir, 'ballast'), { force: true });
   }
 
-  /** Nothing may use the folder any more. */
+  /** Nothing may use the directory any more. */
   destroy(): void {
     if (this.faults) this.faults.close();
     else execFileSync('umount', ['-l', this.dir], { stdio: 'pipe' });

@@ -14,7 +14,7 @@ export const storedClusters = readdirSync(STORED)
   .filter((file) => file.endsWith(SUFFIX))
   .map((file) => file.slice(0, -SUFFIX.length));
 
-/** Unpacks one below `dir`; returns its folder. `name` may begin with a folder of stored/. */
+/** Unpacks one below `dir`; returns its directory. `name` may begin with a directory of stored/. */
 export async function unpackCluster(name: string, dir: string): Promise<string> {
   const packed = await readFile(path.join(STORED, `${name}${SUFFIX}`));
   const params = { [constants.BROTLI_DECODER_PARAM_LARGE_WINDOW]: 1 };

@@ -1,12 +1,15 @@
-/** Folders that are made once in a run and then copied. npm test names their place in OA_TEST_TEMPLATES. */
+/**
+ * Directories that are made once in a run and then copied. npm test names their parent directory in
+ * OA_TEST_TEMPLATES.
+ */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 
 export const TEMPLATES = process.env['OA_TEST_TEMPLATES'];
 
 /**
- * Gives the template `name` in `place`; `fill` makes it in an empty folder when it is missing. If several workers do
- * that at once, the first to finish wins.
+ * Returns the template `name` in `place`; `fill` makes it in an empty directory when it is missing. If
+ * several workers do that at once, the first to finish wins.
  */
 export async function template(
   place: string,

@@ -13,7 +13,7 @@ import { encodeRecord, placeRecord, type RecordToWrite } from '../../src/engine/
 import { startPlainPostgres, type PlainPostgres } from './plain-postgres.js';
 
 export interface Corpus {
-  /** The log's bytes from `startLsn`, a record boundary, up to the end of the last record. */
+  /** The WAL's bytes from `startLsn`, a record boundary, up to the end of the last record. */
   readonly bytes: Buffer;
   readonly startLsn: Lsn;
   readonly segmentSize: number;
@@ -129,8 +129,8 @@ async function multixact(server: PlainPostgres): Promise<void> {
 }
 
 /**
- * Lets PostgreSQL write, then stores the log in `dir`. `extra`
- * are contents of records that it does not write here.
+ * Lets PostgreSQL write, then stores the WAL in `dir`. `extra` are contents of records that it does not write
+ * here.
  */
 export async function recordCorpus(
   dir: string,

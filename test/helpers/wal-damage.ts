@@ -1,4 +1,4 @@
-/** Damage to a stretch of log, drawn from a seed, as disks, networks and a faulty writer cause it. */
+/** Damage to a stretch of WAL, drawn from a seed, as disks, networks and a faulty writer cause it. */
 import { formatLsn, lsn, type Lsn } from '../../src/engine/lsn.js';
 import { recordCrc } from '../../src/engine/wal/crc32c.js';
 import type { WalRecord } from '../../src/engine/wal/types.js';
@@ -37,14 +37,14 @@ export class Random {
   }
 }
 
-/** A part of the log that begins and ends between records. */
+/** A part of the WAL that begins and ends between records. */
 export interface Stretch {
   readonly startLsn: Lsn;
   /** Start of the record before it, 0 for the first. */
   readonly lastRecordLsn: Lsn;
   readonly bytes: Buffer;
   readonly records: readonly WalRecord[];
-  /** Damage lies before here; what follows is long enough to notice a record that claims to go on. */
+  /** Damage lies before here; what follows is long enough to notice a record that claims to continue. */
   readonly damageEnd: number;
 }
 
@@ -52,7 +52,7 @@ export interface Damage {
   /** For messages. */
   readonly what: string;
   readonly bytes: Buffer;
-  /** The log ends early: a torn tail, with or without other bytes after it. */
+  /** The WAL ends early: a torn tail, with or without other bytes after it. */
   readonly cut: boolean;
   /** Offset of the first byte that is not what was written; the length if there is none. */
   readonly firstChange: number;
@@ -143,7 +143,7 @@ const flipPageHeader: Damager = (stretch, corpus, random) => {
   return whole(`byte ${offset} of the page header at ${formatLsn(stretch.startLsn + page)}`, out);
 };
 
-/** A length that no reader should make room for before the bytes are there. */
+/** A length that no reader should allocate memory for before the bytes are there. */
 const hugeLength: Damager = ({ startLsn, bytes, records, damageEnd }, corpus, random) => {
   const out = Buffer.from(bytes);
   const inReach = records.filter((r) => r.startLsn - startLsn < damageEnd);
@@ -167,7 +167,7 @@ const hugeLength: Damager = ({ startLsn, bytes, records, damageEnd }, corpus, ra
 const cut: Damager = ({ bytes, damageEnd }, corpus, random) => {
   const at = random.below(damageEnd);
   const kept = bytes.subarray(0, at);
-  // A preallocated file goes on with zeros, a recycled one with what was there before.
+  // A preallocated file continues with zeros, a recycled one with what was there before.
   const kind = random.below(3);
   const from = random.below(Math.max(1, corpus.bytes.length - 4 * PAGE));
   const rest = [Buffer.alloc(0), Buffer.alloc(3 * PAGE), corpus.bytes.subarray(from, from + 3 * PAGE)][kind]!;

@@ -1,6 +1,6 @@
 /**
  * The fuzzer of the decoder and what lies behind it. One case
- * damages a stretch of real log and reads it; what must hold:
+ * damages a stretch of real WAL and reads it; what must hold:
  *   - every record before the damage comes out as it was written
  *   - after it there is an error with a WAL_* code that names an LSN in the stretch, and
  *     the decoder keeps throwing it; or the same records come, of which some may differ,
@@ -160,7 +160,7 @@ export class WalFuzz {
   }
 
   /**
-   * The reader of tools: it must end where the decoder does, and say why when that is before the log's end.
+   * The reader of tools: it must end where the decoder does, and say why when that is before the WAL's end.
    */
   private async read(stretch: Stretch, damaged: Damage): Promise<void> {
     const { startLsn } = stretch;
@@ -273,8 +273,8 @@ export class WalFuzz {
   }
 
   /**
-   * Replays the log from its images on, to have pages for
-   * records. Types that cannot be replayed yet have none.
+   * Replays the WAL from its images on, to have pages for records. Types that cannot be replayed yet have
+   * none.
    */
   private replay(): void {
     const pages = new Map<string, Buffer>();

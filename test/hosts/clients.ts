@@ -15,7 +15,10 @@ const HANG_MS_MAX = 20_000;
 /** A session that waits for an answer is found dead by keepalives, one that sends by tcp_user_timeout. */
 const SESSIONS = ['select 1; select pg_sleep(600);', 'select 1 \\watch 0.05'];
 
-/** Starts psql's sessions. The function that it gives waits for their ends, and then for a commit by the same string. */
+/**
+ * Starts psql's sessions. The function that it returns waits for their ends, and then for a commit by the
+ * same string.
+ */
 async function sessionsBy(
   hosts: Hosts,
   what: string,

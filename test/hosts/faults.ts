@@ -27,7 +27,7 @@ function withFaultIo(
   };
 }
 
-/** The primary's host has no room left, for its compute or its storage node: a replica takes over. */
+/** The primary's host has no free space, for its compute or its storage node: a replica takes over. */
 export const fullDisk = withFaultIo('', async (hosts, io) => {
   let tookMs = 0;
   await whileWriting(hosts, 2, async () => {
@@ -49,7 +49,9 @@ export const fullDisk = withFaultIo('', async (hosts, io) => {
   return [["the primary's disk is full: until a replica has taken over", seconds(tookMs)]];
 });
 
-/** All hosts name the one whose clock is wrong, also when certificates are not valid by it. Commits go on. */
+/**
+ * All hosts name the one whose clock is wrong, also when certificates are not valid by it. Commits continue.
+ */
 export const wrongClock = withFaultIo('no-disk', async (hosts, io) => {
   await whileWriting(hosts, 2, async () => {
     for (const [minutes, words] of [
@@ -75,7 +77,7 @@ export const wrongClock = withFaultIo('no-disk', async (hosts, io) => {
   return [];
 });
 
-/** The primary's host gets another address: the others go on, and its commands say how it joins anew. */
+/** The primary's host gets another address: the others continue, and its commands say how it joins again. */
 export const newAddress: Scenario = {
   async run(hosts) {
     await whileWriting(hosts, 2, async () => {

@@ -34,7 +34,7 @@ export interface Ended {
 }
 
 export class Hosts {
-  /** The folder with the hosts' files. */
+  /** The directory with the hosts' files. */
   readonly root: string;
   private readonly prefix = `oa${process.pid}`;
   private readonly made: string[] = [];
@@ -65,7 +65,7 @@ export class Hosts {
     return this.moved.get(host) ?? `10.66.0.${host}`;
   }
 
-  /** Gives a host another address in place of its present one. */
+  /** Assigns a host a new address in place of its present one. */
   async move(host: number): Promise<void> {
     const name = this.name(host);
     await this.ip('-n', name, 'address', 'flush', 'dev', 'eth0');
@@ -78,7 +78,7 @@ export class Hosts {
     this.variables.set(host, { ...this.variables.get(host), ...variables });
   }
 
-  /** A cluster's folder on a host. */
+  /** A cluster's directory on a host. */
   directory(host: number): string {
     return path.join(this.root, `host${host}`);
   }

@@ -18,7 +18,7 @@ import {
 /** A replica gives up on a checkpoint after a minute. */
 const LATE_MS = 65_000;
 
-/** All hosts stop one after the other, with the primary's at each place, and start in the same order. */
+/** All hosts stop one after the other, with the primary's at each position, and start in the same order. */
 export const stopAll: Scenario = {
   async run(hosts) {
     const stops: number[] = [];
@@ -35,7 +35,10 @@ export const stopAll: Scenario = {
   },
 };
 
-/** After a stop of all hosts the primary's does not come back: the others wait, and say how to go on without it. */
+/**
+ * After a stop of all hosts the primary's does not come back: the others wait, and say how to continue
+ * without it.
+ */
 export const latePrimary: Scenario = {
   async run(hosts) {
     await hosts.aurora(1, 'psql', '-qc', 'insert into written values (1)');
@@ -60,8 +63,8 @@ async function follow(hosts: Hosts, host: number, advice: string): Promise<void>
 }
 
 /**
- * The advice of `aurora config` brings a new value to all computes. The first setting is a limit for which replicas
- * need room; the second round has the primary on a host that joined.
+ * The advice of `aurora config` brings a new value to all computes. The first setting is a limit that
+ * replicas must match; the second round has the primary on a host that joined.
  */
 export const restartNeeded: Scenario = {
   async run(hosts) {

@@ -32,7 +32,7 @@ export async function type(hosts: Hosts, host: number, line: string, expected = 
   return output;
 }
 
-/** Gives the first group of `pattern` in a command's output, such as a line to paste. */
+/** Returns the first group of `pattern` in a command's output, such as a line to paste. */
 export function quoted(output: string, pattern: RegExp): string {
   const found = pattern.exec(output);
   assert.ok(found, `${String(pattern)} is not in:\n${output}`);
@@ -78,7 +78,7 @@ export function hostAt(hosts: Hosts, address: string): number {
   return [...MEMBERS, NEWCOMER].find((host) => hosts.address(host) === address)!;
 }
 
-/** Waits until the cluster is healthy, and gives the primary's host first, then the others. */
+/** Waits until the cluster is healthy, and returns the primary's host first, then the others. */
 export async function byRole(hosts: Hosts): Promise<[primary: number, replica: number, replica: number]> {
   const { computes } = await healthy(hosts, 1);
   return computes.map(({ host }) => hostAt(hosts, host)) as [number, number, number];

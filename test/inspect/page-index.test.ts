@@ -16,7 +16,7 @@ const INDEXES = {
   brin: 'USING brin (id) WITH (pages_per_range = 2)',
 };
 
-describe('inspect page: hash, gin, gist, spgist and brin pages', function () {
+describe('inspect page, on hash, gin, gist, spgist and brin pages,', function () {
   this.timeout(60_000);
   const pages = new Map<string, DecodedPage[]>();
 
@@ -54,7 +54,7 @@ describe('inspect page: hash, gin, gist, spgist and brin pages', function () {
   });
 
   for (const kind of Object.keys(INDEXES))
-    it(`${kind}: detects the page's type by itself, and finds nothing wrong`, () => {
+    it(`${kind}: detects the page's type on its own, and finds nothing wrong`, () => {
       for (const [blkno, page] of pages.get(kind)!.entries()) {
         assert.equal(page.problem, undefined, `block ${blkno}`);
         if (page.type === 'new') continue;

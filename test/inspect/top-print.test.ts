@@ -78,7 +78,7 @@ function report(nodes: Partial<TopNode>[] = [{}, {}, {}], compute: Partial<TopCo
 const textOf = (line: ToneLine): string => line.map(({ text }) => text).join('');
 const texts = (lines: ToneLine[]): string[] => lines.map(textOf);
 
-describe('aurora top, drawn', () => {
+describe('the screen of aurora top', () => {
   it('fits into any terminal from 50 x 5 on', () => {
     const history = new TopHistory();
     for (let i = 0; i < 300; i++) history.add(report([{}, {}, {}], { commitsPerSecond: i }));
@@ -125,7 +125,7 @@ describe('aurora top, drawn', () => {
       assert.ok(wide.includes(title), title);
   });
 
-  it('shows how far behind a replica is at 80 columns, in bytes and time, and the leases where there is room', () => {
+  it('shows how far behind a replica is at 80 columns, in bytes and time, and the leases where they fit', () => {
     const both = report();
     const reader = {
       name: 'reader1',

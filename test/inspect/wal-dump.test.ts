@@ -1,5 +1,5 @@
-// Printing a log with a record that can be decoded but not described:
-// the records before it are shown, then the error that names it.
+// Printing WAL with a record that can be decoded but not described: the records before it are shown, then the
+// error that names it.
 import assert from 'node:assert/strict';
 import { isDbError } from '../../src/engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../src/engine/lsn.js';

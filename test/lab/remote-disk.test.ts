@@ -29,7 +29,7 @@ describe('a remote disk', function () {
   });
   afterEach(() => bench.close());
 
-  it('has what PostgreSQL has synced, and gives it back when the cache is cold', async () => {
+  it('has what PostgreSQL has synced, and returns it when the cache is cold', async () => {
     const disk = await RemoteDisk.start(await bench.folder());
     try {
       let dataDir = '';

@@ -59,7 +59,7 @@ describe('the package as a library', function () {
     );
   });
 
-  it('reads a pg_wal folder beside a running server, as the example shows', async () => {
+  it('reads a pg_wal directory beside a running server, as the example shows', async () => {
     const lines = (
       await node(path.join(ROOT, 'examples/transactions.mjs'), path.join(server.dataDir, 'pg_wal'))
     ).split('\n');

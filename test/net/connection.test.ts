@@ -162,7 +162,7 @@ describe('net: connections', () => {
     assert.equal(hasty.refused[0]!.code, 'NET_TIMEOUT');
   });
 
-  it('answer garbage, text, other versions and cut frames with a code and go on serving others', async () => {
+  it('answer garbage, text, other versions and cut frames with a code and keep serving others', async () => {
     const { port } = await serve();
     const bystander = await connect(port);
     const hello = m.encodeFrame(m.Hello, {
@@ -297,7 +297,7 @@ describe('net: connections', () => {
     );
   });
 
-  it('keep a connection: connect again after a loss, back off while the node is away, ask one that refuses us only now and then', async () => {
+  it('are kept up: they reconnect after a loss, back off while the node is down, and rarely retry after a refusal', async () => {
     const { port, sessions } = await serve();
     const waits: number[] = [];
     const opened: StorageClient[] = [];

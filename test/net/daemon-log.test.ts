@@ -1,4 +1,4 @@
-/** A daemon's log: a disk without room for it keeps the daemon neither from its work nor from its end. */
+/** A daemon's log: a disk without space for it keeps the daemon neither from its work nor from its end. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -52,7 +52,7 @@ describe("a daemon's log", function () {
     }
   });
 
-  it('on a full disk: the daemon goes on, and ends when it wants to', async function () {
+  it('does not stop the daemon from working or exiting when the disk is full', async function () {
     if (!existsSync('/dev/full')) this.skip();
     const full = openSync('/dev/full', 'w');
     const daemon = spawn(process.execPath, ['--input-type=module', '-e', DAEMON], {

@@ -39,7 +39,7 @@ describe('DelayLine', () => {
     assert.ok(Math.abs(late[31]! - line.lateUs) < 50, `${late[31]} and ${line.lateUs} us`);
   });
 
-  it('works again after a rest, and for no delay at all', async () => {
+  it('works again after an idle period, and for no delay at all', async () => {
     const line = new DelayLine(0);
     for (let i = 0; i < 100; i++) await line.wait();
     assert.ok(line.lateUs > 0);

@@ -24,7 +24,7 @@ interface Recording {
   fromNode: Buffer[];
 }
 
-describe('net: handshake', () => {
+describe('net: in the handshake,', () => {
   const servers = new FrameServers();
   afterEach(() => servers.close());
   const code = (expected: string) => (err: unknown) => isDbError(err, expected);

@@ -9,7 +9,7 @@ describe('a follower of main', () => {
     return follower;
   };
 
-  it('takes the volume that a quorum names, unless another one has a quorum too', () => {
+  it('chooses the volume that a quorum names, unless another one has a quorum too', () => {
     assert.equal(following('agreed', true, 'new', 'old', 'new').successor(2)?.volumeId, 'new');
     assert.equal(following('agreed', true, 'stale', 'new', 'new').successor(2)?.volumeId, 'new');
     assert.equal(following('agreed', true, 'new', 'old', 'old').successor(2), null);

@@ -1,4 +1,4 @@
-/** The judge of storage nodes: each thing that can be wrong with one is found, ranked, and said. */
+/** The diagnosis of storage nodes: each possible problem is found, ranked and described. */
 import assert from 'node:assert/strict';
 import { lsn } from '../../src/engine/lsn.js';
 import {
@@ -130,7 +130,7 @@ const CASES: Record<ProblemKind, Expected> = {
 };
 
 describe('the problems of a storage node', () => {
-  it('are absent when it is well', () => {
+  it('are absent when it is healthy', () => {
     assert.deepEqual(nodeProblems(WELL), []);
     assert.equal(nodeHealth([]), 'ok');
     assert.equal(problemText(WELL), null);

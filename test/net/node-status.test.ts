@@ -32,7 +32,7 @@ describe('net: the status of a node', () => {
   };
   const check = (status: unknown): NodeStatus => checkNodeStatus(status as NodeStatus);
 
-  it('is taken as it is, with fields that we do not know', () => {
+  it('is accepted as it is, even with fields that we do not know', () => {
     const status = { ...GOOD, rebuild: { cause: null }, later: 1 };
     assert.equal(check(status), status);
     assert.equal('features' in GOOD, false, 'an older node does not say what it can do');

@@ -27,7 +27,7 @@ import { FrameServers } from './frame-server.js';
 import { certificateWarnings } from '../../src/cluster/tls/tool.js';
 import { clockWarning } from '../../src/cluster/hosts/join/fetch-invitation.js';
 
-describe('net: TLS', () => {
+describe('net: TLS connections', () => {
   const root = mkdtempSync(path.join(os.tmpdir(), 'oa-tls-'));
   const servers = new FrameServers();
   let ca: CertificateAuthority;
@@ -45,7 +45,7 @@ describe('net: TLS', () => {
     return TlsCredentials.load(await from.issue(identity, identity.startsWith('node:') ? hosts : []));
   }
 
-  /** Credentials with a certificate from `from` that trust the cluster's authority. */
+  /** Credentials with a certificate from `from` that trust the cluster's CA. */
   async function stranger(identity: TlsIdentity, from: CertificateAuthority): Promise<TlsCredentials> {
     const files = await from.issue(identity, ['127.0.0.1']);
     return TlsCredentials.load({ ...files, caFile: path.join(ca.dir, 'ca.crt') });
@@ -156,7 +156,7 @@ describe('net: TLS', () => {
     assert.equal(await nextRefusal(), 'NET_TLS_FAILED');
   });
 
-  it("refuse a client without a certificate, with another authority's, and one that names no member", async () => {
+  it("refuse a client without a certificate, with another CA's, and one that names no member", async () => {
     const { port, nextRefusal, sessions } = await servers.serve({ tls: await member('node:1') });
     const bare = tls.connect({ host: '127.0.0.1', port, ca: readFileSync(path.join(ca.dir, 'ca.crt')) });
     bare.resume();
@@ -171,7 +171,7 @@ describe('net: TLS', () => {
     assert.equal(sessions.length, 0);
   });
 
-  it('refuse a certificate that speaks for another member than it is of', async () => {
+  it('refuse a certificate that belongs to another member', async () => {
     const { port, nextRefusal, sessions } = await servers.serve({ tls: await member('node:1') });
     const node3 = await member('node:3');
     await assert.rejects(
@@ -190,7 +190,7 @@ describe('net: TLS', () => {
     );
   });
 
-  it('refuse a node with the certificate of another node, of another authority, of another address', async () => {
+  it('refuse a node with the certificate of another node, of another CA, of another address', async () => {
     const tool = await member('tool');
     const asTool = { tls: tool, role: 'tool' } as const;
     const imposter = await servers.serve({ tls: await member('node:2') }); // says that it is node 1
@@ -257,7 +257,7 @@ describe('net: TLS', () => {
     assert.equal(credentials.identities[0], 'node:1'); // and goes on with what it had
   });
 
-  it('refuse files that are open to others, do not belong together, or are out of their time', async () => {
+  it('refuse files that are open to others, do not belong together, or are outside their validity period', async () => {
     const files = await ca.issue('tool', []);
     const other = await foreign.issue('tool', []);
     chmodSync(files.keyFile, 0o644);
@@ -276,7 +276,7 @@ describe('net: TLS', () => {
       );
   });
 
-  it('issue certificates that are missing or near their end, keep good ones, and report a missing key of the authority', async () => {
+  it('issue certificates that are missing or about to expire, keep good ones, and report a missing CA key', async () => {
     const dir = path.join(root, 'ensured');
     await CertificateAuthority.create(dir, 'vol');
     const files = await ensureMember(dir, 'node:1', ['127.0.0.1']);

@@ -117,7 +117,7 @@ describe('net: wire structs', () => {
     );
   });
 
-  it('survive random bytes: a frame or a coded error, never another exception', () => {
+  it('decode random bytes to a frame or a coded error, never another exception', () => {
     fc.assert(
       fc.property(fc.nat(80), anyBytes, (code, noise) => {
         const frame = Buffer.concat([Buffer.from([m.PROTOCOL_VERSION, code]), Buffer.alloc(10), noise]);

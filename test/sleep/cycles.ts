@@ -1,6 +1,7 @@
 /**
- * Random cycles of a compute that sleeps: clients wake it, and then come while it is told to sleep, falls asleep by
- * itself, or is killed. Nobody may be refused, and only a kill may cut a session. The seed chooses events and pauses.
+ * Random cycles of a compute that sleeps: clients wake it, and then come while it is told to sleep, falls
+ * asleep on its own, or is killed. Nobody may be refused, and only a kill may cut a session. The seed chooses
+ * events and pauses.
  */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -34,7 +35,7 @@ const REFUSALS = ['ECONNREFUSED', 'ENOENT', 'EAGAIN', '57P03', '53300'];
 
 export const TABLE = 'create table visit (id int not null)';
 
-/** The cycles of one compute, whose primary has the table and a door. */
+/** The cycles of one compute, whose primary has the table and an activator. */
 export class Cycles {
   readonly answered = new Set<number>();
   /** Clients whose session a kill has cut: their row may be there or not. */
@@ -108,7 +109,10 @@ export class Cycles {
     );
   }
 
-  /** The door is the compute: its port is closed from its death to the next start, so no client comes then. */
+  /**
+   * The activator is the compute: its port is closed from its death to the next start, so no client comes
+   * then.
+   */
   private async killActivator(daemon: number): Promise<void> {
     if (this.random.below(2) === 0) {
       await this.suspend();

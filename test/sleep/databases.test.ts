@@ -1,4 +1,4 @@
-/** Whether a vacuum is due, as a compute asks before it sleeps. The oracle is autovacuum itself. */
+/** Whether a VACUUM is due, as a compute asks before it sleeps. The oracle is autovacuum itself. */
 import assert from 'node:assert/strict';
 import { VolumeSessions } from '../../src/compute/postgres/sessions.js';
 import { DatabaseProbe } from '../../src/compute/sleep/databases.js';

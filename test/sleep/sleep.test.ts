@@ -1,4 +1,7 @@
-/** Computes that sleep, as their users meet them. No test needs a compute to stay awake for a time: they sleep on order, or within an hour. */
+/**
+ * Computes that sleep, as their users meet them. No test needs a compute to stay awake for a time: they sleep
+ * on request, or within an hour.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { existsSync, readFileSync, renameSync } from 'node:fs';
@@ -41,7 +44,7 @@ describe('a compute that sleeps', function () {
   const suspend = (name = 'primary'): Promise<string> => suspendCompute(root, name, PATIENCE_MS);
   const ask = <T>(route: string): Promise<T> =>
     controlRequest<T>(controlSocketPath(cluster.socketDir, 'primary'), 'GET', route, PATIENCE_MS);
-  /** A replica that is in use at the wrong moment wakes its primary again, so the order is repeated. */
+  /** A replica that is in use at the wrong moment wakes its primary again, so the request is repeated. */
   const suspendWith = (primary: string, replica: string): Promise<boolean> =>
     eventually(`${replica} sleeps with ${primary}`, async () => {
       await suspend(primary);
@@ -79,7 +82,7 @@ describe('a compute that sleeps', function () {
     await store?.close();
   });
 
-  it('has no door before it is told to sleep', async () => {
+  it('has no activator before it is told to sleep', async () => {
     assert.equal(existsSync(activatorSocketPath(cluster.socketDir, 'primary')), false);
     assert.equal((await computeStatus(cluster, 'primary', PATIENCE_MS)).pid, cluster.computePid());
   });
@@ -146,7 +149,7 @@ describe('a compute that sleeps', function () {
     await session.query('begin; listen a; rollback; begin; declare d cursor for select 1; commit');
   });
 
-  it('leaves only its door, which answers health checks and wakes for none', async () => {
+  it('leaves only its activator, which answers health checks and wakes for none', async () => {
     const { pid, postgresPid } = await computeStatus(cluster, 'primary', PATIENCE_MS);
     const suspended = await run('compute', 'suspend', 'primary', '-t', '60');
     assert.equal(suspended.stdout, 'compute "primary" is asleep\n', suspended.stderr);
@@ -301,7 +304,7 @@ describe('a compute that sleeps', function () {
     assert.deepEqual(await overTcp(computes.port('primary'), 'select max(id) from note'), [{ max: 3 }]);
   });
 
-  it('is a branch that is listed as asleep, and is deleted or stopped with its door', async () => {
+  it('is a branch that is listed as asleep, and is deleted or stopped with its activator', async () => {
     const made = await run('branch', 'create', 'dev', '--suspend-after', '1s', '--json');
     const { directory, port } = JSON.parse(made.stdout) as { directory: string; port: number };
     await eventually(

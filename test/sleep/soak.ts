@@ -22,7 +22,7 @@ const seed = setting('SEED', 1);
 const branchCount = setting('BRANCHES', os.availableParallelism() + 1);
 const CHECK_EVERY = 100;
 const PROGRESS_MS = 30_000;
-/** Long enough never to pass: it gives each compute a door from its start on. */
+/** Long enough never to pass: it gives each compute an activator from its start on. */
 const HOUR_MS = 3_600_000;
 /** Sleep is three times as likely as each kind of kill. */
 const DRAWN: readonly Event[] = [...EVENTS, 'suspend', 'suspend', 'idle', 'idle'];
@@ -31,7 +31,10 @@ const counts = new Map<Event, number>(EVENTS.map((event) => [event, 0]));
 const done = (): number => [...counts.values()].reduce((a, b) => a + b);
 const interrupt = new Interrupt();
 let hasFailed = false;
-/** Processor time of the computes, from their doors. It lacks that of the daemons which a start has made, or a kill has orphaned. */
+/**
+ * Processor time of the computes, from their activators. It lacks that of the daemons which a start has made,
+ * or a kill has orphaned.
+ */
 let computesMs = 0;
 
 async function soak(branch: TestCluster, index: number): Promise<Cycles> {

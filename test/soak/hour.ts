@@ -1,8 +1,9 @@
 /**
- * npm run soak:hour: an hour of updates at a steady rate, in which the place for backups is away. The disk use of the
- * storage nodes must level off, no commit may wait for the archive, and once the place is back everything is in it: it is
- * restored from there, and compared. MINUTES (60) that the place is away, RATE (60) in transactions a second, SCALE (10).
- * Prints the curve as Markdown for docs/results/soak-hour.md.
+ * npm run soak:hour: an hour of updates at a steady rate, in which the backup destination is down. The disk
+ * use of the storage nodes must level off, no commit may wait for the archive, and once the destination is
+ * back everything is in it: it is restored from there, and compared. MINUTES (60) that the destination is
+ * down, RATE (60) in transactions a second, SCALE (10). Prints the curve as Markdown for
+ * docs/results/soak-hour.md.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
@@ -20,7 +21,7 @@ const MIB = 1024 * 1024;
 const minutes = Number(process.env['MINUTES'] ?? 60);
 const rate = Number(process.env['RATE'] ?? 60);
 const scale = Number(process.env['SCALE'] ?? 10);
-/** Time of load before the place for backups goes away, and after it has come back. */
+/** Time of load before the backup destination goes down, and after it has come back. */
 const AROUND_MS = 3 * 60_000;
 const NOTE_MS = Math.max(60_000, (minutes * 60_000) / 12);
 const SLOW_MS = 1000;

@@ -20,7 +20,7 @@ const run = promisify(execFile);
 const ROUNDS = Number(process.env['ROUNDS'] ?? 20);
 const TABLES = ['pgbench_accounts', 'pgbench_branches', 'pgbench_tellers', 'pgbench_history', 'mark', 'bulk'];
 const OWN_TABLES = 'create table mark (n int primary key); create table bulk (round int, n int, pad text)';
-/** Only the slots keep old log. */
+/** Only the slots keep old WAL. */
 const STORAGE = { retention: { timeMs: 2000, bytes: 4 << 20, leaseMs: 10_000 }, logFileBytes: 2 << 20 };
 
 describe('a publication', function () {
@@ -61,7 +61,7 @@ describe('a publication', function () {
       'postgres',
     ]);
 
-  it('loses and doubles nothing', async () => {
+  it('loses and duplicates nothing', async () => {
     await pgbench('primary', '-i', '-q');
     await run('pgbench', [
       '-h',

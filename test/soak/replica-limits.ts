@@ -1,7 +1,7 @@
 /**
- * A replica at its limits: one that slept until storage had removed what it needs never
- * shows wrong rows and begins anew; one whose primary was given more connections makes
- * room for them; one that is made when the last checkpoint is gone gets a new one.
+ * A replica at its limits: one that slept until storage had removed what it needs never shows wrong rows and
+ * begins again; one whose primary was given more connections raises its own limit; one that is made when the
+ * last checkpoint is gone gets a new one.
  */
 import { strict as assert } from 'node:assert';
 import { parseLsn } from '../../src/engine/lsn.js';
@@ -65,7 +65,7 @@ describe('a replica at its limits', function () {
     await replica.end();
   });
 
-  it('goes on reading what it has not touched, long after the horizon has passed its start', async () => {
+  it('keeps reading what it has not touched, long after the horizon has passed its start', async () => {
     await computes.kill('r1');
     await computes.start('r1');
     await forget((await computes.report('r1')).startLsn!);
@@ -75,7 +75,7 @@ describe('a replica at its limits', function () {
     await replica.end();
   });
 
-  it('shows no wrong row after it slept too long, and begins anew', async () => {
+  it('shows no wrong row after it slept too long, and begins again', async () => {
     await computes.kill('r1');
     await computes.start('r1');
     const { startLsn, replica: before } = await computes.report('r1');
@@ -106,7 +106,7 @@ describe('a replica at its limits', function () {
     );
   });
 
-  it('starts again with room for more connections when its primary was given more', async () => {
+  it('restarts with a higher connection limit when its primary was given one', async () => {
     await computes.close();
     const before = (await computes.report('r1')).postgresPid;
     await cluster.stopPrimary();

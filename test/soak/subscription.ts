@@ -1,7 +1,7 @@
 /**
- * Logical replication from a plain PostgreSQL into a cluster whose primary is killed again and
- * again: each change arrives, and just once. How far a subscription has come is in the commits
- * that it made; the next primary goes on from there. Part of npm run soak:failover.
+ * Logical replication from a plain PostgreSQL into a cluster whose primary is killed again and again: each
+ * change arrives, and just once. How far a subscription has come is in the commits that it made; the next
+ * primary continues from there. Part of npm run soak:failover.
  */
 import { strict as assert } from 'node:assert';
 import type pg from 'pg';
@@ -25,7 +25,7 @@ describe('a subscription', function () {
   bankCluster({ r1: { failover: true } }, (made) => ({ cluster, computes } = made));
   after(() => publisher?.destroy());
 
-  it('goes on with each new primary, and applies no change twice', async () => {
+  it('continues with each new primary, and applies no change twice', async () => {
     const source = await publisher.client();
     await source.query('create table t (id serial primary key, v text not null)');
     await source.query(`insert into t (v) select 'first' || g from generate_series(1, 1000) g`);

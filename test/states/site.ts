@@ -1,6 +1,6 @@
 /**
- * The place of the test of docs/STATE.md: a cluster with two long-lived branches, and a publisher outside it. The cluster
- * is changed only by commands, so the test can run against another release (`program`).
+ * The setup for the test of docs/STATE.md: a cluster with two long-lived branches, and a publisher outside
+ * it. The cluster is changed only by commands, so the test can run against another release (`program`).
  */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
@@ -117,7 +117,7 @@ export class Site {
   }
 
   attempt(args: readonly string[], started?: (child: ChildProcess) => void): Promise<CliResult> {
-    // The test notices a daemon that dies by itself, and a reboot leaves no supervisor.
+    // The test notices a daemon that dies on its own, and a reboot leaves no supervisor.
     const env = { AURORA_HOME: this.home, AURORA_RESTART: 'off' };
     return aurora(args, { program: this.program, env, ...(started && { started }) });
   }

@@ -1,4 +1,4 @@
-/** Compaction runs with what processor time is left, once there is any. */
+/** Compaction runs only on spare processor time. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';

@@ -26,8 +26,8 @@ async function read(status: BackupStatus | null, failures = 0): Promise<(name: s
   return (name) => metric(text, `aurora_backup_${name}`);
 }
 
-describe('metrics of backups', () => {
-  it('the node that writes knows the archive, its gap and the last base', async () => {
+describe('in the backup metrics,', () => {
+  it('the node that writes knows the archive, its gap and the last base backup', async () => {
     const of = await read(WRITING, 3);
     const names = [
       'configured',
@@ -44,7 +44,7 @@ describe('metrics of backups', () => {
     assert.equal(of('base_timestamp_seconds'), Date.UTC(2026, 0, 1) / 1000);
   });
 
-  it('the others know the archive, and claim no base of 1970', async () => {
+  it('the others know the archive, and claim no base backup from 1970', async () => {
     const of = await read({ ...WRITING, active: false, gap: null, base: null });
     assert.deepEqual(['active', 'archived_lsn_bytes', 'behind_seconds'].map(of), [0, 5000, 2.5]);
     for (const name of ['base_timestamp_seconds', 'gap_bytes']) assert.ok(Number.isNaN(of(name)), name);

@@ -1,4 +1,4 @@
-// A storage node that is told to stop while it makes a base of the backups does not wait for what no longer comes.
+// A storage node that is told to stop while it makes a base backup does not wait for what no longer comes.
 import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
 import { TAIL } from '../../src/archive/format/names.js';
@@ -12,7 +12,7 @@ import { MiniWriter, TestVolume } from './volume.js';
 const HOUR_MS = 3_600_000;
 const SEGMENT_BYTES = 16 * 1024 * 1024;
 
-describe('the stop of a storage node that makes a base', function () {
+describe('the stop of a storage node during a base backup', function () {
   this.timeout(60_000);
   let volume: TestVolume;
   let directory: Awaited<ReturnType<typeof tempDirectory>>;
@@ -31,7 +31,7 @@ describe('the stop of a storage node that makes a base', function () {
     await directory?.remove();
   });
 
-  it('ends when all of the base is written but the log that belongs to it', async () => {
+  it('completes when everything is written but the WAL that belongs to the base backup', async () => {
     const [daemon] = await Promise.all(volume.nodes.map(({ id }) => volume.start(id)));
     const tool = await volume.client('n1');
     const writer = new MiniWriter(volume, 1, 'backup');
@@ -49,7 +49,8 @@ describe('the stop of a storage node that makes a base', function () {
     let stopped: Promise<void> | null = null;
     const isOver = new Promise<void>((resolve) => {
       VolumeStore.prototype.write = async function (name, ...rest) {
-        // The base is of what comes after this piece of log, and the next piece goes up seconds later.
+        // The base backup covers what follows this piece of WAL, and the next piece is uploaded seconds
+        // later.
         if (name.startsWith(TAIL) && !hasMore) {
           hasMore = true;
           await advance(recordEnds.at(-1)!);
@@ -57,7 +58,7 @@ describe('the stop of a storage node that makes a base', function () {
         const written = await write.call(this, name, ...rest);
         if (name.endsWith('/packs')) {
           stopped = daemon!.stop();
-          // A place that is a folder takes what was begun when the stop came.
+          // A destination that is a directory completes what was begun before the stop.
           while (!daemon!.home.backup['stopping'].signal.aborted) await turn();
           resolve();
         }

@@ -17,7 +17,7 @@ const row = (volumeId: string, changed: Partial<BranchRow> = {}): BranchRow => (
   ...changed,
 });
 
-describe('news of branches', () => {
+describe('updates about branches', () => {
   it('are the same whatever a node does with its own copy', () => {
     const here = [row('a'), row('b', { state: 'dropping', droppedMs: 10 }), row('c', { state: 'making' })];
     const there = [

@@ -118,14 +118,14 @@ describe('storage: branches', function () {
     await assert.rejects(tools[0]!.makeBranch(branch), code('BRANCH_DROPPED'));
   });
 
-  it('stay dropped on a node that gets the order before the news of them', async () => {
+  it('stay dropped on a node that is told to drop them before it has learned of them', async () => {
     await tools[1]!.dropBranch('overtaken');
     await tools[0]!.makeBranch({ volumeId: 'overtaken', at: at(0.3), configuration: volume.configuration });
     await until('n1 hears that it is dropped', async () => !(await has(0, 'overtaken')));
     await until('no folder is left', () => volume.nodes.every(({ id }) => directories(id).length === 0));
   });
 
-  it('go on by themselves when the pages of their parent were away for a while', async () => {
+  it("recover on their own after their parent's pages were unavailable for a while", async () => {
     const branch = { volumeId: 'left', at: at(0.3), configuration: volume.configuration };
     await Promise.all(tools.map((tool) => tool.makeBranch(branch)));
     const left = volume.branch('left');
@@ -267,7 +267,7 @@ describe('storage: branches', function () {
     droppedMs: state === 'dropping' ? Date.now() : 0,
   });
 
-  it('are there or not after a crash, whichever step it broke off', async () => {
+  it('exist fully or not at all after a crash at any step', async () => {
     await restart('n3', (dir) => {
       const identity = Identity.open(dir, { nodeId: 'n3', volumeId: volume.volumeId })!;
       for (const volumeId of ['noted', 'half']) identity.branches.save(row(volumeId, 'making'));
@@ -348,7 +348,7 @@ describe('storage: branches', function () {
     return tables.reduce((sum, name) => sum + statSync(path.join(pages, name)).size, 0);
   }
 
-  it('share pages again when those of the parent are made anew, also when they are closed', async () => {
+  it("share pages again after the parent's are rebuilt, even while they are closed", async () => {
     for (const tool of tools) await closed(tool, 'next');
     const pages = path.join(volume.node('n2').dir, 'branches', 'next', 'pages');
     const directory = (): number => statSync(pages).ino;

@@ -67,7 +67,7 @@ describe('storage: three nodes', function () {
     return (await fs.readdir(directory)).sort().map((name) => path.join(directory, name));
   }
 
-  /** Flips a bit of n3's log, `offset` bytes into the recorded WAL. Returns the file. */
+  /** Flips a bit of n3's WAL, `offset` bytes into the recorded WAL. Returns the file. */
   async function flipBit(offset: number): Promise<string> {
     const { wal } = volume.recording;
     for (const file of await logFiles()) {
@@ -106,7 +106,7 @@ describe('storage: three nodes', function () {
       assert.equal(await client.waitApplied({ lsn: at(0.3), timeoutMs: 150_000 }), at(0.3));
   });
 
-  it('go on without a node that was killed (kill -9)', async () => {
+  it('continue without a node that was killed (kill -9)', async () => {
     await volume.kill('n3', 'SIGKILL');
     writer.write(at(0.6));
     await writer.committed(at(0.6));
@@ -117,7 +117,7 @@ describe('storage: three nodes', function () {
 
   it('serve exactly the pages that PostgreSQL has', () => samePages(tool));
 
-  it('give the control state at any record end, and that of the end as pg_control has it', async () => {
+  it('return the control state at any record end, and that of the end as pg_control has it', async () => {
     const { end, lastRecordLsn, recordEnds } = volume.recording;
     const state = await tool.controlState({ lsn: end });
     assert.deepEqual([state.lastRecordEnd, state.lastRecordLsn], [end, lastRecordLsn]);
@@ -230,7 +230,7 @@ describe('storage: three nodes', function () {
     );
   });
 
-  it('become learners without their identity, log or pages, also after another restart', async () => {
+  it('become learners without their identity, WAL or pages, also after another restart', async () => {
     await volume.stop('n3');
     const { dir } = volume.node('n3');
     await fs.rename(path.join(dir, 'identity.db'), path.join(dir, 'identity.kept'));
@@ -320,7 +320,7 @@ describe('storage: three nodes', function () {
     );
   });
 
-  it('stop ingest at a record that it cannot replay, say so, and still take log', async () => {
+  it('stop ingest at a record that it cannot replay, say so, and still accept WAL', async () => {
     const { end, wal, lastRecordLsn, systemId } = volume.recording;
     const last = new MiniWriter(volume, 5, 'last');
     for (const { id } of volume.nodes) await last.join(id);

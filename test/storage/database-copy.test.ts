@@ -1,6 +1,6 @@
-// CREATE DATABASE ... STRATEGY file_copy is one record and as many pages as the
-// source has: nodes acknowledge log while they copy them, a vacuum finds nothing
-// to take away, and a node that is killed in the middle ends with the same pages.
+// CREATE DATABASE ... STRATEGY file_copy is one record and as many pages as the source has: nodes acknowledge
+// WAL while they copy them, garbage collection finds nothing to remove, and a node that is killed in the
+// middle ends with the same pages.
 import assert from 'node:assert/strict';
 import type { Lsn } from '../../src/engine/lsn.js';
 import { copiesDatabase } from '../../src/engine/pages/effects/clusterwide.js';
@@ -19,7 +19,7 @@ const WORKLOAD = [
   'CREATE DATABASE twin OID 50000 TEMPLATE postgres STRATEGY file_copy',
   'CREATE TABLE later AS SELECT g FROM generate_series(1, 3000) g',
 ];
-/** A vacuum that begins anew as soon as it has ended. */
+/** Garbage collection that restarts as soon as it has ended. */
 const EAGER: Partial<StorageConfigInput> = {
   retention: { timeMs: 1, bytes: 1, leaseMs: 1, peerMs: 1 },
   vacuum: { intervalMs: 5, passBytes: 1, passMs: 1, dutyPercent: 100 },

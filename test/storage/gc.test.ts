@@ -1,6 +1,6 @@
 /**
- * The vacuum service of a storage node: what the horizon waits for (retention, leases, the time after a
- * start), what log is kept for whom, and that a node killed in the middle of it all comes back whole.
+ * Garbage collection on a storage node: what the horizon waits for (retention, leases, the time after a
+ * start), what WAL is kept for whom, and that a node killed in the middle of it all comes back whole.
  */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -57,7 +57,7 @@ describe('leases on history', () => {
   });
 });
 
-describe('vacuum service of storage nodes', function () {
+describe('garbage collection on storage nodes', function () {
   this.timeout(600_000);
   let volume: TestVolume;
   let writer: MiniWriter;
@@ -69,7 +69,7 @@ describe('vacuum service of storage nodes', function () {
       [
         `CREATE TABLE account (id int PRIMARY KEY, filler text);
          INSERT INTO account SELECT i, repeat('x', 200) FROM generate_series(1, ${THOROUGH ? 12000 : 4000}) i`,
-        // Versions to remove, and some segments of log, most of which changes no pages.
+        // Versions to remove, and some segments of WAL, most of which changes no pages.
         ...Array.from({ length: 6 }, () => [
           `UPDATE account SET filler = filler`,
           `VACUUM account`,
@@ -103,7 +103,7 @@ describe('vacuum service of storage nodes', function () {
     return end;
   }
 
-  it('keeps what a lease holds, and gives it up when the lease is over', async () => {
+  it('keeps what a lease holds, and removes it when the lease ends', async () => {
     const held = await write(0.3);
     const lease = { name: 'reader', lsn: held };
     for (const client of Object.values(clients)) {
@@ -135,7 +135,7 @@ describe('vacuum service of storage nodes', function () {
     await assert.rejects(clients['n2']!.manifest({ lsn: held }), (err) => isDbError(err, 'PAGE_GONE_BY_GC'));
   });
 
-  it('removes log that is no longer needed, whole WAL segments behind the horizon', async () => {
+  it('removes WAL that is no longer needed, whole WAL segments behind the horizon', async () => {
     const end = at(0.6);
     for (const [id, client] of Object.entries(clients)) {
       await volume.until(client, `the log of ${id}`, ({ logStart }) => logStart > end - 2 * SEGMENT);
@@ -151,7 +151,7 @@ describe('vacuum service of storage nodes', function () {
     }
   });
 
-  it('keeps log for a peer that is away, so that it can catch up', async () => {
+  it('keeps WAL for a peer that is away, so that it can catch up', async () => {
     await volume.kill('n3', 'SIGKILL');
     const left = (await clients['n1']!.status()).scl;
     const end = await write(0.9);

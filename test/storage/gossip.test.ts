@@ -1,7 +1,7 @@
-// Three storage nodes in processes of their own. A killed node is suspected, then dead to the others within the
-// bound, and back under a higher incarnation. A node that is stopped for ten seconds dies to the others, refutes when
-// it goes on, and takes no other for dead. A node that stops in order has left. A node's view of its peers matches
-// their own status. Malformed gossip changes nothing.
+// Three storage nodes in processes of their own. A killed node is suspected, then dead to the others within
+// the bound, and back under a higher incarnation. A node that is stopped for ten seconds dies to the others,
+// refutes when it continues, and takes no other for dead. A node that stops cleanly has left. A node's view
+// of its peers matches their own status. Malformed gossip changes nothing.
 import assert from 'node:assert/strict';
 import { suspicionRounds, type GossipView, type MemberView } from '../../src/engine/gossip/index.js';
 import { gossipBody } from '../../src/net/codecs.js';
@@ -19,7 +19,7 @@ const DEATH_MS = (3 + 1 + suspicionRounds(3) + 2) * INTERVAL_MS;
 const SLACK_MS = 3000;
 const IDS = ['n1', 'n2', 'n3'];
 
-describe('gossip between storage nodes', function () {
+describe('in gossip between storage nodes,', function () {
   this.timeout(90_000);
   let volume: TestVolume;
   const clients = new Map<string, StorageClient>();
@@ -69,7 +69,7 @@ describe('gossip between storage nodes', function () {
     for (const id of IDS) await until(IDS, id, 'alive', 10_000);
   }
 
-  it('makes all nodes know each other, with the positions that each reports', async () => {
+  it('all nodes learn of each other, with the positions that each reports', async () => {
     await allAlive();
     const status = await clients.get('n2')!.status();
     for (const viewer of IDS) {
@@ -106,7 +106,7 @@ describe('gossip between storage nodes', function () {
     await allAlive();
   });
 
-  it('a node that is stopped for ten seconds dies to the others, refutes, and suspects none to death', async () => {
+  it('a node paused for ten seconds is declared dead, refutes that, and declares no other node dead', async () => {
     const before = await member('n1', 'n2');
     const deathsBefore = await deaths('n2');
     const process = volume.node('n2').process!;
@@ -128,7 +128,7 @@ describe('gossip between storage nodes', function () {
     assert.equal(await deaths('n2'), deathsBefore);
   });
 
-  it('a node that stops in order has left, and is never suspected', async () => {
+  it('a node that stops cleanly has left, and is never suspected', async () => {
     await volume.kill('n3', 'SIGTERM');
     await until(['n1', 'n2'], 'n3', 'left', 3 * INTERVAL_MS);
     await new Promise((resolve) => setTimeout(resolve, 4 * INTERVAL_MS));

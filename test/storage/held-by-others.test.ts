@@ -25,7 +25,7 @@ const peer = (id: string, about: Partial<NonNullable<KnownPeer['status']>> = {})
   status: { history: HISTORY, scl: lsn(900), voter: true, damaged: [], ...about },
 });
 
-describe('log that all other voters have', () => {
+describe('WAL that all other voters have', () => {
   const three = configuration(member('1'), member('2'), member('3'));
   const held = (volume: Configuration | null, ...peers: KnownPeer[]): number =>
     heldByOthers('1', { history: HISTORY, end: lsn(800) }, volume, peers);

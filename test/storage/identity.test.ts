@@ -1,5 +1,6 @@
-// A node's identity: promises need no new room on the disk, each start writes all of it anew,
-// and one that an earlier release made opens as it is, and is marked when the node first promises something about the document.
+// A node's identity: promises need no new space on the disk, each start writes all of it again, and one that
+// an earlier release made opens as it is, and is marked when the node first promises something about the
+// document.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import os from 'node:os';
@@ -11,12 +12,12 @@ import { IDENTITY_FILE, Identity } from '../../src/storage/identity.js';
 const NODE = { nodeId: 'node-1', volumeId: 'volume-1' };
 
 describe('Identity', () => {
-  it('has a journal with room for every page from its start on', () => {
+  it('has a journal with space for every page from its start on', () => {
     const dir = mkdtempSync(path.join(os.tmpdir(), 'identity-test-'));
     try {
       Identity.create(dir, { ...NODE, importLsn: lsn(5000) }, false);
       const first = Identity.open(dir, NODE)!;
-      // A record as long as a volume of many members and lives makes it: several pages.
+      // A record as long as a volume of many members and disk generations makes it: several pages.
       const record = { ...first.record(), promisedTo: 'w'.repeat(30_000) };
       first.save(record, lsn(6000));
       first.close();

@@ -1,4 +1,5 @@
-// A storage node rests in spite of the requests that an idle cluster repeats, and any other one ends the rest.
+// A storage node enters idle mode despite the requests that an idle cluster repeats; any other request marks
+// it active.
 import assert from 'node:assert/strict';
 import { eventually } from '../helpers/cluster.js';
 import { knownCompute } from '../helpers/known-compute.js';
@@ -8,11 +9,11 @@ describe('a storage node without work', function () {
   this.timeout(120_000);
   let volume: TestVolume;
 
-  // It has no peer, whose late answer on a busy machine would stir it.
+  // It has no peer, whose late answer on a busy machine would mark it active.
   before(async () => (volume = await TestVolume.create(['n1'], [])));
   after(() => volume?.destroy());
 
-  it("rests under a compute's routine, and tells the compute when a command asks for something", async () => {
+  it("enters idle mode despite a compute's routine requests, and tells the compute when a command needs something", async () => {
     const { pace } = await volume.start('n1');
     const [compute, tool] = [await volume.client('n1', 'compute'), await volume.client('n1')];
 

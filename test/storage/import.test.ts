@@ -1,7 +1,7 @@
 /**
- * Proves that a storage node made from a data directory holds exactly what its files hold: every
- * block of every permanent relation, SLRU pages, maps, prepared transactions, settings, and the log
- * up to its last checkpoint. And that what cannot be imported is refused with nothing left behind.
+ * Proves that a storage node made from a data directory holds exactly what its files hold: every block of
+ * every permanent relation, SLRU pages, maps, prepared transactions, settings, and the WAL up to its last
+ * checkpoint. And that what cannot be imported is refused with nothing left behind.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -31,7 +31,7 @@ import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgre
 
 const OWNER = { nodeId: 'n1', volumeId: 'v1' };
 
-describe('import of a data directory', function () {
+describe('the import of a data directory', function () {
   this.timeout(60_000);
   let server: PlainPostgres;
   let scratch: string;
@@ -183,7 +183,7 @@ describe('import of a data directory', function () {
         assert.deepEqual(content, await fs.readFile(path.join(server.dataDir, file)));
     });
 
-    it('keeps the control state and the log up to the checkpoint', async () => {
+    it('keeps the control state and the WAL up to the checkpoint', async () => {
       const control = parseControlFile(await fs.readFile(path.join(server.dataDir, 'global', 'pg_control')));
       const { state } = pages.controlSnapshot(result.lsn)!;
       assert.deepEqual(state, result.control);
@@ -261,7 +261,7 @@ describe('import of a data directory', function () {
       await fs.rm(at(''), { recursive: true });
     });
 
-    it('leaves no partial folder, and does not import over a node', async () => {
+    it('leaves no partial directory, and does not import over a node', async () => {
       assert.deepEqual(await fs.readdir(scratch), ['node']);
       const cluster = await openSourceCluster(server.dataDir);
       await assert.rejects(createNode({ dir, ...OWNER }, cluster), (err) =>
@@ -391,8 +391,8 @@ describe('import of a data directory', function () {
     });
   });
 
-  describe('into a folder', () => {
-    it('builds a folder in place of an empty one only', async () => {
+  describe('into a directory', () => {
+    it('builds a directory in place of an empty one only', async () => {
       const dir = path.join(scratch, 'built');
       await fs.mkdir(dir);
       await buildDirectory(dir, (partial) => fs.writeFile(path.join(partial, 'a'), 'b'));

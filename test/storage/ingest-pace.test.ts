@@ -33,7 +33,7 @@ describe('the pace of ingest', () => {
     await directory.destroy();
   });
 
-  /** Starts a loop on a log that cannot be read: `onDamage` tells of each attempt. */
+  /** Starts a loop on WAL that cannot be read: `onDamage` tells of each attempt. */
   function startLoop(options: Partial<IngestOptions>): void {
     const read = (): never => {
       throw new DbError('LOG_DAMAGED', 'no log');
@@ -50,7 +50,7 @@ describe('the pace of ingest', () => {
     loop = new IngestLoop(log, store, ingester, all, pino({ level: 'silent' }));
   }
 
-  it('lingers longer while the log keeps growing, but not for ever', async () => {
+  it('lingers longer while the WAL keeps growing, but not for ever', async () => {
     let end: number = store.appliedLsn;
     const begun = performance.now();
     await new Promise((resolve) => {

@@ -1,6 +1,6 @@
 /**
- * The reasons for which a storage node keeps old log, one by one. The log goes as soon as none applies, without any
- * vacuum.
+ * The reasons for which a storage node keeps old WAL, one by one. The WAL goes as soon as none applies,
+ * without garbage collection.
  */
 import assert from 'node:assert/strict';
 import path from 'node:path';
@@ -24,7 +24,7 @@ const SEGMENT = MIB;
 const RETAINED = 4 * MIB;
 const PEER_MS = 1000;
 
-describe('old log of a storage node', function () {
+describe('old WAL of a storage node', function () {
   this.timeout(60_000);
   let directory: StoreDirectory;
   let pages: PageStore;
@@ -80,7 +80,7 @@ describe('old log of a storage node', function () {
     isSuspected: false,
   });
 
-  /** Removes what may go, and gives where the log begins then, in MiB from its former begin. */
+  /** Removes what may be removed, and returns the WAL's new start, in MiB from its former start. */
   async function keptFrom(retention: LogRetention): Promise<number> {
     await retention.drop();
     return (log.startLsn - START) / MIB;
@@ -106,7 +106,7 @@ describe('old log of a storage node', function () {
     assert.equal(retention.droppedBytes, log.startLsn - START);
   });
 
-  it('waits for a peer that was connected recently, and for damage in its log', async () => {
+  it('waits for a peer that was connected recently, and for damage in its WAL', async () => {
     const retention = new LogRetention(
       parts(),
       { timeMs: 1, leaseMs: 1, bytes: 100 * MIB, peerMs: PEER_MS },
@@ -126,7 +126,7 @@ describe('old log of a storage node', function () {
     assert.ok((await keptFrom(retention)) >= 8, 'it was away for too long');
   });
 
-  it('goes while the vacuum can do nothing', async () => {
+  it('is removed even while garbage collection can do nothing', async () => {
     let told = (): void => undefined;
     const dropped = new Promise<void>((resolve) => (told = resolve));
     const logger = pino(

@@ -1,4 +1,7 @@
-/** Lanes and the log thread of a storage node: its acknowledgements, its limits, and the cost of one append. */
+/**
+ * Append channels and the log thread of a storage node: its acknowledgements, its limits, and the cost of one
+ * append.
+ */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -14,10 +17,10 @@ import { TestVolume } from './volume.js';
 
 const PIECE = 200;
 
-/** A writer of one node, which sends the recording by a lane. */
+/** A writer of one node, which sends the recording by an append channel. */
 class ChannelWriter {
   sent: Lsn;
-  /** The highest acknowledgements: by any way, and by the lane. */
+  /** The highest acknowledgements: over any link, and over the append channel. */
   acked = 0;
   ackedByThread = 0;
   isRefused = false;
@@ -36,7 +39,7 @@ class ChannelWriter {
     client.on('refused', () => this.note(() => (this.isRefused = true)));
   }
 
-  /** Begins the next epoch at the log's end. Resolves once the log thread acknowledges. */
+  /** Begins the next epoch at the WAL's end. Resolves once the log thread acknowledges. */
   static async start(volume: TestVolume, client: StorageClient): Promise<ChannelWriter> {
     const epoch = (await client.status()).promisedEpoch + 1;
     const { scl, history } = await client.promise({ epoch, writerId: 'w' });

@@ -5,7 +5,7 @@ import { Pace } from '../../src/net/time/pace.js';
 import { LoopDelay } from '../../src/storage/node/loop-delay.js';
 
 describe("the delay of a storage node's event loop", () => {
-  it('counts late timers, awake and at rest, and forgets them after two minutes', () => {
+  it('counts late timers, both when active and in idle mode, and forgets them after two minutes', () => {
     let nowMs = 0;
     let next = { dueMs: 0, work: (): void => undefined };
     const at = (dueMs: number, work: () => void): (() => void) => {

@@ -1,10 +1,11 @@
-// A caller that waits for log fails when no more will come; otherwise a stop that waits for it would never end.
+// A caller that waits for WAL fails when no more will come; otherwise a stop that waits for it would never
+// end.
 import assert from 'node:assert/strict';
 import { DbError } from '../../src/engine/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { LsnWaiters } from '../../src/storage/volume/pages/ingest-loop.js';
 
-describe('waiting for log', () => {
+describe('waiting for WAL', () => {
   const at = lsn(100);
   const applied = (): typeof at => lsn(50);
 

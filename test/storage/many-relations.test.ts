@@ -181,7 +181,7 @@ describe(`a page store with ${RELATIONS} relations`, function () {
     assert.deepEqual(await listed(store, SOURCE, before), ALL);
   });
 
-  it('gives them to a scrub and to a rebuild', async () => {
+  it('serves them to a scrub and to a rebuild', async () => {
     const at = store.appliedLsn;
     const scrub = new PageScrub(store);
     const base = new BaseService(store, APPLIED, 0);

@@ -18,7 +18,7 @@ import { MiniWriter, TestVolume } from './volume.js';
 
 const SEGMENT = 16 * 1024 * 1024;
 
-describe('moments of the past on storage nodes', function () {
+describe('points in time on storage nodes', function () {
   this.timeout(300_000);
   let volume: TestVolume;
   let writer: MiniWriter;
@@ -80,7 +80,7 @@ describe('moments of the past on storage nodes', function () {
     await volume.start(id);
     const client = await volume.client(id);
     await eventually('it is a voter again', async () => {
-      // A node that has begun another life is asked again, as computes do.
+      // A node that has begun a new disk generation is asked again, as computes do.
       if (!writer.clients.has(id) || !writer.core.progress(id).started)
         await writer.join(id).catch((err: unknown) => assert.ok(isDbError(err), String(err)));
       writer.heartbeat();
@@ -121,7 +121,7 @@ describe('moments of the past on storage nodes', function () {
     }
   });
 
-  it('are the ends of records when they are places in the log', async () => {
+  it('are the ends of records when they are positions in the WAL', async () => {
     const [client] = clients;
     for (const rec of [records[10]!, records[records.length >> 1]!, records.at(-1)!])
       for (const at of [rec.endLsn, rec.endLsn - 1]) {

@@ -128,7 +128,7 @@ describe('storage nodes that gossip', function () {
 });
 
 describe('a read router that fetches gossip', () => {
-  /** Two nodes that take 1 ms for a read. Gives the share of the reads that go to node a. */
+  /** Two nodes that take 1 ms for a read. Returns the share of the reads that go to node a. */
   async function shareOfA(member: Partial<MemberView>, silentAfterMs = Infinity): Promise<number> {
     let nowMs = 0;
     let seed = 7;

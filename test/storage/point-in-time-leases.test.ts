@@ -1,6 +1,6 @@
 /**
- * Leases on the past: pages stay readable as of their LSN while the log of then goes, over a restart of the node,
- * and when its disk runs short they end with a clear refusal and never with another page.
+ * Leases on the past: pages stay readable as of their LSN while the WAL of then goes, over a restart of the
+ * node, and when its disk runs short they end with a clear refusal and never with another page.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -82,7 +82,7 @@ describe('a lease on the past', function () {
   const startThere = () => client.findMoment({ moment: { kind: 'lsn', lsn: held }, lease: null });
   const refused = (code: string) => (err: unknown) => isDbError(err, code);
 
-  it('keeps pages and no log', async () => {
+  it('keeps pages and no WAL', async () => {
     held = await write(0.4);
     const found = await client.findMoment({ moment: { kind: 'lsn', lsn: held }, lease: 'yesterday' });
     assert.equal(found.lsn, held);
@@ -98,7 +98,7 @@ describe('a lease on the past', function () {
     await assert.rejects(startThere(), refused('MOMENT_TOO_OLD'));
   });
 
-  it('goes on after a restart of the node', async () => {
+  it('continues after a restart of the node', async () => {
     clearInterval(renewing);
     await volume.stop('n1');
     await begin(EAGER);

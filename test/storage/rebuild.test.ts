@@ -60,7 +60,7 @@ describe('storage: rebuild', function () {
     await volume?.destroy();
   });
 
-  /** Where the log goes on in the next WAL segment: index of the last record before. */
+  /** Where the WAL goes on in the next WAL segment: index of the last record before. */
   function lastSwitch(): number {
     const { recordEnds } = volume.recording;
     const segment = (end: Lsn | undefined) => Math.floor((end ?? 0) / WAL_SEGMENT);
@@ -277,7 +277,7 @@ describe('storage: rebuild', function () {
     await sameAsFirst(await votes('n3'));
   });
 
-  it('of a node that comes back when its peers no longer keep the next log: it gives up its state', async () => {
+  it('of a node that comes back when its peers no longer keep the next WAL: it gives up its state', async () => {
     await write(0.8);
     await volume.kill('n3', 'SIGKILL');
     for (const id of ['n1', 'n2']) {
@@ -318,7 +318,7 @@ describe('storage: rebuild', function () {
     it(`of all nodes whose pages are damaged at once: ${title}`, async () => {
       const ids = volume.nodes.map(({ id }) => id);
       for (const id of ids) {
-        // Reopening turns the contents of RocksDB's own log into a file.
+        // Reopening turns the contents of RocksDB's own WAL into a file.
         await volume.kill(id, 'SIGTERM');
         await volume.spawn(id);
         await volume.kill(id, 'SIGTERM');

@@ -1,7 +1,7 @@
 /**
- * redo_verify in live storage nodes: what they replay is compared as it comes. A log that lies
- * stops the ingest of a node that checks, right before the record, as often as it is started; its
- * status and metrics say so and its log shows both pages. A node that does not check goes on.
+ * redo_verify in live storage nodes: what they replay is compared as it comes. A WAL that lies stops the
+ * ingest of a node that checks, right before the record, as often as it is started; its status and metrics
+ * say so and its WAL shows both pages. A node that does not check continues.
  */
 import assert from 'node:assert/strict';
 import { Writable } from 'node:stream';
@@ -68,7 +68,7 @@ describe('redo_verify in storage nodes', function () {
     setEnvironment(saved);
   });
 
-  it('compare every image, find nothing in an honest log, stop at the first lie', async () => {
+  it('compare every image, find nothing in an honest WAL, stop at the first lie', async () => {
     await startChecking('n1');
     await volume.start('n2', { redoVerify: false });
     clients['n2'] = await volume.client('n2');
@@ -104,7 +104,7 @@ describe('redo_verify in storage nodes', function () {
     );
   });
 
-  it('show both pages and the record in the log of the node, line by line', () => {
+  it('show both pages and the record in the WAL of the node, line by line', () => {
     const errors = logged.filter(({ level }) => level === 50).map(({ msg }) => msg);
     assert.match(errors[0]!, new RegExp(`^${formatLsn(liar.startLsn)} Heap/INSERT block 0`));
     assert.match(errors[1]!, /^rmgr: Heap .*desc: INSERT/);
@@ -122,7 +122,7 @@ describe('redo_verify in storage nodes', function () {
     });
   });
 
-  it('stop again after a restart, and go on without the check', async () => {
+  it('stop again after a restart, and continue without the check', async () => {
     await volume.stop('n1');
     await startChecking('n1');
     await volume.until(clients['n1']!, 'stopped again', (status) => status.ingestError !== null);

@@ -36,7 +36,7 @@ describe("a node's stores", () => {
       }
     };
     try {
-      // Folders in the place of its next log files are refused to root, too.
+      // Directories in the place of its next WAL files are refused to root, too.
       const blocked = Array.from({ length: 40 }, (_, i) => path.join(dir, `0000${10 + i}.log`));
       for (const directory of blocked) mkdirSync(directory);
       assert.throws(() => write(2000), { code: 'NODE_STORE_REFUSED' });

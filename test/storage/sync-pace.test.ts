@@ -1,7 +1,7 @@
 import { strict as assert } from 'node:assert';
 import { SyncPace } from '../../src/storage/volume/log/log-service.js';
 
-describe('the pace of log syncs', () => {
+describe('the pace of WAL syncs', () => {
   let nowMs = 0;
   let pace: SyncPace;
   const sync = (tookMs: number): void => {

@@ -57,7 +57,7 @@ export interface TestNode {
   process: ChildProcess | null;
 }
 
-/** Makes the node folders of a new volume, then lets PostgreSQL write the WAL that tests feed to them. */
+/** Makes the node directories of a new volume, then lets PostgreSQL write the WAL that tests feed to them. */
 export class TestVolume {
   readonly secret = randomBytes(32).toString('hex');
   readonly nodes: TestNode[] = [];
@@ -330,7 +330,7 @@ export class MiniWriter {
     return recordEnd;
   }
 
-  /** Adds the log up to `end`, cut in pieces as PostgreSQL's stream is. */
+  /** Adds the WAL up to `end`, cut in pieces as PostgreSQL's stream is. */
   write(
     end: Lsn,
     bytes = this.volume.recording.wal.subarray(0, end - this.volume.recording.importLsn),

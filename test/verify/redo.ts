@@ -1,7 +1,7 @@
 /**
  * npm run verify:redo [-- WORKLOAD ...]: a real PostgreSQL runs the SQL files of test/workloads (those named,
  * or all but slow-*) with wal_consistency_checking = all, once without and once with page images that redo
- * applies; then the verifier replays its log upon a copy of the data directory as it was before. Each file
+ * applies; then the verifier replays its WAL upon a copy of the data directory as it was before. Each file
  * runs in a database of its own, with the settings that its head names. Prints a table of record types for
  * each run; exit status 0 when every page is as PostgreSQL made it, else 1.
  */
@@ -15,7 +15,7 @@ import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { runSqlFile } from '../engine/redo/support/workload.js';
 
 const WORKLOADS = new URL('../workloads/', import.meta.url);
-/** Keeps all log from the base on. */
+/** Keeps all WAL from the base on. */
 const SETTINGS = {
   wal_consistency_checking: 'all',
   wal_keep_size: '32GB',
