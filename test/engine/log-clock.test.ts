@@ -1,4 +1,7 @@
-/** Times in logs of primaries whose clocks were wrong. All times are minutes, and a commit's LSN is its number. */
+/**
+ * Times in the WAL of primaries whose clocks were wrong. All times are minutes, and a commit's LSN is its
+ * number.
+ */
 import assert from 'node:assert/strict';
 import { clockWarning, LogClock, newestTime, readTime } from '../../src/engine/log-clock.js';
 import { lsn } from '../../src/engine/lsn.js';
@@ -25,7 +28,7 @@ function asOf(stamps: number[], time: number, now = 9000): [number, number, stri
   return [count, newest, /are included|are left out|may be left out/.exec(warning)![0]];
 }
 
-describe('the clock of the log', () => {
+describe('the clock of the WAL', () => {
   it('finds the commits after a clock that was ahead, and those of its time', () => {
     const stamps = [600, 630, 751, 755, 760, 641, 650, 752, 770];
     assert.deepEqual(asOf(stamps, 620), [1, 600]);
@@ -58,7 +61,7 @@ describe('the clock of the log', () => {
     assert.match(clockWarning(clock, 645 * MINUTE, 800 * MINUTE, true)!, /went back from .* at 0\/8/);
   });
 
-  it('does not take commits that overtake each other for a step', () => {
+  it('does not mistake commits that overtake each other for a clock step', () => {
     assert.deepEqual(asOf([600, 630.02, 630], 630.01), [1, 600]);
   });
 });

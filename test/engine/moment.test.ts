@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { isDbError } from '../../src/engine/errors.js';
 import { formatMicros, parseMoment } from '../../src/engine/moment.js';
 
-describe('a moment of the past', () => {
+describe('a point in time', () => {
   const now = new Date('2026-02-01T12:00:00.250Z');
   const before = process.env['TZ'];
 
@@ -20,7 +20,7 @@ describe('a moment of the past', () => {
     else process.env['TZ'] = before;
   });
 
-  it('is named by a place in the log, a time or an age', () => {
+  it('is named by a position in the WAL, a time or an age', () => {
     const cases: Record<string, string | number> = {
       '0/1A2B3C40': 0x1a2b3c40,
       ' 1/0 ': 2 ** 32,
@@ -82,7 +82,7 @@ describe('a moment of the past', () => {
       );
   });
 
-  it('is printed as PostgreSQL does, and understood again', () => {
+  it('is printed as PostgreSQL does, and parses back', () => {
     const texts = ['2026-02-01 10:00:30.123456+01', '2026-07-01 00:00:00+02', '1969-12-31 23:59:59.5+01'];
     for (const text of texts) {
       const moment = parseMoment(text, new Date());

@@ -7,7 +7,7 @@ import { storageConfig } from '../../src/storage/config.js';
 
 const MONTH_MS = 30 * 86_400_000;
 
-describe('long times', () => {
+describe('with very long times,', () => {
   it('a pause of a month outlasts a short one', async () => {
     const stop = new AbortController();
     const month = pause(MONTH_MS, stop.signal);

@@ -1,6 +1,7 @@
 /**
- * Cases of connection strings and failures, for which PostgreSQL's psql and ours say the same. `{socket}` stands for
- * the server's socket folder, `{standby}` for that of a server in recovery (both listen on port 5432 there).
+ * Cases of connection strings and failures, for which PostgreSQL's psql and ours say the same. `{socket}`
+ * stands for the server's socket directory, `{standby}` for that of a server in recovery (both listen on port
+ * 5432 there).
  */
 import { opts, type Case } from './cases.js';
 

@@ -26,14 +26,14 @@ describe('resolveConnection', () => {
     return { host, port, user, database, password };
   };
 
-  it('takes the local cluster when nothing names a host', () => {
+  it('uses the local cluster when nothing names a host', () => {
     assert.deepEqual(where({}), { ...CLUSTER, database: 'owner', password: undefined });
     assert.equal(where({ dbname: 'shop' }).database, 'shop');
     assert.equal(where({}, {}, null).host, 'localhost');
     assert.equal(where({}, {}, null).user, os.userInfo().username);
   });
 
-  it('leaves the local cluster aside as soon as a host is named', () => {
+  it('ignores the local cluster as soon as a host is named', () => {
     for (const named of [
       where({ host: 'db' }),
       where({}, { PGHOST: 'db' }),
@@ -63,7 +63,7 @@ describe('resolveConnection', () => {
     });
   });
 
-  it('takes an empty value in a string for the default, an empty option for nothing, as libpq does', () => {
+  it('treats an empty value in a string as the default, and an empty option as absent, as libpq does', () => {
     const env = { PGHOST: 'e', PGPORT: '1' };
     assert.equal(where({ dbname: "host='' port=''" }, env, null).port, 5432);
     assert.equal(where({ dbname: "host='' port=''" }, env).host, CLUSTER.host);
@@ -95,7 +95,7 @@ describe('resolveConnection', () => {
 describe('connecting', function () {
   this.timeout(30_000);
 
-  it('sets a password that the server then takes, and fails without it as the original does', async () => {
+  it('sets a password that the server then accepts, and fails without it as the original does', async () => {
     const server = await startPlainPostgres();
     try {
       const env = baseEnv(server);

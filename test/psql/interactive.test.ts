@@ -214,7 +214,7 @@ describe('psql at a terminal', function () {
     await second.done;
   });
 
-  it('takes several pasted lines at once', async () => {
+  it('accepts several pasted lines at once', async () => {
     const term = new Terminal(['-q', '-At'], env);
     await term.until('postgres=# ');
     term.type('select 10 + 1;\rselect 20 + 2;\rselect 30');
@@ -249,7 +249,7 @@ describe('psql at a terminal', function () {
     }
   });
 
-  it('sends bytes that are no UTF-8 as they are', async () => {
+  it('sends bytes that are not UTF-8 as they are', async () => {
     const term = new Terminal(['-q', '-At'], env);
     await term.until('postgres=# ');
     for (const typed of ["select 'caf\xe9';\r", 'copy pasted from stdin;\rcaf\xe9\r\\.\r']) {
@@ -361,7 +361,7 @@ describe('psql at a terminal', function () {
     assert.equal(await term.done, 0);
   });
 
-  it('reconnects once when the server closes the connection, and goes on without when it cannot', async () => {
+  it('reconnects once when the server closes the connection, and continues without when it cannot', async () => {
     const own = await startPlainPostgres();
     try {
       const term = new Terminal(['-q', '-At'], { ...env, PGHOST: own.socketDir });
@@ -382,7 +382,7 @@ describe('psql at a terminal', function () {
     }
   });
 
-  it('goes on with the primary of its cluster, wherever that is by now', async () => {
+  it('continues with the primary of its cluster, wherever that is by now', async () => {
     const former = await startPlainPostgres();
     try {
       const { PGHOST, PGPORT, PGUSER, ...unnamed } = env;

@@ -1,6 +1,6 @@
 /**
- * More invocations that give the same in PostgreSQL's psql and ours: rarer flags,
- * commands and inputs. `{socket}` stands for the server's socket folder.
+ * More invocations that give the same in PostgreSQL's psql and ours: rarer flags, commands and inputs.
+ * `{socket}` stands for the server's socket directory.
  */
 import { c, opts, script, type Case } from './cases.js';
 

@@ -26,7 +26,7 @@ describe('psql: hashing of passwords', function () {
 
   const STORED = `select rolpassword from pg_authid where rolname = 'other'`;
 
-  it('gives the verifier that the server makes of the same text', async () => {
+  it('produces the verifier that the server makes of the same text', async () => {
     const passwords = [HEART, ELEPHANT, '\u00ad', 'a\u200bb', '\u2168\t', '\u05d0\u00a01', 'a\u0340'];
     for (let code = 0x80; code < 0x30000; code += THOROUGH ? 7 : 1 + (code >> 5)) {
       if (code >= 0xd800 && code <= 0xdfff) continue;

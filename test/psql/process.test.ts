@@ -38,7 +38,7 @@ describe('psql as a process', function () {
     assert.deepEqual(result, { stdout: '1\nfrom the shell\n| 2\nlast\n', stderr: '', status: 0 });
   });
 
-  it('takes a value of 10 MB in one line, in each kind of quotes', async () => {
+  it('accepts a value of 10 MB in one line, in each kind of quotes', async () => {
     const long = 'x'.repeat(10_000_000);
     const stdin = `select length('${long}''');\nselect length(e'${long}\\''''), length($$${long}$$);\n`;
     const result = await runProcess(PROGRAM, { args: ['-X', '-At'], stdin }, env);

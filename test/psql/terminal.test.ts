@@ -53,7 +53,7 @@ describe('psql at a real terminal', function () {
     await server?.destroy();
   });
 
-  it('takes thousands of pasted rows and long ones, at each prompt', async () => {
+  it('accepts thousands of pasted rows and long ones, at each prompt', async () => {
     const rows = Array.from(
       { length: 3000 },
       (_, i) => `${i}\t${'x'.repeat(i % 100 === 0 ? 6000 : 9)}\n`,
@@ -100,7 +100,7 @@ describe('psql at a real terminal', function () {
     assert.equal(await plain.done, 0);
   });
 
-  it('goes on after ^Z where there is no shell to go back to', async () => {
+  it('continues after ^Z where there is no shell to go back to', async () => {
     term.type('select 40\x1a');
     term.type(' + 2;\r');
     await term.until('42');

@@ -58,8 +58,8 @@ describe('sslmode', function () {
   });
 
   /**
-   * A client's certificate and key: each in its file, as
-   * `~/.postgresql` of the folder `home`, and the key with a password.
+   * A client's certificate and key: each in its file, as `~/.postgresql` of the directory `home`, and the key
+   * with a password.
    */
   async function clientFiles(authority: CertificateAuthority): Promise<void> {
     const home = path.join(directory, 'home/.postgresql');
@@ -133,7 +133,7 @@ describe('sslmode', function () {
     await certified('sslmode=verify-full', home, { stdout: 't\n' });
   });
 
-  it('sslrootcert=system: the authorities that Node.js has, for verify-full only', async () => {
+  it('sslrootcert=system: the CAs that Node.js has, for verify-full only', async () => {
     const query = ['psql', '-X', '-w', '-At', '-c', QUERY, '-d', 'dbname=postgres sslrootcert=system'];
     const unknown = await aurora(query, { env });
     assert.deepEqual([unknown.status, unknown.stdout], [2, '']);

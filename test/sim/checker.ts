@@ -1,13 +1,13 @@
 /**
  * The invariants of every run, judged from outside: the checker sees all writers and disks, which no part of
- * the system does. A log byte is a number that names the record it belongs to, so two different records at
+ * the system does. A WAL byte is a number that names the record it belongs to, so two different records at
  * one LSN can be distinguished.
  */
 export class Violation extends Error {}
 
 export interface StartedWriter {
   readonly epoch: number;
-  /** Its log from the volume's first LSN on. */
+  /** Its WAL from the volume's first LSN on. */
   readonly log: readonly number[];
   /** Length of `log` when it began to lead: the part that it took over. */
   readonly startLength: number;
@@ -32,13 +32,13 @@ export class Checker {
     if (this.writers.some((w) => w.epoch === writer.epoch))
       this.fail(`two writers lead in epoch ${writer.epoch}`);
     this.writers.push(writer);
-    // Log that a still newer epoch acknowledged meanwhile does not concern this writer, which will never
+    // WAL that a still newer epoch acknowledged meanwhile does not concern this writer, which will never
     // commit anything.
     const due = this.by.findLastIndex((epoch) => epoch < writer.epoch) + 1;
     this.compare(this.committed.slice(0, due), writer.log, `new epoch ${writer.epoch}`);
   }
 
-  /** The writer acknowledged its log up to `length`. */
+  /** The writer acknowledged its WAL up to `length`. */
   commits(epoch: number, log: readonly number[], length: number): void {
     if (length > log.length) this.fail(`epoch ${epoch} commits ${length} bytes of ${log.length}`);
     const both = Math.min(length, this.committed.length);
@@ -63,7 +63,9 @@ export class Checker {
     this.promised.set(node, Math.max(epoch, this.promised.get(node) ?? 0));
   }
 
-  /** It lost its disk and was rebuilt: a promise of an earlier life that elected no writer is void. */
+  /**
+   * It lost its disk and was rebuilt: a promise of an earlier disk generation that elected no writer is void.
+   */
   nodeForgets(node: string): void {
     this.promised.delete(node);
   }
@@ -91,7 +93,7 @@ export class Checker {
     this.compare(disk.log.slice(0, scl), writer.log, `${node} in epoch ${epoch}`);
   }
 
-  /** A node gives out its log up to `length` to readers. */
+  /** A node serves its WAL up to `length` to readers. */
   nodeReads(node: string, log: readonly number[], length: number): void {
     if (length > this.committed.length)
       this.fail(`${node} reads ${length} bytes, ${this.committed.length} are committed`);

@@ -53,14 +53,14 @@ type State = 'down' | 'starting' | 'running' | 'promoting' | 'stopped';
 export class SimCompute {
   state: State = 'down';
   role: 'primary' | 'replica' = 'replica';
-  /** The epoch of its last term as a writer. */
+  /** The epoch of its last run as a writer. */
   epoch = 0;
   resigned: Resignation = 'no';
   paused = false;
   /** The time since which it has lived without a pause. */
   aliveSince = 0;
   runningSince = 0;
-  /** Counts its lives and roles: work that was begun in an earlier one comes to nothing. */
+  /** Counts its runs and roles: work that was begun in an earlier one comes to nothing. */
   life = 0;
   readonly connections = new Map<string, Connection>();
   readonly answers = new Map<
@@ -89,7 +89,7 @@ export class SimCompute {
     this.connections.clear();
     Object.assign(this, { state: 'starting', role, resigned: 'no', paused: false, aliveSince: world.now });
     this.beats(this.life);
-    // It first waits for the beats of others.
+    // It first waits for the heartbeats of others.
     this.later(1000, () => {
       if (this.role === 'primary' && otherPrimary(this.reports(), this.name, TIMES)) this.role = 'replica';
       if (this.role === 'primary') this.elect();
@@ -106,7 +106,7 @@ export class SimCompute {
     this.connections.clear();
   }
 
-  /** In order: it says so to all that it reaches, then it ends. */
+  /** A clean stop: it says so to all that it reaches, then it ends. */
   stop(): void {
     if (this.role === 'primary') this.resigned = 'stopped';
     this.sayTo([...this.sim.nodes]);
@@ -126,7 +126,7 @@ export class SimCompute {
     }));
   }
 
-  /** Runs later in this life, and not while paused. */
+  /** Runs later in this run, and not while paused. */
   later(delay: number, run: () => void): void {
     const { life } = this;
     this.sim.world.after(delay, () => {
@@ -367,7 +367,7 @@ export class FailoverSim {
     this.promotions.push({ at: this.world.now, name: by.name });
     const { primary, world } = this;
     if (!primary || primary.paused) return;
-    // Enough nodes get its beats that no read quorum can have missed it.
+    // Enough nodes get its heartbeats that no read quorum can have missed it.
     const grace = 2 * TIMES.silentMs + DEAD + BACKOFF_MAX;
     const hearing = this.nodes.filter((node) => this.linkedFor(primary, node) > grace).length;
     if (hearing > this.nodes.length - this.readQuorum && world.now - primary.runningSince > grace)

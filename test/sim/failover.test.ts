@@ -2,8 +2,8 @@
 // off from some nodes or all, silently or not, are stopped on purpose and come back; storage nodes that are
 // restarted and forget the computes. Proves, per seed: no replica is promoted while the primary reaches so
 // many nodes that no read quorum misses it; a primary that was stopped on purpose gets no successor; and when
-// all is mended there is one primary again, soon and for good, unless no process is left that remembers that
-// there was one. SIM_SEEDS=n sets how many seeds, SEED=n replays one.
+// all is repaired there is one primary again, soon and for good, unless no process is left that remembers
+// that there was one. SIM_SEEDS=n sets how many seeds, SEED=n replays one.
 import assert from 'node:assert/strict';
 import { FailoverSim, type SimCompute } from './failover-run.js';
 import { THOROUGH } from '../helpers/thorough.js';

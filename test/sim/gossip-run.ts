@@ -32,7 +32,7 @@ class SimMember {
   /** Truth about itself: grows. */
   progress = 0;
   private lives = 0;
-  /** Newest of each member and incarnation that this life saw. */
+  /** Newest of each member and incarnation that this run saw. */
   private seen = new Map<string, { incarnation: number; rank: number; version: number; scl: number }>();
 
   constructor(
@@ -208,14 +208,14 @@ export class GossipSim {
     this.world.run(this.world.now + rounds * ROUND);
   }
 
-  /** Every live member takes `id` for what `states` says. */
+  /** Every live member sees `id` in one of `states`. */
   allSee(id: string, ...states: string[]): boolean {
     return this.live.every(
       (member) => member.id === id || states.includes(member.view(id)?.state ?? 'absent'),
     );
   }
 
-  /** Every live member takes every live member for alive, and the rest for gone. */
+  /** Every live member sees every live member as alive, and the rest as gone. */
   agreed(): boolean {
     const live = new Set(this.live.map(({ id }) => id));
     return this.live.every((member) => {

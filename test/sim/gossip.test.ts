@@ -1,15 +1,15 @@
-// The real gossip state machine under a seeded simulation: 10 to 200 members with clocks of their own, a network that
-// drops, delays, duplicates, reorders and partitions, crashes and restarts. Proves, per seed: news reach all in O(log
-// n) rounds; no member is taken for dead without loss; a death is known to all within a bounded time; the wrongly
-// suspected refute; a restarted member is back under a higher incarnation; the view of a member never goes back
-// within one incarnation; a healed network always agrees. GOSSIP_SEEDS=n sets how many seeds of the last part, SEED=n
-// replays one.
+// The real gossip state machine under a seeded simulation: 10 to 200 members with clocks of their own, a
+// network that drops, delays, duplicates, reorders and partitions, crashes and restarts. Proves, per seed:
+// updates reach all in O(log n) rounds; no member is declared dead without loss; a death is known to all
+// within a bounded time; the wrongly suspected refute; a restarted member is back under a higher incarnation;
+// the view of a member never goes back within one incarnation; a healed network always agrees. GOSSIP_SEEDS=n
+// sets how many seeds of the last part, SEED=n replays one.
 import assert from 'node:assert/strict';
 import { suspicionRounds } from '../../src/engine/gossip/index.js';
 import { GossipSim, ROUND, stateAt, type GossipSimOptions } from './gossip-run.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
-/** Rounds for news to be everywhere, per log2 of the members. */
+/** Rounds for an update to reach everyone, per log2 of the members. */
 const SPREAD = 2;
 const SIZES = THOROUGH ? [10, 50, 100, 200] : [10, 50];
 
@@ -51,19 +51,19 @@ function deathBound(nodes: number): number {
   return 6 + 1 + suspicionRounds(nodes) + SPREAD * Math.log2(nodes);
 }
 
-describe('gossip simulation', function () {
+describe('in the gossip simulation,', function () {
   this.timeout(60_000);
   const replay = process.env['SEED'];
   const seedsOf = (count: number): number[] =>
     replay ? [Number(replay)] : Array.from({ length: count }, (_, i) => i + 1);
 
   for (const nodes of SIZES) {
-    it(`${nodes} members: news are everywhere within ${SPREAD} log2(n) rounds, and no member dies`, () => {
+    it(`${nodes} members: updates reach everyone within ${SPREAD} log2(n) rounds, and no member dies`, () => {
       for (const seed of seedsOf(nodes > 10 ? 1 : 3)) {
         simulate({ seed, nodes, seeds: 3 }, (sim) => {
           const limit = SPREAD * Math.log2(nodes);
-          // From knowing three others to knowing all: a start
-          // is two spreads, of the members and of their news.
+          // From knowing three others to knowing all: a start is two spreads, of the members and of their
+          // updates.
           const meeting = sim.rounds('all know all', 2 * limit, () => sim.agreed());
           const rounds = spread(sim, limit);
           assert.deepEqual(sim.deaths(), []);
@@ -114,7 +114,7 @@ describe('gossip simulation', function () {
     }
   });
 
-  it('a member that was cut off for less than the suspicion refutes: no other takes it for dead', () => {
+  it('a member that was cut off for less than the suspicion time refutes it, and is not declared dead', () => {
     let refutations = 0;
     for (const seed of seedsOf(20)) {
       simulate({ seed, nodes: 8, encode: true }, (sim) => {
@@ -157,7 +157,7 @@ describe('gossip simulation', function () {
     }
   });
 
-  it('a stopped member (SIGSTOP) dies to the others, refutes when it goes on, and takes none of them for dead', () => {
+  it('a member paused by SIGSTOP is declared dead, refutes that when it continues, and declares no other dead', () => {
     for (const seed of seedsOf(10)) {
       simulate({ seed, nodes: 3, encode: true }, (sim) => {
         sim.run(5);
@@ -177,7 +177,7 @@ describe('gossip simulation', function () {
     }
   });
 
-  it('halves that took each other for dead find together when the partition ends', () => {
+  it('halves that declared each other dead reunite when the partition ends', () => {
     for (const seed of seedsOf(3)) {
       simulate({ seed, nodes: 40 }, (sim) => {
         sim.run(3);
@@ -194,7 +194,7 @@ describe('gossip simulation', function () {
     }
   });
 
-  it('a member that lost its memory, and counts its starts anew, is alive again to all', () => {
+  it('a member that lost its memory, and counts its starts again, is alive again to all', () => {
     for (const seed of seedsOf(5)) {
       simulate({ seed, nodes: 6, encode: true }, (sim) => {
         const member = sim.member('node-4');
@@ -217,7 +217,7 @@ describe('gossip simulation', function () {
     }
   });
 
-  it('a member that leaves is gone to all, and never taken for dead', () => {
+  it('a member that leaves is gone to all, and never declared dead', () => {
     for (const seed of seedsOf(5)) {
       simulate({ seed, nodes: 20 }, (sim) => {
         sim.run(4);
@@ -232,7 +232,7 @@ describe('gossip simulation', function () {
     }
   });
 
-  it('holds its invariants through random faults, and agrees once they end', function () {
+  it('the invariants hold through random faults, and all agree once these end', function () {
     const seeds = seedsOf(Number(process.env['GOSSIP_SEEDS'] ?? (THOROUGH ? 50 : 8)));
     this.timeout(60_000 + seeds.length * 500);
     let [messages, deaths, bytesMax] = [0, 0, 0];

@@ -105,7 +105,7 @@ class SimNode extends SimProcess {
 
 export class SimCompute extends SimProcess {
   readonly beacon: Beacon;
-  /** Beats sent to any one node. */
+  /** Heartbeats sent to any one node. */
   beats = 0;
 
   /** `areNodesOld`: they lack IDLE_MODE_FEATURE. */
@@ -168,7 +168,7 @@ export class IdleModeSim {
     return compute;
   }
 
-  /** Runs for `ms`, or until `done`; gives the time that has passed. Promises settle after each event. */
+  /** Runs for `ms`, or until `done`; returns the time that has passed. Promises settle after each event. */
   async run(ms: number, done: () => boolean = () => false): Promise<number> {
     const begun = this.world.now;
     while (this.world.now < begun + ms && !done()) {

@@ -1,10 +1,11 @@
-// An idle cluster rests: counts of its wake-ups and messages, and the times in which it notices changes all the same.
+// An idle cluster enters idle mode: counts of its wake-ups and messages, and how soon it still notices
+// changes.
 import assert from 'node:assert/strict';
 import { ROUND } from './gossip-run.js';
 import { IdleModeSim } from './idle-mode-run.js';
 
 const PRIMARY = { role: 'primary' } as const;
-/** Long enough for the rest to begin, and no multiple of any interval. */
+/** Long enough for idle mode to begin, and no multiple of any interval. */
 const SETTLE_MS = 20_123;
 const SEEDS = 10;
 
@@ -14,7 +15,7 @@ async function resting(seed = 1): Promise<IdleModeSim> {
   return sim;
 }
 
-/** Freezes n3 at a random moment, and gives the time until another node suspects it. */
+/** Freezes n3 at a random moment, and returns the time until another node suspects it. */
 async function untilSuspected(sim: IdleModeSim, meanwhile = (): void => undefined): Promise<number> {
   await sim.run(sim.world.random() * 10 * ROUND);
   sim.node('n3').isFrozen = true;
@@ -33,11 +34,11 @@ describe('an idle cluster in virtual time', function () {
       [6, 6, 6],
     );
     const messages = sim.nodes.reduce((sum, { received }) => sum + received, 0);
-    // A probe may bring a third message: news of the third node, which the other lacked.
+    // A probe may bring a third message: an update about the third node, which the other lacked.
     assert.ok(messages >= 2 * 18 && messages <= 3 * 18, `${messages} messages`);
   });
 
-  it('wakes a primary once a second, for one beat, while no replica can take over', async () => {
+  it('wakes a primary once a second, for one heartbeat, while no replica can take over', async () => {
     for (const hasReader of [false, true]) {
       const sim = await resting();
       const primary = sim.addCompute('p', PRIMARY);
@@ -52,7 +53,7 @@ describe('an idle cluster in virtual time', function () {
     }
   });
 
-  it('beats four times a second from the moment that a replica can take over', async () => {
+  it('sends four heartbeats a second as soon as a replica can take over', async () => {
     const sim = await resting();
     const primary = sim.addCompute('p', PRIMARY);
     await sim.run(SETTLE_MS);
@@ -72,7 +73,7 @@ describe('an idle cluster in virtual time', function () {
     assert.equal(primary.beats, 240);
   });
 
-  it('spreads a change on one node to all within three rounds, and rests again', async () => {
+  it('spreads a change on one node to all within three rounds, and returns to idle mode', async () => {
     for (let seed = 1; seed <= SEEDS; seed++) {
       const sim = await resting(seed);
       sim.node('n1').progress = 2;
@@ -84,7 +85,7 @@ describe('an idle cluster in virtual time', function () {
     }
   });
 
-  it('suspects a frozen node as soon as nodes do that never rest, while a compute runs', async () => {
+  it('suspects a frozen node as quickly as without idle mode, while a compute runs', async () => {
     const sums = { resting: 0, awake: 0 };
     for (let seed = 1; seed <= SEEDS; seed++)
       for (const kind of ['resting', 'awake'] as const) {

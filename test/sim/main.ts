@@ -1,6 +1,6 @@
 /**
- * npm run sim -- [--seeds N] [--seed S] [--verbose]: the simulations of the quorum log and of the
- * register over N seeds from S on (1000 from 1), until one fails. `--seed S` alone replays one.
+ * npm run sim -- [--seeds N] [--seed S] [--verbose]: the simulations of the WAL quorum and of the register
+ * over N seeds from S on (1000 from 1), until one fails. `--seed S` alone replays one.
  */
 import { parseArgs } from 'node:util';
 import { runRegister } from './register-run.js';

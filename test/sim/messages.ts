@@ -28,7 +28,8 @@ export type ToNode =
   | { readonly kind: 'registered'; readonly body: RegisterAnswer };
 
 /**
- * A node's news for its peers: durable state, and its log itself (a real node is asked for the missing part).
+ * A node's update for its peers: durable state, and its WAL itself (a real node is asked for the missing
+ * part).
  */
 export interface News {
   readonly history: EpochHistory;

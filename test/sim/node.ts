@@ -18,7 +18,7 @@ import type { World } from './world.js';
 type DiskOp =
   | { kind: 'data'; at: number; bytes: number[] }
   | { kind: 'history'; cutAt: number; history: EpochHistory }
-  /** The state of a peer at one LSN is here: as good as all the log before it. */
+  /** The state of a peer at one LSN is here: as good as all the WAL before it. */
   | { kind: 'rebuilt'; bytes: readonly number[]; history: EpochHistory };
 
 interface Log {
@@ -26,11 +26,11 @@ interface Log {
   history: EpochHistory;
 }
 
-/** The log's end while the log thread has it (engine/log/loan.ts). */
+/** The WAL's end while the log thread has it (engine/log/loan.ts). */
 interface Loan {
   /** The acknowledgement as of the loan's beginning; the thread changes only its LSN. */
   readonly ack: Extract<AppendAnswer, { kind: 'accepted' }>;
-  /** The log that the thread has made durable, and the Acceptor has not been told of. */
+  /** The WAL that the thread has made durable, and the Acceptor has not been told of. */
   written: Append;
   isWriting: boolean;
 }
@@ -56,13 +56,13 @@ export class SimNode {
   up = true;
   /** Lost its memory, and has not been rebuilt since. */
   lost = false;
-  /** Its log is to be replaced by a peer's state: it is gone, or was given up. */
+  /** Its WAL is to be replaced by a peer's state: it is gone, or was given up. */
   private rebuilding = false;
   /** Its regained or lost vote is on its way to the disk: after a crash, the disk's state counts. */
   private undecided = false;
   private registrations = 0;
   private ticking = false;
-  /** Counts restarts; whatever belongs to an older life is ignored. */
+  /** Counts restarts; whatever belongs to an earlier run is ignored. */
   private life = 0;
   private disk: { identity: IdentityRecord | null; log: Log | null; damaged: boolean };
   private live: Log;
@@ -144,13 +144,13 @@ export class SimNode {
     this.disk = { identity: null, log: null, damaged: false };
   }
 
-  /** Only the log is gone. On a node that is down. */
+  /** Only the WAL is gone. On a node that is down. */
   loseLog(): void {
     this.lost = this.rebuilding = true;
     this.disk = { ...this.disk, log: null, damaged: false };
   }
 
-  /** A node that has fallen behind its peers' oldest log gives its log up by itself. */
+  /** A node that has fallen behind its peers' oldest WAL gives its WAL up on its own. */
   giveUp(): void {
     if (!this.up || this.busy || !this.isVoter) return;
     this.lost = this.undecided = true;
@@ -192,8 +192,8 @@ export class SimNode {
   }
 
   /**
-   * As the daemon's rebuild: registers, takes a peer's state
-   * in place of a lost log, and votes again when it may.
+   * As the daemon's rebuild: registers, takes a peer's state in place of a lost WAL, and votes again when it
+   * may.
    */
   private tick(): void {
     if (this.ticking) return;
@@ -413,7 +413,7 @@ export class SimNode {
     this.checker.nodeReads(this.id, this.durableLog, Math.max(0, this.acceptor.readableLsn - BASE));
   }
 
-  /** This node's news for a peer; null while it has none. */
+  /** This node's update for a peer; null while it has none. */
   get news(): News | null {
     if (!this.up || !this.disk.log || this.disk.log.history.length === 0 || this.busy) return null;
     const { history, bytes } = this.disk.log;
@@ -426,8 +426,8 @@ export class SimNode {
   }
 
   /**
-   * As the daemon's catch-up: adopts an epoch that a peer has adopted,
-   * takes its commit LSN, and copies log as far as the histories agree.
+   * As the daemon's catch-up: adopts an epoch that a peer has adopted, takes its commit LSN, and copies WAL
+   * as far as the histories agree.
    */
   private learn(news: News): void {
     const { configuration, settled = 0 } = news.membership ?? {};

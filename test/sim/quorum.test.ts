@@ -1,10 +1,10 @@
 // The real Acceptor and WriterCore under a seeded simulation of drops, delays, duplicates, reorderings,
 // partitions, crashes that lose unsynced writes, wiped and damaged disks, zones that burn down, competing
-// writers, clocks that run apart, and members that are added, promoted and removed by a tool that crashes; some
-// volumes are idle, as branches are, and have a writer only while a change of members needs one.
-// Proves, per seed: no acknowledged byte is lost while fewer than Vw disks are; two epochs never commit
-// different bytes at one LSN; a fenced writer gets no acknowledgement; after healing a change of membership
-// comes to its end, all members converge and commits go on, over three zones also without any one of them.
+// writers, clocks that run apart, and members that are added, promoted and removed by a tool that crashes;
+// some volumes are idle, as branches are, and have a writer only while a change of members needs one. Proves,
+// per seed: no acknowledged byte is lost while fewer than Vw disks are; two epochs never commit different
+// bytes at one LSN; a fenced writer gets no acknowledgement; after healing a change of membership comes to
+// its end, all members converge and commits continue, over three zones also without any one of them.
 // SIM_SEEDS=n sets how many seeds, SEED=n replays one; npm run sim runs any number.
 import assert from 'node:assert/strict';
 import { run } from './seeds.js';

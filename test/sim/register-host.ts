@@ -23,7 +23,7 @@ interface Operation {
 }
 
 /**
- * A host with a cluster's folder: its knowledge of the members outlives its commands, which may die at any
+ * A host with a cluster's directory: its knowledge of the members outlives its commands, which may die at any
  * time. It has one command at a time; other hosts have theirs.
  */
 export class RegisterHost {

@@ -42,9 +42,9 @@ export interface Told {
 }
 
 /**
- * A storage node without its log: the real RegisterAcceptor beside the real rules of lives and configurations,
- * on a disk that each write may find without power, before or after it. It votes on the log again as soon as
- * it is registered.
+ * A storage node without its WAL: the real RegisterAcceptor beside the real rules of disk generations and
+ * configurations, on a disk that each write may find without power, before or after it. It votes on the WAL
+ * again as soon as it is registered.
  */
 export class RegisterNode {
   up = true;
@@ -78,7 +78,7 @@ export class RegisterNode {
     return !amnesia && (register === null || register.life === (lives?.own.life ?? 0));
   }
 
-  /** Whether it votes on the log, holding this generation. */
+  /** Whether it votes on the WAL, holding this generation. */
   holds(generation: number): boolean {
     return this.up && !this.amnesia && this.known.generation === generation;
   }
@@ -204,7 +204,7 @@ export class RegisterNode {
     });
   }
 
-  /** As the daemon's status rounds: a newer configuration comes by itself. */
+  /** As the daemon's status rounds: a newer configuration comes on its own. */
   private gossip(): void {
     const peer = this.world.pick(this.peers());
     this.question(
@@ -245,7 +245,7 @@ export class RegisterNode {
     this.persist();
   }
 
-  /** As the daemon's DocumentService: others note the life, then say what they remember. */
+  /** As the daemon's DocumentService: others record the disk generation, then say what they remember. */
   private refill(): void {
     const { life } = this.standing;
     if (this.broken === 'refill') {

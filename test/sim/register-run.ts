@@ -166,7 +166,7 @@ class RegisterRun {
     return whole.length >= quorumOf(next).electQuorum;
   }
 
-  /** As a writer of the log: commits in a configuration once enough voters hold it. */
+  /** As a writer of the WAL: commits in a configuration once enough voters hold it. */
   private settle(): void {
     const known = [...this.nodes.values()].flatMap((node) => node.ask((n) => n.look())?.configuration ?? []);
     const newest = known.reduce((a, b) => (b.generation > a.generation ? b : a), this.proposed[0]!);

@@ -1,10 +1,10 @@
 // The real register (engine/register) under a seeded simulation: hosts that read and change the document at
 // the same time, change the members with it and are killed; messages that are lost, late, repeated or kept
 // from some nodes; nodes that lose their power before or after any write, or lose their disk, beside the real
-// rules of lives and configurations. Proves, per seed: the results that hosts got are one history, in which
-// each version is its predecessor and one change; nothing that was done is undone, nothing is done twice, and
-// a read has every change that was done before it began; after healing a change gets through. SIM_SEEDS=n
-// sets how many seeds, SEED=n replays one.
+// rules of disk generations and configurations. Proves, per seed: the results that hosts got are one history,
+// in which each version is its predecessor and one change; nothing that was done is undone, nothing is done
+// twice, and a read has every change that was done before it began; after healing a change gets through.
+// SIM_SEEDS=n sets how many seeds, SEED=n replays one.
 import assert from 'node:assert/strict';
 import { runRegister } from './register-run.js';
 import { THOROUGH } from '../helpers/thorough.js';

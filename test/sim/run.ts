@@ -21,7 +21,7 @@ export interface SimOptions {
   readonly faultEvery: number;
   /** Disks that may be wiped in this run; at any time fewer than Vw are lost and not rebuilt yet. */
   readonly wipes: number;
-  /** Nodes tell each other of epochs and commit LSNs, and copy log from each other. */
+  /** Nodes tell each other of epochs and commit LSNs, and copy WAL from each other. */
   readonly gossip: boolean;
   readonly recordRate: number;
   readonly maxBatch: number;
@@ -338,12 +338,13 @@ class Run {
 
   /**
    * With enough voters left, one writer gets through, every member follows and votes, whatever was lost, and
-   * commits go on.
+   * commits continue.
    */
   private converge(): void {
     this.world.run(this.world.now + 2_000);
     for (const writer of this.writers) writer.stopped = true;
-    // Too many lost at once to elect a writer, and so to vote again: nothing is lost, nothing goes on either.
+    // Too many lost at once to elect a writer, and so to vote again: nothing is lost, but nothing makes
+    // progress either.
     if (!this.lastConfigurations.every((configuration) => this.canElect(configuration))) return;
     const before = this.checker.committed.length;
     const last = this.progress(before, (writer) => {
@@ -396,8 +397,8 @@ class Run {
   }
 
   /**
-   * 6/4/3 over three zones: writes go on while any one of
-   * them is gone, with a writer that is elected meanwhile.
+   * 6/4/3 over three zones: writes continue while any one of them is gone, with a writer that is elected
+   * meanwhile.
    */
   private withoutAZone(): void {
     const { members, writeQuorum } = this.tool.configuration;
@@ -410,7 +411,7 @@ class Run {
   }
 
   /**
-   * Members hold the writer's log; a node that was removed may hold log that was never committed, but not as
+   * Members hold the writer's WAL; a node that was removed may hold WAL that was never committed, but not as
    * committed.
    */
   private sameLogs(writer: SimWriter): void {

@@ -18,7 +18,7 @@ export class SimWriter {
   core: WriterCore;
   stopped = false;
   paused = false;
-  /** Full log from the volume's first LSN on. */
+  /** Full WAL from the volume's first LSN on. */
   readonly log: number[] = [];
   private piled: (() => void)[] = [];
   private committedLength = 0;

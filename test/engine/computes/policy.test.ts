@@ -34,8 +34,8 @@ function reports(...lists: KnownCompute[][]): NodeReport[] {
 const kindOf = (list: NodeReport[], name = 'a', remembered: KnownCompute | null = null): string =>
   judgePrimary(list, name, 2, TIMES, remembered).kind;
 
-describe('failover policy', () => {
-  it('treats a successor as ended only when a read quorum of fresh answers has no recent beat of it', () => {
+describe('the failover policy', () => {
+  it('treats a successor as ended only when a read quorum of fresh answers has no recent heartbeat of it', () => {
     const [a, dead] = [compute('a'), compute('a', { ageMs: 1500, connected: false })];
     const ended = (list: NodeReport[]): boolean => hasEnded(list, 'a', 2, TIMES);
     assert.equal(ended(reports([dead], [dead])), true);
@@ -47,7 +47,7 @@ describe('failover policy', () => {
     assert.equal(ended([one!, { ...two!, sinceMs: 10_000 }]), false, 'an answer of long ago');
   });
 
-  it('stays with a primary that lives, or is seen by enough nodes', () => {
+  it('stays with a primary that is up, or is seen by enough nodes', () => {
     const a = compute('a');
     assert.equal(kindOf(reports([primary(), a], [primary(), a], [primary(), a])), 'stay');
     assert.equal(kindOf(reports([gone(), a], [primary(), a], [primary(), a])), 'stay');
@@ -113,7 +113,7 @@ describe('failover policy', () => {
     );
   });
 
-  it('keeps the second candidate waiting while the first promotes, also when few nodes know of that', () => {
+  it('keeps the second candidate waiting while the first promotes, even when few nodes know of that', () => {
     const first = compute('b', { priority: 90 });
     const after = (...lists: KnownCompute[][]): number => {
       const verdict = judgePrimary(reports(...lists), 'a', 2, TIMES, null);
@@ -136,7 +136,8 @@ describe('failover policy', () => {
     const arrived = compute('b', { role: 'primary', epoch: 4, ageMs: 1 });
     assert.equal(kindOf(reports([gone(), a, arrived], [gone(), a, onItsWay], [gone(), a, before])), 'stay');
     assert.equal(kindOf(reports([gone(), a, onItsWay], [gone(), a, before], [gone(), a])), 'stay');
-    // But a primary that reaches a single node cannot write: the two others have had no beat of it for long.
+    // But a primary that reaches a single node cannot write: the two others have had no heartbeat of it for
+    // long.
     const unheard = { ...arrived, ageMs: 60_000 };
     assert.equal(kindOf(reports([gone(), a, arrived], [gone(), a, unheard], [gone(), a, unheard])), 'gone');
   });
@@ -169,7 +170,7 @@ describe('failover policy', () => {
     assert.equal(kindOf([...back, ...nodes(long)], 'a', last), 'stay', 'it is back, at one node so far');
   });
 
-  it('takes the newest beat of each compute, and the newest epoch of two primaries', () => {
+  it('takes the newest heartbeat of each compute, and the newest epoch of two primaries', () => {
     const merged = mergeReports(reports([primary({ ageMs: 500 })], [primary({ ageMs: 20, epoch: 4 })]));
     assert.deepEqual(
       merged.map(({ epoch, ageMs }) => [epoch, ageMs]),
@@ -182,7 +183,7 @@ describe('failover policy', () => {
   });
 });
 
-describe('compute registry', () => {
+describe('the compute registry', () => {
   const beat = compute('a');
 
   it('remembers the primary until it has a successor, and forgets silent replicas', () => {

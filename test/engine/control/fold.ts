@@ -1,5 +1,5 @@
 /**
- * A data directory's state outside relations, followed through the log with effectsOf() and advance(): the
+ * A data directory's state outside relations, followed through the WAL with effectsOf() and advance(): the
  * state that a storage node keeps, in plain maps. The tests compare it with PostgreSQL's own files.
  */
 import { promises as fs } from 'node:fs';
@@ -70,8 +70,8 @@ export class Fold {
   }
 
   /**
-   * Follows the log up to `end`; `stopBefore` may end it earlier,
-   * before a record. Returns the record it stopped before.
+   * Follows the WAL up to `end`; `stopBefore` may end it earlier, before a record. Returns the record it
+   * stopped before.
    */
   async follow(end: Lsn, stopBefore: (rec: WalRecord) => boolean = () => false): Promise<WalRecord | null> {
     const { segmentSize, checkpoint, lastRecordEnd: begin, lastRecordLsn } = this.state;

@@ -1,7 +1,7 @@
 /**
- * Proves against a real PostgreSQL that the control state and the effects follow
- * the log: ids, SLRU pages, relation maps, prepared transactions, replication
- * origins and files are, at several points, what PostgreSQL says or has on disk.
+ * Proves against a real PostgreSQL that the control state and the effects follow the WAL: ids, SLRU pages,
+ * relation maps, prepared transactions, replication origins and files are, at several points, what PostgreSQL
+ * says or has on disk.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -37,7 +37,7 @@ function isShutdown(rec: WalRecord): boolean {
   return rec.rmid === 0 && (rec.info & 0xf0) === 0;
 }
 
-describe('the control state of a real log', function () {
+describe('the control state, following real WAL,', function () {
   this.timeout(60_000);
   let server: PlainPostgres;
   let fold: Fold;
@@ -129,7 +129,7 @@ describe('the control state of a real log', function () {
     assert.ok(fold.state.checkpoint.nextOid >= before + 8192);
   });
 
-  it('sees relations created, cut and dropped, and in-place tablespaces', async () => {
+  it('sees relations created, truncated and dropped, and in-place tablespaces', async () => {
     const from = fold.effects.length;
     const c = await server.client();
     await c.query('CREATE TABLE r (i int); INSERT INTO r SELECT generate_series(1, 2000)');
@@ -207,7 +207,7 @@ describe('the control state of a real log', function () {
     ]);
   });
 
-  it('takes files only with the right authentication code', async () => {
+  it('accepts files only with the right authentication code', async () => {
     const payload = encodeFileMessage(SECRET, 'postgresql.auto.conf', Buffer.from("a = 'b'\n"));
     const forged = encodeFileMessage(
       Buffer.from('guess'),

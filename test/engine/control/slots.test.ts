@@ -9,7 +9,7 @@ describe('WAL kept for wal_keep_size', () => {
   const held = (end: number, keepBytes: number, logStart: number): number | null =>
     heldBySlots(encodeSlots('v', [], MIB, keptForSize(lsn(end), keepBytes, MIB)), 'v', lsn(logStart));
 
-  it('begins with the segment that is so far back, or with the first one', () => {
+  it('begins with the segment that far back, or with the first one', () => {
     assert.equal(held(100.5 * MIB, 10 * MIB, 0), 90 * MIB);
     assert.equal(held(5.5 * MIB, 10 * MIB, 0), MIB);
     assert.equal(held(100.5 * MIB, 0, 0), null);
@@ -19,14 +19,14 @@ describe('WAL kept for wal_keep_size', () => {
     assert.equal(held(100.5 * MIB, 10 * MIB, 97 * MIB), 97 * MIB);
   });
 
-  it('takes a bounded record for any size', () => {
+  it('needs a record of bounded length for any size', () => {
     const [end, keepBytes] = [2 ** 50 + 12345, 2 ** 40];
     const points = keptForSize(lsn(end), keepBytes, MIB);
     assert.ok(points.length <= 258, `${points.length} points`);
     assert.ok(points[0]! <= end - keepBytes && points[0]! > end - 1.01 * keepBytes);
   });
 
-  it("is not a branch's business", () => {
+  it('does not apply to a branch', () => {
     const file = encodeSlots('main', [], MIB, [MIB]);
     assert.deepEqual([decodeKept(file, 'main'), decodeKept(file, 'branch')], [[MIB], []]);
   });

@@ -1,7 +1,7 @@
-// The parts of gossip on their own: joining news is commutative, associative and idempotent, so that no order
-// of messages matters; messages keep their bounds whatever a member knows, and fit the wire; what breaks a
-// bound is refused whole; any sound message, however wild its claims, leaves the machine within its bounds
-// and its own news above all claims about it.
+// The parts of gossip on their own: merging updates is commutative, associative and idempotent, so that no
+// order of messages matters; messages keep their bounds whatever a member knows, and fit the wire; what
+// breaks a bound is refused whole; any sound message, however wild its claims, leaves the machine within its
+// bounds and its own update above all claims about it.
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { isDbError } from '../../../src/engine/errors.js';
@@ -90,10 +90,10 @@ const message = (kind: GossipMessage['kind'], parts: Partial<GossipMessage> = {}
   ...parts,
 });
 
-describe('gossip: news', () => {
+describe('gossip: updates', () => {
   const one = anyNews(fc.constant('x'));
 
-  it('join in any order, any number of times, to the same', () => {
+  it('merge to the same result in any order, any number of times', () => {
     fc.assert(
       fc.property(one, one, one, (a, b, c) => {
         assert.deepEqual(join(a, b), join(b, a));
@@ -105,7 +105,7 @@ describe('gossip: news', () => {
     );
   });
 
-  it('are newer exactly when joining them changes something', () => {
+  it('are newer exactly when merging them changes something', () => {
     fc.assert(
       fc.property(one, one, (a, b) => {
         assert.equal(isNewer(digestOf(b), digestOf(a)), join(a, b) !== a);
@@ -113,21 +113,21 @@ describe('gossip: news', () => {
     );
   });
 
-  it('let a higher incarnation overrule death, and a suspicion overrule any version of life', () => {
+  it('let a higher incarnation overrule death, and a suspicion overrule any version of "alive"', () => {
     assert.equal(join(updateOf('x', 1, 'dead', 9), updateOf('x', 2, 'alive', 1)).status, 'alive');
     const suspect = join(updateOf('x', 2, 'alive', 9), updateOf('x', 2, 'suspect', 1));
     assert.deepEqual([suspect.status, suspect.vector.version], ['suspect', 9]);
   });
 });
 
-describe('gossip: bounds', () => {
+describe("within gossip's bounds,", () => {
   const longId = (i: number): string => `${i}-`.padEnd(ID_BYTES_MAX, 'x');
   const flood = Array.from({ length: MEMBERS_MAX + 50 }, (_, i) => {
     const news = updateOf(longId(i), 1, 'alive', 1);
     return { ...news, vector: { ...news.vector, address: 'h'.repeat(ADDRESS_BYTES_MAX) } };
   });
 
-  it('a machine that knows as many members as it may, with the longest names, still sends what others accept and a frame holds', () => {
+  it('a member that knows the most members, with the longest names, still sends valid messages that fit a frame', () => {
     const gossip = machine();
     for (const news of flood) gossip.receive('a', message('news', { news: [news] }), 0);
     assert.equal(gossip.view(0).members.length, MEMBERS_MAX);
@@ -156,7 +156,7 @@ describe('gossip: bounds', () => {
     }
   });
 
-  it('news that do not fit one message come with the next ones', () => {
+  it('updates that do not fit one message are sent with the next ones', () => {
     const all = flood.slice(0, 400);
     const sender = new Gossip({
       id: 'self',
@@ -238,7 +238,7 @@ describe('gossip: bounds', () => {
 });
 
 describe('gossip: a machine among liars', () => {
-  it('keeps its own news above all claims about it, never goes back, and stays within its bounds, whatever sound messages say', () => {
+  it('keeps its own update above all claims about it, never goes back, and stays within its bounds, whatever valid messages say', () => {
     fc.assert(
       fc.property(fc.array(fc.tuple(ids, anyMessage, fc.nat(3000)), { maxLength: 40 }), (steps) => {
         const gossip = machine();
@@ -280,7 +280,7 @@ describe('gossip: a machine among liars', () => {
     assert.deepEqual(gossip.receive('a', message('ack', { seq }), 0), []);
   });
 
-  it('after a pause (SIGSTOP, a jump of the clock) takes no member for dead whose messages it had no time to read', () => {
+  it('declares no member dead whose messages it could not read during a pause (SIGSTOP, a jump of the clock)', () => {
     const gossip = machine();
     const [ping] = gossip.tick(0, () => STATE);
     for (let now = 200; now <= 1200; now += 200) gossip.tick(now, () => STATE);

@@ -1,6 +1,6 @@
-// Run by crash.test.ts: appends to a log as fast as it can, many appends per sync, a cut now and then, and
+// Run by crash.test.ts: appends to its WAL as fast as it can, many appends per sync, a cut now and then, and
 // prints each position only after it is durable. Killed from outside. Every line is "end cutAt epoch": the
-// log reaches `end`, its last history entry is epoch@cutAt.
+// WAL reaches `end`, its last history entry is epoch@cutAt.
 import fs from 'node:fs';
 import { lsn } from '../../../src/engine/lsn.js';
 import { START, create, open, pattern } from './helpers.js';

@@ -1,6 +1,6 @@
-// A process that writes the log is killed with SIGKILL at random moments, again and
-// again on the same log: whatever it had printed as durable is there afterwards,
-// byte for byte, and what is there beyond is a prefix of what it was writing.
+// A process that writes the WAL is killed with SIGKILL at random moments, again and again on the same WAL:
+// whatever it had printed as durable is there afterwards, byte for byte, and what is there beyond is a prefix
+// of what it was writing.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -11,7 +11,7 @@ import { START, open, pattern, random, withDir } from './helpers.js';
 
 const CHILD = fileURLToPath(new URL('./crash-child.ts', import.meta.url));
 
-/** Starts the child, kills it some time after its first line, and gives its last complete line. */
+/** Starts the child, kills it some time after its first line, and returns its last complete line. */
 async function runAndKill(
   dir: string,
   mode: string,

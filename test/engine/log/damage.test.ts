@@ -1,5 +1,6 @@
-// A torn tail is distinguished from rot: the first is cut off silently, the second is reported with file, LSN
-// and offset, never served, keeps the node from voting, and can be healed with the very bytes that were lost.
+// A torn tail is distinguished from corruption: the first is cut off silently, the second is reported with
+// file, LSN and offset, never served, keeps the node from voting, and can be healed with the exact bytes that
+// were lost.
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import path from 'node:path';
@@ -82,7 +83,7 @@ describe('LogStore with damaged files', function () {
     }
   });
 
-  it('takes zeros from a sector boundary on for a torn tail too, and goes on writing after it', async () => {
+  it('treats zeros from a sector boundary on as a torn tail too, and keeps writing after it', async () => {
     const last = frames[2]!;
     for (
       let boundary = Math.ceil(last.offset / 512) * 512;
@@ -218,7 +219,7 @@ describe('LogStore with damaged files', function () {
     });
   });
 
-  it('takes zeros in the middle, or garbage at the end, for damage: they were whole once', async () => {
+  it('treats zeros in the middle, or garbage at the end, as damage, since those frames were once complete', async () => {
     fresh();
     const fd = fs.openSync(file(), 'r+');
     fs.writeSync(fd, Buffer.alloc(512), 0, 512, Math.ceil(frames[1]!.offset / 512) * 512);
@@ -237,7 +238,7 @@ describe('LogStore with damaged files', function () {
     });
   });
 
-  it('finds rot while running: by scrub, and by a read from disk', async () => {
+  it('finds corruption while running, by a scrub and by a read from disk', async () => {
     for (const way of ['scrub', 'read', 'readAsync'] as const) {
       fresh();
       const told: Lsn[] = [];

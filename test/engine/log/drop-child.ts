@@ -1,6 +1,6 @@
-// Run by drop.test.ts: appends to a log in many small files, cuts it now and then,
-// and drops old log as it goes. Killed from outside. Every line is "end dropped":
-// the log reaches `end`, and has been asked to give up what is before `dropped`.
+// Run by drop.test.ts: appends to its WAL in many small files, cuts it now and then, and drops old WAL as it
+// goes. Killed from outside. Every line is "end dropped": the WAL reaches `end`, and has been asked to drop
+// what is before `dropped`.
 import fs from 'node:fs';
 import { lsn } from '../../../src/engine/lsn.js';
 import { START, create, open, pattern } from './helpers.js';
@@ -22,7 +22,7 @@ for (let i = 1; ; i++) {
   for (let n = 0; n < 5; n++)
     store.append(store.endLsn, pattern(store.endLsn, 1 + ((i * 131 + n * 977) % 3000)));
   await store.sync();
-  // Never log that a cut may still take: a node drops only log that is long committed.
+  // Never WAL that a cut may still take: a node drops only WAL that is long committed.
   const at = Math.max(START, store.durableEnd - 50_000);
   const drop = i % 3 === 0 ? store.dropBefore(lsn(at)) : null;
   if (drop) dropped = at;

@@ -1,5 +1,5 @@
-// Giving up old log: whole files go, the rest stays byte for byte, through cuts, restarts, damage, failing
-// disks and kill -9.
+// Dropping old WAL: whole files are removed, the rest stays byte for byte, through cuts, restarts, damage,
+// failing disks and kill -9.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -67,7 +67,7 @@ describe('LogStore.dropBefore', function () {
       tool.close();
     }));
 
-  it('holds for random logs with cuts, restarts and drops', () =>
+  it('holds for random WAL with cuts, restarts and drops', () =>
     withDir(async (dir) => {
       const seed = Number(process.env['SEED'] ?? Date.now() % 100_000);
       const rnd = random(seed);
@@ -111,7 +111,7 @@ describe('LogStore.dropBefore', function () {
       await store.close();
     }));
 
-  it('leaves a log without gaps when it fails or dies in between, and finishes with a later call', () =>
+  it('leaves a WAL without gaps when it fails or dies in between, and finishes with a later call', () =>
     withDir(async (dir) => {
       let room = 2;
       const failing: LogFs = {
@@ -153,7 +153,7 @@ describe('LogStore.dropBefore', function () {
       await damaged.close();
     }));
 
-  it('loses no kept log to kill -9', () =>
+  it('loses no kept WAL to kill -9', () =>
     withDir(async (dir) => {
       const rnd = random(Date.now());
       let drops = 0;

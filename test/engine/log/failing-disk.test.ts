@@ -1,5 +1,5 @@
-// A disk that fails: nothing is acknowledged that is not on it, nothing that was acknowledged
-// is lost, and when it works again so does the log, in the same process or in the next.
+// A disk that fails: nothing is acknowledged that is not on it, nothing that was acknowledged is lost, and
+// when it works again so does the WAL, in the same process or in the next.
 import assert from 'node:assert/strict';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -14,7 +14,7 @@ import { THOROUGH } from '../../helpers/thorough.js';
 const failed = (err: unknown): boolean => isDbError(err, 'LOG_WRITE_FAILED') && err.reaction === 'retry';
 
 describe('LogStore on a failing disk', () => {
-  it('does not acknowledge a batch on a full disk, keeps it readable, and writes it when there is room', () =>
+  it('does not acknowledge a batch on a full disk, keeps it readable, and writes it when there is free space', () =>
     withDir(async (dir) => {
       const fs = new FaultyFs();
       const store = await create(dir, { fs });
@@ -42,7 +42,7 @@ describe('LogStore on a failing disk', () => {
       await again.close();
     }));
 
-  it('gives a file up after a failed fdatasync, and writes the bytes again elsewhere', () =>
+  it('abandons a file after a failed fdatasync, and writes the bytes again elsewhere', () =>
     withDir(async (dir) => {
       const fs = new FaultyFs();
       const store = await create(dir, { fs });
@@ -68,7 +68,7 @@ describe('LogStore on a failing disk', () => {
       await again.close();
     }));
 
-  it('keeps its durable log through a failed fdatasync, a restart and a power cut', () =>
+  it('keeps its durable WAL through a failed fdatasync, a restart and a power cut', () =>
     withDir(async (dir) => {
       const fs = new FaultyFs();
       fs.dropOnSyncFailure = false;
@@ -161,7 +161,7 @@ describe('LogStore on a failing disk', () => {
   }).timeout(60_000);
 });
 
-/** Rewrites the frames of a log file as older releases wrote them, without the synced length. */
+/** Rewrites the frames of a WAL file as older releases wrote them, without the synced length. */
 function forgetSynced(file: string): void {
   const bytes = readFileSync(file);
   const salt = fileSalt(OWNER.volumeId, OWNER.nodeId, 1);

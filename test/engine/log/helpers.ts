@@ -18,7 +18,7 @@ export function tempDir(): { dir: string; remove: () => void } {
   return { dir, remove: () => fs.rmSync(dir, { recursive: true, force: true }) };
 }
 
-/** Runs `body` with a fresh folder, removed afterwards in any case. */
+/** Runs `body` with a fresh directory, removed afterwards in any case. */
 export async function withDir(body: (dir: string) => Promise<void>): Promise<void> {
   const { dir, remove } = tempDir();
   try {
@@ -62,7 +62,7 @@ export function flipBit(file: string, offset: number, bit = 3): void {
   fs.writeFileSync(file, bytes);
 }
 
-/** Copies a closed log, so that one written log serves many damage experiments. */
+/** Copies a closed WAL, so that one written WAL serves many damage experiments. */
 export function copyLog(from: string, to: string): string {
   fs.rmSync(to, { recursive: true, force: true });
   fs.cpSync(from, to, { recursive: true });

@@ -1,4 +1,6 @@
-/** The loan of a log's end: the owner has all that the borrower may acknowledge, whenever it recalls the loan. */
+/**
+ * The loan of a WAL's end: the owner has all that the borrower may acknowledge, whenever it recalls the loan.
+ */
 import assert from 'node:assert/strict';
 import { closeSync, openSync, writevSync } from 'node:fs';
 import fc from 'fast-check';
@@ -51,7 +53,7 @@ class Lent implements LoanDisk {
   }
 }
 
-describe('the loan of a log’s end', () => {
+describe('the loan of a WAL’s end', () => {
   const withLog = (
     body: (store: LogStore, dir: string) => Promise<void>,
     fileBytes = 64 * MIB,
@@ -69,7 +71,7 @@ describe('the loan of a log’s end', () => {
     await again.close();
   }
 
-  it('gives the log that the owner would have written, over laps of the ring and new files', async () => {
+  it('produces the WAL that the owner would have written, over laps of the ring and new files', async () => {
     const source = pattern(0, MIB + 4096);
     const size = fc.oneof(fc.integer({ min: 1, max: 2000 }), fc.integer({ min: 200_000, max: MIB }));
     const steps = fc.array(fc.record({ size, collects: fc.boolean() }), { minLength: 40, maxLength: 60 });
@@ -101,7 +103,7 @@ describe('the loan of a log’s end', () => {
     assert.ok(borrowed > 30 * MIB, `the borrower wrote ${borrowed} bytes`);
   });
 
-  it('is refused while anything is not durable, and keeps the owner from changing the log', () =>
+  it('is refused while anything is not durable, and keeps the owner from changing the WAL', () =>
     withLog(async (store) => {
       store.append(START, pattern(START, 10));
       assert.equal(store.lend(), null);
@@ -113,7 +115,7 @@ describe('the loan of a log’s end', () => {
       await store.close();
     }));
 
-  it('takes no append after a recall, and the owner goes on in the same file', () =>
+  it('accepts no append after a recall, and the owner continues in the same file', () =>
     withLog(async (store, dir) => {
       const lent = new Lent(store);
       assert.ok(lent.append(pattern(START, 100)));

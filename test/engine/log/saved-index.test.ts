@@ -1,5 +1,5 @@
 /**
- * The saved index of a log: a start that uses it finds the same as a start that reads all files, whatever was
+ * The saved index of a WAL: a start that uses it finds the same as a start that reads all files, whatever was
  * cut, healed or dropped, and reads the newest files only. An index that does not fit is not used.
  */
 import assert from 'node:assert/strict';
@@ -52,7 +52,7 @@ async function sameWithout(dir: string, indexFile: string, when: string): Promis
   return some;
 }
 
-/** A log of several files, closed, and its index. */
+/** A WAL of several files, closed, and its index. */
 async function written(dir: string): Promise<{ log: string; indexFile: string }> {
   const [log, indexFile] = [path.join(dir, 'log'), path.join(dir, 'log.index')];
   const store = await create(log, { indexFile, fileBytes: FILE_BYTES, fs: unsyncedFs });
@@ -61,7 +61,7 @@ async function written(dir: string): Promise<{ log: string; indexFile: string }>
   return { log, indexFile };
 }
 
-describe('the saved index of a log', function () {
+describe('the saved index of a WAL', function () {
   this.timeout(60_000);
 
   it('stands for all files but the newest', () =>
@@ -75,7 +75,7 @@ describe('the saved index of a log', function () {
       await store.close();
     }));
 
-  it('gives the same as reading everything, after any cuts, drops, damages and crashes', async () => {
+  it('yields the same as reading everything, after any cuts, drops, damages and crashes', async () => {
     let used = 0;
     for (let seed = 1; seed <= (THOROUGH ? 12 : 4); seed++)
       await withDir(async (dir) => {
@@ -117,7 +117,7 @@ describe('the saved index of a log', function () {
     assert.ok(used > (THOROUGH ? 20 : 6), `it was used ${used} times`);
   });
 
-  it('is not used when it is damaged, of another log, or of files that are not there', () =>
+  it('is not used when it is damaged, of another WAL, or of files that are not there', () =>
     withDir(async (dir) => {
       const { log, indexFile } = await written(dir);
       const good = fs.readFileSync(indexFile);
@@ -142,7 +142,7 @@ describe('the saved index of a log', function () {
       assert.equal(await isUsed(), false, 'a file is missing');
     }));
 
-  it('skips no check of the newest log, nor of log that other nodes may not have', () =>
+  it('skips no check of the newest WAL, nor of WAL that other nodes may not have', () =>
     withDir(async (dir) => {
       const { log, indexFile } = await written(dir);
       const end = START + 120_000;
@@ -161,7 +161,7 @@ describe('the saved index of a log', function () {
       assert.equal(await found(end, 20_000), 0, 'others have it');
     }));
 
-  it('goes when damage is found, and when the log begins anew', () =>
+  it('is removed when damage is found, and when the WAL starts over', () =>
     withDir(async (dir) => {
       const { log, indexFile } = await written(dir);
       flipBit(logFiles(log)[1]!, 5000);

@@ -1,5 +1,5 @@
-// The log store as a log: synced bytes are read back byte for byte, through cuts, restarts and many files.
-// The model is a plain Buffer.
+// LogStore: synced bytes are read back byte for byte, through cuts, restarts and many files. The model is a
+// plain Buffer.
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { LogStore } from '../../../src/engine/log/store.js';
@@ -48,7 +48,7 @@ describe('LogStore', () => {
       await again.close();
     }));
 
-  it('continues in place after a handover, without reading, and has the same log after a restart', () =>
+  it('continues in place after a handover, without reading, and has the same WAL after a restart', () =>
     withDir(async (dir) => {
       const options = { ...OWNER, fileBytes: 64 * 1024 };
       const store = await LogStore.create(dir, options, START, IMPORT);
@@ -68,7 +68,7 @@ describe('LogStore', () => {
       await read.close();
     }));
 
-  it('refuses appends that do not join, reads out of range, and the log of another owner', () =>
+  it('refuses appends that do not join, reads out of range, and the WAL of another owner', () =>
     withDir(async (dir) => {
       const store = await create(dir);
       await put(store, 10);
@@ -82,7 +82,7 @@ describe('LogStore', () => {
       await assert.rejects(LogStore.open(`${dir}/none`, OWNER), code('LOG_MISSING'));
     }));
 
-  it('cuts in memory at once, on disk only with the sync: a crash in between leaves the old log', () =>
+  it('cuts in memory at once, on disk only with the sync: a crash in between leaves the old WAL', () =>
     withDir(async (dir) => {
       const store = await create(dir);
       await put(store, 1000);
@@ -125,7 +125,7 @@ describe('LogStore', () => {
       await again.close();
     }));
 
-  it('lets an empty log begin elsewhere, as a node that lost its log needs it', () =>
+  it('lets an empty WAL begin elsewhere, as a node that lost its WAL needs it', () =>
     withDir(async (dir) => {
       const store = await LogStore.create(dir, { ...OWNER, fileBytes: 2000 }, lsn(0), []);
       assert.throws(() => store.append(START, Buffer.alloc(1)), code('LOG_NOT_CONTIGUOUS'));

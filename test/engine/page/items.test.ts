@@ -129,7 +129,7 @@ describe('page items', () => {
     );
   });
 
-  it('repair a pruned heap page: close gaps, drop unused pointers at the end, note those that stay', () => {
+  it('repair a pruned heap page: close gaps, drop unused pointers at the end, record those that stay', () => {
     const page = pageWith([40, 41, 42, 43, 44]);
     setItemId(page, 2, 0, LP_UNUSED, 0);
     setItemId(page, 3, 1, LP_REDIRECT, 0);

@@ -51,7 +51,7 @@ export async function branchOf(
   return { store, log: logOn(store) };
 }
 
-/** A log that continues from a store's content. */
+/** A WAL that continues from a store's content. */
 export function logOn(store: PageStore): WrittenLog {
   const { lastRecordLsn, appliedLsn } = store;
   const ingester = new Ingester(store, { secret: null });

@@ -55,8 +55,8 @@ describe('the copy of a database in the page store', function () {
           if (blkno !== i)
             log.insert(inDatabase(database, i), blkno, 1, `of ${database.dbOid}: ${i}, ${blkno}`);
       }
-    // The target existed before, with more than it will have: the vacuum must not take the new pages for the
-    // old ones.
+    // The target existed before, with more than it will have: garbage collection must not mistake the new
+    // pages for the old ones.
     log.drop(...Array.from({ length: RELATIONS }, (_, i) => inDatabase(TARGET, i)));
     log.flush();
     const copied = log.records.length;
@@ -97,7 +97,7 @@ describe('the copy of a database in the page store', function () {
     same(store, later.at(-1)!.endLsn);
   });
 
-  it('survives a crash after any step, a vacuum behind it, and comes again', async () => {
+  it('survives a crash after any step and garbage collection after it, and is repeated', async () => {
     for (let crashAfter = 0, crashed = true; crashed; crashAfter++) {
       const name = `crash-${crashAfter}`;
       const store = await emptyVolume(name);

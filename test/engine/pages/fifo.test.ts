@@ -22,7 +22,7 @@ describe('Fifo', () => {
     for (let i = 0; i < 1_000_000; i++) line.push(i);
     const begun = performance.now();
     for (let i = 0; i < 1_000_000; i++) line.shift();
-    // Moving up a million places for each would take minutes.
+    // Moving up a million entries for each would take minutes.
     assert.ok(performance.now() - begun < 5000);
   });
 });

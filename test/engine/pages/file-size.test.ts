@@ -7,7 +7,7 @@ import { memtableBudget } from '../../../src/engine/pages/rows/rocks.js';
 
 const MIB = 1024 ** 2;
 
-describe('size of the files of the page store', () => {
+describe("the size of the page store's files", () => {
   let dir: string;
   beforeEach(() => (dir = mkdtempSync(path.join(os.tmpdir(), 'oa-files-'))));
   afterEach(() => rmSync(dir, { recursive: true, force: true }));

@@ -1,6 +1,6 @@
 /**
- * The history in fixtures/pages-format-1.json, which a release
- * that knew no runs ingested in two batches, without coalescing.
+ * The history in fixtures/pages-format-1.json, which a release that knew no delta runs ingested in two
+ * batches, without coalescing.
  */
 import type { Lsn } from '../../../src/engine/lsn.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';

@@ -1,5 +1,5 @@
 /**
- * Stores of other releases: one that knew no runs, and a branch of one that copied all forks (frozen
+ * Stores of other releases: one that knew no delta runs, and a branch of one that copied all forks (frozen
  * fixtures of their rows) answer as those written now; one of a later format is refused.
  */
 import assert from 'node:assert/strict';
@@ -61,7 +61,7 @@ describe('the page store, with other formats,', () => {
     return new Set(keys.map(versionKind));
   }
 
-  it('reads format 1, which had no runs, and continues in format 2', async () => {
+  it('reads format 1, which had no delta runs, and continues in format 2', async () => {
     const rows = thawed(frozen('pages-format-1.json') as Frozen);
     const format = rows.find(([key]) => key.equals(FORMAT_KEY));
     assert.equal(format?.[1].toString(), 'aurora pages 1');

@@ -1,6 +1,6 @@
 /**
- * RocksDB on a disk without a free byte: it refuses to write, goes on
- * reading, loses nothing, and writes again once it is opened anew.
+ * RocksDB on a disk without a free byte: it refuses to write, keeps reading, loses nothing, and writes again
+ * once it is opened again.
  */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -12,7 +12,7 @@ import { createInterface } from 'node:readline';
 import { LOADER } from '../../helpers/loader.js';
 import { SmallDisk } from '../../helpers/small-disk.js';
 
-describe('page store on a full disk', function () {
+describe('the page store on a full disk', function () {
   this.timeout(120_000);
 
   it('refuses writes, still reads, and continues after it was reopened', async () => {

@@ -1,7 +1,7 @@
 /**
- * The vacuum visits only changed objects, whatever the size of the store, and misses nothing: on random
- * histories, with passes that die on the way, a sweep of the whole store finds nothing that is left to
- * remove. That sweep also serves a store that a release without a list of changes has written to.
+ * Garbage collection visits only changed objects, whatever the size of the store, and misses nothing: on
+ * random histories, with passes that are interrupted, a sweep of the whole store finds nothing that is left
+ * to remove. That sweep also serves a store that a release without a list of changes has written to.
  */
 import assert from 'node:assert/strict';
 import path from 'node:path';
@@ -27,7 +27,7 @@ const POLICIES: readonly PageStoreOptions[] = [
 ];
 const OLD_MARKER = 16;
 
-describe('the vacuum, with its list of changes,', function () {
+describe('garbage collection, with its list of changes,', function () {
   this.timeout(120_000);
   let directory: StoreDirectory;
   let count = 0;
@@ -51,7 +51,7 @@ describe('the vacuum, with its list of changes,', function () {
   }
 
   /**
-   * Leaves the store as a release that lists no changes does, when it has ingested the log from `since` on.
+   * Leaves the store as a release that lists no changes does, when it has ingested the WAL from `since` on.
    */
   function writtenByOlderRelease(store: PageStore, since: Lsn): void {
     const { db } = store.parts;
@@ -203,7 +203,7 @@ describe('the vacuum, with its list of changes,', function () {
         if (chance() < 0.5) log.ingester.coalesce(Math.floor(chance() * 20));
         // As after a restart: a relation that was dropped and forgotten is a new one when it comes back.
         if (chance() < 0.5) log.ingester.reload();
-        // A pass that dies on the way leaves its work to the next; most horizons lie within a batch.
+        // A pass that is interrupted leaves its work to the next; most horizons lie within a batch.
         const vacuum = new GarbageCollector(store, 1 + Math.floor(chance() * 30));
         const from = Math.max(store.horizon, START);
         vacuum.begin(lsn(from + Math.floor((store.appliedLsn - from) * chance())));

@@ -1,7 +1,7 @@
 /**
- * The vacuum on a log that PostgreSQL wrote: everything at LSNs after the horizon as before, while ingest
- * goes on between its slices; truncations too large for marks on each page; the reads of a data directory
- * made before the horizon.
+ * Garbage collection on WAL that PostgreSQL wrote: everything at LSNs after the horizon as before, while
+ * ingest continues between its slices; truncations too large for marks on each page; the reads of a data
+ * directory made before the horizon.
  */
 import assert from 'node:assert/strict';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
@@ -16,7 +16,7 @@ import { recordLog, StoreDirectory, type RecordedLog } from './recorded-log.js';
 import { difference, pagesOf, stateOf } from './volume-state.js';
 import { importNothing, rel, WrittenLog } from './written-log.js';
 
-describe('vacuum of the page store, on real histories', function () {
+describe('garbage collection in the page store, on real histories', function () {
   this.timeout(180_000);
   let directory: StoreDirectory;
   before(async () => {
@@ -28,7 +28,7 @@ describe('vacuum of the page store, on real histories', function () {
     while (!vacuum.slice(() => true));
   }
 
-  describe('of a recorded log,', () => {
+  describe('from recorded WAL,', () => {
     let log: RecordedLog;
     before(async () => {
       log = await recordLog({ full_page_writes: 'off', max_prepared_transactions: '5' }, async (server) => {
@@ -106,7 +106,7 @@ describe('vacuum of the page store, on real histories', function () {
     const block = (blkno: number, at: Lsn): Buffer => store.getPage({ ...rel, fork: 0, blkno }, at);
     assert.equal(block(far, grown).toString('latin1', 100, 106), 'after_');
     assert.ok(block(1500, grown).equals(Buffer.alloc(BLCKSZ)));
-    // Before the horizon: block 1 never changed, the others were cut off and have come back as others.
+    // Before the horizon: block 1 never changed, the others were truncated and have come back as others.
     assert.equal(block(1, before).toString('latin1', 100, 106), 'before');
     assert.ok(block(0, before).includes('a row'));
     for (const blkno of [2, 1500, far])

@@ -1,8 +1,9 @@
 /**
- * The vacuum beside a store that forgets nothing, on random histories: every read at or after the horizon is
- * the same, every read before it is exact or throws, and exact wherever nothing has changed since; whatever
- * the slices, whenever a crash comes. The store that forgets nothing gets each record as a batch of its own,
- * so that it has no runs: the content of runs, and how they are read, is compared, too.
+ * Garbage collection, compared with a store that forgets nothing, on random histories: every read at or after
+ * the horizon is the same, every read before it is exact or throws, and exact wherever nothing has changed
+ * since; whatever the slices, whenever a crash comes. The store that forgets nothing gets each record as a
+ * batch of its own, so that it has no delta runs: the content of delta runs, and how they are read, is
+ * compared, too.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -28,7 +29,7 @@ const POLICIES: readonly PageStoreOptions[] = [
   { coalesce: { kind: 'eager' }, pageCachePages: 1000 },
 ];
 
-describe('vacuum of the page store', function () {
+describe('garbage collection in the page store', function () {
   this.timeout(120_000);
   let directory: StoreDirectory;
   let count = 0;
@@ -48,12 +49,12 @@ describe('vacuum of the page store', function () {
     return store.parts.db.keys(Buffer.from([space]), Buffer.from([space + 1]), 1e9).length;
   }
 
-  /** Ingests one record a batch, so that there are no runs, which are of several records. */
+  /** Ingests one record a batch, so that there are no delta runs, which span several records. */
   function ingestEach(ingester: Ingester, log: WrittenLog, from: number): void {
     for (const rec of log.records.slice(from)) ingester.ingestBatch([rec]);
   }
 
-  /** Counts how often the version read at `at` begins, ends or lies within a run. */
+  /** Counts how often the version read at `at` begins, ends or lies within a delta run. */
   const met = { first: 0, within: 0, last: 0, horizonWithin: 0 };
   function meet(store: PageStore, at: Lsn): void {
     const pages = [KeySpace.page, KeySpace.slru];
@@ -77,8 +78,8 @@ describe('vacuum of the page store', function () {
   }
 
   /**
-   * Every read of `store` beside `whole`, which has forgotten nothing.
-   * Gives how many reads before the horizon could not be answered.
+   * Every read of `store` beside `whole`, which has forgotten nothing. Returns how many reads before the
+   * horizon could not be answered.
    */
   function compare(
     store: PageStore,
@@ -206,7 +207,7 @@ describe('vacuum of the page store', function () {
     );
   });
 
-  it('leaves one base and a few deltas of each page at rest, and nothing of dropped objects', async () => {
+  it('leaves one image and a few deltas of each unchanging page, and nothing of dropped objects', async () => {
     const store = await emptyVolume({ coalesce: { kind: 'lazy' } });
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     for (const r of RELATIONS) {
@@ -238,10 +239,10 @@ describe('vacuum of the page store', function () {
     await directory.close(store);
   });
 
-  it('may die at any moment: the copy of its folder answers the same, and a second pass finishes the first', async () => {
+  it('may die at any moment: the copy of its directory answers the same, and a second pass finishes the first', async () => {
     const chance = random(7);
     const whole = await emptyVolume({ coalesce: { kind: 'lazy' }, pageCachePages: 0 });
-    // Memtables so large that all is still in RocksDB's own log, whose end a dead machine loses.
+    // Memtables so large that all is still in RocksDB's own WAL, whose end a dead machine loses.
     const store = await emptyVolume({ coalesce: { kind: 'lazy' }, memtableBytes: 512 << 20 });
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     const history = new RandomHistory(log, chance);

@@ -51,7 +51,7 @@ export class RandomHistory {
     private readonly relations = RELATIONS,
   ) {}
 
-  /** A copy that continues from here by itself: in the log of a branch, or on copies of the relations. */
+  /** A copy that continues from here on its own: in the WAL of a branch, or on copies of the relations. */
   branch(log: WrittenLog, relations = this.relations): RandomHistory {
     const branch = new RandomHistory(log, this.chance, relations);
     this.tuples.forEach((tuples, i) => (branch.tuples[i] = tuples && [...tuples]));
@@ -110,7 +110,7 @@ export class RandomHistory {
       this.vm[i] = true;
       return log.visible(target, this.pick(pages.length));
     }
-    // Half of all rows go to one page, so that batches have runs for it.
+    // Half of all rows go to one page, so that batches have delta runs for it.
     const blkno = this.pick(2) === 0 ? 0 : Math.min(this.pick(BLOCKS), pages.length);
     const offset = (pages[blkno] = ((pages[blkno] ?? 0) % 30) + 1);
     return log.insert(target, blkno, offset, `row ${this.ends.length}`, this.vm[i]! && this.pick(2) === 0);

@@ -1,5 +1,5 @@
 /**
- * A data directory as it was, the log that PostgreSQL wrote from there on, and the directory as it became.
+ * A data directory as it was, the WAL that PostgreSQL wrote from there on, and the directory as it became.
  */
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
@@ -68,7 +68,7 @@ export async function recordLog(
   }
 }
 
-/** Page stores in temporary folders. */
+/** Page stores in temporary directories. */
 export class StoreDirectory {
   private readonly open = new Set<PageStore>();
   private constructor(readonly root: string) {}

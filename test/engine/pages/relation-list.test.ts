@@ -95,7 +95,7 @@ describe('list of relations', function () {
     await directory.close(store);
   });
 
-  it('is given for a database before the horizon, if the database has not changed since', async () => {
+  it('is returned for a database before the horizon, if the database has not changed since', async () => {
     const { store, log } = await empty('past');
     const other = { ...rel, dbOid: 6 };
     for (let i = 0; i < 100; i++) log.create({ ...other, relNumber: 20_000 + i });
@@ -112,7 +112,7 @@ describe('list of relations', function () {
     await directory.close(store);
   });
 
-  it('is right while ingest goes on between the steps in which it is made and read', async () => {
+  it('is right while ingest continues between the steps in which it is made and read', async () => {
     const { store, log } = await empty('steps');
     const many = Array.from({ length: 20_000 }, (_, i) => ({ ...rel, relNumber: 16384 + 40 * i }));
     for (const each of many) log.create(each);
@@ -143,7 +143,7 @@ describe('list of relations', function () {
     await directory.close(store);
   });
 
-  it('is made anew after a release that does not keep it', async () => {
+  it('is rebuilt after a release that does not maintain it', async () => {
     let { store, log } = await empty('older');
     log.create(rel);
     log.flush();

@@ -1,7 +1,7 @@
 /**
- * The page store against an independent replay of a log that PostgreSQL wrote: any page,
- * size, SLRU page and control state at any LSN, whatever the coalescing policy, the cache
- * and the order of reads; also after a crash; and at the end against PostgreSQL's own files.
+ * The page store against an independent replay of a WAL that PostgreSQL wrote: any page, size, SLRU page and
+ * control state at any LSN, whatever the coalescing policy, the cache and the order of reads; also after a
+ * crash; and at the end against PostgreSQL's own files.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -35,7 +35,7 @@ function random(seed: number): () => number {
   };
 }
 
-describe('page store, against a replay of the same log', function () {
+describe('the page store, compared with a replay of the same WAL,', function () {
   this.timeout(120_000);
   let log: RecordedLog;
   let directory: StoreDirectory;
@@ -137,7 +137,7 @@ describe('page store, against a replay of the same log', function () {
     ['eager, large cache', { kind: 'eager' }, 20_000],
   ];
   for (const [name, coalesce, pageCachePages] of THOROUGH ? policies : policies.slice(0, 2)) {
-    it(`gives every page as of any LSN: ${name}`, async () => {
+    it(`returns every page as of any LSN: ${name}`, async () => {
       const store = await directory.imported(name.replace(/\W+/g, '-'), log.baseDir, {
         coalesce,
         pageCachePages,
@@ -153,7 +153,7 @@ describe('page store, against a replay of the same log', function () {
     });
   }
 
-  /** The log's bytes, and a decoder for them. */
+  /** The WAL's bytes, and a decoder for them. */
   async function stream(): Promise<{ bytes: Buffer; decoder: WalStreamDecoder }> {
     const wal = await openWalDirectory(log.finalDir);
     const end = log.records.at(-1)!.endLsn;
@@ -166,7 +166,7 @@ describe('page store, against a replay of the same log', function () {
     return { bytes: Buffer.concat(pieces), decoder };
   }
 
-  it('gives every page when it takes the log in pieces, as a node does, with images on demand', async () => {
+  it('returns every page when it ingests WAL in pieces, as a node does, with images on demand', async () => {
     const coalesce = { kind: 'demand', pageDeltas: 4, slruDeltas: 8 } as const;
     const store = await directory.imported('streamed', log.baseDir, { coalesce, pageCachePages: 50 });
     const ingester = new Ingester(store, { secret: null });
@@ -198,7 +198,7 @@ describe('page store, against a replay of the same log', function () {
     await directory.close(store);
   });
 
-  it('keeps reads exact while ingest goes on, with every page cached', async () => {
+  it('keeps reads exact while ingest continues, with every page cached', async () => {
     const store = await directory.imported('interleaved', log.baseDir, { pageCachePages: 100_000 });
     const ingester = new Ingester(store, { secret: null });
     const chance = random(seed + 2);
@@ -257,15 +257,15 @@ describe('page store, against a replay of the same log', function () {
   });
 
   it('continues after a crash in mid-ingest, and ingesting again changes nothing', async () => {
-    // Memtables so large that all is still in RocksDB's own log.
+    // Memtables so large that all is still in RocksDB's own WAL.
     const dying = await directory.imported('dying', log.baseDir, { memtableBytes: 512 << 20 });
     const half = log.records.length >> 1;
     const [logFile] = (await fs.readdir(dying.dir)).filter((file) => file.endsWith('.log'));
     const logBytes = async () => (await fs.stat(path.join(dying.dir, logFile!))).size;
     const imported = await logBytes();
     ingestAll(dying, () => 250, half);
-    // The folder as a dead machine leaves it: not closed,
-    // memtables lost, and the end of the unsynced log, too.
+    // The directory as a dead machine leaves it: not closed, memtables lost, and the end of the unsynced WAL,
+    // too.
     const copy = path.join(directory.root, 'survivor');
     await fs.cp(dying.dir, copy, { recursive: true, filter: (file) => path.basename(file) !== 'LOCK' });
     await fs.truncate(
@@ -292,7 +292,7 @@ describe('page store, against a replay of the same log', function () {
     await directory.close(store);
   });
 
-  it('stops exactly before a record that it cannot replay, and goes on when it can', async () => {
+  it('stops exactly before a record that it cannot replay, and continues when it can', async () => {
     const store = await directory.imported('stopped', log.baseDir);
     const ingester = new Ingester(store, { secret: null });
     const index = log.records.findIndex((rec) => rec.endLsn === samples[SAMPLES >> 1]!.lsn);
@@ -360,7 +360,7 @@ describe('page store, against a replay of the same log', function () {
       for (const [first, last] of ranges)
         for (let pageno = first; pageno <= last; pageno++) {
           const theirs = files.slru.get(`${slru} ${pageno}`);
-          // Multixact offsets beyond the next one are set at shutdown without log; only earlier ones count.
+          // Multixact offsets beyond the next one are set at shutdown without WAL; only earlier ones count.
           if (slru === 'multixact_offsets') continue;
           assert.deepEqual(store.getSlruPage(slru, pageno, store.appliedLsn), theirs, `${slru} ${pageno}`);
         }

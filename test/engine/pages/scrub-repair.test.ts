@@ -70,7 +70,7 @@ describe('repairing a page', function () {
   });
   after(() => directory.destroy());
 
-  /** Records of one relation; half of the rows go to block 0, so that batches have runs. */
+  /** Records of one relation; half of the rows go to block 0, so that batches have delta runs. */
   function grow(log: WrittenLog, count: number, chance: () => number, tuples: number[], ends: Lsn[]): void {
     for (let i = 0; i < count; i++) {
       const blkno = chance() < 0.5 ? 0 : Math.min(Math.floor(chance() * BLOCKS), tuples.length);
@@ -129,7 +129,7 @@ describe('repairing a page', function () {
         const { db } = store.parts;
         const key = new PageVersionKey().setPage(rel, 0, blkno);
         const rows = db.keys(Buffer.from(key.newest(at)), Buffer.from(key.endOf(OLDEST)), 1000);
-        // The later changes in a run must stay: only the page up to `at` is repaired.
+        // The later changes in a delta run must stay: only the page up to `at` is repaired.
         const whollyBefore = rows.filter(
           (row) => versionKind(row) !== Kind.run || runEnd(row, db.get(row)!) <= at,
         );

@@ -1,6 +1,6 @@
 /**
- * A page that differs from other stores is repaired as of one LSN, in the middle of a run, too: later changes
- * stay, and pages from then on are those of the store that was right.
+ * A page that differs from other stores is repaired as of one LSN, in the middle of a delta run, too: later
+ * changes stay, and pages from then on are those of the store that was right.
  */
 import assert from 'node:assert/strict';
 import type { Lsn } from '../../../src/engine/lsn.js';
@@ -16,7 +16,7 @@ import { importNothing, rel, WrittenLog } from './written-log.js';
 const RUN: ScrubRun = { kind: 'pages', rel, fork: ForkNumber.main, first: 0, count: 1 };
 const INSERTS = 12;
 
-describe('page scrub', () => {
+describe('the page scrub', () => {
   let directory: StoreDirectory;
   before(async () => {
     directory = await StoreDirectory.create();
@@ -38,8 +38,8 @@ describe('page scrub', () => {
     store.getPage({ ...rel, fork: ForkNumber.main, blkno: 0 }, at);
 
   /**
-   * Writes another row into the first delta (the second change, the
-   * first one makes the page) of the page's run, as a disk might.
+   * Writes another row into the first delta (the second change, the first one makes the page) of the page's
+   * delta run, as a disk might.
    */
   function damage(store: PageStore): void {
     const { db } = store.parts;

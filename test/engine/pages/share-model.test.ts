@@ -1,8 +1,8 @@
 /**
- * Branches beside full copies, on random histories: each volume has a store that shares pages with its
- * parent's, and one that has ingested all of the log and forgets nothing. Whatever is written to any of them,
- * dropped, copied, removed by the vacuum or given back, and whenever they are opened anew, both answer the
- * same. So they do when a store is lost, and made anew from another node.
+ * Branches compared with full copies, on random histories: each volume has a store that shares pages with its
+ * parent's, and one that has ingested all of the WAL and forgets nothing. Whatever is written to any of them,
+ * dropped, copied, removed by garbage collection or given back, and whenever they are opened again, both
+ * answer the same. So they do when a store is lost, and made again from another node.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -44,7 +44,7 @@ const ROUNDS = IS_LONG ? 40 : 20;
 /** Length of a marker without a list of changes. */
 const OLD_MARKER = 16;
 
-/** A place at which a branch can begin: after `records` records of the volume. */
+/** A position at which a branch can begin: after `records` records of the volume. */
 interface Mark {
   readonly records: number;
   readonly history: RandomHistory;
@@ -52,7 +52,7 @@ interface Mark {
 
 interface Volume {
   readonly name: string;
-  /** The name of its store's folder, and of the parent's point. */
+  /** The name of its store's directory, and of the parent's point. */
   point: string;
   readonly parent: Volume | null;
   /** Where it began. */
@@ -71,7 +71,7 @@ interface Volume {
   vacuum: GarbageCollector;
 }
 
-describe('stores that share pages, beside full copies', function () {
+describe('stores that share pages, compared with full copies,', function () {
   this.timeout(IS_LONG ? 3_600_000 : 120_000);
   let directory: StoreDirectory;
   before(async () => {
@@ -219,7 +219,7 @@ describe('stores that share pages, beside full copies', function () {
         return;
       }
       retain();
-      // The vacuum comes in between, and so may a crash.
+      // Garbage collection runs in between, and so may a crash.
       if (this.chance() < 0.5) this.clean(parent, parent.store.appliedLsn);
       let store = await this.open(name, parent);
       const steps = shareFrom(store, parent.store, name, at);
@@ -236,7 +236,7 @@ describe('stores that share pages, beside full copies', function () {
       this.compare(this.volumes.at(-1)!);
     }
 
-    /** A pass of the vacuum, which may be given up on its way if no horizon is given. */
+    /** A pass of garbage collection, which may be abandoned midway if no horizon is given. */
     private clean(volume: Volume, horizon?: Lsn): GarbageCollector['counters'] {
       const { vacuum, store } = volume;
       const from = Math.max(store.horizon, volume.at);
@@ -356,7 +356,7 @@ describe('stores that share pages, beside full copies', function () {
     .split('-')
     .map(Number);
   const seeds = Array.from({ length: (last ?? first!) - first! + 1 }, (_, i) => first! + i);
-  it(`answer the same (${seeds.length} histories)`, async () => {
+  it(`return the same results (${seeds.length} histories)`, async () => {
     let [held, shared] = [0, 0];
     for (const seed of seeds) {
       const run = new Run(seed);

@@ -203,7 +203,7 @@ describe('stores that share pages', function () {
       ['is filled anew', (store: PageStore) => (store.reset(assert.ifError), importNothing(store))],
       ['gives up the point', (store: PageStore) => releasePoint(store, NAME)],
     ] as const)
-      it(`${what}, a branch says so and gives no other page`, async () => {
+      it(`${what}, a branch says so and returns no other page`, async () => {
         const parent = await filled(10);
         const { store, log } = await branch(parent, { pageCachePages: 0 });
         const at = store.appliedLsn;
@@ -228,7 +228,7 @@ describe('stores that share pages', function () {
         await directory.close(parent.store);
       });
 
-    it('is reopened, or taken back, a branch goes on', async () => {
+    it('is reopened, or taken back, a branch continues', async () => {
       const parent = await filled(3);
       const { store } = await branch(parent, { pageCachePages: 0 });
       const then = stateOf(store, store.appliedLsn);
@@ -279,7 +279,7 @@ describe('stores that share pages', function () {
       return { parent, child, begin };
     }
 
-    /** Gives the blocks that had to be copied. */
+    /** Returns the blocks that had to be copied. */
     function copy(rebuild: PageRebuild, from: PageStore): number[] {
       const copied: number[] = [];
       for (const step of rebuild.steps(100)) {
@@ -346,8 +346,8 @@ describe('stores that share pages', function () {
     });
   });
 
-  it("survive the parent's death at any moment of a vacuum, also after a point is released", async () => {
-    // Memtables so large that all is still in RocksDB's own log, whose end a dead machine loses.
+  it("survive the parent's death at any moment of garbage collection, even after a point is released", async () => {
+    // Memtables so large that all is still in RocksDB's own WAL, whose end a dead machine loses.
     const parent = await filled(12, { memtableBytes: 256 << 20, coalesce: { kind: 'lazy' } });
     const { store, log } = parent;
     const child = await branch(parent);

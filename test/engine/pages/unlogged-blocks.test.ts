@@ -1,4 +1,4 @@
-/** Blocks that computes put into the log because PostgreSQL does not: free space maps and init forks. */
+/** Blocks that computes put into the WAL because PostgreSQL does not: free space maps and init forks. */
 import assert from 'node:assert/strict';
 import type { Lsn } from '../../../src/engine/lsn.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';

@@ -1,6 +1,6 @@
 /**
- * Histories that the recorded log does not hold: a relation number used twice, truncations large and
- * many, visibility-map clears, SLRU truncation, origins, chains and their images, imports that broke off.
+ * Histories that the recorded WAL does not hold: a relation number used twice, truncations large and many,
+ * visibility-map clears, SLRU truncation, origins, chains and their images, imports that were interrupted.
  */
 import assert from 'node:assert/strict';
 import { isDbError } from '../../../src/engine/errors.js';
@@ -22,7 +22,7 @@ import { controlAt, importNothing, rel, START, WrittenLog } from './written-log.
 
 const ZERO = Buffer.alloc(BLCKSZ);
 
-describe('page store, on written histories', () => {
+describe('the page store, on hand-written histories,', () => {
   let directory: StoreDirectory;
   let count = 0;
   let store: PageStore;
@@ -90,7 +90,7 @@ describe('page store, on written histories', () => {
     }
   });
 
-  it('keeps the relations in use cached when there are more than it has room for', async () => {
+  it('keeps the relations in use cached when there are more than fit', async () => {
     await open({ relationCacheEntries: 8 });
     const { forks } = store.parts;
     log.create(rel);
@@ -108,7 +108,7 @@ describe('page store, on written histories', () => {
   });
 
   for (const blocks of [40, 5000]) {
-    it(`gives zeros for blocks cut off and grown again (${blocks} blocks)`, () => {
+    it(`returns zeros for blocks truncated and extended again (${blocks} blocks)`, () => {
       log.create(rel);
       log.insert(rel, 0, 1, 'stays');
       const before = log.insert(rel, blocks - 1, 1, 'cut off');
@@ -213,13 +213,13 @@ describe('page store, on written histories', () => {
     assert.deepEqual(bits(again), [0, 1, 1, 0]);
   });
 
-  it("stores a batch's changes of one page as few rows, and gives each version of it", async () => {
+  it("stores a batch's changes of one page as few rows, and returns each version of it", async () => {
     await open({ coalesce: { kind: 'lazy' }, pageCachePages: 100 });
     log.create(rel);
     const long = 'x'.repeat(300);
     const text = (i: number) => `row ${i}.`;
-    // Every twentieth record begins the page anew; lengths differ;
-    // the fork grows meanwhile, which concerns other pages.
+    // Every twentieth record begins the page again; lengths differ; the fork grows meanwhile, which concerns
+    // other pages.
     const ends = Array.from({ length: 400 }, (_, i) => {
       if (i % 7 === 0) log.insert(rel, 1 + i / 7, 1, 'elsewhere');
       return log.insert(rel, 0, (i % 20) + 1, text(i) + (i % 3 === 0 ? long : ''));
@@ -234,7 +234,8 @@ describe('page store, on written histories', () => {
     const rows = store.parts.db.keys(Buffer.from([0x10]), Buffer.from([0x11]), 1e6);
     const runs = rows.filter((row) => versionKind(row) === Kind.run && row[17] === ForkNumber.main);
     assert.equal(runs.length, 21, 'one for each time that the page begins anew, and one upon the image');
-    // Backwards, so that the cache is of no use; then forwards, so that it is, from the middle of each run.
+    // Backwards, so that the cache is of no use; then forwards, so that it is, from the middle of each delta
+    // run.
     for (const order of [[...ends].reverse(), ends])
       for (const at of order) {
         const i = ends.indexOf(at);
@@ -251,7 +252,7 @@ describe('page store, on written histories', () => {
     assert.ok(holds(0, imaged, 'an image'));
   });
 
-  it('versions SLRU pages, and takes whole segments away', async () => {
+  it('versions SLRU pages, and removes whole segments', async () => {
     const xidsPerPage = 32768;
     await open({ coalesce: { kind: 'background', pageDeltas: 4, slruDeltas: 4 } }, 70 * xidsPerPage + 100);
     for (let pageno = 60; pageno <= 70; pageno++) log.clogZero(pageno);
@@ -407,7 +408,7 @@ describe('page store, on written histories', () => {
     assert.deepEqual(chain(), ['coalesced']);
   });
 
-  it('vacuums the long chain of a page that still changes, unless the horizon lies within a run', () => {
+  it('garbage-collects the long chain of a page that still changes, unless the horizon lies within a delta run', () => {
     const collectGarbageTo = (horizon: Lsn): void => {
       const vacuum = new GarbageCollector(store);
       vacuum.begin(horizon);
@@ -446,7 +447,7 @@ describe('page store, on written histories', () => {
     },
   };
   for (const [code, writeBad] of Object.entries(badRecords))
-    it(`keeps the plain records before one that fails with ${code}`, () => {
+    it(`keeps the fast-path records before one that fails with ${code}`, () => {
       log.create(rel);
       const startLsn = addTuples(1, 1);
       const from = log.records.length;
@@ -468,7 +469,7 @@ describe('page store, on written histories', () => {
       );
     });
 
-  it('continues a cached page that was read in the middle of a run', () => {
+  it('continues a cached page that was read in the middle of a delta run', () => {
     log.create(rel);
     log.create(rel, ForkNumber.vm);
     const map = Buffer.alloc(BLCKSZ);
@@ -484,7 +485,7 @@ describe('page store, on written histories', () => {
       [0, 1].map((heapBlk) =>
         vmBitsOf(store.getPage({ ...rel, fork: ForkNumber.vm, blkno: 0 }, at), heapBlk),
       );
-    // Forwards, so that each read goes on from the one before; the clearing must not be done twice.
+    // Forwards, so that each read continues from the one before; the clearing must not be done twice.
     for (const [at, expected] of [
       [set, [1, 0]],
       [cleared, [0, 0]],
@@ -496,7 +497,7 @@ describe('page store, on written histories', () => {
     assert.ok(store.stats.pageCacheHits > 0);
   });
 
-  it("gives a caller its own copy, and keeps a page's cached state apart from its past", () => {
+  it("gives a caller its own copy, and keeps a page's cached state apart from its earlier versions", () => {
     log.create(rel);
     const first = log.insert(rel, 0, 1, 'one');
     const second = log.insert(rel, 0, 2, 'two');

@@ -1,6 +1,6 @@
 /**
- * A small volume and a log for it, written record by
- * record: for histories that are hard to get from a server.
+ * A small volume and a WAL for it, written record by record: for histories that are hard to get from a
+ * server.
  */
 import type { ControlState } from '../../../src/engine/control/state.js';
 import { lsn, maxAlign, type Lsn } from '../../../src/engine/lsn.js';
@@ -192,7 +192,7 @@ export class WrittenLog {
     return this.append({ rmid: Rmgr.XLOG, info: 0xb0, mainData: Buffer.alloc(0), blocks: [block] });
   }
 
-  /** A message that a compute puts into the log for storage. */
+  /** A message that a compute puts into the WAL for storage. */
   message(prefix: string, content: Buffer): Lsn {
     const mainData = encodeLogicalMessage({ prefix, content });
     return this.append({ rmid: Rmgr.LogicalMessage, info: 0, xid: 0, mainData });

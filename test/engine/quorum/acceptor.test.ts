@@ -22,7 +22,7 @@ const start = (epoch: number, ...entries: [number, number][]): StartEpoch => ({
 });
 const bug = (code: string) => (err: unknown) => isDbError(err, code) && err.reaction === 'bug';
 
-/** A node whose log ends at 100, of epoch 0, and that promised, adopted and synced epoch 1 from there. */
+/** A node whose WAL ends at 100, of epoch 0, and that promised, adopted and synced epoch 1 from there. */
 function inEpoch1(): Acceptor {
   const node = Acceptor.create(log(100, [0, 0]));
   node.promise({ epoch: 1, writerId: 'w1' });
@@ -74,7 +74,7 @@ describe('Acceptor', () => {
     });
   });
 
-  it('gives its uncommitted tail only to the writer whose promise is the newest', () => {
+  it('sends its uncommitted tail only to the writer whose promise is the newest', () => {
     const node = inEpoch1();
     assert.deepEqual([node.servesTail(1), node.servesTail(2)], [true, false]);
     node.promise({ epoch: 2, writerId: 'w2' });
@@ -135,7 +135,7 @@ describe('Acceptor', () => {
     }
   });
 
-  it('does not take the old log on disk for the new one, though it is longer', () => {
+  it('does not mistake the old WAL on disk for the new one, though it is longer', () => {
     const node = inEpoch1();
     append(node, 1, 100, 200);
     node.durable(at(200), 1);
@@ -147,7 +147,7 @@ describe('Acceptor', () => {
     assert.equal(node.state.scl, at(300));
   });
 
-  it('refuses histories that cannot be: out of order, of another epoch, of another volume, two starts, cutting committed log', () => {
+  it('refuses impossible histories: out of order, of another epoch, of another volume, two starts, cutting committed WAL', () => {
     const node = inEpoch1();
     append(node, 1, 100, 200, 180);
     node.durable(at(200), 1);
@@ -176,7 +176,7 @@ describe('Acceptor', () => {
     assert.equal(node.startEpoch(start(2, [0, 0], [1, 100], [2, 180])).kind, 'adopt');
   });
 
-  it('takes a commit LSN only for an epoch in its history, never back, and never beyond its own log', () => {
+  it('accepts a commit LSN only for an epoch in its history, never back, and never beyond its own WAL', () => {
     const node = inEpoch1();
     append(node, 1, 100, 150);
     node.durable(at(150), 1);
@@ -200,7 +200,7 @@ describe('Acceptor', () => {
     assert.throws(() => other.commitNotice({ epoch: 0, commitLsn: at(151) }), bug('QUORUM_COMMITTED_CUT'));
   });
 
-  it('comes back as a voter when identity and log agree, else as a learner, for good', () => {
+  it('comes back as a voter when identity and WAL agree, else as a learner, for good', () => {
     const identity = inEpoch1().identity;
     const ok = log(120, [0, 0], [1, 100]);
     assert.equal(Acceptor.recover(identity, ok, INVALID_LSN).state.learner, null);
@@ -227,7 +227,7 @@ describe('Acceptor', () => {
     }
   });
 
-  it('follows the log as a learner, and says so in every answer', () => {
+  it('follows the WAL as a learner, and says so in every answer', () => {
     const node = Acceptor.recover(null, null, INVALID_LSN);
     const message = start(4, [0, 0], [4, 100]);
     const step = node.startEpoch(message);

@@ -1,5 +1,5 @@
-// A node that lost its memory and votes again (lives.ts), rule by rule: its preconditions, and the answers of
-// its earlier lives that must not count.
+// A node that lost its memory and votes again (disk-generations.ts), rule by rule: its preconditions, and the
+// answers of its earlier disk generations that must not count.
 import assert from 'node:assert/strict';
 import { INVALID_LSN, lsn } from '../../../src/engine/lsn.js';
 import { Acceptor } from '../../../src/engine/quorum/acceptor.js';
@@ -39,8 +39,8 @@ function register(node: Acceptor, peers: Record<string, Acceptor>, id = 'n'): vo
   }
 }
 
-describe('lives of a node', () => {
-  it('need as many others as every election with the node meets, and as every other loss leaves the notes with', () => {
+describe('the disk generations of a node', () => {
+  it('must be recorded by enough others to meet every election with the node, and to survive every other loss', () => {
     assert.equal(rejoinQuorumOf(3, 2, 2), 2);
     assert.equal(rejoinQuorumOf(6, 4, 3), 4);
     for (let v = 3; v <= 9; v++)
@@ -108,7 +108,7 @@ describe('lives of a node', () => {
     assert.equal((node.appendAnswer(8) as { life?: number }).life, 1);
   });
 
-  it('wait, in the epoch that the node may have worked for, until its writer counts the new life only', () => {
+  it('wait, in the epoch that the node may have worked for, until its writer counts the new disk generation only', () => {
     const [a, b] = [voter(), voter()];
     for (const peer of [a, b]) adopt(peer, start(5, 100));
     const node = amnesic();
@@ -125,7 +125,7 @@ describe('lives of a node', () => {
     assert.notEqual(node.rejoin(), null);
   });
 
-  it('teach the node the lives that its peers have noted, and their own', () => {
+  it('teach the node the generations that its peers have recorded, and their own', () => {
     const [a, b] = [voter(), voter()];
     a.register({ nodeId: 'x', life: 2, token: 'x' });
     const node = amnesic();
@@ -133,7 +133,7 @@ describe('lives of a node', () => {
     assert.deepEqual(node.identity.lives?.others, { x: { life: 2, token: 'x' } });
   });
 
-  it('do not count a voter that lost its own disk after it had noted them', () => {
+  it('do not count a voter that lost its own disk after it had recorded them', () => {
     const [a, b] = [voter(), voter()];
     const node = amnesic();
     register(node, { a });
@@ -144,7 +144,7 @@ describe('lives of a node', () => {
     assert.notEqual(node.registration('n', ''), null, 'its note may be lost with its disk');
   });
 
-  it('keep an old promise from electing a writer, once another node knows of the new life', () => {
+  it('keep an old promise from electing a writer, once another node knows of the new disk generation', () => {
     const [a, b, n] = [voter(), voter(), voter()];
     const writer = new WriterCore({ config, writerId: 'w9', epoch: 9 });
     writer.onPromiseAnswer('n', n.promise(writer.promiseRequest()).answer);
@@ -158,7 +158,7 @@ describe('lives of a node', () => {
     assert.equal(writer.phase, 'elected');
   });
 
-  it('keep old acknowledgements from committing anything, once the writer knows of the new life', () => {
+  it('keep old acknowledgements from committing anything, once the writer knows of the new disk generation', () => {
     const writer = new WriterCore({ config, writerId: 'w5', epoch: 5 });
     const nodes = { a: voter(), b: voter() };
     for (const [id, node] of Object.entries(nodes))

@@ -114,7 +114,7 @@ describe('a node with configurations', () => {
     assert.equal(acceptor.configure(configuration(1, 'a b c'), 1), null);
   });
 
-  it('registers after a loss of memory only with voters of one settled configuration, and anew with each other one', () => {
+  it('registers after a loss of memory only with voters of one settled configuration, and again with each other one', () => {
     const [first, second] = [configuration(1, 'a b n'), configuration(2, 'a b n (d)')];
     const lost = Acceptor.recover(null, null, INVALID_LSN);
     lost.configure(first, 1);

@@ -12,7 +12,7 @@ const config = new QuorumConfig({ voters: ['a', 'b', 'c'], writeQuorum: 2, readQ
 type Nodes = Record<'a' | 'b' | 'c', Acceptor>;
 type Id = keyof Nodes;
 
-/** Elects a writer by these nodes, and lets it lead from its donor's whole log. */
+/** Elects a writer by these nodes, and lets it lead from its donor's whole WAL. */
 function elect(nodes: Nodes, epoch: number, by: Id[]): WriterCore {
   const writer = new WriterCore({ config, writerId: `w${epoch}`, epoch });
   for (const id of by) writer.onPromiseAnswer(id, nodes[id].promise(writer.promiseRequest()).answer);
@@ -67,7 +67,7 @@ function trap(): Nodes {
 }
 
 describe('bytes of an older epoch on a majority', () => {
-  it('are not committed by a new writer as long as a newer log could replace them', () => {
+  it('are not committed by a new writer as long as a newer WAL could replace them', () => {
     const nodes = trap();
     const fifth = elect(nodes, 5, ['a', 'b']);
     assert.equal(fifth.startLsn, at(100));
@@ -78,8 +78,8 @@ describe('bytes of an older epoch on a majority', () => {
     );
     adopt(nodes, fifth, 'a');
     assert.equal(fifth.commitLsn, INVALID_LSN);
-    // The fifth writer dies here. c's log is of epoch 3, newer
-    // than b's: it wins, and the bytes of epoch 1 beyond 80 go.
+    // The fifth writer dies here. c's WAL is of epoch 3, newer than b's: it wins, and the bytes of epoch 1
+    // beyond 80 go.
     const sixth = elect(nodes, 6, ['b', 'c']);
     assert.equal(sixth.startLsn, at(90));
     for (const id of ['a', 'b', 'c'] as const) adopt(nodes, sixth, id);

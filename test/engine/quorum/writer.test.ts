@@ -1,4 +1,4 @@
-// The compute's side of the quorum, rule by rule: when it is elected, which log it takes over, when log
+// The compute's side of the quorum, rule by rule: when it is elected, which WAL it takes over, when WAL
 // counts as committed, when it is fenced.
 import assert from 'node:assert/strict';
 import { isDbError } from '../../../src/engine/errors.js';
@@ -108,7 +108,7 @@ describe('WriterCore', () => {
     assert.equal(other.phase, 'electing');
   });
 
-  it('takes over from the newest epoch, then the longest log, and not from an epoch that a log never reached', () => {
+  it('takes over from the newest epoch, then the longest WAL, and not from an epoch that a WAL never reached', () => {
     const core = writer(config(6, 4, 3));
     core.onPromiseAnswer(
       'a',
@@ -168,7 +168,7 @@ describe('WriterCore', () => {
     assert.equal(core.donor?.nodeId, 'c');
   });
 
-  it('commits nothing before a write quorum has adopted the epoch and holds the log up to its start', () => {
+  it('commits nothing before a write quorum has adopted the epoch and holds the WAL up to its start', () => {
     const core = leading();
     core.appended(at(150), at(150));
     assert.equal(core.commitLsn, INVALID_LSN);
@@ -227,7 +227,7 @@ describe('WriterCore', () => {
     assert.deepEqual(core.sources(at(100)), []);
   });
 
-  it('repeats the handshake with a node that came back, and stops counting one that lost acknowledged log', () => {
+  it('repeats the handshake with a node that came back, and stops counting one that lost acknowledged WAL', () => {
     const core = leading();
     core.appended(at(200), at(200));
     started(core, 'a', 100);

@@ -25,7 +25,7 @@ const visible = (flags: number): WalRecord =>
     blocks: [{ blkno: 0, fork: 2 }, { blkno: 9 }],
   });
 
-describe('redo: the driver', () => {
+describe('the redo driver', () => {
   it('restores an image over whatever the page holds, a newer page too', () => {
     const page = heapPage(2, lsn(0x9000000));
     const image = heapPage(5);
@@ -56,7 +56,7 @@ describe('redo: the driver', () => {
     assert.equal(itemCount(page), 1);
   });
 
-  it('builds a WILL_INIT page anew, whatever it held', () => {
+  it('builds a WILL_INIT page again, whatever it held', () => {
     const rec = insert(1, 42, true);
     for (const page of [Buffer.alloc(8192), Buffer.alloc(8192, 0xee), heapPage(9, lsn(0x9000000))]) {
       assert.equal(applyRecord(page, rec, rec.blocks[0]!, CTX), 'applied');

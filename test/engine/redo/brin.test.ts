@@ -1,6 +1,6 @@
 /**
  * Every BRIN record that real PostgreSQL writes makes the same page here as there, the range map and the page
- * LSNs included, with and without page images in the log; records and pages that cannot be are refused with a
+ * LSNs included, with and without page images in the WAL; records and pages that cannot be are refused with a
  * coded error.
  */
 import assert from 'node:assert/strict';
@@ -48,7 +48,7 @@ const TRAITS = [
 describe('BRIN redo, against the pages that PostgreSQL made', function () {
   this.timeout(120_000);
 
-  describe('without page images in the log', () => {
+  describe('without page images in the WAL', () => {
     let outcome: Outcome;
     before(async () => {
       outcome = await runAndReplay({ full_page_writes: 'off', autovacuum: 'off' }, CTX, (server) =>
@@ -61,7 +61,7 @@ describe('BRIN redo, against the pages that PostgreSQL made', function () {
       assertExact(outcome);
     });
 
-    it('has met every record type and variant', () => assertCoverage(outcome.report, TYPES, TRAITS));
+    it('has covered every record type and variant', () => assertCoverage(outcome.report, TYPES, TRAITS));
 
     it('answers damaged records with a coded error that names the LSN, whatever the damage', () => {
       const samples = outcome.report.samples.filter(({ rec }) => rec.rmid === Rmgr.BRIN);
@@ -81,7 +81,7 @@ describe('BRIN redo, against the pages that PostgreSQL made', function () {
       assertExact(outcome);
     });
 
-    it('has met records with an image to apply', () => {
+    it('has covered records with an image to apply', () => {
       for (const type of ['BRIN/INSERT', 'BRIN/UPDATE', 'BRIN/SAMEPAGE_UPDATE', 'BRIN/DESUMMARIZE'])
         assert.ok((outcome.report.types.get(type)?.results.restored ?? 0) > 0, `${type} never with an image`);
     });
@@ -115,7 +115,7 @@ const insert = (offnum: number, heapBlk: number, more: Partial<RecordSpec> = {})
     ...more,
   });
 
-describe('BRIN redo, on its own', () => {
+describe('in BRIN redo, without a server,', () => {
   it('a range map that grew, filled and lost an entry reads as such', () => {
     const extend = record({
       rmid: Rmgr.BRIN,

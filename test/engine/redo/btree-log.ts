@@ -1,4 +1,4 @@
-/** Replays the B-tree records of a real PostgreSQL's log and compares every page after every record. */
+/** Replays the B-tree records of a real PostgreSQL's WAL and compares every page after every record. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { Lsn } from '../../../src/engine/lsn.js';
@@ -19,7 +19,7 @@ export interface Sample {
 }
 
 export interface Replay {
-  /** By `relNumber/blkno`, as of the end of the log. */
+  /** By `relNumber/blkno`, as of the end of the WAL. */
   readonly pages: Map<string, Buffer>;
   /** Record types and forms, with how often they came. */
   readonly seen: Map<string, number>;
@@ -28,7 +28,7 @@ export interface Replay {
   readonly samples: Sample[];
 }
 
-/** Records of the log in [start, end), timeline 1. Each is valid until the next one is asked for. */
+/** Records of the WAL in [start, end), timeline 1. Each is valid until the next one is asked for. */
 async function* readLog(dataDir: string, start: Lsn, end: Lsn): AsyncGenerator<WalRecord> {
   const decoder = new WalStreamDecoder({ startLsn: start, segmentSize: SEGMENT });
   for (let at: number = start; at < end;) {

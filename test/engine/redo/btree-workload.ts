@@ -1,7 +1,7 @@
 /**
- * A workload that makes PostgreSQL write every B-tree record type, in the forms that
- * take different paths through redo. Indexes are created on empty tables after the
- * log position that the replay starts from, so every page's history is in the log.
+ * A workload that makes PostgreSQL write every B-tree record type, in the forms that take different paths
+ * through redo. Indexes are created on empty tables after the WAL position that the replay starts from, so
+ * every page's history is in the WAL.
  */
 import type { PlainPostgres } from '../../helpers/plain-postgres.js';
 
@@ -16,7 +16,7 @@ const STATEMENTS: string[] = [
   `CREATE INDEX wide_t ON wide (t)`,
   `INSERT INTO wide SELECT i, ${WIDE} FROM generate_series(1, 150) i`, // rightmost splits
   `INSERT INTO wide SELECT i, ${WIDE} FROM generate_series(700, 151, -3) i`, // leftmost splits
-  // Whole subtrees go, with their internal pages; the next vacuum may recycle them.
+  // Whole subtrees go, with their internal pages; the next VACUUM may recycle them.
   `DELETE FROM wide WHERE i BETWEEN 20 AND 140 OR i BETWEEN 300 AND 640`,
   `VACUUM (INDEX_CLEANUP ON) wide`,
   `SELECT txid_current()`,
@@ -30,7 +30,7 @@ const STATEMENTS: string[] = [
   `VACUUM (INDEX_CLEANUP ON) wide`,
   `INSERT INTO wide SELECT i, ${WIDE} FROM generate_series(1, 400, 9) i`,
 
-  // Duplicates: deduplication, then tids in the middle of posting lists once vacuum has freed heap space.
+  // Duplicates: deduplication, then tids in the middle of posting lists once VACUUM has freed heap space.
   `CREATE TABLE dup (k int, filler text)`,
   `CREATE INDEX dup_k ON dup (k)`,
   `INSERT INTO dup SELECT i % 7, 'x' FROM generate_series(1, 6000) i`,
@@ -61,7 +61,7 @@ const STATEMENTS: string[] = [
   `VACUUM (INDEX_CLEANUP ON) fat`,
   `ALTER INDEX fat_t SET (deduplicate_items = off)`,
   `INSERT INTO fat SELECT repeat('f', 800) FROM generate_series(1, 180) i`,
-  // One tid of one list: a vacuum with nothing but an update.
+  // One tid of one list: a VACUUM with nothing but an update.
   `DELETE FROM dup WHERE ctid = (SELECT ctid FROM dup WHERE k = 6 ORDER BY ctid LIMIT 1 OFFSET 200)`,
   `VACUUM (INDEX_CLEANUP ON) dup`,
 

@@ -69,7 +69,7 @@ describe('B-tree redo against PostgreSQL', function () {
     await pg.destroy();
   });
 
-  it('gives the page that PostgreSQL had, after every record', () => {
+  it('produces the page that PostgreSQL had, after every record', () => {
     assert.deepEqual(replay.mismatches, []);
     assert.ok(replay.compared > 20_000, `only ${replay.compared} pages were compared`);
   });

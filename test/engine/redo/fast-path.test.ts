@@ -1,4 +1,5 @@
-// Ingest neither decodes nor checks a plain record, so the general way must find nothing in one but its deltas.
+// Ingest neither decodes nor checks a fast-path record, so the general way must find nothing in one but its
+// deltas.
 import assert from 'node:assert/strict';
 import { lsn } from '../../../src/engine/lsn.js';
 import { effectsOf } from '../../../src/engine/pages/effects/index.js';
@@ -36,7 +37,7 @@ const RECORDS: Record<string, Buffer> = {
   'insert into a leaf': record(Rmgr.Btree, 0x00, zeros(2), 16),
 };
 
-describe('plain records', () => {
+describe('fast-path records', () => {
   const plain = new FastPathRecord();
   const context = { control: controlAt(START), secret: null };
 

@@ -1,6 +1,6 @@
 /**
  * Every Generic WAL record that real PostgreSQL writes for contrib's access method makes the same page here
- * as there, with and without page images in the log; a delta that does not fit its page is refused with a
+ * as there, with and without page images in the WAL; a delta that does not fit its page is refused with a
  * coded error.
  */
 import assert from 'node:assert/strict';
@@ -30,7 +30,7 @@ describe('Generic redo, against the pages that PostgreSQL made', function () {
   /** New pages are logged as images in any case. */
   let imagesOfNewPages = 0;
 
-  describe('without page images in the log', () => {
+  describe('without page images in the WAL', () => {
     let outcome: Outcome;
     before(async () => {
       outcome = await runAndReplay({ full_page_writes: 'off', autovacuum: 'off' }, CTX, (server) =>
@@ -43,7 +43,7 @@ describe('Generic redo, against the pages that PostgreSQL made', function () {
       assertExact(outcome);
     });
 
-    it('has met every variant', () => {
+    it('has covered every variant', () => {
       assertCoverage(outcome.report, ['Generic/Generic'], [...TRAITS, 'Generic page without a change']);
       imagesOfNewPages = outcome.report.types.get('Generic/Generic')!.results.restored;
     });
@@ -55,7 +55,7 @@ describe('Generic redo, against the pages that PostgreSQL made', function () {
     });
   });
 
-  describe('with page images in the log', () => {
+  describe('with page images in the WAL', () => {
     let outcome: Outcome;
     before(async () => {
       outcome = await runAndReplay({ autovacuum: 'off' }, CTX, (server) => runFile(server, 'generic.sql'));
@@ -66,7 +66,7 @@ describe('Generic redo, against the pages that PostgreSQL made', function () {
       assertExact(outcome);
     });
 
-    it('has met every variant, and images instead of deltas', () => {
+    it('has covered every variant, and images instead of deltas', () => {
       assertCoverage(outcome.report, ['Generic/Generic'], TRAITS);
       assert.ok(outcome.report.types.get('Generic/Generic')!.results.restored > imagesOfNewPages);
     });
@@ -94,7 +94,7 @@ function generic(...deltas: number[][]): WalRecord {
   });
 }
 
-describe('Generic redo, on its own', () => {
+describe('Generic redo, without a server,', () => {
   it('applies each fragment and clears the hole as it is afterwards', () => {
     const target = page();
     target.fill(0x22, 40, 8176);
@@ -116,7 +116,7 @@ describe('Generic redo, on its own', () => {
     assert.deepEqual(first, [1, 2, 3, 4]);
   });
 
-  it('a page that was registered but not changed only gets the LSN, and its hole cleared', () => {
+  it('only sets the LSN and clears the hole of a page that was registered but not changed', () => {
     const target = page();
     target[100] = 1;
     const rec = generic([]);
@@ -126,7 +126,7 @@ describe('Generic redo, on its own', () => {
     assert.deepEqual(target, expected);
   });
 
-  it('the mask hides the hole and nothing else', () => {
+  it('masks the hole and nothing else', () => {
     const bytes = page();
     bytes[40] = 1;
     bytes[8175] = 1;

@@ -1,6 +1,6 @@
 /**
  * A posting tree of three levels, whose internal pages are split and deleted, is replayed like any other. It
- * takes five million rows to have one, so all but the last steps happen before the base that the log is
+ * takes five million rows to have one, so all but the last steps happen before the base that the WAL is
  * replayed onto.
  *
  * One key leads to every row. Gaps in the heap are filled by rows that never commit: the flush
@@ -81,7 +81,7 @@ async function run(): Promise<Outcome> {
 describe('redo of a posting tree of three levels', function () {
   this.timeout(120_000);
 
-  it('makes the same pages, and has met splits and deletions of internal pages', async () => {
+  it('makes the same pages, and has covered splits and deletions of internal pages', async () => {
     const outcome = await run();
     if (process.env['REDO_COVERAGE']) console.log(coverageTable(outcome.report));
     assertExact(outcome);

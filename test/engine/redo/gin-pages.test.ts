@@ -205,11 +205,11 @@ describe('redo of GIN: segments of a leaf', () => {
   });
 });
 
-describe('redo of GIN: pages that go, and downlinks', () => {
+describe('in GIN redo of deleted pages and downlinks,', () => {
   const main = [...u16s(2), 0, 0, ...u32s(77), ...u32s(0x89abcdef)];
   const rec = gin(DELETE_PAGE, main, [{ blkno: 11 }, { blkno: 2 }, { blkno: 10 }]);
 
-  it('a deleted page keeps its right sibling and notes the transaction that deleted it', () => {
+  it('a deleted page keeps its right sibling and records the transaction that deleted it', () => {
     const page = leaf();
     setGinRightlink(page, 12);
     const info = apply(page, rec);

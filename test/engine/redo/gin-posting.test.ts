@@ -1,7 +1,7 @@
 /**
  * Posting lists of GIN are written as ginCompressPostingList writes them (bytes worked out by hand here,
- * bytes of real pages in gin.test.ts), in as much room as there is, and read back the same; damaged ones give
- * a coded error and nothing is written out of bounds.
+ * bytes of real pages in gin.test.ts), in the space available, and read back the same; damaged ones give a
+ * coded error and nothing is written out of bounds.
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
@@ -72,7 +72,7 @@ describe('posting lists of GIN', () => {
     assert.equal(itemAt(tid, 0), item(0xfedcba98, 291));
   });
 
-  it('come back as they went in', () => {
+  it('round-trip', () => {
     fc.assert(
       fc.property(ascending, (items) => {
         const { list, written } = encode(items);
@@ -82,7 +82,7 @@ describe('posting lists of GIN', () => {
     );
   });
 
-  it('take in as many items as the room allows, not one less', () => {
+  it('hold exactly as many items as fit', () => {
     fc.assert(
       fc.property(ascending, fc.integer({ min: 0, max: 300 }), (items, room) => {
         const { written } = encode(items, room);
@@ -119,7 +119,7 @@ describe('posting lists of GIN', () => {
       assert.throws(() => encode(items), { code: 'REDO_BAD_ITEM' });
   });
 
-  it('are refused when cut off, too long, or with a tid that cannot be', () => {
+  it('are refused when truncated, too long, or with an impossible tid', () => {
     const bad: Record<string, string> = {
       'no room for the header': '00000000010001',
       'more bytes than there are': '0000000001000400' + '0101',
@@ -137,7 +137,7 @@ describe('posting lists of GIN', () => {
     assert.throws(() => decodePostingList(list, 0, list.length, out, 0), { code: 'REDO_BAD_ITEM' });
   });
 
-  it('give ascending items or a coded error, whatever the bytes', () => {
+  it('yield ascending items or a coded error, whatever the bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), fc.nat(60), (bytes, nbytes) => {
         const list = Buffer.concat([Buffer.from([0, 0, 3, 0, 7, 0, nbytes, 0]), bytes]);

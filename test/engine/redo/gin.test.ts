@@ -114,7 +114,7 @@ describe('redo of GIN, against the pages that PostgreSQL made', function () {
       assertExact(outcome);
     });
 
-    it('has met every record type and variant', () => {
+    it('has covered every record type and variant', () => {
       assertCoverage(outcome.report, TYPES, TRAITS);
       assert.ok(outcome.report.types.get('Gin/VACUUM_PAGE')!.results.restored > 0);
     });
@@ -171,7 +171,7 @@ describe('redo of GIN, against the pages that PostgreSQL made', function () {
       assertExact(outcome);
     });
 
-    it('has met every record type and variant, and images in place of changes', () => {
+    it('has covered every record type and variant, and images in place of changes', () => {
       assertCoverage(outcome.report, TYPES, [...TRAITS, ...IMAGE_TRAITS]);
     });
   });

@@ -68,7 +68,7 @@ describe('redo of GiST, against the pages that PostgreSQL made', function () {
       if (process.env['REDO_COVERAGE']) console.log(coverageTable(outcome.report));
     });
 
-    it('has met every record type and variant', () => {
+    it('has covered every record type and variant', () => {
       assertCoverage(outcome.report, TYPES, TRAITS);
       assert.ok((outcome.report.types.get('Gist/PAGE_REUSE')?.seen ?? 0) > 0);
     });
@@ -96,7 +96,7 @@ describe('redo of GiST, against the pages that PostgreSQL made', function () {
       if (process.env['REDO_COVERAGE']) console.log(coverageTable(outcome.report));
     });
 
-    it('has met the records that are only written then', () => {
+    it('has covered the records that are only written then', () => {
       const { types } = outcome.report;
       assertCoverage(outcome.report, TYPES, [...TRAITS, ...IMAGE_TRAITS]);
       assert.ok((types.get('Gist/ASSIGN_LSN')?.seen ?? 0) > 0);

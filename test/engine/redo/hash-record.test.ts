@@ -62,7 +62,7 @@ function apply(rec: WalRecord, id: number, to: Buffer): Buffer {
   return to;
 }
 
-describe('hash redo, on its own', () => {
+describe('in hash redo, without a server,', () => {
   it('a split marks its old bucket even if an image was restored', () => {
     const image = page(LH_BUCKET_PAGE, 3);
     const rec = hash(

@@ -1,6 +1,6 @@
 /**
  * Every hash index record that real PostgreSQL writes makes the same page here as there, with and without
- * page images in the log, and so do a split that a crash interrupted and the records after it; damaged
+ * page images in the WAL, and so do a split that a crash interrupted and the records after it; damaged
  * records and pages give coded errors.
  */
 import assert from 'node:assert/strict';
@@ -58,8 +58,8 @@ const TRAITS = [
 ];
 
 /**
- * Traits with an image that is restored before redo goes on, or after which redo has nothing to do. Only with
- * full_page_writes.
+ * Traits with an image that is restored before redo continues, or after which redo has nothing to do. Only
+ * with full_page_writes.
  */
 const IMAGE_TRAITS = [
   'Hash/INSERT with an image of block 0',
@@ -77,9 +77,9 @@ const IMAGE_TRAITS = [
 const SEGMENT_SIZE = 16 * 1024 * 1024;
 
 /**
- * A split whose tuples are only partly copied when the server dies: the log is cut in the
- * midst of it, which is what a crash at that moment leaves, because no page has been written
- * since the last checkpoint. The next insertion into the old bucket completes the split.
+ * A split whose tuples are only partly copied when the server dies: the WAL is cut in the midst of it, which
+ * is what a crash at that moment leaves, because no page has been written since the last checkpoint. The next
+ * insertion into the old bucket completes the split.
  */
 async function runInterruptedSplit(server: PlainPostgres): Promise<void> {
   const insert = (from: number, to: number, bucket = 16): string =>
@@ -116,7 +116,7 @@ async function runInterruptedSplit(server: PlainPostgres): Promise<void> {
   await server.sql('VACUUM half');
 }
 
-/** Zeroes the log from `end` on. */
+/** Zeroes the WAL from `end` on. */
 async function cutLog(directory: string, end: number): Promise<void> {
   const hex = (n: number): string => n.toString(16).toUpperCase().padStart(8, '0');
   const segno = Math.floor(end / SEGMENT_SIZE);
@@ -140,7 +140,7 @@ const SETTINGS = { autovacuum: 'off', bgwriter_lru_maxpages: '0' };
 describe('hash redo, against the pages that PostgreSQL made', function () {
   this.timeout(120_000);
 
-  describe('without page images in the log', () => {
+  describe('without page images in the WAL', () => {
     let outcome: Outcome;
     before(async () => {
       outcome = await runAndReplay({ ...SETTINGS, full_page_writes: 'off' }, CTX, workload);
@@ -151,7 +151,7 @@ describe('hash redo, against the pages that PostgreSQL made', function () {
       assertExact(outcome);
     });
 
-    it('has met every record type and variant', () => assertCoverage(outcome.report, TYPES, TRAITS));
+    it('has covered every record type and variant', () => assertCoverage(outcome.report, TYPES, TRAITS));
 
     it('answers damaged records with a coded error that names the LSN, whatever the damage', () => {
       const samples = outcome.report.samples.filter(({ rec }) => rec.rmid === Rmgr.Hash);
@@ -171,7 +171,7 @@ describe('hash redo, against the pages that PostgreSQL made', function () {
       assertExact(outcome);
     });
 
-    it('has met every variant that an image makes a difference to', () =>
+    it('has covered every variant that an image makes a difference to', () =>
       assertCoverage(outcome.report, TYPES, [...TRAITS, ...IMAGE_TRAITS]));
   });
 });

@@ -113,7 +113,7 @@ const BTREE_TRAITS = [
 describe('redo, against the pages that PostgreSQL made', function () {
   this.timeout(120_000);
 
-  describe('as a compute runs: no page images, no hint bits in the log', () => {
+  describe('as a compute runs: no page images, no hint bits in the WAL', () => {
     let outcome: Outcome;
     before(async () => {
       outcome = await runAndReplay(
@@ -131,14 +131,14 @@ describe('redo, against the pages that PostgreSQL made', function () {
       if (process.env['REDO_COVERAGE']) console.log(coverageTable(outcome.report));
     });
 
-    it('has met every record type and variant', () => {
+    it('has covered every record type and variant', () => {
       assertCoverage(
         outcome.report,
         [...HEAP_TYPES, ...BTREE_TYPES],
         [...HEAP_TRAITS, ...LOCK_TRAITS, ...BTREE_TRAITS],
       );
-      // These two change no page that could be compared: an image
-      // is all there is, or nothing but a note for standbys.
+      // These two change no page that could be compared: an image is all there is, or nothing but information
+      // for standbys.
       assert.ok(outcome.report.types.get('XLOG/FPI')!.results.restored > 0);
       assert.ok(outcome.report.types.get('Btree/REUSE_PAGE')!.seen > 0);
     });
@@ -150,7 +150,7 @@ describe('redo, against the pages that PostgreSQL made', function () {
     });
   });
 
-  describe('with full logical information, page images, hint bits in the log, autovacuum', () => {
+  describe('with full logical information, page images, hint bits in the WAL, autovacuum', () => {
     let outcome: Outcome;
     before(async () => {
       outcome = await runAndReplay(
@@ -173,7 +173,7 @@ describe('redo, against the pages that PostgreSQL made', function () {
       if (process.env['REDO_COVERAGE']) console.log(coverageTable(outcome.report));
     });
 
-    it('has met the records that are only written then', () => {
+    it('has covered the records that are only written then', () => {
       const { types } = outcome.report;
       assertCoverage(outcome.report, HEAP_TYPES, LOGICAL_TRAITS);
       for (const type of ['Heap/TRUNCATE', 'Heap2/NEW_CID', 'Heap2/REWRITE'])

@@ -93,7 +93,7 @@ describe('SP-GiST redo, against the pages that PostgreSQL made', function () {
       if (process.env['REDO_COVERAGE']) console.log(coverageTable(outcome.report));
     });
 
-    it('has met every record type and variant', () => {
+    it('has covered every record type and variant', () => {
       const traits = Object.entries(TRAITS).flatMap(([op, names]) =>
         names.map((name) => `SPGist/${op} ${name}`),
       );
@@ -132,7 +132,7 @@ describe('SP-GiST redo, against the pages that PostgreSQL made', function () {
       if (process.env['REDO_COVERAGE']) console.log(coverageTable(outcome.report));
     });
 
-    it('has met every record type, with images to apply and without', () => {
+    it('has covered every record type, with images to apply and without', () => {
       assertCoverage(outcome.report, TYPES, []);
       const imageless = TYPES.filter((type) => outcome.report.types.get(type)!.results.restored === 0);
       assert.deepEqual(imageless, []);

@@ -20,7 +20,7 @@ function fullMap(): Buffer {
 }
 
 describe('visibility map', () => {
-  it('places blocks as PostgreSQL does', () => {
+  it('locates blocks as PostgreSQL does', () => {
     // 8168 bytes of map, four blocks a byte: 32672 blocks a page.
     const places = [0, 3, 4, 32671, 32672, 32673, 0xfffffffe].map((b) => [
       vmBlockOf(b),

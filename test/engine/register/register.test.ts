@@ -52,7 +52,7 @@ class Node {
 }
 
 describe('register: a node', () => {
-  it('keeps its promise over a restart, and takes its ballot again', () => {
+  it('keeps its promise over a restart, and accepts its ballot again', () => {
     const node = new Node();
     assert.ok(node.it.prepare({ ballot: ballot(5), generation: 1 }).granted);
     node.start();
@@ -71,7 +71,7 @@ describe('register: a node', () => {
     assert.equal(node.record, null);
   });
 
-  it('goes on as before when its disk refuses', () => {
+  it('is unchanged when its disk refuses a write', () => {
     const refuses = {
       load: () => null,
       save: () => {
@@ -83,7 +83,7 @@ describe('register: a node', () => {
     assert.equal(acceptor.look().promised, null);
   });
 
-  it('has no vote in a new life until it was refilled', () => {
+  it('has no vote in a new disk generation until it was refilled', () => {
     const node = new Node();
     node.it.prepare({ ballot: ballot(1), generation: 1 });
     node.standing = { ...node.standing, life: 2 };
@@ -96,7 +96,7 @@ describe('register: a node', () => {
     assert.ok(!node.it.prepare({ ballot: ballot(7), generation: 1 }).granted);
   });
 
-  it('votes in any life when it never had a part, but not when it may have forgotten one', () => {
+  it('votes in any disk generation if it never took part, but not if it may have forgotten something', () => {
     const node = new Node();
     node.standing = { ...node.standing, life: 3 };
     assert.ok(node.it.votes, 'of an older release, perhaps');
@@ -145,7 +145,7 @@ describe('register: the refill', () => {
   const b = state({ lives: { a: 1 }, promised: ballot(9), accepted: { ballot: ballot(3), value: value(3) } });
   const c = state({ lives: { a: 1 }, promised: ballot(4), accepted: { ballot: ballot(4), value: value(4) } });
 
-  it('takes the highest promise and accepted value of enough others', () => {
+  it('adopts the highest promise and accepted value of enough others', () => {
     const told = new Map([
       ['b', b],
       ['c', c],
@@ -153,7 +153,7 @@ describe('register: the refill', () => {
     assert.deepEqual(refillOf('a', standing, told), { life: 1, promised: ballot(9), accepted: c.accepted });
   });
 
-  it('counts no node that has not noted the new life, holds another generation or does not vote', () => {
+  it('counts no node that has not recorded the new disk generation, holds another generation or does not vote', () => {
     for (const wrong of [{ lives: {} }, { generation: 2 }, { votes: false }]) {
       const told = new Map([
         ['b', b],
@@ -183,7 +183,7 @@ describe('register: a round', () => {
     assert.equal(promised(['a', state()], ['b', state()]).read, null);
   });
 
-  it('does not count an answer of a life that has ended, whichever node reports that and when', () => {
+  it('does not count an answer from a disk generation that has ended, whichever node reports that and when', () => {
     const knowing = state({ lives: { a: 1 } });
     assert.ok(!promised(['a', state()], ['b', knowing]).isPrepared);
     assert.ok(!promised(['b', knowing], ['a', state()]).isPrepared);
@@ -223,7 +223,7 @@ describe('register: a change', () => {
     assert.throws(() => change.proposal(latest, now), { code: 'DOCUMENT_UNSURE' });
   });
 
-  it('goes on among the members that it finds', () => {
+  it('continues with the members that it finds', () => {
     const read = value(1, configuration(2, 'a', 'b'));
     const { value: same, next, then } = named('mine').proposal(read, now);
     assert.deepEqual([same, next?.generation, then], [read, 2, 'behind']);

@@ -65,7 +65,7 @@ describe('harper beside nxtedition', function () {
     assert.deepEqual(read('nxtedition'), { binding: 'harper', rows });
   });
 
-  it('leaves a store that nxtedition refuses, also in earlier releases, and does not take for damaged', async () => {
+  it('leaves a store that nxtedition refuses, also in earlier releases, and does not treat as damaged', async () => {
     const rows = writeAndBeKilled(scratch.dir, 'harper');
     await assert.rejects(
       scratch.open(),

@@ -137,7 +137,7 @@ describe('RocksDB', () => {
     assert.deepEqual(content(db), [0, 1, 2]);
   });
 
-  it('reports damage in any file with rows, and never takes it for the end of a range', async () => {
+  it('reports damage in any file with rows, and never mistakes it for the end of a range', async () => {
     for (let place = 0; place === 0 || place < dataFiles(scratch.dir).length; place++) {
       rmSync(scratch.dir, { recursive: true, force: true });
       const db = await open();

@@ -21,7 +21,7 @@ function indexTuple(block: number, offset: number, key: number): Buffer {
   return Buffer.from([...u16s(block >>> 16, block & 0xffff, offset, 16), key, 0, 0, 0, 0, 0, 0, 0]);
 }
 
-describe('diff of two pages', () => {
+describe('the diff of two pages', () => {
   it('names the tid of index tuples', () => {
     const [ours, theirs] = [Buffer.alloc(8192), Buffer.alloc(8192)];
     for (const page of [ours, theirs]) {
@@ -42,7 +42,7 @@ describe('diff of two pages', () => {
     assert.ok(!lines.some((line) => line.startsWith('item')), lines.join('\n'));
   });
 
-  it('shows only bytes where a page keeps something else than line pointers', () => {
+  it('shows only bytes where a page keeps something other than line pointers', () => {
     const [ours, theirs] = [Buffer.alloc(8192), Buffer.alloc(8192)];
     for (const page of [ours, theirs]) {
       btPageInit(page);

@@ -16,8 +16,8 @@ const NEVER = (lines: string[]): void => assert.fail(lines.join('\n'));
 let count = 0;
 
 /**
- * The next record of the log: row `offnum` into a block, with
- * the page as PostgreSQL made it from `page`, which is changed.
+ * The next record of the WAL: row `offnum` into a block, with the page as PostgreSQL made it from `page`,
+ * which is changed.
  */
 function insert(blkno: number, offnum: number, page: Buffer, init = false): WalRecord {
   const endLsn = lsn(0x4000000 + 0x100 * ++count);

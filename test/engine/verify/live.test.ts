@@ -1,7 +1,7 @@
 /**
- * The verifier inside ingest, on the log of a real PostgreSQL: it compares every image that a replay in
+ * The verifier inside ingest, on the WAL of a real PostgreSQL: it compares every image that a replay in
  * memory compares and finds nothing, with a cache so small that pages are rebuilt from the store again and
- * again, in batches of any size, across truncations, drops and copies of databases. A wrong image in the log
+ * again, in batches of any size, across truncations, drops and copies of databases. A wrong image in the WAL
  * stops ingest right before it, with everything earlier applied; without the check it goes through.
  */
 import assert from 'node:assert/strict';
@@ -15,7 +15,7 @@ import { CTX } from '../redo/support/records.js';
 import { runSqlFile } from '../redo/support/workload.js';
 import { recordLog, StoreDirectory, type RecordedLog } from '../pages/recorded-log.js';
 
-describe('redo verifier inside ingest', function () {
+describe('the redo verifier inside ingest', function () {
   this.timeout(120_000);
   let log: RecordedLog;
   let directory: StoreDirectory;
@@ -121,7 +121,7 @@ describe('redo verifier inside ingest', function () {
     assert.ok(shown[0]!.length < 100);
     assert.equal(check.mismatched, 2);
 
-    // An unaltered log goes on from there; and ingest without the check accepts the wrong image, for redo
+    // An unaltered WAL continues from there; and ingest without the check accepts the wrong image, for redo
     // does not use it.
     ingester.ingestBatch(log.records.slice(index, index + 10));
     assert.equal(store.appliedLsn, log.records[index + 9]!.endLsn);

@@ -23,8 +23,8 @@ import { CTX, heapPage, record, REL, rowData, u16s, u32s } from '../redo/support
 const AT = 0x3000000;
 
 /**
- * The n-th record of a log: a row goes into block `blkno`,
- * and `image` is the page that PostgreSQL made of it.
+ * The n-th record of a WAL: a row goes into block `blkno`, and `image` is the page that PostgreSQL made of
+ * it.
  */
 function checkedInsert(n: number, offnum: number, image: Buffer | null, blkno = 3): WalRecord {
   const main = [...u16s(offnum), 0];
@@ -55,7 +55,7 @@ function baseWith(page: Buffer): BasePages {
   };
 }
 
-describe('redo verifier', () => {
+describe('the redo verifier', () => {
   let mismatches: Mismatch[];
   let failures: DbError[];
 
@@ -89,12 +89,12 @@ describe('redo verifier', () => {
     assert.deepEqual(mismatches, []);
   });
 
-  it('finds one wrong byte, shows it, and judges later records by themselves', () => {
+  it('finds one wrong byte, shows it, and judges later records on their own', () => {
     const theirs = heapPage(2);
     const v = verifier(new MemoryPages(baseWith(heapPage(2))));
     const lie = withAlteredImage(honestInsert(1, 3, theirs));
     v.record(lie);
-    // PostgreSQL would have gone on from its own page, wrong or not.
+    // PostgreSQL would have continued from its own page, wrong or not.
     const at = insertedRowAt(lie);
     theirs[at] = theirs[at]! ^ 0xff;
     v.record(honestInsert(2, 4, theirs));
@@ -140,7 +140,7 @@ describe('redo verifier', () => {
     assert.deepEqual(mismatches, []);
   });
 
-  it('goes on from the image after a record that cannot be replayed, or throws without onFailure', () => {
+  it('continues from the image after a record that cannot be replayed, or throws without onFailure', () => {
     const theirs = heapPage(2);
     const bad = checkedInsert(1, 9, theirs);
     const v = verifier(new MemoryPages(baseWith(heapPage(2))));
@@ -177,7 +177,7 @@ describe('redo verifier', () => {
     assert.equal(v.types.get('Heap/INSERT')!.results.notfound, 1);
   });
 
-  it('knows that a relation made by the log was empty, and that a truncated one was not made by it', () => {
+  it('knows that a relation made by the WAL was empty, and that a truncated one was not made by it', () => {
     const v = verifier(new MemoryPages(null));
     const { spcOid, dbOid, relNumber } = REL;
     const create = record({ rmid: Rmgr.Storage, info: 0x10, main: u32s(spcOid, dbOid, relNumber, 0) });
@@ -191,7 +191,7 @@ describe('redo verifier', () => {
     assert.equal(v.types.get('Heap/INSERT')!.results.notfound, 1);
   });
 
-  it("copies databases with the log's changes, and drops them", () => {
+  it("copies databases with the WAL's changes, and drops them", () => {
     const theirs = heapPage(2);
     const base = baseWith(heapPage(2));
     const pages = new MemoryPages(base);

@@ -4,7 +4,7 @@ import { recordsBackwards } from '../../../src/engine/wal/backwards.js';
 import { Rmgr } from '../../../src/engine/wal/types.js';
 import { buildLog, SEGMENT } from './log-builder.js';
 
-describe('reading the log backwards', () => {
+describe('reading the WAL backwards', () => {
   const PAGE = 8192;
   const start = lsn(5 * SEGMENT + 3 * PAGE + 800);
   /** Short ones, some that fill a page to its end, and now and then one that is longer than a piece. */
@@ -39,7 +39,7 @@ describe('reading the log backwards', () => {
     return pieces;
   }
 
-  it('gives each record once, the newest piece first, whatever the pieces cut through', async () => {
+  it('returns each record once, the newest piece first, whatever the pieces cut through', async () => {
     const firstPage = Math.ceil(start / PAGE) * PAGE;
     const expected = records.map((rec) => rec.startLsn).filter((at) => at >= firstPage);
     for (const [pieceBytes, count] of [
@@ -68,7 +68,7 @@ describe('reading the log backwards', () => {
     assert.ok(got.length < 2 * heap2.size, `${got.length} of ${expected.length}`);
   });
 
-  it('reads no log before the given start', async () => {
+  it('reads no WAL before the given start', async () => {
     const from = records[1400]!.startLsn;
     const [first] = (await read(from, 60_000)).at(-1)!;
     assert.ok(first! >= from && first! < from + 2 * PAGE);

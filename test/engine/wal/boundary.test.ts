@@ -1,7 +1,7 @@
 /**
- * The boundary scanner finds the same record ends as the decoder, whatever the cuts:
- * on laid-out logs around page and segment boundaries, and on WAL that PostgreSQL
- * wrote. It never says that a record has ended before all of its bytes have come.
+ * The boundary scanner finds the same record ends as the decoder, whatever the cuts: on synthetic WAL around
+ * page and segment boundaries, and on WAL that PostgreSQL wrote. It never says that a record has ended before
+ * all of its bytes have come.
  */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -87,7 +87,7 @@ describe('RecordBoundaryScanner', () => {
     }
   });
 
-  it('a SWITCH record ends with its segment, once the zeros up to there have come', () => {
+  it('ends a SWITCH record with its segment, once the zeros up to there have arrived', () => {
     const at = lsn(SEGMENT + 100 * PAGE + 64);
     const { bytes, records } = buildLog(at, [{}, { rmid: Rmgr.XLOG, info: 0x40 }], IDENTITY);
     const segmentEnd = lsn(2 * SEGMENT);

@@ -43,7 +43,7 @@ const withImage = (length: number, offset: number, info: number, hole: number[] 
   ...[0, 0x10, 0, 0, ...u16(length), ...u16(offset), info, ...hole, ...REL, ...BLK],
 ];
 
-describe('WAL record decoder', () => {
+describe('the WAL record decoder', () => {
   it('leaves the buffers as views into the record', () => {
     const raw = recordOf([0, 0x20, 2, 0, ...REL, ...BLK, 255, 3, 7, 8, 1, 2, 3]);
     const rec = decodeRecord(raw, START, END);

@@ -128,7 +128,7 @@ describe('WAL records, written and read', function () {
     );
   });
 
-  it('are the same out of a log, wherever in a page or segment they lie', () => {
+  it('are the same when read from the WAL, wherever in a page or segment they lie', () => {
     fc.assert(
       fc.property(
         fc.array(
@@ -180,7 +180,7 @@ describe('WAL records, written and read', function () {
 });
 
 describe('WAL records that announce more than there is', () => {
-  /** A page of log with the beginning of a record of `length` bytes. */
+  /** A page of WAL with the beginning of a record of `length` bytes. */
   function beginning(length: number): Buffer {
     const page = Buffer.alloc(PAGE, 0x77);
     const size = writePageHeader(page, 0, lsn(5 * PAGE), 0, IDENTITY);

@@ -1,9 +1,9 @@
-// Damaged logs of a real PostgreSQL: the decoder and all that takes records answer with the records or with a
-// coded error that names the LSN; never a crash, a hang, memory without bound, or a record left out in
+// Damaged WAL from a real PostgreSQL: the decoder and all that takes records answer with the records or with
+// a coded error that names the LSN; never a crash, a hang, memory without bound, or a record left out in
 // silence. The exact conditions are in test/helpers/wal-fuzz.ts.
 //
-// SEED=n draws other cases (SEED=random: of the clock), FUZZ_SECONDS=n goes on longer. A
-// failure keeps the log that it happened on and prints how to run just that case again.
+// SEED=n draws other cases (SEED=random: of the clock), FUZZ_SECONDS=n runs longer. A failure keeps the WAL
+// that it happened on and prints how to run just that case again.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -59,7 +59,7 @@ describe('damaged WAL', function () {
       assert.ok(count > cases / 50, `only ${count} of ${cases} cases: ${what}`);
   });
 
-  /** Runs the child and watches that it gets on. */
+  /** Runs the child and watches that it makes progress. */
   async function run(): Promise<FuzzMessage> {
     const progress = path.join(root, 'progress');
     const args = [corpus, progress, String(seed), String(seconds), ...(only === undefined ? [] : [only])];
@@ -101,7 +101,7 @@ describe('damaged WAL', function () {
   }
 });
 
-/** -1 while the log is being loaded. */
+/** -1 while the WAL is being loaded. */
 function caseIn(file: string): number {
   try {
     const mark = readFileSync(file);

@@ -135,7 +135,7 @@ describe('WAL of a real PostgreSQL', function () {
     );
   });
 
-  it('meets most record types, and counts them as pg_get_wal_stats does', async () => {
+  it('covers most record types, and counts them as pg_get_wal_stats does', async () => {
     const stats = new WalStats();
     for (const rec of records) stats.add(rec);
     const { rows } = await client.query<Record<string, string>>(

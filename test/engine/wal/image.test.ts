@@ -149,7 +149,7 @@ describe('page images', () => {
     }
   });
 
-  it('give a page or WAL_BAD_IMAGE for damaged and random bytes, never anything else', () => {
+  it('yield a page or WAL_BAD_IMAGE for damaged and random bytes, never anything else', () => {
     const fixtures = { lz4: Buffer.from(LZ4_BLOCK, 'base64'), zstd: Buffer.from(ZSTD_FRAME, 'base64') };
     const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
     fc.assert(

@@ -1,4 +1,4 @@
-/** Synthetic logs: records laid out by the writer from any position, and the bytes they make. */
+/** Synthetic WAL: records laid out by the writer from any position, and the bytes they make. */
 import fc from 'fast-check';
 import { lsn, type Lsn } from '../../../src/engine/lsn.js';
 import {

@@ -1,5 +1,6 @@
 /**
- * Reading pg_wal folders made by hand: where to begin, where to stop and why, and following a log that grows.
+ * Reading pg_wal directories made by hand: where to begin, where to stop and why, and following WAL that
+ * grows.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -15,7 +16,7 @@ import { buildLog, IDENTITY, SEGMENT } from './log-builder.js';
 
 const FIRST = 3 * SEGMENT;
 
-describe('pg_wal folders', () => {
+describe('pg_wal directories', () => {
   let dir: string;
 
   beforeEach(async () => {
@@ -25,7 +26,7 @@ describe('pg_wal folders', () => {
     await fs.rm(dir, { recursive: true, force: true });
   });
 
-  /** Writes `bytes` of the log at `begin` into preallocated segment files. */
+  /** Writes `bytes` of the WAL at `begin` into preallocated segment files. */
   async function write(begin: number, bytes: Buffer, timeline = 1): Promise<void> {
     for (let at = begin; at < begin + bytes.length;) {
       const segment = Math.floor(at / SEGMENT);
@@ -82,7 +83,7 @@ describe('pg_wal folders', () => {
     assert.equal(reader.position, log.records.at(-1)!.endLsn);
   });
 
-  it('begin with the first complete record, wherever the folder or the requested range begins', async () => {
+  it('begin with the first complete record, wherever the directory or the requested range begins', async () => {
     const log = buildLog(lsn(FIRST), contents([100, SEGMENT + 20_000, 300, 40, 30_000, 8]));
     await write(FIRST, log.bytes);
     const all = log.records;
@@ -121,7 +122,7 @@ describe('pg_wal folders', () => {
     }
   });
 
-  it('report a torn tail with its place and cause, and hand out nothing of it', async () => {
+  it('report a torn tail with its position and cause, and hand out nothing of it', async () => {
     const log = buildLog(lsn(FIRST), contents([10, 20_000, 300]));
     const last = log.records[2]!;
     const torn = Buffer.from(log.bytes);

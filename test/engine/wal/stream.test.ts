@@ -1,7 +1,7 @@
 /**
- * The decoder over logs that the writer laid out: the same records whatever
- * the cuts, at every alignment around page and segment boundaries; from
- * damaged or cut logs only true records, then a code or a wait for more.
+ * The decoder over WAL that the writer laid out: the same records whatever the cuts, at every alignment
+ * around page and segment boundaries; from damaged or truncated WAL only true records, then a code or a wait
+ * for more.
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
@@ -63,7 +63,7 @@ const starts = fc
   .map(([base, step]) => (step <= 0 ? base + step * 8 : base + 40 + step * 8))
   .map((n) => lsn(n));
 
-describe('WAL stream decoder', () => {
+describe('the WAL stream decoder', () => {
   it("reads back the writer's records, at every alignment around page and segment boundaries", () => {
     for (const base of [3 * PAGE, SEGMENT]) {
       for (let offset = -200; offset <= 200; offset += 8) {
@@ -102,7 +102,7 @@ describe('WAL stream decoder', () => {
     sameRecords(drain(decoder), log.records.slice(0, 1));
   });
 
-  it('gives the same records for any chunking, and can resume at any position on the way', () => {
+  it('returns the same records for any chunking, and can resume at any position on the way', () => {
     fc.assert(
       fc.property(
         starts,
@@ -133,7 +133,7 @@ describe('WAL stream decoder', () => {
     );
   });
 
-  it('takes one byte at a time', () => {
+  it('accepts one byte at a time', () => {
     const { bytes, records } = buildLog(lsn(SEGMENT - 104), [
       { mainData: Buffer.alloc(300, 1) },
       { mainData: Buffer.alloc(9000, 2) },
@@ -229,7 +229,7 @@ describe('WAL stream decoder', () => {
     assert.equal(decodeDamaged(wrong).code, 'WAL_BAD_CONTRECORD');
   });
 
-  it('never takes a cut log for more than it is', () => {
+  it('never reads more from truncated WAL than it holds', () => {
     const start = lsn(SEGMENT - 5000);
     const { bytes, records } = buildLog(
       start,
@@ -364,7 +364,7 @@ describe('WAL stream decoder', () => {
       );
     });
 
-    it('the log of another system, or of another segment size', () => {
+    it('the WAL of another system, or of another segment size', () => {
       const { bytes } = buildLog(lsn(SEGMENT), [{}]);
       const open = (systemId: bigint, segmentSize: number): WalRecord | null => {
         const decoder = new WalStreamDecoder({ startLsn: lsn(SEGMENT), segmentSize, systemId });

@@ -1,6 +1,6 @@
 /**
- * All that a volume consists of beside the bytes of relation pages, in a form that compares:
- * once as a page store has it from the log, once as PostgreSQL left it in its files.
+ * All that a volume consists of beside the bytes of relation pages, in a form that compares: once as a page
+ * store has it from the WAL, once as PostgreSQL left it in its files.
  */
 import type { ControlState } from '../../../../src/engine/control/index.js';
 import { formatLsn } from '../../../../src/engine/lsn.js';
@@ -78,7 +78,7 @@ export function stateOfStore(store: PageStore): DirectoryState {
   return state;
 }
 
-/** The differences in words; none if `ours` (from the log) equals PostgreSQL's (`theirs`). */
+/** The differences in words; none if `ours` (from the WAL) equals PostgreSQL's (`theirs`). */
 export function differences(ours: DirectoryState, theirs: DirectoryState): string[] {
   return [
     ...slruDifferences(ours.slrus, theirs.slrus, theirs.control!.checkpoint.nextMulti),
@@ -91,8 +91,8 @@ export function differences(ours: DirectoryState, theirs: DirectoryState): strin
 const ZERO = Buffer.alloc(BLCKSZ);
 
 /**
- * Pages byte by byte. Where the next multixact's members start is not compared: startup writes it
- * without log (TrimMultiXact). A page of zeros in a file is as good as none: files grow by seeking.
+ * Pages byte by byte. Where the next multixact's members start is not compared: startup writes it without WAL
+ * (TrimMultiXact). A page of zeros in a file is as good as none: files grow by seeking.
  */
 function slruDifferences(
   ours: DirectoryState['slrus'],

@@ -1,5 +1,5 @@
 /**
- * Tests records that a live server seldom writes: truncations in wrap-around order, members that go on at
+ * Tests records that a live server seldom writes: truncations in wrap-around order, members that continue at
  * position 0, and multixact WAL of 18.0 and 18.1, whose offsets pages are zeroed after they were written to.
  * Also that status bits leave their neighbours alone.
  */
@@ -113,7 +113,7 @@ describe('multixact effects', () => {
   const first = createId(2048, 202, 7, 9);
 
   for (const lastInitialized of [0, -1]) {
-    it(`give the same pages for WAL of 18.1 and 18.2, offsets page ${lastInitialized === 0 ? '0' : 'not'} known`, () => {
+    it(`produce the same pages for WAL of 18.1 and 18.2, offsets page ${lastInitialized === 0 ? '0' : 'not'} known`, () => {
       const start = (): ControlState => ({
         ...newState(),
         multixactOffsets: { lastInitialized, preInitialized: -1 },
@@ -137,7 +137,7 @@ describe('multixact effects', () => {
     assert.ok(pages.get('multixact_offsets 1')!.equals(Buffer.alloc(8192)));
   });
 
-  it('go on with member 0 after the last possible one, and store 1 for a start of 0', () => {
+  it('continue with member 0 after the last possible one, and store 1 for a start of 0', () => {
     const pages = replay(newState(), [createId(5, TWO_32 - 2, 10, 11, 12), createId(8, TWO_32 - 2, 20, 21)]);
     const lastPage = pages.get('multixact_members 2625285')!;
     const index = (TWO_32 - 2) % 1636;
@@ -186,7 +186,7 @@ describe('SLRU truncation', () => {
     assert.deepEqual(segmentsOf('xact', 0xfff * 32, [0, 1, 0xffe, 0xfff]), [0xffe]);
   });
 
-  it('is refused for clog when it would take the page in use', () => {
+  it('is refused for clog when it would remove the page in use', () => {
     const at = (cutoffPage: number): readonly Effect[] =>
       effectsOf(record(Rmgr.CLOG, 0x10, words(cutoffPage, 0, 1, 1)), { control: newState(), secret: null });
     assert.equal(at(40), NO_EFFECTS);
@@ -261,7 +261,7 @@ describe('transaction ids', () => {
   });
 });
 
-it('a tablespace that had a location of its own is in place from then on', () => {
+it('make a tablespace that had its own location an in-place one from then on', () => {
   const mainData = Buffer.concat([words(16500), Buffer.from('/srv/ts\0')]);
   assert.deepEqual(effectsOf(record(Rmgr.Tablespace, 0, mainData), { control: newState(), secret: null }), [
     { kind: 'tablespaceCreate', oid: 16500 },

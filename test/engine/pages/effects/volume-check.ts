@@ -1,6 +1,6 @@
 /**
- * A page store that follows a real server's log, and is
- * compared with the server's files whenever the server stops.
+ * A page store that follows a real server's WAL, and is compared with the server's files whenever the server
+ * stops.
  */
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
@@ -37,8 +37,8 @@ export class VolumeCheck {
   }
 
   /**
-   * Ingests the log up to the shutdown checkpoint of the cleanly stopped server in
-   * `dataDir`. Returns what differs from its files; `onRecord` gets each record.
+   * Ingests the WAL up to the shutdown checkpoint of the cleanly stopped server in `dataDir`. Returns what
+   * differs from its files; `onRecord` gets each record.
    */
   async compare(dataDir: string, onRecord?: (rec: WalRecord) => void): Promise<string[]> {
     const { lsn: end } = await openSourceCluster(dataDir);

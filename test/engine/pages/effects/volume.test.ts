@@ -14,7 +14,7 @@ import { changeParameters, CRASH_SETTINGS, crashWithinRecord, promote } from '..
 import { differences, stateOfFiles, stateOfStore, type DirectoryState } from './directory-state.js';
 import { VolumeCheck } from './volume-check.js';
 
-describe('a volume beside its pages, against the files of the server that wrote the log', function () {
+describe("a volume's state other than pages, compared with the files of the server that wrote the WAL,", function () {
   this.timeout(60_000);
   let server: PlainPostgres;
   let check: VolumeCheck;
@@ -104,7 +104,7 @@ describe('a volume beside its pages, against the files of the server that wrote 
     });
   }
 
-  it('would be seen to differ in any of that', async () => {
+  it('would show a difference in any of these', async () => {
     await server.stop();
     assert.deepEqual(await check.compare(server.dataDir), []);
     const theirs = await stateOfFiles(server.dataDir);

@@ -1,4 +1,4 @@
-/** Lies in a log: an image of PostgreSQL's, altered by one byte, in a record whose checksum is right. */
+/** Falsified WAL: an image of PostgreSQL's, altered by one byte, in a record whose checksum is right. */
 import type { Lsn } from '../../../../src/engine/lsn.js';
 import { itemOffset } from '../../../../src/engine/page/itemid.js';
 import { recordCrc } from '../../../../src/engine/wal/crc32c.js';

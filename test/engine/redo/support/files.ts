@@ -1,6 +1,6 @@
 /**
- * The end of a differential test of redo: replayed relations
- * against the files of the server that wrote the log.
+ * The end of a differential test of redo: replayed relations against the files of the server that wrote the
+ * WAL.
  */
 import { formatLsn, readPageLsn, type Lsn } from '../../../../src/engine/lsn.js';
 import { isNewPage, PD_ALL_VISIBLE, pdFlags } from '../../../../src/engine/page/header.js';

@@ -12,8 +12,8 @@ export interface Interruption {
   readonly name: string;
   readonly prepare: string;
   /**
-   * The crash lets its log reach the disk up to the nth record
-   * of `type`, on that level where it matters (B-tree splits).
+   * The crash lets its WAL reach the disk up to the nth record of `type`, on that level where it matters
+   * (B-tree splits).
    */
   readonly change: string;
   readonly last: { readonly n: number; readonly type: RegExp; readonly level?: number };

@@ -1,7 +1,7 @@
 /**
  * Differential test of redo: a real PostgreSQL runs a workload under wal_consistency_checking = all; the
  * verifier replays every record onto a copy of the pages it began with. This adds the parts that only tests
- * need: traits, samples, and the log files of one data directory.
+ * need: traits, samples, and the WAL files of one data directory.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -25,7 +25,7 @@ export type { TypeCount } from '../../../../src/engine/verify/index.js';
 const SEGMENT_SIZE = 16 * 1024 * 1024;
 
 /**
- * The end of a cleanly stopped data directory's log: the start of its shutdown checkpoint (pg_control, offset
+ * The end of a cleanly stopped data directory's WAL: the start of its shutdown checkpoint (pg_control, offset
  * 32).
  */
 export async function shutdownCheckpoint(dataDir: string): Promise<Lsn> {
@@ -61,7 +61,7 @@ const MISMATCHES_KEPT = 20;
 const DIFFS_KEPT = 3;
 const SAMPLES_PER_BLOCK = 3;
 
-/** Replays the log of `dataDir` from `from` to the shutdown checkpoint at `to`, changing `pages`. */
+/** Replays the WAL of `dataDir` from `from` to the shutdown checkpoint at `to`, changing `pages`. */
 export async function replay(
   dataDir: string,
   pages: PageMap,
@@ -128,7 +128,7 @@ class Replay {
       this.report.hintLsns.set(`${forkKey(block, block.fork)}:${block.blkno}`, rec.endLsn);
     const key = `${type} ${index}`;
     const taken = this.sampled.get(key) ?? 0;
-    // The first ones are catalog changes at start; take some from all over the log.
+    // The first ones are catalog changes at start; take some from all over the WAL.
     if (taken >= SAMPLES_PER_BLOCK || this.report.records % 7 !== taken) return;
     this.sampled.set(key, taken + 1);
     this.report.samples.push({ type, page: Buffer.from(before), rec, blockIndex: index });

@@ -1,6 +1,6 @@
 /**
  * Steps that make PostgreSQL write records that no SQL can: restarts with other settings, crashes at a chosen
- * place in the log, promotion.
+ * position in the WAL, promotion.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -15,8 +15,8 @@ import type { WalRecord } from '../../../../src/engine/wal/types.js';
 import type { PlainPostgres } from '../../../helpers/plain-postgres.js';
 
 /**
- * Keeps pages that are changed after a checkpoint out of the files, so that a crash
- * may also lose the end of the log; and lets recovery pass in-place tablespaces.
+ * Keeps pages that are changed after a checkpoint out of the files, so that a crash may also lose the end of
+ * the WAL; and lets recovery pass in-place tablespaces.
  */
 export const CRASH_SETTINGS = {
   bgwriter_lru_maxpages: '0',
@@ -41,7 +41,7 @@ export async function changeParameters(server: PlainPostgres): Promise<void> {
 }
 
 /**
- * Crashes the server and cuts its log off behind the first record from `from` on that `isLast` accepts, as if
+ * Crashes the server and cuts its WAL off behind the first record from `from` on that `isLast` accepts, as if
  * no more had reached the disk. Then starts it again. Needs CRASH_SETTINGS, and no checkpoint since `from`.
  */
 export async function crashBehind(
@@ -72,8 +72,8 @@ export async function crashWithinRecord(server: PlainPostgres): Promise<void> {
 }
 
 /**
- * Makes the server a standby without a primary, then promotes it: the log goes on in a new timeline, with an
- * END_OF_RECOVERY record.
+ * Makes the server a standby without a primary, then promotes it: the WAL continues in a new timeline, with
+ * an END_OF_RECOVERY record.
  */
 export async function promote(server: PlainPostgres): Promise<void> {
   await server.stop();
@@ -120,7 +120,7 @@ async function findRecord(
   throw new Error(`no such record in the log from ${formatLsn(from)} on`);
 }
 
-/** Overwrites the log from `at` on with zeros. */
+/** Overwrites the WAL from `at` on with zeros. */
 async function cutLog(dataDir: string, at: Lsn): Promise<void> {
   const wal = await openWalDirectory(dataDir);
   const { segmentSize } = wal;

@@ -123,7 +123,8 @@ function pickSplitVariants({ mainData: data, blocks }: WalRecord): string[] {
 /**
  * Two versions of a page for comparison, without the bytes that PostgreSQL changes and does not log, so that
  * standbys do not have it either:
- *  - The metapage's cache of pages with room (spgutils.c, SpGistUpdateMetaPage). A backend that uses it tests
+ *  - The metapage's cache of pages with free space (spgutils.c, SpGistUpdateMetaPage). A backend that uses it
+ * tests
  *    the page that it finds there.
  *  - An empty page taken for an inner tuple whose parity it does not have: it is initialised, put into that
  *    cache and left (allocNewBuffer). It reaches the disk if VACUUM, which had emptied it, changed it since
