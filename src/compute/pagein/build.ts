@@ -20,7 +20,7 @@ import {
 const run = promisify(execFile);
 
 /** The file by which the folder of the sources is recognised. */
-const LANDMARK = 'floors.h';
+const LANDMARK = 'layers.h';
 const FLAGS = ['-O2', '-shared', '-fPIC', '-Wall', '-Wextra', '-pthread'];
 /** After the sources: before glibc 2.34, dlsym and timers live in libraries of their own. */
 const LIBS = ['-ldl', '-lrt'];

@@ -3,7 +3,7 @@
  * write quorum has yet, for every commit waits behind it, and log that the nodes have not made pages of.
  *
  * BulkLoadLimit acts first: the page-in library holds bulk loads to its window and its rate
- * (pagein/library/log/bulk-load-limit.c), at places where they hold up no other session. StreamLimit slows the
+ * (pagein/library/wal/bulk-load-limit.c), at places where they hold up no other session. StreamLimit slows the
  * whole WAL stream when that was not enough. WalGate stops PostgreSQL's writes when it is too far ahead of the
  * stream.
  */
@@ -180,7 +180,7 @@ const DURABLE_AT = 32;
 
 /**
  * The WAL gate: a small file with the LSN up to which PostgreSQL may write WAL, some distance ahead of the
- * received stream. The page-in library waits at that limit (pagein/library/log/walgate.c). It bounds the local
+ * received stream. The page-in library waits at that limit (pagein/library/wal/walgate.c). It bounds the local
  * log of a bulk load that no commit holds up.
  *
  * Only flushed WAL can be received, and that reaches at least to the beginning of the segment being written. So
@@ -224,7 +224,7 @@ export class WalGate implements BulkLoadBounds {
 
   /**
    * A write quorum has all records that end up to here: WAL senders to others than the daemon may go so far
-   * (pagein/library/log/senders.c), and the window of bulk loads begins there.
+   * (pagein/library/wal/senders.c), and the window of bulk loads begins there.
    */
   durable(end: Lsn): void {
     if (this.closed || end <= this.durableEnd) return;

@@ -1,5 +1,5 @@
 /**
- * The daemon's side of the door (pagein/library/door/door.h), the small process that holds a sleeping compute's port and
+ * The daemon's side of the door (pagein/library/activator/activator.h), the small process that holds a sleeping compute's port and
  * starts the next daemon. A compute gets its door when it is first told to sleep, and keeps it until it stops.
  */
 import { spawn } from 'node:child_process';

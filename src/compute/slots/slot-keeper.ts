@@ -1,6 +1,6 @@
 /**
  * Keeps a primary's replication slots in the volume. The page-in library reports each save and drop of a slot
- * before it takes effect (library/log/slots.c), gets log records from here, and writes them into PostgreSQL's log
+ * before it takes effect (library/wal/slots.c), gets log records from here, and writes them into PostgreSQL's log
  * itself: so they are in order with all that depends on them, and no session is needed.
  */
 import { EventEmitter } from 'node:events';

@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "../floors.h"
+#include "../layers.h"
 
 #pragma GCC visibility push(hidden)
 

@@ -9,7 +9,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "../floors.h"
+#include "../layers.h"
 #include "page-rule.h"
 
 #pragma GCC visibility push(hidden)

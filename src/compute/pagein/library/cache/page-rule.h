@@ -44,7 +44,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "../floors.h"
+#include "../layers.h"
 
 #pragma GCC visibility push(hidden)
 

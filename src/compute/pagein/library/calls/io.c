@@ -14,16 +14,16 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../cache/marks.h"
-#include "../door/postmaster.h"
+#include "../sleep/postmaster.h"
 #include "../files/blocks.h"
 #include "../files/copies.h"
 #include "../files/late.h"
 #include "../files/maps.h"
 #include "../files/written.h"
-#include "../log/bulk-load-limit.h"
-#include "../log/senders.h"
-#include "../log/slots.h"
-#include "../log/walgate.h"
+#include "../wal/bulk-load-limit.h"
+#include "../wal/senders.h"
+#include "../wal/slots.h"
+#include "../wal/walgate.h"
 
 static bool is_missing(const char *path) { return faccessat(AT_FDCWD, path, F_OK, AT_EACCESS) < 0 && errno == ENOENT; }
 

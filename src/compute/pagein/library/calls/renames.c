@@ -14,7 +14,7 @@
 #include "../base/server.h"
 #include "../files/blocks.h"
 #include "../files/late.h"
-#include "../log/slots.h"
+#include "../wal/slots.h"
 
 #define PUT_FILE_MAX (16u << 20)
 #define IO_ERROR "58030"

@@ -7,10 +7,10 @@
 #include <sys/socket.h>
 
 #include "../base/real.h"
-#include "../door/postmaster.h"
-#include "../log/bulk-load-limit.h"
-#include "../log/commits.h"
-#include "../log/senders.h"
+#include "../sleep/postmaster.h"
+#include "../wal/bulk-load-limit.h"
+#include "../wal/commits.h"
+#include "../wal/senders.h"
 #include "logins.h"
 
 ssize_t send(int fd, const void *bytes, size_t size, int flags)

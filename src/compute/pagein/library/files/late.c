@@ -14,7 +14,7 @@
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
-#include "../floors.h"
+#include "../layers.h"
 #include "databases.h"
 
 #define MAGIC 0x5050414fu /* OAPP */

@@ -13,7 +13,7 @@
 #include "../base/real.h"
 #include "../base/server.h"
 #include "../cache/page-rule.h"
-#include "../floors.h"
+#include "../layers.h"
 
 char *written_names[WRITTEN_FD_MAX];
 

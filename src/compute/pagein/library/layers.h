@@ -3,7 +3,7 @@
  * the compute daemon's page agent on first use. PROTOCOL.md has the formats of the maps and of the wire.
  *
  * Each folder is a floor. A file includes and calls only files of its own floor and of those below, and never in a circle
- * (test/compute/pagein-floors.test.ts). Below calls/, the C library is called through `real`: a plain close() would lead back to the top.
+ * (test/compute/pagein-layers.test.ts). Below calls/, the C library is called through `real`: a plain close() would lead back to the top.
  *
  *   calls/   The C library's functions that postgres calls, and the library's start. No other floor exports a symbol.
  *            Promise: to PostgreSQL every file looks whole and local, and a failure is an errno or an SQL error, never a page of zeros.

@@ -1,5 +1,5 @@
 #define _GNU_SOURCE
-#include "door.h"
+#include "activator.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -16,7 +16,7 @@
 #include "../base/real.h"
 #include "clients.h"
 #include "pages.h"
-#include "passing.h"
+#include "../sleep/passing.h"
 
 #define LINK_FD 3
 #define ORDER_MAX 65536

@@ -1,4 +1,4 @@
-/** The floors of the page-in library (library/floors.h), by its includes and by the symbols of its object files. */
+/** The floors of the page-in library (library/layers.h), by its includes and by the symbols of its object files. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -8,8 +8,8 @@ import { fileURLToPath } from 'node:url';
 import { circles } from '../helpers/imports.js';
 
 const LIBRARY = fileURLToPath(new URL('../../src/compute/pagein/library', import.meta.url));
-/** From the top; "." has floors.h. */
-const FLOORS = ['calls', 'door', 'log', 'files', 'cache', 'agent', 'base', '.'];
+/** From the top; "." has layers.h. */
+const FLOORS = ['calls', 'activator', 'sleep', 'wal', 'files', 'cache', 'agent', 'base', '.'];
 
 interface Symbols {
   readonly used: string[];

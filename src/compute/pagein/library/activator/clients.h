@@ -5,7 +5,7 @@
 #include <poll.h>
 #include <stdbool.h>
 
-#include "passing.h"
+#include "../sleep/passing.h"
 
 #pragma GCC visibility push(hidden)
 
