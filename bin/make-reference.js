@@ -42,10 +42,8 @@ const ENVIRONMENT = [
   [['AURORA_PID_FILE'], 'Set by the commands: where a daemon that they start writes its process id.'],
   [
     [
-      'AURORA_DOOR_RUN',
       'AURORA_DOOR_SOCKET',
       'AURORA_DOOR_CONTROL',
-      'AURORA_DOOR_PRELOAD',
       'AURORA_DOOR_METRICS_HOST',
       'AURORA_DOOR_METRICS_PORT',
       'AURORA_WOKEN',

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * Part of npm run build: the page-in library for this platform, so that a user who installs the package needs no C compiler. Without one here the package
- * has no library, and each user's machine compiles it on first use.
+ * Part of npm run build: compiles the page-in library and the activator for this platform, so that users of the
+ * package need no C compiler. If there is no compiler here, each user's machine compiles them on first use.
  */
 import path from 'node:path';
 import { prebuildPagein } from '../dist/src/compute/pagein/build.js';

@@ -10,7 +10,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PageAgent, type PageSource } from '../../src/compute/pagein/page-agent.js';
-import { ensurePagein, probePagein } from '../../src/compute/pagein/build.js';
+import { activatorProgram, ensurePagein, probePagein } from '../../src/compute/pagein/build.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { ReadAhead } from '../../src/compute/pagein/readahead.js';
 import { createRemoteFile, MapFiles, type RemoteMaps } from '../../src/compute/pagein/files.js';
@@ -360,7 +360,9 @@ describe('demand paging in the daemon', () => {
       assert.equal(mode & 0o777, 0o755);
       assert.equal(await ensurePagein(cache), library);
       assert.equal(statSync(library).mtimeMs, mtimeMs);
-      assert.deepEqual(await fs.readdir(cache), [path.basename(library)]);
+      const activator = activatorProgram(library);
+      assert.equal(statSync(activator).mode & 0o777, 0o755);
+      assert.deepEqual((await fs.readdir(cache)).sort(), [path.basename(activator), path.basename(library)]);
       await probePagein(library, await findPostgres());
     });
 

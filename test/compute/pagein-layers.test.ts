@@ -1,4 +1,4 @@
-/** The floors of the page-in library (library/layers.h), by its includes and by the symbols of its object files. */
+/** Checks the layers of the C code (library/layers.h) against its includes and the symbols of its object files. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { circles } from '../helpers/imports.js';
 
 const LIBRARY = fileURLToPath(new URL('../../src/compute/pagein/library', import.meta.url));
 /** From the top; "." has layers.h. */
-const FLOORS = ['calls', 'activator', 'sleep', 'wal', 'files', 'cache', 'agent', 'base', '.'];
+const LAYERS = ['activator', 'calls', 'sleep', 'wal', 'files', 'cache', 'agent', 'base', '.'];
 
 interface Symbols {
   readonly used: string[];
@@ -19,7 +19,8 @@ interface Symbols {
 
 /** A C file and its header count as one: "files/maps". */
 const unitOf = (file: string): string => file.replace(/\.[ch]$/, '');
-const floorOf = (unit: string): number => FLOORS.indexOf(path.dirname(unit));
+const layerOf = (unit: string): number => LAYERS.indexOf(path.dirname(unit));
+const isActivator = (unit: string): boolean => path.dirname(unit) === 'activator';
 
 function includesOf(file: string): string[] {
   const text = readFileSync(path.join(LIBRARY, file), 'utf8');
@@ -50,7 +51,7 @@ describe('the C files of the page-in library', () => {
     const files = readdirSync(LIBRARY, { recursive: true, encoding: 'utf8' }).filter((name) =>
       /\.[ch]$/.test(name),
     );
-    const scratch = mkdtempSync(path.join(tmpdir(), 'aurora-floors-'));
+    const scratch = mkdtempSync(path.join(tmpdir(), 'aurora-layers-'));
     try {
       for (const file of files) if (file.endsWith('.c')) symbols.set(unitOf(file), symbolsOf(file, scratch));
     } finally {
@@ -62,7 +63,9 @@ describe('the C files of the page-in library', () => {
     for (const file of files) {
       const unit = unitOf(file);
       const called = symbols.get(unit)?.used.flatMap((name) => homes.get(name) ?? []) ?? [];
-      const all = [...(arrows.get(unit) ?? []), ...includesOf(file).map(unitOf), ...called];
+      // The activator is not linked with calls/, so its close() is the C library's.
+      const linked = called.filter((other) => !isActivator(unit) || path.dirname(other) !== 'calls');
+      const all = [...(arrows.get(unit) ?? []), ...includesOf(file).map(unitOf), ...linked];
       arrows.set(unit, new Set(all.filter((other) => other !== unit)));
     }
   });
@@ -71,26 +74,32 @@ describe('the C files of the page-in library', () => {
     assert.ok(arrows.get('calls/streams')?.has('calls/io'));
   });
 
-  it('each lie on a floor', () => {
+  it('each belong to a layer', () => {
     assert.deepEqual(
-      [...arrows.keys()].filter((unit) => floorOf(unit) < 0),
+      [...arrows.keys()].filter((unit) => layerOf(unit) < 0),
       [],
     );
   });
 
-  it('include and call nothing on a higher floor', () => {
+  it('include and call nothing in a higher layer', () => {
     const upwards = [...arrows].flatMap(([unit, others]) =>
-      [...others].filter((other) => floorOf(other) < floorOf(unit)).map((other) => `${unit} -> ${other}`),
+      [...others].filter((other) => layerOf(other) < layerOf(unit)).map((other) => `${unit} -> ${other}`),
     );
     assert.deepEqual(upwards, []);
   });
 
-  it('form no circle', () => {
+  it('have no circular dependencies', () => {
     assert.deepEqual(circles(arrows), []);
   });
 
-  it('export symbols on the top floor only', () => {
-    const below = [...symbols].filter(([unit]) => floorOf(unit) > 0);
+  it('share only the passing of sockets with the activator', () => {
+    const used = [...arrows].flatMap(([unit, others]) => (isActivator(unit) ? [...others] : []));
+    assert.deepEqual([...new Set(used.filter((unit) => !isActivator(unit)))], ['sleep/passing']);
+    assert.deepEqual([...arrows.get('sleep/passing')!], []);
+  });
+
+  it('export symbols from the top layer only', () => {
+    const below = [...symbols].filter(([unit]) => layerOf(unit) > LAYERS.indexOf('calls'));
     assert.deepEqual(
       below.flatMap(([, { exported }]) => exported),
       [],

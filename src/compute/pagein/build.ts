@@ -1,9 +1,11 @@
 /**
- * The page-in library that PostgreSQL preloads: the one that came with the package, or compiled on first use.
+ * Finds or builds the native code: the page-in library that PostgreSQL preloads, and the activator, the program
+ * that holds a sleeping compute's port. Both come with the package or are compiled on first use. They are always
+ * installed as a pair, in one directory, so the library's path identifies both.
  */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { promises as fs } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -21,12 +23,47 @@ const run = promisify(execFile);
 
 /** The file by which the folder of the sources is recognised. */
 const LANDMARK = 'layers.h';
-const FLAGS = ['-O2', '-shared', '-fPIC', '-Wall', '-Wextra', '-pthread'];
-/** After the sources: before glibc 2.34, dlsym and timers live in libraries of their own. */
-const LIBS = ['-ldl', '-lrt'];
-/** In the package: the library, compiled when the package was made. */
+const FLAGS = ['-O2', '-Wall', '-Wextra'];
+/** Where the package has the files that were compiled when it was built. */
 const PREBUILT_DIR = 'dist/pagein';
 const PROBE_ANSWER = 'openaurora-pagein 1';
+
+/** One of the two files that the C sources are compiled into. */
+interface Target {
+  /** Its name in error messages. */
+  readonly title: string;
+  /** Its path, given the library's. */
+  readonly file: (library: string) => string;
+  readonly hasSource: (source: string) => boolean;
+  /** These follow the sources on the compiler's command line. */
+  readonly flags: readonly string[];
+}
+
+const TARGETS: readonly Target[] = [
+  {
+    title: 'the page-in library',
+    file: (library) => library,
+    hasSource: (source) => !source.startsWith('activator/'),
+    // Before glibc 2.34, dlsym and timers are in separate libraries.
+    flags: ['-shared', '-fPIC', '-pthread', '-ldl', '-lrt'],
+  },
+  {
+    title: 'the activator',
+    file: activatorProgram,
+    hasSource: (source) => source.startsWith('activator/') || source === 'sleep/passing.c',
+    flags: [],
+  },
+];
+
+/** Returns the path of the activator that was built with this library. */
+export function activatorProgram(library: string): string {
+  return path.join(path.dirname(library), path.basename(library, '.so').replace(/^pagein/, 'activator'));
+}
+
+/** Whether both this library and its activator exist. */
+export function isBuilt(library: string): boolean {
+  return TARGETS.every((target) => existsSync(target.file(library)));
+}
 
 /** Environment that makes postgres use the library (see pagein/PROTOCOL.md). */
 export interface PageinEnvironment {
@@ -38,7 +75,7 @@ export interface PageinEnvironment {
   walGate?: string;
   /** See disk-cache.ts; without it no block is given up. */
   sweeps?: string;
-  /** The socket of the compute's door, if it ever gets one (sleep/door.ts). */
+  /** The socket of the compute's door, if it ever gets one (sleep/activator.ts). */
   door?: string;
   /** The role of the daemon's sessions. */
   superuser?: string;
@@ -78,14 +115,18 @@ export async function usablePagein(
  */
 async function packagedPagein(cacheDir: string): Promise<string | null> {
   const packaged = await packagedFile();
-  return packaged && putInto(cacheDir, path.basename(packaged), (scratch) => fs.copyFile(packaged, scratch));
+  if (packaged === null) return null;
+  const library = path.join(cacheDir, path.basename(packaged));
+  for (const { file } of TARGETS)
+    await createOnce(file(library), (scratch) => fs.copyFile(file(packaged), scratch));
+  return library;
 }
 
 async function packagedFile(): Promise<string | null> {
   if (process.platform !== 'linux' || process.env['CC']) return null;
   const sourceDir = await findSources();
   const packaged = path.join(sourceDir, '..', '..', '..', '..', PREBUILT_DIR, await prebuiltName(sourceDir));
-  return (await exists(packaged)) ? packaged : null;
+  return isBuilt(packaged) ? packaged : null;
 }
 
 /**
@@ -95,7 +136,7 @@ async function packagedFile(): Promise<string | null> {
 export async function assertPageinAvailable(bindir: string | undefined): Promise<void> {
   if (process.platform !== 'linux' || (await packagedFile()) !== null) return;
   const name = await compiledName(await findSources());
-  for (const dir of keptDirs()) if (await exists(path.join(dir, name))) return;
+  if (keptDirs().some((dir) => isBuilt(path.join(dir, name)))) return;
   const problem = compilerProblem();
   if (problem !== null) throw noCompiler(problem, bindir === undefined && lacksPostgres());
 }
@@ -120,10 +161,10 @@ export async function prebuildPagein(packageDir: string): Promise<void> {
   requireLinux();
   const sourceDir = await findSources();
   const dir = path.join(packageDir, PREBUILT_DIR);
-  const name = await prebuiltName(sourceDir);
-  if (await exists(path.join(dir, name))) return;
+  const library = path.join(dir, await prebuiltName(sourceDir));
+  if (isBuilt(library)) return;
   await fs.rm(dir, { recursive: true, force: true });
-  await putInto(dir, name, (scratch) => compileLibrary(compilerCommand(), sourceDir, scratch));
+  await compileMissing(sourceDir, library);
 }
 
 /**
@@ -135,8 +176,14 @@ export async function prebuildPagein(packageDir: string): Promise<void> {
 export async function ensurePagein(cacheDir: string): Promise<string> {
   requireLinux();
   const sourceDir = await findSources();
-  const name = await compiledName(sourceDir);
-  return putInto(cacheDir, name, (scratch) => compileLibrary(compilerCommand(), sourceDir, scratch));
+  const library = path.join(cacheDir, await compiledName(sourceDir));
+  await compileMissing(sourceDir, library);
+  return library;
+}
+
+async function compileMissing(sourceDir: string, library: string): Promise<void> {
+  for (const target of TARGETS)
+    await createOnce(target.file(library), (scratch) => compile(target, sourceDir, scratch));
 }
 
 async function compiledName(sourceDir: string): Promise<string> {
@@ -154,29 +201,26 @@ async function sourceFiles(sourceDir: string): Promise<string[]> {
 }
 
 async function sourceHash(sourceDir: string, compiler: string): Promise<string> {
-  const hash = createHash('sha256').update(`${compiler} ${process.arch} ${FLAGS.join(' ')}`);
+  const flags = [...FLAGS, ...TARGETS.flatMap((target) => target.flags)];
+  const hash = createHash('sha256').update(`${compiler} ${process.arch} ${flags.join(' ')}`);
   for (const file of await sourceFiles(sourceDir)) hash.update(await fs.readFile(path.join(sourceDir, file)));
   return hash.digest('hex').slice(0, 16);
 }
 
-/**
- * The file `name` in `dir`, world-readable; made by `make` if it is not there yet, and seen by others only when
- * it is whole.
- */
-async function putInto(dir: string, name: string, make: (scratch: string) => Promise<void>): Promise<string> {
-  const file = path.join(dir, name);
-  if (await exists(file)) return file;
+/** Creates a world-readable executable file with `make`, unless it exists. It appears atomically. */
+async function createOnce(file: string, make: (scratch: string) => Promise<void>): Promise<void> {
+  if (await exists(file)) return;
+  const dir = path.dirname(file);
   await fs.mkdir(dir, { recursive: true, mode: 0o755 });
   const scratch = await fs.mkdtemp(path.join(dir, 'build-'));
   try {
-    const made = path.join(scratch, 'pagein.so');
+    const made = path.join(scratch, path.basename(file));
     await make(made);
     await fs.chmod(made, 0o755);
     await fs.rename(made, file);
   } finally {
     await fs.rm(scratch, { recursive: true, force: true });
   }
-  return file;
 }
 
 /**
@@ -255,18 +299,19 @@ async function findSources(): Promise<string> {
   );
 }
 
-async function compileLibrary(compiler: readonly string[], sourceDir: string, output: string): Promise<void> {
+async function compile(target: Target, sourceDir: string, output: string): Promise<void> {
+  const compiler = compilerCommand();
   const sources = (await sourceFiles(sourceDir))
-    .filter((file) => file.endsWith('.c'))
+    .filter((file) => file.endsWith('.c') && target.hasSource(file))
     .map((file) => path.join(sourceDir, file));
   try {
-    await run(compiler[0]!, [...compiler.slice(1), ...FLAGS, '-o', output, ...sources, ...LIBS]);
+    await run(compiler[0]!, [...compiler.slice(1), ...FLAGS, '-o', output, ...sources, ...target.flags]);
   } catch (cause) {
     if (isAbsent(cause)) throw noCompiler(`no C compiler: "${compiler[0]}" was not found`, false, cause);
     const said = (cause as { stderr?: string }).stderr?.trim();
     throw new DbError(
       'CLUSTER_PAGEIN_BUILD',
-      `could not compile the page-in library: ${said || errorMessage(cause)}`,
+      `could not compile ${target.title}: ${said || errorMessage(cause)}`,
       {
         hint: `It needs a C compiler and the C library headers. ${installAdvice({ compiler: true })}`,
         cause,

@@ -3,23 +3,14 @@
  * not changed since, and saves two processes and some hundred file system calls. Whether the library is really
  * there shows in the PostgreSQL that was started with it (assertPreloaded).
  */
-import {
-  closeSync,
-  constants,
-  existsSync,
-  fstatSync,
-  openSync,
-  promises as fs,
-  readFileSync,
-  statSync,
-} from 'node:fs';
+import { closeSync, constants, fstatSync, openSync, promises as fs, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
 import type { ComputeConfig } from '../config.js';
-import { usablePagein } from '../pagein/build.js';
+import { isBuilt, usablePagein } from '../pagein/build.js';
 import { findPostgres, type PgInstall } from '../postgres/install.js';
 
 interface Tried {
@@ -47,7 +38,7 @@ export async function triedPostgres(
   const tried = read(note);
   const by = [identity(fileURLToPath(import.meta.url)), ...asked(config)];
   const unchanged = tried && isDeepStrictEqual(tried.by, by) ? installOf(tried) : null;
-  if (tried && unchanged && existsSync(tried.library))
+  if (tried && unchanged && isBuilt(tried.library))
     return { install: unchanged, pageinLibrary: tried.library };
 
   const known = (program: string): string | null =>

@@ -13,6 +13,7 @@ import { PID_FILE_VARIABLE, writePid } from '../../net/pid-file.js';
 import { heldBy, type ComputeConfig } from '../config.js';
 import { controlSocketPath, type ComputeStatus } from '../control/status.js';
 import { activatorSocketPath } from '../dirs.js';
+import { activatorProgram } from '../pagein/build.js';
 
 /** Set by the door for the daemons that it starts: their predecessor's WakeNote. */
 const WOKEN_VARIABLE = 'AURORA_WOKEN';
@@ -123,16 +124,12 @@ export class Activator {
   private async start(config: ComputeConfig, library: string, note: WakeNote): Promise<void> {
     const { socketDir, name, metricsHost, metricsPort } = config;
     const daemon = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
-    // The library takes the process over before the shell begins.
-    const child = spawn('/bin/sh', ['-c', 'exit 1', ...daemon], {
+    const child = spawn(activatorProgram(library), daemon, {
       argv0: 'aurora-door',
       detached: true,
       stdio: ['ignore', 'inherit', 'inherit', 'pipe'],
       env: {
         ...process.env,
-        LD_PRELOAD: library,
-        AURORA_DOOR_RUN: '1',
-        AURORA_DOOR_PRELOAD: process.env['LD_PRELOAD'],
         AURORA_DOOR_SOCKET: activatorSocketPath(socketDir, name),
         AURORA_DOOR_CONTROL: controlSocketPath(socketDir, name),
         AURORA_DOOR_METRICS_HOST: metricsHost,
@@ -156,7 +153,7 @@ export class Activator {
         'COMPUTE_DOOR',
         `could not start the process that holds the port: ${errorMessage(cause)}`,
         {
-          hint: 'The compute stays awake. It needs a /bin/sh that is linked dynamically with glibc; see: aurora logs',
+          hint: 'The compute stays awake. Restart it to rebuild a missing activator program; see: aurora logs',
           cause,
         },
       );

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -13,12 +14,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "../base/real.h"
 #include "clients.h"
 #include "pages.h"
 #include "../sleep/passing.h"
 
-#define LINK_FD 3
 #define ORDER_MAX 65536
 /* Connections to the door's own socket and to the port for metrics. A further one takes the place of the oldest. */
 #define CALLERS_MAX 32
@@ -112,12 +111,12 @@ static void listen_for_metrics(void)
     if (getaddrinfo(host, port, &(struct addrinfo) {.ai_socktype = SOCK_STREAM}, &found) == 0) {
         metrics_socket = socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
         setsockopt(metrics_socket, SOL_SOCKET, SO_REUSEADDR, &(int) {1}, sizeof(int));
-        int bound = real.bind(metrics_socket, found->ai_addr, found->ai_addrlen);
+        int bound = bind(metrics_socket, found->ai_addr, found->ai_addrlen);
         freeaddrinfo(found);
-        if (bound == 0 && real.listen(metrics_socket, CALLERS_MAX) == 0) return;
+        if (bound == 0 && listen(metrics_socket, CALLERS_MAX) == 0) return;
     }
     log_line("warn", "could not listen on the port for metrics");
-    real.close(metrics_socket);
+    close(metrics_socket);
     metrics_socket = -1;
 }
 
@@ -127,7 +126,7 @@ static void fall_asleep(void)
     clock_gettime(CLOCK_REALTIME, &pages.since);
     asleep_since_ms = now_ms();
     deaths = 0;
-    real.unlink(control_path);
+    unlink(control_path);
     if (symlink(basename(own_path), control_path) < 0) log_line("warn", "could not take the place of the control socket");
     listen_for_metrics();
 }
@@ -139,7 +138,7 @@ static void become_daemon(int link, pid_t door)
     sigprocmask(SIG_SETMASK, &none, NULL);
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     command[0] = (char *) daemon_program(&pages);
-    if (command[0] && getppid() == door && real.dup2(link, LINK_FD) >= 0 && fcntl(LINK_FD, F_SETFD, 0) == 0) execv(command[0], command);
+    if (command[0] && getppid() == door && dup2(link, LINK_FD) >= 0 && fcntl(LINK_FD, F_SETFD, 0) == 0) execv(command[0], command);
     log_line("error", "could not run the daemon's program");
     _exit(1);
 }
@@ -148,14 +147,14 @@ static void wake(void)
 {
     int pair[2] = {-1, -1};
     pid_t door = getpid();
-    if (metrics_socket >= 0) real.close(metrics_socket);
+    if (metrics_socket >= 0) close(metrics_socket);
     metrics_socket = -1;
     pid_t pid = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0 ? -1 : fork();
     if (pid == 0) become_daemon(pair[1], door);
     if (pid < 0) refuse(strerror(errno));
-    real.close(pair[1]);
+    close(pair[1]);
     if (pid < 0) {
-        real.close(pair[0]);
+        close(pair[0]);
         fall_asleep();
         return;
     }
@@ -197,7 +196,7 @@ static void obey(char *order)
 
 static void daemon_ended(void)
 {
-    real.close(daemon_.link);
+    close(daemon_.link);
     /* Its files close one by one, and the next daemon needs its port for metrics. The first daemon is not our child. */
     waitpid(daemon_.pid, NULL, 0);
     daemon_.link = -1;
@@ -226,7 +225,7 @@ static void daemon_ended(void)
 
 static void read_orders(void)
 {
-    ssize_t n = real.read(daemon_.link, daemon_.orders + daemon_.held, sizeof daemon_.orders - daemon_.held);
+    ssize_t n = read(daemon_.link, daemon_.orders + daemon_.held, sizeof daemon_.orders - daemon_.held);
     if (n <= 0) {
         daemon_ended();
         return;
@@ -242,7 +241,7 @@ static void read_orders(void)
 static void read_signal(void)
 {
     struct signalfd_siginfo caught;
-    if (real.read(signals, &caught, sizeof caught) != sizeof caught || caught.ssi_signo == SIGPIPE) return;
+    if (read(signals, &caught, sizeof caught) != sizeof caught || caught.ssi_signo == SIGPIPE) return;
     if (caught.ssi_signo != SIGHUP) stop(caught.ssi_signo);
     /* A daemon that is still starting would die of it, and reads the settings anyway. */
     else if (daemon_.pid != 0 && daemon_.has_served) kill(daemon_.pid, SIGHUP);
@@ -295,7 +294,7 @@ static void answer_caller(struct caller *caller)
         send_json(fd, 200, "{\"stopping\":\"%s\"}", is_immediate ? "immediate" : "fast");
     } else pages_answer(fd, request, &pages, true);
     passing_close(&brought);
-    real.close(fd);
+    close(fd);
     caller->fd = -1;
 }
 
@@ -304,7 +303,7 @@ static void accept_caller(int listener)
     int fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0) return;
     for (int i = 0; i < CALLERS_MAX && callers[next_caller].fd >= 0; i++) next_caller = (next_caller + 1) % CALLERS_MAX;
-    if (callers[next_caller].fd >= 0) real.close(callers[next_caller].fd);
+    if (callers[next_caller].fd >= 0) close(callers[next_caller].fd);
     callers[next_caller] = (struct caller) {fd, listener == own_socket};
     next_caller = (next_caller + 1) % CALLERS_MAX;
 }
@@ -352,11 +351,6 @@ static bool prepare(void)
     daemon_.link = LINK_FD;
     daemon_.pid = getppid();
     prctl(PR_SET_NAME, "aurora-door");
-    /* The daemons get the environment of the first one. */
-    const char *preloaded = getenv("AURORA_DOOR_PRELOAD");
-    if (preloaded) setenv("LD_PRELOAD", preloaded, 1);
-    else unsetenv("LD_PRELOAD");
-    unsetenv("AURORA_DOOR_RUN");
     for (int i = 0; i < CALLERS_MAX; i++) callers[i].fd = -1;
 
     static const int numbers[] = {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGPIPE};
@@ -367,22 +361,22 @@ static bool prepare(void)
     signals = signalfd(-1, &caught, SFD_CLOEXEC);
 
     own_socket = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    real.unlink(own_path);
+    unlink(own_path);
     /* PostgreSQL may run as another account. The folder keeps all others out. */
     mode_t mask = umask(0);
-    int bound = real.bind(own_socket, (struct sockaddr *) &address, sizeof address);
+    int bound = bind(own_socket, (struct sockaddr *) &address, sizeof address);
     umask(mask);
-    return signals >= 0 && bound == 0 && real.listen(own_socket, SOMAXCONN) == 0;
+    return signals >= 0 && bound == 0 && listen(own_socket, SOMAXCONN) == 0;
 }
 
 static void leave(void)
 {
     struct sockaddr_un address;
-    real.unlink(own_path);
-    real.unlink(control_path);
+    unlink(own_path);
+    unlink(control_path);
     accept_clients();
     for (int i = 0; i < listeners.count; i++)
-        if (unix_address_of(listeners.fds[i], &address)) real.unlink(address.sun_path);
+        if (unix_address_of(listeners.fds[i], &address)) unlink(address.sun_path);
     passing_close(&listeners);
     clients_refuse("the database system is shutting down", GOODBYE_MS);
     static struct pollfd entries[CLIENTS_MAX];
@@ -391,9 +385,13 @@ static void leave(void)
     if (exit_status == 0) log_line("info", "stopped");
 }
 
-int door_main(char **daemon_command)
+int main(int argc, char **argv)
 {
-    command = daemon_command;
+    if (argc < 2) {
+        fputs("The activator holds the port of a sleeping compute. Only a compute daemon can start it.\n", stderr);
+        return 2;
+    }
+    command = argv + 1;
     pages.program = command[0];
     if (!prepare()) {
         log_line("error", strerror(errno));

@@ -1,25 +1,33 @@
 /*
- * The door: the process that stays when a compute sleeps. It holds PostgreSQL's listening sockets, starts the daemon for the next client, and hands
- * that client to the new postmaster. From its start to the compute's stop it is the compute's main process: the pid file names it, and signals are
- * passed on. It runs in this library's constructor, in any program, so that a package needs no second file of native code.
+ * The activator: the small program that keeps running while a compute sleeps. It holds PostgreSQL's listening
+ * sockets, starts the compute daemon when a client connects, and hands that client to the new postmaster.
+ * From its start until the compute stops it is the compute's main process: the pid file names it, and it
+ * forwards signals to the daemon.
  *
- * The door is open while a postmaster accepts clients by itself; then it has no part in any session. While it is shut, it accepts them.
+ * The activator is either open or shut. While it is open, the postmaster accepts clients itself, and the
+ * activator has no part in any session. While it is shut, it accepts the clients and keeps them waiting.
  *
- * The daemon (sleep/door.ts) has a socket to it as file 3, and sends texts that end with a NUL:
- *   open N PID, shut N PID   for this postmaster; the door answers with the line N when that has taken effect
- *   status, metrics TEXT     its pages while there is no daemon (pages.h)
- *   note TEXT                for the next daemon, as AURORA_WOKEN
- *   needs PATHS              files without which no daemon can start, one a line: health checks fail while one is missing
- *   refuse REASON            an attempt to start has failed, and waiting clients get the reason
- *   asleep, failed REASON, end STATUS   the last one before the daemon exits. A daemon that exits without it is started again.
+ * Its arguments are the command that starts the daemon. Commands recognize a compute's process by those
+ * arguments. The daemons that it starts inherit its environment.
+ *
+ * An activator outlives an upgrade and then starts a daemon of the new release. So this protocol, the one in
+ * sleep/passing.h and the names of the environment variables must stay compatible. The process name, the
+ * variables and the socket still say "door", the activator's earlier name.
+ *
+ * The daemon (sleep/activator.ts) sends these messages, each terminated by a NUL:
+ *
+ *   open N PID, shut N PID   Open or shut for this postmaster. The answer is the line N, once that is done.
+ *   status, metrics TEXT     The HTTP responses to serve while there is no daemon (pages.h).
+ *   note TEXT                State for the next daemon, which gets it in AURORA_WOKEN.
+ *   needs PATHS              Files that a daemon needs, one per line. Health checks fail if one is missing.
+ *   refuse REASON            An attempt to start has failed. Waiting clients get the reason as an error.
+ *   asleep, failed REASON,   The last message before the daemon exits. A daemon that exits without one of
+ *   end STATUS               these is restarted.
  */
-#ifndef OPENAURORA_PAGEIN_DOOR_H
-#define OPENAURORA_PAGEIN_DOOR_H
+#ifndef OPENAURORA_ACTIVATOR_H
+#define OPENAURORA_ACTIVATOR_H
 
-#pragma GCC visibility push(hidden)
+/* The socket between the daemon and the activator has this descriptor in whichever of them is the child. */
+#define LINK_FD 3
 
-/* Returns the exit status. `command` starts the daemon. */
-int door_main(char **command);
-
-#pragma GCC visibility pop
 #endif

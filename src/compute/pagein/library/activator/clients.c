@@ -4,12 +4,12 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <time.h>
-
-#include "../base/real.h"
+#include <unistd.h>
 
 /* A client waits for a server for this long. */
 #define WAIT_SECONDS 120
@@ -50,7 +50,7 @@ long long now_ms(void)
 
 static void drop(struct client *client)
 {
-    real.close(client->fd);
+    close(client->fd);
     client->fd = -1;
 }
 
@@ -73,12 +73,12 @@ static uint32_t code_of(const char *packet, ssize_t size)
 static void answer(struct client *client, const char *sqlstate, const char *message)
 {
     char packet[16384];
-    real.recv(client->fd, packet, sizeof packet, MSG_DONTWAIT);
+    recv(client->fd, packet, sizeof packet, MSG_DONTWAIT);
     int size = 5 + snprintf(packet + 5, sizeof packet - 5, "SFATAL%cVFATAL%cC%s%cM%s%c", 0, 0, sqlstate, 0, message, 0) + 1;
     uint32_t length = htonl(size - 1);
     packet[0] = 'E';
     memcpy(packet + 1, &length, 4);
-    real.send(client->fd, packet, size, MSG_DONTWAIT | MSG_NOSIGNAL);
+    send(client->fd, packet, size, MSG_DONTWAIT | MSG_NOSIGNAL);
     drop(client);
 }
 
@@ -123,7 +123,7 @@ static bool is_check(const char *packet, size_t size)
 static void look_at(struct client *client)
 {
     char packet[MESSAGE_MAX];
-    ssize_t size = real.recv(client->fd, packet, sizeof packet, MSG_PEEK | MSG_DONTWAIT);
+    ssize_t size = recv(client->fd, packet, sizeof packet, MSG_PEEK | MSG_DONTWAIT);
     if (size < 0 && errno == EAGAIN) return;
     uint32_t code = code_of(packet, size);
     /* No statement runs behind a door that is shut, so there is none to cancel. */
@@ -132,8 +132,8 @@ static void look_at(struct client *client)
     else if (code != SSL_REQUEST && code != GSS_REQUEST) answer(client, CANNOT_CONNECT_NOW, refusal);
     else {
         /* Clients show no error that comes in the place of this answer. */
-        real.recv(client->fd, packet, 8, MSG_DONTWAIT);
-        real.send(client->fd, "N", 1, MSG_DONTWAIT | MSG_NOSIGNAL);
+        recv(client->fd, packet, 8, MSG_DONTWAIT);
+        send(client->fd, "N", 1, MSG_DONTWAIT | MSG_NOSIGNAL);
     }
 }
 

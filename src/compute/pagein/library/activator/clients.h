@@ -7,8 +7,6 @@
 
 #include "../sleep/passing.h"
 
-#pragma GCC visibility push(hidden)
-
 #define CLIENTS_MAX 4096
 #define ASLEEP_WORDS "asleep, ready to wake"
 
@@ -34,5 +32,4 @@ void clients_take(bool is_open, struct passed *passed);
 /* Gives all present clients an error of PostgreSQL's with this message; each has `within_ms` to ask for it. */
 void clients_refuse(const char *message, int within_ms);
 
-#pragma GCC visibility pop
 #endif

@@ -5,12 +5,12 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "../base/real.h"
 #include "clients.h"
 
 #define TEXT_MAX 4096
@@ -86,7 +86,7 @@ static void send_page(int fd, int status, const char *type, const char *body)
     int size = asprintf(&page, "HTTP/1.1 %d %s\r\ncontent-type: %s\r\ncontent-length: %zu\r\nconnection: close\r\n\r\n%s", status,
                         status == 200 ? "OK" : "Error", type, strlen(body), body);
     if (size < 0) return;
-    real.send(fd, page, size, MSG_DONTWAIT | MSG_NOSIGNAL);
+    send(fd, page, size, MSG_DONTWAIT | MSG_NOSIGNAL);
     free(page);
 }
 
@@ -129,7 +129,7 @@ void log_line(const char *level, const char *message)
     clock_gettime(CLOCK_REALTIME, &now);
     /* By its name, for the log may have been rotated. */
     const char *file = getenv("AURORA_LOG_FILE");
-    int fd = file ? real.open(file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
+    int fd = file ? open(file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
     dprintf(fd < 0 ? 1 : fd, "{\"level\":\"%s\",\"time\":%s,\"component\":\"door\",\"pid\":%d,\"msg\":%s}\n", level, moment(now), getpid(), quoted(message));
-    if (fd >= 0) real.close(fd);
+    if (fd >= 0) close(fd);
 }

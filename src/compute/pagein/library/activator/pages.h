@@ -5,8 +5,6 @@
 #include <stdbool.h>
 #include <time.h>
 
-#pragma GCC visibility push(hidden)
-
 struct pages {
     /* From the daemon: the fields of its status that stay as they are, as a JSON object, and its metrics. */
     char *status, *metrics;
@@ -32,5 +30,4 @@ __attribute__((format(printf, 3, 4))) void send_json(int fd, int status, const c
 /* Writes a line of the daemon's log. */
 void log_line(const char *level, const char *message);
 
-#pragma GCC visibility pop
 #endif

@@ -14,7 +14,6 @@
 #include "../base/server.h"
 #include "../cache/marks.h"
 #include "../cache/sweep.h"
-#include "../activator/activator.h"
 #include "../sleep/postmaster.h"
 #include "../sleep/session-state.h"
 #include "../files/copies.h"
@@ -40,15 +39,13 @@ static void follow_parent(void)
     if (getppid() != parent && kill(parent, 0) < 0 && errno == ESRCH) _exit(1);
 }
 
-__attribute__((constructor)) static void start(int argc, char **argv)
+__attribute__((constructor)) static void start(void)
 {
     ready();
     if (getenv("AURORA_PAGEIN_PROBE")) {
         static const char hello[] = "openaurora-pagein 1\n";
         _exit(real.write(1, hello, sizeof hello - 1) == (ssize_t) sizeof hello - 1 ? 0 : 1);
     }
-    /* The door's arguments are those of a shell, "-c" and a script that never runs, and then the daemon's command. */
-    if (getenv("AURORA_DOOR_RUN") && argc > 3) _exit(door_main(argv + 3));
     follow_parent();
     const char *maps = getenv("AURORA_PAGEIN_MAPS"), *data = getenv("AURORA_PAGEIN_DATA");
     const char *agent = getenv("AURORA_PAGEIN_SOCKET"), *timeout = getenv("AURORA_PAGEIN_TIMEOUT_MS");

@@ -4,8 +4,8 @@
 #include <errno.h>
 #include <string.h>
 #include <sys/socket.h>
-
-#include "../base/real.h"
+#include <sys/syscall.h>
+#include <unistd.h>
 
 union attachment {
     struct cmsghdr aligned;
@@ -44,7 +44,8 @@ ssize_t passing_receive(int fd, void *bytes, size_t size, struct passed *sockets
 
 void passing_close(struct passed *sockets)
 {
-    while (sockets->count > 0) real.close(sockets->fds[--sockets->count]);
+    /* The library replaces close(), and the activator has no `real`. The system call works in both. */
+    while (sockets->count > 0) syscall(SYS_close, sockets->fds[--sockets->count]);
 }
 
 bool unix_address(struct sockaddr_un *address, const char *path)
