@@ -119,7 +119,7 @@ describe('storage nodes that gossip', function () {
       return new Set(await Promise.all(Array.from({ length: 100 }, () => router.read('a test', read))));
     };
     await eventually('all nodes are read from', async () => (await readers()).size === 3);
-    // n3 falls silent towards its peers, and goes on answering clients.
+    // n3 falls silent towards its peers, and keeps answering clients.
     const { gossip } = node('n3').home;
     gossip['stopTicks']!();
     gossip.receive = (): void => undefined;

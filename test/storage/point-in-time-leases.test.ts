@@ -1,6 +1,6 @@
 /**
- * Leases on the past: pages stay readable as of their LSN while the WAL of then goes, over a restart of the
- * node, and when its disk runs short they end with a clear refusal and never with another page.
+ * Point-in-time leases: pages stay readable as of their LSN after that time's WAL is removed, and across a
+ * restart of the node. When its disk fills up, leases end with a clear refusal and never with a wrong page.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -19,7 +19,7 @@ const EAGER: Partial<StorageConfigInput> = {
   logFileBytes: (THOROUGH ? 256 : 1024) * 1024,
 };
 
-describe('a lease on the past', function () {
+describe('a point-in-time lease', function () {
   this.timeout(300_000);
   let volume: TestVolume;
   let writer: MiniWriter;
@@ -37,7 +37,7 @@ describe('a lease on the past', function () {
         ...Array.from({ length: 4 }, () => [
           `UPDATE account SET filler = filler`,
           `VACUUM account`,
-          // Log that changes no pages takes the place of the rows that are left out.
+          // WAL that changes no pages takes the place of the rows that are left out.
           `SELECT pg_logical_emit_message(false, 'filler', repeat('x', 400000)) FROM generate_series(1, ${THOROUGH ? 0 : 20})`,
         ]).flat(),
       ],
@@ -111,7 +111,7 @@ describe('a lease on the past', function () {
     assert.ok(then.equals(await read()));
   });
 
-  it('ends when the disk runs short, and reads of its LSN are then refused with a code', async () => {
+  it('ends when the disk fills up, and reads of its LSN are then refused with a code', async () => {
     clearInterval(renewing);
     await volume.stop('n1');
     const { bavail, bsize } = await fs.statfs(volume.root);

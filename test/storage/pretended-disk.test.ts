@@ -1,5 +1,4 @@
-// The WAL on a disk as the laboratory's switches want it: slower or faster, and in files that are there
-// already.
+// The WAL on the disk that the laboratory's switches simulate: slower or faster, and in preallocated files.
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { STORAGE_SWITCHES } from '../../src/engine/lab/switches.js';
@@ -8,8 +7,8 @@ import { create, logFiles, open, pattern, put, START, withDir } from '../engine/
 
 const FILE_BYTES = 100_000;
 
-describe('a pretended disk', () => {
-  it('has files of the WAL that do not grow, and are read like others', () =>
+describe('a simulated disk', () => {
+  it('has WAL files that do not grow, and are read like any others', () =>
     withDir(async (dir) => {
       const options = {
         fileBytes: FILE_BYTES,
@@ -21,7 +20,7 @@ describe('a pretended disk', () => {
       const files = logFiles(dir);
       assert.ok(files.length > 2);
       assert.equal(fs.statSync(files.at(-1)!).size, FILE_BYTES, 'the newest is as long as it will be');
-      // As after a crash: nothing is closed in order, and another kind of disk continues.
+      // As after a crash: nothing is closed cleanly, and another kind of disk continues.
       const again = await open(dir, { fileBytes: FILE_BYTES });
       assert.deepEqual(again.damages, []);
       assert.equal(again.durableEnd, endLsn);

@@ -41,7 +41,7 @@ const FORGETFUL: Partial<StorageConfigInput> = {
 
 const code = (expected: string) => (err: unknown) => isDbError(err, expected);
 
-describe('storage: rebuild', function () {
+describe('storage: the rebuild', function () {
   this.timeout(300_000);
   let volume: TestVolume;
   let writer: MiniWriter;
@@ -60,7 +60,7 @@ describe('storage: rebuild', function () {
     await volume?.destroy();
   });
 
-  /** Where the WAL goes on in the next WAL segment: index of the last record before. */
+  /** Where the WAL continues in the next WAL segment: index of the last record before. */
   function lastSwitch(): number {
     const { recordEnds } = volume.recording;
     const segment = (end: Lsn | undefined) => Math.floor((end ?? 0) / WAL_SEGMENT);
@@ -115,8 +115,8 @@ describe('storage: rebuild', function () {
     const client = await volume.client(id);
     for (let tries = 0; !(await client.status()).voter; tries++) {
       if (tries === 600) throw new Error(`still a learner: ${JSON.stringify(await client.status())}`);
-      // A node that had not registered its new life yet when it started the epoch is heard
-      // in an answer to this; a busy machine may have cost the writer a connection, too.
+      // A node that had not registered its new disk generation yet when it started the epoch is heard in an
+      // answer to this; a busy machine may have cost the writer a connection, too.
       writer.heartbeat();
       for (const node of volume.nodes)
         if (node.process && (!writer.clients.has(node.id) || !writer.core.progress(node.id).started))
@@ -185,7 +185,7 @@ describe('storage: rebuild', function () {
     await writer.committed(at(fraction));
   }
 
-  it('of a wiped node, while a writer works: learner first, then a voter that truly counts', async () => {
+  it('of a wiped node under writes makes it a learner first, then a voter that really counts', async () => {
     await lose('n3');
     await write(0.55);
     await volume.spawn('n3', { rebuild: { bytesPerSecond: 10_000_000, batchPages: 16 } });
@@ -196,7 +196,7 @@ describe('storage: rebuild', function () {
     await assert.rejects(early.waitApplied({ lsn: at(0.5), timeoutMs: 50 }), code('NODE_BEHIND'));
     await join('n3');
     await write(0.6);
-    // A busy machine may look when it has copied all already.
+    // On a busy machine it may have copied everything before this check.
     await volume.until(early, 'copying', ({ rebuild }) => rebuild === null || rebuild.copiedBytes > 0);
     await write(0.62);
     const client = await votes('n3');
@@ -227,7 +227,7 @@ describe('storage: rebuild', function () {
       await join(other);
     });
 
-  it('goes on where it was after kill -9, as of the same LSN, from another peer when its own is gone', async () => {
+  it('resumes after kill -9 as of the same LSN, from another peer if its source is gone', async () => {
     await lose('n3');
     let lsn = 0;
     let done = 0;
@@ -277,7 +277,7 @@ describe('storage: rebuild', function () {
     await sameAsFirst(await votes('n3'));
   });
 
-  it('of a node that comes back when its peers no longer keep the next WAL: it gives up its state', async () => {
+  it('of a node whose peers no longer keep the WAL that it needs discards its state', async () => {
     await write(0.8);
     await volume.kill('n3', 'SIGKILL');
     for (const id of ['n1', 'n2']) {
@@ -351,11 +351,11 @@ describe('storage: rebuild', function () {
       for (const id of ['n2', 'n3']) await sameAsFirst(await volume.client(id));
     });
 
-  it('and every node rebuilt, one after the other: nothing of the volume is left from before', async () => {
+  it('of every node, one after the other, leaves nothing of the original copies', async () => {
     for (const id of ['n1', 'n2', 'n3']) {
       await lose(id);
-      // The first starts the epoch before enough others know
-      // of its new life: the writer must hear of it later.
+      // The first starts the epoch before enough others know of its new disk generation: the writer must hear
+      // of it later.
       const late = id === 'n1' ? volume.node('n3').process : null;
       late?.kill('SIGSTOP');
       await volume.spawn(id);
@@ -381,7 +381,7 @@ describe('storage: rebuild', function () {
     }
   });
 
-  it('does not let a node vote again while too few others know of its new life', async () => {
+  it('does not let a node vote again while too few others know of its new disk generation', async () => {
     await lose('n3');
     await volume.kill('n2', 'SIGKILL');
     await volume.spawn('n3');

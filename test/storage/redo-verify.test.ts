@@ -1,7 +1,7 @@
 /**
- * redo_verify in live storage nodes: what they replay is compared as it comes. A WAL that lies stops the
- * ingest of a node that checks, right before the record, as often as it is started; its status and metrics
- * say so and its WAL shows both pages. A node that does not check continues.
+ * redo_verify in live storage nodes: what they replay is compared as it comes. WAL with a wrong image stops
+ * the ingest of a node that checks, right before the record, as often as it is started; its status and
+ * metrics say so and its log shows both pages. A node that does not check continues.
  */
 import assert from 'node:assert/strict';
 import { Writable } from 'node:stream';
@@ -25,7 +25,7 @@ const WORKLOAD = [
   'DROP TABLE t',
 ];
 
-describe('redo_verify in storage nodes', function () {
+describe('storage nodes with redo_verify', function () {
   this.timeout(240_000);
   let volume: TestVolume;
   let wal: Buffer;
@@ -68,7 +68,7 @@ describe('redo_verify in storage nodes', function () {
     setEnvironment(saved);
   });
 
-  it('compare every image, find nothing in an honest WAL, stop at the first lie', async () => {
+  it('compare every image, find nothing in correct WAL, and stop at the first wrong image', async () => {
     await startChecking('n1');
     await volume.start('n2', { redoVerify: false });
     clients['n2'] = await volume.client('n2');
@@ -104,7 +104,7 @@ describe('redo_verify in storage nodes', function () {
     );
   });
 
-  it('show both pages and the record in the WAL of the node, line by line', () => {
+  it("show both pages and the record in the node's log, line by line", () => {
     const errors = logged.filter(({ level }) => level === 50).map(({ msg }) => msg);
     assert.match(errors[0]!, new RegExp(`^${formatLsn(liar.startLsn)} Heap/INSERT block 0`));
     assert.match(errors[1]!, /^rmgr: Heap .*desc: INSERT/);
@@ -133,7 +133,7 @@ describe('redo_verify in storage nodes', function () {
     await client.waitApplied({ lsn: volume.recording.end, timeoutMs: 150_000 });
   });
 
-  it('take the setting from the environment before their configuration', () => {
+  it("prefer the environment's setting to their configuration's", () => {
     const says = (value: string | undefined, configured?: boolean): boolean => {
       setEnvironment(value);
       return redoVerifySetting(configured);

@@ -1,6 +1,7 @@
 /**
- * The scrub compares what exists. A relation that was dropped leaves a row until the vacuum comes by, on each
- * node at another time: that is no difference. A relation that one node has otherwise than the majority is.
+ * The scrub compares what exists. A relation that was dropped leaves a row until garbage collection removes
+ * it, at a different time on each node: that is no difference. A relation that differs between one node and
+ * the majority is one.
  */
 import assert from 'node:assert/strict';
 import { pino } from 'pino';
@@ -16,7 +17,7 @@ import { ScrubService } from '../../src/storage/volume/repair/scrub-service.js';
 import { StoreDirectory } from '../engine/pages/recorded-log.js';
 import { importNothing, rel, WrittenLog } from '../engine/pages/written-log.js';
 
-describe('scrub of relations and facts', () => {
+describe('the scrub of relations and facts', () => {
   let directory: StoreDirectory;
   const stores: PageStore[] = [];
 
@@ -52,7 +53,7 @@ describe('scrub of relations and facts', () => {
     return { id, client, status };
   }
 
-  /** One pass of the first node's scrub; gives what it called damage. */
+  /** One pass of the first node's scrub; returns what it reported as damage. */
   async function scrubbed(): Promise<{ damage: string[]; service: ScrubService }> {
     const damage: string[] = [];
     const connected = [peer('n2', stores[1]!), peer('n3', stores[2]!)];
@@ -77,7 +78,7 @@ describe('scrub of relations and facts', () => {
     return { damage, service };
   }
 
-  it('takes no dropped relation for damage that the vacuum of another node has forgotten', async () => {
+  it('does not report as damage a dropped relation that another node has garbage-collected', async () => {
     const vacuum = new GarbageCollector(stores[0]!);
     vacuum.begin(stores[0]!.appliedLsn);
     while (!vacuum.slice(() => true));
@@ -86,7 +87,7 @@ describe('scrub of relations and facts', () => {
     assert.deepEqual(service.status.findings, []);
   });
 
-  it('finds a relation that has another size than on the other nodes', async () => {
+  it('finds a relation whose size differs from that on the other nodes', async () => {
     const { parts, appliedLsn } = stores[0]!;
     const fork = parts.forks.current(rel, 0);
     fork.grow(9, appliedLsn);

@@ -11,7 +11,7 @@ import { StoreTrouble } from '../../src/storage/volume/pages/store-trouble.js';
 
 const SIZES = { blockCacheBytes: 1 << 20, memtableBytes: 1 << 20 };
 
-describe("a node's stores", () => {
+describe("among a node's stores,", () => {
   let dir: string;
   beforeEach(() => void (dir = mkdtempSync(path.join(os.tmpdir(), 'oa-store-'))));
   afterEach(() => rmSync(dir, { recursive: true, force: true }));
@@ -52,7 +52,7 @@ describe("a node's stores", () => {
     }
   });
 
-  it('RocksDB gets the largest cache that its binding takes when more is asked for', async () => {
+  it('RocksDB gets the largest cache that its binding accepts when more is asked for', async () => {
     const db = await Rocks.open(dir, { ...SIZES, blockCacheBytes: 5 * 2 ** 30 });
     const capacity = Number(db.property('rocksdb.block-cache-capacity'));
     await db.close();

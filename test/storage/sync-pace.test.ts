@@ -1,7 +1,7 @@
 import { strict as assert } from 'node:assert';
 import { SyncPace } from '../../src/storage/volume/log/log-service.js';
 
-describe('the pace of WAL syncs', () => {
+describe('the reported duration of WAL syncs', () => {
   let nowMs = 0;
   let pace: SyncPace;
   const sync = (tookMs: number): void => {
@@ -15,7 +15,7 @@ describe('the pace of WAL syncs', () => {
     pace = new SyncPace(() => nowMs);
   });
 
-  it('is the median of some syncs, not a single one', () => {
+  it('is the median of several syncs, not a single one', () => {
     assert.equal(pace.seconds, 0);
     sync(900);
     assert.equal(pace.seconds, 0);
@@ -35,7 +35,7 @@ describe('the pace of WAL syncs', () => {
     assert.equal(pace.seconds, 0);
   });
 
-  it('is the time of a sync that hangs', () => {
+  it('is the elapsed time of the current sync while that hangs', () => {
     for (let i = 0; i < 8; i++) sync(4);
     pace.begin();
     nowMs += 30_000;

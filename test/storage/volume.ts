@@ -345,7 +345,7 @@ export class MiniWriter {
     this.heartbeat();
   }
 
-  /** Tells all nodes the commit LSN; their answers say in which life they are. */
+  /** Tells all nodes the commit LSN; their answers say which disk generation they are in. */
   heartbeat(): void {
     for (const id of this.clients.keys()) this.pump(id, true);
   }

@@ -17,7 +17,7 @@ function setUp(columns: number | null): {
   return { progress, drawn, said, at: (ms) => (nowMs = ms) };
 }
 
-describe('progress', () => {
+describe('the progress display', () => {
   const step = (
     done: number,
     total: number | null = 1000,
