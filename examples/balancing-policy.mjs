@@ -6,7 +6,7 @@
  */
 import { fewestSessions } from 'openaurora';
 
-/** The reader that is the least behind, of those that have at most two sessions more than the idlest. */
+/** The reader with the least lag, among those that have at most two sessions more than the idlest. */
 export function policy(readers) {
   const fewest = Math.min(...readers.map(({ sessions }) => sessions));
   const idle = readers.filter(({ sessions }) => sessions <= fewest + 2);

@@ -11,7 +11,7 @@ insert into account
 select n, 'customer ' || n, 100
 from generate_series(1, 1000) as n;
 
--- One transaction: it returns once two of three storage nodes have its log on disk.
+-- One transaction: it returns once two of three storage nodes have its WAL on disk.
 begin;
 update account set balance = balance - 25 where id = 1;
 update account set balance = balance + 25 where id = 2;

@@ -1,9 +1,10 @@
 /**
  * A replay policy of your own: when does a page get an image, so that readers find no long chain of changes?
  *
- *   aurora lab run ./replay-policy.mjs --quick       measures it beside what production does
+ *   aurora lab run ./replay-policy.mjs --quick       measures it against the production policy
  *
- * Storage nodes of the laboratory's clusters take it as well: { switches: { replayPolicy: '/path/of/this.mjs' } }.
+ * Storage nodes of the laboratory's clusters accept it as well: { switches: { replayPolicy:
+ * '/path/of/this.mjs' } }.
  */
 
 /** The longer the chain of a page already was, the longer it may become: hot pages get fewer images. */

@@ -1,5 +1,5 @@
 // java -cp postgresql.jar Jdbc.java 'jdbc:postgresql://127.0.0.1:5432/postgres?user=postgres'
-// Several hosts: jdbc:postgresql://a:5432,b:5432/postgres?targetServerType=primary goes to the one that takes writes.
+// Several hosts: jdbc:postgresql://a:5432,b:5432/postgres?targetServerType=primary goes to the one that accepts writes.
 import java.sql.*;
 
 public class Jdbc {

@@ -3,7 +3,7 @@ import knex from 'knex';
 
 const db = knex({ client: 'pg', connection: process.argv[2], pool: { min: 0, max: 4 } });
 try {
-  // Migrations: up, the state of things, and down again.
+  // Migrations: apply them, show the state, and roll them back.
   const migrations = {
     getMigrations: async () => ['001_items', '002_stock'],
     getMigrationName: (name) => name,

@@ -1,8 +1,8 @@
 # Three containers that stand for three hosts. Each has a storage node, a compute and a gateway; one container may be lost.
 #   the image                templates/container/Dockerfile
 #   secrets/password         the superuser's password, which clients need; readable by the account of the containers (uid 1000)
-#   docker compose up -d     node-1 makes the cluster and lets the others in
-# Clients name all gateways: postgresql://postgres@localhost:6432,localhost:6442,localhost:6452/postgres. One port higher they read.
+#   docker compose up -d     node-1 creates the cluster and invites the others
+# Clients name all gateways: postgresql://postgres@localhost:6432,localhost:6442,localhost:6452/postgres. Readers use the next port.
 x-member: &member
   image: ${OPENAURORA_IMAGE:-openaurora:latest}
   restart: unless-stopped
@@ -15,7 +15,7 @@ x-member: &member
   # Docker keeps a container's output without a limit otherwise.
   logging: { driver: local }
   healthcheck:
-    # Checks that the gateway takes clients. /health would also ask for a primary, without which a container is not ill.
+    # Checks that the gateway accepts clients. /health would also require a primary, but a container without one is still healthy.
     test: [CMD, node, -e, "fetch('http://127.0.0.1:6480/live').then(r => process.exit(r.ok ? 0 : 1), () => process.exit(1))"]
     interval: 10s
     timeout: 5s

@@ -8,7 +8,7 @@ RUN npm ci --ignore-scripts && npm run build && npm pack --ignore-scripts
 
 FROM node:24-bookworm
 COPY --from=build /source/openaurora-*.tgz /tmp/
-# PostgreSQL 18 is from its makers. It has a cluster of its own in Debian, which is not wanted here.
+# PostgreSQL 18 comes from the project's own repository. Its Debian package creates a cluster, which is not wanted here.
 RUN mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf \
  && apt-get update && apt-get install --yes --no-install-recommends tini postgresql-common \
  && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y \

@@ -1,17 +1,17 @@
 #!/bin/sh
-# One host of a cluster, in a container: makes the cluster at its first start, or joins it, and later starts what it has, a
-# storage node and a compute. A gateway is in the foreground. SIGTERM stops all in order. A storage node or gateway that
+# One host of a cluster, in a container: creates or joins the cluster at its first start, and later starts its
+# storage node and a compute. A gateway runs in the foreground. SIGTERM stops all cleanly. A storage node or gateway that
 # dies is restarted in place. When a daemon stays down the container ends, so that its platform starts it again.
 #
 #   MEMBER_NAME      name of this container
 #   MEMBER_HOST      name that the others reach it at (default: MEMBER_NAME)
 #   MEMBER_FIRST     name of the one that makes the cluster
 #   MEMBER_PASSWORD  file with the password of its superuser, postgres
-#   MEMBER_TOKENS    folder where the others find how to join: a file of each one's name, with what "aurora token create"
-#                    prints. With such files there is a cluster: the first one joins it, too, if it has lost its volume
+#   MEMBER_TOKENS    directory of join tokens: a file named after each host, with what "aurora token create"
+#                    prints. Such files mean that a cluster exists: the first host joins it, too, if it has lost its volume
 #   MEMBER_INVITES   names that the first one writes such files for; without it the operator provides them
-#   MEMBER_DIR       folder on a volume (default: /data)
-#   MEMBER_CACHE     folder for the compute, which may be lost (default: on the volume)
+#   MEMBER_DIR       directory on a volume (default: /data)
+#   MEMBER_CACHE     directory for the compute, which may be lost (default: on the volume)
 #   MEMBER_LISTEN    address to listen on (default: all)
 set -eu
 dir=${MEMBER_DIR:-/data}/cluster
@@ -64,12 +64,12 @@ lives() {
   kill -0 "$(cat "$1" 2> /dev/null)" 2> /dev/null
 }
 
-# NAME.next names the process that restarts a storage node; it becomes NAME.pid, so it is looked at first.
+# NAME.next names the process that restarts a storage node; it becomes NAME.pid, so it is checked first.
 runs() {
   for file in "$dir"/run/*.pid; do lives "${file%.pid}.next" || lives "$file" || return 1; done
 }
 
-# $1: how, as "aurora stop -m" takes it.
+# $1: the mode, as for "aurora stop -m".
 stop() {
   trap '' TERM INT
   kill "$inviting" 2> /dev/null || true
@@ -95,5 +95,5 @@ while kill -0 "$gateway" && runs; do
   wait $! || true
 done
 echo 'a daemon has ended: stopping, to be started again' >&2
-# A compute has nothing to lose, and may not be able to end in order without what has ended.
+# A compute has nothing to lose, and may not be able to stop cleanly without the daemon that has ended.
 stop immediate

@@ -4,7 +4,7 @@ kind: Service
 metadata:
   name: openaurora
 spec:
-  # Names of single pods. They must be found before they are ready, for they become so together.
+  # Names of single pods. They must resolve before the pods are ready, because the pods become ready together.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/component: member }
@@ -18,7 +18,7 @@ metadata:
 spec:
   serviceName: openaurora
   replicas: 3
-  # After a loss of all, a quorum must start together.
+  # After all pods are lost, a quorum must start together.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/component: member }
@@ -48,13 +48,13 @@ spec:
             - { name: MEMBER_TOKENS, value: /tokens }
             - { name: MEMBER_CACHE, value: /cache }
             # 10 GiB, half of the volume's sizeLimit, beyond which the pod is evicted: free space does not show that limit.
-            # The other half is for log, temporary files and unlogged tables.
+            # The other half is for WAL, temporary files and unlogged tables.
             - { name: AURORA_COMPUTE_SETTINGS, value: '{"cacheBytes": 10737418240}' }
           ports:
             - { name: write, containerPort: 6432 }
             - { name: read, containerPort: 6433 }
             - { name: health, containerPort: 6480 }
-          # /live asks for the gateway alone: it takes clients also while there is no primary, and lets them wait.
+          # /live checks only the gateway: it accepts clients even while there is no primary, and lets them wait.
           startupProbe: { httpGet: { path: /live, port: health }, periodSeconds: 5, failureThreshold: 720 }
           # /ready also asks whether this pod's storage node votes and has caught up: the disruption budget and rolling
           # updates count ready pods.
@@ -86,7 +86,7 @@ spec:
         resources:
           requests: { storage: 50Gi }
 ---
-# Of three storage nodes two must run: no more than one is taken away at a time.
+# Two of the three storage nodes must run, so at most one is evicted at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

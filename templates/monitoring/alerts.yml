@@ -1,5 +1,5 @@
-# Alert rules for one cluster; docs/OPERATIONS.md has a line for each. The thresholds are a start: fit them to your load,
-# and the age of a base to two of your backups' intervals.
+# Alert rules for one cluster; docs/OPERATIONS.md has a line for each. The thresholds are a starting point: adapt them to your load,
+# and set the age of a base backup to twice your backup interval.
 groups:
   - name: openaurora
     rules:
@@ -9,27 +9,27 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: "aurora status names the daemon that is missing"
+          description: "aurora status shows which daemon is missing"
       - alert: AuroraNoPrimary
         expr: sum(aurora_compute_primary * aurora_compute_up) != 1 or absent(aurora_compute_primary)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The cluster has not exactly one primary that runs"
-          description: "aurora status says why"
+          summary: "The cluster does not have exactly one running primary"
+          description: "aurora status shows the cause"
       - alert: AuroraComputeDown
         expr: aurora_compute_up == 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "PostgreSQL does not run on {{ $labels.instance }}"
-          description: "aurora status says why"
+          summary: "PostgreSQL is not running on {{ $labels.instance }}"
+          description: "aurora status shows the cause"
       - alert: AuroraCommitsStalled
         expr: aurora_compute_commit_stalled_seconds > 10
         labels: { severity: critical }
         annotations:
-          summary: "Commits wait for a write quorum"
-          description: "aurora status names the nodes that are missing or full"
+          summary: "Commits are waiting for a write quorum"
+          description: "aurora status shows which nodes are missing or full"
       - alert: AuroraCommitsSlow
         expr: histogram_quantile(0.99, sum by (le) (rate(aurora_compute_commit_duration_seconds_bucket[5m]))) > 1
         for: 10m
@@ -43,34 +43,34 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Storage node {{ $labels.node }}: {{ $labels.kind }}"
-          description: "aurora status says it in words"
+          description: "aurora status describes the problem"
       - alert: AuroraDiskFilling
         expr: predict_linear(aurora_disk_free_bytes[1h], 6 * 3600) < aurora_storage_disk_reserve_bytes
         for: 30m
         labels: { severity: warning }
         annotations:
           summary: "The disk of storage node {{ $labels.node }} will be full within six hours"
-          description: "Make room: aurora inspect leases shows what holds history"
+          description: "Free some space: aurora inspect leases shows what holds history"
       - alert: AuroraApplyLag
         expr: aurora_storage_apply_lag_bytes > 256 * 1024 * 1024
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Storage node {{ $labels.node }} is behind with its pages"
+          summary: "Storage node {{ $labels.node }} is behind in applying WAL"
           description: "Give it more processor time or a faster disk"
       - alert: AuroraSlotHoldsLog
         expr: aurora_compute_slot_held_bytes > 512 * 1024 * 1024
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "Slot {{ $labels.slot }} holds much log"
+          summary: "Slot {{ $labels.slot }} retains a lot of WAL"
           description: "Start its consumer, or drop the slot"
       - alert: AuroraSlotLost
         expr: aurora_compute_slot_lost == 1
         labels: { severity: critical }
         annotations:
-          summary: "Slot {{ $labels.slot }} has lost its log"
-          description: "Drop the slot, and let its consumer begin anew"
+          summary: "Slot {{ $labels.slot }} has lost its WAL"
+          description: "Drop the slot, and let its consumer start over"
       - alert: AuroraReplicaLag
         expr: aurora_compute_replica_lag_seconds > 30
         for: 5m
@@ -83,12 +83,12 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "Committed log has waited ten minutes for the backups"
-          description: "aurora backup check says why"
+          summary: "Committed WAL has not been archived for ten minutes"
+          description: "aurora backup check shows the cause"
       - alert: AuroraBackupBaseOld
         expr: time() - max(aurora_backup_base_timestamp_seconds) > 2 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "The newest base backup is more than two days old"
-          description: "aurora backup check says why"
+          description: "aurora backup check shows the cause"

@@ -8,7 +8,7 @@ scrape_configs:
   - job_name: aurora-storage
     static_configs:
       - targets: ["127.0.0.1:5431"]
-    # A cluster with TLS serves only its members: copy these files from its folder tls/.
+    # A cluster with TLS serves only its members: copy these files from its directory tls/.
     # scheme: https
     # tls_config: { ca_file: ca.crt, cert_file: tool.pem, key_file: tool.pem }
 

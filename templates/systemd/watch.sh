@@ -10,13 +10,13 @@ lives() {
   kill -0 "$(cat "$dir/run/compute-$1.pid" 2> /dev/null)" 2> /dev/null
 }
 
-# A compute stays down when it was stopped, when another writer took over, or when it showed the past.
+# A compute stays down when it was stopped, when another writer took over, or when it was a point-in-time compute.
 is_wanted() {
   ! grep -q '"past":' "$dir/run/compute-$1.json" &&
     ! tail -n 1 "$dir/log/compute-$1.log" | grep -qE '"msg":"stopped"|"code":"EPOCH_FENCED"'
 }
 
-# A start fails while there is no quorum, or no room on the disk.
+# A start fails while there is no quorum, or no free space on the disk.
 restart() {
   for try in $(seq 100); do
     echo "compute $1 has died: starting it, try $try of 100" >&2
