@@ -1,4 +1,4 @@
-/** The frame of all benchmarks: settings from the environment, the laboratory's bench, and Markdown. */
+/** The framework of all benchmarks: settings from the environment, the laboratory's bench, and Markdown. */
 import { once } from 'node:events';
 import { promises as fs } from 'node:fs';
 import os from 'node:os';

@@ -1,7 +1,8 @@
 /**
- * npm run bench:beside: small commits beside each kind of bulk work, when the way to the storage nodes is narrow or
- * long. A statement is cancelled after SECONDS_EACH (4). LINES ("0.5MB,10MB,20ms": a rate a second, or a delay each
- * way), ROWS (300000). Prints Markdown for docs/PERFORMANCE.md; the exit status is 1 if a commit took a second.
+ * npm run bench:beside: small commits during each kind of bulk work, when the link to the storage nodes has
+ * low bandwidth or high latency. A statement is cancelled after SECONDS_EACH (4). LINES ("0.5MB,10MB,20ms": a
+ * rate per second, or a delay each way), ROWS (300000). Prints Markdown for docs/PERFORMANCE.md; the exit
+ * status is 1 if a commit took a second.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AuroraCluster } from '../servers/aurora-cluster.js';
@@ -33,7 +34,7 @@ function flowOf(line: string): Flow {
   return unit === 'ms' ? Number(amount) : { bytesPerSecond: Number(amount) * 1e6 };
 }
 
-/** Runs the statement beside one-row inserts. Returns the longest of those, and the rate of the log. */
+/** Runs the statement alongside one-row inserts. Returns the longest of those, and the rate of the WAL. */
 async function beside(cluster: AuroraCluster, text: string): Promise<{ longestMs: number; mbs: number }> {
   const [session, other] = [await cluster.client(), await cluster.client()];
   await session.query(`set statement_timeout = ${seconds * 1000}`);
@@ -73,7 +74,7 @@ async function measure(bench: LabBench, net: FaultNet): Promise<void> {
   let longestOfAll = 0;
   for (const line of lines) {
     net.between(WRITER, Object.keys(routes), flowOf(line));
-    // The first load behind a sudden change still has the window of the former line.
+    // The first load after a sudden change still has the window of the previous link.
     await beside(cluster, WORK['CREATE TABLE AS']!);
     for (const [name, text] of Object.entries(WORK)) {
       await cluster.caughtUp();
@@ -85,7 +86,7 @@ async function measure(bench: LabBench, net: FaultNet): Promise<void> {
     }
   }
   print(
-    table(['Longest commit, and log written', ...lines], [...cells.values()]),
+    table(['Longest commit, and WAL written', ...lines], [...cells.values()]),
     judge([['no commit takes a second', longestOfAll < COMMIT_MS_MAX]]),
   );
 }

@@ -1,8 +1,8 @@
 /**
- * npm run bench:bulk: the processor time of bulk statements in all processes, until all background work is done,
- * beside plain PostgreSQL alone and with two synchronous standbys. All run, and take turns. ROWS (1000000),
- * ROUNDS (3; the median counts), STANDBYS ("0,2": a PostgreSQL for each number). Prints Markdown for
- * docs/PERFORMANCE.md.
+ * npm run bench:bulk: the processor time of bulk statements in all processes, until all background work is
+ * done, compared with plain PostgreSQL alone and with two synchronous standbys. All run, and take turns. ROWS
+ * (1000000), ROUNDS (3; the median counts), STANDBYS ("0,2": a PostgreSQL for each number). Prints Markdown
+ * for docs/PERFORMANCE.md.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -46,7 +46,7 @@ const statements = (file: string): Record<string, string> => ({
     create index on made (name)`,
 });
 
-/** Autovacuum is off: it would come at a time of its own, and be counted for another statement. */
+/** Autovacuum is off: it would run at an arbitrary time, and be charged to another statement. */
 const TABLES = `drop table if exists bare, keyed, made;
   create table bare (id int, amount int, name text, at timestamptz) with (autovacuum_enabled = off);
   create table keyed (like bare, primary key (id)) with (autovacuum_enabled = off)`;
@@ -74,7 +74,10 @@ async function postgres(bench: LabBench, count: number): Promise<Contender> {
   return { name, server: await bench.postgres({ standbys: count }), parts: () => ({}) };
 }
 
-/** Measures a statement in milliseconds: until its answer, and of the processors until its pages are on disk. */
+/**
+ * Measures a statement in milliseconds: the time until it returns, and the processor time until its pages are
+ * on disk.
+ */
 async function measure({ name, server, parts }: Contender, title: string, text: string): Promise<Figures> {
   const counters = async (): Promise<Figures> => ({ all: (await server.counters()).processorMs, ...parts() });
   const before = await counters();

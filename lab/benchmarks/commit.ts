@@ -41,7 +41,7 @@ interface Contender {
   readonly measured: Figures[];
   /** Reads the processor time and the syncs of its processes so far. */
   counters(): Promise<Figures>;
-  /** Waits until the log of earlier loads is applied. */
+  /** Waits until the WAL of earlier loads is applied. */
   caughtUp(): Promise<unknown>;
 }
 

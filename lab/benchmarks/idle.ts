@@ -1,6 +1,8 @@
 /**
- * The processor time and the wake-ups of an idle cluster, by process, beside plain PostgreSQL: with a compute, without
- * one, and without one when the nodes hold many branches. Nodes close a branch after `branches.idleMs`, which is 5 minutes
+ * The processor time and the wake-ups of an idle cluster, by process, compared with plain PostgreSQL: with a
+ * compute, without
+ * one, and without one when the nodes hold many branches. Nodes close a branch after `branches.idleMs`, which
+ * is 5 minutes
  * for users and shorter here.
  *
  *   npm run bench:idle        (SECONDS_IDLE=60 BRANCHES=50)
@@ -18,11 +20,13 @@ const branches = numberSetting('BRANCHES', 50);
 /** Time for the work that follows a start: the first records of PostgreSQL, V8's collections, the cache's sweeper. */
 const SETTLE_MS = 75_000;
 const BRANCH_IDLE_MS = 60_000;
-/** V8 gives the heap of closed branches back in three full collections, 0.2 s a node, up to two minutes later. */
+/**
+ * V8 releases the heap of closed branches in three full collections, 0.2 s a node, up to two minutes later.
+ */
 const HEAP_RETURN_MS = 120_000;
 const GOAL_MS = { compute: 600, storage: 200 };
 
-/** The processes of each row. They are listed anew for each reading, because PostgreSQL's come and go. */
+/** The processes of each row. They are listed again for each reading, because PostgreSQL's come and go. */
 type Rows = Readonly<Record<string, () => (number | null)[]>>;
 type Minute = ReadonlyMap<string, Use>;
 
@@ -44,7 +48,7 @@ function computeRows(cluster: AuroraCluster): Rows {
   };
 }
 
-/** Gives the use of each row in a minute. */
+/** Returns the use of each row in a minute. */
 async function watch(what: string, rows: Rows): Promise<Minute> {
   say(`watching ${what}`);
   await sleep(SETTLE_MS);

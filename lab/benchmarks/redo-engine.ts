@@ -1,6 +1,6 @@
 /**
- * One measurement of bench:redo in a process of its own. Takes the task
- * as JSON in its argument, and prints the result as one line of JSON.
+ * One measurement of bench:redo in a process of its own. Accepts the task as JSON in its argument, and prints
+ * the result as one line of JSON.
  */
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Session } from 'node:inspector/promises';
@@ -129,8 +129,8 @@ async function decode(task: DecodeTask): Promise<DecodeResult> {
       while (decoder.next() !== null) records++;
     }
   } catch (err) {
-    // A killed server's log ends where its bytes are no record
-    // any more. Before the flushed LSN that is damage.
+    // A killed server's WAL ends where its bytes no longer form a record. Before the flushed LSN, that means
+    // damage.
     if (decoder.position < task.flushedLsn) throw err;
   }
   const seconds = (performance.now() - begun) / 1000;
@@ -145,7 +145,7 @@ async function decode(task: DecodeTask): Promise<DecodeResult> {
 
 const VOLUME = { volumeId: 'bench', nodeId: 'bench' };
 
-/** Ingests as a storage node does: from its durable log, in its slices, with its policy. */
+/** Ingests as a storage node does: from its durable WAL, in its slices, with its policy. */
 async function ingest(task: IngestTask): Promise<IngestResult> {
   const { nodeDir, endLsn } = task;
 
@@ -254,7 +254,7 @@ async function chains(task: ChainsTask): Promise<ChainsResult> {
     } finally {
       await store.close();
     }
-    // Opened anew, without a cache of pages: each read goes from RocksDB's blocks to the page.
+    // Opened again, without a cache of pages: each read goes from RocksDB's blocks to the page.
     store = await PageStore.open(dir, { coalesce, pageCachePages: 0 });
     try {
       const found = findChains(store, [...touched.values()], task);

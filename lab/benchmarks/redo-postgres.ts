@@ -1,4 +1,4 @@
-/** PostgreSQL's own crash recovery of a recorded WAL, timed by its own log. */
+/** PostgreSQL's own crash recovery of recorded WAL, timed by its server log. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { parseLsn, type Lsn } from '../../src/engine/lsn.js';

@@ -21,7 +21,7 @@ export interface RedoParameters {
   transactions: number;
   clients: number;
   bulkRows: number;
-  /** Share of the rows that come when the indexes are there. */
+  /** Share of the rows that are loaded after the indexes exist. */
   bulkAfter: number;
   /** Kinds of the bulk load's indexes; see INDEXES. */
   indexes: readonly string[];

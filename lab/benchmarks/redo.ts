@@ -1,10 +1,10 @@
 /**
- * npm run bench:redo: the cost of replay beside PostgreSQL's own recovery of the same WAL, on this machine, in
- * one run. WORKLOADS ("pgbench,bulk"), SCALE (50), TRANSACTIONS (200000), CLIENTS (8), BULK_ROWS (1000000),
- * BULK_AFTER (0.05: the share of rows that come when the indexes are there), INDEXES (all kinds),
+ * npm run bench:redo: the cost of replay compared with PostgreSQL's own recovery of the same WAL, on this
+ * machine, in one run. WORKLOADS ("pgbench,bulk"), SCALE (50), TRANSACTIONS (200000), CLIENTS (8), BULK_ROWS
+ * (1000000), BULK_AFTER (0.05: the share of rows loaded after the indexes exist), INDEXES (all kinds),
  * FULL_PAGE_WRITES ("off", as computes run), SAMPLES (2000; reads per chain length), ROUNDS (1; the quickest
  * of each counts). JSON=FILE or --json FILE writes the figures there; PROFILE=DIR keeps a CPU profile of each
- * ingest. Ends with status 1 when a goal is missed.
+ * ingest. Exits with status 1 when a goal is missed.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

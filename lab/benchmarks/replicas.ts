@@ -1,12 +1,12 @@
 /**
- * npm run bench:replicas: OpenAurora with replicas beside PostgreSQL with streaming standbys, one after the
- * other on this machine in one run. It measures a new reader's time to its first answer and its disk use, for a
- * small and a large database; the primary's throughput by the number of readers; and a reader's lag under the
- * same load and at the primary's full speed. SECONDS_EACH (15), ROUNDS (2; the best throughput counts),
- * WARM_SECONDS (60: load before these, in which readers fill their caches), SCALE (20), CLIENTS (8), RATE
- * (400 transactions a second: the same load), REPLICAS ("0,1"), STANDBYS ("0,1"), SIZES_MB ("10,1000"),
- * CREATIONS (3 of each; the median counts), PROBES (400). "" leaves a part out. Prints Markdown for
- * docs/PERFORMANCE.md and docs/results/benchmarks.md.
+ * npm run bench:replicas: OpenAurora with replicas compared with PostgreSQL with streaming standbys, one
+ * after the other on this machine in one run. It measures a new reader's time to its first answer and its
+ * disk use, for a small and a large database; the primary's throughput by the number of readers; and a
+ * reader's lag under the same load and at the primary's full speed. SECONDS_EACH (15), ROUNDS (2; the best
+ * throughput counts), WARM_SECONDS (60: load before these, in which readers fill their caches), SCALE (20),
+ * CLIENTS (8), RATE (400 transactions a second: the same load), REPLICAS ("0,1"), STANDBYS ("0,1"), SIZES_MB
+ * ("10,1000"), CREATIONS (3 of each; the median counts), PROBES (400). "" leaves a part out. Prints Markdown
+ * for docs/PERFORMANCE.md and docs/results/benchmarks.md.
  */
 import type { Reader } from '../../src/experiment.js';
 import { spreadOf } from '../report/spread.js';

@@ -1,9 +1,10 @@
 /**
- * npm run bench:size: the costs of a cluster at one and at ten times of the data, of the relations and of the
- * databases. Each row of the table is a cluster of its own with three storage nodes. MB ("50": of data, once),
- * RELATIONS ("1000"), DATABASES ("10"), FACTOR ("10"), ONLY ("data,relations,databases"; "" for the first row
- * alone). The part with 100,000 relations: RELATIONS=100000 MB=5 DATABASES=0 ONLY="". It fails if a storage node's
- * event loop was held for longer than DELAY_MS ("500"). Prints Markdown for docs/results/benchmarks.md.
+ * npm run bench:size: the costs of a cluster with one and ten times as much data, and as many relations and
+ * databases. Each row of the table is a cluster of its own with three storage nodes. MB ("50": of data,
+ * once), RELATIONS ("1000"), DATABASES ("10"), FACTOR ("10"), ONLY ("data,relations,databases"; "" for the
+ * first row alone). The part with 100,000 relations: RELATIONS=100000 MB=5 DATABASES=0 ONLY="". It fails if a
+ * storage node's event loop was held for longer than DELAY_MS ("500"). Prints Markdown for
+ * docs/results/benchmarks.md.
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -36,13 +37,16 @@ type Size = typeof once;
 const factor = numberSetting('FACTOR', 10);
 const more = listSetting('ONLY', 'data,relations,databases') as (keyof Size)[];
 
-/** A quarter of the silence after which a compute gives a node up. On a busy machine the wait for a processor counts too. */
+/**
+ * A quarter of the silence after which a compute gives up on a node. On a busy machine the wait for a
+ * processor counts too.
+ */
 const delayMsMax = numberSetting('DELAY_MS', 500);
 
 const TIMEOUT_MS = 300_000;
 /** Relations made in one transaction, which needs a lock for each. */
 const RELATIONS_AT_ONCE = 500;
-/** History goes at once, so that there is something for the vacuum to do. */
+/** History expires at once, so that garbage collection has work to do. */
 const STORAGE = {
   retention: { timeMs: 2000, bytes: 1024 ** 3, leaseMs: 3000, peerMs: 60_000 },
   vacuum: { enabled: true, intervalMs: 250, dutyPercent: 50, passBytes: 1024 ** 3, passMs: 2000 },
@@ -69,7 +73,10 @@ async function fill(cluster: AuroraCluster, { data, relations, databases }: Size
   await sql(cluster, 'checkpoint');
 }
 
-/** Waits until the vacuum has passed `lsn`, and returns the time of its passes up to there, from a node's log. */
+/**
+ * Waits until garbage collection has passed `lsn`, and returns the time of its passes up to there, from a
+ * node's log.
+ */
 function vacuumMs(cluster: AuroraCluster, lsn: string, signal: AbortSignal): Promise<{ ms: number }> {
   const log = path.join(cluster.root, 'log/storage-1.log');
   return until(
@@ -81,7 +88,7 @@ function vacuumMs(cluster: AuroraCluster, lsn: string, signal: AbortSignal): Pro
       const last = passes.findIndex(({ horizon }) => parseLsn(horizon) >= parseLsn(lsn));
       return last >= 0 && { ms: passes.slice(0, last + 1).reduce((sum, { tookMs }) => sum + tookMs, 0) };
     },
-    { failure: 'the vacuum has not passed the load', timeoutMs: TIMEOUT_MS, signal },
+    { failure: 'garbage collection has not passed the load', timeoutMs: TIMEOUT_MS, signal },
   );
 }
 
@@ -110,7 +117,7 @@ async function measure(bench: LabBench, name: string, size: Size): Promise<strin
   const cluster = await bench.cluster({ storage: STORAGE, settings: DEFAULT_SETTINGS });
   await fill(cluster, size);
   const applied = await cluster.caughtUp();
-  // The horizon only moves on with the log.
+  // The horizon only advances with the WAL.
   await sql(cluster, 'create table after_the_load ()');
   const vacuum = await vacuumMs(cluster, applied, signal);
   await cluster.stopPrimary();
@@ -160,9 +167,9 @@ print(
       'New replica',
       'Failover',
       "Storage node's restart",
-      'Vacuum',
+      'Garbage collection',
       'Longest event loop delay',
-      'Log on disk',
+      'WAL on disk',
       'Memory: storage node',
       "compute's daemon",
       'postmaster',

@@ -67,12 +67,12 @@ await onBench(async (bench) => {
     await suspendCompute(made.root, PRIMARY, TIMEOUT_MS);
     branches.push(made);
   }
-  say(`${branchCount} branches are asleep; resting for ${restSeconds} s, then measuring for ${seconds} s`);
+  say(`${branchCount} branches are asleep; waiting for ${restSeconds} s, then measuring for ${seconds} s`);
   await sleep(restSeconds * 1000);
-  const doors = [{ root }, ...branches].map((one) => computePid(clusterLayout(one.root), PRIMARY)!);
+  const activators = [{ root }, ...branches].map((one) => computePid(clusterLayout(one.root), PRIMARY)!);
   const nodes = (await cluster.status()).storage.map(({ pid }) => pid!);
   const groups = [
-    [`main and ${branchCount} branches, asleep`, doors],
+    [`main and ${branchCount} branches, asleep`, activators],
     [`${nodes.length} storage nodes`, nodes],
   ] as const;
   const before = groups.map(([, pids]) => useOf(pids).ms);

@@ -1,6 +1,6 @@
 /**
  * The time of commands from the shell's point of view: commands that need no server,
- * and `psql -c 'select 1'` against one, beside PostgreSQL's own programs. Each round
+ * and `psql -c 'select 1'` against one, compared with PostgreSQL's own programs. Each round
  * runs every command once, so that a busy moment of the machine falls on all of them.
  *
  *   npm run bench:startup        (ROUNDS=21)

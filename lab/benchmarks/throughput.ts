@@ -1,8 +1,8 @@
 /**
- * npm run bench: OpenAurora beside plain PostgreSQL, one after the other on this machine in one run, as
- * ratios. SECONDS_EACH (20), SCALE (40), CLIENTS ("8,32"), ROUNDS (1; the best of each counts), COLD_MB
- * ("10,1024"; "" leaves it out). Prints Markdown for docs/results/benchmarks.md and ends with status 1 when a goal
- * is missed.
+ * npm run bench: OpenAurora compared with plain PostgreSQL, one after the other on this machine in one run,
+ * as ratios. SECONDS_EACH (20), SCALE (40), CLIENTS ("8,32"), ROUNDS (1; the best of each counts), COLD_MB
+ * ("10,1024"; "" leaves it out). Prints Markdown for docs/results/benchmarks.md and exits with status 1 when
+ * a goal is missed.
  */
 import type { LoadResult, Server } from '../../src/experiment.js';
 import { AuroraCluster } from '../servers/aurora-cluster.js';
@@ -60,7 +60,7 @@ async function measure(bench: LabBench, name: string, server: Server): Promise<F
 
   say(`-- ${name}`);
   await bench.fill(server, scale);
-  // Each set-up starts from rest: dirty pages written, the log of the bulk load applied.
+  // Each set-up starts idle: dirty pages written, the WAL of the bulk load applied.
   await sql(server, 'checkpoint');
   const fillLagMs = await lagMs();
   await bench.load(server, { clients: 8 }); // warms up

@@ -2,7 +2,7 @@
 import type { Plan, Server, Session } from '../../src/experiment.js';
 import { quantile } from '../statistics.js';
 
-/** A prime, so that a step of any length comes to every block. */
+/** A prime, so that a step of any length reaches every block. */
 const BLOCKS = 6007;
 /** Far enough from one block to the next that nothing is read ahead. */
 const STEP = 509;

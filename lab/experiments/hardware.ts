@@ -22,7 +22,7 @@ function microseconds(metrics: string, name: string): number {
   return Number(new RegExp(`^${name}(?:\\{[^}]*\\})? (\\S+)$`, 'm').exec(metrics)?.[1] ?? NaN) * 1e6;
 }
 
-/** Reads how long the pretended syncs and round trips really took: the medians of the last ones. */
+/** Reads how long the simulated syncs and round trips really took: the medians of the last ones. */
 async function pretended(
   { root }: AuroraServer,
   metricsPort: number,
@@ -72,9 +72,9 @@ export const hardware: Experiment = {
   question: 'What would persistent memory or RDMA be worth here, and where does the bottleneck go?',
   paper:
     'A. Verbitski et al., Amazon Aurora: Design Considerations for High Throughput Cloud-Native Relational Databases (SIGMOD 2017), hold that in such a database the bottleneck moves from disks to the network. Systems that use RDMA and persistent memory since, such as PolarDB Serverless (W. Cao et al., SIGMOD 2021), ask what is next.',
-  method: `Single-row updates on a cluster with one storage node, so that nothing but a commit's own way is measured. The node pretends its disk: a sync takes the given time and puts nothing on disk. The compute pretends the network: each message to the node and back is held up. Both are added to what the software takes, which has its own way over this machine's loopback interface; the table has what both really took. Commits of ${CLIENTS} clients share syncs and messages.`,
+  method: `Single-row updates on a cluster with one storage node, so that only the commit path is measured. The node simulates its disk: a sync takes the given time and writes nothing. The compute simulates the network: each message to and from the node is delayed. Both delays add to the time of the software, which includes this machine's loopback interface; the table shows how long both really were. Commits of ${CLIENTS} clients share syncs and messages.`,
   expect:
-    'With a slow disk or far zones a commit takes the sum of both, and software hardly counts. With both fast, what is left is software: PostgreSQL, two processes that hand the log on, and the system calls between them. From there on faster hardware is worth nothing, and fewer steps are. Throughput depends less on latency than one client does, because commits that come meanwhile share the next sync.',
+    'With a slow disk or distant zones a commit takes the sum of both delays, and software hardly matters. When both are fast, only software remains: PostgreSQL, two processes that pass the WAL on, and the system calls between them. From there on, faster hardware gains nothing, and only fewer steps help. Throughput depends less on latency than a single client does, because commits that arrive meanwhile share the next sync.',
   points: ({ quick }: Plan) =>
     DISKS.flatMap((disk) => ROUND_TRIPS.filter((_, i) => !quick || i % 2 === 0).map((us) => point(disk, us))),
   charts: [

@@ -78,7 +78,7 @@ function slowNode(x: string, write: number, slowMs: number): Point {
   };
 }
 
-/** Each node stops now and then, so that no reader can avoid it. */
+/** Each node stalls now and then, so that no reader can avoid it. */
 function stalls(x: string, hedgedReads: boolean): Point {
   return {
     series: 'stalls',
@@ -132,9 +132,9 @@ export const quorums: Experiment = {
   question: 'What does a commit pay for more copies, for a slow node, and for the loss of a zone?',
   paper:
     'A. Verbitski et al., Amazon Aurora: Design Considerations for High Throughput Cloud-Native Relational Databases (SIGMOD 2017), and On Avoiding Distributed Consensus for I/Os, Commits, and Membership Changes (SIGMOD 2018). They keep six copies in three zones, and a commit waits for any four.',
-  method: `pgbench's TPC-B at scale ${SCALE} on clusters that differ in nothing but their copies. A slow node is one whose messages take ${SLOW_MS} ms more, there and back; zones are ${ZONE_MS} ms apart, and the compute is in one of them. Reads are of pages that the compute does not have, one at a time. Every ${STALLS.everyMs} ms the processes of another node are stopped for ${STALLS.forMs} ms, to see what second requests are worth. A zone is lost when the processes of its nodes are killed.`,
+  method: `pgbench's TPC-B at scale ${SCALE} on clusters that differ only in their copies. A slow node is one whose messages take ${SLOW_MS} ms longer per round trip; zones are ${ZONE_MS} ms apart, and the compute is in one of them. Reads are of pages that the compute does not have, one at a time. Every ${STALLS.everyMs} ms the processes of another node are stopped for ${STALLS.forMs} ms, to show the benefit of hedged requests. A zone is lost when the processes of its nodes are killed.`,
   expect:
-    'A quorum waits for the fastest copies, so a slow node costs nothing until a commit needs all of them, and a lost zone costs nothing at all. A read goes to one node, and computes learn which one is slow. Against one that stops without a warning a second request helps, which is sent to another node when the first takes longer than most. Here all copies share one machine, so each further copy takes processor time from the database; on machines of their own they would take only what the compute spends on sending.',
+    'A quorum waits for the fastest copies, so a slow node costs nothing until a commit needs all of them, and a lost zone costs nothing at all. A read goes to one node, and computes learn which one is slow. A hedged request helps against a node that stalls without warning: it is sent to another node when the first takes unusually long. Here all copies share one machine, so each further copy takes processor time from the database; on machines of their own they would take only what the compute spends on sending.',
   points: ({ quick }: Plan) => [
     copies(1, 1),
     copies(2, 3),

@@ -1,4 +1,4 @@
-/** Experiment: when storage makes pages of log, and what long chains and old versions cost a reader. */
+/** Experiment: when storage turns WAL into pages, and what long chains and old versions cost a reader. */
 import path from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import type { Lsn } from '../../src/engine/lsn.js';
@@ -24,12 +24,14 @@ const NEWEST_KEPT = 'only the newest kept';
 interface Chains {
   readonly all: PageStore;
   readonly one: PageStore;
-  /** For each length: pages, and the LSN at which that many changes lay upon their last image. */
+  /** For each length: pages, and the LSN at which that many changes followed their last image. */
   readonly reads: ReadonlyMap<number, readonly { readonly key: PageKey; readonly at: Lsn }[]>;
   close(): Promise<void>;
 }
 
-/** The same pages twice: with every version since the base, and after a vacuum that kept no history. */
+/**
+ * The same pages twice: with every version since the base, and after garbage collection that kept no history.
+ */
 async function chains(bench: Bench): Promise<Chains> {
   const log = await recordedLog(bench);
   const make = async (): Promise<MadePages> =>
@@ -65,7 +67,7 @@ function chainPoint(series: string, length: number): Point {
       const { all, one, reads, close } = await bench.shared('chains', () => chains(bench));
       const found = reads.get(length)!;
       const store = series === ALL_KEPT ? all : one;
-      // Without old versions there is only the present to read, of the same pages.
+      // Without old versions, only the current version of the same pages can be read.
       const wanted = series === ALL_KEPT ? found : found.map(({ key }) => ({ key, at: store.appliedLsn }));
       return {
         measure: async () => ({ 'read of a page, us': (await readPages(store, wanted)).p50 }),
@@ -86,24 +88,24 @@ const policyPoint = (x: string): Point => ({
 
 export const replay: Experiment = {
   name: 'replay',
-  question: 'When should storage make pages of the log, and what do old versions cost?',
+  question: 'When should storage turn WAL into pages, and what do old versions cost?',
   paper:
-    'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024), compare ways to replay the log in storage, and pages with one version and with many. Systems differ: Aurora makes pages in the background and when they are read, Neon when they are read and while it compacts.',
-  method: `The log of single-row updates, a third of which hits 1500 rows, is recorded from PostgreSQL 18. The page store of a storage node makes pages of it in this process, without a network: at once, in the background (an image after 32 changes) or never, so that each read does. Then ${READS} pages are read, each as often as it was changed, past the cache of pages; RocksDB's blocks are in memory. For the length of chains nothing is made before the read, and a page is read as of the moment when that many changes lay upon its last image.`,
+    'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024), compare ways to replay WAL in storage, and pages with one version and with many. Systems differ: Aurora makes pages in the background and when they are read, Neon when they are read and while it compacts.',
+  method: `The WAL of single-row updates, a third of which hit 1500 rows, is recorded from PostgreSQL 18. The page store of a storage node turns it into pages in this process, without a network: at once, in the background (an image after 32 changes), or only when a page is read. Then ${READS} pages are read, each as often as it was changed, bypassing the page cache; RocksDB's blocks are in memory. To measure chain lengths, no image is made before the read, and a page is read as of the LSN at which that many changes followed its last image.`,
   expect:
-    'A store that makes an image after each batch writes 8 KiB for a change of some dozen bytes: replay becomes slow, and the store large. A store that never does pays at each read, for the whole chain. In the background most of the work is saved, because a hot page gets one image for many changes, and no read meets a long chain. The cost of a read is that of finding the page, plus a part in proportion to the chain. Old versions cost room, but they make a read of the newest no slower than its chain is long.',
+    'A store that makes an image after each batch writes 8 KiB for a change of some dozen bytes: replay becomes slow, and the store large. A store that never does pays at each read, for the whole chain. In the background most of the work is saved, because a hot page gets one image for many changes, and no read meets a long chain. The cost of a read is that of finding the page, plus a part in proportion to the chain. Old versions take disk space, but a read of the newest version depends only on the length of its chain.',
   points: () => [
     ...Object.keys(POLICIES).map(policyPoint),
     ...LENGTHS.flatMap((length) => [ALL_KEPT, NEWEST_KEPT].map((series) => chainPoint(series, length))),
   ],
   charts: [
     {
-      title: 'How long does it take to make pages of 1 MB of log?',
+      title: 'How long does it take to turn 1 MB of WAL into pages?',
       value: 'time for 1 MB of log, ms',
       kind: 'bars',
       series: ['policy'],
       x: { title: 'When pages are made', unit: '' },
-      y: { title: 'Processor time for 1 MB of log', unit: 'ms' },
+      y: { title: 'Processor time for 1 MB of WAL', unit: 'ms' },
     },
     {
       title: 'How long does it take to read a page that was changed?',
@@ -117,12 +119,12 @@ export const replay: Experiment = {
       y: { title: 'Time of a read', unit: 'us', scale: 'log' },
     },
     {
-      title: 'How much room do versions take?',
+      title: 'How much disk space do versions take?',
       value: 'kept for 1 MB of log, MB',
       kind: 'bars',
       series: ['policy'],
       x: { title: 'When pages are made', unit: '' },
-      y: { title: 'On disk for 1 MB of log, the database included', unit: 'MB' },
+      y: { title: 'On disk for 1 MB of WAL, the database included', unit: 'MB' },
     },
     {
       title: 'How long does a read take, by the changes since the last image?',

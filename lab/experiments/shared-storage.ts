@@ -39,7 +39,7 @@ class Readers {
     return new Readers(primary, session);
   }
 
-  /** Makes the n-th reader anew. */
+  /** Makes the n-th reader again. */
   async make(n: number): Promise<Reader> {
     while (this.readers.length >= n) await this.readers.pop()!.remove();
     while (this.readers.length < n)
@@ -58,7 +58,7 @@ class Readers {
 
 type Start = (bench: Bench) => Promise<Server>;
 
-/** Points of one database share its primary, and make their readers anew. */
+/** Points of one database share its primary, and make their readers again. */
 const readersOf = (series: string, start: Start, scale: number, bench: Bench): Promise<Readers> =>
   bench.shared(`${series} ${scale}`, async () => Readers.of(bench, await start(bench), scale));
 
@@ -108,10 +108,10 @@ export const sharedStorage: Experiment = {
   name: 'shared-storage',
   question: 'What does one more reader cost when the storage is shared?',
   paper:
-    'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024), and A. Verbitski et al. (SIGMOD 2017), whose readers copy nothing and follow by the log of the primary.',
-  method: `A primary with pgbench's tables, and readers that are added one by one: replicas that read pages from the storage nodes, or streaming standbys of PostgreSQL, each of which begins with a copy of all files. Measured are the time until the newest reader has answered its first query, what is on its disk by then, and the time from a commit on the primary until the reader shows it, while ${CLIENTS} clients write ${RATE} transactions a second.`,
+    'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024), and A. Verbitski et al. (SIGMOD 2017), whose readers copy nothing and follow the WAL of the primary.',
+  method: `A primary with pgbench's tables, and readers that are added one by one: replicas that read pages from the storage nodes, or streaming standbys of PostgreSQL, each of which begins with a copy of all files. The experiment measures the time until the newest reader has answered its first query, what is on its disk by then, and the time from a commit on the primary until the reader shows it, while ${CLIENTS} clients write ${RATE} transactions a second.`,
   expect:
-    'A standby takes time and disk for all of the data, so both grow with the database; a replica takes what its queries touch, whatever the size. Both follow within milliseconds as long as the machine keeps up: a standby gets the log straight from the primary, a replica once it is committed and by way of a storage node.',
+    'A standby takes time and disk for all of the data, so both grow with the database; a replica takes what its queries touch, whatever the size. Both follow within milliseconds as long as the machine keeps up: a standby gets the WAL straight from the primary, a replica once it is committed and through a storage node.',
   points(plan: Plan) {
     const counts = plan.quick ? [1, 2] : [1, 2, 3, 4];
     const scales = plan.quick ? [5, 20] : [20, 60, 180];
@@ -129,7 +129,7 @@ export const sharedStorage: Experiment = {
       y: { title: 'Time to the first answer', unit: 's' },
     },
     {
-      title: 'How much has it on its disk by then?',
+      title: 'How much does it have on its disk by then?',
       value: 'on its disk, MB',
       kind: 'bars',
       x: { title: 'Size of the database', unit: 'MB' },

@@ -1,4 +1,4 @@
-/** Experiment: the real syncs and round trips of this machine, which other experiments pretend. */
+/** Experiment: the real syncs and round trips of this machine, which other experiments simulate. */
 import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import net from 'node:net';
@@ -11,10 +11,10 @@ import { logDisk } from '../../src/storage/volume/log/pretended-disk.js';
 import type { Bench, Experiment, Figures, Plan, Point } from '../../src/experiment.js';
 import { median } from '../statistics.js';
 
-/** The log of a small transaction. */
+/** The WAL of a small transaction. */
 const COMMIT_BYTES = 400;
 const FILE_BYTES = 16 * 1024 * 1024;
-/** Waits that are not counted: files are begun, code is compiled. */
+/** Waits that are not counted: files are being created and code compiled. */
 const WARM_UP = 50;
 
 /** The other end of the connection, in a thread of its own; plain JavaScript, as a worker without a file is. */
@@ -36,7 +36,9 @@ async function waits(times: number, wait: () => Promise<void>): Promise<Figures>
 
 const times = ({ quick }: Plan): number => (quick ? 300 : 3000);
 
-/** Commits one after the other to the log of a storage node, on the disk of the system's temporary folder. */
+/**
+ * Commits one after the other to the WAL of a storage node, on the disk of the system's temporary directory.
+ */
 async function syncs(bench: Bench, logInPlace: boolean): Promise<Figures> {
   const dir = path.join(await bench.folder(), 'log');
   const owner = { volumeId: 'this-machine', nodeId: '1' };
@@ -56,7 +58,7 @@ async function syncs(bench: Bench, logInPlace: boolean): Promise<Figures> {
   }
 }
 
-/** A message there and back, between two threads of this process. */
+/** A message's round trip between two threads of this process. */
 async function roundTrips(bench: Bench, isLocal: boolean): Promise<Figures> {
   const listen = isLocal ? { path: path.join(await bench.folder(), 's') } : { host: '127.0.0.1', port: 0 };
   const echo = new Worker(ECHO, { eval: true, workerData: listen });
@@ -102,10 +104,10 @@ export const thisMachine: Experiment = {
   name: 'this-machine',
   question: 'What do a sync and a message take on this machine, and could they take less?',
   paper:
-    'None: these are the figures to compare the others with. PostgreSQL writes its log into files that are there already, and so do most databases; OpenAurora lets its files grow.',
-  method: `${COMMIT_BYTES} bytes at a time, one after the other: appended to the log of a storage node and synced, in the system's folder for temporary files (TMPDIR); and sent to another thread and back. The median of all, in microseconds.`,
+    'None: these are the figures to compare the others with. PostgreSQL writes its WAL into preallocated files, and so do most databases; OpenAurora lets its files grow.',
+  method: `${COMMIT_BYTES} bytes at a time, one after the other: appended to the WAL of a storage node and synced, in the system's temporary directory (TMPDIR); and sent to another thread and back. The median of all, in microseconds.`,
   expect:
-    'A file that grows has its new length to note with each sync, in the journal of the file system, which is a second write to the disk; a file that was filled with zeros has not. How much that is worth depends on the disk, not on its speed alone. A unix socket does without the checks and acknowledgements of TCP, but most of a message is waking the thread that waits for it.',
+    'Each sync of a growing file must also record the new length in the journal of the file system, which is a second write to the disk; a file that was filled with zeros needs no such write. The gain depends on the disk, and not only on its speed. A unix socket does without the checks and acknowledgements of TCP, but most of a message is waking the thread that waits for it.',
   points: () => [
     point('sync', 'file that grows', (bench) => syncs(bench, false)),
     point('sync', 'file that is there', (bench) => syncs(bench, true)),
@@ -118,7 +120,7 @@ export const thisMachine: Experiment = {
       value: 'median, us',
       kind: 'bars',
       series: ['sync'],
-      x: { title: 'The file of the log', unit: '' },
+      x: { title: 'WAL file', unit: '' },
       y: { title: 'Time of a write and its sync', unit: 'us' },
     },
     {

@@ -1,4 +1,4 @@
-/** Experiment: pages and log to a remote disk, or log alone to storage that makes pages of it. */
+/** Experiment: pages and WAL to a remote disk, or WAL alone to storage that turns it into pages. */
 import type { Bench, Experiment, Figures, Plan, Point, Server } from '../../src/experiment.js';
 import { RemoteDisk } from '../remote-disk/remote-disk.js';
 
@@ -8,7 +8,7 @@ const REMOTE = 'PostgreSQL, remote disk';
 const ONE_COPY = 'OpenAurora, one copy';
 const THREE_COPIES = 'OpenAurora, three copies';
 
-/** Files of the log are used again, as a server does after some time: a new one is filled with zeros first. */
+/** WAL files are recycled, as on a server that has run for a while: a new one is filled with zeros first. */
 const OLD_LOG = { wal_keep_size: '0', min_wal_size: '2GB' };
 
 /** A server, and the bytes that have left its host so far. */
@@ -87,12 +87,12 @@ function point(series: string, seconds: number, { quick }: Plan): Point {
 
 export const whatIsShipped: Experiment = {
   name: 'what-is-shipped',
-  question: 'What is it worth to send the log alone to storage, and no pages?',
+  question: 'What is gained by sending only WAL to storage, and no pages?',
   paper:
-    'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024), compare a PostgreSQL whose files are on a remote disk with one that sends only its log. The principle is from A. Verbitski et al., Amazon Aurora: Design Considerations for High Throughput Cloud-Native Relational Databases (SIGMOD 2017).',
+    'X. Pang and J. Wang, Understanding the Performance Implications of the Design Principles in Storage-Disaggregated Databases (SIGMOD 2024), compare a PostgreSQL whose files are on a remote disk with one that sends only its WAL. The principle is from A. Verbitski et al., Amazon Aurora: Design Considerations for High Throughput Cloud-Native Relational Databases (SIGMOD 2017).',
   method: `pgbench's TPC-B with ${CLIENTS} clients, from one checkpoint to the end of the next, so that all that was changed has been sent. The remote disk is a process that writes and syncs files: a library in an unmodified PostgreSQL sends it, at each sync, the 4 KiB pages that were changed since the last one, as a kernel does with a network disk. Bytes are those that leave the database's host, with the headers of their messages.`,
   expect:
-    'A remote disk gets each change twice: in the log, whole pages of it after each checkpoint, and in the pages themselves. The more transactions there are between checkpoints, the more of them change the same pages, and share both. Log is also sent in whole pages of 4 KiB, which counts when commits are small and few. Storage that makes the pages itself needs the log alone, but each further copy of it costs the host as much as the first; a network disk makes its copies behind the host, which sends once.',
+    'A remote disk gets each change twice: in the WAL, with full-page images after each checkpoint, and in the pages themselves. The more transactions there are between checkpoints, the more of them change the same pages and share both costs. WAL is also sent in whole pages of 4 KiB, which matters when commits are small and few. Storage that builds the pages itself needs only the WAL, but each further copy costs the host as much as the first; a network disk makes its copies on its own side, so the host sends once.',
   points: (plan) =>
     [plan.seconds, 4 * plan.seconds].flatMap((seconds) =>
       Object.keys(SENDERS).map((series) => point(series, seconds, plan)),
@@ -107,7 +107,7 @@ export const whatIsShipped: Experiment = {
       y: { title: 'Sent for a transaction', unit: 'kB' },
     },
     {
-      title: 'How much of that is log, and how much is pages?',
+      title: 'How much of that is WAL, and how much is pages?',
       value: { log: 'log of it, kB', pages: 'pages of it, kB' },
       kind: 'bars',
       series: [REMOTE],

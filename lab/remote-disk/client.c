@@ -1,10 +1,10 @@
 /*
- * Preloaded into an unmodified PostgreSQL: its data directory is on a disk that is elsewhere (server.c). The local
+ * Preloaded into an unmodified PostgreSQL: its data directory is on a remote disk (server.c). The local
  * files stand for the kernel's page cache on the database's host. So a write stays here until a sync; a
  * sync sends every 4 KiB page that was changed since, and waits until the disk has them; and a page that was not read
  * or written since the server's start comes over the network first.
  *
- * One process at a time syncs a file: PostgreSQL holds WALWriteLock for the log, and leaves all else to its
+ * One process at a time syncs a file: PostgreSQL holds WALWriteLock for the WAL, and leaves all else to its
  * checkpointer. So pages that are on their way need no lock. Files that are only read as text are not followed, nor is
  * a file system's metadata.
  */
@@ -86,9 +86,9 @@ static void bind_real(void)
     if (!data_dir || !maps_dir || !secret || strlen(secret) != DISK_SECRET_LENGTH) die("the environment");
 }
 
-/* ---- the way to the disk ---- */
+/* ---- the link to the disk ---- */
 
-/* One connection for each process: a child must not go on with its parent's. */
+/* One connection for each process: a child must not keep using its parent's. */
 static int disk(void)
 {
     static int fd = -1;
@@ -137,16 +137,16 @@ static void hear(char *into, size_t length)
 
 /* ---- files that are followed ---- */
 
-/* The path within the data directory, which is the postmaster's and its children's own folder; NULL: not followed. */
+/* The path within the data directory, which is the working directory of the postmaster and its children; NULL: not followed. */
 static const char *followed(const char *path)
 {
-    static const char *const folders[] = {"base/", "global/", "pg_wal/", "pg_xact/", "pg_multixact/", "pg_commit_ts/", "pg_twophase/", NULL};
+    static const char *const directories[] = {"base/", "global/", "pg_wal/", "pg_xact/", "pg_multixact/", "pg_commit_ts/", "pg_twophase/", NULL};
     if (!disk_port) return NULL;
     size_t length = strlen(data_dir);
     if (strncmp(path, data_dir, length) == 0 && path[length] == '/') path += length + 1;
     if (strncmp(path, "./", 2) == 0) path += 2;
-    for (const char *const *folder = folders; *folder; folder++)
-        if (strncmp(path, *folder, strlen(*folder)) == 0) return strstr(path, "archive_status") ? NULL : path;
+    for (const char *const *directory = directories; *directory; directory++)
+        if (strncmp(path, *directory, strlen(*directory)) == 0) return strstr(path, "archive_status") ? NULL : path;
     return NULL;
 }
 
@@ -206,7 +206,7 @@ static int sync_file(int fd)
 {
     struct tracked *file = tracked(fd);
     struct stat found;
-    if (!file) return 0; /* a folder, or a file that is not followed: its disk is not what is measured */
+    if (!file) return 0; /* a directory, or a file that is not followed: its disk is not what is measured */
     if (fstat(fd, &found) < 0) return -1;
     unsigned char *changed = file->state->is_changed;
     size_t end = ((size_t) found.st_size + DISK_PAGE - 1) / DISK_PAGE;

@@ -1,6 +1,6 @@
 /*
  * The protocol between the preloaded library (client.c) and the disk's server (server.c): first the secret that both
- * have from their environment, for other accounts of this machine reach the port, too; then a header, a path, bytes.
+ * have from their environment, since other accounts of this machine reach the port, too; then a header, a path, bytes.
  */
 #ifndef OPENAURORA_LAB_DISK_H
 #define OPENAURORA_LAB_DISK_H
@@ -30,7 +30,7 @@ struct disk_counts {
 #define DISK_PATH_MAX 1024
 #define DISK_SECRET "AURORA_LAB_DISK_SECRET"
 #define DISK_SECRET_LENGTH 32
-/* Linux writes and reads files by such pages; so does a disk that is elsewhere. */
+/* Linux writes and reads files by such pages; so does a remote disk. */
 #define DISK_PAGE 4096
 
 #endif

@@ -1,6 +1,6 @@
 /**
- * A disk that is elsewhere, for an unmodified PostgreSQL: client.c is preloaded into it, server.c has the files.
- * Both are compiled when they are first wanted, for they serve nothing but an experiment.
+ * A remote disk, for an unmodified PostgreSQL: client.c is preloaded into it, server.c has the files. Both
+ * are compiled on first use, because only one experiment needs them.
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -42,7 +42,7 @@ export class RemoteDisk {
     private readonly secret: string,
   ) {}
 
-  /** Compiles and starts the disk in `dir`, an empty folder. Throws CLUSTER_NO_COMPILER, LAB_DISK. */
+  /** Compiles and starts the disk in `dir`, an empty directory. Throws CLUSTER_NO_COMPILER, LAB_DISK. */
   static async start(dir: string): Promise<RemoteDisk> {
     const files = path.join(dir, 'files');
     await fs.mkdir(files);
@@ -64,7 +64,7 @@ export class RemoteDisk {
     return new RemoteDisk(dir, server, Number(port.toString()), secret);
   }
 
-  /** The folder with the disk's files. */
+  /** The directory with the disk's files. */
   get files(): string {
     return path.join(this.dir, 'files');
   }
@@ -76,7 +76,7 @@ export class RemoteDisk {
   async environment(dataDir: string): Promise<Record<string, string>> {
     if (!this.hasData) await run('cp', ['-a', `${dataDir}/.`, this.files]);
     this.hasData = true;
-    // Beside the data directory: the folder is PostgreSQL's account's own.
+    // Next to the data directory, whose parent belongs to PostgreSQL's account.
     const maps = `${dataDir}-on-disk`;
     const library = `${dataDir}-disk.so`;
     await fs.rm(maps, { recursive: true, force: true });

@@ -1,5 +1,5 @@
 /*
- * A disk that is elsewhere: files in the present folder, which others write, sync and read through sockets.
+ * A remote disk: files in the current directory, which others write, sync and read through sockets.
  * It prints its port on standard output, and ends with its standard input, so with the process that started it.
  * The real thing does this in a kernel and for blocks; what counts here is what goes over the network, and the sync.
  */
@@ -37,7 +37,7 @@ struct connection {
     unsigned next;
     struct kept files[KEPT];
     char *buffer;
-    size_t room;
+    size_t capacity;
 };
 
 static void die(const char *what)
@@ -76,13 +76,13 @@ static void forget_files(struct connection *c)
     }
 }
 
-static void make_folders(const char *path)
+static void make_directories(const char *path)
 {
-    char folder[DISK_PATH_MAX];
-    strcpy(folder, path);
-    for (char *at = strchr(folder, '/'); at; at = strchr(at + 1, '/')) {
+    char directory[DISK_PATH_MAX];
+    strcpy(directory, path);
+    for (char *at = strchr(directory, '/'); at; at = strchr(at + 1, '/')) {
         *at = 0;
-        if (mkdir(folder, 0700) < 0 && errno != EEXIST) die(folder);
+        if (mkdir(directory, 0700) < 0 && errno != EEXIST) die(directory);
         *at = '/';
     }
 }
@@ -96,7 +96,7 @@ static int file_at(struct connection *c, const char *path)
         if (c->files[i].fd >= 0 && strcmp(c->files[i].path, path) == 0) return c->files[i].fd;
     int fd = open(path, O_RDWR | O_CREAT, 0600);
     if (fd < 0 && errno == ENOENT) {
-        make_folders(path);
+        make_directories(path);
         fd = open(path, O_RDWR | O_CREAT, 0600);
     }
     if (fd < 0) die(path);
@@ -107,12 +107,12 @@ static int file_at(struct connection *c, const char *path)
     return fd;
 }
 
-static char *room_for(struct connection *c, size_t length)
+static char *buffer_for(struct connection *c, size_t length)
 {
-    if (length > c->room) {
+    if (length > c->capacity) {
         c->buffer = realloc(c->buffer, length);
         if (!c->buffer) die("realloc");
-        c->room = length;
+        c->capacity = length;
     }
     return c->buffer;
 }
@@ -128,7 +128,7 @@ static void write_all(int fd, const char *bytes, size_t length, off_t offset)
 
 static bool give(struct connection *c, int fd, const struct disk_header *asked)
 {
-    char *bytes = room_for(c, asked->length);
+    char *bytes = buffer_for(c, asked->length);
     memset(bytes, 0, asked->length);
     for (size_t at = 0; at < asked->length;) {
         ssize_t got = pread(fd, bytes + at, asked->length - at, (off_t) (asked->offset + at));
@@ -150,7 +150,7 @@ static bool serve_one(struct connection *c)
     path[asked.path_length] = 0;
     if (path[0] == '/' || strstr(path, "..")) return false;
     bool has_bytes = asked.op == DISK_WRITE || asked.op == DISK_RENAME;
-    if (has_bytes && !receive(c->socket, room_for(c, asked.length + 1), asked.length)) return false;
+    if (has_bytes && !receive(c->socket, buffer_for(c, asked.length + 1), asked.length)) return false;
     uint64_t came = sizeof asked + asked.path_length + (has_bytes ? asked.length : 0);
     if (asked.op != DISK_READ && asked.op != DISK_COUNTS)
         atomic_fetch_add(strncmp(path, "pg_wal/", 7) == 0 ? &log_bytes : &page_bytes, came);

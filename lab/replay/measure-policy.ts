@@ -1,4 +1,4 @@
-/** The cost of making pages of a log by a policy, and of reading them. */
+/** The cost of turning WAL into pages under a policy, and of reading them. */
 import type { Lsn } from '../../src/engine/lsn.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { PageKey } from '../../src/engine/pages/types.js';

@@ -1,4 +1,6 @@
-/** Pages made of a recorded log, as a storage node makes them, in this process: no cluster, no network. */
+/**
+ * Turns recorded WAL into pages as a storage node does, but in this process, without a cluster or network.
+ */
 import { execFile } from 'node:child_process';
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -14,21 +16,24 @@ import type { RecordedLog } from './recorded-log.js';
 
 const run = promisify(execFile);
 
-/** Images written at a time when there is no log left: some milliseconds. */
+/** Images written at a time when there is no WAL left: some milliseconds. */
 const IMAGES = 16;
 export type Policy = Pick<PageStoreOptions, 'coalesce' | 'replay'>;
 
 export interface MadePages {
   readonly store: PageStore;
-  /** The page of each change in the log, in their order: a hot one is there often. */
+  /** The page of each change in the WAL, in order, so a hot page appears often. */
   readonly changes: readonly PageKey[];
   readonly logBytes: number;
-  /** Time of ingest, including the images that it put off until it was idle. */
+  /** Time of ingest, including the images that it deferred until it was idle. */
   readonly tookMs: number;
   readonly diskBytes: number;
 }
 
-/** Makes the pages in `folder`. The store is opened anew, without a cache of pages, and is the caller's to close. */
+/**
+ * Makes the pages in `directory`. The store is opened again, without a cache of pages, and is the caller's to
+ * close.
+ */
 export async function makePages(log: RecordedLog, directory: string, policy: Policy): Promise<MadePages> {
   const making = await PageStore.open(directory, policy);
   const pages = new Map<string, PageKey>();

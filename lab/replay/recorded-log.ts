@@ -1,4 +1,4 @@
-/** A log of many small changes, and the database that it follows: the input of a storage node. */
+/** WAL of many small changes, and the database that it follows: the input of a storage node. */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { promisify } from 'node:util';
@@ -7,7 +7,7 @@ import type { Bench } from '../../src/experiment.js';
 const run = promisify(execFile);
 
 export interface RecordedLog {
-  /** A data directory, of a server that was stopped in order. */
+  /** The data directory of a server that was stopped cleanly. */
   readonly base: string;
   /** The pg_wal that the same server has written since. */
   readonly wal: string;
@@ -17,7 +17,7 @@ const ROWS = 60_000;
 /** The table's first rows, which get a third of the changes: the chains of their pages become long. */
 const HOT_ROWS = 1500;
 
-/** Records the log, once for all points of a group. */
+/** Records the WAL, once for all points of a group. */
 export function recordedLog(bench: Bench): Promise<RecordedLog> {
   return bench.shared('recorded log', async () => {
     const directory = await bench.folder();
@@ -25,7 +25,7 @@ export function recordedLog(bench: Bench): Promise<RecordedLog> {
     let wal = '';
     let starts = 0;
     const server = await bench.postgres({
-      // As our computes have it: pages are made of changes, not of images that the log brings along.
+      // As on our computes: pages are built from changes, not from full-page images in the WAL.
       settings: { full_page_writes: 'off', autovacuum: 'off', synchronous_commit: 'off' },
       environment: async (dataDir) => {
         wal = path.join(dataDir, 'pg_wal');

@@ -14,7 +14,7 @@ export interface Difference {
   readonly b: Spread;
   /** The ratio of the medians, b to a. */
   readonly ratio: number;
-  /** No round of one lies within those of the other. */
+  /** The ranges of the two runs' rounds do not overlap. */
   readonly isApart: boolean;
 }
 
@@ -22,7 +22,7 @@ export interface Comparison {
   readonly differences: readonly Difference[];
   /** Experiments that only one of them has. */
   readonly unmatched: readonly string[];
-  /** How often two figures that are equal would lie apart all the same, by their numbers of rounds. */
+  /** The probability that two equal figures lie apart by chance, given their numbers of rounds. */
   readonly chance: number;
 }
 

@@ -212,7 +212,7 @@ function wrap(text: string, width: number): string[] {
 type RenderItem = NonNullable<CustomSeriesOption['renderItem']>;
 type Api = Parameters<RenderItem>[1];
 
-/** Error bars from the lowest round to the highest, at these places of the x axis. */
+/** Error bars from the lowest round to the highest, at these positions of the x axis. */
 function errorBars(
   points: readonly (readonly [number, Spread])[],
   color: string,

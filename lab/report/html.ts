@@ -36,7 +36,7 @@ const STYLE = `
   .failed { border-left: 4px solid #D55E00; padding-left: 1rem; } .note { color: #555; font-size: .9rem; }
 `;
 
-/** A whole page, which needs nothing beside it. */
+/** A complete, self-contained page. */
 export function page(title: string, body: readonly Html[]): string {
   return html`<!doctype html>
     <html lang="en">

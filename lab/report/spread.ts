@@ -1,4 +1,4 @@
-/** Rounds in few numbers: the median, and how far they lie apart. */
+/** Summaries of rounds: their median and their spread. */
 import type { Figures } from '../../src/experiment.js';
 import { median } from '../statistics.js';
 
@@ -19,14 +19,14 @@ export function spreadIn(rounds: readonly Figures[], figure: string): Spread | n
   return values.length === 0 ? null : spreadOf(values);
 }
 
-/** Whether no round of one lies within those of the other. */
+/** Whether the ranges of their rounds do not overlap. */
 export function areApart(a: Spread, b: Spread): boolean {
   return a.high < b.low || b.high < a.low;
 }
 
 /**
- * How often rounds of two things that are equal lie apart all the same: of
- * all orders in which they can come, two have all of one before the other.
+ * The probability that the rounds of two equal things lie apart by chance: of all possible orders, two put
+ * all rounds of one before those of the other.
  */
 export function chanceOfApart(a: number, b: number): number {
   let orders = 1;

@@ -1,4 +1,4 @@
-/** The machine on which experiments run: no figure means anything without it. */
+/** The machine on which experiments run: figures mean nothing without it. */
 import { closeSync, fsyncSync, mkdtempSync, openSync, rmSync, statfsSync, writeSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -40,12 +40,12 @@ export function machine(directory = os.tmpdir()): Machine {
   };
 }
 
-/** Whether the folder's files are in memory only: commits look faster than on any disk. */
+/** Whether the directory's files are in memory only: commits look faster than on any disk. */
 export function isInMemory(directory = os.tmpdir()): boolean {
   return statfsSync(directory).type === TMPFS;
 }
 
-/** Finds the file system's type by the mount that is closest above the folder. */
+/** Finds the file system's type by the mount that is closest above the directory. */
 function fileSystemOf(directory: string): string {
   let found = { point: '', type: 'unknown' };
   for (const line of (readIfThere('/proc/self/mounts') ?? '').split('\n')) {

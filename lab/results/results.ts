@@ -6,7 +6,7 @@ import type { Setup } from '../servers/bench.js';
 import type { Axis, Chart, Experiment, Figures, Plan } from '../../src/experiment.js';
 import type { Machine } from './machine.js';
 
-/** A change that older releases would read wrongly gets another number. */
+/** A change that older releases would misread gets a new number. */
 export const FORMAT = 1;
 export const RESULTS = 'results.json';
 
@@ -39,12 +39,14 @@ export interface MeasuredPoint {
   readonly rounds: readonly Figures[];
 }
 
-/** Reads the results from a folder that `aurora lab run` wrote, or from the file in it. Throws LAB_RESULTS. */
+/**
+ * Reads the results from a directory that `aurora lab run` wrote, or from the file in it. Throws LAB_RESULTS.
+ */
 export function readResults(place: string): Results {
   const bad = (why: string, cause?: unknown): DbError =>
     new DbError('LAB_RESULTS', `cannot read the results in "${place}": ${why}`, {
       reaction: 'usage',
-      hint: 'Name a folder that "aurora lab run" has written, or the results.json in it.',
+      hint: 'Name a directory that "aurora lab run" has written, or the results.json in it.',
       cause,
     });
   let value: unknown;
@@ -79,9 +81,9 @@ function firstFlaw(value: unknown): string | null {
   const { machine, plan, experiments, failed } = value;
   if (!isText(value['openaurora']) || !isText(value['begunAt'])) return 'they name no release or no time';
   if (!isObject(machine) || !hasNumbers(machine, ['processors', 'memoryBytes', 'syncMs', 'load']))
-    return 'they do not say what machine it was';
+    return 'they do not say what machine they are from';
   if (!['processor', 'system', 'node', 'folder', 'fileSystem'].every((field) => isText(machine[field])))
-    return 'they do not say what machine it was';
+    return 'they do not say what machine they are from';
   if (!isObject(plan) || typeof plan['quick'] !== 'boolean' || !hasNumbers(plan, ['rounds', 'seconds']))
     return 'they do not say how much was measured';
   if (!isList(failed, (one) => isObject(one) && isText(one['name']) && isText(one['reason'])))

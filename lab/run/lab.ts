@@ -14,7 +14,7 @@ export const REPORT = 'report.html';
 export interface LabOptions {
   readonly experiments: readonly Experiment[];
   readonly plan: Plan;
-  /** A folder that is empty or not there. */
+  /** A directory that is empty or missing. */
   readonly out: string;
   readonly openaurora: string;
   readonly signal: AbortSignal;
@@ -22,8 +22,8 @@ export interface LabOptions {
 }
 
 /**
- * Runs all experiments, also after one that failed, and writes the results after each, so that they
- * outlive an interruption. A failed experiment is named in the results, with no figure. Throws LAB_OUT, and the
+ * Runs all experiments, even after one that failed, and writes the results after each, so that they survive
+ * an interruption. A failed experiment is named in the results, with no figure. Throws LAB_OUT, and the
  * signal's reason.
  */
 export async function runLab(options: LabOptions): Promise<Results> {
@@ -46,7 +46,7 @@ export async function runLab(options: LabOptions): Promise<Results> {
     }
     return results;
   } catch (err) {
-    // An empty folder would only be in the way.
+    // An empty directory would only be in the way.
     if (isNew && (await fs.readdir(out)).length === 0) await fs.rmdir(out);
     throw err;
   }
@@ -70,7 +70,7 @@ async function runOne(
     });
   } catch (err) {
     signal.throwIfAborted();
-    // With no other experiment to run, its error is the command's.
+    // With no other experiment to run, its error becomes the command's.
     if (experiments.length === 1) throw err;
     const reason = errorMessage(err);
     watcher.say(`${reason}${err instanceof DbError && err.hint ? `\n${err.hint}` : ''}`);
@@ -87,9 +87,12 @@ async function write(file: string, text: string): Promise<void> {
   await fs.rename(`${file}.new`, file);
 }
 
-/** Makes the folder, and returns whether it is new. Throws LAB_OUT if it is not empty: two runs must not be mixed. */
+/**
+ * Makes the directory, and returns whether it is new. Throws LAB_OUT if it is not empty: two runs must not be
+ * mixed.
+ */
 async function makeEmpty(out: string): Promise<boolean> {
-  const hint = 'Name another folder with --out, or remove this one.';
+  const hint = 'Name another directory with --out, or remove this one.';
   const refused = (why: string, cause?: unknown): DbError =>
     new DbError('LAB_OUT', `cannot write results to "${out}": ${why}`, { reaction: 'usage', hint, cause });
   try {

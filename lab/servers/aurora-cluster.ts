@@ -1,4 +1,4 @@
-/** A cluster of ours as a server of the laboratory. */
+/** An OpenAurora cluster as a server of the laboratory. */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -39,7 +39,7 @@ import { atRest, until } from './waiting.js';
 
 const PRIMARY = 'primary';
 const TIMEOUT_MS = 120_000;
-/** How long storage nodes may take to make pages of a bulk load. */
+/** How long storage nodes may take to apply a bulk load. */
 const SETTLE_MS = 900_000;
 const STATUS_TIMEOUT_MS = 5000;
 
@@ -58,7 +58,7 @@ export interface ComputePids {
 export class AuroraCluster implements AuroraServer {
   private readonly sessions = new Sessions();
   private made = 0;
-  /** The socket's folder, the superuser and the port; set once the cluster is created. */
+  /** The socket's directory, the superuser and the port; set once the cluster is created. */
   host = '';
   user = '';
   port = 0;
@@ -70,7 +70,7 @@ export class AuroraCluster implements AuroraServer {
     private readonly say: (text: string) => void,
   ) {}
 
-  /** Creates a cluster in the new folder `root`, and starts it. */
+  /** Creates a cluster in the new directory `root`, and starts it. */
   static async start(
     root: string,
     options: ClusterOptions,
@@ -116,7 +116,7 @@ export class AuroraCluster implements AuroraServer {
     await atRest(() => this.processorMs(), this.signal, this.say);
   }
 
-  /** Waits until every storage node has made pages of all committed log. Returns the commit LSN. */
+  /** Waits until every storage node has applied all committed WAL. Returns the commit LSN. */
   caughtUp(): Promise<string> {
     return until(
       async () => {
@@ -254,7 +254,7 @@ export class AuroraCluster implements AuroraServer {
     if (!existsSync(this.root)) return;
     await stopCluster({ root: this.root, mode: 'immediate', timeoutMs: TIMEOUT_MS, wait: true }).catch(
       (err: unknown) => {
-        // The cluster was not fully created, or has ended by itself.
+        // The cluster was not fully created, or has ended on its own.
         if (!isDbError(err, 'CLUSTER_NOT_RUNNING') && !isDbError(err, 'CLUSTER_MISSING')) throw err;
       },
     );
@@ -272,7 +272,7 @@ export class AuroraCluster implements AuroraServer {
       computeName: PRIMARY,
       laboratory: true,
       authLocal: 'trust',
-      // Only through the socket, which is in a folder for us alone.
+      // Only through the socket, which is in a private directory.
       authHost: 'reject',
       password: null,
       initdbArgs: ['-E', 'UTF8', '--locale', 'C'],

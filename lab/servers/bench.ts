@@ -1,4 +1,7 @@
-/** The bench gives experiments and benchmarks their servers, loads and folders, and removes them when it is closed. */
+/**
+ * The bench provides experiments and benchmarks with servers, loads and directories, and removes them when it
+ * is closed.
+ */
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -19,7 +22,7 @@ import type {
   Server,
 } from '../../src/experiment.js';
 
-/** Prefix of the benches' folders in the system's temporary folder; see leftovers.ts. */
+/** Prefix of the benches' directories in the system's temporary directory; see leftovers.ts. */
 export const PREFIX = 'oa-lab-';
 /** The file in each of them with the pid of the run. */
 export const OWNER = 'owner.pid';
@@ -47,7 +50,7 @@ export class LabBench implements Bench {
 
   static async open(plan: Plan, signal: AbortSignal, say: (text: string) => void): Promise<LabBench> {
     const root = await fs.mkdtemp(path.join(os.tmpdir(), PREFIX));
-    // PostgreSQL's account has to get to its folder in here.
+    // PostgreSQL's account must be able to reach its directory in here.
     await fs.chmod(root, 0o711);
     writePid(path.join(root, OWNER), process.pid);
     return new LabBench(root, plan, signal, say);

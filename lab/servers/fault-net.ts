@@ -1,8 +1,8 @@
 /**
- * The network between the processes of a cluster: a TCP proxy for every ordered pair that talks, whose
- * faults are set per direction in which bytes travel. A dropped direction is a black hole, as a cut cable or
- * a firewall makes it: nothing arrives, not even the end of a connection, and neither end gets an error. Bytes that TCP would
- * send again arrive when the direction is mended, if both ends still have the connection.
+ * The network between the processes of a cluster: a TCP proxy for every ordered pair that talks, whose faults
+ * are set per direction in which bytes travel. A dropped direction is a black hole, as a cut cable or a
+ * firewall makes it: nothing arrives, not even the end of a connection, and neither end gets an error. Bytes
+ * that TCP would send again arrive when the direction is repaired, if both ends still have the connection.
  */
 import net from 'node:net';
 import { until } from './waiting.js';
@@ -13,8 +13,8 @@ export interface Address {
 }
 
 /**
- * drop: nothing arrives; cut: connections are reset, and new
- * ones too; a number: the delay in milliseconds; an object: a narrow line for each connection.
+ * drop: nothing arrives; cut: connections are reset, and new ones too; a number: the delay in milliseconds;
+ * an object: a bandwidth limit for each connection.
  */
 export type Flow = 'pass' | 'drop' | 'cut' | number | { readonly bytesPerSecond: number };
 
@@ -31,7 +31,7 @@ interface Link {
 }
 
 export class FaultNet {
-  /** How often a fault has met a connection. */
+  /** How often a fault has hit a connection. */
   bites = 0;
   private readonly links: Link[] = [];
   private readonly flows = new Map<string, Flow>();
@@ -60,7 +60,7 @@ export class FaultNet {
   /** Waits until `bites` exceeds `before`, which proves that connections go through the proxy. */
   async hasBitten(before: number): Promise<void> {
     await until(() => this.bites > before, {
-      failure: 'the fault of the network has met no connection',
+      failure: 'the network fault has not affected any connection',
       timeoutMs: BITE_TIMEOUT_MS,
     });
   }

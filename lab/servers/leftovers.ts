@@ -1,4 +1,4 @@
-/** Clean-up after runs that were killed: ends their servers and removes their folders. */
+/** Clean-up after runs that were killed: ends their servers and removes their directories. */
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -11,13 +11,16 @@ import { continueNodes } from './aurora-cluster.js';
 
 const TIMEOUT_MS = 30_000;
 
-/** Removes the leftovers of the current user. A folder that cannot be removed is reported to `say`, and stays. */
+/**
+ * Removes the leftovers of the current user. A directory that cannot be removed is reported to `say`, and
+ * stays.
+ */
 export async function removeLeftovers(say: (text: string) => void, within = os.tmpdir()): Promise<void> {
   for (const name of await fs.readdir(within)) {
     const root = path.join(within, name);
     if (!name.startsWith(PREFIX) || (await fs.stat(root)).uid !== process.getuid?.()) continue;
     const owner = Number(readIfThere(path.join(root, OWNER)));
-    // A folder without the file is being made or removed just now.
+    // A directory without the file is being made or removed just now.
     if (!(owner > 0) || isAlive(owner)) continue;
     try {
       for (const server of await fs.readdir(root)) await end(path.join(root, server));
@@ -32,7 +35,7 @@ export async function removeLeftovers(say: (text: string) => void, within = os.t
 async function end(root: string): Promise<void> {
   if (path.basename(root) === OWNER) return;
   continueNodes(root);
-  // Neither is an error: a folder without a cluster, and a cluster that has ended by itself.
+  // Neither is an error: a directory without a cluster, and a cluster that has ended on its own.
   await stopCluster({ root, mode: 'immediate', timeoutMs: TIMEOUT_MS, wait: true }).catch((err: unknown) => {
     if (!isDbError(err, 'CLUSTER_MISSING') && !isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
   });

@@ -23,7 +23,7 @@ export interface PgbenchLoad {
   readonly selectOnly?: boolean;
   /** Transactions a second; default: as many as it can. */
   readonly rate?: number;
-  /** A script in the place of TPC-B. */
+  /** A script instead of TPC-B. */
   readonly script?: string;
   readonly signal?: AbortSignal;
 }

@@ -17,7 +17,10 @@ const LOOPBACK = '127.0.0.1';
 const STANDBYS_OVER_TCP = `local all all trust\nhost replication all ${LOOPBACK}/32 trust\n`;
 
 export interface PlainOptions extends PostgresOptions {
-  /** Gives the address at which a standby reaches the primary, which then listens on TCP. Default: its unix socket. */
+  /**
+   * Returns the address at which a standby reaches the primary, which then listens on TCP. Default: its unix
+   * socket.
+   */
   readonly route?: (standby: string, primary: Address) => Promise<Address>;
 }
 
@@ -34,7 +37,7 @@ export class PlainPostgres implements Server {
     private readonly say: (text: string) => void,
   ) {}
 
-  /** Creates and starts a server in `root`, an empty folder that is closed to other users. */
+  /** Creates and starts a server in `root`, an empty directory that is closed to other users. */
   static async start(
     root: string,
     options: PlainOptions,

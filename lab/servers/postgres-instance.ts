@@ -11,7 +11,7 @@ import { serverEnvironment } from '../../src/net/environment.js';
 import type { Settings } from '../../src/experiment.js';
 
 const run = promisify(execFile);
-/** A standby may have much log to replay before it answers. */
+/** A standby may have a lot of WAL to replay before it answers. */
 const START_MS = 300_000;
 const READY = /ready to accept (?:read-only )?connections/;
 
@@ -57,7 +57,7 @@ export class Instance {
       cwd: '/',
       env: { ...serverEnvironment(), ...environment },
       stdio: ['ignore', 'ignore', 'pipe'],
-      // A process group of its own: ^C goes to the laboratory, which then stops the server in order.
+      // A process group of its own: ^C goes to the laboratory, which then stops the server cleanly.
       detached: true,
     });
     this.log = '';
@@ -118,8 +118,8 @@ export async function standbyOf(primary: Instance, name: string, port: number): 
   await client.connect();
   try {
     await client.query(`select pg_backup_start('standby', true)`);
-    // Files that come and go meanwhile are no error: the log
-    // has them (as for tar in PostgreSQL's own documentation).
+    // Files that come and go meanwhile are not an error: the WAL has them (as for tar in PostgreSQL's own
+    // documentation).
     await run('cp', ['-a', primary.dir, dir]).catch((err: unknown) => {
       if (!/cannot (stat|open)/.test(String(err))) throw err;
     });
@@ -137,7 +137,7 @@ export async function standbyOf(primary: Instance, name: string, port: number): 
   return new Instance(install, dir, host, port);
 }
 
-/** Disk space of a folder. */
+/** Disk space of a directory. */
 export async function diskBytes(dir: string): Promise<number> {
   const { stdout } = await run('du', ['-s', '--block-size=1', dir]);
   return Number(stdout.split('\t')[0]);

@@ -16,7 +16,7 @@ export class Sessions {
   }
 
   async end(): Promise<void> {
-    // A session whose server has died cannot be ended in order; there is nothing to report about that.
+    // A session whose server has died cannot be ended cleanly; there is nothing to report about that.
     await Promise.allSettled([...this.open].map((client) => client.end()));
   }
 }

@@ -38,7 +38,7 @@ export async function atRest(
     const [now, nowAt] = [processorMs(), performance.now()];
     if (now - before <= IDLE_SHARE * (nowAt - at)) return;
     if (nowAt > deadline)
-      return say(`a server still works in the background after ${REST_TIMEOUT_MS / 1000} s`);
+      return say(`a server is still working in the background after ${REST_TIMEOUT_MS / 1000} s`);
     [before, at] = [now, nowAt];
   }
 }
