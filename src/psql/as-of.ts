@@ -1,13 +1,16 @@
-/** --as-of: a session with the databases as they were at a moment, on a server that lives as long as psql does. */
+/**
+ * --as-of: a session with the databases as they were at a point in time, on a server that lives as long as
+ * psql does.
+ */
 import { DbError } from '../engine/errors.js';
 import { parseConnectionString } from './connection/connection-string.js';
 import type { ConnectionOptions, DefaultServer } from './connection/options.js';
 import type { Session } from './session.js';
 
 export interface PointInTimeServer extends DefaultServer {
-  /** Notes on the moment, for an interactive user. */
+  /** Messages about the point in time, for an interactive user. */
   readonly about: readonly string[];
-  /** The notes that matter to a script too. */
+  /** The messages that matter to a script too. */
   readonly warnings: readonly string[];
 }
 

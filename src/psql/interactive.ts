@@ -46,7 +46,10 @@ function greet(session: Session): void {
 class TerminalLines implements Lines {
   readonly history: History | null;
   private readonly editor: LineEditor;
-  /** Lines of an answer that had several, a paste say, rows for COPY among them; the next one last. */
+  /**
+   * Remaining lines of a multi-line answer such as a paste, which may include rows for COPY; the next one is
+   * last.
+   */
   private pending: string[] = [];
 
   constructor(

@@ -30,10 +30,10 @@ export function processIo(): PsqlIo {
   };
 }
 
-/** Exit status of a shell command as the shell says it: 128 + N for a signal. */
+/** Exit status of a shell command as the shell reports it: 128 + N for a signal. */
 export type ShellStatus = number;
 
-/** Takes output until it is closed. */
+/** Accepts output until it is closed. */
 export interface Sink {
   write(data: string | Buffer): void;
   /** Resolves when what was written has gone out far enough to write more. */
@@ -191,7 +191,10 @@ export function describeStatus(status: ShellStatus): string {
   return `child process exited with exit code ${status}`;
 }
 
-/** ~ and ~user at the start of a file name. Only the own home directory is known without a password file. */
+/**
+ * ~ and ~user at the start of a file name. Only the user's own home directory is known without a password
+ * file.
+ */
 export function expandTilde(name: string, env: NodeJS.ProcessEnv): string {
   if (!/^~(\/|$)/.test(name)) return name;
   return (env['HOME'] || os.homedir()) + name.slice(1);

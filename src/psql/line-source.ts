@@ -22,8 +22,11 @@ abstract class BufferedLines implements LineSource {
   /** Nothing more will come. */
   isOver = false;
   private filling: Promise<boolean> | null = null;
-  /** `available` may lie in this one, which has room behind it: a long line is not copied with each piece. */
-  private room: Buffer = this.available;
+  /**
+   * `available` may lie in this one, which has spare capacity after it: a long line is not copied with each
+   * piece.
+   */
+  private backing: Buffer = this.available;
 
   protected abstract read(): Promise<Buffer | null>;
   abstract close(): void;
@@ -58,7 +61,7 @@ abstract class BufferedLines implements LineSource {
     this.available = Buffer.alloc(0);
   }
 
-  /** Gives back what was taken last. */
+  /** Puts back what was taken last. */
   unread(bytes: Buffer): void {
     this.available = Buffer.concat([bytes, this.available]);
   }
@@ -73,15 +76,15 @@ abstract class BufferedLines implements LineSource {
   private append(chunk: Buffer): Buffer {
     const { available } = this;
     const length = available.length + chunk.length;
-    const start = available.buffer === this.room.buffer ? available.byteOffset : Infinity;
-    if (start + length > this.room.length) {
-      this.room = Buffer.allocUnsafeSlow(2 * length);
-      available.copy(this.room);
-      chunk.copy(this.room, available.length);
-      return this.room.subarray(0, length);
+    const start = available.buffer === this.backing.buffer ? available.byteOffset : Infinity;
+    if (start + length > this.backing.length) {
+      this.backing = Buffer.allocUnsafeSlow(2 * length);
+      available.copy(this.backing);
+      chunk.copy(this.backing, available.length);
+      return this.backing.subarray(0, length);
     }
-    chunk.copy(this.room, start + available.length);
-    return this.room.subarray(start, start + length);
+    chunk.copy(this.backing, start + available.length);
+    return this.backing.subarray(start, start + length);
   }
 }
 
@@ -166,7 +169,7 @@ export class StreamLines extends BufferedLines {
   }
 }
 
-/** Text at hand, as the output of a program. */
+/** Text that is already in memory, such as the output of a program. */
 export class BufferLines extends BufferedLines {
   constructor(private content: Buffer | null) {
     super();

@@ -317,7 +317,7 @@ function openLog(session: Session, file: string): Sink | null {
   }
 }
 
-/** $PSQLRC or ~/.psqlrc; one for this very version goes before. */
+/** $PSQLRC or ~/.psqlrc; a file for this exact version takes precedence. */
 async function runStartupFiles(session: Session): Promise<void> {
   const { env } = session.io;
   const base = env['PSQLRC'] ? expandTilde(env['PSQLRC'], env) : `${env['HOME'] ?? os.homedir()}/.psqlrc`;

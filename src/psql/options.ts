@@ -55,7 +55,7 @@ export interface ParsedOptions {
   operands: string[];
 }
 
-/** Returns the complaint for a command line that is not valid, without the program's name. */
+/** Returns the error message for a command line that is not valid, without the program's name. */
 export function parseCommandLine(argv: string[]): ParsedOptions | { problem: string } {
   const options: [string, string][] = [];
   const operands: string[] = [];

@@ -248,8 +248,8 @@ const SHORT: Record<string, Option> = {
 };
 
 /**
- * Sets an option of `print`, and says so unless `quiet`.
- * False, with a message, for unknown options and wrong values.
+ * Sets an option of `print`, and prints the new state unless `quiet`. False, with a message, for unknown
+ * options and wrong values.
  */
 export function setPrintOption(
   session: Session,
@@ -268,7 +268,7 @@ export function setPrintOption(
     session.error(problem);
     return false;
   }
-  // psql sets these three without a word when a value is given.
+  // psql sets these three silently when a value is given.
   const silent = value !== null && ['footer', 'numericlocale', 't', 'tuples_only'].includes(name);
   if (!quiet && !silent) session.say(`${option!.say(print)}\n`);
   return true;

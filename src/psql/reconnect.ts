@@ -47,8 +47,8 @@ function clientEncoding(session: Session, { parameters }: ResolvedConnection): s
 }
 
 /**
- * The server to connect to again: `target`, or the present primary of the cluster when the
- * session had found its server by itself, for another compute may be the primary by now.
+ * The server to connect to again: `target`, or the present primary of the cluster when the session had found
+ * its server on its own, because another compute may be the primary by now.
  */
 export function afterFailover(session: Session, target: ResolvedConnection): ResolvedConnection {
   const before = session.fallback;
@@ -63,8 +63,8 @@ const SERVER_GONE =
   'server closed the connection unexpectedly\n\tThis probably means the server terminated abnormally\n\tbefore or while processing the request.';
 
 /**
- * After the server went away: a script ends with status 2; at
- * a prompt we try once to get back in, else go on unconnected.
+ * After the server went away: a script ends with status 2; at a prompt we try once to reconnect, and
+ * otherwise continue without a connection.
  */
 export async function serverGone(session: Session): Promise<void> {
   session.info(SERVER_GONE);

@@ -34,7 +34,7 @@ export class PsqlExit extends Error {
  */
 export type CrosstabArguments = [string | null, string | null, string | null, string | null];
 
-/** The requests of \g and its kin for the next query. */
+/** The requests of \g and related commands for the next query. */
 export interface SendRequest {
   /** \g FILE or \g |COMMAND. */
   target: string | null;
@@ -78,9 +78,9 @@ export class Session {
   wire: Wire | null = null;
   /** Where we are connected, or were last. */
   target: ResolvedConnection | null = null;
-  /** Tells the state of the cluster of AURORA_HOME; null when none is named. */
+  /** Returns the state of the cluster of AURORA_HOME; null when none is named. */
   cluster: (() => Promise<ClusterState>) | null = null;
-  /** --as-of: the server shows a moment of the past. */
+  /** --as-of: the server shows an earlier point in time. */
   isPast = false;
   readonly pipeline = new Pipeline();
   /** The client encoding by the server's name for it: that of scripts, and of all that is shown. */
@@ -120,9 +120,9 @@ export class Session {
 
   constructor(
     readonly io: PsqlIo,
-    /** Where to connect when nothing says where. */
+    /** Where to connect when no server is named. */
     public fallback: DefaultServer | null,
-    /** The same as of now: the primary may be another compute than it was. */
+    /** The same, but up to date: another compute may have become the primary. */
     readonly findFallback: () => DefaultServer | null = () => fallback,
   ) {
     this.stdout = new StreamSink(io.stdout);

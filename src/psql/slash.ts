@@ -5,18 +5,18 @@ import type { QueryBuffer, SqlScanner } from './scan/sql-scanner.js';
 import type { Session } from './session.js';
 
 /**
- * The main loop's next step after a command: go on; send the query buffer; rescan it (edited); end the script or
- * session.
+ * The main loop's next step after a command: continue; send the query buffer; rescan it (edited); end the
+ * script or session.
  */
 export type SlashResult = 'done' | 'send' | 'edited' | 'quit' | 'error';
 
 /**
- * Runs a script, its name taken as relative to the one that names
- * it or to the working directory; gives psql's exit status.
+ * Runs a script, its name taken as relative to the one that names it or to the working directory; returns
+ * psql's exit status.
  */
 export type RunFile = (session: Session, name: string, isRelative: boolean) => Promise<number>;
 
-/** A command at work. */
+/** A running command. */
 export interface SlashContext {
   session: Session;
   /** The name as typed, without its backslash: "d+", "gx". */
@@ -37,7 +37,7 @@ export interface SlashCommand {
   run(context: SlashContext): Promise<SlashResult> | SlashResult;
   /** How arguments are skipped in the inactive branch of an \if. */
   skip?: ArgumentKind;
-  /** \if and its kin run in inactive branches too. */
+  /** \if and related commands run in inactive branches too. */
   isBranching?: boolean;
 }
 
@@ -50,7 +50,7 @@ export interface SlashPlace {
   runFile: RunFile;
 }
 
-/** Complains of an argument that is not there. */
+/** Reports a missing argument. */
 export function missingArgument({ session, name }: SlashContext): SlashResult {
   session.error(`\\${name}: missing required argument`);
   return 'error';

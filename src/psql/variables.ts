@@ -36,7 +36,7 @@ export class Variables {
     return this.hooks.has(name);
   }
 
-  /** Sets or (null) unsets. False, with a complaint, when the name or the value is not valid. */
+  /** Sets or (null) unsets. False, with a message, when the name or the value is not valid. */
   set(name: string, value: string | null): boolean {
     if (!NAME.test(name)) {
       if (value === null) return true;

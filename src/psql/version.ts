@@ -10,7 +10,7 @@ function verifiedRelease(): string {
   return (JSON.parse(text) as { config: { postgres: string } }).config.postgres;
 }
 
-/** Our psql speaks as that release's: scripts test these. */
+/** Our psql reports that release's version, because scripts test these values. */
 export const PSQL_VERSION = verifiedRelease();
 const [major, minor] = PSQL_VERSION.split('.').map(Number);
 export const PSQL_VERSION_NUM = String(major! * 10000 + minor!);

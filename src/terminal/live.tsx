@@ -23,7 +23,7 @@ export interface LiveView<T> {
   title: string;
   refreshMs: number;
   look(): Promise<T>;
-  /** The picture, at best of no more than `rows` lines. */
+  /** The picture, ideally of no more than `rows` lines. */
   lines(value: T, size: { columns: number; rows: number }): ToneLine[];
   /** Advice for a picture that does not fit, shown beside the count of hidden lines. */
   moreHint?: string;
@@ -72,9 +72,9 @@ function Live<T>({ title, refreshMs, look, lines, moreHint }: LiveView<T>): Reac
       clearTimeout(timer);
     };
   }, [look, refreshMs, exit]);
-  const room = Math.max(1, rows - ROWS_KEPT);
-  const all = seen === null ? [] : lines(seen.value, { columns, rows: room });
-  const shown = all.length > room ? all.slice(0, room - 1) : all;
+  const height = Math.max(1, rows - ROWS_KEPT);
+  const all = seen === null ? [] : lines(seen.value, { columns, rows: height });
+  const shown = all.length > height ? all.slice(0, height - 1) : all;
   return (
     <Box flexDirection="column">
       {shown.map((line, i) => (

@@ -25,7 +25,7 @@ export interface Progressing {
 export interface ProgressOutput {
   /** The terminal to draw on, usually standard error; null without one. */
   terminal: { write(text: string): unknown; columns?: number } | null;
-  /** Takes a plain line. */
+  /** Prints a plain line. */
   say(line: string): void;
   now?(): number;
 }

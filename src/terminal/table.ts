@@ -14,7 +14,7 @@ export interface Column<Row> {
 
 const GAP = 2;
 
-/** A head line, then one line a row. Columns keep their order. */
+/** A header line, then one line per row. Columns keep their order. */
 export function tableLines<Row>(
   columns: readonly Column<Row>[],
   rows: readonly Row[],

@@ -133,7 +133,7 @@ class Soak {
     atMs: number,
     measure: (pid: number) => [number, number],
   ): void {
-    if (pid === null) return; // it is being started anew
+    if (pid === null) return; // it is being restarted
     let series = this.series.get(name);
     if (series?.pid !== pid) this.series.set(name, (series = { rss: [], fds: [], pid }));
     const [bytes, files] = measure(pid);

@@ -131,7 +131,7 @@ describe('custom resource managers', function () {
       const [row] = await loaded.sql(
         `SELECT redo_lsn::text AS from, to_hex(write_note()) AS end, pg_walfile_name(redo_lsn) AS file FROM pg_control_checkpoint()`,
       );
-      await loaded.sql('CREATE TABLE flushed ()'); // a commit flushes the log
+      await loaded.sql('CREATE TABLE flushed ()'); // a commit flushes the WAL
       const { from, end, file } = row as { from: string; end: string; file: string };
       const rec = await findRecord(path.join(dataDir, 'pg_wal', file), from, 129);
       assert.equal(rec.endLsn, Number.parseInt(end, 16));

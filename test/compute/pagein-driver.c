@@ -37,7 +37,7 @@ static int flags_of(const char *text)
     return flags;
 }
 
-/* The names in a folder, in any order. */
+/* The names in a directory, in any order. */
 static void print_names(const char *path)
 {
     DIR *dir = opendir(path);

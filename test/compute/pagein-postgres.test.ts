@@ -380,7 +380,7 @@ describe('PostgreSQL on demand-paged files', function () {
         eventually('the wait at the window', () =>
           one(`select pid from pg_stat_activity where wait_event = 'AuroraBulkLoad'`),
         );
-      await other.query('vacuum accounts'); // no pruning adds to the log below
+      await other.query('vacuum accounts'); // no pruning adds to the WAL below
       gate.setBulkLoadWindow(64 * 1024);
       /** Returns the bytes that the load logs before it is held. */
       const loggedBy = async (load: string): Promise<number> => {

@@ -10,7 +10,7 @@ import { failedOver, healthy, quoted, seconds, type, whileWriting, type Scenario
 
 const MINUTE_MS = 60_000;
 
-/** Makes a scenario in which the clock of the first host, and the disk under `folder` of its cluster, can go wrong. */
+/** Makes a scenario in which the clock of the first host, and the disk under `directory` of its cluster, can go wrong. */
 function withFaultIo(
   directory: string,
   run: (hosts: Hosts, io: FaultIo) => ReturnType<Scenario['run']>,

@@ -254,7 +254,7 @@ describe('net: TLS connections', () => {
     writeFileSync(files.certFile, 'torn', { mode: 0o600 });
     lookAgain();
     assert.throws(() => credentials.refresh(), code('USAGE_TLS'));
-    assert.equal(credentials.identities[0], 'node:1'); // and goes on with what it had
+    assert.equal(credentials.identities[0], 'node:1'); // and continues with what it had
   });
 
   it('refuse files that are open to others, do not belong together, or are outside their validity period', async () => {

@@ -349,14 +349,14 @@ describe('psql at a terminal', function () {
       '127.0.0.1:7001',
       'running, learner',
       'is being rebuilt',
-      'Where the log stands',
+      'WAL positions',
       'Commit or replay LSN',
     ])
       await term.until(part);
     term.type('\\lsn where\r\\echo [:where]\r');
     assert.match(await term.until(']\n'), /\[[0-9A-F]+\/[0-9A-F]+\]\n$/);
     term.type('\\asof 0/50 select 1\r');
-    await term.until('the past has sessions of its own');
+    await term.until('a session cannot change its point in time');
     term.type('\\q\r');
     assert.equal(await term.done, 0);
   });

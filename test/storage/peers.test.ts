@@ -50,7 +50,7 @@ describe('storage nodes that gossip', function () {
     const done = (): number => node('n1').home.gossip.totals.rounds;
     const end = done() + count;
     await eventually(`${count} rounds of gossip`, () => {
-      for (const id of IDS) node(id).pace.markActive(); // rounds at rest are ten times as long
+      for (const id of IDS) node(id).pace.markActive(); // rounds in idle mode are ten times as long
       return done() >= end;
     });
   }

@@ -286,7 +286,7 @@ describe('storage: the rebuild', function () {
       await join(id);
     }
     const { recordEnds } = volume.recording;
-    for (const fraction of [0.85, 0.9, 0.95]) await write(fraction); // a file of log each
+    for (const fraction of [0.85, 0.9, 0.95]) await write(fraction); // one WAL file each
     writer.write(recordEnds[lastSwitch() + 50]!);
     await writer.committed(recordEnds[lastSwitch() + 50]!);
     for (const id of ['n1', 'n2'])

@@ -251,7 +251,7 @@ export class TestVolume {
   }
 }
 
-/** Leaves in `folder` the data directory from which all volumes begin. */
+/** Leaves in `directory` the data directory from which all volumes begin. */
 async function makeBase(directory: string): Promise<void> {
   const pg = await startPlainPostgres({ settings: SETTINGS });
   try {

@@ -1,4 +1,6 @@
-/** Commands that PostgreSQL's psql lacks: \aurora, the cluster on one screen; \lsn, the log's position; \asof. */
+/**
+ * Commands that PostgreSQL's psql lacks: \aurora, the cluster on one screen; \lsn, the WAL position; \asof.
+ */
 import { tableOf } from '../print/types.js';
 import { resultTable } from '../print/result.js';
 import { execute, type RowsResult } from '../queries/run.js';
@@ -84,8 +86,8 @@ async function showCluster(
 }
 
 /**
- * On a primary: how far the log is written, and how far a write quorum holds it, which the shipper reports as a
- * synchronous standby does. On a replica: how far it has been received and replayed.
+ * On a primary: how far the WAL is written, and how far a write quorum holds it, which the shipper reports as
+ * a synchronous standby does. On a replica: how far it has been received and replayed.
  */
 const LSN_QUERY = `SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN 'replica' ELSE 'primary' END AS "Role",
   CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_receive_lsn() ELSE pg_catalog.pg_current_wal_insert_lsn() END AS "Log end",
@@ -101,11 +103,11 @@ async function showLsn(session: Session): Promise<boolean> {
   const result = await queryLsn(session);
   if (!result) return false;
   const table = resultTable(result.fields, result.rows, session.print);
-  await session.printTable({ ...table, title: 'Where the log stands', defaultFooter: false });
+  await session.printTable({ ...table, title: 'WAL positions', defaultFooter: false });
   return true;
 }
 
-/** \lsn shows it; \lsn NAME puts the commit (or replay) LSN, or else the log's end, into a variable. */
+/** \lsn shows it; \lsn NAME puts the commit (or replay) LSN, or else the end of the WAL, into a variable. */
 async function runLsn(context: SlashContext): Promise<SlashResult> {
   const { session } = context;
   const variable = context.arg('normal', true);
@@ -118,7 +120,7 @@ async function runLsn(context: SlashContext): Promise<SlashResult> {
 
 function refuseAsOf(context: SlashContext): SlashResult {
   context.arg('line');
-  context.session.error('\\asof: this session stays in its time; the past has sessions of its own');
+  context.session.error('\\asof: a session cannot change its point in time');
   context.session.hint('Start one with: aurora psql --as-of "10 minutes ago"');
   return 'error';
 }

@@ -136,7 +136,7 @@ function remoteAddress(wire: Wire): string | undefined {
   return (wire.client.connection.stream as { remoteAddress?: string }).remoteAddress;
 }
 
-/** A script must not go on against the wrong database: there the old connection is closed. */
+/** A script must not continue against the wrong database: there the old connection is closed. */
 async function connectFailed(session: Session, message: string): Promise<SlashResult> {
   if (session.isInteractive) {
     session.info(message);

@@ -1,4 +1,4 @@
-/** Files, the shell and the end: \i, \o, \copy, \cd, \!, \s, \q, \restrict. */
+/** Files, the shell and quitting: \i, \o, \copy, \cd, \!, \s, \q, \restrict. */
 import { expandTilde, systemReason } from '../io.js';
 import { EXIT_SUCCESS } from '../session.js';
 import { missingArgument, type SlashCommand, type SlashContext, type SlashResult } from '../slash.js';

@@ -17,7 +17,7 @@ function words(context: SlashContext): string[] {
   return list;
 }
 
-/** Where the query text stood as a branch began. */
+/** The length of the query text when a branch began. */
 function saveText({ conditions, query, sql }: SlashContext): void {
   const level = conditions.top!;
   if (query) level.queryLength = query.text.length;

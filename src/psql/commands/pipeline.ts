@@ -5,7 +5,7 @@ import { missingArgument, type SlashCommand, type SlashContext, type SlashResult
 
 const PLAIN: SendMode = { kind: 'plain' };
 
-/** Complains of a command that needs its answer at once, when a pipeline is open. */
+/** Reports a command that needs its answer at once, when a pipeline is open. */
 export function refusesPipeline({ session, name }: SlashContext): boolean {
   if (!session.wire || session.wire.pipeline === 'off') return false;
   session.error(`\\${name} not allowed in pipeline mode`);

@@ -1,9 +1,9 @@
-/** Names that the server knows, as far as they fit what is typed. */
+/** Names from the server that match what has been typed. */
 import pg from 'pg';
 import type { Session } from '../session.js';
 import type { NamedTable } from './statement.js';
 
-/** Names offered at most. */
+/** The maximum number of names offered. */
 const LIMIT = 1000;
 const SAVEPOINT = 'pg_psql_completion';
 

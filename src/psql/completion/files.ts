@@ -1,4 +1,4 @@
-/** Names of files, quoted where psql or the server would not take them as they are. */
+/** Names of files, quoted where psql or the server would not accept them as they are. */
 import fs from 'node:fs';
 import path from 'node:path';
 import { expandTilde } from '../io.js';
@@ -19,7 +19,7 @@ export async function fileStrings(typed: string, env: NodeJS.ProcessEnv): Promis
   return (await filesLike(typed.replaceAll("''", "'"), env)).map(closed);
 }
 
-/** Closes the quote, except after a folder, where a name may follow. */
+/** Closes the quote, except after a directory, where a name may follow. */
 function closed(name: string): string {
   return name.replaceAll("'", "''") + (name.endsWith('/') ? '' : "'");
 }
@@ -33,9 +33,9 @@ async function filesLike(typed: string, env: NodeJS.ProcessEnv): Promise<string[
   const found: string[] = [];
   for (const entry of await fs.promises.readdir(where, { withFileTypes: true })) {
     if (!entry.name.startsWith(typed.slice(slash))) continue;
-    const isFolder =
+    const takesSlash =
       entry.isDirectory() || (entry.isSymbolicLink() && (await isDirectory(path.join(where, entry.name))));
-    found.push(`${directory}${entry.name}${isFolder ? '/' : ''}`);
+    found.push(`${directory}${entry.name}${takesSlash ? '/' : ''}`);
   }
   return found.sort();
 }

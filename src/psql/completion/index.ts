@@ -32,7 +32,7 @@ const COLUMN_PLACE =
   /(?:\b(?:select|where|and|or|not|by|having|set|returning|distinct|when|then|else|column|on)\s+|[(,=<>+*%|-]\s*)$/i;
 const COPY_FILE = /^copy\b[^]*\b(?:from|to)\s+$/i;
 
-/** Completions and the word before the cursor that they take the place of. */
+/** Completions and the word before the cursor that they replace. */
 export type Completions = [words: string[], word: string];
 
 /**

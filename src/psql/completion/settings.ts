@@ -1,4 +1,4 @@
-/** SET, SHOW, RESET and their kin: names of settings, and what they may be set to. */
+/** SET, SHOW, RESET and related commands: names of settings, and what they may be set to. */
 import pg from 'pg';
 import type { Session } from '../session.js';
 import { names } from './catalog.js';

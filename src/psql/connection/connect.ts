@@ -61,7 +61,7 @@ class Round {
   wantsPassword = false;
   usedPassword: string | null = null;
   cause: unknown;
-  /** A server said no: the others are not asked. */
+  /** A server refused the connection, so the others are not tried. */
   private isOver = false;
 
   constructor(
@@ -209,7 +209,7 @@ async function sessionProblem(
   return readOnly ? null : 'session is not read-only';
 }
 
-/** A setting that servers since PostgreSQL 14 report by themselves, and that others must be asked for. */
+/** A setting that servers since PostgreSQL 14 report on their own, and that others must be asked for. */
 async function isOn(
   client: pg.Client,
   parameters: Map<string, string>,
@@ -237,7 +237,7 @@ function severityOf(err: unknown): string | undefined {
   return (err as { severity?: string }).severity;
 }
 
-/** The server takes no TLS, or the two could not agree on it. */
+/** The server does not accept TLS, or the two could not agree on it. */
 function isTlsTrouble(err: unknown): boolean {
   return /SSL|TLS/i.test(`${(err as NodeJS.ErrnoException).code ?? ''} ${errorMessage(err)}`);
 }

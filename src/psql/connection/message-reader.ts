@@ -9,7 +9,7 @@ import type { Field, Message, TextRow } from './wire-types.js';
 /** A message's type and its length, which counts itself but not the type. */
 const HEAD_BYTES = 5;
 
-/** Messages that say all by their type. */
+/** Messages that consist only of their type. */
 const BARE: Readonly<Record<string, string>> = {
   '1': 'parseComplete',
   '2': 'bindComplete',
@@ -43,14 +43,14 @@ const MESSAGE_FIELDS: Readonly<Record<string, keyof pg.DatabaseError>> = {
 };
 
 export class MessageReader {
-  /** The client encoding of now, by the server's name for it. */
+  /** The current client encoding, by the server's name for it. */
   private encoding = 'UTF8';
   private pending: Buffer[] = [];
   private pendingBytes = 0;
   /** Bytes that the first message waits for. */
   private wanted = HEAD_BYTES;
 
-  /** Takes more bytes, and gives the messages that they complete. */
+  /** Accepts more bytes, and returns the messages that they complete. */
   push(chunk: Buffer, deliver: (message: Message) => void): void {
     this.pending.push(chunk);
     this.pendingBytes += chunk.length;
@@ -156,7 +156,7 @@ class Fields {
     return values;
   }
 
-  /** Most values are plain; only where the quick way meets a doubtful byte is it worth a closer look. */
+  /** Most values are plain; the slow path is needed only when the fast one meets a doubtful byte. */
   private value(length: number): string {
     const from = this.at;
     this.at += length;

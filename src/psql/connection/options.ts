@@ -15,7 +15,7 @@ export interface ConnectionOptions {
   host?: string | undefined;
   port?: number | string | undefined;
   user?: string | undefined;
-  /** A database name, or a connection URI or "key=value" string, as libpq takes it in this place. */
+  /** A database name, or a connection URI or "key=value" string, as libpq accepts here. */
   dbname?: string | undefined;
   /** -W: ask before connecting. */
   forcePassword?: boolean;
@@ -36,7 +36,7 @@ export interface ConnectionOptions {
   warn?: (message: string) => void;
 }
 
-/** A cluster that this machine knows, as a place to connect to when nothing else is said. */
+/** A cluster that this machine knows, used as the server when no other is named. */
 export interface DefaultServer {
   host: string;
   port: number;
@@ -61,9 +61,9 @@ export interface ResolvedConnection {
   user: string;
   database: string;
   password: string | undefined;
-  /** Tried in this order, or in any (`balance`), until one answers that is as wished for. */
+  /** Tried in this order, or in any (`balance`), until one answers that is of the requested kind. */
   servers: ServerAddress[];
-  /** No server was named: this is PostgreSQL's default place. */
+  /** No server was named: this is PostgreSQL's default location. */
   isGuess: boolean;
   wish: SessionWish;
   balance: boolean;

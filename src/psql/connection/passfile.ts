@@ -1,4 +1,4 @@
-/** ~/.pgpass: a password for each place and user, as libpq looks it up. */
+/** ~/.pgpass: a password for each server and user, as libpq looks it up. */
 import fs from 'node:fs';
 import os from 'node:os';
 
@@ -30,8 +30,8 @@ export function passwordFromFile(
   } catch {
     return null; // no such file, or none that we may read: no password
   }
-  // A socket folder goes by its path. libpq knows the usual one
-  // as localhost; no folder is the usual one here, so any does.
+  // A socket directory goes by its path. libpq knows the usual one as localhost; no directory is the usual
+  // one here, so any does.
   const hosts = place.host.startsWith('/') ? [place.host, 'localhost'] : [place.host];
   const wanted = [hosts, [String(place.port)], [place.database], [place.user]];
   for (const line of text.split(/\r?\n/)) {
@@ -44,7 +44,7 @@ export function passwordFromFile(
   return null;
 }
 
-/** Split at colons that no backslash stands before; the fifth field is the rest. */
+/** Split at unescaped colons; the fifth field is the remainder. */
 function fieldsOf(line: string): string[] {
   const fields = [...line.matchAll(/((?:\\.|[^:\\])*)(:|\\?$)/g)].map((match) => match[1]!);
   return [...fields.slice(0, 4), ...(fields.length > 4 ? [fields[4]!] : [])];

@@ -28,8 +28,9 @@ interface ScramClient {
 }
 
 /**
- * Replaces the proof of a client that is about to log in. The pg package normalizes every password, also one that
- * PostgreSQL takes as it is (with an emoji, say). The rest of the exchange, and all its checks, stay the package's.
+ * Replaces the proof of a client that is about to log in. The pg package normalizes every password, even one
+ * that PostgreSQL uses unchanged (with an emoji, say). The rest of the exchange, and all its checks, stay the
+ * package's.
  */
 export function proveAsLibpq(client: pg.Client, password: string): void {
   const scram = client as unknown as ScramClient;

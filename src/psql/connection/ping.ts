@@ -1,4 +1,4 @@
-/** Checks whether a server takes connections (PQping of libpq), by its answer to one start-up packet. */
+/** Checks whether a server accepts connections (PQping of libpq), by its answer to one start-up packet. */
 import net from 'node:net';
 
 /** Exit statuses of pg_isready. */
@@ -12,11 +12,11 @@ export const PING_WORDS: Readonly<Record<PingResult, string>> = {
   3: 'no attempt',
 };
 
-/** The answer of a sleeping compute's door, which a ping does not wake. It counts as accepting. */
+/** The answer of a sleeping compute's activator, which a ping does not wake. It counts as accepting. */
 export const ASLEEP = 'asleep, ready to wake';
 type Answer = PingResult | typeof ASLEEP;
 
-/** The door's SQLSTATE (compute/pagein/library/activator/clients.c). */
+/** The activator's SQLSTATE (compute/pagein/library/activator/clients.c). */
 const ASLEEP_STATE = '57S01';
 /** ERRCODE_CANNOT_CONNECT_NOW: starting up, shutting down. */
 const CANNOT_CONNECT_NOW = '57P03';

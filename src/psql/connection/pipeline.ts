@@ -51,7 +51,7 @@ export class Pipeline {
     this.commands++;
   }
 
-  /** Takes a step; returns an error message when it is not possible. */
+  /** Performs a step; returns an error message when it is not possible. */
   step(wire: Wire, step: PipelineStep): string | null {
     const isOpen = wire.pipeline !== 'off';
     switch (step.kind) {

@@ -1,4 +1,4 @@
-/** Errors and notices of the server in libpq's words, with the place in the query marked. */
+/** Errors and notices of the server in libpq's words, with the position in the query marked. */
 import { charWidth } from '../text/width.js';
 import type { Settings } from '../settings.js';
 import { charactersOf } from '../text/text.js';
@@ -25,7 +25,7 @@ export interface ServerMessage {
   routine?: string | undefined;
 }
 
-/** How a message is written while no session says otherwise. */
+/** The format of messages when no session specifies one. */
 export const BEFORE_SESSION = { verbosity: 'default', showContext: 'errors' } as const;
 
 /** The message's text without a final newline. `query` = what was sent, null for notices outside of one. */

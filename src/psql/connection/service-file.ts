@@ -14,7 +14,7 @@ const SYSTEM_DIRECTORIES = ['/etc/postgresql-common', '/etc/sysconfig/pgsql', '/
 
 /**
  * Reads a service's section from PGSERVICEFILE or ~/.pg_service.conf, else from the system-wide file. Throws
- * USAGE_CONNECTION when it is missing or unusable: going on would connect to another server than meant.
+ * USAGE_CONNECTION when it is missing or unusable: continuing would connect to the wrong server.
  */
 export function serviceParameters(service: string, env: NodeJS.ProcessEnv): ConnectionParameters {
   const named = env['PGSERVICEFILE'];

@@ -60,7 +60,7 @@ export function tlsOptions(
   return { ...own, ca: root!, rejectUnauthorized: true, ...checksName };
 }
 
-/** A file that was named must be there; one at its usual place may be missing. */
+/** A file that was named must exist; one at its default location may be missing. */
 function read(named: string | undefined, usual: string): Buffer | null {
   try {
     return fs.readFileSync(named ?? usual);

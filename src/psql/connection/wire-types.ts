@@ -1,7 +1,7 @@
 /** Types of the server's answers: columns, rows, and the events that make up a query's answer. */
 import type { ServerMessage } from './server-message.js';
 
-/** A column of a result, as RowDescription tells it. */
+/** A column of a result, as RowDescription describes it. */
 export interface Field {
   name: string;
   dataTypeID: number;

@@ -26,7 +26,7 @@ export type Command =
   | { kind: 'prepared'; name: string; values: string[] }
   | { kind: 'close'; name: string };
 
-/** Events not yet taken; more makes the socket wait. */
+/** The limit of unread events; beyond it the socket is paused. */
 const QUEUE_LIMIT = 1000;
 
 const NOT_IN_PIPELINE = 'synchronous command execution functions are not allowed in pipeline mode';
@@ -58,7 +58,7 @@ export class Wire {
   /** Commands that the server has not answered yet: all of a pipeline's, or the one that runs. */
   private sent: (Command['kind'] | 'sync')[] = [];
   private owesSync = false;
-  /** The server passes over commands up to the next sync. */
+  /** The server skips commands up to the next sync. */
   private isSkipping = false;
   /** The answer to a command that was not sent, for the pipeline that is open. */
   private refusal: QueryEvent[] | null = null;
@@ -137,7 +137,7 @@ export class Wire {
     this.stream.write(write.SYNC);
   }
 
-  /** Asks for all answers of now. */
+  /** Requests all answers that are pending now. */
   requestFlush(): void {
     if (!this.isLost) this.stream.write(write.FLUSH);
   }

@@ -20,7 +20,7 @@ import { listRoles } from './roles.js';
 import { describeTables } from './table.js';
 import { describeConfigurations, describeParsers } from './text-search.js';
 
-/** Gives the arguments of the command one by one. */
+/** Returns the arguments of the command one by one. */
 export type NextArgument = () => string | null;
 
 /** Runs a \d, \l or \z command; null when there is no such command. */
@@ -52,7 +52,7 @@ function rest(next: NextArgument, pattern: string | null): string[] {
   return list;
 }
 
-/** As in psql, letters after those that name a list are options, or without a meaning. */
+/** As in psql, letters after those that name a list are options, or ignored. */
 function find(name: string): Describer | null {
   if (/^(l|list)(x?\+?|\+x)$/.test(name)) return listDatabases;
   if (/^z[Sx]*$/.test(name)) return listPrivileges;

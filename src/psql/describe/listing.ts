@@ -42,8 +42,8 @@ export function listingQuery(session: Session, listing: Listing, pattern: string
 }
 
 /**
- * Prints a listing. `ifEmpty`: said, as an error, in place
- * of an empty table. False when that or anything failed.
+ * Prints a listing. `ifEmpty`: printed, as an error, in place of an empty table. False when that or anything
+ * failed.
  */
 export async function printListing(
   session: Session,

@@ -1,6 +1,6 @@
 /**
- * Name patterns of \d and its kin: * and ? match, . separates,
- * double quotes protect; the rest is a regular expression.
+ * Name patterns of \d and related commands: * and ? match, . separates, double quotes protect; the rest is a
+ * regular expression.
  */
 import pg from 'pg';
 import type { Session } from '../session.js';

@@ -1,5 +1,5 @@
 /**
- * Lists that take a pattern and + and nothing else: \dx \db \dL \dA \dew \des \deu \det \dy \drg \ddp \dl.
+ * Lists that accept a pattern and + and nothing else: \dx \db \dL \dA \dew \des \deu \det \dy \drg \ddp \dl.
  */
 import { description, fdwOptions, owner, when } from './columns.js';
 import { aclColumn, type Listing } from './listing.js';

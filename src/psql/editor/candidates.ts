@@ -17,7 +17,7 @@ export function isOpen(word: string): boolean {
   return /[/.=]$/.test(word);
 }
 
-/** In columns, read from top to bottom. Files are shown without their folder. */
+/** In columns, read from top to bottom. Files are shown without their directory. */
 export function listing(words: readonly string[], columns: number): string {
   const names = words.map((word) => visibleText(/[^/]*\/?$/.exec(word)![0]).replace(/[\t\n]/g, ' '));
   const width = Math.max(...names.map(displayWidth)) + 2;

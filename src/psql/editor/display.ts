@@ -33,8 +33,8 @@ export function visibleText(text: string): string {
 }
 
 /**
- * Computes the cursor's place after `text`; behind the last column until something follows. `onRow` is called with the
- * start of each row.
+ * Computes the cursor's position after `text`; behind the last column until something follows. `onRow` is
+ * called with the start of each row.
  */
 function advance(from: Place, text: string, columns: number, onRow?: (start: number) => void): Place {
   let { row, column } = from;

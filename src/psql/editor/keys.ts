@@ -4,7 +4,7 @@ import { decodeText } from '../text/text.js';
 
 export type Key =
   | { kind: 'text'; text: string }
-  /** Between the marks of a terminal that tells pasted text from typed. */
+  /** Between the marks of a terminal that distinguishes pasted text from typed text. */
   | { kind: 'paste'; text: string }
   /** "enter", "tab", "left"; with "ctrl-" or "meta-" before it. */
   | { kind: 'key'; name: string }
@@ -28,7 +28,7 @@ const PASTE_GAP_MS = 15;
 /** An aborted paste has ended after this long without a byte. */
 const PASTE_LOST_MS = 300;
 
-/** An escape sequence of which more must come. */
+/** An incomplete escape sequence. */
 const UNFINISHED = /^\x1b{1,2}(?:O|\[[0-9;?]*)?$/; // eslint-disable-line no-control-regex
 const SEQUENCE = /^\x1b(\x1b?)(?:O([A-Za-z])|\[([0-9;?]*)([ -/]*[@-~]))/; // eslint-disable-line no-control-regex
 
@@ -97,8 +97,8 @@ export class KeyReader {
   }
 
   /**
-   * A tab asks for completion only as the last that came: between
-   * other characters that came with it, it is one of them.
+   * A tab requests completion only if it is the last byte received; among other characters that arrived with
+   * it, it is ordinary text.
    */
   private async isTabKey(): Promise<boolean> {
     const { source } = this;
@@ -144,7 +144,7 @@ export class KeyReader {
     return this.key(prefix + name, whole.length);
   }
 
-  /** Up to the mark of its end, however long that takes; ^C gives up all of it. */
+  /** Reads up to the paste's end mark, however long that takes; ^C discards the whole paste. */
   private async paste(): Promise<Key> {
     const { source } = this;
     const parts: Buffer[] = [];

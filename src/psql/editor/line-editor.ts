@@ -1,6 +1,7 @@
 /**
- * Reads a line at a terminal: typed, pasted, recalled from history, completed. Node.js's readline does not serve: it
- * takes a pasted tab for the key, knows no text of several lines, and loses the input after a line end.
+ * Reads a line at a terminal: typed, pasted, recalled from history, completed. Node.js's readline is not
+ * suitable: it treats a pasted tab as the key, does not support multi-line text, and loses the input after a
+ * line end.
  */
 import type { StreamLines } from '../line-source.js';
 import { isOpen, LIST_AT_ONCE, listing, sharedPart } from './candidates.js';
@@ -17,14 +18,14 @@ export interface ReadOptions {
   /** Newest last. */
   history?: readonly string[];
   complete?: Completer;
-  /** Stops the completion at work. */
+  /** Stops the running completion. */
   stopCompletion?: () => void;
   paint?: (line: string) => string;
   /** A secret: nothing of it is shown. */
   isHidden?: boolean;
   /**
-   * Tells pasted text from typed, so that it can be looked at before
-   * it runs. Without, each of its lines is an answer at once.
+   * Distinguishes pasted text from typed text, so that it can be reviewed before it runs. Otherwise each
+   * pasted line is an answer at once.
    */
   marksPastes?: boolean;
   /** Whether another line follows at once, for which the terminal stays as it is. */
@@ -87,8 +88,8 @@ export class LineEditor {
   }
 
   /**
-   * As the terminal does it where keys are signals: all that was
-   * started together stops, and goes on from here after "fg".
+   * As the terminal does it where keys are signals: all that was started together stops, and continues from
+   * here after "fg".
    */
   private suspend(marks: boolean): void {
     if (!this.setRawMode) return;
@@ -98,7 +99,7 @@ export class LineEditor {
   }
 }
 
-/** One line on its way. */
+/** One line being read. */
 class Reading {
   private line: EditedLine;
   private readonly display: Display;
@@ -136,7 +137,7 @@ class Reading {
     this.line.text = text.slice(cursor);
   }
 
-  /** `suspend` hands the terminal back to the shell, until that goes on with us. */
+  /** `suspend` hands the terminal back to the shell, until that continues with us. */
   async run(suspend: () => void): Promise<Answer> {
     this.draw();
     let wasTab = false;
@@ -162,7 +163,7 @@ class Reading {
     }
   }
 
-  /** Handles a key: one that ends the line gives the answer; text goes into the line. */
+  /** Handles a key: one that ends the line returns the answer; text goes into the line. */
   private answer(key: Key | null): Answer | undefined {
     const { line, held } = this;
     const isEmpty = line.text === '' && held === '';

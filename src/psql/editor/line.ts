@@ -1,4 +1,4 @@
-/** The line being edited: text, cursor, what was cut, what can be undone, and the way through history. */
+/** The line being edited: text, cursor, what was cut, what can be undone, and the position in history. */
 
 const UNDO_LIMIT = 200;
 const WORD = /[\p{L}\p{N}_]/u;
@@ -19,7 +19,7 @@ export class EditedLine {
   /** `history`: newest last. */
   constructor(private readonly history: readonly string[]) {}
 
-  /** Does what a key says; false when it says nothing about the line. */
+  /** Applies a key; returns false if the key does not edit the line. */
   apply(key: string): boolean {
     if (key !== 'up' && key !== 'down') this.wanted = null;
     const action = ACTIONS[key];
@@ -36,7 +36,7 @@ export class EditedLine {
     );
   }
 
-  /** Another text, which undo takes back. */
+  /** Replaces the text, in a way that can be undone. */
   change(text: string, cursor: number = text.length): void {
     this.undoable.push({ text: this.text, cursor: this.cursor });
     if (this.undoable.length > UNDO_LIMIT) this.undoable.shift();

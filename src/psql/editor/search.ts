@@ -6,8 +6,8 @@ import type { EditedLine } from './line.js';
 let lastWanted = '';
 
 /**
- * Puts the entry found into `line`. Returns the key that ended the search and is still to be
- * obeyed: "enter" runs the entry, others edit it. `show` draws a prompt with the line behind it.
+ * Puts the entry found into `line`. Returns the key that ended the search and is still to be handled: "enter"
+ * runs the entry, others edit it. `show` draws a prompt with the line behind it.
  */
 export async function searchHistory(
   keys: KeyReader,

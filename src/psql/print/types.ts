@@ -107,7 +107,7 @@ export function tableOf(headers: string[], aligns: Align[], rows: string[][]): T
   };
 }
 
-/** Takes text in pieces, in order. */
+/** Accepts text in pieces, in order. */
 export type Out = (text: string) => void;
 
 /** The footer lines of formats that show them. */

@@ -13,7 +13,7 @@ interface Layout {
   format: LineFormat;
   headerWidth: number;
   dataWidth: number;
-  /** Some header, some cell breaks over lines: room for a mark is kept where borders do not give it. */
+  /** Whether a header or a cell spans lines: space for a mark is reserved where borders do not provide it. */
   headerMarks: boolean;
   dataMarks: boolean;
   screenWidth: number;

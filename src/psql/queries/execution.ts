@@ -1,4 +1,4 @@
-/** One query on its way through the server: sends it, and shows, stores or runs what comes back. */
+/** The execution of one query: sends it, and shows, stores or runs what comes back. */
 import { copiesIn, copyIn, skipCopyData } from './copy-data.js';
 import type { Sink } from '../io.js';
 import type { LineSource } from '../line-source.js';
@@ -21,7 +21,7 @@ export interface SendOptions {
 /** An event that is a result rather than a notice. */
 type Outcome = Exclude<QueryEvent, { kind: 'notice' }>;
 
-/** One query string on its way through the server. */
+/** The execution of one query string. */
 export class Execution {
   elapsedMs = 0;
   savepointGone = false;

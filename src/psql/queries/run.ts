@@ -1,4 +1,4 @@
-/** Queries that psql sends on its own account, mostly for backslash commands. */
+/** Queries that psql sends itself, mostly for backslash commands. */
 import { NOT_CONNECTED } from './send.js';
 import type { Session } from '../session.js';
 import type { Field, TextRow } from '../connection/wire-types.js';
@@ -48,7 +48,7 @@ export async function execute(
   return failed ? null : result;
 }
 
-/** Runs a query whose failure is told in one line, without the query that the user did not write. */
+/** Runs a query whose failure is reported in one line, without the query that the user did not write. */
 export async function lookUp(session: Session, sql: string): Promise<RowsResult | null> {
   if (!session.wire) {
     session.error(NOT_CONNECTED);

@@ -30,7 +30,7 @@ export class ScanInput {
     this.levels = [{ text: line, at: 0, variable: null }];
   }
 
-  /** Tries a sticky pattern at the current place, and goes past what it matches. */
+  /** Tries a sticky pattern at the current position, and advances past what it matches. */
   match(pattern: RegExp): string | null {
     const token = this.look(pattern);
     if (token !== null) this.skip(token.length);

@@ -14,16 +14,16 @@ export function assist(
   line: string,
   query: string,
   prompt: PromptKind,
-): 'quit' | 'handled' | 'go on' {
+): 'quit' | 'handled' | 'continue' {
   const inText = !['ready', 'continue', 'paren'].includes(prompt);
   const word = /^(help|exit|quit)\s*;?\s*$/i.exec(line)?.[1]?.toLowerCase();
   if (word === 'help') {
     session.say(query === '' ? HELP : 'Use \\? for help or press control-C to clear the input buffer.\n');
-    return query === '' ? 'handled' : 'go on';
+    return query === '' ? 'handled' : 'continue';
   }
   if (word !== undefined) {
     if (query === '') return 'quit';
     session.say(inText ? 'Use control-D to quit.\n' : 'Use \\q to quit.\n');
   } else if (line.startsWith('\\q') && query !== '' && inText) session.say('Use control-D to quit.\n');
-  return 'go on';
+  return 'continue';
 }

@@ -45,7 +45,7 @@ export async function editText(
   }
 }
 
-/** Tells one state of a file from another; a file that is not there yet is a state too. */
+/** Identifies a version of a file; a file that does not exist yet counts as one too. */
 function modified(file: string): string {
   const stat = fs.statSync(file, { throwIfNoEntry: false });
   return stat ? `${stat.mtimeMs}/${stat.size}` : '';

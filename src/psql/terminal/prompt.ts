@@ -16,14 +16,14 @@ const CONTINUES: Record<PromptKind, string> = {
   copy: '',
 };
 
-/** Whether the server takes writes. */
+/** Whether the server accepts writes. */
 function endpointRole({ wire, isPast }: Session): 'primary' | 'replica' | 'past' | null {
   if (!wire) return null;
   if (isPast) return 'past';
   return wire.parameters.get('in_hot_standby') === 'on' ? 'replica' : 'primary';
 }
 
-/** Marks around characters that take no room, as %[ and %] set them. */
+/** Marks around characters that take no space, as %[ and %] set them. */
 const HIDDEN_START = '\ue000';
 const HIDDEN_END = '\ue001';
 
@@ -96,7 +96,7 @@ function escape(
     case 'i':
       return endpointRole(session) ?? '';
     case 'I': {
-      // Said where it matters: at an endpoint of the cluster that we know, and at any standby.
+      // Shown where it matters: at an endpoint of the cluster that we know, and at any standby.
       const role = endpointRole(session);
       return role !== null && (role !== 'primary' || session.isClusterEndpoint) ? `@${role}` : '';
     }

@@ -15,7 +15,7 @@ function zeroEnded(file: string): Buffer[] {
     const hint = 'Put the text into a file, and name that with -f.';
     throw new DbError(
       'USAGE_ENCODING',
-      'an argument or variable has bytes that are no UTF-8, and this system does not say which',
+      'an argument or variable has bytes that are not UTF-8, and this system does not say which',
       { hint, cause: err },
     );
   }

@@ -1,9 +1,10 @@
 /**
- * JavaScript strings that give back exactly the bytes that they were made of. Bytes that are not UTF-8, damaged or of
- * another client encoding, become lone surrogates, one a byte, that also encode the width on a screen: U+DC00 to U+DCFF
- * one column, U+DD00 to U+DDFF two, U+DE00 to U+DEFF none, as the byte belongs to the character before it. So do bytes
- * within a character that look like ASCII (a backslash in SJIS), so that no scanner mistakes them.
- * Node.js's own decoding would store U+FFFD silently, and byte strings throughout would be slow.
+ * JavaScript strings that convert back to exactly the bytes that they were made of. Bytes that are not UTF-8,
+ * damaged or of another client encoding, become lone surrogates, one a byte, that also encode the width on a
+ * screen: U+DC00 to U+DCFF one column, U+DD00 to U+DDFF two, U+DE00 to U+DEFF none, as the byte belongs to
+ * the character before it. So do bytes within a character that look like ASCII (a backslash in SJIS), so that
+ * no scanner mistakes them. Node.js's own decoding would store U+FFFD silently, and byte strings throughout
+ * would be slow.
  */
 import { isUtf8 } from 'node:buffer';
 import { shapeOf } from './encoding.js';

@@ -5,7 +5,7 @@
 # "branch" adds the branch dev, with changes of its own. "restored" also deletes rows in main and undoes that by a restore in place.
 # "slots" also has a logical slot with changes that are not yet confirmed and a physical slot, and dev is asleep at the stop.
 # The path of PROGRAM is stored in the cluster, so put the release in a neutral place, such as /tmp/NAME.
-# ../stored.test.ts has the expected values. Folders of computes and logs are left out: a start makes them again.
+# ../stored.test.ts has the expected values. Directories of computes and logs are left out: a start makes them again.
 set -euo pipefail
 program=$(realpath "$1")
 target=$(cd "$(dirname "$0")" && pwd)/$2.tar.br

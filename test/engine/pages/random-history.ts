@@ -103,7 +103,7 @@ export class RandomHistory {
         return log.image(target, fork, 0, page);
       }
       const blkno = Math.min(this.pick(BLOCKS), pages.length);
-      pages[blkno] = 0; // no tuple to be followed there: the next insert begins the page anew
+      pages[blkno] = 0; // no tuple to be followed there: the next insert begins the page again
       return log.image(target, fork, blkno, page);
     }
     if (dice < 36 && pages.length > 0) {

@@ -104,6 +104,6 @@ describe('the verifier inside ingest, with its pages,', () => {
     store.appliedLsn = lsn(0x4000000 + 0x100 * count) as Lsn;
     assert.equal(check.record(insert(3, 3, heapPage(2))), false);
     assert.equal(store.asked, 4);
-    assert.throws(() => check.record(insert(0, 5, pages[0]!)), /item 5/); // read anew from a store that stands still
+    assert.throws(() => check.record(insert(0, 5, pages[0]!)), /item 5/); // read again from a store that stands still
   });
 });
