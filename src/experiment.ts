@@ -1,7 +1,7 @@
 /**
  * The types of an experiment: a question, points that are measured in turn, and the charts that answer it. An
- * experiment sets up and measures; the laboratory (the top folder lab/) runs it, reports and cleans up.
- * The types stand here because the library exports them.
+ * experiment sets up and measures; the laboratory (the top directory lab/) runs it, reports and cleans up.
+ * The types are defined here because the library exports them.
  */
 import type { PageStoreOptions } from './engine/pages/types.js';
 
@@ -18,7 +18,7 @@ export interface Experiment {
   /** Short, in lower case with hyphens: `aurora lab run NAME`. */
   readonly name: string;
   readonly question: string;
-  /** The paper that asked it: authors, title, where and when it appeared, and what they found. */
+  /** The paper that raised the question: authors, title, where and when it appeared, and what it found. */
   readonly paper: string;
   /** The set-up, the load, and the measurements of a round. */
   readonly method: string;
@@ -29,16 +29,16 @@ export interface Experiment {
   readonly charts: readonly Chart[];
 }
 
-/** The extent of a run. */
+/** The size of a run. */
 export interface Plan {
-  /** A run of minutes: small data, few points, short rounds. */
+  /** A run that takes only minutes: small data, few points, short rounds. */
   readonly quick: boolean;
   readonly rounds: number;
   /** How long one measurement of a load takes. */
   readonly seconds: number;
 }
 
-/** Measured values by name: `tps`, `latency ms`. A name stands for one unit in an experiment. */
+/** Measured values by name: `tps`, `latency ms`. Within an experiment, each name always has the same unit. */
 export type Figures = Readonly<Record<string, number>>;
 
 export interface Point {
@@ -46,8 +46,9 @@ export interface Point {
   readonly series: string;
   readonly x: number | string;
   /**
-   * Points of the same group are up at the same time, and take turns in each round; groups come one after the
-   * other. Default: all are in one. Put points that are compared into one group, as far as the machine holds them.
+   * Points of the same group run at the same time, and take turns in each round; groups come one after the
+   * other. Default: all are in one. Put points that are compared into one group, if the machine can run them
+   * all.
    */
   readonly group?: string;
   prepare(bench: Bench): Promise<Trial>;
@@ -57,7 +58,9 @@ export interface Point {
 export interface Trial {
   /** Measures one round. Rounds are counted from 0, and each must return the same names. */
   measure(round: number): Promise<Figures>;
-  /** Releases resources that did not come from the bench. The bench removes its own servers and folders. */
+  /**
+   * Releases resources that did not come from the bench. The bench removes its own servers and directories.
+   */
   close?(): Promise<void>;
 }
 
@@ -69,13 +72,13 @@ export interface Axis {
   readonly scale?: 'linear' | 'log';
 }
 
-/** One picture: a figure of all points against their x. */
+/** One chart: a figure of all points, plotted against their x. */
 export interface Chart {
   /** The question that it answers. */
   readonly title: string;
   /**
-   * The figure that it shows, by its name in `Figures`; or several of one unit, each by the words
-   * that the chart has for it. Points without it are left out.
+   * The figure that it shows, by its name in `Figures`; or several figures with the same unit, each with its
+   * label. Points without it are left out.
    */
   readonly value: string | Readonly<Record<string, string>>;
   /** Lines need numbers as x. */
@@ -91,36 +94,36 @@ export interface Server {
   readonly host: string;
   readonly port: number;
   readonly user: string;
-  /** A session; it is ended with the server at the latest. */
+  /** Opens a session, which is closed with the server at the latest. */
   client(database?: string): Promise<Session>;
-  /** Makes a checkpoint, and waits until earlier work has left nothing to do in the background. */
+  /** Runs a checkpoint, and waits until all background work has finished. */
   settle(): Promise<void>;
   counters(): Promise<Counters>;
-  /** Stops it and starts it anew, with these settings of PostgreSQL and those that it was made with. */
+  /** Restarts the server with these PostgreSQL settings, in addition to those that it was created with. */
   restart(settings: Settings): Promise<void>;
-  /** Adds a server that follows this one, and runs `query` as its first. */
+  /** Adds a server that follows this one, and runs `query` on it as its first query. */
   addReader(query: string): Promise<Reader>;
   close(): Promise<void>;
 }
 
-/** A cluster of ours. */
+/** An OpenAurora cluster. */
 export interface AuroraServer extends Server {
-  /** The cluster's folder, for commands and the functions of `src/cluster`. */
+  /** The cluster's directory, for commands and the functions of `src/cluster`. */
   readonly root: string;
-  /** Ends a storage node at once, as a power cut would. */
+  /** Kills a storage node immediately, as a power cut would. */
   killNode(id: string): Promise<void>;
   startNode(id: string): Promise<void>;
-  /** Stops one storage node after the other for a moment, while `work` runs. */
+  /** Pauses one storage node after another briefly, while `work` runs. */
   whileStalling<T>(stalls: Stalls, work: () => Promise<T>): Promise<T>;
 }
 
-/** How long a storage node stops, and how often one does. */
+/** How long a storage node is paused, and how often. */
 export interface Stalls {
   readonly forMs: number;
   readonly everyMs: number;
 }
 
-/** A replica of ours, or a standby. */
+/** An OpenAurora replica, or a PostgreSQL standby. */
 export interface Reader {
   client(database?: string): Promise<Session>;
   /** Time from the call of `addReader` to the first answer. */
@@ -132,11 +135,11 @@ export interface Reader {
 
 /** Counters that only grow; a measurement is the difference of two. */
 export interface Counters {
-  /** Log that PostgreSQL wrote. */
+  /** WAL that PostgreSQL wrote. */
   readonly walBytes: number;
-  /** Log that left the primary, summed over all receivers. */
+  /** WAL that left the primary, summed over all receivers. */
   readonly sentBytes: number;
-  /** Processor time of all processes of the server, its storage nodes and standbys included. */
+  /** CPU time of all processes of the server, its storage nodes and standbys included. */
   readonly processorMs: number;
 }
 
@@ -164,7 +167,10 @@ export interface PostgresOptions {
   /** Streaming standbys; a commit waits for any one of them. Default: none. */
   readonly standbys?: number;
   readonly settings?: Settings;
-  /** Called before each start with the data directory: variables in the environment of the server's processes. */
+  /**
+   * Called before each start with the data directory. Returns environment variables for the server's
+   * processes.
+   */
   readonly environment?: (dataDir: string) => Promise<Settings>;
 }
 
@@ -174,9 +180,9 @@ export interface LoadOptions {
   readonly seconds?: number;
   /** TPC-B (default), or its one query. */
   readonly kind?: 'write' | 'read';
-  /** Transactions a second; default: as many as it can. */
+  /** Transactions per second. Default: as many as possible. */
   readonly rate?: number;
-  /** The text of a pgbench script, in the place of `kind`. */
+  /** The text of a pgbench script, instead of `kind`. */
   readonly script?: string;
 }
 
@@ -186,14 +192,17 @@ export interface LoadResult {
   readonly transactions: number;
 }
 
-/** The laboratory's services for experiments. All servers and folders are removed at the end, also after a failure. */
+/**
+ * The laboratory's services for experiments. All servers and directories are removed at the end, also after a
+ * failure.
+ */
 export interface Bench {
   readonly plan: Plan;
-  /** Fires when the run is interrupted. The bench's own operations then end by themselves. */
+  /** Fires when the run is interrupted. The bench's own operations then stop automatically. */
   readonly signal: AbortSignal;
   /** Shows a line of progress to the user. */
   say(text: string): void;
-  /** Creates and starts a cluster of ours. */
+  /** Creates and starts an OpenAurora cluster. */
   cluster(options?: ClusterOptions): Promise<AuroraServer>;
   /** Creates and starts a plain PostgreSQL 18 with fsync. */
   postgres(options?: PostgresOptions): Promise<Server>;
@@ -201,9 +210,9 @@ export interface Bench {
   fill(server: Server, scale: number): Promise<void>;
   /** Runs pgbench. Throws when a transaction fails. */
   load(server: Server, options: LoadOptions): Promise<LoadResult>;
-  /** Makes pages of a recorded log in this process, with a policy of your own if wanted, and reads them. */
+  /** Builds pages from recorded WAL in this process, optionally with a custom policy, and reads them. */
   replay(policy: Pick<PageStoreOptions, 'coalesce' | 'replay'>): Promise<Figures>;
-  /** Creates an empty folder. */
+  /** Creates an empty directory. */
   folder(): Promise<string>;
   /** Shares a value among the points of a group: `make` runs only for the first call with this `name`. */
   shared<T>(name: string, make: () => Promise<T>): Promise<T>;

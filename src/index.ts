@@ -1,13 +1,14 @@
 /**
- * The exports of `import ... from 'openaurora'`: the engine as a library, without sockets or processes of its own.
- * docs/LIBRARY.md says how its parts go together. All other names are private, and change without notice.
+ * The exports of `import ... from 'openaurora'`: the engine as a library, without sockets or processes of its
+ * own. docs/LIBRARY.md says how its parts fit together. All other names are private, and change without
+ * notice.
  */
 
-/** Positions in the log, and the one type of error. */
+/** Positions in the WAL, and the one type of error. */
 export { formatLsn, lsn, parseLsn, readPageLsn, type Lsn } from './engine/lsn.js';
 export { DbError, isDbError, type Reaction } from './engine/errors.js';
 
-/** Log: from a folder or from bytes as they come, to records. */
+/** WAL: decoding records from a directory or from a stream of bytes. */
 export { openWalDirectory, type WalDirectory, type WalDirectoryOptions } from './engine/wal/segments.js';
 export { WalReader, type WalEnd, type WalReaderOptions, type WalSource } from './engine/wal/reader.js';
 export { WalStreamDecoder, type WalStreamOptions } from './engine/wal/stream.js';
@@ -25,7 +26,7 @@ export { ForkNumber, Rmgr, type BlockRef, type RelFileLocator, type WalRecord } 
 /** Redo: what a record does to a page. */
 export { applyRecord, assertReplayable, type RedoContext, type RedoResult } from './engine/redo/index.js';
 
-/** Pages as of any position of the log. */
+/** Pages as of any position of the WAL. */
 export { PageStore } from './engine/pages/store.js';
 export { Ingester, type IngesterOptions } from './engine/pages/ingest.js';
 export type {
@@ -50,13 +51,13 @@ export {
 /** The gateway's choice of a replica for a client. */
 export { fewestSessions, type BalancingPolicy, type ReaderLoad } from './gateway/routing.js';
 
-/** An experiment of your own, for `aurora lab run FILE`. */
+/** A custom experiment, for `aurora lab run FILE`. */
 export type { Bench, Chart, Experiment, Figures, Plan, Point, Session, Trial } from './experiment.js';
 
-/** The durable log of a storage node. */
+/** The durable WAL of a storage node. */
 export { LogStore, type Damage, type LogOptions } from './engine/log/index.js';
 
-/** The quorum protocol, which decides who may write and what is committed: state machines without input or output. */
+/** The quorum protocol, which decides who may write and what is committed: state machines without I/O. */
 export { Acceptor, QuorumConfig, WriterCore, type QuorumOptions } from './engine/quorum/index.js';
 export type {
   AcceptorState,

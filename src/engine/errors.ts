@@ -1,9 +1,9 @@
 /**
- * The one error type of the project. `code` is stable (AREA_REASON) and part of the interface;
- * `message` says what failed and where (file, PageKey, LSN); `hint` says what to do next.
+ * The one error type of the project. `code` is stable (AREA_REASON) and part of the interface; `message` says
+ * what failed and where (file, PageKey, LSN); `hint` says what to do next.
  *
  * The `reaction` says how a caller handles it:
- *   retry    the peer or the moment is at fault: try again, elsewhere or later
+ *   retry    a peer failed, or the fault is temporary: try again, elsewhere or later
  *   fence    another writer holds a newer epoch: stop writing at once
  *   corrupt  bytes on disk or on the wire are not what was written: quarantine, fetch from a peer
  *   usage    the caller's input is wrong: print message and hint, exit with a usage error
@@ -35,7 +35,7 @@ export class DbError extends Error {
   }
 }
 
-/** Reaction implied by the code's area when the thrower does not say. */
+/** Reaction implied by the code's area when the thrower does not specify one. */
 function reactionOf(code: string): Reaction {
   if (code.startsWith('EPOCH_')) return 'fence';
   if (
@@ -54,7 +54,7 @@ export function isDbError(err: unknown, code?: string): err is DbError {
   return err instanceof DbError && (code === undefined || err.code === code);
 }
 
-/** Words of system errors, as the C library has them and PostgreSQL's programs print them. */
+/** The texts of system errors, as the C library and PostgreSQL's programs print them. */
 export const ERRNO_WORDS: Readonly<Record<string, string>> = {
   EACCES: 'Permission denied',
   EPERM: 'Operation not permitted',
@@ -65,7 +65,7 @@ export const ERRNO_WORDS: Readonly<Record<string, string>> = {
   ENOSPC: 'No space left on device',
 };
 
-/** "Permission denied" for EACCES, and so on; anything else in its own words. */
+/** Returns "Permission denied" for EACCES, and so on; for anything else, the error's own message. */
 export function errnoWords(err: unknown): string {
   return ERRNO_WORDS[(err as NodeJS.ErrnoException).code ?? ''] ?? errorMessage(err);
 }
@@ -75,7 +75,7 @@ export function errorMessage(err: unknown): string {
   return err instanceof Error ? err.message : String(err);
 }
 
-/** Whether an error of the file system says that a file is not there. */
+/** Whether a file system error means that a file does not exist. */
 export function isAbsent(err: unknown): boolean {
   return (err as NodeJS.ErrnoException | null)?.code === 'ENOENT';
 }

@@ -1,8 +1,8 @@
 /**
- * The clock of the log: the times of commits and aborts, as the primaries stamped them. Where it steps back,
- * some times are in the log twice. PostgreSQL's recovery always takes the first, which is wrong after a clock
- * that was ahead: all later commits are left out. So the second is taken where the log shows that, and the
- * choice is reported.
+ * The clock of the WAL: the times of commits and aborts, as the primaries stamped them. If the clock steps
+ * back, some times occur in the WAL twice. PostgreSQL's recovery always uses the first occurrence. That is
+ * wrong if the clock had been ahead, because all later commits are left out. So we use the second occurrence
+ * where the WAL shows that the clock was ahead, and report the choice.
  */
 import { formatLsn, type Lsn } from './lsn.js';
 import { formatMicros } from './moment.js';
@@ -10,7 +10,10 @@ import { formatMicros } from './moment.js';
 /** Microseconds since 1970. */
 export type Micros = number;
 
-/** A commit is stamped before it has its place in the log, so a right clock seems to go back a little, too. */
+/**
+ * A commit is stamped before it is inserted into the WAL, so even a correct clock appears to go back a
+ * little.
+ */
 export const STEP_MICROS = 5_000_000;
 
 /** The time changes by more than STEP_MICROS with the record after `lsn`. */
@@ -22,11 +25,11 @@ export interface ClockJump {
 
 /** A jump back. */
 export interface ClockStep extends ClockJump {
-  /** The jump forward that it undoes; null: the log does not show which clock was wrong. */
+  /** The jump forward that it undoes; null if the WAL does not show which clock was wrong. */
   readonly leap: ClockJump | null;
 }
 
-/** Follows the ends of transactions in the order of the log. */
+/** Follows the ends of transactions in the order of the WAL. */
 export class LogClock {
   constructor(
     /** The latest time since the last step; 0: none is known. */
@@ -36,7 +39,7 @@ export class LogClock {
     public steps: readonly ClockStep[] = [],
   ) {}
 
-  /** Takes the time of the record after `lsn`, and returns the step that it makes, if any. */
+  /** Records the time of the record after `lsn`, and returns the step that it causes, if any. */
   note(time: Micros, lsn: Lsn): ClockStep | null {
     if (this.latest - time > STEP_MICROS) return this.stepBack(time, lsn);
     if (time <= this.latest) return null;
@@ -51,7 +54,10 @@ export class LogClock {
     return null;
   }
 
-  /** A clock was ahead if the log returns into a gap, and all that came since the gap has room in it. */
+  /**
+   * A clock was ahead if the times return into an earlier gap, and everything since the gap would fit into
+   * it.
+   */
   private stepBack(time: Micros, lsn: Lsn): ClockStep {
     const newest = newestTime(this.steps, this.latest, Infinity);
     const leap = this.leaps.find(({ from, to }) => time < to && newest - to <= time - from) ?? null;
@@ -68,13 +74,19 @@ function wasAhead({ leap, from }: ClockStep, now: Micros): boolean {
   return leap !== null || from - now > STEP_MICROS;
 }
 
-/** Gives the time of the newest commit, without those of clocks that were ahead. `latest`: since the last of the steps. */
+/**
+ * Returns the time of the newest commit, ignoring clocks that were ahead. `latest` is the latest time since
+ * the last step.
+ */
 export function newestTime(steps: readonly ClockStep[], latest: Micros, now: Micros): Micros {
   const since = steps.findLastIndex((step) => wasAhead(step, now));
   return steps.slice(since + 1).reduce((newest, { from }) => Math.max(newest, from), latest);
 }
 
-/** A time lies before the first end of a transaction that is later than `stamp`, after the first `passed` steps. */
+/**
+ * A time lies before the first end of a transaction that is later than `stamp`, after the first `passed`
+ * steps.
+ */
 export interface TimeReading {
   readonly passed: number;
   readonly stamp: Micros;
@@ -90,9 +102,9 @@ export function readTime(steps: readonly ClockStep[], time: Micros, now: Micros)
 }
 
 /**
- * Returns a warning about the effect of a wrong clock on `time`; null: there is none. `latest`: at the end of
- * the log. `doubtsOnly`: no warning for a step back from a time that is still in the future to before `time`,
- * which leaves only one reading.
+ * Returns a warning about how a wrong clock affects `time`, or null. `latest` is the latest time at the end
+ * of the WAL. With `doubtsOnly`, there is no warning for a step back from a time that is still in the future
+ * to before `time`, since that is unambiguous.
  */
 export function clockWarning(
   { steps, latest }: Pick<LogClock, 'steps' | 'latest'>,

@@ -1,6 +1,6 @@
 /**
- * LSNs, the positions in the write-ahead log: their type, their
- * text form, and how WAL, pages and messages encode them.
+ * LSNs, the positions in the write-ahead log (WAL): their type, their text form, and how WAL, pages and
+ * messages encode them.
  */
 import { DbError } from './errors.js';
 
@@ -13,8 +13,8 @@ import { DbError } from './errors.js';
 export type Lsn = number & { readonly __lsn: unique symbol };
 
 /**
- * A position that a user or another system chose, such as a replication origin's: any 64 bits are valid. It is a
- * bigint only from 2^53 on, so each value has one form, and `<` and `===` compare exactly.
+ * A position that a user or another system chose, such as a replication origin's: any 64 bits are valid. It
+ * is a bigint only from 2^53 on, so each value has one form, and `<` and `===` compare exactly.
  */
 export type ForeignLsn = Lsn | bigint;
 

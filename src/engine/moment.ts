@@ -1,11 +1,11 @@
 /**
- * A moment of the volume's past as people name it: a place in the log, a time, or how long ago. Storage nodes
- * translate a time into an LSN (storage/volume/history/moments.ts).
+ * A point in time as users specify it: an LSN, a time, or an age. Storage nodes translate a time into an LSN
+ * (storage/volume/history/moments.ts).
  */
 import { DbError } from './errors.js';
 import { parseLsn, type Lsn } from './lsn.js';
 
-/** `micros`: microseconds since 1970 UTC, as fine as PostgreSQL notes the time of a commit. */
+/** `micros` is in microseconds since 1970 UTC, the resolution of PostgreSQL's commit times. */
 export type Moment =
   | { readonly kind: 'lsn'; readonly lsn: Lsn }
   | { readonly kind: 'time'; readonly micros: bigint };
@@ -25,8 +25,9 @@ const TIME =
   /^(?:(\d{4})-(\d{1,2})-(\d{1,2}))?(?:(?:^|(?<=\d)(?:t|\s+))(\d{1,2}):(\d{2})(?::(\d{2})(?:[.,](\d{1,6})\d*)?)?\s*(z|utc|gmt|[+-]\d{1,2}(?::?\d{2}(?::?\d{2})?)?)?)?$/i;
 
 /**
- * An LSN (`0/1A2B3C40`); a time in ISO 8601 or as PostgreSQL prints it, local without a zone, today without a
- * date; an age (`10 minutes ago`, `1h 30min ago`), of which a day has 24 hours; or `now`. Throws USAGE_MOMENT.
+ * Parses an LSN (`0/1A2B3C40`); a time in ISO 8601 or as PostgreSQL prints it (local time if it has no zone,
+ * today if it has no date); an age (`10 minutes ago`, `1h 30min ago`), in which a day has 24 hours; or `now`.
+ * Throws USAGE_MOMENT.
  */
 export function parseMoment(text: string, now: Date): Moment {
   const words = text.trim();
@@ -75,7 +76,7 @@ function timeOf(words: string, now: Date): bigint | null {
     year === undefined ? dateIn(zone, now) : ([Number(year), Number(month) - 1, Number(day)] as const);
   const utc = utcMs(...date, ...clock);
   const told = new Date(utc);
-  // A date or time that does not exist, such as the 30th of February, would become another one.
+  // A date or time that does not exist, such as the 30th of February, would silently roll over.
   if (told.getUTCDate() !== date[2] || told.getUTCMonth() !== date[1] || told.getUTCHours() !== clock[0])
     return null;
   if (clock[1] > 59 || clock[2] > 59) return null;
@@ -93,7 +94,7 @@ function dateIn(zone: string | undefined, now: Date): DateParts {
   return [there.getUTCFullYear(), there.getUTCMonth(), there.getUTCDate()];
 }
 
-/** Date.UTC() and the constructor of Date take years below 100 for those of the last century. */
+/** Date.UTC() and the constructor of Date interpret years below 100 as 19xx. */
 function utcMs(year: number, month: number, day: number, ...clock: [number, number, number]): number {
   const date = new Date(0);
   date.setUTCFullYear(year, month, day);
@@ -101,8 +102,8 @@ function utcMs(year: number, month: number, day: number, ...clock: [number, numb
 }
 
 /**
- * Reads a time of the local clock, given as if it were UTC. Where clocks are changed it takes the later of two readings,
- * as PostgreSQL does: Date takes the earlier one of an hour that comes twice.
+ * Converts a local time, given as if it were UTC. If the time is ambiguous because of daylight saving, it
+ * uses the later instant, as PostgreSQL does; Date would use the earlier.
  */
 function localMs(clock: number): number {
   const offsetAt = (ms: number): number => Math.round(new Date(ms).getTimezoneOffset() * 60_000);
@@ -110,7 +111,7 @@ function localMs(clock: number): number {
   return after - offsetAt(after) === clock ? after : clock + offsetAt(clock - DAY_MS);
 }
 
-/** The zone's offset from UTC; NaN: PostgreSQL takes no such offset. */
+/** The zone's offset from UTC; NaN if PostgreSQL would reject it. */
 function zoneMs(zone: string): number {
   const match = /^([+-])(\d{1,2}):?(\d{2})?:?(\d{2})?$/.exec(zone);
   if (!match) return 0; // Z, UTC, GMT

@@ -1,6 +1,6 @@
 /**
- * Users' text on a terminal. A table, a message prefix or a file may be named with an escape
- * sequence, which would colour or clear the screen: such characters are shown as psql shows them.
+ * Makes user-supplied text safe to print on a terminal. A table, a message prefix or a file may be named with
+ * an escape sequence, which would colour or clear the screen: such characters are shown as psql shows them.
  */
 
 /** All control characters, of ASCII and of Latin-1. */
@@ -9,8 +9,8 @@ const CONTROL = /[\x00-\x1f\x7f-\x9f]/g;
 const NAMED: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 
 /**
- * `\x1B` in place of ESC, `\u009B` in place of its one-character form.
- * `kept`: characters that stay as they are, such as the ends of lines.
+ * Replaces ESC by `\x1B`, and its one-character form by `\u009B`. `kept` lists characters to leave unchanged,
+ * such as newlines.
  */
 export function printable(text: string, kept = ''): string {
   return text.replace(CONTROL, (character) => {
@@ -21,10 +21,7 @@ export function printable(text: string, kept = ''): string {
   });
 }
 
-/**
- * JSON escapes the characters of ASCII itself, and leaves DEL and
- * the one-character forms of Latin-1, which terminals obey too.
- */
+/** JSON escapes the ASCII control characters, but not DEL or those of Latin-1, which terminals also obey. */
 export function jsonText(value: unknown, indent?: number): string {
   return JSON.stringify(value, undefined, indent).replace(
     /[\x7f-\x9f]/g,

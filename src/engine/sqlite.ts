@@ -1,9 +1,9 @@
 /**
- * Opens SQLite files, in which daemons and commands keep the little that must survive a crash.
+ * Opens SQLite files, in which daemons and commands keep the little state that must survive a crash.
  *
- * Two releases of better-sqlite3 are optional dependencies. Release 13 contains its binaries, so it needs no install
- * script, which npm 12 would not run; but it crashes a Node.js without Node-API 10 (before 22.14). Release 12 serves
- * those, with a binary that its install script downloads or compiles.
+ * Two releases of better-sqlite3 are optional dependencies. Release 13 contains its binaries, so it needs no
+ * install script, which npm 12 would not run; but it crashes a Node.js without Node-API 10 (before 22.14).
+ * Release 12 is used there, with a binary that its install script downloads or compiles.
  */
 import { createRequire } from 'node:module';
 import path from 'node:path';
@@ -17,8 +17,8 @@ const PACKAGES = CAN_USE_PREBUILT ? ['better-sqlite3-13', 'better-sqlite3'] : ['
 let Sqlite: typeof Database | undefined;
 
 /**
- * Opens `file`, and creates it if it does not exist. Throws INSTALL_NATIVE if better-sqlite3 or its binary is missing
- * or was built for another Node.js, and SQLite's errors.
+ * Opens `file`, and creates it if it does not exist. Throws INSTALL_NATIVE if better-sqlite3 or its binary is
+ * missing or was built for another Node.js, and SQLite's errors.
  */
 export function openSqlite(file: string, options: Database.Options = {}): Database.Database {
   try {
@@ -38,7 +38,10 @@ export function isDiskFull(err: unknown): boolean {
   return Sqlite !== undefined && err instanceof Sqlite.SqliteError && err.code === 'SQLITE_FULL';
 }
 
-/** Returns the directory of the best release that is installed. npm drops an optional package whose script fails. */
+/**
+ * Returns the directory of the best release that is installed. npm drops an optional package whose script
+ * fails.
+ */
 function installedPackage(): string {
   for (const name of PACKAGES)
     try {
@@ -49,7 +52,10 @@ function installedPackage(): string {
   throw noBinary(null);
 }
 
-/** Whether this error of Node.js or of the package "bindings" means that a binary is missing or cannot be loaded. */
+/**
+ * Whether this error of Node.js or of the package "bindings" means that a binary is missing or cannot be
+ * loaded.
+ */
 function isUnusableBinding(err: unknown): boolean {
   const { code } = err as NodeJS.ErrnoException;
   return code === 'ERR_DLOPEN_FAILED' || errorMessage(err).startsWith('Could not locate the bindings file');

@@ -1,14 +1,17 @@
 /**
- * The failover policy: which replica takes over from a primary that is gone. Pure; every replica decides for
- * itself from the storage nodes' answers. A wrong decision costs a restart and never data: the epoch of the
- * log decides which compute writes.
+ * The failover policy: which replica takes over from a primary that is gone. It performs no I/O; every
+ * replica decides for itself from the storage nodes' answers. A wrong decision costs a restart but never
+ * data: the epoch of the WAL decides which compute writes.
  */
 import type { ComputesView, KnownCompute } from './types.js';
 
 export interface FailoverTimes {
-  /** A compute that has sent no beat for this long counts as gone. */
+  /** A compute that has sent no heartbeat for this long counts as gone. */
   readonly silentMs: number;
-  /** The same when its connection broke as well: its process has ended, most likely. */
+  /**
+   * The same limit for a compute whose connection has also broken, which most likely means that its process
+   * has ended.
+   */
   readonly cutOffMs: number;
   /** The head start of each candidate over the next in line. */
   readonly turnMs: number;
@@ -16,12 +19,12 @@ export interface FailoverTimes {
 
 export const DEFAULT_FAILOVER_TIMES: FailoverTimes = { silentMs: 4000, cutOffMs: 1000, turnMs: 2000 };
 
-/** An answer older than this says nothing about now. */
+/** An answer older than this is ignored. */
 export const FRESH_MS = 1500;
 
 /**
- * A restarted node waits this many times `silentMs` for a primary that it does not know: a living one may
- * take a while to reconnect.
+ * A restarted node waits this many times `silentMs` for a primary that it does not know: a live one may take
+ * a while to reconnect.
  */
 const UNKNOWN_SILENCES = 2;
 
@@ -30,7 +33,7 @@ export interface NodeReport {
   readonly nodeId: string;
   /** Time since it arrived. */
   readonly sinceMs: number;
-  /** How long the node has answered without its connection breaking: in that time it was not restarted. */
+  /** How long the node has answered without its connection breaking, and therefore without a restart. */
   readonly heardForMs: number;
   readonly view: ComputesView;
 }
@@ -43,7 +46,7 @@ export type PrimaryVerdict =
   /** The primary is gone, and we may take over when it has been gone for `afterMs`. */
   | { readonly kind: 'gone'; readonly primary: KnownCompute; readonly afterMs: number };
 
-/** Merges the fresh reports: each compute by its newest beat, with ages as of now. */
+/** Merges the fresh reports: each compute by its newest heartbeat, with ages as of now. */
 export function mergeReports(reports: readonly NodeReport[]): KnownCompute[] {
   const newest = new Map<string, KnownCompute>();
   for (const { sinceMs, view } of reports) {
@@ -72,7 +75,7 @@ export function primaryOf(computes: readonly KnownCompute[]): KnownCompute | nul
   return primaries.sort((a, b) => b.epoch - a.epoch || a.ageMs - b.ageMs)[0] ?? null;
 }
 
-/** A living primary other than `name`, if there is one. */
+/** A live primary other than `name`, if there is one. */
 export function otherPrimary(
   reports: readonly NodeReport[],
   name: string,
@@ -82,7 +85,7 @@ export function otherPrimary(
   return primary && primary.name !== name && primary.resigned === 'no' ? primary : null;
 }
 
-/** Whether a read quorum of nodes answers, and none of them has a recent beat of the compute. */
+/** Whether a read quorum of nodes answers, and none of them has a recent heartbeat of the compute. */
 export function hasEnded(
   reports: readonly NodeReport[],
   name: string,
@@ -96,9 +99,9 @@ export function hasEnded(
 }
 
 /**
- * The candidates for promotion, best first. A replica that is already promoting keeps its place, or the
- * second would take it at that moment. A replica that is only starting comes after all running ones: it can
- * be a primary nevertheless, and may be unable to become a replica without one.
+ * The candidates for promotion, best first. A replica that is already promoting keeps its place, or the next
+ * one would start promoting too. A replica that is only starting comes after all running ones: it can still
+ * become the primary, and may be unable to become a replica without one.
  */
 function line(computes: readonly KnownCompute[], times: FailoverTimes): KnownCompute[] {
   const place = (c: KnownCompute): number =>
@@ -113,8 +116,8 @@ function line(computes: readonly KnownCompute[], times: FailoverTimes): KnownCom
 }
 
 /**
- * Whether compute `name` may beat slowly: it is a running primary, no other compute can take over from it, and none
- * is in the middle of a change.
+ * Whether compute `name` may send heartbeats less often: it is a running primary, no other compute can take
+ * over from it, and none is in the middle of a change.
  */
 export function mayEnterIdleMode(
   computes: readonly KnownCompute[],
@@ -127,7 +130,7 @@ export function mayEnterIdleMode(
   return heard.some((c) => c.name === name) && heard.every(isSettled);
 }
 
-/** The replica that a primary hands over to by itself; null when none runs that may take over. */
+/** The replica that a primary hands over to automatically; null when no eligible replica is running. */
 export function bestSuccessor(computes: readonly KnownCompute[], times: FailoverTimes): KnownCompute | null {
   return line(computes, times).find((c) => c.state === 'running') ?? null;
 }
@@ -135,7 +138,8 @@ export function bestSuccessor(computes: readonly KnownCompute[], times: Failover
 /**
  * Decides what replica `name` should do. `readQuorum`: the number of nodes that must find the primary gone.
  * `remembered`: the last primary that this replica saw. Nodes keep computes in memory only: a node that was
- * restarted since the primary's last beat does not know it, and finds it gone after a long enough silence.
+ * restarted since the primary's last heartbeat does not know it, and considers it gone after a long enough
+ * silence.
  */
 export function judgePrimary(
   reports: readonly NodeReport[],
@@ -148,11 +152,11 @@ export function judgePrimary(
   const primary = primaryOf(all) ?? remembered;
   if (primary?.resigned === 'handover' && primary.successor === name)
     return { kind: 'successor', of: primary };
-  // Answers are of different moments. A compute's role and state come from its newest beat; whether it
-  // reaches a node, only from that node.
+  // The answers date from different moments. A compute's role and state come from its newest heartbeat;
+  // whether it reaches a node, only from that node.
   const newest = new Map(all.map((c) => [c.name, c]));
   const promised = Math.max(0, ...reports.map(({ view }) => view.promisedEpoch));
-  // A primary of an older epoch is not the last one, whose fate is unknown.
+  // A primary of an older epoch says nothing about the latest one, whose fate is unknown.
   const missed = primary !== null && primary.resigned !== 'stopped' && primary.epoch >= promised;
   let votes = 0;
   let onTheWay = 0;
@@ -168,7 +172,7 @@ export function judgePrimary(
     if (gone && !living) votes++;
     if (heard.some((c) => c.name !== name && c.state === 'promoting')) onTheWay++;
   }
-  // Stay, too, if another replica is already promoting and reaches enough nodes to succeed.
+  // Also remain a replica if another replica is already promoting and reaches enough nodes to succeed.
   if (!primary || votes < readQuorum || onTheWay >= readQuorum) return { kind: 'stay' };
   const rank = line(all, times).findIndex((c) => c.name === name);
   return rank < 0 ? { kind: 'stay' } : { kind: 'gone', primary, afterMs: rank * times.turnMs };

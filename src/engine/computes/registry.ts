@@ -1,4 +1,4 @@
-/** The registry of a volume's computes on a storage node: the newest beat of each, and its age. */
+/** The registry of a volume's computes on a storage node: the newest heartbeat of each, and its age. */
 import { DbError } from '../errors.js';
 import type { ComputeHeartbeat, KnownCompute } from './types.js';
 
@@ -9,13 +9,13 @@ const FORGET_MS = 30_000;
 /** Upper bound of remembered computes; more would mean a misconfiguration. */
 const COMPUTES_MAX = 200;
 
-/** The fields of a beat that do not move with the log or with queries. */
+/** The fields of a heartbeat that do not change with the WAL or with queries. */
 const NEWS = ['role', 'state', 'epoch', 'failover', 'checkpointAfter', 'resigned', 'successor'] as const;
 
 interface Known {
   readonly beat: ComputeHeartbeat;
   readonly atMs: number;
-  /** The connection that the beat came over. */
+  /** The connection that the heartbeat came over. */
   readonly via: unknown;
   connected: boolean;
 }
@@ -24,7 +24,7 @@ interface Known {
 export class ComputeRegistry {
   private readonly known = new Map<string, Known>();
 
-  /** Returns whether the beat has news that other computes act on. Throws NODE_BUSY. */
+  /** Returns whether the heartbeat reports a change that other computes act on. Throws NODE_BUSY. */
   beat(beat: ComputeHeartbeat, via: unknown, nowMs: number): boolean {
     this.forget(nowMs);
     if (this.known.size >= COMPUTES_MAX && !this.known.has(beat.name))

@@ -1,8 +1,8 @@
 /**
- * Beats: the state that the computes of a volume report. Each sends its beat to every storage node up to four
- * times a second; a node remembers the newest of each, in memory, and answers with all that it remembers. So
- * computes know of each other without ever talking to each other, and a read quorum of nodes has the view of
- * the primary that an election would find.
+ * Heartbeats: the state that the computes of a volume report. Each sends its heartbeat to every storage node
+ * up to four times a second; a node remembers the newest of each, in memory, and answers with all those that
+ * it remembers. So computes know of each other without ever talking to each other, and a read quorum of nodes
+ * has the view of the primary that an election would find.
  */
 import type { Lsn } from '../lsn.js';
 
@@ -22,37 +22,37 @@ export interface ComputeHeartbeat {
   readonly role: ComputeRole;
   /** ComputeState of the compute daemon: starting, running, promoting, ... */
   readonly state: string;
-  /** Primary: its epoch, 0 while it has none. Replica: the newest epoch whose log it relays. */
+  /** Primary: its epoch, 0 while it has none. Replica: the newest epoch whose WAL it relays. */
   readonly epoch: number;
   /** The address of its PostgreSQL. */
   readonly host: string;
   readonly port: number;
-  /** Replica: up to where it has received and replayed the log. Primary: both are the commit LSN. */
+  /** Replica: up to where it has received and replayed the WAL. Primary: both are the commit LSN. */
   readonly receivedLsn: Lsn;
   readonly replayLsn: Lsn;
-  /** Replica: for how long the oldest log that it has not replayed has waited. */
+  /** Replica: how long the oldest WAL that it has not replayed has been waiting. */
   readonly lagMs: number;
   /** A replica with a higher priority is promoted first. */
   readonly priority: number;
   /** Whether it may be promoted automatically: its settings allow it, and its disk is not full. */
   readonly failover: boolean;
-  /** The oldest transactions that a replica's queries may still look at, epoch * 2^32 + xid; 0 = none. */
+  /** The oldest transactions that a replica's queries may still need, epoch * 2^32 + xid; 0 = none. */
   readonly xmin: number;
   readonly catalogXmin: number;
   /**
-   * A replica cannot start from the checkpoints up to here
-   * and asks the primary for a new one; 0 = it does not.
+   * A replica cannot start from the checkpoints up to here and asks the primary for a new one; 0 = it does
+   * not.
    */
   readonly checkpointAfter: Lsn;
   readonly resigned: Resignation;
   readonly successor: string;
 }
 
-/** A beat as a storage node remembers it. */
+/** A heartbeat as a storage node remembers it. */
 export interface KnownCompute extends ComputeHeartbeat {
   /** Time since it arrived. */
   readonly ageMs: number;
-  /** Whether the connection that it came over is still there. */
+  /** Whether the connection that it came over is still open. */
   readonly connected: boolean;
 }
 
@@ -65,8 +65,8 @@ export interface ComputesView {
 }
 
 /**
- * A writer's id in elections: unique for each attempt, and it
- * names the compute, so that nodes know for good who wrote last.
+ * A writer's id in elections: unique to each attempt. It includes the compute's name, so that nodes have a
+ * durable record of who wrote last.
  */
 export function writerIdOf(compute: string, unique: string): string {
   return `${compute}:${unique}`;

@@ -1,9 +1,9 @@
 /**
- * The fold that makes the control state from the log: the state of PostgreSQL's startup process after
- * replaying a record (xlog_redo, ApplyWalRecord and the redo functions of the other resource managers, 18).
- * Two things differ on purpose, because a start from here is a clean start and not a recovery: a CLOG
- * truncation moves oldestXid at once (pages before it are gone), and the commit timestamp limits follow each
- * commit.
+ * Computes the control state from the WAL, record by record. It is the state of PostgreSQL's startup process
+ * after replaying a record (xlog_redo, ApplyWalRecord and the redo functions of the other resource managers,
+ * 18). Two things differ on purpose, because a start from here is a clean start and not a recovery: a CLOG
+ * truncation advances oldestXid immediately (pages before it are gone), and the commit timestamp limits
+ * follow each commit.
  */
 import { errorMessage } from '../errors.js';
 import { Rmgr, type WalRecord } from '../wal/types.js';
@@ -34,8 +34,8 @@ const COMMIT_TS_TRUNCATE = 0x10;
 const RUNNING_XACTS = 0x10;
 
 /**
- * Moves `state` past `rec`, in place. Throws REDO_BAD_RECORD when the record's main data do not fit its type
- * (the state may then be half moved: drop it).
+ * Advances `state` past `rec`, in place. Throws REDO_BAD_RECORD when the record's main data does not match
+ * its type; the state may then be half updated, and must be discarded.
  */
 export function advance(state: ControlState, rec: WalRecord): void {
   const cp = state.checkpoint;
@@ -98,8 +98,8 @@ function advanceXlog(state: ControlState, rec: WalRecord): void {
 }
 
 /**
- * A shutdown checkpoint is taken over exactly; an online one was gathered while transactions ran, so most of
- * its values are lower bounds.
+ * A shutdown checkpoint is copied exactly; an online one was gathered while transactions ran, so most of its
+ * values are lower bounds.
  */
 function checkpointRecord(state: ControlState, rec: WalRecord, online: boolean): void {
   if (rec.mainData.length !== CHECKPOINT_SIZE)

@@ -1,4 +1,4 @@
-/** WAL records that are written without PostgreSQL, laid out behind the last record of a control state. */
+/** Appends WAL records that are written without PostgreSQL after the last record of a control state. */
 import type { Lsn } from '../lsn.js';
 import { WalStreamDecoder } from '../wal/stream.js';
 import type { WalRecord } from '../wal/types.js';
@@ -8,7 +8,7 @@ import type { ControlState } from './state.js';
 
 export type NewRecord = Omit<RecordToWrite, 'prevLsn'>;
 
-/** Lays out a record at `at`, the end of the state's last record, and moves `state` past it. */
+/** Encodes a record at `at`, the end of the state's last record, and advances `state` past it. */
 export function appendRecord(state: ControlState, at: Lsn, record: NewRecord): PlacedRecord {
   const placed = placeRecord(encodeRecord({ ...record, prevLsn: state.lastRecordLsn }), at, {
     segmentSize: state.segmentSize,
@@ -19,7 +19,7 @@ export function appendRecord(state: ControlState, at: Lsn, record: NewRecord): P
   return placed;
 }
 
-/** Moves `state` past the records in `bytes`, and returns them. */
+/** Advances `state` past the records in `bytes`, and returns them. */
 export function passRecords(state: ControlState, begin: Lsn, bytes: Buffer): WalRecord[] {
   const decoder = new WalStreamDecoder({ startLsn: begin, segmentSize: state.segmentSize });
   decoder.push(bytes);

@@ -67,7 +67,7 @@ export function encodeCheckpoint(cp: CheckPoint): Buffer {
 /**
  * The content of a shutdown checkpoint record that starts at `recordLsn`, in this state; encodeCheckpoint()
  * of it is the record's main data. `timeSeconds` is Unix time. Transactions in flight are not mentioned: any
- * that clog does not call committed never happened.
+ * that clog does not call committed are treated as aborted.
  */
 export function shutdownCheckpoint(state: ControlState, recordLsn: Lsn, timeSeconds: number): CheckPoint {
   const running = state.checkpoint;

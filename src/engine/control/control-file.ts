@@ -116,9 +116,9 @@ export function parseControlFile(buf: Buffer): ControlFile {
 }
 
 /**
- * Refuses a cluster whose files our pages, redo and page service could not
- * serve: another catalog version, block size, alignment, or another kind of
- * data checksums. Throws CONTROL_UNSUPPORTED (reaction usage) with a hint.
+ * Refuses a cluster whose files our pages, redo and page service could not serve: another catalog version,
+ * block size, alignment, or another kind of data checksums. Throws CONTROL_UNSUPPORTED (reaction usage) with
+ * a hint.
  */
 export function assertSupportedCluster(cf: ControlFile): void {
   const expected: readonly (readonly [string, unknown, unknown])[] = [
@@ -205,7 +205,7 @@ export interface BuildControlOptions {
   timeSeconds: number;
   /** A value of DbState; by default `shutdowned`. */
   dbState?: number;
-  /** For a replica: it is consistent, and lets readers in, from here on. */
+  /** For a replica: it is consistent, and accepts connections, from here on. */
   minRecoveryPoint?: Lsn;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Small files of a data directory that carry state of the
- * volume, each ending in a CRC-32C (u32) of all bytes before it:
+ * Small files of a data directory that carry state of the volume, each ending in a CRC-32C (u32) of all bytes
+ * before it:
  *   pg_twophase/<epoch><xid>           state of a prepared transaction as logged (twophase.ts)
  *   pg_logical/replorigin_checkpoint   magic u32, n x { id u16, 6 zero bytes, remote_lsn u64 } (replication/logical/origin.c)
  */

@@ -1,4 +1,4 @@
-/** The control state and the codecs of the files that carry it, as other parts use them. */
+/** The public interface of the control state, and of the codecs for the files that carry it. */
 export { advance } from './advance.js';
 export { CHECKPOINT_SIZE, encodeCheckpoint, parseCheckpoint, shutdownCheckpoint } from './checkpoint.js';
 export {

@@ -1,6 +1,7 @@
 /**
- * The major version of PostgreSQL that a volume belongs to. It is part of the control state, so branches, repairs and
- * base backups inherit it. Storage nodes report it in their status, and a backup has it in volume.json too.
+ * The major version of PostgreSQL that a volume belongs to. It is part of the control state, so branches,
+ * repairs and base backups inherit it. Storage nodes report it in their status, and a backup has it in
+ * volume.json too.
  */
 import { DbError } from '../errors.js';
 import { PG_MAJOR } from '../page/constants.js';

@@ -51,8 +51,8 @@ export interface MultiXactTruncate {
 }
 
 /**
- * `startOffset`/`endOffset` are multixact ids, the others
- * positions among the members. Throws REDO_BAD_RECORD.
+ * `startOffset`/`endOffset` are multixact ids, the others positions among the members. Throws
+ * REDO_BAD_RECORD.
  */
 export function parseMultiXactTruncate(rec: WalRecord): MultiXactTruncate {
   const r = new RecordReader(rec, 'TRUNCATE_ID');
@@ -76,13 +76,13 @@ export function parseZeroPage(rec: WalRecord, name: string): number {
 }
 
 /**
- * The page of pg_multixact/offsets that replay of a CREATE_ID initialises
- * ahead of its ZERO_OFF_PAGE record, null if none (RecordNewMultiXact).
+ * The page of pg_multixact/offsets that replay of a CREATE_ID initialises ahead of its ZERO_OFF_PAGE record,
+ * null if none (RecordNewMultiXact).
  *
  * Since 18.2 a CREATE_ID also stores where the *next* multixact's members start, which may lie on the next
  * page. 18.2 and later log that page's ZERO_OFF_PAGE before; 18.0 and 18.1 after. PostgreSQL tells them apart
  * by the last page that a ZERO_OFF_PAGE initialised and, before it has seen one, by checking the file. We
- * have no file to check: an unknown page is "touched" (made if missing), which comes to the same.
+ * have no file to check: an unknown page is "touched" (created if missing), which has the same effect.
  */
 export function offsetsPageInitialisedBy(
   multi: number,

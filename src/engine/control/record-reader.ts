@@ -1,6 +1,6 @@
 /**
- * Bounds-checked reading of a WAL record's main data: anything
- * missing or left over is REDO_BAD_RECORD with the record's LSN.
+ * Bounds-checked reading of a WAL record's main data: anything missing or left over is REDO_BAD_RECORD with
+ * the record's LSN.
  */
 import { DbError } from '../errors.js';
 import { readU16, readU32 } from '../page/bytes.js';

@@ -1,7 +1,7 @@
 /**
- * pg_filenode.map (utils/cache/relmapper.c): which file holds each of the catalogs
- * that cannot say so in pg_class. 524 bytes: magic i32 0x592717, number of mappings
- * i32 (up to 64), 64 x { oid u32, relfilenumber u32 }, CRC-32C u32 of bytes 0..519.
+ * pg_filenode.map (utils/cache/relmapper.c): which file holds each of the catalogs whose file number is not
+ * in pg_class. 524 bytes: magic i32 0x592717, number of mappings i32 (up to 64), 64 x { oid u32,
+ * relfilenumber u32 }, CRC-32C u32 of bytes 0..519.
  */
 import { DbError } from '../errors.js';
 import { crc32c } from '../wal/crc32c.js';
@@ -27,9 +27,7 @@ export function parseRelmap(data: Buffer, where: string): RelMapping[] {
   return mappings;
 }
 
-/**
- * A copy of a map as logged, with its CRC computed afresh as PostgreSQL does on replay. Throws RELMAP_BAD.
- */
+/** A copy of a map as logged, with its CRC recomputed as PostgreSQL does on replay. Throws RELMAP_BAD. */
 export function sealRelmap(data: Buffer, where: string): Buffer {
   checkShape(data, where);
   const sealed = Buffer.from(data);

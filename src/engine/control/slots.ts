@@ -1,6 +1,7 @@
 /**
- * Replication slots as the volume keeps them: one file with the state of each slot, and the snapshot from which
- * its decoding starts. Being one record in the log, a state is never stored without its snapshot.
+ * Replication slots as the volume keeps them: one file with the state of each slot, and the snapshot from
+ * which its decoding starts. The file is a single WAL record, so a state is never stored without its
+ * snapshot.
  *
  *   pg_replslot/NAME/state (replication/slot.c), 200 bytes:
  *     0 magic u32   4 CRC-32C of the bytes from 8 on   8 version u32   12 length u32   16 name, 64 bytes
@@ -27,10 +28,10 @@ const AT = { crc: 4, version: 8, name: 16, database: 80, persistency: 84, restar
 export interface SlotState {
   readonly name: string;
   readonly isLogical: boolean;
-  /** False for a temporary slot, and for one whose creation has not ended. */
+  /** False for a temporary slot, and for one whose creation has not finished. */
   readonly isPersistent: boolean;
   readonly isLost: boolean;
-  /** The oldest log that the slot needs; 0: none. */
+  /** The oldest WAL that the slot needs; 0: none. */
   readonly restartLsn: Lsn;
   /** The file, as PostgreSQL wrote it. */
   readonly bytes: Buffer;
@@ -44,9 +45,12 @@ export interface StoredSlot extends SlotState {
 interface SlotsJson {
   format: number;
   volumeId: string;
-  /** First LSNs of the WAL segments that slots need. Storage nodes read only this and `volumeId`, in every format. */
+  /**
+   * First LSNs of the WAL segments that slots need. Storage nodes read only this and `volumeId`, in every
+   * format.
+   */
   held: number[];
-  /** The part of `held` that is there for wal_keep_size. */
+  /** The part of `held` that is kept for wal_keep_size. */
   kept?: readonly number[];
   slots: { state: string; snapshot: string | null }[];
 }
@@ -83,14 +87,15 @@ export function lostSlot(slot: SlotState, cause: (typeof SlotLoss)[keyof typeof 
   return { ...parseSlotState(bytes), snapshot: null };
 }
 
-/** The start of the slot's first WAL segment, whose header every reader checks; 0: it needs no log. */
+/** The start of the slot's first WAL segment, whose header every reader checks; 0: it needs no WAL. */
 export function firstNeeded({ restartLsn }: SlotState, segmentSize: number): Lsn {
   return lsn(restartLsn - (restartLsn % segmentSize));
 }
 
 /**
- * The positions that make storage nodes keep `keepBytes` of WAL before `end`, as wal_keep_size does. There are
- * several, because a node ignores one whose WAL it has removed already: it then keeps all from the next one on.
+ * The positions that make storage nodes keep `keepBytes` of WAL before `end`, as wal_keep_size does. There
+ * are several, because a node ignores one whose WAL it has removed already: it then keeps all from the next
+ * one on.
  */
 export function keptForSize(end: Lsn, keepBytes: number, segmentSize: number): number[] {
   if (keepBytes === 0) return [];
@@ -126,8 +131,8 @@ export function encodeSlots(
 }
 
 /**
- * The slots of this volume. A branch or a restored backup has its origin's file, and no slots: a consumer that is
- * ahead of it would skip changes without noticing. Throws SLOT_BAD.
+ * The slots of this volume. A branch or a restored backup has its origin's file, but no slots: a consumer
+ * that is ahead of it would skip changes without noticing. Throws SLOT_BAD.
  */
 export function decodeSlots(content: Buffer | undefined, volumeId: string): StoredSlot[] {
   const json = ownJson(content, volumeId);
@@ -151,7 +156,10 @@ export function decodeKept(content: Buffer | undefined, volumeId: string): reado
   return ownJson(content, volumeId)?.kept ?? [];
 }
 
-/** The oldest log that slots of this volume, or its wal_keep_size, need, leaving out those whose log is gone before `logStart`; null: none. */
+/**
+ * The oldest WAL that slots of this volume, or its wal_keep_size, need, leaving out those whose WAL is gone
+ * before `logStart`; null: none.
+ */
 export function heldBySlots(content: Buffer | undefined, volumeId: string, logStart: Lsn): Lsn | null {
   const held = ownJson(content, volumeId)?.held.filter((at) => at >= logStart) ?? [];
   return held.length === 0 ? null : lsn(Math.min(...held));

@@ -16,7 +16,7 @@ import {
 } from '../page/slru.js';
 
 /**
- * Pages first to last, inclusive; where last < first the range goes on from the SLRU's last page to page 0.
+ * Pages first to last, inclusive; where last < first the range continues from the SLRU's last page to page 0.
  */
 export interface SlruPageRange {
   readonly slru: SlruName;
@@ -25,8 +25,8 @@ export interface SlruPageRange {
 }
 
 /**
- * Ranges of SLRU pages in use. Members older than the next one are
- * not listed: where they start is only known from the offsets pages.
+ * Ranges of SLRU pages in use. Members older than the next one are not listed: where they start is only known
+ * from the offsets pages.
  */
 export function slruPagesInUse(state: ControlState): SlruPageRange[] {
   const cp = state.checkpoint;
@@ -45,7 +45,7 @@ export function slruPagesInUse(state: ControlState): SlruPageRange[] {
   return ranges;
 }
 
-/** The pages in use that `exists` denies: to be written as zeros. */
+/** The pages in use for which `exists` returns false. They must be written as zeros. */
 export function absentSlruPages(
   state: ControlState,
   exists: (slru: SlruName, pageno: number) => boolean,

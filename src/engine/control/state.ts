@@ -1,7 +1,7 @@
 /**
- * The control state of a volume at an LSN: everything that a shutdown checkpoint there would
- * say (CheckPoint of PostgreSQL), the parameters last logged, and the identity of the cluster.
- * It is a fold over the log (advance.ts), versioned by LSN like pages, and plain JSON.
+ * The control state of a volume at an LSN: everything that a shutdown checkpoint there would contain
+ * (CheckPoint of PostgreSQL), the parameters last logged, and the identity of the cluster. It is computed
+ * from the WAL (advance.ts), versioned by LSN like pages, and stored as plain JSON.
  */
 import type { OfMajorVersion } from './major-version.js';
 import type { Lsn } from '../lsn.js';
@@ -57,8 +57,8 @@ export interface ControlState extends OfMajorVersion {
   /** End of the last complete record, as stamped on pages. */
   lastRecordEnd: Lsn;
   /**
-   * The last checkpoint record in the log: where it starts
-   * and what it says; a replica starts at its redo LSN.
+   * The last checkpoint record in the WAL: where it starts and what it says; a replica starts at its redo
+   * LSN.
    */
   lastCheckpoint: { lsn: Lsn; online: boolean; checkpoint: CheckPoint } | null;
   /**
@@ -67,8 +67,8 @@ export interface ControlState extends OfMajorVersion {
    */
   multixactOffsets: { lastInitialized: number; preInitialized: number };
   /**
-   * The cluster's pg_control as imported (its 296 meaningful bytes,
-   * base64): source of everything that the log does not carry.
+   * The cluster's pg_control as imported (its 296 meaningful bytes, base64): source of everything that the
+   * WAL does not carry.
    */
   controlImage: string;
 }

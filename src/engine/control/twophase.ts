@@ -1,13 +1,13 @@
 /**
- * State of a prepared transaction (access/transam/twophase.c). In the log it is
- * the main data of a PREPARE record; the file pg_twophase/<epoch><xid> holds the
- * same bytes and a CRC-32C of them (files.ts). Parts, each padded to 8 bytes:
+ * State of a prepared transaction (access/transam/twophase.c). In the WAL it is the main data of a PREPARE
+ * record; the file pg_twophase/<epoch><xid> holds the same bytes and a CRC-32C of them (files.ts). Parts,
+ * each padded to 8 bytes:
  *   header 72    0 magic u32   4 total_len u32 (file size)   8 xid   12 database   16 prepared_at i64   24 owner
  *               28 nsubxacts  32 ncommitrels  36 nabortrels  40 ncommitstats  44 nabortstats  48 ninvalmsgs (i32 each)
  *               52 initfileinval bool  54 gidlen u16 (with NUL)  56 origin_lsn  64 origin_timestamp i64
- *   gid, subxact xids, rels dropped at commit and at abort (12 each), stats
- *   (16 each), invalidations (16 each), then records of resource managers {
- *   len u32, rmid u8, pad, info u16 } + data up to one with rmid 0.
+ *   gid, subxact xids, rels dropped at commit and at abort (12 each), stats (16 each), invalidations
+ *   (16 each), then records of resource managers { len u32, rmid u8, pad, info u16 } + data,
+ *   up to one with rmid 0.
  */
 import { DbError } from '../errors.js';
 import { maxAlign, readForeignLsn, type ForeignLsn } from '../lsn.js';

@@ -35,8 +35,8 @@ const XINFO = {
   droppedStats: 0x100,
 } as const;
 /**
- * Bits that say something without adding a chunk: AE locks,
- * apply feedback, update relcache file, force sync commit.
+ * Bits that are pure flags and add no data: AE locks, apply feedback, update relcache file, force sync
+ * commit.
  */
 const XINFO_FLAGS = (0x040 | (1 << 29) | (1 << 30) | (1 << 31)) >>> 0;
 const XINFO_KNOWN = (Object.values(XINFO).reduce((all, bit) => all | bit, 0) | XINFO_FLAGS) >>> 0;
@@ -50,8 +50,8 @@ export interface XactEnd {
   readonly subxacts: readonly number[];
   readonly droppedRels: readonly RelFileLocator[];
   /**
-   * 8 bytes as stored (i64 microseconds since 2000): the origin's
-   * commit time if there is one, else ours. A view into the record.
+   * 8 bytes as stored (i64 microseconds since 2000): the origin's commit time if there is one, else ours. A
+   * view into the record.
    */
   readonly timestamp: Buffer;
   /** 0 without an origin. */
@@ -65,8 +65,8 @@ const PG_EPOCH_MICROS = 946_684_800_000_000;
 const TWO_32 = 0x1_0000_0000;
 
 /**
- * The time of a commit or abort record, in microseconds since 1970; null for any other record. It is by the
- * clock of the server that wrote it, as `recovery_target_time` compares it, whatever the origin.
+ * The time of a commit or abort record, in microseconds since 1970; null for any other record. It comes from
+ * the clock of the server that wrote it, as `recovery_target_time` compares it, whatever the origin.
  */
 export function endTimeOf(rec: WalRecord): number | null {
   if (rec.rmid !== Rmgr.Transaction) return null;
@@ -116,8 +116,8 @@ export function parseXactEnd(rec: WalRecord): XactEnd {
 }
 
 /**
- * Main data of an ABORT record that drops files; its info is
- * XactOp.abort | ABORT_DROPS. `time`: microseconds since 2000.
+ * Main data of an ABORT record that drops files; its info is XactOp.abort | ABORT_DROPS. `time`: microseconds
+ * since 2000.
  */
 export function encodeAbort(time: bigint, dropped: readonly RelFileLocator[]): Buffer {
   const data = Buffer.alloc(16 + 12 * dropped.length);

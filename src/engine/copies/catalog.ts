@@ -1,4 +1,6 @@
-/** Shared system catalogs, read from their pages: a copy's are needed before any PostgreSQL runs on it. */
+/**
+ * Reads shared system catalogs from their pages. A copy of a cluster needs them before PostgreSQL runs on it.
+ */
 import { parseRelmap } from '../control/relmap.js';
 import { DbError } from '../errors.js';
 import { BLCKSZ } from '../page/constants.js';
@@ -66,7 +68,7 @@ export async function currentRows(source: CatalogSource, catalog: number): Promi
   return rows;
 }
 
-/** A row that several transactions have touched at once may count in two versions. */
+/** A row that several transactions have touched at once may appear current in two versions. */
 export async function isCurrent(
   { infomask, xmin, xmax }: HeapTuple,
   isCommitted: (xid: number) => Promise<boolean>,

@@ -1,4 +1,6 @@
-/** The things by which a copy would act on other servers without being asked: subscriptions, and jobs of pg_cron. */
+/**
+ * Disables what would make a copy of a cluster act on other servers unasked: subscriptions and pg_cron jobs.
+ */
 import type { NewRecord } from '../control/append.js';
 import type { ControlState } from '../control/state.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../pages/effects/files.js';
@@ -24,8 +26,8 @@ export interface Copy {
 }
 
 /**
- * The WAL records that disable all of them; none when nothing is enabled. `secret` signs the volume's files. The
- * images of pages come first.
+ * The WAL records that disable all of them; none when nothing is enabled. `secret` signs the volume's files.
+ * The page images come first.
  */
 export async function isolatingRecords(copy: Copy, secret: Buffer): Promise<NewRecord[]> {
   const changed = withoutCronJobs(copy).filter((file) => !copy.files.includes(file));
@@ -42,8 +44,8 @@ export function fileMessageRecord(secret: Buffer, { name, content }: VolumeFiles
 }
 
 /**
- * The volume's files, with pg_cron's jobs turned off as by ALTER SYSTEM. A job connects to the port that the server
- * had when it was scheduled, so a copy would run it a second time in the original.
+ * The volume's files, with pg_cron's jobs turned off as by ALTER SYSTEM. A job connects to the port that the
+ * server had when it was scheduled, so a copy would run it a second time in the original.
  */
 export function withoutCronJobs(copy: Omit<Copy, 'catalogs'>): VolumeFiles {
   const { files } = copy;
@@ -62,7 +64,7 @@ export async function inheritedNotice(copy: Copy): Promise<string[]> {
   return [...subscriptionNotice(await listSubscriptions(copy.catalogs)), ...(hasCron(copy) ? cron : [])];
 }
 
-/** A cluster fresh from initdb may load the library, but has no object of a user's yet, and so no job. */
+/** A cluster fresh from initdb may load the library, but has no user objects yet, and so no job. */
 function hasCron({ files, state }: Omit<Copy, 'catalogs'>): boolean {
   return (
     state.checkpoint.nextOid > FIRST_NORMAL_OID &&

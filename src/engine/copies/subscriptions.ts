@@ -1,7 +1,7 @@
 /**
- * The subscriptions that a copy inherits. They name the original's slots on the publisher, so a copy that ran one
- * would confirm changes that the original never gets. They are disabled in the pages of pg_subscription, before
- * PostgreSQL starts: its launcher would be faster than any statement.
+ * The subscriptions that a copy inherits. They name the original's slots on the publisher, so a copy that ran
+ * one would confirm changes that the original never gets. They are disabled in the pages of pg_subscription,
+ * before PostgreSQL starts: its launcher would be faster than any statement.
  */
 import { BKPIMAGE_APPLY } from '../wal/format.js';
 import { ForkNumber, Rmgr, type RelFileLocator } from '../wal/types.js';
@@ -21,14 +21,14 @@ export interface Subscription {
   readonly name: string;
 }
 
-/** The file of pg_subscription, which has those of all databases. Throws RELMAP_BAD. */
+/** The file of pg_subscription, which holds the subscriptions of all databases. Throws RELMAP_BAD. */
 export function subscriptionCatalog(relmaps: DataDirFrame['relmaps']): RelFileLocator {
   return sharedCatalog(relmaps, PG_SUBSCRIPTION);
 }
 
 /**
- * Clears subenabled in every row version on a page of pg_subscription, so also in one that a prepared transaction
- * has yet to commit. Returns whether the page changed.
+ * Clears subenabled in every row version on a page of pg_subscription, including one that a prepared
+ * transaction has yet to commit. Returns whether the page changed.
  */
 export function disableOnPage(page: Buffer): boolean {
   const enabled = tuplesOf(page).filter(({ data }) => data[AT.subenabled] !== 0);

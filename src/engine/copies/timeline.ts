@@ -1,7 +1,7 @@
 /**
- * A new timeline, begun as PostgreSQL begins one at the end of a recovery: a history file, and a shutdown checkpoint
- * that names the old timeline and the new. By it standbys and WAL archives tell a restored state from the one that
- * they have followed.
+ * Starts a new timeline as PostgreSQL does at the end of recovery: with a history file, and a shutdown
+ * checkpoint that names the old and the new timeline. This is how standbys and WAL archives tell a restored
+ * state from the one that they were following.
  */
 import { appendRecord } from '../control/append.js';
 import { encodeCheckpoint, shutdownCheckpoint } from '../control/checkpoint.js';
@@ -30,7 +30,10 @@ export interface Timeline {
   readonly ancestors: readonly Ancestor[];
 }
 
-/** The timeline of a volume in this state. An imported one may lack its history file, and has no ancestors then. */
+/**
+ * The timeline of a volume in this state. An imported one may lack its history file, and has no ancestors
+ * then.
+ */
 export function timelineOf({ checkpoint }: ControlState, files: VolumeFiles): Timeline {
   const id = checkpoint.thisTimeLineId;
   const text = files.find(({ name }) => name === WAL_DIR + historyFileName(id))?.content.toString() ?? '';
@@ -44,9 +47,10 @@ export function timelineOf({ checkpoint }: ControlState, files: VolumeFiles): Ti
 }
 
 /**
- * The timeline on which a volume continues when it takes the place of another. The WAL of both is the same up to
- * `shared`. Branches write different WAL under their parent's timeline, so the history must not lead a follower of
- * the replaced volume, or of one that this has replaced, beyond the WAL that it has in common with the new one.
+ * The timeline on which a volume continues when it replaces another. The WAL of both is the same up to
+ * `shared`. Branches write different WAL under their parent's timeline, so the history must not lead a
+ * follower of the replaced volume, or of one that this has replaced, beyond the WAL that it has in common
+ * with the new one.
  */
 export function nextTimeline(own: Timeline, replaced: Timeline, shared: Lsn): Timeline {
   const all = [...own.ancestors, { timeline: own.id, end: shared, reason: 'restored' }];
@@ -65,14 +69,14 @@ export function historyFile({ id, ancestors }: Timeline): VolumeFiles[number] {
 }
 
 /**
- * Whether a file of the volume is the history of a timeline after `current`. The file is written before the switch,
- * and a standby that found it too early would look for its checkpoint on that timeline.
+ * Whether a file of the volume is the history of a timeline after `current`. The file is written before the
+ * switch, and a standby that found it too early would look for its checkpoint on that timeline.
  */
 export function isLaterHistory(name: string, current: number): boolean {
   return name.startsWith(WAL_DIR) && (parseHistoryFileName(name.slice(WAL_DIR.length)) ?? 0) > current;
 }
 
-/** Lays out the checkpoint that switches to `timeline` at `at`, and moves `state` past it. */
+/** Encodes the checkpoint that switches to `timeline` at `at`, and advances `state` past it. */
 export function appendSwitch(
   state: ControlState,
   at: Lsn,
@@ -84,7 +88,7 @@ export function appendSwitch(
   return appendRecord(state, at, { rmid: Rmgr.XLOG, info: XLOG_CHECKPOINT_SHUTDOWN, xid: 0, mainData });
 }
 
-/** What a restore says about its timeline. */
+/** The message that a restore prints about its timeline. */
 export function timelineNotice(timeline: number): string {
   return `timeline ${timeline} begins: a standby or pg_receivewal that is past the restored state needs a new base backup, and replication slots have to be created again`;
 }

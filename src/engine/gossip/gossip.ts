@@ -1,4 +1,4 @@
-/** The gossip protocol of storage nodes: probes, suspicion, and the exchange of news. */
+/** The gossip protocol of storage nodes: probes, suspicion, and the exchange of updates. */
 import {
   compareStatus,
   digestOf,
@@ -29,11 +29,11 @@ import {
 } from './types.js';
 
 const HELPERS = 3;
-/** Share of a round after which a silent member is asked through others. */
+/** The fraction of a round after which a silent member is probed indirectly, through others. */
 const DIRECT_SHARE = 0.4;
-/** Probes on behalf of others that are under way; more are not taken on. */
+/** The maximum number of concurrent probes on behalf of other members. */
 const RELAYS_MAX = 64;
-/** Members that get urgent news at once, in addition to log2(members). */
+/** How many members receive an urgent update immediately, in addition to log2(members). */
 const FANOUT = 3;
 
 interface Probe {
@@ -52,14 +52,16 @@ interface Relay {
 }
 
 /**
- * One member's side of the protocol. It has no clock, no socket and no timer: tick() and receive() are given the time
- * and return the messages to send, which may be lost, repeated or reordered. tick() must come at least four times per
- * interval.
+ * One member's side of the protocol. It has no clock, no socket and no timer: tick() and receive() are given
+ * the time and return the messages to send, which may be lost, repeated or reordered. tick() must come at
+ * least four times per interval.
  *
- * Its deadlines are in protocol time, which stands still while the process does: a pause between two calls counts for
- * half a round at most. So a node that was stopped, or whose clock jumped, does not blame the others for the silence.
+ * Its deadlines are in protocol time, which stops while the process is paused: a pause between two calls
+ * counts for half a round at most. So a node that was stopped, or whose clock jumped, does not blame the
+ * others for the silence.
  *
- * While it `isCalm`, the caller may rest: leave ticks out, and begin each round when it likes, with skipAhead().
+ * While `isCalm` is true, the caller may enter idle mode: it can omit ticks, and start each round when it
+ * likes with skipAhead().
  */
 export class Gossip {
   readonly counters: GossipCounters = {
@@ -83,7 +85,9 @@ export class Gossip {
   private nextSeq = 1;
   private probe: Probe | null = null;
   private readonly relays = new Map<number, Relay>();
-  /** Members still to be probed before the next shuffle: so each one is, within two passes at most. */
+  /**
+   * Members still to be probed before the next shuffle. This way every member is probed within two passes.
+   */
   private pass: string[] = [];
 
   constructor(private readonly options: GossipOptions) {
@@ -104,12 +108,12 @@ export class Gossip {
     return this.self.vector.version;
   }
 
-  /** Grows whenever the state or the status of a member has changed, this node among them. */
+  /** Incremented whenever the state or status of any member changes, including this node's. */
   get changes(): number {
     return this.ownChanges + this.members.changes;
   }
 
-  /** Whether no answer is due, and all members are well: no deadline runs then. */
+  /** Whether no answer is outstanding and all members are healthy, so that no deadline is running. */
   get isCalm(): boolean {
     return (
       this.probe?.answered !== false && this.relays.size === 0 && isWell(this.self) && this.members.areWell
@@ -125,7 +129,7 @@ export class Gossip {
     this.members.setSeeds(seeds, nowMs);
   }
 
-  /** Advances the time. `local` gives this node's state, and is called when a round begins. */
+  /** Advances the time. `local` returns this node's state, and is called when a round begins. */
   tick(nowMs: number, local: () => LocalState): Outgoing[] {
     this.advance(nowMs);
     if (this.self.status === 'left') return [];
@@ -140,7 +144,10 @@ export class Gossip {
     if (this.probe?.answered !== false) this.roundEnds = this.elapsedMs;
   }
 
-  /** Makes a new version of this node's vector. Each round does; at rest, so should an answer to a probe. */
+  /**
+   * Creates a new version of this node's vector. Each round does this; in idle mode, an answer to a probe
+   * should too.
+   */
   renew(local: LocalState): Outgoing[] {
     const { vector, status } = this.self;
     if (status === 'left') return [];
@@ -223,13 +230,14 @@ export class Gossip {
       this.probe = { target, seq: this.takeSeq(), helpersAsked: false, answered: false };
       out.push(this.ping(target, this.probe.seq));
     }
-    // Dead members are not probed. One extra ping a round finds those that came back, or that a partition hid.
+    // Dead members are not probed. One extra ping per round finds those that came back, or that a partition
+    // hid.
     const gone = [...this.members.all()].filter(({ status }) => isGone(status));
     if (gone.length > 0) out.push(this.ping(this.pick(gone).id, 0));
     return out;
   }
 
-  /** Sends this node's news to several members at once, instead of waiting for their probes. */
+  /** Sends this node's state to several members at once, instead of waiting for their probes. */
   private announceSelf(): Outgoing[] {
     const present = this.presentIds();
     this.shuffle(present);
@@ -308,8 +316,9 @@ export class Gossip {
   }
 
   /**
-   * Handles the others' view of this node. A suspicion is refuted with the next incarnation. So is an entry newer
-   * than any that this node sent: it comes from an earlier life that counted further than was remembered.
+   * Handles the others' view of this node. A suspicion is refuted with the next incarnation. So is an entry
+   * newer than any that this node sent: it comes from an earlier run of this node, which reached a higher
+   * incarnation than it had stored.
    */
   private heardOfSelf(entry: DigestEntry, nowMs: number): void {
     const { incarnation, vector } = this.self;
@@ -331,7 +340,10 @@ export class Gossip {
     return this.message(to, 'ping', seq, { digest, news: this.rumourNews() });
   }
 
-  /** This node's own news, always the first to go stale elsewhere, and the latest of the others. */
+  /**
+   * This node's own state, which is always the first to go stale elsewhere, and the latest updates about
+   * others.
+   */
   private rumourNews(): MemberUpdate[] {
     const told = this.updateQueue.take().flatMap((id) => this.members.get(id) ?? []);
     return fitUpdates([this.self, ...told]);
@@ -346,7 +358,7 @@ export class Gossip {
     return { to, message: { kind, seq, target: '', digest: [], news: [], wants: [], ...parts } };
   }
 
-  /** The next member in a random order that is drawn anew after each pass. */
+  /** The next member in a random order that is drawn again after each pass. */
   private nextTarget(): string | null {
     for (let passes = 0; passes < 2; passes++) {
       for (let id = this.pass.pop(); id !== undefined; id = this.pass.pop()) {
@@ -380,7 +392,10 @@ export class Gossip {
     }
   }
 
-  /** Begins the list at a random place, so that the news that does not fit into one message is not always the same. */
+  /**
+   * Rotates the list to a random start, so that it is not always the same updates that do not fit into a
+   * message.
+   */
   private rotate<T>(items: T[]): void {
     if (items.length > 1) items.push(...items.splice(0, Math.floor(this.options.random() * items.length)));
   }

@@ -1,4 +1,4 @@
-/** Gossip between storage nodes, as other parts use it. */
+/** The public interface of gossip between storage nodes. */
 export { Gossip } from './gossip.js';
 export { firstIncarnation } from './members.js';
 export { suspicionRounds } from './members.js';

@@ -1,4 +1,7 @@
-/** Gossip's list of members with their states, the rules for joining news of a member, and the queue of rumours. */
+/**
+ * Gossip's list of members with their states, the rules for merging updates about a member, and the queue of
+ * rumours.
+ */
 import { lsn } from '../lsn.js';
 import {
   HASH_LENGTH,
@@ -17,8 +20,8 @@ import {
 } from './types.js';
 
 /**
- * A suspicion becomes a death after this many rounds plus log2(members): time for the suspect to learn of it and
- * answer.
+ * A suspect is declared dead after this many rounds plus log2(members), which gives it time to learn of the
+ * suspicion and refute it.
  */
 const SUSPICION_ROUNDS = 3;
 /** A member that is gone and not configured here is forgotten after this many rounds. */
@@ -34,20 +37,20 @@ interface Member {
   heardAtMs: number | null;
   /** Caller's clock. */
   stateSinceMs: number;
-  /** Protocol time at which a suspect is taken for dead; null for other members. */
+  /** Protocol time at which a suspect is declared dead; null for other members. */
   suspectUntil: number | null;
   /** Protocol time since when the member has been gone; null for other members. */
   goneSince: number | null;
 }
 
-/** Gives the rounds from a suspicion to the death that follows from it. */
+/** Returns the number of rounds after which a suspect is declared dead. */
 export function suspicionRounds(members: number): number {
   return SUSPICION_ROUNDS + Math.ceil(Math.log2(Math.max(2, members)));
 }
 
-/** One node's table of the other members, and the changes of state that news cause. */
+/** One node's table of the other members, and the changes of state that updates cause. */
 export class Members {
-  /** Counts the news that said more than that a member still lives. */
+  /** Counts the updates that said more than that a member is still alive. */
   changes = 0;
   private readonly byId = new Map<string, Member>();
   private events: GossipEvent[] = [];
@@ -78,12 +81,12 @@ export class Members {
     }
   }
 
-  /** Members that take part, this node among them. */
+  /** The number of participating members, including this node. */
   get present(): number {
     return this.presentCount;
   }
 
-  /** Whether all configured members are alive and sound, and no other one is under suspicion. */
+  /** Whether all configured members are alive and healthy, and no other one is under suspicion. */
   get areWell(): boolean {
     for (const { news, seed } of this.byId.values())
       if (seed ? !isWell(news) : news.status === 'suspect') return false;
@@ -98,7 +101,7 @@ export class Members {
     for (const { news } of this.byId.values()) yield news;
   }
 
-  /** Takes in news of another member. */
+  /** Applies an update about another member. */
   absorb(news: MemberUpdate, nowMs: number, elapsedMs: number): void {
     const member = this.byId.get(news.id);
     if (!member) {
@@ -122,7 +125,7 @@ export class Members {
     if (news?.status === 'alive') this.absorb({ ...news, status: 'suspect' }, nowMs, elapsedMs);
   }
 
-  /** Suspects whose time is over are dead; those gone for long are forgotten. */
+  /** Declares overdue suspects dead, and forgets members that have been gone for a long time. */
   expire(nowMs: number, elapsedMs: number): void {
     for (const [id, member] of this.byId) {
       if (member.suspectUntil !== null && elapsedMs >= member.suspectUntil)
@@ -157,8 +160,8 @@ export class Members {
   }
 
   /**
-   * Adds an unknown member, unless it is gone: a node that has forgotten it must not learn of it again from nodes
-   * that forget it later.
+   * Adds an unknown member, unless it is gone: a node that has forgotten it must not learn of it again from
+   * nodes that forget it later.
    */
   private meet(news: MemberUpdate, nowMs: number, elapsedMs: number): void {
     if (isGone(news.status)) return;
@@ -199,8 +202,8 @@ export class Members {
 const REFUTATIONS_PER_LIFE = 10_000;
 
 /**
- * `generation` counts the node's starts from 1. If a life had more refutations, the next one learns of that from its
- * peers and goes above.
+ * `generation` counts the node's starts from 1. If one run needed more refutations, the next learns that from
+ * its peers and raises its incarnation further.
  */
 export function firstIncarnation(generation: number): number {
   return generation * REFUTATIONS_PER_LIFE;
@@ -228,7 +231,7 @@ export function vectorView({
   return { ...rest, freeBytes: details?.freeBytes ?? null };
 }
 
-/** Whether two vectors say the same, apart from what moves on an idle host too: load and free space. */
+/** Whether two vectors are equal apart from load and free space, which change even on an idle host. */
 export function isSameState(a: LocalState, b: LocalState): boolean {
   const isSameCore =
     a.epoch === b.epoch &&
@@ -258,7 +261,7 @@ export function isGone(status: MemberStatus): boolean {
   return status === 'dead' || status === 'left';
 }
 
-/** Positive: `a` overrules `b`. */
+/** Positive if `a` overrides `b`. */
 export function compareStatus(
   a: Pick<DigestEntry, 'incarnation' | 'status'>,
   b: Pick<DigestEntry, 'incarnation' | 'status'>,
@@ -267,9 +270,9 @@ export function compareStatus(
 }
 
 /**
- * Two pieces of news of one member, joined into one. The order of arrival cannot
- * matter: joining is commutative, associative and idempotent, as long as a version
- * of an incarnation has one content, with or without its details. Returns `a` itself when `b` adds nothing.
+ * Merges two updates about one member. The order of arrival cannot matter: merging is commutative,
+ * associative and idempotent, as long as a version of an incarnation has one content, with or without its
+ * details. Returns `a` itself when `b` adds nothing.
  */
 export function join(a: MemberUpdate, b: MemberUpdate): MemberUpdate {
   if (a.incarnation !== b.incarnation) return a.incarnation > b.incarnation ? a : b;
@@ -280,7 +283,7 @@ export function join(a: MemberUpdate, b: MemberUpdate): MemberUpdate {
   return { ...a, status, vector };
 }
 
-/** Whether `a` has news that `b` lacks. */
+/** Whether `a` has information that `b` lacks. */
 export function isNewer(a: DigestEntry, b: DigestEntry): boolean {
   return compareStatus(a, b) > 0 || (a.incarnation === b.incarnation && a.version > b.version);
 }
@@ -290,15 +293,15 @@ export function digestOf({ id, incarnation, status, vector }: MemberUpdate): Dig
 }
 
 /**
- * Upper bound of the bytes that this takes on the wire: 8 fixed
- * fields of 8 bytes, 3 short ones, 2 strings with their lengths, and the details.
+ * Upper bound of the bytes that this takes on the wire: 8 fixed fields of 8 bytes, 3 short ones, 2 strings
+ * with their lengths, and the details.
  */
 export function newsBytes({ id, vector }: MemberUpdate): number {
   const detailsBytes = vector.details ? 3 * 8 + 4 + HASH_LENGTH : 0;
   return 72 + detailsBytes + Buffer.byteLength(id) + Buffer.byteLength(vector.address);
 }
 
-/** The first of the candidates, as many as a message may hold. */
+/** Returns as many of the first candidates as fit into a message. */
 export function fitUpdates(candidates: Iterable<MemberUpdate>): MemberUpdate[] {
   const chosen = new Map<string, MemberUpdate>();
   let bytes = 0;
@@ -311,12 +314,12 @@ export function fitUpdates(candidates: Iterable<MemberUpdate>): MemberUpdate[] {
   return [...chosen.values()];
 }
 
-/** Each node passes a rumour on this many times log2(members): almost surely enough to reach all. */
+/** Each node passes a rumour on this many times log2(members): almost surely enough to reach every member. */
 const TELL_FACTOR = 3;
-/** Members whose news goes into one message. */
+/** The number of members whose updates go into one message. */
 const PER_MESSAGE = 16;
 
-/** The members whose state has changed recently. Their news rides on the next messages unasked. */
+/** The members whose state has changed recently. Their updates are piggybacked on the next messages. */
 export class UpdateQueue {
   private readonly left = new Map<string, number>();
 
@@ -328,7 +331,7 @@ export class UpdateQueue {
     this.left.delete(id);
   }
 
-  /** Gives the ids for the next message, the least often sent first. */
+  /** Returns the ids for the next message, the least often sent first. */
   take(): string[] {
     const chosen = [...this.left].sort((a, b) => b[1] - a[1]).slice(0, PER_MESSAGE);
     for (const [id, times] of chosen) {

@@ -1,8 +1,8 @@
 /**
  * The types and messages of gossip, by which storage nodes learn each other's state and progress without a
- * coordinator. Membership and suspicion are SWIM's (Das, Gupta, Motivala 2002, with suspicion and incarnations);
- * state vectors spread by comparing versions, each exchange in both directions. Catch-up, repair and the read router
- * go by gossip; elections and quorums never do.
+ * coordinator. Membership and suspicion are SWIM's (Das, Gupta, Motivala 2002, with suspicion and
+ * incarnations); state vectors spread by comparing versions, each exchange in both directions. Catch-up,
+ * repair and the read router rely on gossip; elections and quorums never do.
  */
 import type { Lsn } from '../lsn.js';
 
@@ -11,34 +11,42 @@ export const STATUSES = ['alive', 'suspect', 'dead', 'left'] as const;
 /** `left`: the member announced an orderly stop. */
 export type MemberStatus = (typeof STATUSES)[number];
 
-/** A node's conditions, in order of gravity. damaged: its log or pages are incomplete. disk-full: it takes no log. */
+/**
+ * A node's conditions, in order of severity. damaged: its WAL or pages are incomplete. disk-full: it accepts
+ * no WAL.
+ */
 export const CONDITIONS = ['ok', 'damaged', 'disk-full'] as const;
 export type NodeCondition = (typeof CONDITIONS)[number];
 
-/** A node's own state. All fields are of one `version`: the positions are those of the moment when it was made. */
+/**
+ * A node's own state. All fields are of one `version`: the positions are those of the moment when it was
+ * made.
+ */
 export interface StateVector {
-  /** Grows with each round of the node; 0 = no news yet. Higher is newer within one incarnation. */
+  /** Grows with each round of the node; 0 = nothing received yet. Higher is newer within one incarnation. */
   readonly version: number;
-  /** Highest epoch of its log. */
+  /** Highest epoch of its WAL. */
   readonly epoch: number;
   readonly scl: Lsn;
   readonly commitLsn: Lsn;
   readonly appliedLsn: Lsn;
-  /** Page versions and log below this may be gone. */
+  /** Page versions and WAL below this may be gone. */
   readonly gcLsn: Lsn;
-  /** Share of its time that it was busy, in thousandths. */
+  /** The fraction of time that it was busy, in thousandths. */
   readonly load: number;
   readonly condition: NodeCondition;
   /** host:port where it serves. */
   readonly address: string;
-  /** Absent if the member, or a node that passed the vector on, runs a release without GOSSIP_DETAILS_FEATURE. */
+  /**
+   * Absent if the member, or a node that passed the vector on, runs a release without GOSSIP_DETAILS_FEATURE.
+   */
   readonly details?: VectorDetails;
 }
 
 export interface VectorDetails {
-  /** First LSN of the log that the member still has. */
+  /** First LSN of the WAL that the member still has. */
   readonly logStart: Lsn;
-  /** Committed log before it is in the backups' archive; 0: not known. */
+  /** Committed WAL before it is in the backups' archive; 0: not known. */
   readonly archivedLsn: Lsn;
   /** Free space on the member's disk. */
   readonly freeBytes: number;
@@ -49,16 +57,21 @@ export interface VectorDetails {
 /** The state that a node reports in each round; gossip adds the rest of its vector. */
 export type LocalState = Omit<StateVector, 'version' | 'address'>;
 
-/** All that is known about one member; never changed in place, so it may be shared between messages. */
+/**
+ * Everything that is known about one member; never changed in place, so it may be shared between messages.
+ */
 export interface MemberUpdate {
   readonly id: string;
-  /** Raised by the member alone: at each start, and to refute a suspicion. 0 = no news of it yet. */
+  /**
+   * Raised only by the member itself: at each start, and to refute a suspicion. 0 = nothing received from it
+   * yet.
+   */
   readonly incarnation: number;
   readonly status: MemberStatus;
   readonly vector: StateVector;
 }
 
-/** The version of a member's news without the news itself: enough to find which side has the newer. */
+/** The version of a member's state without its content: enough to find which side has the newer one. */
 export interface DigestEntry {
   readonly id: string;
   readonly incarnation: number;
@@ -69,9 +82,9 @@ export interface DigestEntry {
 export const MESSAGE_KINDS = ['ping', 'ack', 'news', 'ping-req', 'relayed-ack'] as const;
 
 /**
- * ping         are you there? Here are my versions (digest), and the latest news.
- * ack          I am (seq of the ping). The news that you lack, and the ids that I want.
- * news         the wanted news; also a leave, or a change of the sender's facts.
+ * ping         are you there? Here are my versions (digest), and the latest updates.
+ * ack          I am (seq of the ping). The updates that you lack, and the ids that I want.
+ * news         the requested updates; also a leave, or a change of the sender's facts.
  * ping-req     ping `target` for me; it does not answer me.
  * relayed-ack  it answered (seq of the ping-req).
  */
@@ -81,12 +94,12 @@ export interface GossipMessage {
   readonly kind: MessageKind;
   /** 0: the sender awaits no answer. */
   readonly seq: number;
-  /** The member that is probed for another one, in ping-req and relayed-ack; else ''. */
+  /** The member that is probed for another one, in ping-req and relayed-ack; otherwise ''. */
   readonly target: string;
-  /** The sender's versions of all members, in a ping; else empty. */
+  /** The sender's versions of all members, in a ping; otherwise empty. */
   readonly digest: readonly DigestEntry[];
   readonly news: readonly MemberUpdate[];
-  /** Ids whose news the sender lacks, in an ack; else empty. */
+  /** Ids whose updates the sender lacks, in an ack; otherwise empty. */
   readonly wants: readonly string[];
 }
 
@@ -106,7 +119,7 @@ export interface GossipEvent {
 export interface MemberView {
   readonly id: string;
   readonly self: boolean;
-  /** `unknown`: configured, and no news yet. */
+  /** `unknown`: configured, and not heard from yet. */
   readonly state: MemberStatus | 'unknown';
   readonly incarnation: number;
   readonly version: number;
@@ -142,9 +155,9 @@ export interface GossipCounters {
   indirectProbes: number;
   suspicions: number;
   deaths: number;
-  /** Own incarnations raised because others took this node for suspect or dead. */
+  /** How often this node raised its incarnation because others considered it suspect or dead. */
   refutations: number;
-  /** Members not taken in because there were MEMBERS_MAX. */
+  /** Members that were refused because the list already had MEMBERS_MAX. */
   membersRefused: number;
 }
 
@@ -156,11 +169,11 @@ export interface Seed {
 export interface GossipOptions {
   readonly id: string;
   readonly address: string;
-  /** Higher than any that this node had in an earlier life; see firstIncarnation. */
+  /** Higher than any that this node had in an earlier run; see firstIncarnation. */
   readonly incarnation: number;
   /** The configured members at the start; see Gossip.setSeeds(). */
   readonly seeds: readonly Seed[];
-  /** A round: one probe of one member, and with it one exchange of news. */
+  /** The length of a round: one probe of one member, with one exchange of updates. */
   readonly intervalMs: number;
   /** Uniform in [0, 1). */
   readonly random: () => number;
@@ -178,5 +191,5 @@ export const ADDRESS_BYTES_MAX = 300;
 export const COUNTER_MAX = 2 ** 52;
 export const LOAD_MAX = 1000;
 export const HASH_LENGTH = 16;
-/** Bytes of news in one message, by newsBytes(). */
+/** The maximum size of the updates in one message, as computed by updateBytes(). */
 export const UPDATE_BYTES_MAX = 64 * 1024;

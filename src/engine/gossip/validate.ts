@@ -1,4 +1,4 @@
-/** The check that every gossip message of another node passes before any of it is believed. */
+/** Validates each gossip message from another node before any of it is used. */
 import { DbError } from '../errors.js';
 import {
   ADDRESS_BYTES_MAX,
@@ -17,7 +17,10 @@ import { newsBytes } from './members.js';
 
 const HASH = new RegExp(`^[0-9a-f]{${HASH_LENGTH}}$`);
 
-/** Refuses a message that no sound node sends. Throws GOSSIP_BAD_MESSAGE; nothing of the message counts then. */
+/**
+ * Refuses a message that no correct node would send. Throws GOSSIP_BAD_MESSAGE; the whole message is then
+ * ignored.
+ */
 export function validateMessage(message: GossipMessage): void {
   const { kind, seq, target, digest, news, wants } = message;
   need(MESSAGE_KINDS.includes(kind), 'kind', kind);
@@ -63,9 +66,9 @@ function isCount(value: number, max = COUNTER_MAX): boolean {
   return Number.isSafeInteger(value) && value >= 0 && value <= max;
 }
 
-/** Whether a text can be a name: it must be printable, for it ends up in logs and on terminals. */
+/** Whether a text can be a name: it must be printable, because it ends up in logs and on terminals. */
 function isName(value: string, bytesMax: number): boolean {
-  if (value.length <= bytesMax && /^[\x20-\x7e]+$/.test(value)) return true; // nearly all, and much faster
+  if (value.length <= bytesMax && /^[\x20-\x7e]+$/.test(value)) return true; // the usual case, and much faster
   return value !== '' && Buffer.byteLength(value) <= bytesMax && !/[\p{C}\p{Zl}\p{Zp}]/u.test(value);
 }
 

@@ -6,7 +6,7 @@ import { packageRoot } from '../package-root.js';
 
 /**
  * Returns the exports of a user's module. It uses require(), which in Node.js loads ES modules too, and which
- * works in a bundle. Throws the error that `bad` makes, or INSTALL_LIBRARY.
+ * works in a bundle. Throws the error that `bad` returns, or INSTALL_LIBRARY.
  */
 export function loadModule(file: string, bad: (why: string, cause: unknown) => DbError): unknown {
   try {
@@ -30,8 +30,8 @@ function noLibrary(file: string, cause: unknown): DbError {
 }
 
 /**
- * The function that the module `file` exports as `policy`, or else as its default:
- * an experiment and its policy may be in one file. Throws USAGE_POLICY.
+ * The function that the module `file` exports as `policy`, or else as its default: an experiment and its
+ * policy may be in one file. Throws USAGE_POLICY.
  */
 export function loadPolicy(file: string): (...given: never[]) => unknown {
   const bad = (why: string, cause?: unknown): DbError =>

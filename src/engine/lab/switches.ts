@@ -1,25 +1,27 @@
 /**
- * Switches that turn off principles of the design or simulate hardware, to measure what each is worth.
- * Daemons have them as the group `switches` of their settings; the defaults are those of production. The
- * replay policy is an ordinary setting (`pages.coalesce`), as are quorums, caches and retention.
+ * Switches that turn off principles of the design or simulate hardware, to measure what each is worth. They
+ * are the group `switches` of their settings; the defaults are those of production. The replay policy is an
+ * ordinary setting (`pages.coalesce`), as are quorums, caches and retention.
  *
- * A switch that endangers data, or only makes everything slow, works only in volumes of the laboratory
+ * A switch that endangers data, or only makes everything slow, works only in laboratory volumes
  * (isLabVolume).
  */
 import { DbError } from '../errors.js';
 
 export interface StorageSwitches {
   /**
-   * Simulated duration of a sync of the log, in microseconds: nothing is synced, and a power cut loses
+   * Simulated duration of a sync of the WAL, in microseconds: nothing is synced, and a power cut loses
    * acknowledged commits. null: a real sync. In the laboratory only.
    */
   syncUs: number | null;
   /**
-   * Files of the log are filled with zeros when they are begun, so that each write
-   * replaces bytes that are there, and a sync has no new length of a file to note.
+   * WAL files are filled with zeros when they are created, so that each write overwrites existing bytes and a
+   * sync has no new file length to record.
    */
   logInPlace: boolean;
-  /** A module that exports a `ReplayPolicy` as `policy`, in the place of `pages.coalesce`. In the laboratory only. */
+  /**
+   * A module that exports a `ReplayPolicy` as `policy`, to replace `pages.coalesce`. In the laboratory only.
+   */
   replayPolicy: string | null;
 }
 
@@ -33,17 +35,17 @@ export interface ComputeSwitches {
   roundTripUs: number | Readonly<Record<string, number>>;
 }
 
-/** The defaults of production. */
+/** The production defaults. */
 export const STORAGE_SWITCHES = {
   syncUs: null,
   logInPlace: false,
   replayPolicy: null,
 } as const satisfies StorageSwitches;
 
-/** The defaults of production. */
+/** The production defaults. */
 export const COMPUTE_SWITCHES = { hedgedReads: true, roundTripUs: 0 } as const satisfies ComputeSwitches;
 
-/** Longer than any disk or network that one would work with. */
+/** Longer than the delay of any usable disk or network. */
 const DELAY_US_MAX = 1_000_000;
 
 /** Fills in the defaults, and checks the rest. Throws USAGE_CONFIG, LAB_ONLY. */
@@ -60,7 +62,7 @@ export function storageSwitches(given: unknown, volumeId: string): StorageSwitch
   return switches;
 }
 
-/** As storageSwitches(). */
+/** Like storageSwitches(). */
 export function computeSwitches(given: unknown, volumeId: string): ComputeSwitches {
   const switches = filled<ComputeSwitches>(given, COMPUTE_SWITCHES, volumeId, ['roundTripUs']);
   const { hedgedReads, roundTripUs } = switches;
@@ -121,8 +123,8 @@ const VERSION_AT = 14;
 const OURS = '8';
 
 /**
- * Marks an id as that of a laboratory volume, whose daemons take switches that endanger data. A volume keeps
- * its id for ever, so it cannot get or lose the mark later.
+ * Marks an id as that of a laboratory volume, whose daemons accept switches that endanger data. A volume
+ * keeps its id forever, so it cannot gain or lose the mark later.
  */
 export function labVolumeId(uuid: string): string {
   return `${uuid.slice(0, VERSION_AT)}${OURS}${uuid.slice(VERSION_AT + 1)}`;

@@ -1,5 +1,5 @@
 /**
- * The index of a node's log in memory: where in its files each stretch of LSNs lies, and which stretches are
+ * The in-memory index of a node's WAL: where each range of LSNs is in its files, and which ranges are
  * damaged.
  */
 import { lsn } from '../lsn.js';
@@ -8,7 +8,7 @@ import type { Lsn } from '../lsn.js';
 /** One entry of the sparse index per this many bytes of file. */
 const POINT_EVERY = 256 * 1024;
 
-/** DATA frames of one file that follow each other in the log without a cut in between. */
+/** Consecutive DATA frames of one file, with no truncation in between. */
 export interface Run {
   readonly begin: Lsn;
   end: Lsn;
@@ -17,9 +17,9 @@ export interface Run {
    * Flat pairs (LSN, offset of the frame that begins there), ascending; the first is the run's first frame.
    */
   readonly points: number[];
-  /** Offset behind the run's last frame. */
+  /** Offset after the run's last frame. */
   endOffset: number;
-  /** A cut or an override came after: later frames start a new run, even where the LSNs would join. */
+  /** Set after a truncation or an override: later frames start a new run, even where the LSNs would join. */
   closed: boolean;
 }
 
@@ -32,7 +32,7 @@ export interface Patch {
   readonly frameBytes: number;
 }
 
-/** A stretch of a file to read for a stretch of the log. */
+/** A range of a file that must be read to get a range of the WAL. */
 export interface FileRange {
   readonly file: number;
   /** Offsets; whole frames. */
@@ -41,18 +41,18 @@ export interface FileRange {
   /** LSN where the first frame begins, and where the last one ends as far as it is in use. */
   readonly firstLsn: Lsn;
   readonly lastLsn: Lsn;
-  /** The part of the log that is wanted from these frames. */
+  /** The part of the WAL that is wanted from these frames. */
   readonly begin: Lsn;
   readonly end: Lsn;
-  /** The bytes are in a HEAL frame, else in DATA frames. */
+  /** True if the bytes are in a HEAL frame, false for DATA frames. */
   readonly healed: boolean;
 }
 
-/** A part of the log whose bytes on disk are not what was written. */
+/** A part of the WAL whose bytes on disk are not what was written. */
 export interface Damage {
   /**
-   * [begin, end): LSNs that cannot be served. Empty when the newest
-   * frames are unreadable and it is unknown how far they went.
+   * [begin, end): LSNs that cannot be served. Empty when the newest frames are unreadable and it is unknown
+   * how far they went.
    */
   readonly begin: Lsn;
   readonly end: Lsn;
@@ -60,28 +60,28 @@ export interface Damage {
   /** Offset in the file of the damaged frame, or of the first of several. */
   readonly offset: number;
   readonly reason: string;
-  /** CRC-32C of exactly these bytes, when header or trailer still have it: heal() checks against it. */
+  /** CRC-32C of exactly these bytes, when header or trailer still has it: heal() checks against it. */
   readonly payloadCrc: number | null;
 }
 
 /**
- * Which file and offset holds which part of the logical log: runs in LSN order that
- * never overlap, patches over them, and damage. About 5 kB of memory per 64 MiB of log.
+ * Maps the logical WAL to files and offsets. It holds runs in LSN order that never overlap, patches over
+ * them, and damage. About 5 kB of memory per 64 MiB of WAL.
  */
 export class Extents {
   readonly runs: Run[] = [];
   patches: Patch[] = [];
   damages: Damage[] = [];
 
-  /** `base` is the log's first LSN. */
+  /** `base` is the WAL's first LSN. */
   constructor(private base: Lsn) {}
 
-  /** First LSN of the log. */
+  /** First LSN of the WAL. */
   get start(): Lsn {
     return this.base;
   }
 
-  /** End of the log as indexed: damaged and healed stretches count. */
+  /** End of the WAL as indexed: damaged and healed ranges are included. */
   get end(): Lsn {
     let end = this.runs.at(-1)?.end ?? this.base;
     for (const d of this.damages) if (d.end > end) end = d.end;
@@ -90,7 +90,7 @@ export class Extents {
   }
 
   /**
-   * Adds a DATA frame at `offset`. A frame that begins below the present end overrides the log from there on.
+   * Adds a DATA frame at `offset`. A frame that begins below the current end overrides the WAL from there on.
    */
   add(begin: Lsn, length: number, file: number, offset: number, frameBytes: number): void {
     if (begin < this.end) this.cut(begin);
@@ -113,9 +113,9 @@ export class Extents {
   }
 
   /**
-   * Ends the log at `at`. An empty log may also be moved forward: it then begins there. A cut may also go
-   * below the log's first LSN when its oldest files are gone, because their content beyond the cut was
-   * replaced.
+   * Truncates the WAL at `at`. An empty WAL may also be moved forward: it then begins there. A truncation may
+   * also go below the WAL's first LSN when its oldest files are gone, because their content beyond that point
+   * was replaced.
    */
   cut(at: Lsn): void {
     if (at > this.end) {
@@ -136,8 +136,8 @@ export class Extents {
   }
 
   /**
-   * Forgets the files before `first`, which was begun when the log ended at `startLsn`. Gives the log's new
-   * first LSN, which is lower than that where the log was cut below it since.
+   * Forgets the files before `first`, which was begun when the WAL ended at `startLsn`. Returns the WAL's new
+   * first LSN, which is lower than `startLsn` if the WAL has since been truncated below it.
    */
   dropFilesBefore(first: number, startLsn: Lsn): Lsn {
     while (this.runs.length > 0 && this.runs[0]!.file < first) this.runs.shift();
@@ -150,7 +150,7 @@ export class Extents {
     return base;
   }
 
-  /** Adds a damaged stretch, at the end of the index or inside it. */
+  /** Adds a damaged range, at the end of the index or inside it. */
   damage(damage: Damage): void {
     if (this.damages.some((d) => d.begin <= damage.begin && d.end >= damage.end)) return;
     this.damages.push(damage);
@@ -200,7 +200,7 @@ export class Extents {
     return out;
   }
 
-  /** Yields all frames in use, in stretches of about `chunkBytes` of file, for a scrub. */
+  /** Yields all frames in use, in ranges of about `chunkBytes` of file, for a scrub. */
   *everything(chunkBytes: number): Generator<FileRange, void> {
     for (const run of [...this.runs]) {
       for (let at = run.begin; at < run.end;) {
@@ -216,7 +216,10 @@ export class Extents {
     for (const patch of [...this.patches]) yield patchRange(patch, patch.begin, patch.end);
   }
 
-  /** The parts of [begin, end), found damaged in `range`, that the log really takes from there. */
+  /**
+   * Of the range [begin, end) that was found damaged in `range`, returns the parts that the WAL actually
+   * uses.
+   */
   inUse(begin: Lsn, end: Lsn, range: FileRange): { begin: Lsn; end: Lsn }[] {
     const out: { begin: Lsn; end: Lsn }[] = [];
     for (const r of this.plan(begin, end))
@@ -246,8 +249,8 @@ function patchRange(patch: Patch, begin: Lsn, end: Lsn): FileRange {
 }
 
 /**
- * From the indexed frame at or before `begin` to the first
- * indexed frame at or after `end` (or the run's end).
+ * From the indexed frame at or before `begin` to the first indexed frame at or after `end` (or the run's
+ * end).
  */
 function runRange(run: Run, begin: Lsn, end: Lsn): FileRange {
   const { points, file } = run;

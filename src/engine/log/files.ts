@@ -1,4 +1,4 @@
-/** The files that hold a node's log: durable writes to the newest, reads from all, removal of the oldest. */
+/** The files that hold a node's WAL: durable writes to the newest, reads from all, removal of the oldest. */
 import path from 'node:path';
 import { DbError, errorMessage, isAbsent } from '../errors.js';
 import type { Lsn } from '../lsn.js';
@@ -36,26 +36,27 @@ export interface FileLocation {
 }
 
 /**
- * The files of one log folder: appends frames to the newest,
- * begins new ones, and reads from any. Knows offsets, not LSNs.
+ * The files of one WAL directory. Appends frames to the newest, starts new ones, and reads from any. It deals
+ * in offsets, not LSNs.
  *
  * After a failed fdatasync the kernel may have dropped the dirty pages and marked them clean, so a second
- * fdatasync that succeeds proves nothing. Such a file is given up: a new one is begun whose header says where
- * the old one ends, and the frames are written there again. A process that starts later cannot know of the
- * failure, because the kernel reports it once: so it rewrites the bytes that may not be on disk (settle()).
+ * fdatasync that succeeds proves nothing. Such a file is abandoned: a new one is started, whose header says
+ * where the old one ends, and the frames are written there again. A process that starts later cannot know of
+ * the failure, because the kernel reports it only once. So it rewrites the bytes that may not be on disk
+ * (settle()).
  */
 export class LogFiles {
   private fd: number | null = null;
-  /** All files, oldest first, with where the log ended when each was begun (null: unknown). */
+  /** All files, oldest first, each with the end of the WAL when it was created (null if unknown). */
   private readonly begun: { readonly sequence: number; readonly startLsn: Lsn | null }[];
   private mustRoll: boolean;
   private readers = new Map<number, number>();
-  /** The salt that was asked for last: nearly always that of the newest file. */
+  /** The most recently requested salt, which is nearly always that of the newest file. */
   private salted: { readonly sequence: number; readonly salt: number } | null = null;
 
   /**
-   * `sequence` and `offset`: the newest file and where its good frames
-   * end (0, 0 before the first file). `files`: as recovery found them.
+   * `sequence` and `offset`: the newest file and where its good frames end (0, 0 before the first file).
+   * `files`: as recovery found them.
    */
   constructor(
     private readonly fs: LogFs,
@@ -64,22 +65,22 @@ export class LogFiles {
     private readonly fileBytes: number,
     private sequence: number,
     private offset: number,
-    /** Called when a file has been closed for good, with its end. */
+    /** Called when a file has been closed permanently, with its final offset. */
     private readonly onEnded: (place: Place) => void,
     files: readonly { readonly sequence: number; readonly startLsn: Lsn | null }[] = [],
   ) {
     this.begun = [...files];
-    // A file from before a restart is never appended to: its tail may
-    // hold a torn write, which the next file's header cuts off for good.
+    // A file from before a restart is never appended to: its tail may hold a torn write, which the next
+    // file's header excludes permanently.
     this.mustRoll = true;
   }
 
-  /** The place behind the last frame that is written and synced. */
+  /** The position after the last frame that is written and synced. */
   get place(): Place {
     return { sequence: this.sequence, offset: this.offset };
   }
 
-  /** The newest file, if frames can follow each other there without more ado; null if write() must come first. */
+  /** The newest file, if frames can be appended to it directly; null if write() must be called first. */
   get open(): Omit<OpenEnd, 'end'> | null {
     const { sequence, offset, fileBytes: limit } = this;
     if (this.mustRoll || offset === HEADER_AREA || offset >= limit) return null;
@@ -91,7 +92,7 @@ export class LogFiles {
     this.offset += frameBytes;
   }
 
-  /** Ends the newest file where its known frames end: the next write begins a new one. */
+  /** Ends the newest file where its known frames end: the next write starts a new one. */
   giveUp(): void {
     this.mustRoll = true;
   }
@@ -112,9 +113,9 @@ export class LogFiles {
   }
 
   /**
-   * Writes frames and makes them durable; gives each one's place. `stand` is the log
-   * before them, for the header of a file that may be begun. Throws LOG_WRITE_FAILED:
-   * nothing is acknowledged, calling again with the same frames is right.
+   * Writes frames, makes them durable, and returns their positions. `stand` is the state of the WAL before
+   * them, which is needed for the header if a new file is started. Throws LOG_WRITE_FAILED; nothing is
+   * acknowledged then, and the call can be repeated with the same frames.
    */
   async write(
     frames: readonly FrameToWrite[],
@@ -154,10 +155,9 @@ export class LogFiles {
 
   /**
    * Makes durable the bytes that an earlier process may have left unsynced in the newest file: `tail`, as it
-   * was read and checked. A sync alone would not do. When one has failed before, these bytes may be in memory
-   * only, in pages that count as clean; the same bytes written in the same place make them dirty again. Names
-   * need no such care: file systems write them through a journal, and stop when that fails. Throws
-   * LOG_WRITE_FAILED.
+   * was read and checked. A sync alone is not enough. If an earlier sync failed, these bytes may be in memory
+   * only, in pages that count as clean; rewriting them in place makes them dirty again. File names need no
+   * such care: file systems write them through a journal, and stop when that fails. Throws LOG_WRITE_FAILED.
    */
   async settle(tail: UnsettledTail): Promise<void> {
     if (this.sequence === 0) return;
@@ -181,8 +181,8 @@ export class LogFiles {
   }
 
   /**
-   * The newest file that was begun when the log ended at or before `at`:
-   * with it as its first, the log still holds everything from `at` on.
+   * The newest file that was created when the WAL ended at or before `at`. If it becomes the first file, the
+   * WAL still holds everything from `at` on.
    */
   firstFor(at: Lsn): { sequence: number; startLsn: Lsn } | null {
     for (const { sequence, startLsn } of [...this.begun].reverse())
@@ -195,9 +195,9 @@ export class LogFiles {
   }
 
   /**
-   * Removes all files older than `first`, the oldest first, and each for good before the next: whenever a
-   * crash comes, the remaining files are the log's end without a gap. Returns their number. Throws the file
-   * system's errors; the rest then goes with the next call.
+   * Removes all files older than `first`, and returns their number. They are removed oldest first, each
+   * durably before the next, so a crash never leaves a gap. Throws the file system's errors; the next call
+   * then removes the rest.
    */
   async dropBefore(first: number): Promise<number> {
     let dropped = 0;
@@ -224,7 +224,7 @@ export class LogFiles {
     return buf.subarray(0, this.fs.readSync(this.reader(sequence), buf, from));
   }
 
-  /** `room`: a buffer to use if the bytes fit; the result is then a view of it. */
+  /** If the bytes fit into `scratch`, the result is a view of it. */
   async read(sequence: number, from: number, to: number, room?: Buffer): Promise<Buffer> {
     const buf =
       room && room.length >= to - from ? room.subarray(0, to - from) : Buffer.allocUnsafe(to - from);
@@ -272,8 +272,8 @@ export class LogFiles {
   }
 
   /**
-   * Begins the next file. Its header and its name are durable before
-   * any frame goes there, so a file without a header never held one.
+   * Starts the next file. Its header and its name are durable before any frame goes there, so a file without
+   * a header never held one.
    */
   private async roll(startLsn: Lsn): Promise<void> {
     const sequence = this.sequence + 1;
@@ -303,7 +303,7 @@ export class LogFiles {
       return await this.fs.open(file, 'wx+');
     } catch (err) {
       if ((err as NodeJS.ErrnoException).code !== 'EEXIST') throw err;
-      await this.fs.unlink(file); // left by an attempt that failed before the file was taken into use
+      await this.fs.unlink(file); // left by an attempt that failed before the file was used
       return this.fs.open(file, 'wx+');
     }
   }

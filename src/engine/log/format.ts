@@ -1,14 +1,14 @@
 /**
- * The log of a storage node on disk: files 00000001.log, 00000002.log, ..., each a header
- * area and frames, only ever appended to. All numbers little-endian. Offsets in bytes.
+ * The on-disk format of a storage node's WAL: files 00000001.log, 00000002.log, ..., each a header area and
+ * frames, only ever appended to. All numbers little-endian. Offsets in bytes.
  *
- * Header area (1024 bytes): two equal copies of the file header,
- * at 0 and at 512, so that one damaged sector costs nothing.
+ * Header area (1024 bytes): two equal copies of the file header, at 0 and at 512, so that one damaged sector
+ * costs nothing.
  *     0  8  magic "AURLOG\0\1"
  *     8  4  format version
  *    12  4  CRC-32C of the 512 bytes with this field zero
  *    16  4  sequence, as in the file's name
- *    24  8  startLsn: logical end of the log when the file was begun
+ *    24  8  startLsn: logical end of the WAL when the file was created
  *    32  8  prevEnd: offset at which the previous file ends; what it holds beyond was never acknowledged. 0 in the first file
  *    64 64  volume id (UTF-8, zero padded)
  *   128 64  node id
@@ -25,20 +25,23 @@
  *     0  4  type << 24 | length    4  4  payload CRC    8  8  beginLsn (all as in the header)
  *    16  4  CRC-32C of the 16 bytes before, seeded with the file's salt
  *    20  4  magic 0x1CF06AC0
- * The trailer ends in non-zero bytes, so a frame that ends in zeros was not written to its
- * end; and when a header is damaged, the trailer says which bytes are lost. The salt (of
- * volume, node and sequence) keeps a log file stored as data from looking like frames.
+ * The trailer ends in non-zero bytes, so a frame that ends in zeros was not written to its end; and when a
+ * header is damaged, the trailer says which bytes are lost. The salt (of volume, node and sequence) keeps a
+ * WAL file stored as data from looking like frames.
  *
- * The logical log is what replaying the frames in order gives:
- *   DATA     appends its bytes at beginLsn, the present end (a lower beginLsn overrides what was there: see LogStore on failed syncs)
- *   HISTORY  { cutAt u64, count u32, count x { epoch u64, startLsn u64 } }: the log ends at cutAt from now on, and this is its whole epoch
- *            history. Nothing is erased. Written twice in a row, so that
- *            one damaged frame does not lose it; also first in each file
+ * The logical WAL is what replaying the frames in order produces:
+ *   DATA     appends its bytes at beginLsn, the current end (a lower beginLsn overrides what was there: see
+ *            LogStore on failed syncs)
+ *   HISTORY  { cutAt u64, count u32, count x { epoch u64, startLsn u64 } }:
+ *            the WAL ends at cutAt from now on, and this is its whole epoch history.
+ *            Nothing is erased. It is written twice in a row, so that one damaged frame does not lose it,
+ *            and also at the start of each file
  *   HEAL     replaces a damaged range by the same bytes, fetched from a peer; moves no end
  *
- * Left out: compression; files laid out beforehand, which a sync costs 10 % less. Of a write into zeros any
- * sectors may be missing after a power cut. Then it could not be told from one that was whole, perhaps
- * acknowledged, and has rotted since, as it can be where the file ends with it.
+ * Deliberately not used: compression, and preallocated files, although they make a sync 10% cheaper. After a
+ * power cut, any sectors of a write into zeros may be missing. Such a write could not be told from one that
+ * was complete, perhaps acknowledged, and has been corrupted since. When the file ends with the write, the
+ * two can be distinguished.
  */
 import { crc32c } from '@node-rs/crc32';
 import { DbError } from '../errors.js';
@@ -52,8 +55,8 @@ export const FRAME_HEADER = 32;
 export const FRAME_TRAILER = 24;
 export const FRAME_OVERHEAD = FRAME_HEADER + FRAME_TRAILER;
 /**
- * Largest payload of one frame; longer appends are split. A read
- * from disk verifies whole frames, so it bounds that cost too.
+ * Largest payload of one frame; longer appends are split. A read from disk verifies whole frames, so it
+ * bounds that cost too.
  */
 export const MAX_PAYLOAD = 256 * 1024;
 /** The unit in which a torn write may be missing. */
@@ -80,7 +83,7 @@ export interface FileHeader {
   readonly nodeId: string;
 }
 
-/** A frame header or trailer: both say the same. */
+/** A frame header or trailer; both carry the same information. */
 export interface FrameInfo {
   readonly type: FrameType;
   readonly length: number;
@@ -92,7 +95,7 @@ export function fileName(sequence: number): string {
   return `${String(sequence).padStart(8, '0')}.log`;
 }
 
-/** Sequence of a log file's name; null for any other name. */
+/** Sequence of a WAL file's name; null for any other name. */
 export function fileSequence(name: string): number | null {
   const match = /^(\d{8,})\.log$/.exec(name);
   return match ? Number(match[1]) : null;
@@ -130,10 +133,7 @@ export function syncedBefore(buf: Buffer, at: number): number {
   return buf.readUInt32LE(at + 24);
 }
 
-/**
- * The header from whichever copy is intact; null when none
- * is. Throws LOG_BAD_VERSION on a format from the future.
- */
+/** The header from whichever copy is intact; null when none is. Throws LOG_BAD_VERSION on a newer format. */
 export function parseFileHeader(area: Buffer, file: string): FileHeader | null {
   for (const at of [0, HEADER_COPY]) {
     if (area.length < at + HEADER_COPY) return null;
@@ -193,7 +193,7 @@ export function encodeLogFrame(
   return [wrap.subarray(0, FRAME_HEADER), ...pieces, trailer];
 }
 
-/** Null for a type or a length that no frame has. */
+/** Returns null for an invalid type or length. */
 function frameInfo(type: number, length: number, payloadCrc: number, begin: Lsn): FrameInfo | null {
   const known = type === FrameType.data || type === FrameType.history || type === FrameType.heal;
   return known && length <= MAX_PAYLOAD ? { type, length, payloadCrc, begin } : null;

@@ -1,22 +1,21 @@
-/** File access for the log: the interface that it uses, and the implementation on Node.js. */
+/** File access for the WAL: the interface that it uses, and the implementation on Node.js. */
 import fs from 'node:fs';
 import { promisify } from 'node:util';
 
-/**
- * The few file operations the log needs. Tests put a failing
- * disk in its place; errors are Node's, with `code`.
- */
+/** The few file operations the WAL needs. Tests substitute a failing disk; errors are Node's, with `code`. */
 export interface LogFs {
   mkdir(dir: string): Promise<void>;
   list(dir: string): Promise<string[]>;
   /** Makes the names in a directory durable. */
   syncDir(dir: string): Promise<void>;
   readFile(path: string): Promise<Buffer>;
-  /** `wx+` makes a new file and fails if there is one. */
+  /** `wx+` creates the file, and fails if it exists. */
   open(path: string, flags: 'r' | 'r+' | 'wx+'): Promise<number>;
   openSync(path: string): number;
   close(fd: number): void;
-  /** Writes all buffers one after the other from `position` on; may write less and says how much. */
+  /**
+   * Writes all buffers one after the other from `position` on; may write less, and returns how much it wrote.
+   */
   writev(fd: number, buffers: Buffer[], position: number): Promise<number>;
   datasync(fd: number): Promise<void>;
   read(fd: number, into: Buffer, position: number): Promise<number>;
@@ -48,8 +47,8 @@ export const nodeFs: LogFs = {
   openSync: (path) => fs.openSync(path, 'r'),
   close: (fd) => fs.closeSync(fd),
   writev: async (fd, buffers, position) => {
-    // A small write only reaches the page cache: it costs less
-    // than handing it to another thread and being woken by it.
+    // A small write only reaches the page cache: it costs less than handing it to another thread and being
+    // woken by it.
     let bytes = 0;
     for (const buffer of buffers) bytes += buffer.length;
     if (bytes <= WRITE_HERE_BYTES) return fs.writevSync(fd, buffers, position);

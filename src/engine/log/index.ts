@@ -1,4 +1,4 @@
-/** The durable log of a storage node, as other parts use it. */
+/** The public interface of a storage node's durable WAL. */
 export { LogStore } from './store.js';
 export type { LogOptions, OpenReport } from './store.js';
 export type { Recovered } from './recover.js';

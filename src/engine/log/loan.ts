@@ -1,33 +1,35 @@
 /**
- * The loan of a log's end to another thread, which appends, syncs and acknowledges by itself. The owner learns of the
- * new log through shared memory, and can recall the loan at any moment without waiting, even for a sync that hangs.
+ * Lends the end of a WAL to another thread, which then appends, syncs and acknowledges on its own. The owner
+ * learns of new WAL through shared memory, and can recall the loan at any moment without waiting, even if a
+ * sync hangs.
  *
- * One word decides between the two. The borrower changes it from IDLE to WRITING before it touches the file, and back
- * after it has synced and published the log; only if both succeed may it acknowledge. The owner sets it to RECALLED, and
- * then takes the published log. So the owner has all log that was, or ever will be, acknowledged under this loan before
- * it answers a promise. A write that was under way may still reach the file: the owner gives that file up.
+ * One shared word arbitrates between the two threads. The borrower changes it from IDLE to WRITING before it
+ * touches the file, and back after it has synced and published the WAL. It may acknowledge only if both
+ * changes succeed. The owner sets the word to RECALLED, and then takes the published WAL. So before the owner
+ * answers a promise, it has all WAL that was, or ever will be, acknowledged under this loan. A write that was
+ * in progress may still reach the file, so the owner abandons that file.
  */
 import { lsn, maxAlign, type Lsn } from '../lsn.js';
 import { encodeLogFrame, FRAME_OVERHEAD, FrameType, MAX_PAYLOAD } from './format.js';
 
-/** The place at which a log goes on. */
+/** The position at which the next frame is written. */
 export interface OpenEnd {
   readonly file: string;
   readonly salt: number;
   readonly offset: number;
-  /** A write must begin before this offset: then the next file is due. */
+  /** A write must begin before this offset; after it, a new file is due. */
   readonly limit: number;
   readonly end: Lsn;
 }
 
-/** All that a borrower needs; it can be posted to a thread. */
+/** Everything that a borrower needs. It can be posted to a thread. */
 export interface LoanTerms extends OpenEnd {
   readonly control: SharedArrayBuffer;
-  /** From newRing(). One loan after another of the same borrower may use it. */
+  /** Created by newRing(). Successive loans to the same borrower may reuse it. */
   readonly ring: SharedArrayBuffer;
 }
 
-/** Log that a borrower has made durable. */
+/** WAL that a borrower has made durable. */
 export interface Written {
   readonly bytes: Buffer;
   /** The payload of each DATA frame that holds them. */
@@ -39,7 +41,7 @@ export interface Written {
 
 /** The borrower's own access to the file. Both throw the file system's errors. */
 export interface LoanDisk {
-  /** Gives the bytes that were written. */
+  /** Returns the number of bytes written. */
   writev(buffers: Buffer[], position: number): number;
   datasync(): void;
 }
@@ -60,20 +62,20 @@ const WRITING = 1;
 const RECALLED = 2;
 
 /**
- * The ring holds entries of a length and a frame's payload. The last entry of a lap runs on into spare room. Payloads
- * begin at multiples of eight: V8 copies into shared memory byte by byte otherwise.
+ * The ring holds entries of a length and a frame's payload. The last entry of a lap extends into spare space
+ * at the end. Payloads begin at multiples of eight: V8 copies into shared memory byte by byte otherwise.
  */
 const RING_BYTES = 4 * 1024 * 1024;
 const LENGTH_BYTES = 8;
 /** The owner is woken when this much waits for it, so that the ring does not fill. */
 const WAKE_BYTES = 256 * 1024;
-/** Positions in the ring only grow, and must fit a word. */
+/** Positions in the ring only grow, and must fit into 32 bits. */
 const POSITION_MAX = 2 ** 30;
 
 export const newRing = (): SharedArrayBuffer =>
   new SharedArrayBuffer(RING_BYTES + LENGTH_BYTES + MAX_PAYLOAD);
 
-/** Gives the position of the entry after the one at `position`. */
+/** Returns the position of the entry after the one at `position`. */
 function following(position: number, length: number): number {
   return Math.min(
     position + LENGTH_BYTES + maxAlign(length),
@@ -98,7 +100,7 @@ export class Loan {
     this.ring = Buffer.from(ring);
   }
 
-  /** Gives the log that was published since the last call; null if there is none. */
+  /** Returns the WAL that was published since the last call; null if there is none. */
   take(): Written | null {
     const { words, ring } = this;
     const published = Atomics.load(words, PUBLISHED);
@@ -125,7 +127,10 @@ export class Loan {
     };
   }
 
-  /** Asks the borrower for one wake-up after its next write. Call take() afterwards: that write may be over already. */
+  /**
+   * Asks the borrower for one wake-up after its next write. Call take() afterwards: that write may already
+   * have happened.
+   */
   wantWake(): void {
     Atomics.store(this.words, WAKE, 1);
   }
@@ -135,7 +140,10 @@ export class Loan {
     Atomics.store(this.lsns, APPLIED, BigInt(at));
   }
 
-  /** Ends the loan. Call take() afterwards. False: a write is under way or has failed, and the file must be given up. */
+  /**
+   * Ends the loan. Call take() afterwards. Returns false if a write is in progress or has failed; the file
+   * must then be abandoned.
+   */
   recall(): boolean {
     return Atomics.exchange(this.words, STATE, RECALLED) === IDLE;
   }
@@ -147,7 +155,7 @@ export class Loan {
 
 /** The borrower's side. */
 export class BorrowedEnd {
-  /** End of the log; durable. */
+  /** End of the WAL; durable. */
   end: Lsn;
   private offset: number;
   private published = 0;
@@ -171,8 +179,8 @@ export class BorrowedEnd {
   }
 
   /**
-   * Appends and syncs. True: the log up to `end` may be acknowledged. False, or the disk's error: the loan is over,
-   * and the bytes are for the owner to write.
+   * Appends and syncs. Returns true if the WAL up to `end` may be acknowledged. If it returns false or throws
+   * the disk's error, the loan is over and the owner must write the bytes.
    */
   append(begin: Lsn, bytes: Buffer, commitLsn: Lsn): boolean {
     const { words, offset } = this;
@@ -203,7 +211,7 @@ export class BorrowedEnd {
     return Atomics.compareExchange(words, STATE, WRITING, IDLE) === WRITING;
   }
 
-  /** Tells whether the owner is to be woken for the last append. */
+  /** Whether the owner must be woken for the last append. */
   takeWake(): boolean {
     const waiting = this.published - Atomics.load(this.words, TAKEN);
     return Atomics.exchange(this.words, WAKE, 0) === 1 || waiting >= WAKE_BYTES;

@@ -1,4 +1,4 @@
-/** The queue of writes to the log, which go to disk in batches that share one sync. */
+/** The queue of writes to the WAL, which go to disk in batches that share one sync. */
 import { lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 import type { EpochHistory } from '../quorum/types.js';
@@ -7,8 +7,7 @@ import type { FrameToWrite } from './files.js';
 import type { TailCache } from './tail-cache.js';
 
 /**
- * Payload bytes that one batch takes at most, so that a bulk
- * load cannot hold up the small appends behind it for long.
+ * The maximum payload of one batch, so that a bulk load cannot hold up the small appends behind it for long.
  */
 const BATCH_BYTES = 8 * 1024 * 1024;
 
@@ -39,14 +38,17 @@ export interface Batch {
   readonly histories: EpochHistory[];
   /** Everything queued up to this mark is in this batch or an earlier one. */
   readonly mark: number;
-  /** A cut that came after the batch was taken: its bytes from here on are no longer part of the log. */
+  /**
+   * Set if the WAL was truncated after the batch was taken. Its bytes from here on are no longer part of the
+   * WAL.
+   */
   cutAt: Lsn | null;
 }
 
 /**
  * The appends that are not on disk yet, in order. A mark counts queued work (bytes, and 1 for anything else),
- * so that a caller of sync() knows when all that it queued before is durable. Bytes live in the tail cache;
- * adjoining appends share a frame.
+ * so that a caller of sync() knows when everything that it queued before is durable. Bytes live in the tail
+ * cache; adjoining appends share a frame.
  */
 export class WriteQueue {
   private ops: Op[] = [];
@@ -54,7 +56,7 @@ export class WriteQueue {
 
   constructor(private readonly cache: TailCache) {}
 
-  /** Mark of the newest thing queued. */
+  /** The mark of the most recently queued entry. */
   get mark(): number {
     return this.total;
   }
@@ -73,7 +75,10 @@ export class WriteQueue {
     } else this.ops.push({ kind: 'data', begin, end, mark: this.total });
   }
 
-  /** Queues a cut. Queued bytes beyond it, and cuts that it goes below, are not written at all. */
+  /**
+   * Queues a truncation. Queued bytes beyond it, and earlier truncations that it supersedes, are never
+   * written.
+   */
   history(cutAt: Lsn, history: EpochHistory): void {
     this.ops = this.ops.filter((op) => {
       if (op.kind === 'heal') return true;

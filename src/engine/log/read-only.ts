@@ -1,4 +1,7 @@
-/** The log of a node that may be running, for tools: nothing is written, cut, synced or locked. */
+/**
+ * Gives tools read-only access to the WAL of a node that may be running. Nothing is written, truncated,
+ * synced or locked.
+ */
 import path from 'node:path';
 import { DbError, isAbsent } from '../errors.js';
 import type { Lsn } from '../lsn.js';
@@ -12,16 +15,16 @@ import { recoverLog, type LogOwner, type Recovered } from './recover.js';
 
 const ATTEMPTS = 5;
 
-/** A log folder as of its opening. Later appends of a running node are not seen. */
+/** A WAL directory as of its opening. Later appends of a running node are not seen. */
 export class ReadOnlyLog {
   readonly startLsn: Lsn;
   readonly endLsn: Lsn;
   /**
-   * Whether the log begins where the node's pages were imported, at a
-   * record boundary; else old log was given up, at no special place.
+   * Whether the WAL begins where the node's pages were imported, at a record boundary. Otherwise old WAL has
+   * been removed, and it may begin anywhere.
    */
   readonly fromImport: boolean;
-  /** Set when the newest file ends with an incomplete write: a crash, or a write under way right now. */
+  /** Set when the newest file ends with an incomplete write: a crash, or a write in progress right now. */
   readonly tornTail: { readonly file: string; readonly offset: number } | null;
   private readonly extents: Extents;
   private readonly reader: LogReader;
@@ -40,15 +43,15 @@ export class ReadOnlyLog {
   }
 
   /**
-   * Reads and checks all files of `dir`. Throws USAGE_LOG_DIRECTORY when it holds
-   * no log, LOG_DAMAGED when not even its beginning is known, LOG_BAD_VERSION.
+   * Reads and checks all files of `dir`. Throws USAGE_LOG_DIRECTORY when it holds no WAL, LOG_DAMAGED when
+   * not even its beginning is known, LOG_BAD_VERSION.
    */
   static async open(dir: string, fs: LogFs = nodeFs): Promise<ReadOnlyLog> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await ReadOnlyLog.openNow(dir, fs);
       } catch (err) {
-        // A running node removes old files: they were listed, and then they were not there.
+        // A running node removes old files, so a listed file may be gone when it is opened.
         if (!isAbsent(err) || attempt === ATTEMPTS) throw err;
       }
     }
@@ -65,12 +68,12 @@ export class ReadOnlyLog {
     );
   }
 
-  /** Stretches that cannot be read. */
+  /** Ranges that cannot be read. */
   get damages(): readonly Damage[] {
     return this.extents.damages;
   }
 
-  /** The bytes of [begin, end), which must lie in the log. Throws LOG_DAMAGED with file, LSN and offset. */
+  /** The bytes of [begin, end), which must lie in the WAL. Throws LOG_DAMAGED with file, LSN and offset. */
   async read(begin: Lsn, end: Lsn): Promise<Buffer> {
     return Buffer.concat(await this.reader.read(begin, end));
   }
@@ -81,7 +84,7 @@ export class ReadOnlyLog {
 }
 
 /**
- * Volume and node as the first file with an intact header names them; recovery checks that all others agree.
+ * Volume and node according to the first file with an intact header; recovery checks that all others agree.
  */
 async function ownerOf(fs: LogFs, dir: string): Promise<LogOwner> {
   const names = (await fs.list(dir)).filter((name) => fileSequence(name) !== null).sort();

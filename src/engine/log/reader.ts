@@ -1,4 +1,4 @@
-/** Reads a node's log from disk, for readers of old log and for the scrub. */
+/** Reads a node's WAL from disk, for readers of old WAL and for the scrub. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage } from '../errors.js';
 import { formatLsn, INVALID_LSN, lsn } from '../lsn.js';
@@ -8,7 +8,7 @@ import type { LogFiles } from './files.js';
 import { FrameType } from './format.js';
 import { replayFrames, scanFrames } from './recover.js';
 
-/** Bytes checked in one go: a few milliseconds. */
+/** Bytes checked per step, which take a few milliseconds. */
 const SCRUB_CHUNK = 1024 * 1024;
 
 export interface LogScrubReport {
@@ -24,8 +24,8 @@ export function describeDamage(damage: Damage): string {
 }
 
 /**
- * Reads the log back from its files. Every frame that is touched is verified; a frame that fails is noted as
- * damage and never given out.
+ * Reads the WAL back from its files. Every frame that is touched is verified; a frame that fails is recorded
+ * as damage and never returned.
  */
 export class LogReader {
   constructor(
@@ -56,7 +56,7 @@ export class LogReader {
     return whole(parts, begin, end);
   }
 
-  /** Checks the log from `from` on. */
+  /** Checks the WAL from `from` on. */
   async scrub(
     stop: AbortSignal | undefined,
     dutyPercent: number,
@@ -93,7 +93,7 @@ export class LogReader {
     return out;
   }
 
-  /** Scans frames that were all synced: hands out intact ones of the wanted kind, notes damage. */
+  /** Scans frames that were all synced: returns the intact ones of the wanted kind, and records damage. */
   private check(buf: Buffer, range: FileRange, give: (begin: Lsn, payload: Buffer) => void): void {
     const wanted = range.healed ? FrameType.heal : FrameType.data;
     const scanned = scanFrames(buf, {
@@ -116,8 +116,8 @@ export class LogReader {
   }
 
   /**
-   * Records the part of a damage that the log really uses: not bytes that were cut off, overridden or healed
-   * since.
+   * Records the part of a damaged range that the WAL actually uses, excluding bytes that have since been
+   * truncated, overridden or healed.
    */
   private note(
     range: FileRange,
@@ -161,7 +161,7 @@ function rethrow(err: unknown): never {
   throw err;
 }
 
-/** A hole in the index that is not known as damage is a bug, and must not be passed off as log. */
+/** A hole in the index that is not known as damage is a bug, and must not be passed off as WAL. */
 function whole(parts: Buffer[], begin: Lsn, end: Lsn): Buffer[] {
   const length = parts.reduce((sum, part) => sum + part.length, 0);
   if (length === end - begin) return parts;

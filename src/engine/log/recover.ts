@@ -1,7 +1,4 @@
-/**
- * Recovery of a node's log at its start: scans the frames in its files, and finds the log's end and any
- * damage.
- */
+/** Recovers a node's WAL at startup. Scans the frames in its files to find the WAL's end and any damage. */
 import path from 'node:path';
 import { crc32c } from '@node-rs/crc32';
 import { DbError } from '../errors.js';
@@ -36,30 +33,30 @@ export interface LogOwner {
 }
 
 /**
- * The end of the newest file's good frames that is not known
- * to be on disk, from `offset` on: the last write, as a rule.
+ * The good frames at the end of the newest file, from `offset` on, that are not known to be on disk. This is
+ * usually the last write.
  */
 export interface UnsettledTail {
   readonly offset: number;
   readonly bytes: Buffer;
 }
 
-/** A log as found on disk. */
+/** A WAL as found on disk. */
 export interface Recovered {
   readonly startLsn: Lsn;
   readonly history: EpochHistory;
   readonly extents: Extents;
   readonly lastSequence: number;
   /**
-   * All files, oldest first, with the logical end of the log
-   * when each was begun; null where the header is damaged.
+   * All files, oldest first, with the logical end of the WAL when each was created; null where the header is
+   * damaged.
    */
   readonly files: readonly { readonly sequence: number; readonly startLsn: Lsn | null }[];
-  /** Offset in the last file behind its last good frame; what follows was never acknowledged. */
+  /** Offset in the last file after its last good frame; what follows was never acknowledged. */
   readonly lastOffset: number;
   /** A write that a crash left incomplete, now ignored. */
   readonly tornTail: { readonly file: string; readonly offset: number } | null;
-  /** A file that was begun and never used, safe to remove. */
+  /** A file that was created and never used, safe to remove. */
   readonly leftover: string | null;
   readonly unsettled: UnsettledTail;
   readonly bytesScanned: number;
@@ -74,9 +71,9 @@ interface FoundFile {
 }
 
 /**
- * Reads all files of a log folder, but for those that `indexFile` covers, and replays their frames. Changes
- * nothing on disk. Null when the folder holds no log. Throws LOG_WRONG_OWNER when a file belongs to another
- * volume or node, LOG_BAD_VERSION.
+ * Reads all files of a WAL directory, except those that `indexFile` covers, and replays their frames. Changes
+ * nothing on disk. Null when the directory holds no WAL. Throws LOG_WRONG_OWNER when a file belongs to
+ * another volume or node, LOG_BAD_VERSION.
  */
 export async function recoverLog(
   fs: LogFs,
@@ -172,7 +169,7 @@ function fits({ upTo, extents, ...of }: SavedIndex, files: readonly FoundFile[],
   return inRow && begins?.prevEnd === upTo.offset && begins.startLsn === extents.end;
 }
 
-/** A gap between the log so far and a file's beginning is damage: frames, or whole files, are gone. */
+/** A gap between the WAL so far and a file's beginning counts as damage: frames, or whole files, are gone. */
 function joinFiles(extents: Extents, header: FileHeader | null, file: string): void {
   if (!header || header.startLsn <= extents.end) return;
   extents.damage({
@@ -206,8 +203,8 @@ async function findFiles(
         `${file} is the log of volume ${header.volumeId}, node ${header.nodeId}; expected ${owner.volumeId}, ${owner.nodeId}`,
         { reaction: 'usage' },
       );
-    // Frames are only written once the header is durable: a
-    // last file without either was begun when the node crashed.
+    // Frames are only written once the header is durable: a last file without either was being created when
+    // the node crashed.
     if (!header && !more && sequence === sequences.at(-1)) leftover = file;
     else files.push({ sequence, file, header });
   }
@@ -225,7 +222,7 @@ async function readHeaderArea(fs: LogFs, file: string): Promise<{ area: Buffer; 
   }
 }
 
-/** Scanned frames with their LSNs: intact frames, and stretches whose frames are damaged. */
+/** Scanned frames with their LSNs: intact frames, and ranges whose frames are damaged. */
 export type Replayed =
   | {
       readonly kind: 'frame';
@@ -249,9 +246,9 @@ export type Replayed =
   | { readonly kind: 'end'; readonly at: number; readonly torn: boolean };
 
 /**
- * Gives damaged frames their LSNs. `expected` is where the log stands before the first frame, `endLsn`
- * where it stands after the last one, if that is known from elsewhere (null otherwise). A damaged
- * HISTORY frame costs nothing (it has a twin), a damaged HEAL frame leaves unhealed what it healed.
+ * Assigns LSNs to damaged frames. `expected` is where the WAL ends before the first frame, `endLsn` where it
+ * ends after the last one, if that is known from elsewhere (null otherwise). A damaged HISTORY frame does no
+ * harm, because it is written twice. A damaged HEAL frame leaves its range damaged.
  */
 export function* replayFrames(
   scanned: Iterable<Scanned>,
@@ -334,7 +331,10 @@ interface BadFrame {
   readonly reason: string;
 }
 
-/** The end: nothing after `at` was ever acknowledged. Torn: the last write did not complete. */
+/**
+ * The end of the frames. Nothing after `at` was ever acknowledged. It is torn if the last write did not
+ * complete.
+ */
 interface EndOfFrames {
   readonly kind: 'end';
   readonly at: number;
@@ -349,8 +349,8 @@ interface ScanOptions {
   /** Offset in `buf` of the first frame. */
   readonly from: number;
   /**
-   * Everything in `buf` was synced (a file that has a successor, or
-   * a part of one): an incomplete frame is damage, not a torn write.
+   * Everything in `buf` was synced (a file that has a successor, or a part of one): an incomplete frame is
+   * damage, not a torn write.
    */
   readonly sealed: boolean;
   /** Offset in the file of buf[0], for sector boundaries. Default 0. */
@@ -361,8 +361,8 @@ interface ScanOptions {
  * Walks frames and distinguishes a torn tail from damage. A torn write can only be the last one: the file
  * ends inside a frame, or, where the file system had grown the file first, only zeros follow from a sector
  * boundary inside a frame on. A complete frame ends in its trailer, which is not zero. Anything else that
- * does not check out was complete once, perhaps acknowledged, and so is damage; after it the scan looks for
- * the next header. Always ends with exactly one EndOfFrames.
+ * fails its checks was once complete, perhaps acknowledged, and so is damage; after it the scan looks for the
+ * next header. Always ends with exactly one EndOfFrames.
  */
 export function* scanFrames(buf: Buffer, options: ScanOptions): Generator<Scanned, void> {
   const { salt, sealed, base = 0 } = options;
@@ -409,9 +409,9 @@ function zerosFromSector(buf: Buffer, at: number, end: number, base: number): bo
 }
 
 /**
- * The next intact frame header from `from` on, or the end of the buffer. A header
- * that goes back in the log before the last intact frame is not one of this file's
- * frames unless it is a cut: it is a log file's content stored in the database.
+ * The next intact frame header from `from` on, or the end of the buffer. A header that goes back in the WAL
+ * before the last intact frame is not one of this file's frames unless it is a truncation. It must be a WAL
+ * file's content stored in the database.
  */
 function findHeader(buf: Buffer, from: number, salt: number, lastBegin: Lsn | null): number {
   for (let at = buf.indexOf(FRAME_MAGIC_BYTES, from); at >= 0; at = buf.indexOf(FRAME_MAGIC_BYTES, at + 1)) {

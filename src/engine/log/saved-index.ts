@@ -1,7 +1,7 @@
 /**
- * The index of a log, saved beside it: the result of replaying its files up to some place. A start that finds
- * it reads only the later frames, not the whole log. It is never needed: without one, or with one that does
- * not fit the files, all of them are read.
+ * The index of a WAL, saved beside it: the result of replaying its files up to some position. A start that
+ * finds it reads only the later frames, not the whole WAL. The index is optional: if it is missing or does
+ * not match the files, all of them are read.
  *
  * The file: "AURIDX1\n", CRC-32C of what follows (u32), length of the JSON (u32), the JSON, and the points of
  * all runs one after the other, as float64. Little-endian.
@@ -17,7 +17,7 @@ const MAGIC = Buffer.from('AURIDX1\n', 'latin1');
 const HEAD = MAGIC.length + 8;
 const POINT_BYTES = 8;
 
-/** A place in a log's files: behind the last frame that counts. */
+/** A position in a WAL's files, after the last valid frame. */
 export interface Place {
   readonly sequence: number;
   readonly offset: number;
@@ -60,7 +60,7 @@ function encodeIndex({ extents, ...about }: SavedIndex): Buffer {
   return Buffer.concat([head, text, points]);
 }
 
-/** Null when the bytes are not what encodeIndex() gave. */
+/** Returns null unless the bytes are an intact result of encodeIndex(). */
 function decodeIndex(bytes: Buffer): SavedIndex | null {
   if (bytes.length < HEAD || !bytes.subarray(0, MAGIC.length).equals(MAGIC)) return null;
   if (crc32c(bytes.subarray(HEAD)) !== bytes.readUInt32LE(MAGIC.length)) return null;
@@ -78,20 +78,20 @@ function decodeIndex(bytes: Buffer): SavedIndex | null {
 }
 
 /**
- * Keeps the index of one log beside it, one write after the other: the newest wins. A failed write costs the
- * next start some reading, and nothing else.
+ * Saves the index of one WAL next to it. Writes are serialised, and the newest wins. A failed write only
+ * makes the next start read more.
  */
 export class IndexKeeper {
   private last: Promise<void> = Promise.resolve();
 
-  /** `file` undefined: nothing is kept. */
+  /** If `file` is undefined, nothing is saved. */
   constructor(
     private readonly fs: LogFs,
     private readonly file: string | undefined,
   ) {}
 
   /**
-   * Saves the index, unless the log has damage: the next start must find that again before the node votes.
+   * Saves the index, unless the WAL has damage: the next start must find that again before the node votes.
    */
   save(index: SavedIndex): void {
     const { file } = this;
@@ -100,12 +100,12 @@ export class IndexKeeper {
     this.next(() => this.fs.replaceFile(file, bytes));
   }
 
-  /** Removes the index: the next start reads the whole log. */
+  /** Removes the index: the next start reads the whole WAL. */
   forget(): void {
     this.next(() => this.remove());
   }
 
-  /** As forget(), and throws when it cannot. */
+  /** Like forget(), but throws on failure. */
   async remove(): Promise<void> {
     try {
       if (this.file !== undefined) await this.fs.unlink(this.file);

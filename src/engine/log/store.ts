@@ -1,4 +1,4 @@
-/** The log store of a storage node: appends, syncs, reads, cuts, healing and removal of old log. */
+/** The WAL store of a storage node: appends, syncs, reads, truncation, healing and removal of old WAL. */
 import { crc32c } from '@node-rs/crc32';
 import { DbError, errorMessage, isAbsent } from '../errors.js';
 import { formatLsn, INVALID_LSN, lsn } from '../lsn.js';
@@ -22,18 +22,20 @@ import type { LogOwner, Recovered } from './recover.js';
 import { TailCache } from './tail-cache.js';
 
 export interface LogOptions extends LogOwner {
-  /** A new file is begun when the present one has grown beyond this. Default 64 MiB. */
+  /** A new file is started when the current one has grown beyond this. Default 64 MiB. */
   fileBytes?: number;
-  /** Newest bytes of the log kept in memory. Default 32 MiB. Unsynced bytes are held in addition. */
+  /** Newest bytes of the WAL kept in memory. Default 32 MiB. Unsynced bytes are held in addition. */
   cacheBytes?: number;
   /**
-   * Where the index of ended files is saved, so that open() need not read them. Not
-   * within the log's folder. Default: nowhere, and open() reads and checks everything.
+   * Where the index of completed files is saved, so that open() need not read them. It must be outside the
+   * WAL's directory. Default: nowhere, and open() reads and checks everything.
    */
   indexFile?: string;
-  /** No other node may have the log from here on, so open() always checks it. Default: all of it. */
+  /**
+   * This node may hold the only copy of the WAL from here on, so open() always checks it. Default: all of it.
+   */
   alone?: Lsn;
-  /** Bytes of the newest log that each open() checks, even if other nodes have them. Default 32 MiB. */
+  /** Bytes of the newest WAL that each open() checks, even if other nodes have them. Default 32 MiB. */
   checkedBytes?: number;
   /** Called once for each damage found after open (by a read or a scrub). */
   onDamage?: (damage: Damage) => void;
@@ -45,7 +47,8 @@ export interface OpenReport {
   readonly tornTail: { readonly file: string; readonly offset: number } | null;
   readonly bytesScanned: number;
   /**
-   * True when older files were not read, because the saved index covers them. Damage there shows in a scrub.
+   * True when older files were not read, because the saved index covers them. A scrub finds any damage in
+   * them.
    */
   readonly indexed: boolean;
 }
@@ -57,12 +60,14 @@ interface Waiter {
 }
 
 /**
- * The durable log of one volume on a storage node. One owner, one process. Format: format.ts.
+ * The durable WAL of one volume on a storage node. Only one process may own it. format.ts describes its
+ * files.
  *
- * append() and setHistory() change the log in memory at once (endLsn, reads); sync() makes everything before
+ * append() and setHistory() change the WAL in memory at once (endLsn, reads); sync() makes everything before
  * it durable with one writev and one fdatasync for all waiting callers. durableEnd and durableHistory say
- * what a crash cannot take away; they go back at once when the log is cut. A failed write loses nothing: the
- * bytes stay in memory, sync() rejects with LOG_WRITE_FAILED and the next sync() writes them again.
+ * what would survive a crash; they move back immediately when the WAL is truncated. A failed write loses
+ * nothing: the bytes stay in memory, sync() rejects with LOG_WRITE_FAILED and the next sync() writes them
+ * again.
  */
 export class LogStore {
   readonly report: OpenReport;
@@ -96,7 +101,7 @@ export class LogStore {
       fileBytes,
       found.lastSequence,
       found.lastOffset,
-      // All that is in the index lies before that place.
+      // Everything in the index lies before that position.
       (upTo) => this.index.save({ ...owner, upTo, history: this.durableEntries, extents: this.extents }),
       found.files,
     );
@@ -116,8 +121,8 @@ export class LogStore {
   }
 
   /**
-   * A new, empty log that begins at `startLsn` (any LSN) with the given history. Durable on return.
-   * Throws LOG_EXISTS when the folder holds a log, LOG_WRITE_FAILED.
+   * Creates an empty WAL that begins at `startLsn` (any LSN) with the given history. Durable on return.
+   * Throws LOG_EXISTS when the directory holds a WAL, LOG_WRITE_FAILED.
    */
   static async create(
     dir: string,
@@ -129,7 +134,7 @@ export class LogStore {
     await fs.mkdir(dir);
     if ((await fs.list(dir)).some((name) => name.endsWith('.log')))
       throw new DbError('LOG_EXISTS', `${dir} already holds a log`, { reaction: 'usage' });
-    await new IndexKeeper(fs, options.indexFile).remove(); // left from a log that is gone
+    await new IndexKeeper(fs, options.indexFile).remove(); // left over from a WAL that no longer exists
     const store = new LogStore(dir, options, {
       startLsn,
       history,
@@ -149,15 +154,15 @@ export class LogStore {
   }
 
   /**
-   * Opens an existing log, and checks it: with a saved index only its newest part, and the part that other
+   * Opens an existing WAL, and checks it: with a saved index only its newest part, and the part that other
    * nodes may not have. A torn tail is cut off logically; damage is kept in `damages`, and the rest of the
-   * log stays readable. Throws LOG_MISSING when there is none, LOG_WRONG_OWNER, LOG_BAD_VERSION, LOG_DAMAGED
+   * WAL stays readable. Throws LOG_MISSING when there is none, LOG_WRONG_OWNER, LOG_BAD_VERSION, LOG_DAMAGED
    * when not even its beginning is known.
    */
   static async open(
     dir: string,
     options: LogOptions,
-    /** The result of handOver(), if the log has not been opened since. */
+    /** The result of handOver(), if the WAL has not been opened since. */
     known: Recovered | null = null,
   ): Promise<LogStore> {
     const fs = options.fs ?? nodeFs;
@@ -176,12 +181,12 @@ export class LogStore {
     return store;
   }
 
-  /** First LSN of the log (inclusive). */
+  /** First LSN of the WAL (inclusive). */
   get startLsn(): Lsn {
     return this.start;
   }
 
-  /** End of the log as appended (exclusive). */
+  /** End of the WAL as appended (exclusive). */
   get endLsn(): Lsn {
     return this.end;
   }
@@ -199,17 +204,17 @@ export class LogStore {
     return this.durableEntries;
   }
 
-  /** Stretches that cannot be served until healed, by LSN. */
+  /** Ranges that cannot be served until healed, by LSN. */
   get damages(): readonly Damage[] {
     return this.extents.damages;
   }
 
-  /** The durable state of the log, for Acceptor.recover() and Acceptor.create(). */
+  /** The durable state of the WAL, for Acceptor.recover() and Acceptor.create(). */
   get logState(): LogState {
     return { history: this.durableEntries, scl: this.durable, damaged: this.damages.length > 0 };
   }
 
-  /** Bytes appended and not durable yet: stop taking more when this grows. */
+  /** Bytes appended and not durable yet. The caller should stop accepting more when this grows. */
   get unsyncedBytes(): number {
     return this.end - this.durable;
   }
@@ -220,8 +225,8 @@ export class LogStore {
   }
 
   /**
-   * Adds bytes at the end. The buffer must not change until synced (4 KiB and more are
-   * kept as they are, not copied). Throws LOG_NOT_CONTIGUOUS (bug) unless begin is endLsn.
+   * Adds bytes at the end. The buffer must not change until synced (4 KiB and more are kept as they are, not
+   * copied). Throws LOG_NOT_CONTIGUOUS (bug) unless begin is endLsn.
    */
   append(begin: Lsn, bytes: Buffer): void {
     this.assertOurs();
@@ -238,10 +243,10 @@ export class LogStore {
   }
 
   /**
-   * Cuts the log at `cutAt` and sets its epoch history. Effective at once in memory, durable with the next
-   * sync(); a crash before that leaves the log as it was. An empty log may be moved to any later LSN: a node
-   * that lost its log begins anew where its peers' begins. Throws LOG_NOT_CONTIGUOUS (bug) when cutAt is
-   * outside [startLsn, endLsn] otherwise.
+   * Truncates the WAL at `cutAt` and sets its epoch history. Effective at once in memory, durable with the
+   * next sync(); a crash before that leaves the WAL as it was. An empty WAL may be moved to any later LSN: a
+   * node that lost its WAL begins again where its peers' WAL begins. Throws LOG_NOT_CONTIGUOUS (bug) when
+   * cutAt is outside [startLsn, endLsn] otherwise.
    */
   setHistory(cutAt: Lsn, history: EpochHistory): void {
     this.assertOurs();
@@ -262,9 +267,9 @@ export class LogStore {
   }
 
   /**
-   * Makes durable all that was appended or set before the call; gives durableEnd as of
-   * then (use the property when anything may have happened since). Callers during a
-   * running sync share the next one. Rejects with LOG_WRITE_FAILED; call again to retry.
+   * Makes everything durable that was appended or set before the call, and returns durableEnd as of that
+   * moment (use the property when anything may have happened since). Callers during a running sync share the
+   * next one. Rejects with LOG_WRITE_FAILED; call again to retry.
    */
   sync(): Promise<Lsn> {
     this.assertOpen();
@@ -277,8 +282,8 @@ export class LogStore {
   }
 
   /**
-   * Leaves the log's end to a borrower (loan.ts) until returned(). Null: not now, because something is not durable yet
-   * or a new file is due.
+   * Lends the end of the WAL to a borrower (loan.ts) until returned() is called. Returns null if that is not
+   * possible now, because something is not yet durable or a new file is due.
    */
   lend(): OpenEnd | null {
     this.assertOurs();
@@ -287,7 +292,7 @@ export class LogStore {
     return open && { ...open, end: this.end };
   }
 
-  /** Takes in log that the borrower has made durable. */
+  /** Adopts WAL that the borrower has made durable. */
   adopt({ bytes, frames }: Pick<Written, 'bytes' | 'frames'>): void {
     for (const length of frames) {
       const { sequence, offset } = this.files.place;
@@ -300,15 +305,18 @@ export class LogStore {
     this.cache.evict(this.durable);
   }
 
-  /** Ends the loan. `isClean` false: the borrower may have written more than was adopted, which is cut off. */
+  /**
+   * Ends the loan. If `isClean` is false, the borrower may have written more than was adopted, and the excess
+   * is discarded.
+   */
   returned(isClean: boolean): void {
     this.isLent = false;
     if (!isClean) this.files.giveUp();
   }
 
   /**
-   * Bytes [begin, end): do not change them, they may be the log's own memory. From memory
-   * when recent; else from disk, blocking, with every frame touched verified. Throws
+   * Returns the bytes [begin, end). Do not modify them, as they may be the store's own buffer. Recent WAL
+   * comes from memory; older WAL is read synchronously from disk, and every frame is verified. Throws
    * LOG_OUT_OF_RANGE, LOG_DAMAGED (with file, LSN, offset) when any byte of it is damaged.
    */
   read(begin: Lsn, end: Lsn): Buffer {
@@ -317,13 +325,13 @@ export class LogStore {
     return oneBuffer([...old, ...this.recent(split, end)]);
   }
 
-  /** As read(), without blocking on the disk. For long stretches of old log (a peer that catches up). */
+  /** Like read(), without blocking on the disk. For long ranges of old WAL (a peer that catches up). */
   async readAsync(begin: Lsn, end: Lsn): Promise<Buffer> {
     return oneBuffer(await this.readPieces(begin, end));
   }
 
   /**
-   * As readAsync(), in large pieces as they lie in the log: a caller that iterates over them needs no copy.
+   * Like readAsync(), in large pieces as they lie in the WAL: a caller that iterates over them needs no copy.
    */
   async readPieces(begin: Lsn, end: Lsn): Promise<Buffer[]> {
     const split = this.checkRange(begin, end);
@@ -333,15 +341,15 @@ export class LogStore {
       const pieces = [...old, ...recent];
       return pieces.length * PIECE_MIN > end - begin ? [oneBuffer(pieces)] : pieces;
     } catch (err) {
-      this.checkRange(begin, end); // not damaged, but dropped or cut while it was read
+      this.checkRange(begin, end); // not damaged, but removed or truncated while it was read
       throw err;
     }
   }
 
   /**
-   * Puts the right bytes (from a peer with the same history) over damaged stretches in [begin, begin
-   * + length); durable on return. Give whole damages, as listed: where the lost frame's CRC is
-   * known, the bytes must match it. Throws LOG_HEAL_MISMATCH, LOG_HEAL_PARTIAL, LOG_WRITE_FAILED.
+   * Writes the correct bytes (from a peer with the same history) over damaged ranges in [begin, begin +
+   * length); durable on return. Pass each damaged range whole, as listed: if the lost frame's CRC is known,
+   * the bytes must match it. Throws LOG_HEAL_MISMATCH, LOG_HEAL_PARTIAL, LOG_WRITE_FAILED.
    */
   async heal(begin: Lsn, bytes: Buffer): Promise<void> {
     this.assertOurs();
@@ -375,8 +383,8 @@ export class LogStore {
   }
 
   /**
-   * Reads the whole durable log from disk and verifies every frame in use. Damage found is added to `damages`
-   * and reported to onDamage. Works `dutyPercent` of the time, and rests for the remainder. Stops early,
+   * Reads the whole durable WAL from disk and verifies every frame in use. Damage found is added to `damages`
+   * and reported to onDamage. Works `dutyPercent` of the time, and sleeps for the remainder. Stops early,
    * without error, when `stop` fires.
    */
   scrub(stop?: AbortSignal, dutyPercent = 100): Promise<LogScrubReport> {
@@ -391,10 +399,11 @@ export class LogStore {
   }
 
   /**
-   * Gives up log before `at`, which must all be durable: whole files only, and never the newest, so what
-   * stays may begin well before it. startLsn moves at once; the files are gone on return. A crash in between
-   * leaves a log that begins somewhere in between. Gives the bytes of log that went. Throws LOG_DROP_FAILED:
-   * the files that are left go with a later call.
+   * Removes WAL before `at`, all of which must be durable. Only whole files are removed, and never the
+   * newest, so the remaining WAL may begin well before `at`. startLsn moves immediately, and the files are
+   * gone on return. After a crash in between, the WAL begins somewhere between the old and the new start.
+   * Returns the number of WAL bytes removed. Throws LOG_DROP_FAILED; a later call then removes the remaining
+   * files.
    */
   async dropBefore(at: Lsn): Promise<number> {
     this.assertOpen();
@@ -408,7 +417,7 @@ export class LogStore {
     if (!first) return 0;
     const before = this.start;
     const { extents } = this;
-    // An empty log that was moved forward begins after its newest file did.
+    // An empty WAL that was moved forward begins after its newest file did.
     if (first.startLsn > before) this.start = extents.dropFilesBefore(first.sequence, first.startLsn);
     const result = this.dropping.then(() => this.files.dropBefore(first.sequence));
     this.dropping = result.then(
@@ -424,7 +433,9 @@ export class LogStore {
     return this.start - before;
   }
 
-  /** Syncs what is left and closes; closes also when that fails, and then rejects. Safe to repeat. */
+  /**
+   * Syncs any remaining WAL and closes. If the sync fails, it still closes, and then rejects. Safe to repeat.
+   */
   async close(): Promise<void> {
     if (this.closed) return;
     try {
@@ -439,8 +450,7 @@ export class LogStore {
   }
 
   /**
-   * As close(), and returns the state with which the next open() in this process need not read the files
-   * again.
+   * Like close(), but returns state that spares the next open() in this process from reading the files again.
    */
   async handOver(): Promise<Recovered> {
     await this.close();
@@ -460,7 +470,7 @@ export class LogStore {
     };
   }
 
-  /** Checks a read and gives the LSN from which on memory has the bytes. */
+  /** Validates a read, and returns the first LSN that is available in memory. */
   private checkRange(begin: Lsn, end: Lsn): Lsn {
     this.assertOpen();
     if (begin < this.startLsn || end > this.end || begin > end)
@@ -534,7 +544,7 @@ export class LogStore {
 }
 
 /**
- * Least length of the pieces that readPieces() gives, on the average: joining smaller ones costs less than
+ * The minimum average length of the pieces that readPieces() returns. Joining smaller ones costs less than
  * handling their boundaries.
  */
 const PIECE_MIN = 64 * 1024;

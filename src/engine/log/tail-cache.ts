@@ -1,10 +1,10 @@
-/** The cache of the log's end, from which ingest and peers read without touching the disk. */
+/** The cache of the WAL's end, from which ingest and peers read without touching the disk. */
 import { lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 
 /**
- * Appends shorter than this are copied together, so that a
- * tiny append does not keep a large network buffer alive.
+ * Appends shorter than this are copied together, so that a tiny append does not keep a large network buffer
+ * alive.
  */
 const COPY_BELOW = 4096;
 const CHUNK = 256 * 1024;
@@ -15,12 +15,12 @@ interface Piece {
 }
 
 /**
- * The newest bytes of the log, in memory: always a suffix [begin, end) without holes. Holds at least the
+ * The newest bytes of the WAL, in memory: always a suffix [begin, end) without holes. Holds at least the
  * bytes not yet on disk; beyond that, up to a limit, those that ingest and peers are about to read.
  */
 export class TailCache {
   private pieces: Piece[] = [];
-  /** Pieces before this one are dropped; the array is compacted now and then. */
+  /** Pieces before this one are dropped; the array is compacted occasionally. */
   private first = 0;
   private held = 0;
   private chunk = Buffer.alloc(0);
@@ -44,8 +44,8 @@ export class TailCache {
   }
 
   /**
-   * Adds bytes at the end. Returns the bytes as kept here:
-   * a stable copy when small, else the given buffer itself.
+   * Adds bytes at the end. Returns the bytes as kept here: a stable copy when small, else the given buffer
+   * itself.
    */
   append(bytes: Buffer): Buffer {
     const begin = this.stop;
@@ -70,7 +70,7 @@ export class TailCache {
     return kept;
   }
 
-  /** Cuts the log at `end`. */
+  /** Truncates the WAL at `end`. */
   cut(end: Lsn): void {
     while (this.pieces.length > this.first && this.pieces.at(-1)!.begin >= end)
       this.held -= this.pieces.pop()!.bytes.length;
@@ -81,13 +81,13 @@ export class TailCache {
     }
     this.stop = end;
     if (this.pieces.length === this.first) this.start = end;
-    this.chunk = Buffer.alloc(0); // the cut bytes may still be on their way to the disk: never write over them
+    this.chunk = Buffer.alloc(0); // the truncated bytes may still be on their way to the disk: never overwrite them
     this.chunkUsed = 0;
   }
 
   /**
-   * Drops the oldest pieces beyond the limit, but none that
-   * reaches beyond `indexedEnd`: those are not on disk yet.
+   * Drops the oldest pieces beyond the limit, but none that reaches beyond `indexedEnd`: those are not on
+   * disk yet.
    */
   evict(indexedEnd: Lsn): void {
     while (this.held > this.limitBytes && this.first < this.pieces.length) {

@@ -1,6 +1,6 @@
 /**
- * BRIN pages of PostgreSQL 18 (access/brin_page.h, brin_tuple.h): special area, metapage, range
- * map, summary tuples. Little-endian, but block numbers inside a tid are two u16, high half first.
+ * BRIN pages of PostgreSQL 18 (access/brin_page.h, brin_tuple.h): special area, metapage, range map, summary
+ * tuples. Little-endian, but block numbers inside a tid are two u16, high half first.
  *
  * Special area, 8 bytes at 8184: flags u16 @4, page type u16 @6. Block 0 is the metapage: magic u32 @24,
  * version u32 @28, pages per range u32 @32, last block of the range map u32 @36; pd_lower 40. Blocks from 1
@@ -107,7 +107,7 @@ export function brinTupleHeapBlk(tuple: Buffer): number {
 export interface BrinTuple {
   readonly offnum: number;
   readonly heapBlk: number;
-  /** Made in advance by a summarisation that is, or was, under way. */
+  /** Made in advance by a summarisation that is, or was, in progress. */
   readonly placeholder: boolean;
   readonly emptyRange: boolean;
   readonly hasNulls: boolean;

@@ -1,6 +1,6 @@
 /**
- * B-tree pages of PostgreSQL 18 (access/nbtree.h): special area, tuple headers,
- * metapage. Little-endian, but block numbers inside a tid are two u16, high half first.
+ * B-tree pages of PostgreSQL 18 (access/nbtree.h): special area, tuple headers, metapage. Little-endian, but
+ * block numbers inside a tid are two u16, high half first.
  *
  * Special area, 16 bytes at 8176: prev u32 @0, next u32 @4 (0 = none), level u32 @8, flags u16 @12, vacuum
  * cycle id u16 @14. Index tuple: tid (block hi u16, lo u16, offset u16) @0, t_info u16 @6 (bits 0-12 size,

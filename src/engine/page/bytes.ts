@@ -1,9 +1,9 @@
 /**
- * Little-endian numbers and short copies for the redo of frequent records. They throw a RangeError where Buffer's
- * methods do, and are several times quicker: Node.js 20 never inlines a method of a typed array.
+ * Little-endian numbers and short copies for the redo of frequent records. They throw a RangeError where
+ * Buffer's methods do, and are several times faster: Node.js 20 never inlines a method of a typed array.
  */
 
-/** Up to this length a loop is quicker than Buffer.copy(). */
+/** Up to this length a loop is faster than Buffer.copy(). */
 const SHORT_COPY = 48;
 
 export function readU16(bytes: Buffer, at: number): number {

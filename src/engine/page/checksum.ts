@@ -1,11 +1,11 @@
 /**
- * PostgreSQL's checksum of a data page (pd_checksum). The page counts as 64
- * rows of 32 words; each column is hashed by itself with a variant of FNV-1a,
+ * PostgreSQL's checksum of a data page (pd_checksum). The page counts as 64 rows of 32 words; each column is
+ * hashed by itself with a variant of FNV-1a,
  *
  *     h = (h ^ word) * 16777619  ^  (h ^ word) >> 17
  *
- * from a start value of its own, followed by two words of zero. The columns' hashes are joined by
- * XOR, together with the block's number, and brought to 1..65535. The field itself counts as zero.
+ * from a start value of its own, followed by two words of zero. The columns' hashes are combined by XOR,
+ * together with the block's number, and reduced to 1..65535. The field itself counts as zero.
  */
 import { BLCKSZ } from './constants.js';
 
@@ -23,7 +23,7 @@ const BEGIN = Int32Array.of(
   0x783125bb, 0x6ca8eaa2, 0xe407eac6, 0x4b5cfc3e, 0x9fbf8c76, 0x15ca20be, 0xf2ca9fd3, 0x959bd756,
 ); // prettier-ignore
 
-/** Machines that PostgreSQL's pages are from, and we run on, have the lowest byte first. */
+/** All supported machines are little-endian. */
 const words = new Int32Array(WORDS);
 const bytes = Buffer.from(words.buffer);
 
@@ -32,7 +32,7 @@ export function pageChecksum(page: Buffer, blkno: number): number {
   page.copy(bytes);
   bytes.writeUInt16LE(0, CHECKSUM_AT);
   let sum = blkno;
-  // Four columns at a time: a multiplication takes longer than a processor needs to begin the next one.
+  // Four columns at a time, so that the processor can overlap the multiplications.
   for (let column = 0; column < COLUMNS; column += 4) {
     let a = BEGIN[column]!;
     let b = BEGIN[column + 1]!;

@@ -6,5 +6,5 @@ export const RELSEG_SIZE = 131072;
 export const PG_CONTROL_VERSION = 1800;
 export const CATALOG_VERSION_NO = 202506291;
 export const PG_MAJOR = 18;
-/** The number of no block. */
+/** InvalidBlockNumber. */
 export const INVALID_BLOCK = 0xffff_ffff;

@@ -2,7 +2,7 @@
  * Free space maps (storage/freespace, PostgreSQL 18). Each page is a binary tree in an array of bytes, whose
  * leaves are categories of free space (steps of 32 bytes) and whose inner nodes are the larger of their
  * children's. On a page of the lowest level a leaf stands for a heap block, above it for the root of a map
- * page. There are three levels; a page lies in the fork behind those above it and before those below it.
+ * page. There are three levels; a page lies in the fork after those above it and before those below it.
  */
 import { BLCKSZ } from './constants.js';
 import {

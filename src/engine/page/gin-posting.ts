@@ -1,14 +1,14 @@
 /**
- * Compressed posting lists of GIN (ginpostinglist.c, PostgreSQL 18):
- * heap tids in ascending order, each as its distance to the one before.
+ * Compressed posting lists of GIN (ginpostinglist.c, PostgreSQL 18): heap tids in ascending order, each as
+ * its distance to the one before.
  *
  * One list, also called a segment: first tid @0 (block hi u16, lo u16, offset u16), nbytes u16 @6, nbytes of
  * distances @8, and a zero byte if nbytes is odd. A tid counts as the integer block * 2048 + offset: 43 bits,
  * so plain numbers hold it exactly. A distance is written 7 bits a byte, low ones first, with 0x80 set on all
  * but its last byte.
  *
- * Lists are decoded into a Float64Array of such integers
- * that the caller owns; nothing here allocates per item.
+ * Lists are decoded into a Float64Array of such integers that the caller owns; nothing here allocates per
+ * item.
  */
 import { DbError } from '../errors.js';
 
@@ -58,8 +58,8 @@ export function postingListSize(buf: Buffer, at: number, end: number): number {
 }
 
 /**
- * Appends the items of the list at `at`, which must end before `end`, to `out` from index `count`
- * on; returns the new count. Throws REDO_BAD_ITEM if the list is damaged or `out` is too short.
+ * Appends the items of the list at `at`, which must end before `end`, to `out` from index `count` on; returns
+ * the new count. Throws REDO_BAD_ITEM if the list is damaged or `out` is too short.
  */
 export function decodePostingList(
   buf: Buffer,
@@ -140,9 +140,9 @@ export function encodePostingList(
 }
 
 /**
- * ginMergeItemPointers of a decoded list with the `count` tids at `at` of `tids`, both
- * ascending, into `out`; returns how many items came out. A tid on both sides comes out
- * twice, which encodePostingList() refuses. Throws REDO_BAD_ITEM if `out` is too short.
+ * ginMergeItemPointers of a decoded list with the `count` tids at `at` of `tids`, both ascending, into `out`;
+ * returns the number of items. A tid on both sides appears twice, which encodePostingList() refuses. Throws
+ * REDO_BAD_ITEM if `out` is too short.
  */
 export function mergeTids(
   items: Float64Array,

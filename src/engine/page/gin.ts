@@ -1,12 +1,12 @@
 /**
- * GIN pages of PostgreSQL 18 (access/ginblock.h). Little-endian, but block
- * numbers inside tids and posting items are two u16, high half first.
+ * GIN pages of PostgreSQL 18 (access/ginblock.h). Little-endian, but block numbers inside tids and posting
+ * items are two u16, high half first.
  *
- * Special area, 8 bytes at 8184: rightlink u32 @0 (0xFFFFFFFF = none), maxoff
- * u16 @4 (posting items of an internal data page; heap rows of a list page),
- * flags u16 @6. Block 0 is the metapage, block 1 the root of the entry tree.
+ * Special area, 8 bytes at 8184: rightlink u32 @0 (0xFFFFFFFF = none), maxoff u16 @4 (posting items of an
+ * internal data page; heap rows of a list page), flags u16 @6. Block 0 is the metapage, block 1 the root of
+ * the entry tree.
  *
- *   entry page   line pointers and index tuples. Leaf: tid offset 0xFFFF = block field is the root of a posting tree; else number of
+ *   entry page   line pointers and index tuples. Leaf: tid offset 0xFFFF = block field is the root of a posting tree; otherwise number of
  *                tids, with the byte offset of the posting list in the
  *                block field (0x80000000 = compressed). Internal: downlink.
  *   data page    (posting tree) right bound tid @24, content @32. Leaf: compressed posting lists up to pd_lower (gin-posting.ts); before
@@ -38,7 +38,7 @@ export const GIN_METAPAGE = 0;
 /** GinMetaPageData, which starts at byte 24 of block 0, its padding included. */
 export const GIN_META_AT = 24;
 export const GIN_META_SIZE = 56;
-/** The start of posting lists or posting items on a data page, and the room for them in bytes. */
+/** The start of posting lists or posting items on a data page, and the space for them in bytes. */
 export const GIN_DATA_AT = 32;
 export const GIN_DATA_MAX = GIN_SPECIAL - GIN_DATA_AT;
 export const POSTING_ITEM_SIZE = 10;
@@ -78,8 +78,8 @@ export function ginPageInit(page: Buffer, flags: number): void {
 }
 
 /**
- * Throws REDO_BAD_PAGE unless the page has a special area of GIN
- * size. Its other bounds may be unset on data pages from before 9.4.
+ * Throws REDO_BAD_PAGE unless the page has a special area of GIN size. Its other bounds may be unset on data
+ * pages from before 9.4.
  */
 export function checkGinPage(page: Buffer): void {
   if (pdSpecial(page) !== GIN_SPECIAL) {
@@ -147,8 +147,8 @@ export interface GinTuple {
   /** The tids of a leaf entry without a posting tree; for a pending entry the one row that it belongs to. */
   readonly tids: readonly Tid[];
   /**
-   * Null bitmap if any, column number if the index has several
-   * columns, key, null category if any. A view of the page.
+   * Null bitmap if any, column number if the index has several columns, key, null category if any. A view of
+   * the page.
    */
   readonly key: Buffer;
 }
@@ -173,7 +173,7 @@ export interface GinPageInfo {
   readonly meta: GinMeta | null;
   /**
    * Deleted page only: the transaction after whose end it may be reused; 0 for pages of the pending list,
-   * which may be at once.
+   * which may be reused immediately.
    */
   readonly deleteXid: number | null;
   /** Data page only; 0/0 on pages without a right sibling. */

@@ -1,6 +1,6 @@
 /**
- * GiST pages of PostgreSQL 18 (access/gist.h): special area, index tuples,
- * deleted pages. Little-endian; the root is block 0, and there is no metapage.
+ * GiST pages of PostgreSQL 18 (access/gist.h): special area, index tuples, deleted pages. Little-endian; the
+ * root is block 0, and there is no metapage.
  *
  * Special area, 16 bytes at 8176: nsn u32 high, u32 low @0 (like pd_lsn; when the page was last split),
  * rightlink u32 @8 (0xFFFFFFFF = none), flags u16 @12, page id u16 @14 (0xFF81). Index tuple: tid (block hi

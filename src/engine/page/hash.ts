@@ -1,17 +1,17 @@
 /**
  * Hash index pages of PostgreSQL 18 (access/hash.h) for 8 kB pages. Little-endian.
  *
- * Special area, 16 bytes at 8176: prev u32 @0 (of a primary bucket page: the highest
- * bucket when the bucket was made or last split), next u32 @4, bucket u32 @8, flag u16
- * @12 (low four bits: page type), page id u16 @14. No block, no bucket: 0xFFFFFFFF.
+ * Special area, 16 bytes at 8176: prev u32 @0 (of a primary bucket page: the highest bucket when the bucket
+ * was made or last split), next u32 @4, bucket u32 @8, flag u16 @12 (low four bits: page type), page id
+ * u16 @14. No block, no bucket: 0xFFFFFFFF.
  *
  * Metapage (block 0), 4544 bytes at 24: magic u32 @0, version u32 @4, ntuples f64 @8, ffactor u16 @16, bsize
  * u16 @18, bmsize u16 @20, bmshift u16 @22, maxbucket u32 @24, highmask u32 @28, lowmask u32 @32, ovflpoint
  * u32 @36, firstfree u32 @40, nmaps u32 @44, procid u32 @48, spares u32[98] @52, mapp u32[1024] @444.
  *
- * Bitmap page: 32768 bits from byte 24 on, a set bit for an overflow page in
- * use. Bucket and overflow pages: index tuples of 16 bytes (tid 6, t_info
- * u16, hash code u32, 4 bytes of padding) in order of their hash codes.
+ * Bitmap page: 32768 bits from byte 24 on, a set bit for an overflow page in use. Bucket and overflow pages:
+ * index tuples of 16 bytes (tid 6, t_info u16, hash code u32, 4 bytes of padding) in order of their hash
+ * codes.
  */
 import { DbError } from '../errors.js';
 import { BLCKSZ, INVALID_BLOCK } from './constants.js';
@@ -114,7 +114,7 @@ export function checkHashPage(page: Buffer): void {
 }
 
 /**
- * As checkHashPage(), and checks that the page's type is among `types` (LH_*_PAGE bits), as _hash_checkpage
+ * Like checkHashPage(), and checks that the page's type is among `types` (LH_*_PAGE bits), as _hash_checkpage
  * does.
  */
 export function checkHashPageType(page: Buffer, types: number): void {
@@ -132,8 +132,8 @@ export function hashBitmapInit(page: Buffer): void {
 }
 
 /**
- * Marks an overflow page as used or free; `bit` counts from
- * the first one of this bitmap page. Throws REDO_BAD_RECORD.
+ * Marks an overflow page as used or free; `bit` counts from the first one of this bitmap page. Throws
+ * REDO_BAD_RECORD.
  */
 export function setBitmapBit(page: Buffer, bit: number, used: boolean): void {
   if (bit >= HASH_BITMAP_BYTES * 8)
@@ -152,8 +152,8 @@ function ceilLog2(n: number): number {
 const ONE_PHASE_GROUPS = 10;
 
 /**
- * _hash_spareindex: the splitpoint phase that bucket number
- * `buckets` - 1 was allocated in, which indexes hashm_spares.
+ * _hash_spareindex: the splitpoint phase that bucket number `buckets` - 1 was allocated in, which indexes
+ * hashm_spares.
  */
 export function hashSpareIndex(buckets: number): number {
   const group = ceilLog2(buckets);
@@ -170,7 +170,7 @@ export function hashTotalBuckets(phase: number): number {
 
 const MAX_INITIAL_BUCKETS = 0x40000000;
 
-/** _hash_init_metabuffer: the metapage of an index made for `tuples` rows at `ffactor` rows a bucket. */
+/** _hash_init_metabuffer: the metapage of an index made for `tuples` rows at `ffactor` rows per bucket. */
 export function hashMetaInit(page: Buffer, tuples: number, procid: number, ffactor: number): void {
   const wanted = tuples / ffactor;
   let buckets = 2;
@@ -222,8 +222,8 @@ export function setHashSplitpoint(page: Buffer, phase: number, spares: number): 
 }
 
 /**
- * Counts `pages` more overflow pages (bitmap pages are some)
- * in the present splitpoint phase. Throws REDO_BAD_PAGE.
+ * Counts `pages` more overflow pages (including bitmap pages) in the current splitpoint phase. Throws
+ * REDO_BAD_PAGE.
  */
 export function addHashSpares(page: Buffer, pages: number): void {
   const phase = page.readUInt32LE(M_OVFLPOINT);
@@ -262,7 +262,7 @@ export interface HashMeta {
   /** Number of the first overflow page that may be free. */
   readonly firstFree: number;
   readonly procOid: number;
-  /** Overflow pages before the end of each splitpoint phase, up to the present one. */
+  /** Overflow pages before the end of each splitpoint phase, up to the current one. */
   readonly spares: readonly number[];
   /** Blocks of the bitmap pages. */
   readonly bitmaps: readonly number[];

@@ -1,6 +1,6 @@
 /**
- * PageHeaderData of PostgreSQL (bufpage.h), the first 24
- * bytes of every page with a standard layout. Little-endian.
+ * PageHeaderData of PostgreSQL (bufpage.h), the first 24 bytes of every page with a standard layout.
+ * Little-endian.
  *
  *   0 pd_lsn u32 high, u32 low   8 pd_checksum u16   10 pd_flags u16   12 pd_lower u16   14 pd_upper u16
  *  16 pd_special u16            18 size|version u16  20 pd_prune_xid u32   24 line pointers, u32 each
@@ -23,7 +23,7 @@ export const PD_ALL_VISIBLE = 0x4;
 /** pd_pagesize_version: page size ORed with layout version 4. */
 export const PAGE_SIZE_VERSION = BLCKSZ | 4;
 
-/** As readPageLsn() and writePageLsn(), for each replayed record. */
+/** Like readPageLsn() and writePageLsn(), for each replayed record. */
 export function pdLsn(page: Buffer): number {
   return readU32(page, 0) * TWO_32 + readU32(page, 4);
 }
@@ -85,8 +85,8 @@ export function isNewPage(page: Buffer): boolean {
 }
 
 /**
- * PageInit of bufpage.c: zeroes all 8192 bytes, LSN included,
- * then sets the bounds for a special area of that size.
+ * PageInit of bufpage.c: zeroes all 8192 bytes, LSN included, then sets the bounds for a special area of that
+ * size.
  */
 export function pageInit(page: Buffer, specialSize: number): void {
   const special = BLCKSZ - ((specialSize + 7) & ~7);
@@ -99,8 +99,8 @@ export function pageInit(page: Buffer, specialSize: number): void {
 }
 
 /**
- * The test that bufpage.c makes before it moves bytes: 24 <= lower <= upper <= special <= 8192, special
- * on a multiple of 8. Throws REDO_BAD_PAGE: replaying onto such a page would spread the damage.
+ * The test that bufpage.c makes before it moves bytes: 24 <= lower <= upper <= special <= 8192, special on a
+ * multiple of 8. Throws REDO_BAD_PAGE: replaying onto such a page would spread the damage.
  */
 export function checkPageBounds(page: Buffer): void {
   const lower = pdLower(page);

@@ -1,6 +1,6 @@
 /**
- * Heap tuples as they lie on a page (HeapTupleHeaderData,
- * access/htup_details.h, PostgreSQL 18). Little-endian.
+ * Heap tuples as they lie on a page (HeapTupleHeaderData, access/htup_details.h, PostgreSQL 18).
+ * Little-endian.
  *
  *    0 t_xmin u32    4 t_xmax u32    8 t_cid u32 (or t_xvac)   12 t_ctid: block u16 high, u16 low, offset u16
  *   18 t_infomask2 u16   20 t_infomask u16   22 t_hoff u8   23 null bitmap, padding to t_hoff (a multiple of 8), data
@@ -76,7 +76,7 @@ export function writeCtid(page: Buffer, tupleAt: number, blkno: number, offnum: 
   writeU16(page, offnum, at + 4);
 }
 
-/** A heap tuple taken apart, for inspection. */
+/** A decoded heap tuple, for inspection. */
 export interface HeapTuple {
   readonly xmin: number;
   readonly xmax: number;
@@ -88,7 +88,7 @@ export interface HeapTuple {
   readonly hoff: number;
   /** Number of attributes. */
   readonly natts: number;
-  /** One bit an attribute, 1 = present; null when the tuple has no NULLs. A view of the page. */
+  /** One bit per attribute, 1 = present; null when the tuple has no NULLs. A view of the page. */
   readonly nullBitmap: Buffer | null;
   /** User data from t_hoff on; a view of the page. */
   readonly data: Buffer;
@@ -165,8 +165,8 @@ const INFOMASK2_NAMES: readonly (readonly [number, string])[] = [
 ];
 
 /**
- * Names of the bits that are set, as heap_tuple_infomask_flags()
- * of pageinspect prints them, without the HEAP_ prefix.
+ * Names of the bits that are set, as heap_tuple_infomask_flags() of pageinspect prints them, without the
+ * HEAP_ prefix.
  */
 export function heapFlagNames(infomask: number, infomask2: number): string[] {
   return [

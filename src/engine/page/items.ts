@@ -2,9 +2,8 @@
  * The tuple space of a page: the primitives of PostgreSQL 18's bufpage.c with the same effect on every byte,
  * the unused ones included, because later records address the bytes that earlier ones left behind.
  *
- * Limits that are broken throw DbError REDO_ADD_ITEM (the item cannot go there),
- * REDO_BAD_ITEM (a line pointer or offset number that makes no sense) or
- * REDO_BAD_PAGE; the driver of the redo adds the LSN, and throws the page away.
+ * Violations throw DbError REDO_ADD_ITEM (the item cannot go there), REDO_BAD_ITEM (a line pointer or offset
+ * number that makes no sense) or REDO_BAD_PAGE; the redo driver adds the LSN, and throws the page away.
  */
 import { DbError } from '../errors.js';
 import { copyBytes } from './bytes.js';
@@ -44,7 +43,10 @@ export const MAX_HEAP_TUPLES_PER_PAGE = 291;
 export const MAX_INDEX_TUPLES_PER_PAGE = 408;
 
 export interface AddItemOptions {
-  /** PAI_OVERWRITE: take the named line pointer, which must be unused, instead of making room before it. */
+  /**
+   * PAI_OVERWRITE: take the named line pointer, which must be unused, instead of inserting a new one before
+   * it.
+   */
   readonly overwrite?: boolean;
   /** PAI_IS_HEAP: no more than MAX_HEAP_TUPLES_PER_PAGE line pointers. */
   readonly heap?: boolean;
@@ -171,8 +173,8 @@ export function indexTupleDelete(page: Buffer, offnum: number): void {
 }
 
 /**
- * PageIndexTupleDeleteNoCompact: frees the tuple's space but keeps the other items' numbers: the line
- * pointer becomes unused, or goes when it is the last one (only that one, even if unused ones precede it).
+ * PageIndexTupleDeleteNoCompact: frees the tuple's space but keeps the other items' numbers: the line pointer
+ * becomes unused, or is removed when it is the last one (only that one, even if unused ones precede it).
  */
 export function indexTupleDeleteNoCompact(page: Buffer, offnum: number): void {
   const offset = checkIndexItem(page, offnum);
@@ -184,7 +186,8 @@ export function indexTupleDeleteNoCompact(page: Buffer, offnum: number): void {
 
 /**
  * PageIndexTupleOverwrite: puts `tuple` exactly where the old one was, sliding what lies below when the size
- * differs; lp_flags stay. `tuple` must not be a view of the page. Throws REDO_ADD_ITEM when there is no room.
+ * differs; lp_flags stay. `tuple` must not be a view of the page. Throws REDO_ADD_ITEM when there is not
+ * enough free space.
  */
 export function indexTupleOverwrite(page: Buffer, offnum: number, tuple: Buffer): void {
   const offset = checkIndexItem(page, offnum);
@@ -205,8 +208,9 @@ export function indexTupleOverwrite(page: Buffer, offnum: number, tuple: Buffer)
 }
 
 /**
- * Scratch of the functions below, which are synchronous and never nested: the tuples to keep in line pointer
- * order, and a copy of the page to move them from. Allocating them per call would cost more than the work.
+ * Scratch space for the functions below, which are synchronous and never nested: the tuples to keep in line
+ * pointer order, and a copy of the page to move them from. Allocating them per call would cost more than the
+ * work.
  */
 const keptIndex = new Uint16Array(MAX_INDEX_TUPLES_PER_PAGE);
 const keptOffset = new Uint16Array(MAX_INDEX_TUPLES_PER_PAGE);
@@ -253,8 +257,8 @@ function moveBytes(page: Buffer, to: number, source: Buffer, start: number, end:
 }
 
 /**
- * PageIndexMultiDelete: removes the items numbered in `offnums`, which
- * must ascend. Throws REDO_BAD_ITEM when they do not or name no item.
+ * PageIndexMultiDelete: removes the items numbered in `offnums`, which must ascend. Throws REDO_BAD_ITEM when
+ * they do not or name no item.
  */
 export function indexMultiDelete(page: Buffer, offnums: ArrayLike<number>): void {
   checkPageBounds(page);
@@ -302,8 +306,8 @@ export function indexMultiDelete(page: Buffer, offnums: ArrayLike<number>): void
   }
   checkTotal(total, special - lower);
   for (let i = 0; i < kept; i++) {
-    // Line pointers only ever move towards the front, so the array
-    // can be closed up in place. Four stores beat a copyWithin.
+    // Line pointers only ever move towards the front, so the array can be closed up in place. Four stores are
+    // faster than a copyWithin.
     const from = slot(keptIndex[i]!);
     const to = slot(i + 1);
     page[to] = page[from]!;
@@ -330,8 +334,8 @@ function checkTotal(total: number, available: number): void {
 }
 
 /**
- * PageRepairFragmentation of a heap page: closes the gaps between tuples, drops unused line
- * pointers from the end and sets or clears PD_HAS_FREE_LINES. Throws REDO_BAD_PAGE, REDO_BAD_ITEM.
+ * PageRepairFragmentation of a heap page: closes the gaps between tuples, drops unused line pointers from the
+ * end and sets or clears PD_HAS_FREE_LINES. Throws REDO_BAD_PAGE, REDO_BAD_ITEM.
  */
 export function repairFragmentation(page: Buffer): void {
   checkPageBounds(page);
@@ -376,8 +380,8 @@ export function repairFragmentation(page: Buffer): void {
 }
 
 /**
- * PageTruncateLinePointerArray of a heap page: drops unused line pointers from the
- * end, but never the first one, moves no tuple, and sets or clears PD_HAS_FREE_LINES.
+ * PageTruncateLinePointerArray of a heap page: drops unused line pointers from the end, but never the first
+ * one, moves no tuple, and sets or clears PD_HAS_FREE_LINES.
  */
 export function truncateLinePointerArray(page: Buffer): void {
   checkPageBounds(page);
@@ -398,9 +402,9 @@ function dropLastPointers(page: Buffer, drop: number, anyUnusedLeft: boolean): v
 }
 
 /**
- * PageGetTempPageCopySpecial: initialises `into` as an empty page with the special area of
- * `page` copied. Build the new content there, then copy it over the whole page (pd_flags
- * and pd_prune_xid are meant to become 0; the LSN is stamped later). Throws REDO_BAD_PAGE.
+ * PageGetTempPageCopySpecial: initialises `into` as an empty page with the special area of `page` copied.
+ * Build the new content there, then copy it over the whole page (pd_flags and pd_prune_xid are meant to
+ * become 0; the LSN is stamped later). Throws REDO_BAD_PAGE.
  */
 export function tempPageCopySpecial(page: Buffer, into: Buffer): void {
   checkPageBounds(page);

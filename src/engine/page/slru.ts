@@ -1,6 +1,6 @@
 /**
- * Geometry of the four logged SLRUs. SLRU pages have no
- * header, LSN or checksum; 32 of them make a segment file.
+ * Geometry of the four logged SLRUs. SLRU pages have no header, LSN or checksum; 32 of them make a segment
+ * file.
  *   xact                2 bits a transaction: 0 in progress, 1 committed, 2 aborted (access/transam/clog.c)
  *   multixact_offsets   u32 a multixact: where its members start (multixact.c)
  *   multixact_members   groups of 20 bytes: 4 status bytes, 4 xids; 409 groups, 12 bytes unused

@@ -1,6 +1,6 @@
 /**
- * SP-GiST pages of PostgreSQL 18 (access/spgist_private.h): special area, tuples,
- * metapage. Little-endian, but block numbers inside a tid are two u16, high half first.
+ * SP-GiST pages of PostgreSQL 18 (access/spgist_private.h): special area, tuples, metapage. Little-endian,
+ * but block numbers inside a tid are two u16, high half first.
  *
  * Special area, 8 bytes at 8184: flags u16 @0, redirects on the page u16 @2, placeholders on the page u16 @4,
  * page id 0xFF82 @6. Block 0 is the metapage, block 1 the root, block 2 the root of the tree of nulls. A root
@@ -36,8 +36,7 @@ export const SPGIST_NULL_BLKNO = 2;
 
 export const SPGIST_MAGIC = 0xba0babee;
 /**
- * The metapage's magic number, at byte 24; behind it
- * lastUsedPages: eight times { block u32, free bytes i32 }.
+ * The metapage's magic number, at byte 24; after it lastUsedPages: eight times { block u32, free bytes i32 }.
  */
 export const SPGIST_META_START = 24;
 export const SPGIST_LAST_USED_START = 28;
@@ -49,7 +48,7 @@ export const SPGIST_REDIRECT = 1;
 export const SPGIST_DEAD = 2;
 export const SPGIST_PLACEHOLDER = 3;
 
-/** SGDTSIZE: size of a tuple that is not live, and the least size of any other. */
+/** SGDTSIZE: size of a tuple that is not live, and the minimum size of any other. */
 export const SPGIST_DEAD_SIZE = 16;
 /** SGITHDRSZ: where the prefix of an inner tuple starts. */
 export const SPGIST_INNER_HEADER = 8;
@@ -67,11 +66,11 @@ const PAGE_ID = SPGIST_SPECIAL + 6;
 export function spgFlags(page: Buffer): number {
   return page.readUInt16LE(FLAGS);
 }
-/** How many tuples of the page are redirects, as its special area has it. */
+/** How many tuples of the page are redirects, according to its special area. */
 export function spgRedirects(page: Buffer): number {
   return page.readUInt16LE(REDIRECTS);
 }
-/** How many tuples of the page are placeholders, as its special area has it. */
+/** How many tuples of the page are placeholders, according to its special area. */
 export function spgPlaceholders(page: Buffer): number {
   return page.readUInt16LE(PLACEHOLDERS);
 }
@@ -143,8 +142,8 @@ export function spgTuple(page: Buffer, offnum: number): Buffer {
 }
 
 /**
- * spgFormDeadTuple: a redirect to `tid`, made by transaction
- * `xid`; any other state leads nowhere and knows no transaction.
+ * spgFormDeadTuple: a redirect to `tid`, made by transaction `xid`; any other state leads nowhere and has no
+ * transaction id.
  */
 export function formDeadTuple(state: number, tid: Tid, xid: number): Buffer {
   const tuple = Buffer.alloc(SPGIST_DEAD_SIZE);
@@ -218,7 +217,7 @@ export interface SpgistPageInfo {
   readonly flags: number;
   readonly redirects: number;
   readonly placeholders: number;
-  /** Metapage only: pages with room, as some backend last saw them. Never logged, so it may be old. */
+  /** Metapage only: pages with free space, as some backend last saw them. Never logged, so it may be old. */
   readonly lastUsed: readonly { readonly blkno: number; readonly freeBytes: number }[] | null;
   readonly tuples: readonly SpgistTuple[];
 }

@@ -1,7 +1,7 @@
 /**
- * Visibility map arithmetic (access/heap/visibilitymap.c, PostgreSQL 18). A map
- * page has the standard header and no special area; from byte 24 on, each byte
- * holds the two bits of four heap blocks, the lowest block in the lowest bits.
+ * Visibility map arithmetic (access/heap/visibilitymap.c, PostgreSQL 18). A map page has the standard header
+ * and no special area; from byte 24 on, each byte holds the two bits of four heap blocks, the lowest block in
+ * the lowest bits.
  */
 import { BLCKSZ } from './constants.js';
 import { PAGE_HEADER_SIZE } from './header.js';
@@ -45,8 +45,8 @@ export function vmClearBits(vmPage: Buffer, heapBlk: number, bits: number): void
 }
 
 /**
- * Clears the bits of `firstHeapBlk` and of all later blocks on its map page, as the truncation of a
- * heap to that many blocks does on the last map page that stays (visibilitymap_prepare_truncate).
+ * Clears the bits of `firstHeapBlk` and of all later blocks on its map page, as the truncation of a heap to
+ * that many blocks does on the last map page that stays (visibilitymap_prepare_truncate).
  */
 export function vmClearFrom(vmPage: Buffer, firstHeapBlk: number): void {
   const at = vmByteOf(firstHeapBlk);

@@ -1,7 +1,7 @@
 /**
- * Arithmetic of transaction and multixact ids (access/transam/transam.c,
- * varsup.c, multixact.c). Ids in WAL are 32-bit and wrap around; a full
- * transaction id is epoch * 2^32 + xid, kept as a number (exact below 2^53).
+ * Arithmetic of transaction and multixact ids (access/transam/transam.c, varsup.c, multixact.c). Ids in WAL
+ * are 32-bit and wrap around; a full transaction id is epoch * 2^32 + xid, kept as a number (exact below
+ * 2^53).
  */
 export const FIRST_NORMAL_XID = 3;
 export const FIRST_MULTI_XID = 1;
@@ -28,8 +28,8 @@ export function epochOf(fullXid: number): number {
 }
 
 /**
- * nextXid after an `xid` was seen in the log
- * (AdvanceNextFullTransactionIdPastXid): past it, skipping 0, 1, 2 at the wrap.
+ * nextXid after an `xid` was seen in the WAL (AdvanceNextFullTransactionIdPastXid): past it, skipping 0, 1, 2
+ * at the wrap.
  */
 export function nextXidPast(nextFullXid: number, xid: number): number {
   const next = nextFullXid % TWO_32;

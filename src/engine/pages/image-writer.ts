@@ -1,6 +1,7 @@
 /**
- * Writes the page images that are due. An image replaces nothing: it is stored beside the newest version that
- * it contains, and shortens the chain that a read has to replay.
+ * Writes the page images that are due (coalescing; see README.md in this directory). An image replaces
+ * nothing: it is stored beside the newest version that it contains, and shortens the chain that a read has to
+ * replay.
  */
 import type { CoalesceQueue, DuePage } from './writing/image-queue.js';
 import { oldestVisible } from './versions/forks.js';
@@ -78,8 +79,8 @@ function coalesceSlru(
 }
 
 /**
- * Skips a page that has not changed since the horizon: the vacuum has shortened its chain or will, and would
- * not learn of the versions that a new image hides.
+ * Skips a page that has not changed since the horizon. Garbage collection has shortened its chain or will do
+ * so, and would not notice the versions that a new image makes obsolete.
  */
 function putImage(
   store: PageStore,

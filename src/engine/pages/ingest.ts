@@ -1,8 +1,10 @@
 /**
- * Ingest: committed log in, versions out. A batch of records becomes one atomic RocksDB write that also moves
- * the applied LSN, so after a crash the store holds a prefix of the log, and ingesting again from the applied
- * LSN gives the same keys and values. Until a batch is written, readers see nothing of it; the larger it is,
- * the more deltas of one page become one row (values.ts).
+ * Ingest turns committed WAL into page versions; README.md in this directory introduces the page store.
+ *
+ * A batch of records becomes one atomic RocksDB write that also advances the applied LSN. After a crash the
+ * store therefore holds a prefix of the WAL, and ingesting again from the applied LSN produces the same keys
+ * and values. Readers see nothing of a batch until it is written. The larger the batch, the more deltas of
+ * one page can share a row (values.ts).
  *
  * A record that cannot be replayed is never skipped by default. Ingest stops before it; the earlier records
  * are applied, and the same records may be offered again later (by a release that knows them, or after an
@@ -34,8 +36,8 @@ import { PageWriter } from './writing/writer.js';
 /** Checks each record before it is put; see engine/verify/live.ts. */
 interface IngestCheck {
   /**
-   * Throws to stop ingest before the record. True: the batch is
-   * to be written after this record, before the next one comes.
+   * Throws to stop ingest before the record. Returns true if the batch must be written before the next
+   * record.
    */
   record(rec: WalRecord): boolean;
   /** Discards the state of the records checked since the last write. */
@@ -47,15 +49,17 @@ export interface PutRecords {
   readonly count: number;
   /** The decoder needs more bytes. */
   readonly isDrained: boolean;
-  /** The record that comes next, if it may be a long one. The decoder is past it. */
+  /** The next record, if it may be a long one (long-record.ts). The decoder has already passed it. */
   readonly copy: WalRecord | null;
 }
 
 export interface IngesterOptions {
-  /** The volume's secret, which authenticates files in the log; null: none are accepted. */
+  /** The volume's secret, which authenticates files in the WAL; null: none are accepted. */
   readonly secret: Buffer | null;
   readonly check?: IngestCheck | null;
-  /** Called with a record that cannot be replayed, and the error. True: skip the record and go on. */
+  /**
+   * Called with a record that cannot be replayed, and the error. Return true to skip the record and continue.
+   */
   readonly leavesOut?: (rec: WalRecord, reason: unknown) => boolean;
   /** @deprecated Ignored: a store holds one branch. */
   readonly branch?: number;
@@ -63,8 +67,8 @@ export interface IngesterOptions {
 
 /**
  * The limit of images written after a batch: IMAGES_PER_BATCH plus as many as its records can have made due,
- * so that the backlog does not grow for ever. An image costs some ten microseconds if the page is kept, up to
- * half a millisecond if not. The rest waits for the next batch, or for coalesce().
+ * so that the backlog does not grow forever. An image costs tens of microseconds if the page is in memory, up
+ * to half a millisecond if not. The rest waits for the next batch, or for coalesce().
  */
 const IMAGES_PER_BATCH = 16;
 const RECORDS_PER_IMAGE = 16;
@@ -72,11 +76,12 @@ const RECORDS_PER_IMAGE = 16;
 const NOOP = 0x20;
 
 export class Ingester {
-  /** Called, in the middle of a read, when that has made an image due: coalesce() has work then. */
+  /** Called during a read that makes an image due, to signal that coalesce() has work. */
   onImageWanted: (() => void) | null = null;
   private readonly batch: RocksBatch;
   /**
-   * The batch for images. It is reused, because RocksDB frees a batch's memory only at garbage collection.
+   * The batch for images. It is reused, because a batch's native memory is freed only when V8 collects the
+   * object.
    */
   private readonly images: RocksBatch;
   private readonly queue: CoalesceQueue;
@@ -85,7 +90,7 @@ export class Ingester {
   private readonly effects: EffectWriter;
   private readonly secret: Buffer | null;
   private readonly leavesOut: (rec: WalRecord, reason: unknown) => boolean;
-  /** Null while records that have passed it are put a second time. */
+  /** Null while records that have already been checked are put a second time. */
   private check: IngestCheck | null;
   private control: ControlState | null = null;
   private context: EffectContext | null = null;
@@ -94,7 +99,10 @@ export class Ingester {
   private endLsn: Lsn;
   /** Records and values that are put but not yet written. */
   private readonly bytes = new BatchBytes();
-  /** Four numbers for each unwritten record, or stretch of plain ones: offset in `bytes`, length, start LSN, end LSN. */
+  /**
+   * Four numbers for each unwritten record, or sequence of fast-path records: offset in `bytes`, length,
+   * start LSN, end LSN.
+   */
   private readonly unwritten: number[] = [];
   private unwrittenBytes = 0;
   private readonly ends = new TransactionEnds();
@@ -128,7 +136,8 @@ export class Ingester {
   }
 
   /**
-   * The control state at the applied LSN. Throws PAGE_STORE_EMPTY. A view: it moves on with the next batch.
+   * The control state at the applied LSN. Throws PAGE_STORE_EMPTY. The object is live: the next batch changes
+   * it.
    */
   get controlState(): Readonly<ControlState> {
     return this.loadedControl();
@@ -138,7 +147,7 @@ export class Ingester {
    * Ingests consecutive records, the first of which follows the applied LSN; records at or before it are
    * skipped. Then writes the images that cannot wait.
    *
-   * Throws as put() and write().
+   * Throws like put() and write().
    */
   ingestBatch(records: readonly WalRecord[]): void {
     this.put(records);
@@ -152,9 +161,9 @@ export class Ingester {
    * skipped. With a check they are written at once, because the check holds the pages that an unwritten batch
    * has changed.
    *
-   * Throws a DbError with the record's LSN in message and details.lsn when one cannot be replayed
-   * (codes of assertReplayable() and effectsOf()), or does not follow the one before (PAGE_LOG_GAP).
-   * All records before it have been written then. PAGE_STORE_EMPTY: nothing was imported yet.
+   * Throws a DbError with the record's LSN in message and details.lsn when one cannot be replayed (codes of
+   * assertReplayable() and effectsOf()), or does not follow the one before (PAGE_LOG_GAP). All records before
+   * it have been written then. PAGE_STORE_EMPTY: nothing was imported yet.
    */
   put(records: readonly WalRecord[]): void {
     let count = 0;
@@ -168,9 +177,9 @@ export class Ingester {
   }
 
   /**
-   * As put(), with about `max` of the decoder's next records; quicker, because most need no decoding. It stops
-   * at a record that may be a long one, and returns that without putting it: see copyAhead(). Throws also what the
-   * decoder does.
+   * Like put(), for about `max` of the decoder's next records. It is faster, because most records need no
+   * decoding. It stops at a record that may be a long one, and returns it without putting it: see
+   * copyAhead(). Also throws the decoder's errors.
    */
   putFrom(decoder: WalStreamDecoder, max: number): PutRecords {
     let count = 0;
@@ -191,7 +200,7 @@ export class Ingester {
     return { count, isDrained: rec === null, copy: rec && mayBeLong(rec) ? rec : null };
   }
 
-  /** Puts the plain records that come next; returns their number. */
+  /** Puts the fast-path records that come next; returns their number. */
   private putFastPath(decoder: WalStreamDecoder): number {
     const { control, endLsn: begin } = this;
     const follows = decoder.position === begin && decoder.lastRecordLsn === this.lastRecordLsn;
@@ -217,9 +226,9 @@ export class Ingester {
 
   /**
    * Prepares the work of the next record, if that may be a long one (long-record.ts). Writes all earlier
-   * records; the caller runs the steps of the result, then puts the record, which finds the work done,
-   * and writes at once. No vacuum may run in between. Throws as write(), and the error of a record that
-   * cannot be replayed.
+   * records; the caller runs the steps of the result, then puts the record, which finds the work done, and
+   * writes at once. No garbage collection may run in between. Throws like write(), and the error of a record
+   * that cannot be replayed.
    */
   copyAhead(rec: WalRecord): LongRecord | null {
     if (rec.endLsn <= this.endLsn || !mayBeLong(rec)) return null;
@@ -233,7 +242,7 @@ export class Ingester {
     ));
   }
 
-  /** Whether the policy writes images with the batch that made them due, however many there are. */
+  /** Whether the policy writes all images with the batch that made them due. */
   get keepsUp(): boolean {
     const { policy } = this.store;
     return typeof policy === 'function' || policy.kind === 'eager';
@@ -260,12 +269,15 @@ export class Ingester {
     return this.queue.length;
   }
 
-  /** Writes up to `max` images that cannot wait for an idle moment. False when there are no more of them. */
+  /** Writes up to `max` images that cannot wait for an idle moment. Returns false when none are left. */
   writeOverdue(max: number): boolean {
     return this.writeImages((most) => this.queue.takeOverdue(most), max) === max;
   }
 
-  /** Writes the batch first: an image must lie at the end of a run, and after records that are written. */
+  /**
+   * Writes the batch first: an image must lie at the end of a delta run, and may contain only records that
+   * are already written.
+   */
   private writeImages(take: (max: number) => readonly DuePage[], max: number): number {
     this.write();
     const due = take(max);
@@ -275,14 +287,14 @@ export class Ingester {
     return due.length;
   }
 
-  /** Continues from the store's present content, after it was filled or emptied by other means. */
+  /** Resumes from the store's current content, after something else has filled or emptied it. */
   reload(): void {
     this.forget();
   }
 
   /**
-   * Rebuilds and writes the batch after a failure. A batch cannot be unwound by one record; failures are
-   * rare, and putting the good records again gives the same batch.
+   * Rebuilds and writes the batch after a failure. A single record cannot be taken out of a batch. Failures
+   * are rare, so the good records are simply put again, which produces the same batch.
    */
   private again(): void {
     const records = this.unwrittenRecords();

@@ -1,4 +1,4 @@
-/** The parts of the page store: one of each per open store. */
+/** The components of a page store; each open store has one of each. */
 import type { PageBuilder } from './versions/builder.js';
 import type { PageCache } from './versions/cache.js';
 import type { ChangeList } from './rows/changes.js';

@@ -1,16 +1,18 @@
 /**
  * Reads at an LSN S before the horizon H.
  *
- * The vacuum keeps, of every page that exists at H, the newest base at or before H and all versions after it.
- * So if the page's newest version at or before H is also at or before S, nothing changed the page between the
- * two, and the page at S is the page at H, which is read instead. Otherwise the page at S may be gone, and
- * the read throws. That nothing else came between follows from how changes without a version of their own are
- * kept: a drop and a new relation of the same number show in `since`; a truncation leaves a 'zero' version on
- * each page, or a floor that stays with the fork; a fork that does not exist at H is never asked for pages.
+ * For every page that exists at H, garbage collection keeps the newest base version at or before H, and all
+ * versions after it. If the page's newest version at or before H is also at or before S, the page did not
+ * change between the two, so the page at H is returned. Otherwise the page at S may be gone, and the read
+ * throws.
  *
- * This is what lets a compute run for months on a data directory made at S while history moves on: a block
- * that it asks for is absent there, so was not changed since S, nor truncated, nor dropped: each of these
- * makes its blocks present, or the file goes away.
+ * Changes that write no page version are detected too. Dropping a relation and reusing its number shows in
+ * the fork's `since`. A truncation leaves either a 'zero' version on each page or a floor in the fork's row
+ * (forks.ts). A fork that does not exist at H is never asked for pages.
+ *
+ * This lets a compute run for months on a data directory created at S, while the horizon moves on. It asks
+ * only for blocks that it does not have locally, and those cannot have been changed, truncated or dropped
+ * since S: each of these operations makes the block local or removes its file.
  */
 import type { Lsn } from '../lsn.js';
 import { ForkNumber, type RelFileLocator } from '../wal/types.js';
@@ -30,8 +32,8 @@ interface PastFork {
 }
 
 /**
- * The fork that a read at `at` < `horizon` is about. Throws
- * PAGE_GONE_BY_GC when it may have been another one then.
+ * Returns the fork for a read at `at` < `horizon`. Throws PAGE_GONE_BY_GC if it may have been dropped or
+ * created in between.
  */
 export function pastFork(
   parts: StoreParts,
@@ -61,8 +63,8 @@ export function pastSize(
 }
 
 /**
- * The forks of one database in one tablespace at `at`, if all are the same since then; the caller knows that
- * none was dropped. Throws PAGE_GONE_BY_GC.
+ * The forks of one database in one tablespace at `at`, provided that none has changed since; the caller knows
+ * that none was dropped. Throws PAGE_GONE_BY_GC.
  */
 export function* pastForksInSteps(
   parts: StoreParts,
@@ -80,8 +82,8 @@ export function* pastForksInSteps(
 }
 
 /**
- * Whether the block lies beyond the fork's end, so that it reads as
- * zeros. Returns only if the page at `at` is the page at `horizon`.
+ * Whether the block lies beyond the fork's end, so that it reads as zeros. Returns only if the page at `at`
+ * is the page at `horizon`.
  */
 export function pastPageIsBeyond(
   parts: StoreParts,
@@ -93,7 +95,7 @@ export function pastPageIsBeyond(
 ): boolean {
   const { version, changedAt } = fork;
   const beyond = key.blkno >= version.nblocks;
-  // A free space map holds only hints, and changes without WAL for replicas: a later version will do.
+  // A free space map holds only hints, and changes without WAL for replicas: a later version is good enough.
   if (key.fork === ForkNumber.fsm) return beyond;
   if (beyond && changedAt <= at) return true;
   const truncatedSince = version.floors.some((floor) => key.blkno >= floor.fromBlock && floor.lsn > at);

@@ -1,9 +1,9 @@
 /**
- * The page store of one storage node: versions of pages, relation sizes and facts
- * by LSN, on RocksDB. Opening, reading and importing; ingest is in ingest.ts.
+ * The page store of one storage node: versions of pages, relation sizes and facts by LSN, on RocksDB. This
+ * file opens, reads and imports; ingest is in ingest.ts. README.md in this directory introduces the design.
  *
- * All calls are synchronous and belong on one thread. Reads see exactly the committed batches, at any LSN up
- * to the applied one.
+ * All calls are synchronous and must be made on one thread. Reads see exactly the committed batches, at any
+ * LSN up to the applied one.
  */
 import type { ControlState } from '../control/state.js';
 import { DbError } from '../errors.js';
@@ -63,7 +63,10 @@ const AHEAD_PAGES = 8;
 export class PageStore implements PageReader {
   /** Counts resets and reopenings of the store. */
   replacements = 0;
-  /** Told of each page with versions in this store that a read has built, and from how many deltas. @internal */
+  /**
+   * Called when a read has built a page from versions in this store, with the number of deltas
+   * applied. @internal
+   */
   onBuilt: ((key: PageKey, deltas: number) => void) | null = null;
   private marker: Marker;
   private kept: Lsn;
@@ -71,7 +74,7 @@ export class PageStore implements PageReader {
   private readonly slruKey = new SlruVersionKey();
 
   private constructor(
-    /** For the other files of this folder only. @internal */
+    /** For the other files of this directory only. @internal */
     readonly parts: StoreParts,
     readonly policy: CoalescePolicy | ReplayPolicy,
   ) {
@@ -81,8 +84,9 @@ export class PageStore implements PageReader {
   }
 
   /**
-   * Opens the store in `dir`, creating it if there is none. `parent`: the store whose pages it shares (upkeep/share.ts);
-   * without it reads that need one throw PAGE_PARENT_GONE. Throws NODE_STORE_OPEN, PAGE_FORMAT.
+   * Opens the store in `dir`, creating it if there is none. `parent` is the store whose pages it shares
+   * (upkeep/share.ts); without it, reads that need a shared page throw PAGE_PARENT_GONE. Throws
+   * NODE_STORE_OPEN, PAGE_FORMAT.
    */
   static async open(
     dir: string,
@@ -139,21 +143,22 @@ export class PageStore implements PageReader {
   }
 
   /**
-   * History from here on is whole; 0 when none was ever removed. Reads before it may throw PAGE_GONE_BY_GC.
+   * History from here on is complete; 0 when none was ever removed. Reads before it may throw
+   * PAGE_GONE_BY_GC.
    */
   get horizon(): Lsn {
     return this.kept;
   }
 
   /**
-   * Changes after this LSN are listed (changes.ts); 0: all are. The others were
-   * ingested by a release that keeps no list, and are found by a sweep of the store.
+   * Changes after this LSN are listed (changes.ts); 0: all are. The others were ingested by a release that
+   * keeps no list, and are found by a sweep of the store.
    */
   get unlistedLsn(): Lsn {
     return this.marker.unlistedLsn;
   }
 
-  /** Keys in the store, roughly. */
+  /** The approximate number of keys in the store. */
   get versionsEstimated(): number {
     return Number(this.parts.db.property('rocksdb.estimate-num-keys'));
   }
@@ -230,7 +235,10 @@ export class PageStore implements PageReader {
     return out;
   }
 
-  /** Runs reads that make no image due: a look at a page leaves its versions as they are. @internal */
+  /**
+   * Runs reads without making any image due, so that inspecting a page does not change its
+   * versions. @internal
+   */
   unnoticed(read: () => void): void {
     const { onBuilt } = this;
     this.onBuilt = null;
@@ -242,9 +250,9 @@ export class PageStore implements PageReader {
   }
 
   /**
-   * The page as of the applied LSN, the caller's own copy; null when the fork
-   * or the block does not exist then. Unlike getPage() it may be called in
-   * the middle of a batch, of which it sees nothing. Throws REDO_* on damage.
+   * Returns a copy of the page as of the applied LSN, or null if the fork or the block does not exist then.
+   * Unlike getPage() it may be called in the middle of a batch, and does not see that batch. Throws REDO_* on
+   * damage.
    */
   appliedPage(key: PageKey): Buffer | null;
   /** @deprecated Leave `branch` out. */
@@ -293,7 +301,9 @@ export class PageStore implements PageReader {
     return fact && { lsn: fact.since, state: JSON.parse(fact.data.toString()) as ControlState };
   }
 
-  /** The newest content of one of the volume's files. It is also there while a rebuild copies the pages. */
+  /**
+   * The newest content of one of the volume's files. It is available even while a rebuild copies the pages.
+   */
   newestFile(name: string): Buffer | undefined {
     return this.parts.facts.get(FactClass.file, nameId(name), Number.MAX_SAFE_INTEGER as Lsn)?.data;
   }
@@ -310,7 +320,7 @@ export class PageStore implements PageReader {
     };
     assertThere();
     const manifest = yield* readManifest(this.parts, lsn, hasRelations ? () => this.appliedLsn : null);
-    assertThere(); // the store may have been emptied, or history given up, between the steps
+    assertThere(); // the store may have been emptied, or the horizon raised, between the steps
     return manifest;
   }
 
@@ -361,8 +371,8 @@ export class PageStore implements PageReader {
   }
 
   /**
-   * Empties the store at once and durably; readers must expect that. `failed` gets the error when the space
-   * cannot be freed; beginImport() then tries again.
+   * Empties the store at once and durably; readers must expect that. `failed` receives the error when the
+   * space cannot be freed; beginImport() then tries again.
    */
   reset(failed: (err: Error) => void): void {
     const { db } = this.parts;
@@ -374,22 +384,22 @@ export class PageStore implements PageReader {
   }
 
   /**
-   * Reopens RocksDB, after an error from which it does not recover by itself. With `setAside` the folder is
-   * first moved there, and the store is empty afterwards. Readers must expect that: until it resolves, all
-   * calls throw NODE_STORE_BUSY. Throws as open().
+   * Reopens RocksDB, after an error from which it does not recover by itself. With `setAside` the directory
+   * is first moved there, and the store is empty afterwards. Readers must expect that: until it resolves, all
+   * calls throw NODE_STORE_BUSY. Throws like open().
    */
   async openAgain(setAside: string | null = null): Promise<void> {
     await this.parts.db.openAgain(setAside);
     this.replaced();
   }
 
-  /** @deprecated Another name of openAgain(). */
+  /** @deprecated Use openAgain(). */
   openAnew(setAside: string | null = null): Promise<void> {
     return this.openAgain(setAside);
   }
 
   /**
-   * Opens a store that was set aside in place of this one. Readers must expect that. Throws as
+   * Opens a store that was set aside in place of this one. Readers must expect that. Throws like
    * Rocks.takeBack().
    */
   async takeBack(directory: string): Promise<void> {
@@ -416,14 +426,14 @@ export class PageStore implements PageReader {
     origin.load();
   }
 
-  /** A store that is being filled has a horizon already, but to readers it is still empty. */
+  /** A store that is being filled already has a horizon, but must still look empty to readers. */
   private horizonThere(): Lsn {
     return this.appliedLsn === INVALID_LSN ? INVALID_LSN : readHorizon(this.parts.db);
   }
 
   /**
-   * Makes everything up to the applied LSN survive a power cut, and
-   * returns that LSN: log before it is not needed to rebuild this store.
+   * Makes everything up to the applied LSN survive a power cut, and returns that LSN: WAL before it is not
+   * needed to rebuild this store.
    */
   sync(): Lsn {
     const { db, relations } = this.parts;
@@ -454,8 +464,8 @@ export class PageStore implements PageReader {
   }
 
   /**
-   * Raises the horizon, if it is lower: the vacuum may then remove the history before it. Durable before any
-   * removal is. Throws RangeError beyond the applied LSN.
+   * Raises the horizon, if it is lower: garbage collection may then remove the history before it. The new
+   * horizon becomes durable no later than any removal. Throws RangeError if it is beyond the applied LSN.
    */
   raiseHorizon(horizon: Lsn): void {
     if (horizon <= this.kept) return;
@@ -466,7 +476,7 @@ export class PageStore implements PageReader {
     this.kept = horizon;
   }
 
-  /** Writes the last batch of the sweep of unlisted changes. For the vacuum only. @internal */
+  /** Writes the last batch of the sweep of unlisted changes. For garbage collection only. @internal */
   sweptUnlisted(batch: RocksBatch): void {
     const marker = { ...this.marker, unlistedLsn: INVALID_LSN };
     putMarker(batch, marker);
@@ -520,7 +530,7 @@ export class PageStore implements PageReader {
 
   private assertApplied(lsn: Lsn): void {
     if (lsn <= this.marker.appliedLsn) {
-      // Readers fill the table, too.
+      // Reads add entries to the fork table too.
       if (lsn !== 0) this.parts.forks.trim();
       return;
     }

@@ -1,5 +1,5 @@
 /**
- * The page store's vocabulary: page versions, options, counters, and the contents of a data directory.
+ * The page store's types: page versions, options, counters, and the contents of a data directory.
  *
  * Everything is versioned by the end LSN of the record that made it (`endLsn`, as PostgreSQL stamps it on
  * pages): a read at LSN x sees the effect of all records that end at or before x.
@@ -18,8 +18,8 @@ export interface PageKey extends RelFileLocator {
 }
 
 /**
- * How a page's version is stored. 'coalesced' is an image that ingest
- * did not find in the log but made from the versions before it.
+ * How a page's version is stored. 'coalesced' is an image that ingest did not find in the WAL but made from
+ * the versions before it.
  */
 export type VersionKind =
   | 'coalesced'
@@ -41,24 +41,24 @@ export interface VersionInfo {
   readonly record?: string;
 }
 
-/** When pages are rebuilt. Any policy gives the same pages; they trade write work for read work. */
+/** When pages are rebuilt. Any policy produces the same pages; they trade write work for read work. */
 export type CoalescePolicy =
   /** An image of every page that a batch changed, as part of ingesting it. */
   | { readonly kind: 'eager' }
   /**
-   * An image for a page with `pageDeltas` deltas (an SLRU page `slruDeltas`)
-   * since its last one, when ingest is idle; at 8 times as many, at once.
+   * An image for a page with `pageDeltas` deltas (an SLRU page `slruDeltas`) since its last one, when ingest
+   * is idle; at 8 times as many, at once.
    */
   | { readonly kind: 'background'; readonly pageDeltas: number; readonly slruDeltas: number }
   /**
-   * An image for a page that a read had to build from `pageDeltas` deltas or more, when ingest is idle; for any
-   * page at 32 times as many, at once. SLRU pages need no read.
+   * An image for a page that a read had to build from `pageDeltas` deltas or more, when ingest is idle; for
+   * any page at 32 times as many, at once. SLRU pages get one without a read.
    */
   | { readonly kind: 'demand'; readonly pageDeltas: number; readonly slruDeltas: number }
   /** Never: only reads rebuild pages. */
   | { readonly kind: 'lazy' };
 
-/** A page that log has just changed, as a policy of your own sees it. */
+/** A page that a record has just changed, as passed to a custom policy. */
 export interface PageChain extends PageKey {
   /** Number of changes since its last image, this one included. */
   readonly changes: number;
@@ -66,13 +66,13 @@ export interface PageChain extends PageKey {
 
 /**
  * Decides when the page gets its next image: with the batch that is being ingested, when ingest is idle, or
- * not yet. Called after each change of a page of a relation; it must be quick, and change nothing.
+ * not yet. Called after each change of a page of a relation; it must be fast and have no side effects.
  */
 export type ReplayPolicy = (page: PageChain) => 'now' | 'idle' | 'later';
 
 /**
- * A fault of the store itself. `space`: the disk is full; RocksDB then writes nothing more until there is
- * room, and goes on reading. `damage`: blocks or files are corrupt or missing. `refused`: the system denies a
+ * A fault of the store itself. `space`: the disk is full; RocksDB then writes nothing more until space is
+ * freed, but still reads. `damage`: blocks or files are corrupt or missing. `refused`: the system denies a
  * file for another reason, such as too many open files or a read-only mount.
  */
 export type StoreFault = 'space' | 'damage' | 'refused';
@@ -81,7 +81,7 @@ export type OnStoreFault = (fault: StoreFault, err: DbError) => void;
 export interface PageStoreOptions {
   /** Default: demand, 32 page deltas, 128 SLRU deltas. */
   readonly coalesce?: CoalescePolicy;
-  /** Your own policy, in the place of `coalesce`; pages of SLRUs have the default. */
+  /** A custom policy that replaces `coalesce`. SLRU pages keep the default policy. */
   readonly replay?: ReplayPolicy;
   /** Bytes of RocksDB's cache of uncompressed blocks; more than 4 GiB count as 4 GiB. Default 64 MiB. */
   readonly blockCacheBytes?: number;
@@ -89,15 +89,15 @@ export interface PageStoreOptions {
    * Bytes of memtables. Default 128 MiB; up to four times that where there would otherwise be too many files.
    */
   readonly memtableBytes?: number;
-  /** Files that this process may have open, of which RocksDB takes one for each of its own. Default: no limit. */
+  /** The process's limit on open files. RocksDB keeps all of its files open. Default: no limit. */
   readonly maxOpenFiles?: number;
   /** Materialised pages kept in memory. Default 4096 (32 MiB). */
   readonly pageCachePages?: number;
   /** Relation forks whose current size is kept in memory. Default 50 000. */
   readonly relationCacheEntries?: number;
   /**
-   * Properties of the cluster that redo depends on. Default:
-   * neither wal_log_hints nor checksums, as our computes run.
+   * Properties of the cluster that redo depends on. Default: neither wal_log_hints nor checksums, as our
+   * computes run.
    */
   readonly redoContext?: RedoContext;
   /** Called on a fault of the store, before the failing call throws. */
@@ -130,9 +130,7 @@ export interface SlruPages {
   readonly ranges: readonly (readonly [first: number, last: number])[];
 }
 
-/**
- * All that is needed, beside pages themselves and the control state, to write a data directory as of `lsn`.
- */
+/** Everything needed, besides the pages and the control state, to write a data directory as of `lsn`. */
 export interface DataDirManifest {
   readonly lsn: Lsn;
   readonly relations: RelationFork[];
@@ -161,8 +159,8 @@ export interface ControlSnapshot {
 
 /**
  * Filling an empty store with the state of a data directory at `lsn` (initdb's result, a backup, another
- * node's pages). Nothing is readable before finish(), which makes all of it the state at `lsn`, and
- * `lsn` the applied LSN. After a crash in between, start over: the store still says that it is empty.
+ * node's pages). Nothing is readable before finish(), which makes all of it the state at `lsn`, and `lsn` the
+ * applied LSN. After a crash in between, start over: the store still says that it is empty.
  */
 export interface BaseImport {
   /** Declares a fork and its size. Blocks that get no page() read as zeros. */
@@ -177,8 +175,8 @@ export interface BaseImport {
   origin(id: number, remoteLsn: ForeignLsn): void;
   file(name: string, content: Buffer): void;
   /**
-   * Makes everything durable (synced) and readable. `lastRecordLsn`:
-   * start of the record that ends at `lsn` (0 if unknown).
+   * Makes everything durable (synced) and readable. `lastRecordLsn`: start of the record that ends at `lsn`
+   * (0 if unknown).
    */
   finish(control: ControlState, lastRecordLsn: Lsn): void;
 }
@@ -196,17 +194,17 @@ export interface PageStoreStats {
   readonly pageCacheHits: number;
   readonly deltasApplied: number;
   /**
-   * Deltas that met a page which was never written (xlogutils'
-   * invalid page); legal only if it is dropped or truncated later.
+   * Deltas for a page that was never written (xlogutils' invalid page); legal only if it is dropped or
+   * truncated later.
    */
   readonly deltasWithoutPage: number;
-  /** Files in the log whose authentication code was wrong. */
+  /** Files in the WAL that were rejected for a wrong authentication code. */
   readonly filesRefused: number;
 }
 
 /**
- * Reading pages and metadata at an LSN, as the storage
- * daemon and the tools use it. All calls are synchronous.
+ * Reading pages and metadata at an LSN, as the storage daemon and the tools use it. All calls are
+ * synchronous.
  */
 export interface PageReader {
   /** End of the last record that has been ingested; 0 in an empty store. */
@@ -216,9 +214,9 @@ export interface PageReader {
   /** History before it is gone. */
   readonly horizon: Lsn;
   /**
-   * 8192 bytes, the caller's own copy. Zeros for a block that was never logged or
-   * lies beyond the relation's size. Throws PAGE_NOT_APPLIED when lsn > appliedLsn,
-   * PAGE_NO_RELATION when the fork does not exist at lsn, REDO_* on damage.
+   * 8192 bytes, the caller's own copy. Zeros for a block that was never logged or lies beyond the relation's
+   * size. Throws PAGE_NOT_APPLIED when lsn > appliedLsn, PAGE_NO_RELATION when the fork does not exist at
+   * lsn, REDO_* on damage.
    */
   getPage(key: PageKey, lsn: Lsn): Buffer;
   /** `count` consecutive pages in one buffer, in `out` if that is given; errors as getPage. */
@@ -237,14 +235,14 @@ export interface PageReader {
   getSlruPage(slru: SlruName, pageno: number, lsn: Lsn): Buffer | null;
   /**
    * The newest control state at or before lsn, null if there is none. One is kept at the end of each ingested
-   * batch: for an LSN inside a batch, fold the records between snapshot and lsn from the log over it.
+   * batch: for an LSN inside a batch, fold the records between snapshot and lsn from the WAL over it.
    */
   controlSnapshot(lsn: Lsn): ControlSnapshot | null;
   manifest(lsn: Lsn): DataDirManifest;
-  /** As manifest(), in steps of some milliseconds at most, between which other work can run. */
+  /** Like manifest(), in steps of at most a few milliseconds, between which other work can run. */
   manifestInSteps(lsn: Lsn, hasRelations?: boolean): Generator<void, PackedManifest>;
   /**
-   * Packed forks of one database in one tablespace, in such steps, too. An LSN before the horizon will do if
+   * Packed forks of one database in one tablespace, also in steps. An LSN before the horizon is accepted if
    * nothing has changed there since. Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC.
    */
   relationsInSteps(lsn: Lsn, spcOid: number, dbOid: number): Generator<void, Buffer>;

@@ -1,4 +1,7 @@
-/** The rules by which a storage node promises epochs, takes log from a writer and acknowledges it. */
+/**
+ * The rules by which a storage node promises epochs, accepts WAL from a writer and acknowledges it. README.md
+ * in this directory introduces the protocol.
+ */
 import { DbError } from '../errors.js';
 import { INVALID_LSN, formatLsn, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
@@ -47,27 +50,29 @@ function comparePositions(a: LogPosition, b: LogPosition): number {
 }
 
 /**
- * The storage node's side of the quorum log: pure, one per volume. It decides; the caller does the I/O that a
- * step asks for, then sends the answer. Three rules make it safe:
+ * The storage node's side of the quorum protocol, one instance per volume. It performs no I/O: each method
+ * returns a step, and the caller carries that out before it sends the answer. Three rules make it safe:
  *
- *  1. A promise is durable before it is answered, and after it no older epoch gets a
- *     positive answer, not even for bytes that were already on their way to the disk:
- *     answers are computed when they are sent (appendAnswer), not when the request came.
- *  2. Bytes and history are durable before they are answered. A
- *     history that is adopted but not yet durable gives no answers.
- *  3. A learner (lost or damaged state) follows the log, but grants nothing and says so in every answer.
+ *  1. A promise is durable before it is answered, and after it no older epoch gets a positive answer, not
+ *     even for bytes that were already on their way to the disk: answers are computed when they are sent
+ *     (appendAnswer), not when the request came.
+ *  2. Bytes and history are durable before they are answered. A history that is adopted but not yet durable
+ *     is not acknowledged.
+ *  3. A learner (lost or damaged state) receives WAL, but grants no promises, and reports that it is a
+ *     learner in every answer.
  */
 export class Acceptor {
   private promised: { readonly promisedEpoch: Epoch; readonly promisedTo: string };
   private entries: EpochHistory;
   private end: Lsn;
   private durableEnd: Lsn;
-  /** The LSN at which the present history cut the log when it was adopted. */
+  /** The LSN at which the WAL was truncated when the current history was adopted. */
   private lastCut: Lsn;
   private durableEpoch: Epoch;
   /**
-   * The lowest position that the disk may show after a crash now: while histories are adopted and not
-   * durable yet (there may be several), a crash leaves the log as it was before, or as any of them made it.
+   * The lowest position that the disk could show after a crash at this moment. While one or more histories
+   * are adopted but not yet durable, a crash can leave the WAL as it was before them, or as any of them left
+   * it.
    */
   private floor: LogPosition;
   private commit: Lsn;
@@ -75,8 +80,8 @@ export class Acceptor {
   private readonly lives: DiskGenerations;
   private readonly configurations: KnownConfiguration;
   /**
-   * The writer of this epoch counts only this life of ours; `commitLsn` was its commit LSN when it first said
-   * so.
+   * Set once the writer of `epoch` has confirmed that it counts only our answers from disk generation `life`.
+   * `commitLsn` is its commit LSN at the first such confirmation.
    */
   private counted: { readonly epoch: Epoch; readonly life: number; readonly commitLsn: Lsn } | null = null;
 
@@ -101,18 +106,19 @@ export class Acceptor {
   }
 
   /**
-   * A node of a new volume, whose log was just imported: history
-   * [{ epoch: 0, startLsn }]. All of it counts as committed.
+   * Creates the acceptor of a new volume, whose WAL was just imported and has the history [{ epoch: 0,
+   * startLsn }]. All of that WAL counts as committed.
    */
   static create(log: LogState): Acceptor {
     return new Acceptor({ promisedEpoch: 0, promisedTo: '' }, log, null, log.scl);
   }
 
   /**
-   * A node that restarts. Amnesia is: no (or an unreadable) identity record, a log that is gone (null), older
-   * than the identity's floor, or newer than its promise. `knownCommitLsn` is any commit LSN known from
-   * before (e.g. the applied LSN of the page store), INVALID_LSN if none. Persist `identity` right after, so
-   * that an amnesia found here is never forgotten.
+   * Creates the acceptor of a restarting node. The node has amnesia if its identity record is missing or
+   * unreadable, or if its WAL is missing (null), ends before the identity's floor, or has a higher epoch than
+   * it promised. `knownCommitLsn` is any commit LSN known from before, such as the page store's applied LSN,
+   * or INVALID_LSN. Persist `identity` immediately afterwards, so that amnesia detected here is never
+   * forgotten.
    */
   static recover(identity: IdentityRecord | null, log: LogState | null, knownCommitLsn: Lsn): Acceptor {
     const found = log ?? { history: [], scl: INVALID_LSN, damaged: false };
@@ -152,16 +158,16 @@ export class Acceptor {
   }
 
   /**
-   * Learns a configuration, and the highest generation that is settled. Not null: make it durable before
-   * anything else happens. Throws as KnownConfiguration.learn.
+   * Learns a configuration and the highest settled generation. If a record is returned, persist it before
+   * doing anything else. Throws like KnownConfiguration.learn().
    */
   configure(configuration: Configuration | undefined, settled: number): IdentityRecord | null {
     return this.learn(configuration, settled) ? this.identity : null;
   }
 
   /**
-   * As configure(), for the configuration that the node was started with:
-   * its addresses are taken over also when its generation is known already.
+   * Like configure(), for the configuration that the node was started with. Its addresses are adopted even if
+   * its generation is already known.
    */
   configuredAtStart(configuration: Configuration, settled: number): IdentityRecord | null {
     const learnt = this.learn(configuration, settled);
@@ -171,12 +177,12 @@ export class Acceptor {
   private learn(configuration: Configuration | undefined, settled: number): boolean {
     const before = this.configurations.generation;
     const changed = this.configurations.learn(configuration, settled);
-    // Registered with voters of the former generation: see membership.ts.
+    // A registration with the previous generation's voters no longer counts: see membership.ts.
     if (this.configurations.generation > before) this.lives.registerAgain();
     return changed;
   }
 
-  /** This node's configuration, for its answer to a writer that has an older generation; else nothing. */
+  /** The field that tells a writer with an older generation about our configuration; otherwise empty. */
   private newerText(theirs: number): { readonly configuration?: Configuration } {
     const { current, generation } = this.configurations;
     return current && generation > theirs ? { configuration: current } : {};
@@ -187,7 +193,7 @@ export class Acceptor {
     return generation === 0 ? {} : { generation };
   }
 
-  /** Why this node is a learner; null: it is not one. */
+  /** Why this node is a learner, or null if it is not. */
   get learner(): LearnerReason | null {
     return this.learnerReason;
   }
@@ -203,7 +209,9 @@ export class Acceptor {
     };
   }
 
-  /** Epoch of the newest part of the durable log; with scl it says how far this log is. -1 without a log. */
+  /**
+   * The epoch in which the durable WAL ends, or -1 without WAL. Together with scl it ranks this node's WAL.
+   */
   get lastLogEpoch(): Epoch {
     return lastLogEpoch(this.entries, this.durableEnd);
   }
@@ -212,14 +220,14 @@ export class Acceptor {
     return { epoch: this.lastLogEpoch, scl: this.durableEnd };
   }
 
-  /** The LSN up to which the log may be ingested and read: committed and durable here. */
+  /** The LSN up to which the WAL may be ingested and read: committed and durable here. */
   get readableLsn(): Lsn {
     return lsn(Math.min(this.commit, this.durableEnd));
   }
 
   /**
-   * Marks the log damaged (found by a scrub or a read), or healed (null). A node that
-   * lost its memory stays a learner: healing bytes does not bring its promises back.
+   * Marks the WAL as damaged (found by a scrub or a read) or as repaired. A node with amnesia stays a
+   * learner, because repairing WAL does not restore its promises.
    */
   setDamaged(damaged: boolean): void {
     if (this.learnerReason !== 'amnesia') this.learnerReason = damaged ? 'damaged-log' : null;
@@ -252,12 +260,12 @@ export class Acceptor {
     return { persist, answer };
   }
 
-  /** This node's life as its answers carry it; nothing in the first one. */
+  /** The field that reports this node's disk generation in answers; omitted for generation 0. */
   private get lifeText(): { readonly life?: number } {
     return this.lives.current === 0 ? {} : { life: this.lives.current };
   }
 
-  /** Notes the new life of a peer that lost its memory. */
+  /** Records the new disk generation of a peer that lost its state. */
   register(request: RegisterRequest): RegisterStep {
     const changed = this.lives.register(request);
     const { record } = this.configurations;
@@ -269,9 +277,9 @@ export class Acceptor {
   }
 
   /**
-   * The request to repeat to all peers while this is not null, that is while the node has amnesia and is not
-   * registered yet (disk-generations.ts). `persist` not null: make it durable first. `token` is random; it is used when
-   * no life has begun yet.
+   * Returns the request to send to all peers, repeatedly, while this node has amnesia and is not yet
+   * registered (disk-generations.ts); otherwise null. Make `persist` durable first, if it is set. `token` is
+   * a random value, used if no new disk generation has begun yet.
    */
   registration(
     nodeId: string,
@@ -284,8 +292,9 @@ export class Acceptor {
   }
 
   /**
-   * Takes a peer's answer to registration(). Not null: make it durable before anything else happens.
-   * `needed`: QuorumConfig.rejoinQuorum of fixed voters; with a configuration it follows from that.
+   * Handles a peer's answer to registration(). If a record is returned, persist it before doing anything
+   * else. `needed` is the QuorumConfig.rejoinQuorum for fixed voters; it is ignored once a configuration is
+   * known.
    */
   registered(from: string, answer: RegisterAnswer, needed: number): IdentityRecord | null {
     if (this.learnerReason !== 'amnesia') return null;
@@ -304,9 +313,9 @@ export class Acceptor {
   }
 
   /**
-   * Makes a rebuilt node a voter when it may be one (disk-generations.ts). To be called, once all
-   * else that the node lost is there again, whenever something has become durable. Not
-   * null: make it durable before anything else happens; it votes from then on.
+   * Makes a rebuilt node a voter again if the conditions in disk-generations.ts hold. Once everything else
+   * that the node lost is restored, call this whenever something becomes durable. If a record is returned,
+   * persist it before doing anything else; the node votes from then on.
    */
   rejoin(): IdentityRecord | null {
     const ceiling = this.lives.ceiling;
@@ -325,9 +334,9 @@ export class Acceptor {
   }
 
   /**
-   * The log of a learner was lost or given up, and begins anew at `at`, in the history of a peer whose log is
-   * committed up to there and beyond. In this order: persist; empty the log and LogStore.setHistory(at,
-   * history); sync; durable(...). Null when this node is not a learner by amnesia.
+   * Restarts a learner's lost or abandoned WAL at `at`, with the history of a peer whose WAL is committed at
+   * least that far. The caller must, in this order: persist the result; empty the WAL and call
+   * LogStore.setHistory(at, history); sync; call durable(). Returns null unless the node has amnesia.
    */
   rebase(at: Lsn, history: EpochHistory): IdentityRecord | null {
     if (this.learnerReason !== 'amnesia') return null;
@@ -343,8 +352,8 @@ export class Acceptor {
   }
 
   /**
-   * Makes this node a learner from now on, as if the disk had been lost: its
-   * log ends before that of its peers begins. Make the record durable first.
+   * Turns this node into a learner, as if it had lost its disk. Used when its WAL ends before its peers' WAL
+   * begins. Persist the returned record first.
    */
   giveUp(): IdentityRecord {
     this.learnerReason = 'amnesia';
@@ -352,18 +361,19 @@ export class Acceptor {
   }
 
   /**
-   * May the log beyond readableLsn be given to a writer that asks for its donor's tail? Only while
-   * its promise is the newest: later the log may already be another epoch's, with other bytes.
+   * Whether the writer of `epoch` may read this node's WAL beyond readableLsn, as it does from its donor.
+   * That is allowed only while `epoch` is the newest promise: afterwards the WAL may hold another epoch's
+   * bytes.
    */
   servesTail(epoch: Epoch): boolean {
     return epoch === this.promised.promisedEpoch && this.learnerReason !== 'amnesia';
   }
 
   /**
-   * Only an elected writer sends this, and only one is elected per epoch, so it is also accepted for an epoch
-   * above the promise (a node that missed the election), or promised to a loser of the same epoch. Throws
-   * QUORUM_BAD_HISTORY on a history that does not belong to the epoch, QUORUM_COMMITTED_CUT if it would cut
-   * committed log (reaction bug in both cases).
+   * Only an elected writer sends this message, and each epoch has at most one. So it is accepted even if this
+   * node missed the election, or promised the epoch to a writer that lost. Throws QUORUM_BAD_HISTORY on a
+   * history that does not belong to the epoch, QUORUM_COMMITTED_CUT if it would truncate committed WAL
+   * (reaction bug in both cases).
    */
   startEpoch(message: StartEpoch): StartEpochStep {
     const { epoch, history } = message;
@@ -400,7 +410,8 @@ export class Acceptor {
   }
 
   /**
-   * The answer to StartEpoch, once its step's writes are durable. Refuses if a newer epoch came in between.
+   * Returns the answer to StartEpoch once the step's writes are durable. It is a refusal if a newer epoch has
+   * arrived meanwhile.
    */
   startEpochAnswer(message: StartEpoch): StartEpochAnswer {
     const { epoch } = message;
@@ -424,14 +435,14 @@ export class Acceptor {
   }
 
   /**
-   * Reports the log's durable state: its end, and the newest epoch whose history entry is durable
-   * (LogStore.durableEnd and .durableHistory). Always pass the present values of the store, never ones
-   * remembered from before an await: a cut may have come in between. Throws QUORUM_BAD_SCL (bug) when more is
+   * Reports the WAL's durable state: its end, and the newest epoch whose history entry is durable
+   * (LogStore.durableEnd and .durableHistory). Always pass the store's current values, never ones remembered
+   * from before an await: the WAL may have been truncated meanwhile. Throws QUORUM_BAD_SCL (bug) when more is
    * durable than was appended.
    */
   durable(scl: Lsn, historyEpoch: Epoch): void {
-    // Until the adopted history is durable, the disk may still show the old log: only the part that both logs
-    // share counts.
+    // Until the adopted history is durable, the disk may still show the old WAL: only the part that both
+    // versions share counts.
     const adopted = this.entries.at(-1)?.epoch === historyEpoch;
     const end = adopted ? scl : lsn(Math.min(scl, this.lastCut));
     if (end > this.end)
@@ -446,8 +457,8 @@ export class Acceptor {
   }
 
   /**
-   * The answer to Append(s) of `epoch` as of now; null while the
-   * epoch's history is not durable yet (durable() will come).
+   * Returns the current answer to the appends of `epoch`, or null while that epoch's history is not yet
+   * durable. Ask again after durable().
    */
   appendAnswer(epoch: Epoch): AppendAnswer | null {
     const { promisedEpoch } = this.promised;
@@ -460,8 +471,8 @@ export class Acceptor {
 
   /**
    * Ignored unless this node's history has the notice's epoch: the LSN says nothing about another epoch's
-   * bytes. Also ignored while a history is adopted but not durable, so that commitLsn always fits the history
-   * on disk, which is the one sent to peers. Never goes back.
+   * bytes. Also ignored while a history is adopted but not durable, so that commitLsn always matches the
+   * history on disk, which is the one sent to peers. The commit LSN never decreases.
    */
   commitNotice(notice: CommitNotice): void {
     if (this.durableEpoch !== this.entries.at(-1)?.epoch) return;

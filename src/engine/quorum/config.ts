@@ -5,7 +5,7 @@ import { DbError } from '../errors.js';
 import type { Configuration } from './types.js';
 
 export interface QuorumOptions {
-  /** Node ids that hold a copy of the log: V of them, no duplicates. */
+  /** Node ids that hold a copy of the WAL: V of them, no duplicates. */
   voters: readonly string[];
   /** Vw: copies that must be durable before a byte is acknowledged. */
   writeQuorum: number;
@@ -14,7 +14,8 @@ export interface QuorumOptions {
 }
 
 /**
- * The default quorums for a number of copies: a majority writes, except 4 of 6 (a zone of two may be gone).
+ * The default quorums for a number of copies. The write quorum is a majority; with 4 of 6, a whole zone of
+ * two nodes may be down.
  */
 export function defaultQuorum(copies: number): { writeQuorum: number; readQuorum: number } {
   const writeQuorum = copies === 6 ? 4 : Math.floor(copies / 2) + 1;
@@ -22,28 +23,28 @@ export function defaultQuorum(copies: number): { writeQuorum: number; readQuorum
 }
 
 /**
- * The voters and the quorum sizes. Immutable: a change of membership makes a new one (membership.ts).
+ * The voters and the quorum sizes. Immutable: a change of membership creates a new instance (membership.ts).
  *
- * Throws USAGE_BAD_QUORUM unless Vr + Vw > V (a reader meets every
- * acknowledged byte) and 2 * Vw > V (two write quorums meet).
+ * Throws USAGE_BAD_QUORUM unless Vr + Vw > V (a read quorum sees every acknowledged byte) and 2 * Vw > V (two
+ * write quorums overlap).
  */
 export class QuorumConfig {
   readonly voters: readonly string[];
   readonly writeQuorum: number;
   readonly readQuorum: number;
   /**
-   * Promises needed to be elected: Vr, but never less than a majority. With 6/4/3 two writers could
-   * otherwise each gather 3 promises for the same epoch and leave two different logs under one epoch number.
-   * It costs no availability: a writer needs Vw nodes to get anything acknowledged, and Vw is a majority.
+   * Promises needed to be elected: Vr, but never less than a majority. With 6/4/3 two writers could otherwise
+   * each gather 3 promises for the same epoch and leave two different WALs under one epoch number. It costs
+   * no availability: a writer needs Vw nodes to get anything acknowledged, and Vw is a majority.
    */
   readonly electQuorum: number;
   /**
-   * Other voters that must note a new life of a node that
-   * lost its memory before it votes again; see lives.ts.
+   * How many other voters must record a node's new disk generation before it may vote again; see
+   * disk-generations.ts.
    */
   readonly rejoinQuorum: number;
 
-  /** `configuration`: the one that it was made from; null where voters are fixed, as generation 0. */
+  /** `configuration` is the source of these options, or null for fixed voters (generation 0). */
   constructor(
     options: QuorumOptions,
     readonly configuration: Configuration | null = null,
@@ -72,7 +73,7 @@ export class QuorumConfig {
     return this.configuration?.generation ?? 0;
   }
 
-  /** All nodes that hold a copy or are on their way to one. */
+  /** All nodes that hold a copy or are building one. */
   get members(): readonly string[] {
     return this.configuration?.members.map(({ id }) => id) ?? this.voters;
   }
@@ -88,9 +89,9 @@ export function electQuorumOf(copies: number, readQuorum: number): number {
 }
 
 /**
- * QuorumConfig.rejoinQuorum for a storage node, which knows the number of voters and the
- * quorums, but no names. The first three terms are lives.ts's own; the last two let a step
- * of membership to the usual next larger and smaller volume keep what membership.ts needs.
+ * Computes QuorumConfig.rejoinQuorum from the sizes alone, since a storage node may not know the voters'
+ * names. The first three terms come from disk-generations.ts. The last two ensure that growing or shrinking
+ * the volume by one node, with default quorums, satisfies membership.ts.
  */
 export function rejoinQuorumOf(copies: number, writeQuorum: number, readQuorum: number): number {
   const elect = electQuorumOf(copies, readQuorum);

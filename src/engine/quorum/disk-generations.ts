@@ -1,43 +1,48 @@
 /**
- * Lives: how a node that lost its memory comes to vote again.
+ * Disk generations: how a node that lost its state becomes a voter again. Read README.md in this directory
+ * first.
  *
- * A node gives two things that it must not forget: promises (it refuses epochs below) and acknowledgements
- * (it holds the log that it said it holds). A node N that lost its disk may have given both. Each life of N,
- * from one loss to the next, has a number; 0 is the first. N's answers carry its life, and answers of an
- * earlier life stop counting once a later one is known. N votes again in its new life n when
+ * A node must never forget two things: its promises (it refuses lower epochs) and its acknowledgements (it
+ * holds the WAL that it said it holds). A node N that lost its disk may have given both. So each period from
+ * one loss to the next has a number, the disk generation, starting at 0; messages and stored records call it
+ * `life`. N's answers carry this number, and answers from an earlier disk generation stop counting once a
+ * later one is known. N may vote again in disk generation n when all of these hold:
  *
- *  (1) `rejoinQuorum` voters have durably noted "N lives its nth life" and told their highest promise
- *      (registration). H, the ceiling, is the highest of these; N refuses every epoch below H, and promises
- *      only above H.
- *  (2) its log is durably in an epoch E >= H, and reaches at least E's first LSN.
- *  (3) if E = H: E's own writer has told N that it counts only answers of life n, with its commit LSN at that
- *      time, and N's log reaches that too.
+ *  (1) `rejoinQuorum` voters have durably recorded that N is in disk generation n, and have reported their
+ *      highest promise. This is the registration. The highest of those promises is the ceiling, H. N refuses
+ *      every epoch below H, and promises only epochs above H.
+ *  (2) N's WAL is durably in an epoch E >= H, and reaches at least E's first LSN.
+ *  (3) If E = H: the writer of E has itself told N that it counts only answers from disk generation n, and
+ *      N's WAL reaches the commit LSN that the writer had at that time.
  *
- * Why this is safe. V copies, write quorum Vw, elections by e = electQuorum > V/2 with e + Vw > V.
+ * Why this is safe. Let there be V copies, a write quorum Vw, and an election quorum e, with e > V/2 and e +
+ * Vw > V.
  *
- *  - A promise p given by N in an earlier life helps to elect no writer above H. An election that counts it
- *    needs e - 1 more grants, and rejoinQuorum >= V - e + 1 of the V - 1 others are registered, so one node Y
- *    both granted p and is registered. If Y granted first, then Y told p at registration, and p <= H. If it
- *    registered first, then its grant told the writer of life n, and the writer dropped N's old grant.
- *  - So N acknowledged log only for epochs <= H: an epoch that it acknowledged was elected
- *    before its loss, by at least e - 1 others, one of which is registered and told its promise.
- *  - The commits of epochs below E are in E's log before E's first LSN: E was elected with a node that holds
- *    them, as always. N has them by (2). N did not acknowledge the commits of an E > H in an earlier life.
- *    Commits of E = H that counted N's old answers lie below the commit LSN of (3); from then on its writer
- *    counts life n only. So N holds all that was committed with its help, and lacks nothing that its vote
- *    would vouch for.
- *  - The log that N misses above that was committed without it, by Vw
- *    others: an election with N meets one of them, or (e + Vw > V) another.
+ *  - A promise p that N gave in an earlier disk generation cannot help elect a writer above H. An election
+ *    that counts it needs e - 1 more grants, and N registered with rejoinQuorum >= V - e + 1 of the V - 1
+ *    others. So some node Y both granted p and recorded the registration. If Y granted first, it reported p
+ *    at the registration, and p <= H. If it recorded the registration first, its grant told the writer about
+ *    disk generation n, and the writer dropped N's old grant.
+ *  - So N acknowledged WAL only for epochs <= H. Any epoch that it acknowledged was elected before the loss,
+ *    by at least e - 1 other nodes, and one of those reported its promise at the registration.
+ *  - The commits of epochs below E lie before E's first LSN, because E's election included a node that held
+ *    them. N has them by (2). If E > H, N acknowledged none of E's commits before the loss. If E = H, the
+ *    commits that relied on N's old answers lie below the commit LSN of (3), and from then on the writer
+ *    counts only disk generation n. So N holds everything that was committed with its help, which is all that
+ *    its vote vouches for.
+ *  - Any later WAL that N lacks was committed without it, by Vw other nodes. Since e + Vw > V, an election
+ *    that includes N also includes one of those.
  *
- * The notes are needed as long as old grants may travel, which is for ever; a node that loses them with its
- * own disk must learn them anew. Any rejoinQuorum >= e - 1 voters include one that has the note or is N
- * itself: K = the registered and N are V - e + 2; with w nodes lost, K keeps at least V - e + 2 - w of V - w
- * voters, and e - 1 more than fill the rest. Hence rejoinQuorum = max(V - e + 1, e - 1), from voters only: a
- * learner's memory proves nothing. It holds while fewer than Vw nodes are lost at once, as everything here.
+ * Registrations must be remembered for as long as an old grant could still be in transit, which is forever. A
+ * node that loses them along with its own disk must therefore learn them again. Any e - 1 voters include one
+ * that has N's registration, or N itself: N and the nodes it registered with number V - e + 2; if w nodes are
+ * lost, at least V - e + 2 - w of the V - w voters still know, which leaves fewer than e - 1 that do not.
+ * Hence rejoinQuorum >= max(V - e + 1, e - 1). Only voters count, because a learner may have forgotten. Like
+ * everything here, this assumes that fewer than Vw nodes are lost at once.
  *
- * Two attempts of N to live the same life (it lost its disk again before it had registered)
- * are told apart by a random token; two quorums of registrations meet in a node (2 *
- * rejoinQuorum > V - 1), which refuses the second and tells the number to exceed.
+ * N may try to begin the same disk generation twice, if it loses its disk again before it has registered. A
+ * random token tells the attempts apart. Any two registration quorums share a node (2 * rejoinQuorum > V -
+ * 1), which refuses the second attempt and reports the number to exceed.
  */
 import type {
   Epoch,
@@ -48,11 +53,14 @@ import type {
 } from './types.js';
 
 /**
- * One node's own life, its registration while it begins a
- * new one, and the lives of other nodes that it has noted.
+ * A node's own disk generation, its registration of a new one, and the disk generations that it has recorded
+ * for other nodes.
  */
 export class DiskGenerations {
-  /** Voters that have noted our life: the epoch that they had promised, and their own life then. */
+  /**
+   * The voters that have recorded our disk generation, each with its promised epoch and its own disk
+   * generation at that time.
+   */
   private confirmed = new Map<string, { readonly promisedEpoch: Epoch; readonly life: number }>();
   private readonly others: Map<string, DiskGeneration>;
   private own: DiskGeneration;
@@ -64,21 +72,21 @@ export class DiskGenerations {
     this.others = new Map(Object.entries(record?.others ?? {}));
   }
 
-  /** Undefined while neither this node nor another ever lost its memory. */
+  /** Undefined as long as no node is known to have lost its state. */
   get record(): DiskGenerationsRecord | undefined {
     if (this.own.life === 0 && this.others.size === 0) return undefined;
     return { own: this.own, ceiling: this.ceilingEpoch, others: Object.fromEntries(this.others) };
   }
 
   /**
-   * This node's life, as its answers say it; 0 while it registers
-   * a new one, whose number is not proven to be unique yet.
+   * The disk generation that this node reports in its answers. It is 0 during a registration, because the new
+   * number is not yet known to be unique.
    */
   get current(): number {
     return this.own.token === '' || this.ceilingEpoch !== null ? this.own.life : 0;
   }
 
-  /** H while this node, registered, waits to vote again; else null. */
+  /** The ceiling H while this node is registered and waiting to vote again; otherwise null. */
   get ceiling(): Epoch | null {
     return this.ceilingEpoch;
   }
@@ -87,12 +95,12 @@ export class DiskGenerations {
     return this.own.token !== '';
   }
 
-  /** Lives of other nodes, for writers. */
+  /** The disk generations of other nodes, as reported to writers. */
   get known(): Readonly<Record<string, number>> {
     return Object.fromEntries([...this.others].map(([id, { life }]) => [id, life]));
   }
 
-  /** Begins a new life after a loss: an earlier registration was about another disk. */
+  /** Begins a new disk generation after a loss. Any earlier registration applied to another disk. */
   begin(token: string): void {
     this.own = { life: this.own.life + 1, token };
     this.ceilingEpoch = null;
@@ -104,7 +112,7 @@ export class DiskGenerations {
   }
 
   /**
-   * Notes another node's registration. True when its life is new here and must be made durable before the
+   * Records another node's registration. Returns true if it is new, and so must be persisted before the
    * answer.
    */
   register({ nodeId, life, token }: RegisterRequest): boolean {
@@ -118,9 +126,9 @@ export class DiskGenerations {
   }
 
   /**
-   * Takes an answer to our registration from node `from`. Gives H once enough voters have answered, 'again'
-   * when the life's number was taken and a higher one has been chosen (make that durable, then ask all
-   * again), else null.
+   * Handles the answer of node `from` to our registration. Returns H once enough voters have answered, and
+   * null until then. Returns 'again' if the number was already taken and a higher one has been chosen:
+   * persist that, then ask all nodes again.
    */
   answered(from: string, answer: RegisterAnswer, needed: number): Epoch | 'again' | null {
     if (this.own.token === '' || this.ceilingEpoch !== null) return null;
@@ -133,7 +141,7 @@ export class DiskGenerations {
     for (const [id, life] of Object.entries(answer.others)) if (id !== answer.nodeId) this.note(id, life);
     if (answer.own.life > 0) this.note(from, answer.own);
     this.confirmed.set(from, { promisedEpoch: answer.promisedEpoch, life: answer.own.life });
-    // A voter that lost its own disk since may have lost the note with it.
+    // A voter that has since lost its own disk may have lost our registration with it.
     const valid = [...this.confirmed].filter(([id, { life }]) => life >= (this.others.get(id)?.life ?? 0));
     if (valid.length < needed) return null;
     this.ceilingEpoch = Math.max(...valid.map(([, { promisedEpoch }]) => promisedEpoch));
@@ -141,8 +149,8 @@ export class DiskGenerations {
   }
 
   /**
-   * Restarts the registration in a new configuration: one with voters of the former one proves nothing any
-   * more (membership.ts).
+   * Restarts the registration after a configuration change, since one with the previous voters no longer
+   * proves anything (membership.ts).
    */
   registerAgain(): void {
     this.ceilingEpoch = null;

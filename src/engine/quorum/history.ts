@@ -1,4 +1,4 @@
-/** Epoch histories: whether one is sound, and up to where two logs agree. */
+/** Epoch histories: validating one, and finding how far two WALs agree. */
 import { DbError } from '../errors.js';
 import { formatLsn, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
@@ -20,22 +20,23 @@ export function checkHistory(history: EpochHistory): void {
 }
 
 /**
- * The part of a history that a log ending at `end` really holds. An adopted epoch that starts beyond
- * the log's end says nothing about the log, so it must not make the log look newer than it is.
+ * The part of a history that a WAL ending at `end` really holds. An adopted epoch that starts beyond the
+ * WAL's end says nothing about the WAL, so it must not make the WAL look newer than it is.
  */
 export function historyUpTo(history: EpochHistory, end: Lsn): EpochHistory {
   return history.filter((entry) => entry.startLsn <= end);
 }
 
-/** Epoch of the newest entry that a log ending at `end` has reached; -1 for an empty history. */
+/** Epoch of the newest entry that a WAL ending at `end` has reached; -1 for an empty history. */
 export function lastLogEpoch(history: EpochHistory, end: Lsn): Epoch {
   return historyUpTo(history, end).at(-1)?.epoch ?? -1;
 }
 
 /**
- * Up to where a log (its history and end) agrees with another history: nothing beyond it may stay. Null
- * when the two have no epoch in common (another volume, or an empty log). Throws QUORUM_BAD_HISTORY
- * when one epoch has two starts: two writers were elected in it, which the promise rule excludes.
+ * Returns the LSN up to which a WAL, given by its history and end, agrees with another history. Everything
+ * after it must be truncated. Null when the two have no epoch in common (another volume, or an empty WAL).
+ * Throws QUORUM_BAD_HISTORY when one epoch has two starts: two writers were elected in it, which the promise
+ * rule excludes.
  */
 export function commonPoint(own: EpochHistory, end: Lsn, other: EpochHistory): Lsn | null {
   let common = -1;

@@ -1,4 +1,7 @@
-/** The quorum protocol between writer and storage nodes, as other parts use it. */
+/**
+ * The public interface of the quorum protocol between a writer and the storage nodes. README.md in this
+ * directory explains the protocol.
+ */
 export * from './types.js';
 export { QuorumConfig, defaultQuorum, electQuorumOf, rejoinQuorumOf } from './config.js';
 export type { QuorumOptions } from './config.js';

@@ -23,7 +23,7 @@ export class KnownConfiguration {
     return this.known?.configuration.generation ?? 0;
   }
 
-  /** Highest generation that is known to be settled; 0: fixed voters, which need no settling. */
+  /** The highest generation known to be settled; 0 for fixed voters, which need no settling. */
   get settled(): number {
     return this.known?.settled ?? 0;
   }
@@ -33,9 +33,10 @@ export class KnownConfiguration {
   }
 
   /**
-   * Learns a configuration (perhaps an old one). True when the record has changed. Throws
-   * QUORUM_CONFIGURATION_CLASH when one generation comes in two forms, MEMBER_UNSAFE_STEP when it may not
-   * follow ours: its sender is wrong, and following would lose data.
+   * Learns a configuration, which may be an old one. Returns true if the record changed. Throws
+   * QUORUM_CONFIGURATION_CLASH if two different configurations have the same generation, and
+   * MEMBER_UNSAFE_STEP if the new one may not follow ours: the sender is wrong, and adopting it could lose
+   * data.
    */
   learn(configuration: Configuration | undefined, settled: number): boolean {
     if (!configuration) return false;
@@ -56,7 +57,10 @@ export class KnownConfiguration {
     return true;
   }
 
-  /** Addresses may have changed while nothing ran: those that this node was started with are right. */
+  /**
+   * Adopts the addresses that this node was started with, since they may have changed while the cluster was
+   * stopped.
+   */
   refresh(configuration: Configuration): boolean {
     const ours = this.known?.configuration;
     if (!ours || ours.generation !== configuration.generation) return false;

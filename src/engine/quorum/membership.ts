@@ -1,47 +1,51 @@
 /**
- * The members of a volume, and how they change while it is written.
+ * The members of a volume, and how they can change while it is being written. Read README.md in this
+ * directory first.
  *
- * A configuration has a generation 1, 2, 3, ...; commands take them one after the other, and no two of them
- * the same (engine/register). Generation n + 1 differs from n in such a way (checkStep) that any two quorums
- * that matter, one of each, share a node. A node keeps the newest generation that it has received in its
- * identity record, and every grant and every acknowledgement carries the generation that the node held,
- * durably, when it gave it. A writer has one generation at a time and counts only what carries exactly that
- * one. A node refuses a writer of an older generation, and sends it the newer one, which the writer then
- * adopts: while it seeks election by beginning anew, while it leads by starting its epoch at all nodes again.
+ * Configurations are numbered by generation: 1, 2, 3, ... Commands allocate the numbers in order, and never
+ * the same one twice (engine/register). checkStep() allows generation n + 1 only if each of its relevant
+ * quorums overlaps each of n's. A node stores the newest generation that it has received in its identity
+ * record, and every grant and acknowledgement carries the generation that the node durably held at the time.
+ * A writer has one generation at a time, and counts only answers that carry exactly that one. A node refuses
+ * a writer with an older generation and sends it the newer one. A writer that is still seeking election then
+ * starts over; one that is leading starts its epoch again on all nodes.
  *
- * Generation n is *settled* once a writer of some epoch E(n) has committed in it all that it
- * had committed before: a write quorum of n's voters, each holding n, has acknowledged at
- * least the writer's commit LSN and the start of its epoch. Only then is n + 1 handed out.
+ * Generation n is *settled* once the writer of some epoch E(n) has committed in n everything that it had
+ * committed before. That is, a write quorum of n's voters, each holding n, has acknowledged at least the
+ * writer's commit LSN and the start of its epoch. Only then is n + 1 allocated.
  *
- * Why that is safe. A node's promised epoch and its generation
- * only grow. Let g < h mean that h was handed out later.
+ * Why this is safe. A node's promised epoch and its generation only increase. Below, g < h means that
+ * generation h was allocated after g.
  *
- *  - Epochs do not fall with generations: a writer that is elected, or commits anything, in n + 1 has an
- *    epoch >= E(n), for its quorum shares a node with the write quorum that settled n; that node acknowledged
- *    E(n) while it held n, and gave its vote or acknowledgement while it held n + 1, so later. Hence E(n) <=
- *    E(n + 1) <= ..., and the same holds for every generation after n.
- *  - A commit of epoch e in g is in the log of every epoch f > e. Let f be elected in q. If q and g are the
- *    same or neighbours, the two quorums share a node, as in one configuration. If g < q - 1: g + 1 was
- *    settled by an epoch E that holds what was committed in g (the quorum of that commit and the settling one
- *    share a node; it acknowledged e first, since it held g first, so e <= E; e = E is the same writer, whose
- *    commit LSN counts, and e < E is this argument again, one generation closer). E <= f by the first point,
- *    and f = E is impossible, because a writer's generation only grows. So go on from E's commit. If g > q +
- *    1: q + 1 was settled, and f's election and the settling quorum share a node, which granted f first, so f
- *    <= E(q + 1) <= e: a contradiction.
- *  - Two writers are not elected in one epoch: in the same or neighbouring
- *    generations their election quorums share a node; else the settled one in
- *    between has an epoch at least as high as the first and lower than the second.
+ *  - Epochs do not decrease from one generation to the next. A writer that is elected in n + 1, or commits
+ *    anything in it, has an epoch >= E(n): its quorum shares a node with the write quorum that settled n, and
+ *    that node acknowledged E(n) while it held n, so before it answered in n + 1. Hence E(n) <= E(n + 1) <=
+ *    ..., and the same holds for every generation after n.
+ *  - A commit of epoch e in generation g is in the WAL of every epoch f > e. Let f be elected in generation
+ *    q. If q and g are equal or consecutive, the two quorums share a node, as they do within one
+ *    configuration. If g < q - 1, then g + 1 was settled by an epoch E that holds what was committed in g.
+ *    (The commit's quorum and the settling quorum share a node. It held g first, so it acknowledged e first,
+ *    and e <= E. If e = E, it is the same writer, whose commit LSN covers the commit. If e < E, apply this
+ *    argument again, one generation closer.) E <= f by the first point, and f = E is impossible because a
+ *    writer's generation only increases. So repeat the argument with E's commit. If g > q + 1, then q + 1 was
+ *    settled. f's election and the settling quorum share a node, which granted f first, so f <= E(q + 1) <=
+ *    e: a contradiction.
+ *  - No two writers are elected in one epoch. In equal or consecutive generations, their election quorums
+ *    share a node. Otherwise a generation between them was settled, by an epoch at least as high as the first
+ *    writer's and lower than the second's.
  *
- * A node that has lost its memory (disk-generations.ts) may have granted something to a writer of any generation. It
- * registers with voters that all hold one settled generation g, and anew when it learns of another, before it
- * may vote. An old grant in a generation before g elects no writer above E(g), and the registered share a
- * node with the quorum that settled g, so the ceiling H is at least E(g). In g itself lives.ts applies. In
- * g + 1 it applies because rejoin quorums and election quorums of neighbours share a node other than the lost
- * one (checkStep). Beyond g + 1: the quorum that settled g + 1 shares with the registered a node that held g
- * when it noted the new life, so before g + 2 was there, and the old grant came before the new life.
+ * A node that has lost its state (disk-generations.ts) may have granted a promise to a writer of any
+ * generation. Before it may vote, it registers with voters that all hold the same settled generation g, and
+ * it registers again if it learns of a newer one. An old grant in a generation before g elects no writer
+ * above E(g), and the registration quorum shares a node with the quorum that settled g, so the ceiling H is
+ * at least E(g). In g itself, the proof in disk-generations.ts applies. It also applies in g + 1, because the
+ * rejoin and election quorums of consecutive generations share a node other than the lost one (checkStep).
+ * Beyond g + 1: the quorum that settled g + 1 shares a node with the registration quorum. That node still
+ * held g when it recorded the new disk generation, so g + 2 did not exist yet, and the old grant is older
+ * still.
  *
- * A node that is added is a member without a vote first: it is sent the
- * log, and rebuilt like one that lost its disk; its vote is the next step.
+ * A new node first joins as a member without a vote. It receives WAL and is rebuilt like a node that lost its
+ * disk. A further generation then gives it its vote.
  */
 import { DbError } from '../errors.js';
 import { QuorumConfig } from './config.js';
@@ -75,8 +79,8 @@ export function sameConfiguration(a: Configuration, b: Configuration): boolean {
 }
 
 /**
- * Throws MEMBER_UNSAFE_STEP unless `to` may follow `from`: the head of this file says which quorums must
- * meet.
+ * Throws MEMBER_UNSAFE_STEP unless `to` may follow `from`. The file header explains which quorums must
+ * overlap.
  */
 export function checkStep(from: Configuration, to: Configuration): void {
   const [a, b] = [quorumOf(from), quorumOf(to)];
@@ -94,12 +98,14 @@ export function checkStep(from: Configuration, to: Configuration): void {
   if (a.electQuorum + b.electQuorum <= union) refuse('two writers could be elected at once');
   if (a.electQuorum + b.writeQuorum <= union || a.writeQuorum + b.electQuorum <= union)
     refuse('a new writer could miss an acknowledged write');
-  // The node that lost its memory counts on neither side.
+  // The node that lost its state counts on neither side.
   if (a.rejoinQuorum + Math.min(b.electQuorum, b.writeQuorum) - 1 <= union - 1)
     refuse('a node that lost its memory could vote again too early');
 }
 
-/** A configuration from a peer, a tool or a file. Throws MEMBER_BAD_CONFIGURATION, USAGE_BAD_QUORUM. */
+/**
+ * Validates a configuration from a peer, a tool or a file. Throws MEMBER_BAD_CONFIGURATION, USAGE_BAD_QUORUM.
+ */
 export function parseConfiguration(value: unknown): Configuration {
   const bad = (what: string): never => {
     throw new DbError('MEMBER_BAD_CONFIGURATION', `invalid configuration: ${what}`, { reaction: 'usage' });

@@ -12,36 +12,38 @@ import type {
   StartEpochAnswer,
 } from './types.js';
 
-/** How far a log is: (epoch of its newest part, end), compared in that order. */
+/** How advanced a WAL is. Positions are compared by the epoch in which the WAL ends, then by its end. */
 export interface LogPosition {
   readonly epoch: Epoch;
   readonly scl: Lsn;
 }
 
-/** A node's durable state outside its log (identity.db). Made durable, whole, whenever a step asks for it. */
+/**
+ * A node's durable state outside its WAL (identity.db). It is written atomically whenever a step asks for it.
+ */
 export interface IdentityRecord {
   readonly promisedEpoch: Epoch;
   readonly promisedTo: string;
   /**
-   * Set once a node has lost its memory; it stays a learner
-   * over restarts, however much log it has gathered since.
+   * Set when a node has lost its state. It stays a learner across restarts, however much WAL it has received
+   * since.
    */
   readonly amnesia: boolean;
   /**
-   * The durable log is at least here after a restart, or it is
-   * an older copy than the one that this node answered with.
+   * After a restart the durable WAL must reach at least this position. Otherwise it is an older copy than the
+   * one on which this node based its answers.
    */
   readonly floor: LogPosition;
-  /** Absent while no node has ever lost its memory. */
+  /** The disk generations. Absent as long as no node has lost its state. */
   readonly lives?: DiskGenerationsRecord;
   /** Absent while this node has never received a configuration. */
   readonly membership?: MembershipRecord;
 }
 
-/** The state of the log on disk, read at start (LogStore provides all of it). */
+/** The state of the WAL on disk, read at start (LogStore provides all of it). */
 export interface LogState {
   readonly history: EpochHistory;
-  /** End of the durable log. */
+  /** End of the durable WAL. */
   readonly scl: Lsn;
   readonly damaged: boolean;
 }
@@ -50,9 +52,9 @@ export interface AcceptorState {
   readonly promisedEpoch: Epoch;
   readonly promisedTo: string;
   readonly history: EpochHistory;
-  /** End of the log as appended, perhaps not yet durable. */
+  /** End of the WAL as appended, perhaps not yet durable. */
   readonly logEnd: Lsn;
-  /** End of the durable log. */
+  /** End of the durable WAL. */
   readonly scl: Lsn;
   /** Highest commit LSN that applies to this node's history; may lie beyond scl. Use `readableLsn`. */
   readonly commitLsn: Lsn;
@@ -60,13 +62,13 @@ export interface AcceptorState {
 }
 
 export interface PromiseStep {
-  /** Not null: make it durable, then answer. Nothing else may be processed in between. */
+  /** If set, persist it before answering, and process nothing else in between. */
   readonly persist: IdentityRecord | null;
   readonly answer: PromiseAnswer;
 }
 
 export interface RegisterStep {
-  /** Not null: make it durable, then answer. */
+  /** If set, persist it before answering. */
   readonly persist: IdentityRecord | null;
   readonly answer: RegisterAnswer;
 }
@@ -74,13 +76,13 @@ export interface RegisterStep {
 export type StartEpochStep =
   | {
       readonly kind: 'answer';
-      /** Not null: make it durable, then answer. Nothing else may be processed in between. */
+      /** If set, persist it before answering, and process nothing else in between. */
       readonly persist: IdentityRecord | null;
       readonly answer: StartEpochAnswer;
     }
   | {
       /**
-       * In this order, with no other message handled before the log is cut: persist the identity;
+       * In this order, with no other message handled before the WAL is truncated: persist the identity;
        * LogStore.setHistory(cutAt, history); sync; durable(...); send startEpochAnswer(message).
        */
       readonly kind: 'adopt';
@@ -93,9 +95,9 @@ export type AppendStep =
   | { readonly kind: 'answer'; readonly answer: AppendAnswer }
   | {
       /**
-       * When end > begin: append the message's bytes from offset `skip` on, at LSN
-       * `begin`, to the log. Then (also for a duplicate or a heartbeat, where begin ===
-       * end) sync if anything is unsynced, durable(...), and send appendAnswer(epoch).
+       * When end > begin: append the message's bytes from offset `skip` on, at LSN `begin`, to the WAL. Then
+       * (also for a duplicate or a heartbeat, where begin === end) sync if anything is unsynced,
+       * durable(...), and send appendAnswer(epoch).
        */
       readonly kind: 'write';
       readonly skip: number;

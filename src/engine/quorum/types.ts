@@ -1,14 +1,15 @@
 /**
- * Types and messages of the replicated log. Everything here is per volume; a branch is a volume of its own.
+ * Types and messages of the quorum protocol, which README.md in this directory introduces. Everything here is
+ * per volume; a branch is a volume of its own.
  *
- * The log is a byte sequence addressed by LSN. An epoch is one writer's term: at most one writer is ever
- * elected in an epoch. A history says which epoch wrote which part of a log: entry i covers
- * [entries[i].startLsn, entries[i + 1].startLsn), the last one is open. Two logs are byte for byte equal as
- * far as their histories agree; all rules below rest on this.
+ * The WAL is a byte sequence addressed by LSN. At most one writer is ever elected in an epoch. A history says
+ * which epoch wrote which part of a WAL: entry i covers [entries[i].startLsn, entries[i + 1].startLsn), and
+ * the last entry is open-ended. Two WALs are identical as far as their histories agree; all rules below
+ * depend on this.
  */
 import type { Lsn } from '../lsn.js';
 
-/** A writer's term, 1, 2, 3, ...; 0 is the import that created the volume. */
+/** The number under which a writer is elected: 1, 2, 3, ... Epoch 0 is the import that created the volume. */
 export type Epoch = number;
 
 export interface EpochEntry {
@@ -18,8 +19,8 @@ export interface EpochEntry {
 }
 
 /**
- * Epochs strictly ascending, startLsn never descending (an
- * epoch may be empty). Empty only on a node that lost its log.
+ * Epochs strictly ascending, startLsn never descending (an epoch may be empty). Empty only on a node that
+ * lost its WAL.
  */
 export type EpochHistory = readonly EpochEntry[];
 
@@ -29,14 +30,14 @@ export type EpochHistory = readonly EpochEntry[];
  */
 export type LearnerReason = 'amnesia' | 'damaged-log';
 
-/** A storage node that holds a volume, or is to hold it. How members change: membership.ts. */
+/** A storage node that holds a volume, or is being added to it. See membership.ts. */
 export interface Member {
   readonly id: string;
   readonly host: string;
   readonly port: number;
   /** Failure domain, '' when there are none. */
   readonly zone: string;
-  /** False: it follows the log, and does not count yet. */
+  /** If false, the node receives WAL but does not count towards quorums yet. */
   readonly voter: boolean;
 }
 
@@ -51,11 +52,11 @@ export interface Configuration {
 export interface PromiseRequest {
   readonly epoch: Epoch;
   /**
-   * Unique per writer process; makes a repeated request
-   * harmless and a competing one for the same epoch refused.
+   * Unique to the writer process, so that a node can grant a repeated request but refuse a competing one for
+   * the same epoch.
    */
   readonly writerId: string;
-  /** The writer's configuration; a node learns it. Absent: generation 0, fixed voters. */
+  /** The writer's configuration, which the node learns. Absent for fixed voters (generation 0). */
   readonly configuration?: Configuration;
 }
 
@@ -65,45 +66,50 @@ export interface PromiseAnswer {
   readonly writerId: string;
   readonly granted: boolean;
   /**
-   * Highest epoch that the node has promised, after this request. Above `epoch`: the asking writer is fenced.
+   * The highest epoch that the node has promised, including this request. If it exceeds `epoch`, the writer
+   * is fenced.
    */
   readonly promisedEpoch: Epoch;
-  /** Not null: the node is a learner and grants nothing. */
+  /** If set, the node is a learner and grants nothing. */
   readonly learner: LearnerReason | null;
-  /** End of the durable log. */
+  /** End of the durable WAL. */
   readonly scl: Lsn;
   readonly commitLsn: Lsn;
   readonly history: EpochHistory;
-  /** The node's life (see lives.ts); absent: 0, the first. */
+  /** The node's disk generation (disk-generations.ts). Absent means 0. */
   readonly life?: number;
-  /** Lives of other nodes that it has noted, by node id. */
+  /** The disk generations that it has recorded for other nodes, by node id. */
   readonly lives?: Readonly<Record<string, number>>;
-  /** Generation that the node holds (membership.ts); absent: 0. Counts only when it is the writer's. */
+  /**
+   * The node's configuration generation (membership.ts); absent means 0. The answer counts only if it equals
+   * the writer's.
+   */
   readonly generation?: number;
-  /** The node's configuration when the request's is older: the reason why it grants nothing. */
+  /** The node's configuration, if the request was refused for having an older one. */
   readonly configuration?: Configuration;
 }
 
-/** Elected writer to node: here is the history of my log; cut yours where it differs. */
+/** Elected writer to node: here is the history of my WAL; truncate yours where it differs. */
 export interface StartEpoch {
   readonly epoch: Epoch;
   readonly writerId: string;
   /**
-   * Number of the connection within the epoch; the answer
-   * repeats it, so that a late answer is told from a new one.
+   * Numbers the connections within the epoch. The answer repeats it, so that late answers can be recognised.
    */
   readonly handshake: number;
   /** Last entry is { epoch, startLsn: X }. */
   readonly history: EpochHistory;
   /**
-   * Set by the epoch's own writer: it counts this node's answers of this life only. Absent (0 for the
-   * writer's first handshake, too) when it was passed on by a peer.
+   * The only disk generation of this node whose answers the writer counts. Absent if that is 0, as in the
+   * writer's first handshake, and in a message relayed by a peer.
    */
   readonly life?: number;
-  /** With `life`: the writer's commit LSN then; 0 when nothing is committed in this epoch yet. */
+  /**
+   * Sent with `life`: the writer's commit LSN at that time, or 0 if nothing is committed in this epoch yet.
+   */
   readonly commitLsn?: Lsn;
   /**
-   * As in PromiseRequest. A message that a peer passed on (handshake 0) has none, and is not refused for it.
+   * As in PromiseRequest. A message that a peer relayed (handshake 0) has none, and is not refused for it.
    */
   readonly configuration?: Configuration;
 }
@@ -114,7 +120,7 @@ export interface StartEpochAnswer {
   readonly accepted: boolean;
   readonly promisedEpoch: Epoch;
   readonly learner: LearnerReason | null;
-  /** Durable end after the cut: the node needs the bytes from here on. */
+  /** The durable end after truncation. The node needs the bytes from here on. */
   readonly scl: Lsn;
   /** As in PromiseAnswer. */
   readonly life?: number;
@@ -123,7 +129,7 @@ export interface StartEpochAnswer {
 }
 
 /**
- * Writer to node: bytes [begin, end) of the log. begin === end is a heartbeat that carries the commit LSN.
+ * Writer to node: bytes [begin, end) of the WAL. begin === end is a heartbeat that carries the commit LSN.
  */
 export interface Append {
   readonly epoch: Epoch;
@@ -134,7 +140,7 @@ export interface Append {
 }
 
 /**
- * accepted     the log up to `scl` is durable on this node, in this epoch
+ * accepted     the WAL up to `scl` is durable on this node, in this epoch
  * refused      a newer epoch was promised: the writer is fenced
  * not-started  the node has not adopted this epoch's history: send StartEpoch
  * gap          bytes are missing before `begin`: send from `expected` on
@@ -153,47 +159,47 @@ export type AppendAnswer =
   | { readonly kind: 'not-started'; readonly epoch: Epoch }
   | { readonly kind: 'gap'; readonly epoch: Epoch; readonly expected: Lsn };
 
-/** News of a commit LSN, from the writer or passed on by a peer. */
+/** Announces a commit LSN. Sent by the writer, or relayed by a peer. */
 export interface CommitNotice {
   readonly epoch: Epoch;
   readonly commitLsn: Lsn;
 }
 
 /**
- * One life of a node, from one loss of its memory to the
- * next; the token tells two attempts to begin it apart.
+ * The period from one loss of a node's state to the next. `life` is its number; the token distinguishes two
+ * attempts to begin it.
  */
 export interface DiskGeneration {
   readonly life: number;
   readonly token: string;
 }
 
-/** A node's record of its own and others' lives; part of its identity record. */
+/** A node's own disk generation and those of other nodes; part of its identity record. */
 export interface DiskGenerationsRecord {
   /** The token is empty while the node votes. */
   readonly own: DiskGeneration;
-  /** H of lives.ts, once this life is registered and as long as the node is a learner. */
+  /** The ceiling H (disk-generations.ts). Set from the end of the registration until the node votes again. */
   readonly ceiling: Epoch | null;
-  /** Lives of other nodes, by node id. */
+  /** The disk generations of other nodes, by node id. */
   readonly others: Readonly<Record<string, DiskGeneration>>;
 }
 
-/** A node that lost its memory to a peer: note that I begin this life. */
+/** From a node that lost its state to a peer: record that I am beginning this disk generation. */
 export interface RegisterRequest extends DiskGeneration {
   readonly nodeId: string;
 }
 
 export interface RegisterAnswer extends DiskGeneration {
-  /** The node that registers; life and token are those now noted for it. */
+  /** The registering node. `life` and `token` are the values now recorded for it. */
   readonly nodeId: string;
   /** False: the answering node is a learner itself, and its answer proves nothing. */
   readonly voter: boolean;
-  /** Highest epoch that it has promised, after noting the life. */
+  /** The highest epoch that it had promised when it recorded the disk generation. */
   readonly promisedEpoch: Epoch;
-  /** The answering node's own life, and the lives of others that it has noted. */
+  /** The answering node's own disk generation, and those that it has recorded for others. */
   readonly own: DiskGeneration;
   readonly others: Readonly<Record<string, DiskGeneration>>;
-  /** The configuration that the answering node holds; absent: none, fixed voters. */
+  /** The answering node's configuration. Absent for fixed voters. */
   readonly configuration?: Configuration;
   /** Highest generation that it knows to be settled. */
   readonly settled?: number;

@@ -1,4 +1,7 @@
-/** The rules by which a compute is elected as the writer, and by which its log counts as committed. */
+/**
+ * The rules by which a compute is elected as the writer, and by which its WAL counts as committed. README.md
+ * in this directory introduces the protocol.
+ */
 import { DbError } from '../errors.js';
 import { INVALID_LSN, formatLsn, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
@@ -20,15 +23,16 @@ import type {
 } from './types.js';
 
 /**
- * electing  gathering promises. May never end: another writer can hold promises for the same epoch. After a time-out, try again with a
- *           new WriterCore whose epoch is above highestEpochSeen
- * elected   enough promises; the caller must find X at the donor and call lead()
- * leading   epoch history fixed; nodes adopt it, take the tail and what is appended
- * fenced    a newer epoch exists: this writer can never commit again. Stop PostgreSQL; a new attempt needs a new WriterCore
+ * electing  Gathering promises. This may never end, because another writer can hold promises for the same
+ *           epoch. After a timeout, try again with a new WriterCore whose epoch exceeds highestEpochSeen.
+ * elected   Enough nodes have promised. The caller must find X in the donor's WAL and call lead().
+ * leading   The epoch history is fixed. Nodes adopt it, then receive the WAL that they lack and new WAL.
+ * fenced    A newer epoch exists, so this writer can never commit again. Stop PostgreSQL; another attempt
+ *           needs a new WriterCore.
  */
 export type WriterPhase = 'electing' | 'elected' | 'leading' | 'fenced';
 
-/** The node whose log is the most advanced among those that promised: it holds every committed byte. */
+/** The node whose WAL is the most advanced among those that promised: it holds every committed byte. */
 export interface Donor {
   readonly nodeId: string;
   readonly scl: Lsn;
@@ -36,50 +40,61 @@ export interface Donor {
   readonly lastLogEpoch: Epoch;
 }
 
-/** The writer's view of one node in the present epoch. */
+/** The writer's view of one node in the current epoch. */
 export interface NodeProgress {
   readonly nodeId: string;
-  /** The node has durably adopted this epoch's history (as far as known). False: send startEpoch() first. */
+  /**
+   * Whether the node is known to have durably adopted this epoch's history. If not, send startEpoch() first.
+   */
   readonly started: boolean;
   /** First byte that the node still needs to be sent (inclusive). Meaningless unless started. */
   readonly nextLsn: Lsn;
   /** Durable end that it last acknowledged in this epoch. */
   readonly scl: Lsn;
   readonly learner: LearnerReason | null;
-  /** It counts: it has a vote, and holds the writer's generation (membership.ts). */
+  /** Whether its answers count: it is a voter and holds the writer's generation (membership.ts). */
   readonly votes: boolean;
   /**
-   * It answered StartEpoch with less log than it had acknowledged: its disk lies. It does not count any more.
+   * It answered StartEpoch with less WAL than it had acknowledged, so its disk is unreliable. It no longer
+   * counts.
    */
   readonly regressed: boolean;
 }
 
 type Progress = { -readonly [K in keyof Omit<NodeProgress, 'votes'>]: NodeProgress[K] } & {
-  /** Generation that it held when it last answered; -1 since we have another one. */
+  /** The configuration generation of its last answer; -1 if ours has changed since. */
   generation: number;
-  /** The newest life of the node that is known (disk-generations.ts); answers of earlier ones do not count. */
+  /**
+   * The node's newest known disk generation (disk-generations.ts). Answers from earlier ones do not count.
+   */
   life: number;
   handshake: number;
-  /** scl when the handshake began: a true answer to it cannot be lower. */
+  /** scl when the handshake began. A correct answer cannot report less. */
   sclAtHandshake: Lsn;
 };
 
 /**
- * The compute's side of the quorum log: pure, one per attempt to write. Use: send promiseRequest() to all
- * nodes, feed the answers; when `phase` is elected, read the donor's log tail and call lead(X) with the end
- * of its last complete record; then, for each node, startEpoch() until started and the bytes from nextLsn on;
- * feed every answer; commitLsn moves by itself. Lost messages are the caller's to repeat (resend() rewinds a
- * node); duplicates, reorderings and late answers are harmless.
+ * The compute's side of the quorum protocol, one instance per attempt to become the writer. It performs no
+ * I/O. The caller must:
  *
- * An LSN L >= X is committed when Vw voters have durably adopted this epoch and hold the log up to L. Nothing
- * is committed by count alone while an older epoch's history stands, for a newer donor could still cut it
- * (Raft's rule of the leader's own term). The durable adoption is what Raft's no-op entry is: it makes the
- * node's log newer than any log without this epoch. So the tail up to X itself commits before the first
- * append, which the compute needs, for it reads its data directory at X.
+ *  1. Send promiseRequest() to all nodes, and pass in their answers.
+ *  2. When `phase` is 'elected', read the end of the donor's WAL, and call lead(X) with the end of its last
+ *     complete record.
+ *  3. Send each node startEpoch() until it is started, and then the bytes from its nextLsn on. commitLsn
+ *     advances as the answers are passed in.
  *
- * The configuration may change meanwhile: a node that holds a newer one sends it. A leading writer adopts it
- * by itself, and starts its epoch at all nodes anew: `configuration` is another then. One that is not leading
- * yet must be given up for a new one with `newer`.
+ * The caller also repeats lost messages; resend() rewinds a node. Duplicate, reordered and late answers are
+ * harmless.
+ *
+ * An LSN L >= X is committed when Vw voters have durably adopted this epoch and hold the WAL up to L. Copies
+ * that still have an older epoch's history do not count, because a newer donor could yet truncate them (as in
+ * Raft, where a leader commits only entries of its own term). Adopting the history plays the role of Raft's
+ * no-op entry: it ranks the node's WAL above any WAL without this epoch. So the WAL up to X commits before
+ * the first append. The compute depends on that, because it reads its data directory as of X.
+ *
+ * The configuration may change at any time; a node that holds a newer one sends it. A leading writer adopts
+ * it automatically, and starts its epoch again on all nodes. A writer that is not yet leading must be
+ * replaced by a new one that uses `newer`.
  */
 export class WriterCore {
   readonly writerId: string;
@@ -87,7 +102,7 @@ export class WriterCore {
   private config: QuorumConfig;
   private newerConfiguration: Configuration | null = null;
   private settledGeneration: number;
-  /** Lives of nodes that are known, members or not. */
+  /** The known disk generations of nodes, whether or not they are members. */
   private readonly lives = new Map<string, number>();
   private grants = new Map<string, PromiseAnswer>();
   private nodes = new Map<string, Progress>();
@@ -97,11 +112,11 @@ export class WriterCore {
   private end: Lsn = INVALID_LSN;
   private commit: Lsn = INVALID_LSN;
   private newestEpoch: Epoch;
-  /** Record boundaries in (commit, end], ascending: where commit may go next. */
+  /** The record boundaries in (commit, end], ascending: the possible next commit LSNs. */
   private boundaries: Lsn[] = [];
   private held: Lsn = INVALID_LSN;
 
-  /** `epoch` must exceed every epoch seen; a refusal reports the one to beat (`highestEpochSeen`). */
+  /** `epoch` must exceed every epoch seen; a refusal reports the one to exceed (`highestEpochSeen`). */
   constructor(options: { config: QuorumConfig; writerId: string; epoch: Epoch }) {
     this.config = options.config;
     this.writerId = options.writerId;
@@ -123,9 +138,7 @@ export class WriterCore {
     return this.newerConfiguration;
   }
 
-  /**
-   * The generation in which all that was committed before is committed, too (membership.ts); -1: none yet.
-   */
+  /** The newest settled generation (membership.ts), or -1 if there is none yet. */
   get settled(): number {
     return this.settledGeneration;
   }
@@ -135,17 +148,14 @@ export class WriterCore {
   }
 
   /**
-   * End of the log that is committed, at a record boundary;
-   * INVALID_LSN before anything is committed in this epoch.
+   * End of the WAL that is committed, at a record boundary; INVALID_LSN before anything is committed in this
+   * epoch.
    */
   get commitLsn(): Lsn {
     return this.commit;
   }
 
-  /**
-   * How far a write quorum was last seen to hold the log: commitLsn, and the following part of an incomplete
-   * record.
-   */
+  /** How far a write quorum was last seen to hold the WAL. This can exceed commitLsn by part of a record. */
   get heldLsn(): Lsn {
     return this.held;
   }
@@ -160,7 +170,8 @@ export class WriterCore {
   }
 
   /**
-   * Present while elected. Any grant that arrives before lead() may change it: read it anew before each use.
+   * Set while the phase is 'elected'. Any grant that arrives before lead() may change it, so read it again
+   * before each use.
    */
   get donor(): Donor | null {
     if (this.current !== 'elected') return null;
@@ -187,14 +198,14 @@ export class WriterCore {
     return this.nodes.get(nodeId)?.started ?? false;
   }
 
-  /** False for a node that is not, or not any more, a member of the configuration. */
+  /** False for a node that is not, or is no longer, a member of the configuration. */
   isMember(nodeId: string): boolean {
     return this.nodes.has(nodeId);
   }
 
   /**
-   * Nodes known to hold the log of this epoch beyond `from` (before
-   * lead(): none), most advanced first: sources for the tail.
+   * The nodes known to hold this epoch's WAL beyond `from`, most advanced first. Others can be caught up from
+   * them. Empty before lead().
    */
   sources(from: Lsn): string[] {
     const able = [...this.nodes.values()].filter(
@@ -204,9 +215,9 @@ export class WriterCore {
   }
 
   /**
-   * Whether this epoch cannot begin with these nodes: all of them have reported their log, none holds the log
-   * up to the epoch's start, and so the donor, and any other node that does, is away. They may elect a writer
-   * whose epoch begins where their log ends, if there are enough of them.
+   * Whether this epoch cannot begin with the connected nodes: all of them have reported their WAL, and none
+   * reaches the epoch's start. The donor, and any other node that does, must be unreachable. If there are
+   * enough connected nodes, they can elect a new writer whose epoch begins where their WAL ends.
    */
   isOrphaned(connected: readonly string[]): boolean {
     if (this.current !== 'leading' || this.commit >= this.start) return false;
@@ -236,7 +247,7 @@ export class WriterCore {
   }
 
   /**
-   * Forgets the promise of a donor that cannot be read any more. Elected only as long as enough others
+   * Forgets the promise of a donor that can no longer be read. The writer stays elected only if enough others
    * remain.
    */
   dropGrant(nodeId: string): void {
@@ -246,8 +257,9 @@ export class WriterCore {
   }
 
   /**
-   * Begins the epoch at X = end of the last complete record in the donor's durable log. Throws
-   * QUORUM_BAD_START (bug) when X is not within the donor's newest epoch: then the scan was of another log.
+   * Begins the epoch at X = end of the last complete record in the donor's durable WAL. Throws
+   * QUORUM_BAD_START (bug) when X is not within the donor's newest epoch: the caller must have scanned a
+   * different WAL.
    */
   lead(recoveryLsn: Lsn): void {
     const donor = this.donor;
@@ -267,8 +279,8 @@ export class WriterCore {
   }
 
   /**
-   * Null unless leading. Send it to each node that is not
-   * started, and again after each reconnect (reconnected()).
+   * Null unless leading. Send it to each node that is not started, and again after each reconnect
+   * (reconnected()).
    */
   startEpoch(nodeId: string): StartEpoch | null {
     if (this.current !== 'leading' || !this.isMember(nodeId)) return null;
@@ -296,11 +308,11 @@ export class WriterCore {
     if (life < node.life) return;
     if (life > node.life) {
       this.recordDiskGeneration(nodeId, life);
-      if (answer.learner) return; // it waits for word that its earlier lives do not count any more: the next startEpoch() says so
+      if (answer.learner) return; // the next startEpoch() confirms that its old answers no longer count
     }
     if ((answer.generation ?? 0) !== this.config.generation) return;
     node.generation = this.config.generation;
-    // A learner's log may be replaced by a peer's state, and so be shorter; it did not count.
+    // A learner's WAL may be replaced by a peer's state, and so be shorter; it did not count.
     if (answer.scl < node.sclAtHandshake && !node.learner) node.regressed = true;
     if (!node.started) node.nextLsn = answer.scl;
     node.started = true;
@@ -308,9 +320,9 @@ export class WriterCore {
   }
 
   /**
-   * Notes that the writer's log grew to `end`; `recordEnd` is the highest record boundary in it (at most
-   * `end`). Commit only ever stops at such boundaries, since the next epoch starts at one: bytes of a half
-   * record are the only ones that recovery may cut.
+   * Records that the writer's WAL grew to `end`; `recordEnd` is the highest record boundary in it (at most
+   * `end`). The commit LSN stops only at such boundaries, because the next epoch starts at one and may
+   * truncate an incomplete record.
    */
   appended(end: Lsn, recordEnd: Lsn): void {
     if (this.current === 'fenced') return;
@@ -325,10 +337,10 @@ export class WriterCore {
   }
 
   /**
-   * The next append for a node: at most `maxBytes` from its nextLsn on, which is moved behind it (sending is
-   * taken for granted; resend() takes that back). An empty one is a heartbeat with the commit LSN. Null when
-   * the node is not started. Bytes below `startLsn` come from the donor or any of sources(), the others from
-   * the writer.
+   * Returns the next append for a node, with at most `maxBytes` from its nextLsn on, or null if the node is
+   * not started. Advances nextLsn on the assumption that the append is sent; resend() undoes that. An empty
+   * append is a heartbeat that carries the commit LSN. Bytes below `startLsn` come from the donor or any of
+   * sources(), the others from the writer.
    */
   nextAppend(nodeId: string, maxBytes: number): Append | null {
     const node = this.nodes.get(nodeId);
@@ -349,17 +361,17 @@ export class WriterCore {
     const node = this.node(nodeId);
     const generation = answer.kind === 'accepted' ? (answer.generation ?? 0) : this.config.generation;
     if (generation > this.config.generation) {
-      this.reconnected(nodeId); // it will send its configuration when it refuses to start the epoch with ours
+      this.reconnected(nodeId); // it will refuse our StartEpoch and send its configuration
       return;
     }
-    if (generation < this.config.generation) return; // late: it has received ours since
+    if (generation < this.config.generation) return; // a late answer: the node has ours by now
     if (answer.kind === 'not-started') node.started = false;
     else if (answer.kind === 'gap') node.nextLsn = lsn(Math.min(node.nextLsn, answer.expected));
     else if ((answer.life ?? 0) > node.life) this.recordDiskGeneration(nodeId, answer.life!);
     else if ((answer.life ?? 0) === node.life) this.acknowledged(node, answer.scl, answer.learner);
   }
 
-  /** Sends to this node again from what it last acknowledged (a time-out, a lost message). */
+  /** Rewinds a node to what it last acknowledged, after a timeout or a lost message. */
   resend(nodeId: string): void {
     const node = this.nodes.get(nodeId);
     if (node) node.nextLsn = node.scl;
@@ -377,7 +389,7 @@ export class WriterCore {
     node.sclAtHandshake = node.scl;
   }
 
-  /** The present commit LSN for nodes and replicas; null before anything is committed in this epoch. */
+  /** The current commit LSN for nodes and replicas; null before anything is committed in this epoch. */
   commitNotice(): CommitNotice | null {
     return this.commit === INVALID_LSN ? null : { epoch: this.epoch, commitLsn: this.commit };
   }
@@ -412,7 +424,7 @@ export class WriterCore {
     return configuration ? { configuration } : {};
   }
 
-  /** Notes a node's configuration, if it is newer than ours. */
+  /** Records a node's configuration, if it is newer than ours. */
   private noteConfiguration(configuration: Configuration | undefined): void {
     if (!configuration || configuration.generation <= (this.newerConfiguration ?? this.config).generation)
       return;
@@ -444,9 +456,9 @@ export class WriterCore {
   }
 
   /**
-   * Notes a later life of a node: its answers from earlier ones no longer count. The commit LSN stays where
-   * it is; the next startEpoch() sends it to the node, which does not vote before it has all log that an old
-   * answer helped to commit.
+   * Records a newer disk generation of a node, so that its earlier answers no longer count. The commit LSN
+   * does not move back. The next startEpoch() sends it to the node, which does not vote until it has all WAL
+   * that its old answers helped to commit.
    */
   private recordDiskGeneration(nodeId: string, life: number): void {
     this.lives.set(nodeId, Math.max(life, this.lives.get(nodeId) ?? 0));

@@ -1,6 +1,6 @@
 /**
- * The redo driver: everything about applying a record to a page that does not depend on the record's
- * type. It follows XLogReadBufferForRedoExtended (access/transam/xlogutils.c, PostgreSQL 18):
+ * The redo driver: everything about applying a record to a page that does not depend on the record's type. It
+ * follows XLogReadBufferForRedoExtended (access/transam/xlogutils.c, PostgreSQL 18):
  *   image to apply   restored whatever the page holds; pd_lsn := end of record, except that a new page (pd_upper 0) keeps 0;
  *                    a few record types change the restored page further (RedoOp.afterImage)
  *   WILL_INIT        the page is zeroed and built by the handler, whatever it held
@@ -17,19 +17,21 @@ import { ForkNumber, type BlockRef, type WalRecord } from '../wal/types.js';
 import { redoOpOf, recordTypeName } from './tables.js';
 import type { RedoContext, RedoOp } from './types.js';
 
-/** The outcome of applyRecord(), in the words of XLogRedoAction. 'notfound' is worth counting: see there. */
+/**
+ * The outcome of applyRecord(), named as in XLogRedoAction. 'notfound' is worth counting; see applyRecord().
+ */
 export type RedoResult = 'applied' | 'restored' | 'skipped' | 'notfound';
 
 /**
- * Applies one record to one page that it references. `page` is 8192
- * bytes, all zero if it does not exist yet; it is changed in place.
+ * Applies one record to one page that it references. `page` is 8192 bytes, all zero if it does not exist yet;
+ * it is changed in place.
  *
- * 'notfound' means that a delta met a page that was never written: nothing is
- * changed. That is legal only if the block is truncated away or dropped later
- * in the log, or if the page's history before the record was not given.
+ * 'notfound' means that a delta was applied to a page that was never written: nothing is changed. That is
+ * legal only if the block is truncated away or dropped later in the WAL, or if the page's history before the
+ * record was not given.
  *
- * Throws REDO_* and WAL_* (damaged image), naming record and
- * block; `page` may then be half changed and must be thrown away.
+ * Throws REDO_* and WAL_* (damaged image), naming record and block; `page` may then be half changed and must
+ * be thrown away.
  */
 export function applyRecord(page: Buffer, rec: WalRecord, block: BlockRef, ctx: RedoContext): RedoResult {
   if (page.length !== BLCKSZ) throw new RangeError(`a page has ${BLCKSZ} bytes, not ${page.length}`);
@@ -43,8 +45,8 @@ export function applyRecord(page: Buffer, rec: WalRecord, block: BlockRef, ctx: 
 }
 
 /**
- * As applyRecord(), for a record that has just passed assertReplayable():
- * its form is not checked again for each of its blocks.
+ * Like applyRecord(), for a record that has just passed assertReplayable(): its form is not checked again for
+ * each of its blocks.
  */
 export function applyReplayable(page: Buffer, rec: WalRecord, block: BlockRef, ctx: RedoContext): RedoResult {
   try {
@@ -95,8 +97,8 @@ export function assertReplayable(rec: WalRecord): void {
 }
 
 /**
- * Whether replay of `rec` may change `block`: some records
- * reference blocks that they leave alone (RedoOp.leaves).
+ * Whether replay of `rec` may change `block`: some records reference blocks that they leave alone
+ * (RedoOp.leaves).
  */
 export function changesBlock(rec: WalRecord, block: BlockRef): boolean {
   return block.applyImage || redoOpOf(rec).leaves?.(rec, block) !== true;

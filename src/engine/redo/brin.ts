@@ -1,7 +1,7 @@
 /**
  * RM_BRIN_ID (access/brin/brin_xlog.c, PostgreSQL 18): the table of all record types. The block id selects
- * the page that a handler changes; the form check has made sure that only the ids of the record type occur,
- * so the last case needs no test.
+ * the page that a handler changes; the form check has ensured that only the ids of the record type occur, so
+ * the last case needs no test.
  */
 import {
   BRIN_META_BLKNO,
@@ -30,8 +30,8 @@ const redoCreateIndex: PageRedo = (page, rec) =>
   brinMetaInit(page, rec.mainData.readUInt32LE(0), rec.mainData.readUInt16LE(4));
 
 /**
- * xl_brin_insert, which also ends an xl_brin_update: { heapBlk
- * u32, pagesPerRange u32, offnum u16 }. `at`: where it starts.
+ * xl_brin_insert, which also ends an xl_brin_update: { heapBlk u32, pagesPerRange u32, offnum u16 }. `at`:
+ * where it starts.
  */
 function insertAt(rec: WalRecord, at: number): { heapBlk: number; pagesPerRange: number; offnum: number } {
   return {
@@ -42,14 +42,14 @@ function insertAt(rec: WalRecord, at: number): { heapBlk: number; pagesPerRange:
 }
 
 /**
- * brin_xlog_insert_update. Blocks: 0 the page that gets the
- * tuple, its data the tuple; 1 the page of the range map.
+ * brin_xlog_insert_update. Blocks: 0 the page that gets the tuple, its data the tuple; 1 the page of the
+ * range map.
  */
 function insert(at: number): PageRedo {
   return (page, rec, block) => {
     const { heapBlk, pagesPerRange, offnum } = insertAt(rec, at);
     if (block.id === 1) {
-      // Block 0 comes first, and the form says that it is there.
+      // Block 0 comes first, and the form says that it exists.
       setRevmapEntry(page, pagesPerRange, heapBlk, rec.blocks[0]!.blkno, offnum);
       return;
     }
@@ -71,8 +71,8 @@ const redoInsert = insert(0);
 const redoNewTuple = insert(4);
 
 /**
- * xl_brin_update { oldOffnum u16, 2 bytes of padding, xl_brin_insert
- * }. Blocks 0 and 1 as for an insert; 2 the old tuple's page.
+ * xl_brin_update { oldOffnum u16, 2 bytes of padding, xl_brin_insert }. Blocks 0 and 1 as for an insert; 2
+ * the old tuple's page.
  */
 const redoUpdate: PageRedo = (page, rec, block, ctx) => {
   if (block.id === 2) deleteTuple(page, rec.mainData.readUInt16LE(0));
@@ -97,8 +97,8 @@ const redoRevmapExtend: PageRedo = (page, rec, block) => {
 };
 
 /**
- * xl_brin_desummarize { pagesPerRange u32, heapBlk u32, regOffset
- * u16 }. Blocks: 0 the page of the range map; 1 the tuple's page.
+ * xl_brin_desummarize { pagesPerRange u32, heapBlk u32, regOffset u16 }. Blocks: 0 the page of the range map;
+ * 1 the tuple's page.
  */
 const redoDesummarize: PageRedo = (page, rec, block) => {
   if (block.id === 1) {

@@ -1,6 +1,6 @@
 /**
- * Removal of index tuples and of whole pages: VACUUM, DELETE,
- * MARK_PAGE_HALFDEAD, UNLINK_PAGE of nbtxlog.c, PostgreSQL 18.
+ * Removal of index tuples and of whole pages: VACUUM, DELETE, MARK_PAGE_HALFDEAD, UNLINK_PAGE of nbtxlog.c,
+ * PostgreSQL 18.
  */
 import {
   BTP_HAS_GARBAGE,
@@ -24,8 +24,7 @@ import { setPostingHeader, setTupleInfo } from './btree-rebuild.js';
 import { redoError, type PageRedo } from './types.js';
 
 /**
- * The buffer in which a shrunken posting list tuple is put together; no tuple on a page is larger than a
- * page.
+ * The buffer in which a shrunken posting list tuple is assembled; no tuple on a page is larger than a page.
  */
 const draft = Buffer.alloc(BT_MAX_ITEM_SIZE);
 
@@ -36,17 +35,17 @@ export const redoVacuum: PageRedo = (page, rec, block) => {
 };
 
 /**
- * xl_btree_delete { snapshotConflictHorizon u32, ndeleted
- * u16, nupdated u16, isCatalogRel u8 }: keeps the cycle id.
+ * xl_btree_delete { snapshotConflictHorizon u32, ndeleted u16, nupdated u16, isCatalogRel u8 }: keeps the
+ * cycle id.
  */
 export const redoDelete: PageRedo = (page, rec, block) => {
   removeTids(page, block.data, rec.mainData.readUInt16LE(4), rec.mainData.readUInt16LE(6));
 };
 
 /**
- * Block data: u16[ndeleted] items that go; u16[nupdated] posting list tuples
- * that lose some tids; for each of these { n u16, u16[n] } the ascending indexes
- * of the tids to drop. Updates come first: they do not change item numbers.
+ * Block data: u16[ndeleted] items to remove; u16[nupdated] posting list tuples that lose some tids; for each
+ * of these { n u16, u16[n] } the ascending indexes of the tids to drop. Updates come first: they do not
+ * change item numbers.
  */
 function removeTids(page: Buffer, data: Buffer, deleted: number, updated: number): void {
   checkBtreePage(page);
@@ -69,8 +68,8 @@ function removeTids(page: Buffer, data: Buffer, deleted: number, updated: number
 }
 
 /**
- * btree_xlog_updates, _bt_update_posting: item `offnum` without the tids whose indexes follow
- * at `at` of `data`; a plain tuple when one tid is left. Returns where the next update starts.
+ * btree_xlog_updates, _bt_update_posting: item `offnum` without the tids whose indexes follow at `at` of
+ * `data`; a plain tuple when one tid is left. Returns where the next update starts.
  */
 function shrinkPosting(page: Buffer, offnum: number, data: Buffer, at: number): number {
   const drop = at + 2 <= data.length ? data.readUInt16LE(at) : -1;
@@ -114,9 +113,9 @@ function shrinkPosting(page: Buffer, offnum: number, data: Buffer, at: number): 
 }
 
 /**
- * xl_btree_mark_page_halfdead { poffset u16, pad, leafblk, leftblk, rightblk, topparent: u32
- * }. Block 0: the leaf, rebuilt as half-dead; block 1: the parent of the subtree to delete,
- * where the downlink at poffset is led to the right sibling, whose own downlink goes.
+ * xl_btree_mark_page_halfdead { poffset u16, pad, leafblk, leftblk, rightblk, topparent: u32 }. Block 0: the
+ * leaf, rebuilt as half-dead; block 1: the parent of the subtree to delete, where the downlink at poffset is
+ * redirected to the right sibling, whose own downlink is removed.
  */
 export const redoMarkHalfDead: PageRedo = (page, rec, block) => {
   const main = rec.mainData;
@@ -136,9 +135,9 @@ export const redoMarkHalfDead: PageRedo = (page, rec, block) => {
 };
 
 /**
- * xl_btree_unlink_page { leftsib, rightsib, level: u32, pad, safexid u64, leafleftsib,
- * leafrightsib, leaftopparent: u32 }. Blocks: 0 the target; 1, 2 its siblings (no left
- * one if leftsib is 0); 3 the half-dead leaf below an internal target; 4 the metapage.
+ * xl_btree_unlink_page { leftsib, rightsib, level: u32, pad, safexid u64, leafleftsib, leafrightsib,
+ * leaftopparent: u32 }. Blocks: 0 the target; 1, 2 its siblings (no left one if leftsib is 0); 3 the
+ * half-dead leaf below an internal target; 4 the metapage.
  */
 export const redoUnlinkPage: PageRedo = (page, rec, block) => {
   const main = rec.mainData;

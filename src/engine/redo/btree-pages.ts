@@ -43,9 +43,9 @@ export function clearIncompleteSplit(page: Buffer): void {
 }
 
 /**
- * _bt_restore_meta: the metapage from xl_btree_metadata { version, root, level,
- * fastroot, fastlevel, last_cleanup_num_delpages: u32 each, allequalimage u8 }.
- * The number of heap tuples at the last cleanup is not logged and becomes -1.
+ * _bt_restore_meta: the metapage from xl_btree_metadata { version, root, level, fastroot, fastlevel,
+ * last_cleanup_num_delpages: u32 each, allequalimage u8 }. The number of heap tuples at the last cleanup is
+ * not logged and becomes -1.
  */
 export function restoreMeta(page: Buffer, block: BlockRef): void {
   const data = block.data;
@@ -62,9 +62,9 @@ export function restoreMeta(page: Buffer, block: BlockRef): void {
 }
 
 /**
- * _bt_restore_page: fills an empty page from a copy of another page's tuple space,
- * where the tuple of the highest item comes first. The tuples have aligned sizes,
- * so their new place is one copy; only the line pointers are built one by one.
+ * _bt_restore_page: fills an empty page from a copy of another page's tuple space, where the tuple of the
+ * highest item comes first. The tuples have aligned sizes, so a single copy moves them all; only the line
+ * pointers are built one by one.
  */
 export function restoreItems(page: Buffer, data: Buffer): void {
   let count = 0;
@@ -86,8 +86,8 @@ export function restoreItems(page: Buffer, data: Buffer): void {
 }
 
 /**
- * A leaf that waits for its deletion: no items but a high key
- * without columns that names the top of the subtree to delete.
+ * A leaf that waits for its deletion: no items but a high key without columns that names the top of the
+ * subtree to delete.
  */
 export function buildHalfDeadLeaf(page: Buffer, prev: number, next: number, topParent: number): void {
   btPageInit(page);
@@ -101,8 +101,8 @@ export function buildHalfDeadLeaf(page: Buffer, prev: number, next: number, topP
 }
 
 /**
- * BTPageSetDeleted on an empty page: no items, only the full
- * transaction id (8 bytes) after which it may be reused.
+ * BTPageSetDeleted on an empty page: no items, only the full transaction id (8 bytes) after which it may be
+ * reused.
  */
 export function buildDeletedPage(
   page: Buffer,
@@ -121,9 +121,9 @@ export function buildDeletedPage(
 }
 
 /**
- * _bt_swap_posting of nbtdedup.c. A new tuple's tid lies inside an existing posting list: the list takes it
- * in at `postingOff` and gives up its last tid, which becomes the tid of the new tuple. Both tuples are
- * changed in place and keep their sizes. `offnum` is the posting list's, for messages. Throws REDO_BAD_ITEM,
+ * _bt_swap_posting of nbtdedup.c. A new tuple's tid lies inside an existing posting list: the list absorbs it
+ * at `postingOff` and gives up its last tid, which becomes the tid of the new tuple. Both tuples are changed
+ * in place and keep their sizes. `offnum` is the posting list's, for messages. Throws REDO_BAD_ITEM,
  * REDO_BAD_RECORD.
  */
 export function swapPosting(newItem: Buffer, posting: Buffer, postingOff: number, offnum: number): void {
@@ -143,8 +143,8 @@ export function swapPosting(newItem: Buffer, posting: Buffer, postingOff: number
 }
 
 /**
- * Aligned size of the index tuple at `at` of a record's
- * data. Throws REDO_BAD_RECORD if it does not lie in there.
+ * Aligned size of the index tuple at `at` of a record's data. Throws REDO_BAD_RECORD if it does not lie in
+ * there.
  */
 export function tupleSpan(data: Buffer, at: number): number {
   const size = at + INDEX_TUPLE_HEADER_SIZE <= data.length ? tupleSize(data, at) : 0;

@@ -1,11 +1,11 @@
 /**
- * Rebuilds a B-tree page from its own items, as splits and deduplication do:
- * PostgreSQL adds them to a temporary page in item number order
- * (PageGetTempPageCopySpecial, PageAddItem, PageRestoreTempPage) and copies that back.
+ * Rebuilds a B-tree page from its own items, as splits and deduplication do: PostgreSQL adds them to a
+ * temporary page in item number order (PageGetTempPageCopySpecial, PageAddItem, PageRestoreTempPage) and
+ * copies that back.
  *
- * Here both pages lie in one 16 kB workspace, old page last, so that tuples move by copyWithin,
- * which allocates nothing; runs of tuples that lie side by side, which is the rule, move in one go.
- * The workspace is shared by all rebuilds: they are synchronous and end before the next one starts.
+ * Here both pages lie in one 16 kB workspace, old page last, so that tuples move by copyWithin, which
+ * allocates nothing; runs of tuples that lie side by side, as most do, are moved together. The workspace is
+ * shared by all rebuilds: they are synchronous and end before the next one starts.
  */
 import { DbError } from '../errors.js';
 import {
@@ -44,15 +44,16 @@ export class PageRebuild {
   private count = 0;
   private upper = 0;
   /**
-   * Old-page range [runStart, runEnd) of kept tuples that are not moved yet; their new place ends at `runTo`.
+   * Old-page range [runStart, runEnd) of kept tuples that are not moved yet; their new position ends at
+   * `runTo`.
    */
   private runStart = 0;
   private runEnd = 0;
   private runTo = 0;
 
   /**
-   * Starts over with `page`'s items as source and an empty page
-   * with its special area as target. Throws REDO_BAD_PAGE.
+   * Starts over with `page`'s items as source and an empty page with its special area as target. Throws
+   * REDO_BAD_PAGE.
    */
   start(page: Buffer): void {
     checkBtreePage(page);
@@ -97,8 +98,8 @@ export class PageRebuild {
   }
 
   /**
-   * Appends old items [first, first + n) merged into one posting list tuple: the key part of
-   * the first and all tids in order (_bt_form_posting). Throws REDO_BAD_ITEM, REDO_ADD_ITEM.
+   * Appends old items [first, first + n) merged into one posting list tuple: the key part of the first and
+   * all tids in order (_bt_form_posting). Throws REDO_BAD_ITEM, REDO_ADD_ITEM.
    */
   merge(first: number, n: number): void {
     const base = checkedItemOffset(this.old, first);
@@ -137,7 +138,7 @@ export class PageRebuild {
     this.fresh.copy(page);
   }
 
-  /** Takes room for the next item and points a line pointer at it. */
+  /** Reserves space for the next item and points a line pointer at it. */
   private claim(length: number): number {
     const at = this.upper - ((length + 7) & ~7);
     if (PAGE_HEADER_SIZE + (this.count + 1) * ITEM_ID_SIZE > at) {
@@ -183,8 +184,8 @@ export class PageRebuild {
 }
 
 /**
- * BTreeTupleSetPosting on a copied tuple header: its size,
- * and the tid field as count and place of the posting list.
+ * BTreeTupleSetPosting on a copied tuple header: its size, and the tid field as count and offset of the
+ * posting list.
  */
 export function setPostingHeader(buf: Buffer, at: number, keySize: number, size: number, tids: number): void {
   const info = (buf[at + 6]! | (buf[at + 7]! << 8)) & ~INDEX_SIZE_MASK;

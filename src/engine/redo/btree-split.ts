@@ -28,9 +28,9 @@ function blknoOf(rec: WalRecord, id: number, none: number): number {
 }
 
 /**
- * xl_btree_split { level u32, firstrightoff u16, newitemoff u16, postingoff u16 }. Blocks: 0
- * the page that was split, which becomes the left half; 1 the new right half; 2 the page
- * after that, if any; 3 the child whose split is completed by this one, above the leaf level.
+ * xl_btree_split { level u32, firstrightoff u16, newitemoff u16, postingoff u16 }. Blocks: 0 the page that
+ * was split, which becomes the left half; 1 the new right half; 2 the page after that, if any; 3 the child
+ * whose split is completed by this one, above the leaf level.
  */
 function redoSplit(page: Buffer, rec: WalRecord, block: BlockRef, newItemOnLeft: boolean): void {
   const level = rec.mainData.readUInt32LE(0);
@@ -59,9 +59,9 @@ function redoSplit(page: Buffer, rec: WalRecord, block: BlockRef, newItemOnLeft:
 }
 
 /**
- * Block data: the new tuple (if it goes left, or if it splits a posting list that stays
- * left), then the new high key. The left half is the high key and the old items before
- * `firstrightoff`, with the new tuple and the changed posting list at their places.
+ * Block data: the new tuple (if it goes left, or if it splits a posting list that stays left), then the new
+ * high key. The left half is the high key and the old items before `firstrightoff`, with the new tuple and
+ * the changed posting list in their positions.
  */
 function splitLeftHalf(page: Buffer, rec: WalRecord, data: Buffer, newItemOnLeft: boolean): void {
   const firstRight = rec.mainData.readUInt16LE(4);
@@ -114,8 +114,8 @@ export const redoSplitLeft: PageRedo = (page, rec, block) => redoSplit(page, rec
 export const redoSplitRight: PageRedo = (page, rec, block) => redoSplit(page, rec, block, false);
 
 /**
- * xl_btree_dedup { nintervals u16 }; block data { baseoff u16, nitems u16 } per interval, ascending:
- * these runs of items become one posting list tuple each, all other items stay as they are.
+ * xl_btree_dedup { nintervals u16 }; block data { baseoff u16, nitems u16 } per interval, ascending: these
+ * runs of items become one posting list tuple each, all other items stay as they are.
  */
 export const redoDedup: PageRedo = (page, rec, block) => {
   const intervals = rec.mainData.readUInt16LE(0);

@@ -1,7 +1,7 @@
 /**
  * RM_BTREE_ID (access/nbtree/nbtxlog.c, PostgreSQL 18): the table of all record types. The block id selects
- * the page that a handler changes; the form check has made sure that only the ids of the record type occur,
- * so the last case of each handler needs no test.
+ * the page that a handler changes; the form check has ensured that only the ids of the record type occur, so
+ * the last case of each handler needs no test.
  */
 import { readU16, readU32 } from '../page/bytes.js';
 import {
@@ -24,8 +24,8 @@ import { noPageEffect, redoError, type PageRedo, type RmgrTable } from './types.
 export { maskBtree } from './masks.js';
 
 /**
- * btree_xlog_insert: xl_btree_insert { offnum u16 }. Blocks: 0 the page, its data
- * the tuple; 1 the child whose split the new downlink completes; 2 the metapage.
+ * btree_xlog_insert: xl_btree_insert { offnum u16 }. Blocks: 0 the page, its data the tuple; 1 the child
+ * whose split the new downlink completes; 2 the metapage.
  */
 const redoInsert: PageRedo = (page, rec, block) => {
   switch (block.id) {
@@ -45,8 +45,8 @@ const redoInsert: PageRedo = (page, rec, block) => {
 };
 
 /**
- * The same with a posting list split. Block data: postingoff u16, then the tuple as the
- * client inserted it; item offnum - 1 is the posting list that its tid belongs into.
+ * The same with a posting list split. Block data: postingoff u16, then the tuple as the client inserted it;
+ * item offnum - 1 is the posting list that its tid belongs in.
  */
 const redoInsertPost: PageRedo = (page, rec, block) => {
   const offnum = readU16(rec.mainData, 0);
@@ -64,8 +64,8 @@ function checkWholeTuple(data: Buffer, at: number): void {
 }
 
 /**
- * xl_btree_newroot { rootblk u32, level u32 }. Blocks: 0 the
- * root; 1 its left child, above the leaf level; 2 the metapage.
+ * xl_btree_newroot { rootblk u32, level u32 }. Blocks: 0 the root; 1 its left child, above the leaf level; 2
+ * the metapage.
  */
 const redoNewRoot: PageRedo = (page, rec, block) => {
   switch (block.id) {

@@ -1,9 +1,11 @@
 /**
- * Plain records: changes of rows and B-tree leaves that are deltas of one or two existing pages and nothing more.
- * They are most of any log, and are read where they lie, without an object for each.
+ * Fast-path records: changes to rows and B-tree leaves that are deltas of one or two existing pages and
+ * nothing more. They make up most of any WAL, so they are read in place, without allocating an object for
+ * each.
  *
- * Each plain record passes decodeRecord() and assertReplayable(), changes all its blocks, and has no effects
- * (plain.test.ts). Whatever is not plain, damage included, takes the general way and is judged there.
+ * Every fast-path record passes decodeRecord() and assertReplayable(), changes all of its blocks, and has no
+ * effects (fast-path.test.ts). Any other record, including a damaged one, takes the general path and is
+ * checked there.
  */
 import { BKPBLOCK_HAS_DATA, BKPBLOCK_SAME_REL, ID_DATA_SHORT, RECORD_HEADER } from '../wal/format.js';
 import { Rmgr, type RelFileLocator } from '../wal/types.js';
@@ -29,16 +31,19 @@ const SECOND_BLOCK = 1 | (BKPBLOCK_SAME_REL << 8);
 const MAIN_HEADER = 2;
 const SHORTEST = RECORD_HEADER + FIRST_BLOCK_HEADER + MAIN_HEADER;
 
-/** The last plain record that was read. Its pages are of the main fork. */
+/** The last fast-path record that was read. Its pages are of the main fork. */
 export class FastPathRecord implements RelFileLocator {
   spcOid = 0;
   dbOid = 0;
   relNumber = 0;
   blkno = 0;
-  /** The page that an update leaves. */
+  /** The page that holds the old version of an updated row. */
   oldBlkno = NO_BLOCK;
 
-  /** Reads the record of `length` bytes at `at`. False if it is not plain. Its checksum and link are not looked at. */
+  /**
+   * Reads the record of `length` bytes at `at`. Returns false if it is not a fast-path record. Its checksum
+   * and xl_prev are not checked.
+   */
   read(log: DataView, at: number, length: number): boolean {
     if (length < SHORTEST) return false;
     const end = at + length;
@@ -81,7 +86,7 @@ const DELETE_FLAGS = DELETE_FLAG.IS_SUPER | DELETE_FLAG.IS_PARTITION_MOVE;
 const UPDATE_FLAGS =
   UPDATE_FLAG.CONTAINS_NEW_TUPLE | UPDATE_FLAG.PREFIX_FROM_OLD | UPDATE_FLAG.SUFFIX_FROM_OLD;
 
-/** `main` and `length`: the place of the main data, whose layouts are with the types' checks. */
+/** `main` and `length` locate the main data. Its layouts are documented with each record type's check. */
 function isFastPathOnOnePage(
   rmid: number,
   info: number,

@@ -1,6 +1,6 @@
 /**
- * Changes of posting trees: leaves of compressed posting lists,
- * and internal pages of posting items (ginxlog.c, PostgreSQL 18).
+ * Changes of posting trees: leaves of compressed posting lists, and internal pages of posting items
+ * (ginxlog.c, PostgreSQL 18).
  */
 import {
   GIN_COMPRESSED,
@@ -38,20 +38,20 @@ const SEGMENT_REPLACE = 3;
 const SEGMENT_ADDITEMS = 4;
 
 /**
- * Scratch of `recompress`, which is synchronous and never nested: segments that are still to be
- * read while the page is written over, and decoded items. A page holds no more items than bytes.
+ * Scratch space for `recompress`, which is synchronous and never nested: segments that are still to be read
+ * while the page is overwritten, and decoded items. A page holds no more items than bytes.
  */
 const oldTail = Buffer.alloc(BLCKSZ);
 const oldItems = new Float64Array(BLCKSZ);
 const newItems = new Float64Array(BLCKSZ);
 
 /**
- * ginRedoRecompress. `data`: nactions u16, then per action segment number u8, type u8 and, for
- * INSERT and REPLACE, a posting list; for ADDITEMS a count u16 and that many tids. Segment
- * numbers are those of the page as it was and do not descend. `page` is a leaf of a posting tree.
+ * ginRedoRecompress. `data`: nactions u16, then per action segment number u8, type u8 and, for INSERT and
+ * REPLACE, a posting list; for ADDITEMS a count u16 and that many tids. Segment numbers are those of the page
+ * as it was and do not descend. `page` is a leaf of a posting tree.
  *
- * Segments before the first action stay where they are. From there on
- * the page is written over, so the rest of it is read from a copy.
+ * Segments before the first action stay where they are. From there on the page is overwritten, so the rest of
+ * it is read from a copy.
  */
 export function recompress(page: Buffer, data: Buffer): void {
   if ((ginFlags(page) & GIN_COMPRESSED) === 0) compressPage(page);
@@ -141,8 +141,8 @@ function noRoom(): Error {
 }
 
 /**
- * The segment source[from, end) with `count` more tids,
- * written to `to` on the page. Returns where it ends there.
+ * The segment source[from, end) with `count` more tids, written to `to` on the page. Returns where it ends
+ * there.
  */
 function addItems(
   page: Buffer,
@@ -161,8 +161,8 @@ function addItems(
 }
 
 /**
- * Brings a leaf from before PostgreSQL 9.4, an array of
- * tids, into the present form: one segment with all of them.
+ * Converts a leaf from before PostgreSQL 9.4, an array of tids, into the current form: one segment with all
+ * of them.
  */
 function compressPage(page: Buffer): void {
   const count = ginMaxoff(page);
@@ -180,9 +180,9 @@ function compressPage(page: Buffer): void {
 }
 
 /**
- * ginRedoInsertData of an internal page. `data`: offset u16, posting item. The
- * left child was split: its posting item goes on to lead to the right half,
- * whose upper bound it is, and a new one for the left half comes before it.
+ * ginRedoInsertData of an internal page. `data`: offset u16, posting item. The left child was split: its
+ * posting item continues to lead to the right half, whose upper bound it is, and a new one for the left half
+ * comes before it.
  */
 export function insertPostingItem(page: Buffer, data: Buffer, left: number, right: number): void {
   if (data.length !== 2 + POSTING_ITEM_SIZE || tidBlock(data, 2) !== left || right === NO_BLOCK) {
@@ -211,8 +211,8 @@ export function deletePostingItem(page: Buffer, offnum: number, child: number): 
 }
 
 /**
- * PostgreSQL looked the item up by its child, so anything else
- * there means that page and record do not belong together.
+ * PostgreSQL looked the item up by its child, so anything else there means that page and record do not belong
+ * together.
  */
 function checkChild(page: Buffer, offnum: number, count: number, child: number): void {
   if (!(offnum >= 1 && offnum <= count) || postingItemChild(page, offnum) !== child) {

@@ -1,6 +1,6 @@
 /**
- * The pending list of a GIN index and its metapage: UPDATE_META_PAGE,
- * INSERT_LISTPAGE, DELETE_LISTPAGE of ginxlog.c, PostgreSQL 18.
+ * The pending list of a GIN index and its metapage: UPDATE_META_PAGE, INSERT_LISTPAGE, DELETE_LISTPAGE of
+ * ginxlog.c, PostgreSQL 18.
  */
 import { INDEX_TUPLE_HEADER_SIZE, tupleSize } from '../page/btree.js';
 import {
@@ -28,9 +28,9 @@ import { redoError, type PageRedo } from './types.js';
 const MAX_DELETED = 16;
 
 /**
- * ginxlogUpdateMeta { locator 12, pad, metadata 56 @16, prevTail u32 @72, newRightlink
- * u32 @76, ntuples i32 @80, pad }. Block 0: the metapage. Block 1: the list's last
- * page, to which tuples are added (ntuples > 0), or which gets a successor (prevTail).
+ * ginxlogUpdateMeta { locator 12, pad, metadata 56 @16, prevTail u32 @72, newRightlink u32 @76, ntuples
+ * i32 @80, pad }. Block 0: the metapage. Block 1: the list's last page, to which tuples are added (ntuples >
+ * 0), or which gets a successor (prevTail).
  */
 export const updateMetaForm: RecordForm = {
   main: 88,
@@ -75,8 +75,8 @@ export const redoInsertList: PageRedo = (page, rec, block) => {
 };
 
 /**
- * ginxlogDeleteListPages { metadata 56, ndeleted i32 @56, pad
- * }. Block 0: the metapage; blocks 1 ... ndeleted: freed pages.
+ * ginxlogDeleteListPages { metadata 56, ndeleted i32 @56, pad }. Block 0: the metapage; blocks 1 ...
+ * ndeleted: freed pages.
  */
 export const deleteListForm: RecordForm = {
   main: 64,
@@ -102,7 +102,7 @@ function checkMetapage(rec: WalRecord): void {
       throw redoError('REDO_BAD_RECORD', `metadata for block ${block.blkno}`);
 }
 
-/** GinInitMetabuffer, and GinMetaPageData as logged over it. */
+/** GinInitMetabuffer, overwritten with the logged GinMetaPageData. */
 function buildMetapage(page: Buffer, main: Buffer, at: number): void {
   ginPageInit(page, GIN_META);
   main.copy(page, GIN_META_AT, at, at + GIN_META_SIZE);

@@ -20,8 +20,8 @@ import { redoError } from './types.js';
 const KIND_MASK = GIN_DATA | GIN_LEAF | GIN_DELETED | GIN_META | GIN_LIST;
 
 /**
- * Throws REDO_BAD_PAGE unless the page is of that kind: GIN_DATA,
- * GIN_LEAF and GIN_LIST in any combination that exists.
+ * Throws REDO_BAD_PAGE unless the page is of that kind: GIN_DATA, GIN_LEAF and GIN_LIST in any combination
+ * that exists.
  */
 export function expectKind(page: Buffer, kind: number): void {
   checkGinPage(page);
@@ -51,9 +51,9 @@ export function clearIncompleteSplit(page: Buffer, data: boolean): void {
 }
 
 /**
- * Masks `page` in place, for comparison only: LSN, checksum, header hints (pd_prune_xid
- * with them), and the hole where pd_lower is set; of a deleted page all content, because
- * redo empties pages of the pending list that the primary only marks. Throws REDO_BAD_PAGE.
+ * Masks `page` in place, for comparison only: LSN, checksum, header hints (pd_prune_xid with them), and the
+ * hole where pd_lower is set; of a deleted page all content, because redo empties pages of the pending list
+ * that the primary only marks. Throws REDO_BAD_PAGE.
  */
 export function maskGin(page: Buffer, _blkno: number): void {
   checkGinPage(page);

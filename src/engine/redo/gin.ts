@@ -1,7 +1,7 @@
 /**
  * RM_GIN_ID (access/gin/ginxlog.c, PostgreSQL 18): the table of all record types, and the changes of the
- * entry tree. The block id selects the page that a handler changes; the form check has made sure that only
- * the ids of the record type occur.
+ * entry tree. The block id selects the page that a handler changes; the form check has ensured that only the
+ * ids of the record type occur.
  */
 import { INDEX_TUPLE_HEADER_SIZE, setTidBlock, setTidOffset, tidBlock, tupleSize } from '../page/btree.js';
 import {
@@ -41,8 +41,8 @@ const INSERT_ISLEAF = 0x2;
 const SPLIT_ROOT = 0x4;
 
 /**
- * ginxlogCreatePostingTree { size u32 } and that many bytes of
- * posting lists; none if an entry had lost all its tids before.
+ * ginxlogCreatePostingTree { size u32 } and that many bytes of posting lists; none if an entry had lost all
+ * its tids before.
  */
 const redoCreateTree: PageRedo = (page, rec) => {
   const size = rec.mainData.length - 4;
@@ -65,8 +65,8 @@ const createTreeForm: RecordForm = {
 };
 
 /**
- * ginxlogInsert { flags u16 } and, above the leaf level, the left and right half of the child page
- * whose split this completes, as block numbers of 4 bytes. Blocks: 0 the page; 1 that left half.
+ * ginxlogInsert { flags u16 } and, above the leaf level, the left and right half of the child page whose
+ * split this completes, as block numbers of 4 bytes. Blocks: 0 the page; 1 that left half.
  */
 const redoInsert: PageRedo = (page, rec, block) => {
   const main = rec.mainData;
@@ -103,8 +103,8 @@ function unknownFlags(flags: number): Error {
 
 /**
  * ginRedoInsertEntry. Block data { offset u16, isDelete u8, pad, index tuple }: the tuple replaces item
- * `offset` (isDelete), or comes before it. `main` is given above the leaf level: item `offset` led to
- * the left half of a split page, goes on to lead to the right half, and the new one leads to the left.
+ * `offset` (isDelete), or comes before it. `main` is given above the leaf level: item `offset` led to the
+ * left half of a split page, continues to lead to the right half, and the new one leads to the left.
  */
 function insertEntry(page: Buffer, data: Buffer, main: Buffer | null): void {
   const size = data.length - 4;
@@ -128,9 +128,9 @@ function insertEntry(page: Buffer, data: Buffer, main: Buffer | null): void {
 }
 
 /**
- * ginxlogSplit { locator 12, rrlink u32, leftChild u32, rightChild u32, flags u16 @24, pad }.
- * Blocks: 0 left half, 1 right half, 2 the root above them (SPLIT_ROOT), always as images; 3
- * the left half of the child page whose split this completes, above the leaf level.
+ * ginxlogSplit { locator 12, rrlink u32, leftChild u32, rightChild u32, flags u16 @24, pad }. Blocks: 0 left
+ * half, 1 right half, 2 the root above them (SPLIT_ROOT), always as images; 3 the left half of the child page
+ * whose split this completes, above the leaf level.
  */
 const redoSplit: PageRedo = (page, rec, block) => {
   if (block.id !== 3) throw noImage(block.id);
@@ -165,8 +165,8 @@ function noImage(id: number): Error {
 }
 
 /**
- * ginxlogDeletePage { parentOffset u16, pad, rightLink u32, deleteXid
- * u32 }. Blocks: 0 the page that goes; 1 its parent; 2 its left sibling.
+ * ginxlogDeletePage { parentOffset u16, pad, rightLink u32, deleteXid u32 }. Blocks: 0 the deleted page; 1
+ * its parent; 2 its left sibling.
  */
 const redoDeletePage: PageRedo = (page, rec, block) => {
   const main = rec.mainData;

@@ -28,9 +28,9 @@ const NPAGE = 18;
 const MARK_FOLLOW_RIGHT = 20;
 
 /**
- * gistRedoClearFollowRight: the page's right sibling now has a downlink; scans that
- * saw the parent before tell by the NSN that they must go right. Runs even after an
- * image was restored: the primary made this change after it took the image.
+ * gistRedoClearFollowRight: the page's right sibling now has a downlink; scans that saw the parent before can
+ * tell from the NSN that they must go right. Runs even after an image was restored: the primary made this
+ * change after it took the image.
  */
 export function clearFollowRight(page: Buffer, rec: WalRecord): void {
   checkGistPage(page);
@@ -69,8 +69,8 @@ function splitsRoot(rec: WalRecord): boolean {
 }
 
 /**
- * Not a RecordForm: a split may have as many pages as a record can name blocks (32 of them,
- * up to id 32), too many for a bit mask. Throws REDO_BAD_RECORD, REDO_UNKNOWN_RECORD.
+ * Not a RecordForm: a split may have as many pages as a record can name blocks (32 of them, up to id 32), too
+ * many for a bit mask. Throws REDO_BAD_RECORD, REDO_UNKNOWN_RECORD.
  */
 export function checkPageSplit(rec: WalRecord): void {
   const main = rec.mainData;
@@ -112,8 +112,8 @@ export function tupleEnd(data: Buffer, at: number): number {
 }
 
 /**
- * Appends the tuples from `at` on, `count` in number, to the
- * items of the page. Throws REDO_BAD_RECORD, REDO_ADD_ITEM.
+ * Appends the tuples from `at` on, `count` in number, to the items of the page. Throws REDO_BAD_RECORD,
+ * REDO_ADD_ITEM.
  */
 export function appendTuples(page: Buffer, data: Buffer, at: number, count: number): void {
   let offnum = itemCount(page) + 1;

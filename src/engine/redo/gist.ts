@@ -1,6 +1,6 @@
 /**
  * RM_GIST_ID (access/gist/gistxlog.c, PostgreSQL 18): the table of all record types. The form checks have
- * made sure that only the block ids of the record type occur, so the last case of each handler needs no test.
+ * ensured that only the block ids of the record type occur, so the last case of each handler needs no test.
  */
 import {
   GIST_HAS_GARBAGE,
@@ -19,8 +19,8 @@ import { noPageEffect, redoError, type PageRedo, type RmgrTable } from './types.
 export { maskGist } from './masks.js';
 
 /**
- * gistxlogPageUpdate { ntodelete u16, ntoinsert u16 }. Blocks: 0 the page, its data u16[ntodelete]
- * items that go and then ntoinsert tuples; 1 the left half of a split that the new downlink completes.
+ * gistxlogPageUpdate { ntodelete u16, ntoinsert u16 }. Blocks: 0 the page, its data u16[ntodelete] items to
+ * remove and then ntoinsert tuples; 1 the left half of a split that the new downlink completes.
  */
 const redoPageUpdate: PageRedo = (page, rec, block) => {
   if (block.id === 0) updatePage(page, rec, block);
@@ -36,7 +36,8 @@ function updatePage(page: Buffer, rec: WalRecord, block: BlockRef): void {
   if (tuples > data.length)
     throw redoError('REDO_BAD_RECORD', `${data.length} bytes of data for ${toDelete} deleted items`);
   if (toDelete === 1 && toInsert === 1) {
-    // One for one keeps its item number and place on the page; delete and append would not.
+    // A one-for-one replacement keeps the item number and position on the page; deleting and appending would
+    // not.
     if (tupleEnd(data, tuples) !== data.length)
       throw redoError('REDO_BAD_RECORD', `${data.length} bytes of data for one tuple`);
     indexTupleOverwrite(page, data.readUInt16LE(0), data.subarray(tuples));
@@ -47,8 +48,8 @@ function updatePage(page: Buffer, rec: WalRecord, block: BlockRef): void {
 }
 
 /**
- * Removes the items whose u16 numbers start at `at` of `list`. PostgreSQL before 18.7
- * also marks a leaf with F_TUPLES_DELETED, which nothing reads.
+ * Removes the items whose u16 numbers start at `at` of `list`. PostgreSQL before 18.7 also marks a leaf with
+ * F_TUPLES_DELETED, which nothing reads.
  */
 function deleteItems(page: Buffer, list: Buffer, at: number, count: number): void {
   const offnums = new Uint16Array(count);
@@ -57,8 +58,8 @@ function deleteItems(page: Buffer, list: Buffer, at: number, count: number): voi
 }
 
 /**
- * gistxlogDelete { snapshotConflictHorizon u32, ntodelete u16,
- * isCatalogRel u8, pad, offsets u16[ntodelete] }: dead items of a leaf go.
+ * gistxlogDelete { snapshotConflictHorizon u32, ntodelete u16, isCatalogRel u8, pad, offsets u16[ntodelete]
+ * }: removes dead items from a leaf.
  */
 const redoDelete: PageRedo = (page, rec) => {
   checkGistPage(page);

@@ -1,6 +1,6 @@
 /**
- * Tuples that go: DELETE (of VACUUM and of a split's cleanup)
- * and VACUUM_ONE_PAGE of hash_xlog.c, PostgreSQL 18.
+ * Removal of tuples: DELETE (of VACUUM and of a split's cleanup) and VACUUM_ONE_PAGE of hash_xlog.c,
+ * PostgreSQL 18.
  */
 import {
   LH_BUCKET_PAGE,
@@ -33,7 +33,7 @@ const redoDelete: PageRedo = (page, rec, block) => {
   if (boolAt(rec, 0)) clearDeadMark(page);
 };
 
-/** Bytes of item numbers: their count is not logged, but there is one. */
+/** Bytes of item numbers: their count is not logged, but there is at least one. */
 function deletedBytes(rec: WalRecord): Record<number, number> {
   const block = rec.blocks.find((b) => b.id === 1);
   const bytes = block === undefined || block.applyImage ? 0 : block.data.length;

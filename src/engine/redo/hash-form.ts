@@ -14,7 +14,7 @@ export interface HashForm extends RecordForm {
   readonly data?: (rec: WalRecord) => Readonly<Record<number, number>>;
   /** Blocks that are there for a lock only, and never with an image to apply. */
   readonly lockOnly?: number;
-  /** Checks beyond lengths. Runs when all else is right; throws REDO_*. */
+  /** Checks beyond lengths. Runs after all other checks have passed; throws REDO_*. */
   readonly more?: (rec: WalRecord) => void;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Bucket splits: SPLIT_ALLOCATE_PAGE, SPLIT_PAGE,
- * SPLIT_COMPLETE, SPLIT_CLEANUP of hash_xlog.c, PostgreSQL 18.
+ * Bucket splits: SPLIT_ALLOCATE_PAGE, SPLIT_PAGE, SPLIT_COMPLETE, SPLIT_CLEANUP of hash_xlog.c, PostgreSQL
+ * 18.
  */
 import {
   LH_BUCKET_BEING_POPULATED,
@@ -28,9 +28,9 @@ const UPDATE_MASKS = 0x1;
 const UPDATE_SPLITPOINT = 0x2;
 
 /**
- * xl_hash_split_allocate_page { new_bucket u32, old_bucket_flag u16, new_bucket_flag u16,
- * flags u8 }. Blocks: 0 the old bucket, 1 the new one, 2 the metapage; data of the latter:
- * { lowmask u32, highmask u32 } and { ovflpoint u32, its spares u32 } as flags say.
+ * xl_hash_split_allocate_page { new_bucket u32, old_bucket_flag u16, new_bucket_flag u16, flags u8 }. Blocks:
+ * 0 the old bucket, 1 the new one, 2 the metapage; data of the latter: { lowmask u32, highmask u32 } and {
+ * ovflpoint u32, its spares u32 } as flags say.
  */
 const redoSplitAllocate: PageRedo = (page, rec, block) => {
   const main = rec.mainData;
@@ -68,8 +68,8 @@ function metaUpdateLength(rec: WalRecord): Record<number, number> {
 }
 
 /**
- * Throws REDO_UNKNOWN_RECORD unless a primary bucket page may
- * have these flags then; dead tuples may be around at any time.
+ * Throws REDO_UNKNOWN_RECORD unless a primary bucket page may have these flags then; dead tuples may be
+ * around at any time.
  */
 function checkBucketFlags(flags: number, expected: number): void {
   if ((flags & ~LH_PAGE_HAS_DEAD_TUPLES) !== (LH_BUCKET_PAGE | expected))
@@ -77,15 +77,15 @@ function checkBucketFlags(flags: number, expected: number): void {
 }
 
 /**
- * xl_hash_split_complete { old_bucket_flag u16, new_bucket_flag
- * u16 }. Blocks: 0 the old bucket, 1 the new one.
+ * xl_hash_split_complete { old_bucket_flag u16, new_bucket_flag u16 }. Blocks: 0 the old bucket, 1 the new
+ * one.
  */
 const redoSplitComplete: PageRedo = (page, rec, block) => {
   checkHashPageType(page, LH_BUCKET_PAGE);
   setHashFlags(page, rec.mainData.readUInt16LE(block.id * 2));
 };
 
-/** No main data. Block 0: the bucket whose tuples of the new bucket are gone. */
+/** No main data. Block 0: the old bucket, from which the moved tuples have been removed. */
 const redoSplitCleanup: PageRedo = (page) => {
   checkHashPageType(page, LH_BUCKET_PAGE);
   setHashFlags(page, hashFlags(page) & ~LH_BUCKET_NEEDS_SPLIT_CLEANUP);

@@ -1,5 +1,5 @@
 /**
- * Tuples that move towards the front of a bucket's chain, and overflow pages that become free by it:
+ * Tuples that move towards the front of a bucket's chain, and overflow pages that are freed as a result:
  * MOVE_PAGE_CONTENTS and SQUEEZE_PAGE of hash_xlog.c, PostgreSQL 18. In both, block 0 is the primary bucket
  * page, referenced for its lock only and not at all if it is the page that is written to; block 1 is that
  * "write" page, its data u16[n] item numbers, then the n tuples for them.
@@ -41,8 +41,8 @@ function addMoved(page: Buffer, data: Buffer, count: number): void {
 }
 
 /**
- * xl_hash_move_page_contents { ntups u16, is_prim_bucket_same_wrt
- * bool }. Block 2: the page that gives, its data the items that go.
+ * xl_hash_move_page_contents { ntups u16, is_prim_bucket_same_wrt bool }. Block 2: the source page, its data
+ * the items to remove.
  */
 const redoMove: PageRedo = (page, rec, block) => {
   checkHashPageType(page, IN_CHAIN);
@@ -78,8 +78,8 @@ interface Squeeze {
 }
 
 /**
- * xl_hash_squeeze_page { prevblkno u32, nextblkno u32, ntups u16,
- * is_prim_bucket_same_wrt bool, is_prev_bucket_same_wrt bool }.
+ * xl_hash_squeeze_page { prevblkno u32, nextblkno u32, ntups u16, is_prim_bucket_same_wrt bool,
+ * is_prev_bucket_same_wrt bool }.
  */
 function parseSqueeze(rec: WalRecord): Squeeze {
   const main = rec.mainData;
@@ -137,7 +137,7 @@ function squeezeBlocks(rec: WalRecord): number {
   );
 }
 
-/** The chain as the main data tells it and as the block references do. */
+/** Checks that the main data and the block references describe the same chain. */
 function checkNeighbours(rec: WalRecord): void {
   const { prev, next, adjacent } = parseSqueeze(rec);
   if (

@@ -1,7 +1,7 @@
 /**
  * RM_HASH_ID (access/hash/hash_xlog.c, PostgreSQL 18): the table of all record types, and the handlers of
- * those that make an index and fill it. The block id selects the page that a handler changes; the form check
- * has made sure that only the ids of the record type occur.
+ * those that create and fill an index. The block id selects the page that a handler changes; the form check
+ * has ensured that only the ids of the record type occur.
  */
 import {
   HASH_BITMAP_BYTES,
@@ -36,15 +36,15 @@ import { INVALID_BLOCK } from '../page/constants.js';
 export { maskHash } from './masks.js';
 
 /**
- * xl_hash_init_meta_page { num_tuples f64, procid u32, ffactor
- * u16 }. Block 0: the metapage, of the main or the init fork.
+ * xl_hash_init_meta_page { num_tuples f64, procid u32, ffactor u16 }. Block 0: the metapage, of the main or
+ * the init fork.
  */
 const redoInitMeta: PageRedo = (page, rec) => {
   const main = rec.mainData;
   hashMetaInit(page, main.readDoubleLE(0), main.readUInt32LE(8), main.readUInt16LE(12));
 };
 
-/** _hash_init never asks for fewer rows a bucket. */
+/** _hash_init never asks for fewer rows per bucket. */
 const MIN_FFACTOR = 10;
 
 function checkInitMeta(rec: WalRecord): void {
@@ -56,8 +56,8 @@ function checkInitMeta(rec: WalRecord): void {
 }
 
 /**
- * xl_hash_init_bitmap_page { bmsize u16 }. Blocks: 0 the
- * bitmap page, right after the first buckets; 1 the metapage.
+ * xl_hash_init_bitmap_page { bmsize u16 }. Blocks: 0 the bitmap page, right after the first buckets; 1 the
+ * metapage.
  */
 const redoInitBitmap: PageRedo = (page, _rec, block) => {
   if (block.id === 0) {
@@ -92,9 +92,9 @@ const redoInsert: PageRedo = (page, rec, block) => {
 };
 
 /**
- * xl_hash_add_ovfl_page { bmsize u16, bmpage_found bool }. Blocks: 0 the overflow page, data its
- * bucket u32; 1 the page before it; 2 the bitmap page in which it was free (bmpage_found), data
- * the bit u32; else perhaps 3, a new bitmap page; 4 the metapage, data hashm_firstfree u32.
+ * xl_hash_add_ovfl_page { bmsize u16, bmpage_found bool }. Blocks: 0 the overflow page, data its bucket u32;
+ * 1 the page before it; 2 the bitmap page in which it was free (bmpage_found), data the bit u32; otherwise
+ * perhaps 3, a new bitmap page; 4 the metapage, data hashm_firstfree u32.
  */
 const redoAddOverflow: PageRedo = (page, rec, block) => {
   switch (block.id) {

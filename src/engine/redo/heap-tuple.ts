@@ -41,23 +41,23 @@ import { checkBlocks, checkFlags, checkMainData, INFOBIT, PRUNE_FLAG } from './h
 import { redoError } from './types.js';
 
 /**
- * A new tuple is assembled here and then copied to its page:
- * redo is synchronous, and a buffer per tuple would cost more.
+ * A new tuple is assembled here and then copied to its page: redo is synchronous, and a buffer per tuple
+ * would cost more.
  */
 export const newTuple = Buffer.alloc(MAX_HEAP_TUPLE_SIZE);
 
 /** Line pointers are reused in place, and heap pages have a limit of them. */
 const HEAP_ADD: AddItemOptions = { overwrite: true, heap: true };
 
-/** Room in `newTuple` for `length` bytes, header included. Throws REDO_BAD_RECORD. */
+/** Checks that `newTuple` has space for `length` bytes, header included. Throws REDO_BAD_RECORD. */
 export function checkTupleFits(length: number): void {
   if (length > MAX_HEAP_TUPLE_SIZE)
     throw redoError('REDO_BAD_RECORD', `tuple of ${length} bytes, at most ${MAX_HEAP_TUPLE_SIZE} fit`);
 }
 
 /**
- * Throws REDO_BAD_RECORD unless a tuple of `length` bytes,
- * header included, can lie on a page and has its data inside.
+ * Throws REDO_BAD_RECORD unless a tuple of `length` bytes, header included, can lie on a page and has its
+ * data inside.
  */
 function checkTupleSize(length: number, hoff: number): void {
   if (length > MAX_HEAP_TUPLE_SIZE || hoff < HEAP_TUPLE_HEADER_SIZE || hoff > length)
@@ -91,8 +91,8 @@ export function addNewTuple(
 }
 
 /**
- * Replaces the xmax bits of the tuple at `at` by those of a record's
- * infobits_set (fix_infomask_from_infobits). Returns the new t_infomask.
+ * Replaces the xmax bits of the tuple at `at` by those of a record's infobits_set
+ * (fix_infomask_from_infobits). Returns the new t_infomask.
  */
 export function setXmaxInfobits(page: Buffer, at: number, infobits: number): number {
   let infomask = readU16(page, at + T_INFOMASK) & ~(HEAP_XMAX_BITS | HEAP_MOVED);
@@ -121,7 +121,7 @@ export function setInfomask2Bit(page: Buffer, at: number, bit: number, on: boole
   writeU16(page, on ? infomask2 | bit : infomask2 & ~bit, at + T_INFOMASK2);
 }
 
-/** PageSetPrunable: keeps the oldest xid whose end would make pruning worth while. */
+/** PageSetPrunable: keeps the oldest xid whose end would make pruning worthwhile. */
 export function setPrunable(page: Buffer, xid: number): void {
   const old = pdPruneXid(page);
   if (old === 0 || xidPrecedes(xid, old)) setPdPruneXid(page, xid);
@@ -131,8 +131,8 @@ export function setPageAllVisible(page: Buffer, on: boolean): void {
   setPdFlags(page, on ? pdFlags(page) | PD_ALL_VISIBLE : pdFlags(page) & ~PD_ALL_VISIBLE);
 }
 
-// Heap2 PRUNE_* records: pruning of dead row versions and
-// freezing of old ones (heap_xlog_prune_freeze, PostgreSQL 18).
+// Heap2 PRUNE_* records: pruning of dead row versions and freezing of old ones (heap_xlog_prune_freeze,
+// PostgreSQL 18).
 
 /** xlhp_freeze_plan { xmax u32, t_infomask2 u16, t_infomask u16, frzflags u8, pad, ntuples u16 }. */
 const PLAN_SIZE = 12;
@@ -144,8 +144,8 @@ const INVALID_XVAC = 0x04;
 const FROZEN_XID = 2;
 
 /**
- * xl_heap_prune { reason u8, flags u8 }, then snapshot_conflict_horizon
- * u32 if announced. The reason byte is never set.
+ * xl_heap_prune { reason u8, flags u8 }, then snapshot_conflict_horizon u32 if announced. The reason byte is
+ * never set.
  */
 export function checkPrune(rec: WalRecord): void {
   checkBlocks(rec, 1);
@@ -215,8 +215,8 @@ function resetItems(page: Buffer, data: Buffer, pos: number, lpFlags: number): n
 }
 
 /**
- * heap_execute_freeze_tuple for each tuple of the plan at `plan`;
- * their offset numbers start at `pos`. Returns their end.
+ * heap_execute_freeze_tuple for each tuple of the plan at `plan`; their offset numbers start at `pos`.
+ * Returns their end.
  */
 function freezeTuples(page: Buffer, data: Buffer, plan: number, pos: number): number {
   const xmax = readU32(data, plan);

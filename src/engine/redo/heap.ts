@@ -56,8 +56,8 @@ function checkInsert(rec: WalRecord): void {
 }
 
 /**
- * heap_xlog_insert. A speculative insertion's token is not
- * logged: t_ctid points at the tuple itself from the start.
+ * heap_xlog_insert. A speculative insertion's token is not logged: t_ctid points at the tuple itself from the
+ * start.
  */
 function redoInsert(page: Buffer, rec: WalRecord, block: BlockRef): void {
   const { data } = block;
@@ -72,8 +72,8 @@ function redoInsert(page: Buffer, rec: WalRecord, block: BlockRef): void {
 }
 
 /**
- * xl_heap_delete { xmax u32, offnum u16, infobits_set u8, flags
- * u8 }, then perhaps the old tuple or its key, for decoding only.
+ * xl_heap_delete { xmax u32, offnum u16, infobits_set u8, flags u8 }, then perhaps the old tuple or its key,
+ * for decoding only.
  */
 function checkDelete(rec: WalRecord): void {
   checkHeapBlocks(rec, 1);
@@ -87,9 +87,7 @@ function checkDelete(rec: WalRecord): void {
   if ((flags & DELETE_FLAG.CONTAINS_OLD) === 0) checkMainData(rec, 8);
 }
 
-/**
- * heap_xlog_delete. A super-deletion takes back a speculative insertion: xmin 0 makes the tuple dead at once.
- */
+/** heap_xlog_delete. A super-deletion undoes a speculative insertion: xmin 0 makes the tuple dead at once. */
 function redoDelete(page: Buffer, rec: WalRecord, block: BlockRef): void {
   const offnum = readU16(rec.mainData, 4);
   const flags = rec.mainData[7]!;
@@ -173,9 +171,9 @@ function markOldVersion(page: Buffer, rec: WalRecord, hot: boolean): number {
 }
 
 /**
- * Block data: [prefix length u16] [suffix length u16] xl_heap_header, then the
- * tuple from t_bits on without what it shares with the old version: `prefix`
- * bytes from the start of the user data and `suffix` bytes at its end.
+ * Block data: [prefix length u16] [suffix length u16] xl_heap_header, then the tuple from t_bits on without
+ * what it shares with the old version: `prefix` bytes from the start of the user data and `suffix` bytes at
+ * its end.
  */
 function addNewVersion(page: Buffer, rec: WalRecord, block: BlockRef, oldAt: number): void {
   const { data } = block;
@@ -251,7 +249,9 @@ export function checkLock(rec: WalRecord): void {
   checkInfobits(rec.mainData[6]!);
 }
 
-/** heap_xlog_lock. Where xmax now only locks, an older update's traces (HOT flag, forward link) go. */
+/**
+ * heap_xlog_lock. Where xmax now only locks, an older update's traces (HOT flag, forward link) are cleared.
+ */
 function redoLock(page: Buffer, rec: WalRecord, block: BlockRef): void {
   const offnum = readU16(rec.mainData, 4);
   const at = heapTupleAt(page, offnum);
@@ -271,8 +271,8 @@ function isLockedOnly(infomask: number): boolean {
 }
 
 /**
- * xl_heap_inplace { offnum u16, pad 2, dbId u32, tsId u32,
- * relcacheInitFileInval u8, pad 3, nmsgs i32 }, 16 bytes a message.
+ * xl_heap_inplace { offnum u16, pad 2, dbId u32, tsId u32, relcacheInitFileInval u8, pad 3, nmsgs i32 }, 16
+ * bytes a message.
  */
 function checkInplace(rec: WalRecord): void {
   checkBlocks(rec, 1);

@@ -1,6 +1,6 @@
 /**
- * RM_HEAP2_ID (access/heap/heapam_xlog.c, PostgreSQL 18): multi-insert,
- * visibility map, locks on later row versions. Pruning is in heap-tuple.ts.
+ * RM_HEAP2_ID (access/heap/heapam_xlog.c, PostgreSQL 18): multi-insert, visibility map, locks on later row
+ * versions. Pruning is in heap-tuple.ts.
  */
 import { readU16, readU32, writeU32 } from '../page/bytes.js';
 import { writePageLsn } from '../lsn.js';
@@ -50,9 +50,9 @@ function checkVisible(rec: WalRecord): void {
 }
 
 /**
- * heap_xlog_visible. The heap page is stamped only where hint bits are WAL-logged:
- * otherwise the record carries no image of it, and a newer LSN would keep later images
- * from being taken. The map page is stamped when its bits change (visibilitymap_set).
+ * heap_xlog_visible. The heap page is stamped only where hint bits are WAL-logged: otherwise the record
+ * carries no image of it, and a newer LSN would keep later images from being taken. The map page is stamped
+ * when its bits change (visibilitymap_set).
  */
 function redoVisible(page: Buffer, rec: WalRecord, block: BlockRef, ctx: RedoContext): void {
   if (block.id === 1) {
@@ -70,8 +70,8 @@ function redoVisible(page: Buffer, rec: WalRecord, block: BlockRef, ctx: RedoCon
 }
 
 /**
- * xl_heap_multi_insert { flags u8, pad, ntuples u16, offsets
- * u16[ntuples] }; no offsets when the page is built from scratch.
+ * xl_heap_multi_insert { flags u8, pad, ntuples u16, offsets u16[ntuples] }; no offsets when the page is
+ * built from scratch.
  */
 function checkMultiInsert(rec: WalRecord): void {
   const init = (rec.info & INIT_PAGE) !== 0;

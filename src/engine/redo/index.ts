@@ -1,4 +1,4 @@
-/** Redo, as other parts of the engine use it. */
+/** The public interface of redo. */
 export { applyRecord, applyReplayable, assertReplayable, changesBlock, type RedoResult } from './apply.js';
 export { recordTypeName, redoTables } from './tables.js';
 export { applyVmClear, implicitVmClears, type VmClear } from './vm-clear.js';

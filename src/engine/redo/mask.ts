@@ -29,8 +29,8 @@ import { maskHintBits, maskLsnAndChecksum, maskUnusedSpace } from './masks.js';
 import { maskSpgist } from './spgist.js';
 
 /**
- * heap_mask. Serves visibility map pages too: to it they are pages
- * whose map lies in the hole, so their bits are not compared.
+ * heap_mask. Serves visibility map pages too: to it they are pages whose map lies in the hole, so their bits
+ * are not compared.
  */
 function maskHeap(page: Buffer, blkno: number): void {
   maskLsnAndChecksum(page);

@@ -1,7 +1,7 @@
 /**
  * The masks of BRIN, B-tree, GiST and hash pages, and the parts that all masks are made of
- * (access/common/bufmask.c, PostgreSQL 18). A mask blots out the bytes that may differ between a replayed
- * page and the primary's; MASK_MARKER is 0.
+ * (access/common/bufmask.c, PostgreSQL 18). A mask zeroes the bytes that may differ between a replayed page
+ * and the primary's; MASK_MARKER is 0.
  */
 import { DbError } from '../errors.js';
 import { BRIN_EVACUATE_PAGE, brinFlags, brinPageType, BrinPageType, setBrinFlags } from '../page/brin.js';
@@ -82,7 +82,7 @@ export function maskBtree(page: Buffer, _blkno: number): void {
 /**
  * gist_mask. Masks `page` in place, for comparison only: LSN, checksum, header hints and the hole; NSN and
  * FOLLOW_RIGHT, which the primary sets after it took the image; dead marks of leaf items (on a deleted leaf
- * this hits two bits of its deleteXid, as in PostgreSQL); the garbage hint; and the mark of deleted items,
+ * this affects two bits of its deleteXid, as in PostgreSQL); the garbage hint; and the mark of deleted items,
  * which nothing reads, and which releases before 18.7 set. Throws REDO_BAD_PAGE.
  */
 export function maskGist(page: Buffer, _blkno: number): void {

@@ -35,7 +35,8 @@ function noEffects(rmid: number, name: string, names: readonly (readonly [number
 }
 
 /**
- * xinfo word present: only COMMIT and ABORT (and their PREPARED kin) have one (xact.h XLOG_XACT_HAS_INFO).
+ * xinfo word present: only COMMIT and ABORT (and their PREPARED variants) have one (xact.h
+ * XLOG_XACT_HAS_INFO).
  */
 const HAS_INFO = 0x80;
 
@@ -100,7 +101,7 @@ export const noEffectTables: readonly RmgrTable[] = [
 
 /** In the special area, to tell a sequence from a table. */
 const SEQ_MAGIC = 0x1717;
-/** xl_seq_rec: RelFileLocator of the sequence (redo goes by the block reference); the tuple follows. */
+/** xl_seq_rec: RelFileLocator of the sequence (redo uses the block reference); the tuple follows. */
 const SIZE_OF_SEQ_REC = 12;
 
 function checkLog(rec: WalRecord): void {
@@ -123,8 +124,8 @@ export const sequenceTable: RmgrTable = {
 };
 
 // RM_GENERIC_ID (access/transam/generic_xlog.c, PostgreSQL 18): the records of access methods outside of the
-// core, bloom of contrib for one. The record says nothing of their pages but that bytes changed; up to four
-// pages in one record, from block id 0 on.
+// core, bloom of contrib for example. A record says only which bytes changed, in up to four pages, from block
+// id 0 on.
 
 /** MAX_GENERIC_XLOG_PAGES. */
 const PAGES_MAX = 4;

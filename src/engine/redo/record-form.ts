@@ -1,6 +1,6 @@
 /**
- * The form of a record type: how long its main data is and
- * which blocks it must reference. Anything else is refused.
+ * The form of a record type: how long its main data is and which blocks it must reference. Anything else is
+ * refused.
  */
 import type { WalRecord } from '../wal/types.js';
 import { redoError, type PageRedo, type RedoOp } from './types.js';
@@ -18,8 +18,8 @@ export interface RecordForm {
   /** The blocks that redo initialises (WILL_INIT); a function where it depends on the record. */
   readonly init?: number | ((rec: WalRecord) => number);
   /**
-   * Blocks that it has only if the main data says so. Called
-   * when the length is known to be right; may throw REDO_*.
+   * Blocks that it has only if the main data says so. Called when the length is known to be correct; may
+   * throw REDO_*.
    */
   readonly also?: (rec: WalRecord) => number;
 }

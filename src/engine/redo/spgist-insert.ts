@@ -1,6 +1,6 @@
 /**
- * Insertions without a split of leaf tuples: spgRedoAddLeaf,
- * MoveLeafs, AddNode and SplitTuple of spgxlog.c, PostgreSQL 18.
+ * Insertions without a split of leaf tuples: spgRedoAddLeaf, MoveLeafs, AddNode and SplitTuple of spgxlog.c,
+ * PostgreSQL 18.
  */
 import {
   SPGIST_DEAD,
@@ -35,9 +35,9 @@ import {
 import { redoError, type PageRedo } from './types.js';
 
 /**
- * spgxlogAddLeaf { newPage bool, storesNulls bool, offnumLeaf u16, offnumHeadLeaf
- * u16, offnumParent u16, nodeI u16 }, then the leaf tuple. Blocks: 0 the leaf
- * page; 1 the page of the inner tuple whose downlink changes, if one does.
+ * spgxlogAddLeaf { newPage bool, storesNulls bool, offnumLeaf u16, offnumHeadLeaf u16, offnumParent u16,
+ * nodeI u16 }, then the leaf tuple. Blocks: 0 the leaf page; 1 the page of the inner tuple whose downlink
+ * changes, if one does.
  */
 export const redoAddLeaf: PageRedo = (page, rec, block) => {
   const data = rec.mainData;
@@ -53,7 +53,7 @@ export const redoAddLeaf: PageRedo = (page, rec, block) => {
   else checkLeafPage(page);
   const size = leafSpan(data, ADD_LEAF_SIZE);
   if (leaf === head) {
-    // The chain had nothing but a dead tuple, which kept its place for the downlink.
+    // The chain had nothing but a dead tuple, which was kept for the downlink.
     if (tupleState(spgTuple(page, leaf), 0) !== SPGIST_DEAD)
       throw redoError('REDO_BAD_ITEM', `item ${leaf}, which is to be replaced, is not dead`);
     replaceTuple(page, data, ADD_LEAF_SIZE, size, leaf);
@@ -88,8 +88,8 @@ export const addLeafForm: RecordForm = {
 /**
  * spgxlogMoveLeafs { nMoves u16, newPage bool, replaceDead bool, storesNulls bool, pad, offnumParent u16,
  * nodeI u16, pad u16, spgxlogState @12 }, then nMoves offsets to delete, the offsets to insert at and as many
- * leaf tuples: one more than nMoves, or just the new one where it takes the place of a dead tuple. Blocks: 0
- * the page they leave; 1 the page they go to; 2 the parent's.
+ * leaf tuples: one more than nMoves, or just the new one where it replaces a dead tuple. Blocks: 0 the page
+ * they leave; 1 the page they go to; 2 the parent's.
  */
 export const redoMoveLeafs: PageRedo = (page, rec, block) => {
   const data = rec.mainData;
@@ -139,7 +139,7 @@ export const moveLeafsForm: RecordForm = {
 /**
  * spgxlogAddNode { offnum u16, offnumNew u16, newPage bool, parentBlk i8, offnumParent u16, nodeI u16, pad
  * u16, spgxlogState @12 }, then the inner tuple with one more node. Blocks: 0 where it was; 1 where it is
- * now, unless it grew in its place; 2 the page of its parent, unless that is (parentBlk) block 0 or 1.
+ * now, unless it grew in place; 2 the page of its parent, unless that is (parentBlk) block 0 or 1.
  */
 export const redoAddNode: PageRedo = (page, rec, block) => {
   const data = rec.mainData;
@@ -182,9 +182,9 @@ export const addNodeForm: RecordForm = {
 };
 
 /**
- * spgxlogSplitTuple { offnumPrefix u16, offnumPostfix u16, newPage bool, postfixBlkSame
- * bool }, then both inner tuples that one was split into. Blocks: 0 where it was and the
- * prefix tuple takes its place; 1 where the postfix tuple goes, unless that is block 0.
+ * spgxlogSplitTuple { offnumPrefix u16, offnumPostfix u16, newPage bool, postfixBlkSame bool }, then both
+ * inner tuples that one was split into. Blocks: 0 where it was and the prefix tuple takes its place; 1 where
+ * the postfix tuple goes, unless that is block 0.
  */
 export const redoSplitTuple: PageRedo = (page, rec, block) => {
   const data = rec.mainData;

@@ -29,7 +29,7 @@ import { addItem, addItemBytes, indexMultiDelete, indexTupleDelete, itemCount } 
 import type { WalRecord } from '../wal/types.js';
 import { redoError } from './types.js';
 
-/** Block number of another block of the same record. The form check has made sure that it is there. */
+/** Block number of another block of the same record. The form check has ensured that it exists. */
 export function blknoOf(rec: WalRecord, id: number): number {
   for (const block of rec.blocks) if (block.id === id) return block.blkno;
   throw redoError('REDO_BAD_RECORD', `no block reference ${id}`);
@@ -44,7 +44,7 @@ export function flagAt(data: Buffer, at: number): boolean {
 
 /**
  * spgxlogState { redirectXid u32, isBuild bool }. Refuses records of an index build: PostgreSQL 18 logs whole
- * pages at its end instead (spgbuild), so that their placeholders in the place of redirects never come.
+ * pages at its end instead (spgbuild), so records that leave placeholders instead of redirects never occur.
  */
 export function checkState(data: Buffer, at: number): void {
   if (flagAt(data, at + 4))
@@ -109,8 +109,8 @@ export function checkInnerPage(page: Buffer): void {
 }
 
 /**
- * addOrReplaceTuple of spgxlog.c: adds the tuple at [start, start + length) of `data` as item
- * `offnum`, which is either one past the last item or a placeholder, whose place it takes.
+ * addOrReplaceTuple of spgxlog.c: adds the tuple at [start, start + length) of `data` as item `offnum`, which
+ * is either one past the last item or a placeholder, whose place it takes.
  */
 export function addOrReplace(
   page: Buffer,
@@ -128,7 +128,7 @@ export function addOrReplace(
   addItemBytes(page, data, start, length, offnum);
 }
 
-/** Puts a tuple in the place of item `offnum`, whatever that is. */
+/** Replaces item `offnum`, whatever its state, with a tuple. */
 export function replaceTuple(
   page: Buffer,
   data: Buffer,
@@ -140,7 +140,7 @@ export function replaceTuple(
   addItemBytes(page, data, start, length, offnum);
 }
 
-/** The tuple that spgPageIndexMultiDelete leaves in the place of the first of its tuples. */
+/** The tuple that spgPageIndexMultiDelete leaves in place of the first of its tuples. */
 export interface Remnant {
   readonly state: number;
   /** Redirect only. */
@@ -149,9 +149,9 @@ export interface Remnant {
 }
 
 /**
- * spgPageIndexMultiDelete of spgdoinsert.c: replaces the tuples listed in `count` u16 of
- * `data` from `at` on. Where the first one of the list was, `first` stays; the others
- * become `restState`. The list need not ascend, but the new tuples are added as if it did.
+ * spgPageIndexMultiDelete of spgdoinsert.c: replaces the tuples listed in `count` u16 of `data` from `at` on.
+ * Where the first one of the list was, `first` stays; the others become `restState`. The list need not
+ * ascend, but the new tuples are added as if it did.
  */
 export function multiDelete(
   page: Buffer,
@@ -185,8 +185,8 @@ export function offsetList(data: Buffer, at: number, count: number): Uint16Array
 }
 
 /**
- * The leaf tuples of `data`, from `at` on, go where `offsets` says:
- * u16 each from that byte on. `take` picks the ones for this page.
+ * The leaf tuples of `data`, from `at` on, go where `offsets` says: u16 each from that byte on. `take` picks
+ * the ones for this page.
  */
 export function addLeafTuples(
   page: Buffer,

@@ -1,6 +1,6 @@
 /**
- * A chain of leaf tuples becomes an inner tuple with several
- * chains: spgRedoPickSplit of spgxlog.c, PostgreSQL 18.
+ * A chain of leaf tuples becomes an inner tuple with several chains: spgRedoPickSplit of spgxlog.c,
+ * PostgreSQL 18.
  */
 import { SPGIST_PLACEHOLDER, SPGIST_REDIRECT } from '../page/spgist.js';
 import type { BlockRef, WalRecord } from '../wal/types.js';
@@ -100,7 +100,7 @@ function addLeafsOf(page: Buffer, rec: WalRecord, toDest: boolean): void {
   addLeafTuples(page, data, leafs, inserts, offsets, (i) => (data[selectors + i] === 1) === toDest);
 }
 
-/** Offset of the inner tuple, behind the arrays. */
+/** Offset of the inner tuple, after the arrays. */
 function innerStart(data: Buffer): number {
   return SIZE + 2 * data.readUInt16LE(N_DELETE) + 3 * data.readUInt16LE(N_INSERT);
 }

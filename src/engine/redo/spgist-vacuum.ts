@@ -77,8 +77,8 @@ export const vacuumLeafForm: RecordForm = {
 };
 
 /**
- * spgxlogVacuumRoot { nDelete u16, pad u16, spgxlogState @4 }, then
- * the offsets, ascending: a root that is a leaf keeps no places.
+ * spgxlogVacuumRoot { nDelete u16, pad u16, spgxlogState @4 }, then the offsets, ascending: a root that is a
+ * leaf keeps no placeholders.
  */
 export const redoVacuumRoot: PageRedo = (page, rec) => {
   const data = rec.mainData;
@@ -101,9 +101,9 @@ export const vacuumRootForm: RecordForm = {
 
 /**
  * spgxlogVacuumRedirect { nToPlaceholder u16, firstPlaceholder u16, snapshotConflictHorizon u32, isCatalogRel
- * bool, pad }, then the offsets of redirects that no scan can be following any more. They become
- * placeholders, but keep their transaction id; then all items from firstPlaceholder on go, if it is not 0.
- * Leaf pages and inner pages alike.
+ * bool, pad }, then the offsets of redirects that no scan can be following anymore. They become placeholders,
+ * but keep their transaction id; then all items from firstPlaceholder on are removed, if it is not 0. Leaf
+ * pages and inner pages alike.
  */
 export const redoVacuumRedirect: PageRedo = (page, rec) => {
   const data = rec.mainData;

@@ -1,7 +1,7 @@
 /**
  * RM_SPGIST_ID (access/spgist/spgxlog.c, PostgreSQL 18): the table of all record types. The block id selects
- * the page that a handler changes; the form check has made sure that the record has exactly the blocks that
- * its main data speaks of.
+ * the page that a handler changes; the form check has ensured that the record has exactly the blocks that its
+ * main data implies.
  */
 import { PAGE_HEADER_SIZE, pdLower } from '../page/header.js';
 import { Rmgr } from '../wal/types.js';
@@ -45,8 +45,8 @@ export const spgistTable: RmgrTable = {
 };
 
 /**
- * spg_mask: LSN, checksum, header hints and the hole, where
- * pd_lower looks as if it were set. Throws REDO_BAD_PAGE.
+ * spg_mask: LSN, checksum, header hints and the hole, where pd_lower looks as if it were set. Throws
+ * REDO_BAD_PAGE.
  */
 export function maskSpgist(page: Buffer, _blkno: number): void {
   maskLsnAndChecksum(page);

@@ -8,8 +8,8 @@ import { DbError } from '../errors.js';
 import type { BlockRef, WalRecord } from '../wal/types.js';
 
 /**
- * Properties of the cluster (not of a record) that redo depends
- * on: pg_control's wal_log_hints and data_checksum_version.
+ * Properties of the cluster (not of a record) that redo depends on: pg_control's wal_log_hints and
+ * data_checksum_version.
  */
 export interface RedoContext {
   readonly walLogHints: boolean;
@@ -17,9 +17,9 @@ export interface RedoContext {
 }
 
 /**
- * Changes `page` (8192 bytes, in place) as `rec` demands for `block`. Called only when the record
- * is newer than the page and has no image to apply; for a WILL_INIT block the page is all zero.
- * Throws REDO_* (see redoError); the page is then in an unknown state and must be thrown away.
+ * Changes `page` (8192 bytes, in place) as `rec` demands for `block`. Called only when the record is newer
+ * than the page and has no image to apply; for a WILL_INIT block the page is all zero. Throws REDO_* (see
+ * redoError); the page is then in an unknown state and must be thrown away.
  */
 export type PageRedo = (page: Buffer, rec: WalRecord, block: BlockRef, ctx: RedoContext) => void;
 
@@ -29,14 +29,14 @@ export interface RedoOp {
   /** `noPageEffect` for records that change no page: an explicit entry, never a fall-through. */
   readonly redo: PageRedo;
   /**
-   * Bits of xl_info outside the table's opMask that this
-   * record may carry (heap: 0x80 INIT_PAGE). Default none.
+   * Bits of xl_info outside the table's opMask that this record may carry (heap: 0x80 INIT_PAGE). Default
+   * none.
    */
   readonly infoBits?: number;
   /**
-   * Refuses a record whose form we do not know: wrong main data length, unknown flag
-   * bits, missing block references. Throws REDO_UNKNOWN_RECORD or REDO_BAD_RECORD.
-   * Runs at ingest and before each application, so it must be cheap.
+   * Refuses a record of an unknown form: wrong main data length, unknown flag bits, missing block references.
+   * Throws REDO_UNKNOWN_RECORD or REDO_BAD_RECORD. Runs at ingest and before each application, so it must be
+   * cheap.
    */
   readonly check?: (rec: WalRecord) => void;
   /** The driver does not stamp pd_lsn: the handler does it itself where PostgreSQL would. */
@@ -44,13 +44,13 @@ export interface RedoOp {
   /** Block id that may be absent or all zero: the handler then initialises it (RBM_ZERO_ON_ERROR). */
   readonly createsBlock?: number;
   /**
-   * Bit n: block id n is changed even after its image was restored
-   * (PostgreSQL tests NEEDS_REDO || RESTORED). Default none.
+   * Bit n: block id n is changed even after its image was restored (PostgreSQL tests NEEDS_REDO || RESTORED).
+   * Default none.
    */
   readonly afterImage?: number;
   /**
-   * Whether redo leaves this block of `rec` alone, pd_lsn
-   * included: it is referenced for a lock only. Default never.
+   * Whether redo leaves this block of `rec` alone, pd_lsn included: it is referenced for a lock only. Default
+   * never.
    */
   readonly leaves?: (rec: WalRecord, block: BlockRef) => boolean;
 }
@@ -73,14 +73,14 @@ export const noPageEffect: PageRedo = (_page, rec) => {
 };
 
 /**
- * Error of a redo handler. `message` says what is wrong;
- * applyRecord() adds record, LSN and block to it. Codes:
+ * Error of a redo handler. `message` says what is wrong; applyRecord() adds record, LSN and block to it.
+ * Codes:
  *   REDO_UNKNOWN_RECORD  resource manager, opcode or flag bit that PostgreSQL 18 does not write
  *   REDO_CUSTOM_RMGR     a resource manager of an extension (id 128 and up): only the extension can replay it
  *   REDO_BAD_RECORD      lengths, offsets or flags of the record contradict each other
  *   REDO_BAD_ITEM        the record points at a line pointer or tuple that is not on the page, or not as it must be
  *   REDO_BAD_PAGE        the page itself is impossible (header, line pointer or tuple out of bounds)
- *   REDO_ADD_ITEM        no room for an item, or its slot is taken
+ *   REDO_ADD_ITEM        no space for an item, or its slot is taken
  */
 export function redoError(code: string, message: string): DbError {
   return new DbError(code, message);

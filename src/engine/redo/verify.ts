@@ -1,7 +1,7 @@
 /**
- * Compares a replayed page with the image that PostgreSQL puts into each record
- * under wal_consistency_checking (xlogrecovery.c, verifyBackupPageConsistency):
- * the page as it was on the primary after the change.
+ * Compares a replayed page with the image that PostgreSQL puts into each record under
+ * wal_consistency_checking (xlogrecovery.c, verifyBackupPageConsistency): the page as it was on the primary
+ * after the change.
  */
 import { readPageLsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
@@ -16,7 +16,7 @@ export interface PageMismatch {
   readonly offset: number;
   /** How many bytes differ. */
   readonly bytes: number;
-  /** The name of the place at `offset`, e.g. `header`, `line pointer 3`, `item 7 + 20`. */
+  /** The name of the part of the page at `offset`, e.g. `header`, `line pointer 3`, `item 7 + 20`. */
   readonly what: string;
   /** Both pages, masked. */
   readonly ours: Buffer;
@@ -40,8 +40,8 @@ export function isComparable(page: Buffer, rec: WalRecord, block: BlockRef): boo
 }
 
 /**
- * Compares two versions of a page after masking copies of
- * both as that resource manager does; new pages as they are.
+ * Compares two versions of a page after masking copies of both as that resource manager does; new pages as
+ * they are.
  */
 export function comparePages(
   rmid: number,

@@ -1,7 +1,7 @@
 /**
  * Visibility-map bits that heap records clear. PostgreSQL 18.7 references the map's page in the record, which
  * is then changed and stamped as any other. Up to 18.4 the record does not name the page: PostgreSQL clears
- * the bits before it looks at the heap page's LSN, and the map page's own LSN stays as it was. Those are
+ * the bits before it checks the heap page's LSN, and the map page's own LSN stays as it was. Those are
  * changes of their own, replayed even when the heap page is current or restored from an image.
  */
 import { isNewPage, pageInit } from '../page/header.js';
@@ -98,8 +98,8 @@ function clear(block: BlockRef, bits: number): VmClear {
 }
 
 /**
- * Applies one clear to map page vmBlockOf(heapBlk), in place;
- * never touches pd_lsn. An all-zero page stays all zero.
+ * Applies one clear to map page vmBlockOf(heapBlk), in place; never touches pd_lsn. An all-zero page stays
+ * all zero.
  */
 export function applyVmClear(vmPage: Buffer, heapBlk: number, bits: number): void {
   vmClearBits(vmPage, heapBlk, bits);

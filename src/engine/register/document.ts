@@ -1,17 +1,17 @@
-/** The document that the register of a volume keeps: its members. */
+/** The document stored in a volume's register, which lists its members. */
 import { DbError, errorMessage } from '../errors.js';
 import { parseConfiguration, sameConfiguration, type Configuration } from '../quorum/index.js';
 
-/** A later release may know more fields: a change must keep the fields that it does not know. */
+/** A later release may add fields, so a change must preserve the fields that it does not know. */
 export interface MembersDocument {
   readonly configuration: Configuration;
-  /** Names of nodes that were members, which are not given again. */
+  /** The names of former members, which are never reused. */
   readonly retired: readonly string[];
-  /** Replacements that are under way: the new node, by the old one's name. */
+  /** Replacements that are in progress: the new node, by the old one's name. */
   readonly replacing: Readonly<Record<string, string>>;
-  /** Cluster folders that started a node and keep its data, by the node's name. */
+  /** Cluster directories that started a node and keep its data, by the node's name. */
   readonly homes: Readonly<Record<string, string>>;
-  /** Cluster folders whose commands have changed the document. */
+  /** Cluster directories whose commands have changed the document. */
   readonly hosts: readonly string[];
 }
 
@@ -37,7 +37,7 @@ export function asOf(configuration: Configuration, document: MembersDocument | n
   return { replacing: {}, homes: {}, hosts: [], ...document, configuration, retired: [...retired, ...gone] };
 }
 
-/** Names of the nodes that are members before, and not after. */
+/** The names of the nodes that are members of `before` but not of `after`. */
 export function leavers(before: Configuration, after: Configuration): string[] {
   return before.members.map(({ id }) => id).filter((id) => !after.members.some((member) => member.id === id));
 }

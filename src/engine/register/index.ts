@@ -1,4 +1,4 @@
-/** The register of a volume, as other parts use it; begin to read at acceptor.ts. */
+/** The public interface of a volume's register. Start reading at acceptor.ts. */
 export * from './types.js';
 export { RegisterAcceptor, type RegisterMemory } from './acceptor.js';
 export { DocumentChange, refillOf, Round, type Apply, type Proposal } from './proposer.js';

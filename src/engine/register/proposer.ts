@@ -1,6 +1,6 @@
 /**
  * The proposer's side of the register: a change with its attempts, the rounds and their votes, and the refill
- * of a node that lost its memory.
+ * of a node that lost its state.
  */
 import { DbError } from '../errors.js';
 import { quorumOf, type QuorumConfig } from '../quorum/index.js';
@@ -19,24 +19,24 @@ import { laterAccepted, laterBallot, successor } from './value.js';
 
 /** The value to write after a read; once it is accepted, the attempt is over. */
 export interface Proposal {
-  /** Null: nothing is to be written. */
+  /** Null if there is nothing to write. */
   readonly value: Value | null;
   /** The configuration that begins with this value, if one does. */
   readonly next: QuorumConfig | null;
   /**
-   * done: the change is made. behind: the document has other members than the proposer believed; nothing was
-   * changed, and it goes on among those of the document.
+   * done: the change is complete. behind: the document lists different members than the proposer assumed;
+   * nothing was changed, and the proposer continues with the document's members.
    */
   readonly then: 'done' | 'behind';
 }
 
-/** Makes the next document; null: it is only read. An error that it throws ends the change. */
+/** Returns the next document, or null to only read it. If it throws, the change ends. */
 export type Apply = (now: MembersDocument | null) => MembersDocument | null;
 
 /**
- * A change of the document, from its first attempt to its end. An attempt may fail and yet take effect, by
- * itself or through another proposer that read its value. So each value names the changes that led to it, and
- * the next attempt looks for its own name before it changes anything.
+ * A change of the document, from its first attempt to its end. An attempt may fail and yet take effect,
+ * directly or through another proposer that read its value. So each value names the changes that led to it,
+ * and the next attempt looks for its own name before it changes anything.
  */
 export class DocumentChange {
   /** The lowest version that an attempt may have made. */
@@ -76,10 +76,10 @@ export class DocumentChange {
 }
 
 /**
- * One attempt to read or to change the document. In this order: prepare() to all members; their answers; once
- * isPrepared, take `read`; accept() with that or its successor to all members; their answers; once
- * isAccepted, it is done. When it comes to neither, nothing is known of the outcome: another round, with a
- * ballot above `highest`, finds out.
+ * One attempt to read or to change the document. Send prepare() to all members, and pass in their answers.
+ * Once isPrepared, take `read`, send accept() with that value or its successor to all members, and pass in
+ * their answers. The attempt has succeeded once isAccepted. If it gets stuck, its outcome is unknown; another
+ * round, with a ballot above `highest`, will find out.
  */
 export class Round {
   /** The highest ballot's number that any node has reported. */
@@ -87,7 +87,7 @@ export class Round {
   private readonly promises: Votes;
   private readonly accepts: Votes;
   private proposed: Accept | null = null;
-  /** Quorums that must accept: the present one, and that of the configuration which the document begins. */
+  /** Quorums that must accept: the current one, and that of the configuration which the document begins. */
   private needed: readonly QuorumConfig[] = [];
 
   constructor(
@@ -112,7 +112,7 @@ export class Round {
     return this.promises.isQuorum(this.quorum);
   }
 
-  /** The document as of now; null: there was never one. */
+  /** The current document, or null if there has never been one. */
   get read(): Value | null {
     const states = [...this.promises.valid].filter(([id]) => this.quorum.isVoter(id));
     return (
@@ -145,8 +145,9 @@ export class Round {
 }
 
 /**
- * The latest answer of each node of one configuration. An answer of a life that has ended does not count, and
- * any other node may report that end, earlier or later: so it is decided when votes are counted.
+ * The latest answer of each node of one configuration. An answer from an outdated disk generation does not
+ * count. Any other node may report the newer one, before or after that answer, so this is decided only when
+ * the votes are counted.
  */
 export class Votes {
   private readonly states = new Map<string, RegisterState>();
@@ -181,10 +182,11 @@ export class Votes {
 }
 
 /**
- * The record that a node that lost its memory must hold before it votes on the register again, from the
- * answers that other voters gave after noting its life; null: not enough of them yet. With two copies the
- * other one's answer is enough: a node that loses its disk there never votes on the log again (rejoinQuorum),
- * so the asking node lost it when there were more, and registered with them. See acceptor.ts.
+ * Returns the record that a node which lost its state must hold before it votes on the register again, or
+ * null if there are not enough answers yet. It is built from the answers that other voters gave after
+ * recording the node's new disk generation. With two copies, the other node's answer is enough: a node that
+ * loses its disk in such a volume never votes on the WAL again (rejoinQuorum), so the asking node must have
+ * lost it when there were more members, and registered with them. See acceptor.ts.
  */
 export function refillOf(
   nodeId: string,

@@ -4,12 +4,12 @@ import type { Configuration } from '../quorum/types.js';
 /** The number of one attempt to read or to write. No two attempts have the same one. */
 export interface Ballot {
   readonly number: number;
-  /** Unique to the attempt: decides between equal numbers. */
+  /** Unique to the attempt; breaks ties between equal numbers. */
   readonly by: string;
 }
 
 export interface Value {
-  /** Rises by one with each change; 1 is the first. */
+  /** Increases by one with each change; 1 is the first. */
   readonly version: number;
   readonly text: string;
   /** Names of the changes that made the latest versions, this one's last (proposer.ts). */
@@ -23,24 +23,27 @@ export interface Accepted {
 
 /** A node's durable state in the register. */
 export interface RegisterRecord {
-  /** The life of the node (engine/quorum/lives.ts) that this is remembered in; -1: all is forgotten. */
+  /**
+   * The node's disk generation (engine/quorum/disk-generations.ts) to which this record belongs; -1 if
+   * everything is forgotten.
+   */
   readonly life: number;
   readonly promised: Ballot | null;
   readonly accepted: Accepted | null;
 }
 
-/** A node's present state in the rules for elections, which the register follows. */
+/** A node's current state in the quorum protocol, whose rules the register follows. */
 export interface Standing {
-  /** It has lost its memory, and does not vote again yet. */
+  /** It has lost its state, and cannot vote yet. */
   readonly amnesia: boolean;
   readonly life: number;
-  /** Lives of other nodes that it has noted. */
+  /** The disk generations that it has recorded for other nodes. */
   readonly lives: Readonly<Record<string, number>>;
-  /** Null: it has never received one, and counts nowhere. */
+  /** Null if it has never received one; it then counts in no quorum. */
   readonly configuration: Configuration | null;
   /**
-   * False: by its configuration it is not a voter, or not yet. Votes are not taken away but with
-   * the node, and names are not given twice, so it has never been one.
+   * False if its configuration does not make it a voter. It has then never been one, because a vote is
+   * removed only together with the node, and names are never reused.
    */
   readonly isVoter: boolean;
 }
@@ -59,7 +62,10 @@ export interface Accept extends Prepare {
 export interface RegisterState {
   /** The request was granted, durably. */
   readonly granted: boolean;
-  /** False: the node does not know what it promised in an earlier life, and its answer proves nothing. */
+  /**
+   * False if the node has forgotten what it promised in an earlier disk generation, so that its answer proves
+   * nothing.
+   */
   readonly votes: boolean;
   readonly promised: Ballot | null;
   readonly accepted: Accepted | null;

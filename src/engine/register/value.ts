@@ -5,8 +5,8 @@ import type { Accepted, Ballot, Value } from './types.js';
 /** The limit of a value's text, in UTF-8. */
 export const TEXT_BYTES_MAX = 64 * 1024;
 /**
- * The number of other changes that may come between two attempts of a change, so that it still knows whether
- * it was made.
+ * How many other changes may come between two attempts of a change before it can no longer tell whether it
+ * took effect.
  */
 export const CHANGES_KEPT = 16;
 const NAME_LENGTH_MAX = 100;
@@ -40,7 +40,7 @@ export function successor(before: Value | null, text: string, change: string): V
   return { version: (before?.version ?? 0) + 1, text, changes };
 }
 
-/** Throws WIRE_BAD_VALUE, as all below. */
+/** Throws WIRE_BAD_VALUE, as do the functions below. */
 export function parseBallot(value: unknown): Ballot {
   const { number, by } = fieldsOf(value, 'ballot');
   if (!isCount(number) || !isName(by)) throw bad('a ballot without number or name');

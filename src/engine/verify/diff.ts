@@ -1,6 +1,6 @@
 /**
- * A mismatch in readable form: the differences in the page header, the line pointers, the tuples, then the
- * bytes, ours beside PostgreSQL's, and the record in the words of pg_waldump. Differences are found on the
+ * Formats a mismatch for reading: the differences in the page header, the line pointers, the tuples, then the
+ * bytes, ours next to PostgreSQL's, and the record as pg_waldump describes it. Differences are found on the
  * masked pages, and shown from the unmasked ones.
  */
 import { DbError } from '../errors.js';
@@ -27,18 +27,18 @@ const MAX_TUPLES = 8;
 const MAX_ROWS = 24;
 const MAX_RECORD_CHARS = 1200;
 const ROW = 16;
-/** Column of a page's side. */
+/** The width of the column for one page. */
 const SIDE = 36;
 const LABEL = 12;
 const LP_STATES = ['unused', 'normal', 'redirect', 'dead'];
 
-/** Place, record and difference, in one line. */
+/** Location, record and difference, in one line. */
 export function mismatchTitle({ rec, block, type, summary }: Mismatch): string {
   const rel = `${block.spcOid}/${block.dbOid}/${block.relNumber}`;
   return `${formatLsn(rec.startLsn)} ${type} block ${block.id} = ${rel} fork ${forkName(block.fork)} blk ${block.blkno}: ${summary}`;
 }
 
-/** At most some 90 lines, of about 90 columns but for the record's. */
+/** At most about 90 lines of about 90 columns; only the record's line may be longer. */
 export function formatMismatch(mismatch: Mismatch): string[] {
   const theirs = mismatch.kind === 'repeat' ? 'applied twice' : 'PostgreSQL';
   return [

@@ -28,7 +28,7 @@ export function fileEffects(rec: WalRecord): readonly Effect[] {
   if (rec.rmid === Rmgr.Database) return databaseEffects(rec);
   if (rec.rmid !== Rmgr.Storage) return NO_EFFECTS;
   const effects = storageEffects(rec);
-  // A truncation makes sure that the relation is there; that says nothing about what is in it.
+  // A truncation ensures that the relation exists, but says nothing about its content.
   return (rec.info & 0xf0) === STORAGE_CREATE ? effects : effects.filter(({ kind }) => kind !== 'relCreate');
 }
 
@@ -55,7 +55,7 @@ function applyEffect(effect: Effect, pages: VerifyPages): void {
   }
 }
 
-/** Relations that end with a transaction. */
+/** Drops the relations that a commit or abort removes. */
 function dropRelations(rec: WalRecord, pages: VerifyPages): void {
   switch (rec.info & XACT_OPMASK) {
     case XactOp.commit:

@@ -1,4 +1,4 @@
-/** Verification of redo against PostgreSQL's own page images, as other parts use it. */
+/** The public interface of the verifier, which checks redo against PostgreSQL's own page images. */
 export { formatMismatch, mismatchTitle } from './diff.js';
 export { fileEffects } from './effects.js';
 export { EMPTY_BASE, forkKey, MemoryPages } from './memory-pages.js';

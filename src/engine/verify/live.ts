@@ -1,7 +1,7 @@
 /**
- * The verifier inside a storage node: each record is verified before ingest puts it,
- * on pages rebuilt from the store as of the applied LSN. Those that the present batch
- * has changed are kept until it is written; of the others only the ones used last.
+ * The verifier inside a storage node: each record is verified before ingest puts it, on pages rebuilt from
+ * the store as of the applied LSN. Pages that the current batch has changed are kept until it is written; the
+ * others are in an LRU cache.
  */
 import { DbError } from '../errors.js';
 import type { Lsn } from '../lsn.js';
@@ -17,15 +17,15 @@ import { RedoVerifier } from './verifier.js';
 /** The page store, as the verifier reads it: in the middle of a batch. */
 export interface AppliedPages {
   readonly appliedLsn: Lsn;
-  /** The caller's own copy of the page as of appliedLsn; null when the fork or block does not exist then. */
+  /** Returns a copy of the page as of appliedLsn; null when the fork or block does not exist then. */
   appliedPage(key: PageKey): Buffer | null;
 }
 
 export interface LiveVerifierOptions {
   readonly redo: RedoContext;
-  /** Pages kept, but for those of the present batch. Default 2048 (16 MiB). */
+  /** How many pages are cached, not counting those of the current batch. Default 2048 (16 MiB). */
   readonly maxPages?: number;
-  /** Gets the readable form of the mismatch that stops ingest. */
+  /** Receives the readable form of the mismatch that stops ingest. */
   onMismatch(lines: string[]): void;
 }
 
@@ -62,8 +62,8 @@ export class LiveVerifier {
   }
 
   /**
-   * Verifies the record that follows the one before. Throws REDO_MISMATCH, and the errors of redo. True:
-   * after this record the store must be written before the next one comes.
+   * Verifies the next record. Throws REDO_MISMATCH, and the errors of redo. Returns true if the batch must be
+   * written before the next record.
    */
   record(rec: WalRecord): boolean {
     this.pages.at = rec.endLsn;
@@ -87,8 +87,9 @@ interface HeldPage {
 }
 
 /**
- * A page that is not here is the store's: everything that the present batch touched is here. Where that would
- * not do, because something vanished or was copied unseen, the batch has to be written first (`mustWrite`).
+ * Holds every page that the current batch touched; all others are read from the store. When that is not
+ * enough, because pages were dropped or copied without being seen here, the batch must be written first
+ * (`mustWrite`).
  */
 class LivePages implements VerifyPages {
   /** End of the record in progress. */
@@ -166,7 +167,9 @@ class LivePages implements VerifyPages {
     return page;
   }
 
-  /** The first one that was written is the least recently used of them: use and change go together. */
+  /**
+   * The first page that is already written is also the least recently used one, since every use is a change.
+   */
   private makeRoom(): void {
     for (const held of this.held.values()) {
       if (held.changedAt > this.store.appliedLsn) break;

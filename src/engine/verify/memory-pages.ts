@@ -1,5 +1,5 @@
 /**
- * Pages in memory over a base that is read as needed. A page that the log touched stays in memory until it is
+ * Pages in memory over a base that is read as needed. A page that the WAL touched stays in memory until it is
  * dropped.
  */
 import { BLCKSZ } from '../page/constants.js';
@@ -12,7 +12,7 @@ export function forkKey(rel: RelFileLocator, fork: number): string {
   return `${rel.spcOid}/${rel.dbOid}/${rel.relNumber}/${fork}`;
 }
 
-/** Nothing exists yet, and that is known: every page begins as zeros. */
+/** A base that is known to be empty: every page starts as zeros. */
 export const EMPTY_BASE: BasePages = {
   size: () => null,
   read: () => Buffer.alloc(BLCKSZ),
@@ -24,10 +24,10 @@ export class MemoryPages implements VerifyPages {
    * By forkKey(). A hole in an array is a page still in the base or, without one, a page of unknown content.
    */
   readonly forks = new Map<string, Buffer[]>();
-  /** Without a base: forks that are known nevertheless, because the log made or emptied them. */
+  /** Without a base: forks that are known nevertheless, because the WAL created or emptied them. */
   private readonly begun = new Set<string>();
 
-  /** `base` null: the state before the log is unknown. */
+  /** If `base` is null, the state before the WAL is unknown. */
   constructor(private readonly base: BasePages | null) {}
 
   /** The fork's pages, none if it does not exist. */

@@ -1,6 +1,6 @@
 /**
- * The verifier's vocabulary. PostgreSQL writes a page image beside each change when wal_consistency_checking
- * is on; replaying the change here must give the same page, after the masks of mask.ts.
+ * The verifier's types. PostgreSQL writes a page image beside each change when wal_consistency_checking is
+ * on; replaying the change here must produce the same page, after the masks of mask.ts.
  */
 import type { DbError } from '../errors.js';
 import type { RedoContext, RedoResult } from '../redo/index.js';
@@ -22,9 +22,9 @@ export interface VerifyPages {
    * when its content is unknown; never with `whole`, which says that all of it is about to be overwritten.
    */
   page(rel: RelFileLocator, fork: number, blkno: number, whole: boolean): Buffer | null;
-  /** As page(), but null too for a fork or block that does not exist, and nothing grows. */
+  /** Like page(), but null too for a fork or block that does not exist, and nothing grows. */
   existing(rel: RelFileLocator, fork: number, blkno: number): Buffer | null;
-  /** The fork's file was made, empty. */
+  /** The fork's file was created, empty. */
   create(rel: RelFileLocator, fork: number): void;
   /** Blocks at and beyond `nblocks` are gone. */
   truncate(rel: RelFileLocator, fork: number, nblocks: number): void;
@@ -35,11 +35,11 @@ export interface VerifyPages {
   copyDatabase(from: Database, to: Database): void;
 }
 
-/** The source of pages that the log has not touched yet: the state at the LSN where replay begins. */
+/** The source of pages that the WAL has not touched yet: the state at the LSN where replay begins. */
 export interface BasePages {
   /** Blocks of the fork; null if it does not exist. */
   size(rel: RelFileLocator, fork: number): number | null;
-  /** 8192 bytes, the caller's own; only asked for blocks below size(). */
+  /** Returns a copy of the 8192 bytes. Only called for blocks below size(). */
   read(rel: RelFileLocator, fork: number, blkno: number): Buffer;
   /** All forks in a database's directory of one tablespace. */
   list(database: Database): ForkLocator[];
@@ -49,14 +49,14 @@ export interface BasePages {
 export interface TypeCount {
   seen: number;
   /**
-   * The results of redo. References for a lock only are left out, but for those of hint records without an
+   * The results of redo. References for a lock only are left out, except those of hint records without an
    * image ('skipped').
    */
   readonly results: Record<RedoResult, number>;
   /** Compared with an image that redo had not applied itself. */
   compared: number;
   mismatched: number;
-  /** Pages of unknown content, taken over from the record's image: no proof of anything. */
+  /** Pages of unknown content, copied from the record's image, which verifies nothing. */
   adopted: number;
   /** Pages of unknown content, changed by a record without an image: left alone. */
   unknown: number;
@@ -66,16 +66,16 @@ export interface TypeCount {
 
 export interface Mismatch {
   /**
-   * page: the replayed page is not PostgreSQL's. visibility: the bits of the
-   * record's own heap block are not, which the mask hides. repeat: applying the
-   * record a second time changed the page (`theirs` is the page after that).
+   * page: the replayed page is not PostgreSQL's. visibility: the bits of the record's own heap block are not,
+   * which the mask hides. repeat: applying the record a second time changed the page (`theirs` is the page
+   * after that).
    */
   readonly kind: 'page' | 'visibility' | 'repeat';
   readonly rec: WalRecord;
   readonly block: BlockRef;
-  /** As recordTypeName() has it. */
+  /** As returned by recordTypeName(). */
   readonly type: string;
-  /** The replayed page and the one that it should be, as they are. */
+  /** The replayed page and the one that it should be, unmasked. */
   readonly ours: Buffer;
   readonly theirs: Buffer;
   /** The same pages, masked. */
@@ -107,8 +107,8 @@ export interface VerifierOptions {
   readonly repeat?: boolean;
   onMismatch(mismatch: Mismatch): void;
   /**
-   * A record cannot be replayed. Without this, record()
-   * throws; with it, replay goes on from the record's images.
+   * A record cannot be replayed. Without this, record() throws; with it, replay continues from the record's
+   * images.
    */
   onFailure?(error: DbError, rec: WalRecord): void;
   onApplied?(application: Application): void;

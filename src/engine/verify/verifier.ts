@@ -1,7 +1,7 @@
 /**
- * Replays records onto pages and compares each page with the image that
- * PostgreSQL put into the record (wal_consistency_checking), as its own
- * recovery does on request (xlogrecovery.c verifyBackupPageConsistency).
+ * Replays records onto pages and compares each page with the image that PostgreSQL put into the record
+ * (wal_consistency_checking), as its own recovery does on request (xlogrecovery.c
+ * verifyBackupPageConsistency).
  */
 import { parseParameterChange } from '../control/advance.js';
 import { DbError } from '../errors.js';
@@ -28,7 +28,7 @@ const PARAMETER_CHANGE = 0x60;
 export class RedoVerifier {
   /** By record type, in order of appearance. */
   readonly types = new Map<string, TypeCount>();
-  /** Records judged. */
+  /** Records verified. */
   records = 0;
   mismatched = 0;
   compared = 0;
@@ -44,9 +44,8 @@ export class RedoVerifier {
   }
 
   /**
-   * Replays the record that follows the one before. `judged` false: without counting, comparing or calling
-   * back. Throws REDO_* and WAL_* when it cannot be replayed and there is no onFailure(); pages may be half
-   * changed then.
+   * Replays the next record. If `judged` is false, nothing is counted, compared or reported. Throws REDO_*
+   * and WAL_* when it cannot be replayed and there is no onFailure(); pages may be half changed then.
    */
   record(rec: WalRecord, judged = true): void {
     const type = recordTypeName(rec);
@@ -106,7 +105,7 @@ export class RedoVerifier {
         maskedTheirs: theirs,
         summary: `${bytes} byte(s) differ, first at ${offset} (${what})`,
       });
-      this.adopt(rec, block); // later records are judged by themselves
+      this.adopt(rec, block); // later records are verified independently
       return;
     }
     if (block.fork !== ForkNumber.vm || (rec.rmid !== Rmgr.Heap && rec.rmid !== Rmgr.Heap2)) return;
@@ -117,8 +116,8 @@ export class RedoVerifier {
   }
 
   /**
-   * The mask hides the map. The image is exact for the
-   * record's own heap block, whose page was locked meanwhile.
+   * The mask hides the map. The image is exact for the record's own heap block, whose page was locked
+   * meanwhile.
    */
   private compareBits(
     page: Buffer,
@@ -160,7 +159,7 @@ export class RedoVerifier {
     return true;
   }
 
-  /** adopt() after a failure, of which a damaged image may be a part. */
+  /** Like adopt(), after a failure that a damaged image may have caused. */
   private takeOver(rec: WalRecord, block: BlockRef): boolean {
     try {
       return this.adopt(rec, block);
@@ -189,9 +188,10 @@ export class RedoVerifier {
 }
 
 /**
- * Tells whether PostgreSQL's own redo lacks a visibility bit, too. CREATE DATABASE logs map pages as standard
- * pages, and so without their bits (RelationCopyStorageUsingBuffer). Only a lock shows it: it clears all-frozen
- * and leaves all-visible. The copy may be older than the log at hand, so the bits before the record decide.
+ * Whether PostgreSQL's own redo lacks a visibility bit, too. CREATE DATABASE logs map pages as standard
+ * pages, and so without their bits (RelationCopyStorageUsingBuffer). Only a lock shows it: it clears
+ * all-frozen and leaves all-visible. The copy may be older than the WAL at hand, so the bits before the
+ * record decide.
  */
 export function isLeftOutOfLog(
   type: string,

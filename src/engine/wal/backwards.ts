@@ -1,6 +1,6 @@
 /**
- * Reads a log from its end towards its beginning, in pieces: the newest records count most, and it is not
- * known beforehand how far there is time to go.
+ * Reads WAL backwards, in pieces. This is for callers that care most about the newest records, and do not
+ * know in advance how far back they will have time to go.
  */
 import type { Lsn } from '../lsn.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
@@ -20,9 +20,9 @@ export interface LogPart {
 }
 
 /**
- * The records of each piece in their order, the newest piece first; those that `wanted` leaves out cost next to
- * nothing. Pieces begin at multiples of `pieceBytes`, and the next one is read meanwhile. Throws as `read` and
- * WalStreamDecoder.next().
+ * The records of each piece in their order, the newest piece first; those that `wanted` leaves out cost
+ * almost nothing. Pieces begin at multiples of `pieceBytes`, and the next one is read meanwhile. Throws as
+ * `read` and WalStreamDecoder.next().
  */
 export async function* recordsBackwards(
   log: LogPart,
@@ -53,7 +53,7 @@ export async function* recordsBackwards(
     end = begin;
     const first = firstRecord(piece, begin, segmentSize);
     if (first === null || first >= begin + piece.length) {
-      rest = [piece, ...rest]; // of a record that begins further up
+      rest = [piece, ...rest]; // the rest of a record that begins in an earlier piece
       continue;
     }
     const decoder = new WalStreamDecoder({ startLsn: first, segmentSize, wanted });
@@ -69,7 +69,7 @@ function pageAfter(at: number): number {
   return Math.ceil(at / XLOG_BLCKSZ) * XLOG_BLCKSZ;
 }
 
-/** The start of the first record in log that starts with a page; null if there is none. */
+/** The start of the first record in WAL that begins at a page boundary, or null if there is none. */
 function firstRecord(log: Buffer, begin: Lsn, segmentSize: number): Lsn | null {
   for (let at = 0; at + XLOG_BLCKSZ <= log.length; at += XLOG_BLCKSZ) {
     const { size, remLen } = parsePageHeader(log.subarray(at), (begin + at) as Lsn, {

@@ -14,7 +14,10 @@ import {
 } from './format.js';
 import { Rmgr } from './types.js';
 
-/** Bytes of a commit record up to its time: its header, an origin (3 bytes), the length of its data (up to 5), and the time (8). */
+/**
+ * Bytes of a commit record up to its time: its header, an origin (3 bytes), the length of its data (up to 5),
+ * and the time (8).
+ */
 const COMMIT_PREFIX = RECORD_HEADER + 16;
 /** XLOG_XACT_COMMIT and XLOG_XACT_COMMIT_PREPARED, in info & XLOG_XACT_OPMASK (access/xact.h). */
 const COMMIT_OPS = [0x00, 0x30];
@@ -23,21 +26,21 @@ const XACT_OPMASK = 0x70;
 const PG_EPOCH_MS = 946_684_800_000;
 
 /**
- * Finds where records end in a stream of WAL without decoding them: of each record only the header is read,
- * and of a commit its time.
- * The writer needs it because commit may only stop at a record boundary. Bytes are trusted (they come from
- * PostgreSQL itself); storage checks the records that it replays. Throws WAL_BAD_LENGTH.
+ * Finds where records end in a stream of WAL without decoding them: it reads only each record's header, and
+ * the time of a commit. The writer needs it because the commit LSN may only stop at a record boundary. Bytes
+ * are trusted (they come from PostgreSQL itself); storage checks the records that it replays. Throws
+ * WAL_BAD_LENGTH.
  */
 export class RecordBoundaryScanner {
   /** End of the last complete record seen, as PostgreSQL stamps it on pages. */
   recordEnd: Lsn;
   /** Start of that record; 0 before the first one. */
   recordStart: Lsn = INVALID_LSN;
-  /** Position of the next record's header once it is known where that is. */
+  /** Position of the next record's header once it is known. */
   private nextRecord: number;
   /**
-   * Header bytes of the record at nextRecord that have come so
-   * far (a header may be cut by a chunk or a page boundary).
+   * Header bytes of the record at nextRecord received so far (a header may be split by a chunk or a page
+   * boundary).
    */
   private readonly header = Buffer.alloc(COMMIT_PREFIX);
   private headerBytes = 0;
@@ -78,7 +81,10 @@ export class RecordBoundaryScanner {
     }
   }
 
-  /** Passes the records that lie whole within `bytes` and one page, and of which only the length matters: nearly all. */
+  /**
+   * Skips the records that lie entirely within `bytes` and within one page, and of which only the length
+   * matters. That is nearly all of them.
+   */
   private skipShortRecords(begin: number, bytes: Buffer): void {
     let at = this.nextRecord - begin;
     const until = Math.min(bytes.length, at + PAGE - (this.nextRecord % PAGE));
@@ -137,8 +143,8 @@ export class RecordBoundaryScanner {
   }
 
   /**
-   * Position after `count` record bytes from `position` on. Ends on
-   * a raw page boundary rather than behind the next page's header.
+   * Position after `count` record bytes from `position` on. Ends on a raw page boundary rather than after the
+   * next page's header.
    */
   private advance(position: number, count: number): number {
     let at = position;

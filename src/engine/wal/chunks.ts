@@ -1,5 +1,5 @@
 /**
- * A queue of buffers that reads as one byte string. Hands out views; copies only what straddles two buffers.
+ * A queue of buffers that reads as one byte string. It returns views; copies only what straddles two buffers.
  */
 export class ChunkQueue {
   /** The first chunk and the read offset in it: public so that the decoder's fast path need not call in. */

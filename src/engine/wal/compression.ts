@@ -10,8 +10,8 @@ import { BKPIMAGE_COMPRESSED, BKPIMAGE_LZ4, BKPIMAGE_PGLZ, u32 } from './format.
 import type { BlockRef } from './types.js';
 
 /**
- * Decodes one raw LZ4 block (LZ4_compress_default, no frame) into `target` completely. Returns null, or the
- * fault. Our own, because the decoders on npm do not check their bounds.
+ * Decodes one raw LZ4 block (LZ4_compress_default, no frame) into `target` completely. Returns null, or a
+ * description of the error. It is implemented here because the decoders on npm do not check their bounds.
  *
  * Sequences of: token (literal count high nibble, match length - 4 low nibble; 15 = more bytes follow, each
  * added, until one below 255), literals, match offset u16 LE, more match length. The last sequence ends after
@@ -61,7 +61,7 @@ export function lz4Decompress(source: Uint8Array, target: Uint8Array): string | 
 
 /**
  * Decodes PostgreSQL's own LZ format (pg_lzcompress.c), without the varlena header, into `target` completely.
- * Returns null, or the fault.
+ * Returns null, or a description of the error.
  *
  * A control byte announces eight items, lowest bit first. Bit 0: one literal byte. Bit 1: a back reference
  *   byte 0: offset bits 8..11 in its high nibble, length - 3 in its low nibble
@@ -100,8 +100,8 @@ export function pglzDecompress(source: Uint8Array, target: Uint8Array): string |
 }
 
 /**
- * LZ copy: `length` bytes from `offset` back, where an overlapping
- * source repeats what was just written. Returns the new end.
+ * LZ copy: `length` bytes from `offset` back, where an overlapping source repeats what was just written.
+ * Returns the new end.
  */
 export function copyWithin(target: Uint8Array, out: number, offset: number, length: number): number {
   const end = out + length;
@@ -117,7 +117,8 @@ const MAGIC = 0xfd2fb528;
 const WINDOW_MAX = 8 * 1024 * 1024;
 
 /**
- * Decodes one Zstandard frame (ZSTD_compress) into `target` completely. Returns null, or the fault.
+ * Decodes one Zstandard frame (ZSTD_compress) into `target` completely. Returns null, or a description of the
+ * error.
  *
  * fzstd does the decoding, but trusts the frame: it allocates the window that the header asks for and does
  * not compare the output with the announced size. So the header is checked here first, and the output is
@@ -152,8 +153,8 @@ export function zstdDecompress(source: Uint8Array, target: Uint8Array): string |
 }
 
 /**
- * Content size of a single-segment frame, which always has
- * one; -1 when it needs eight bytes, which no page does.
+ * Content size of a single-segment frame, which always has one; -1 when it needs eight bytes, which no page
+ * does.
  */
 function contentSize(source: Uint8Array, descriptor: number): number {
   const code = descriptor >>> 6;
@@ -165,7 +166,7 @@ function contentSize(source: Uint8Array, descriptor: number): number {
 /**
  * Decompresses `block`'s image and puts the hole's zeros back. Returns the 8192-byte page, written into
  * `into` when given (8192 bytes; every byte is overwritten). `lsnForErrors` is the record's start. Throws
- * WAL_NO_IMAGE, or WAL_BAD_IMAGE when the bytes do not make a page.
+ * WAL_NO_IMAGE, or WAL_BAD_IMAGE when the bytes do not form a page.
  */
 export function restoreImage(block: BlockRef, lsnForErrors: Lsn, into?: Buffer): Buffer {
   const { image, holeOffset, holeLength } = block;

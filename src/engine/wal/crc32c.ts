@@ -1,9 +1,9 @@
 /**
- * CRC-32C (Castagnoli, reflected polynomial 0x82F63B78, initial value and final xor all ones),
- * as PostgreSQL uses it for WAL records, pg_control, relation maps and two-phase files.
+ * CRC-32C (Castagnoli, reflected polynomial 0x82F63B78, initial value and final xor all ones), as PostgreSQL
+ * uses it for WAL records, pg_control, relation maps and two-phase files.
  *
- * Two engines, chosen by length. A call into the native module costs about 100 ns whatever it
- * computes; most WAL records are shorter than what the slicing-by-8 tables do in that time.
+ * There are two implementations, chosen by length. A call into the native module costs about 100 ns whatever
+ * it computes; most WAL records are shorter than what the slicing-by-8 tables do in that time.
  */
 import { crc32c as nativeCrc32c } from '@node-rs/crc32';
 
@@ -71,7 +71,10 @@ export function recordCrc(raw: Buffer): number {
   return ~update(state, raw, 0, 20) >>> 0;
 }
 
-/** As recordCrc(), of the record of `length` bytes at `at`. It reads whole words, and makes no view of a short record. */
+/**
+ * Like recordCrc(), of the record of `length` bytes at `at`. It reads whole words, and makes no view of a
+ * short record.
+ */
 export function recordCrcAt(log: DataView, at: number, length: number): number {
   const state =
     length - 24 >= NATIVE_WORDS_FROM
@@ -80,7 +83,7 @@ export function recordCrcAt(log: DataView, at: number, length: number): number {
   return ~updateByWords(state, log, at, at + 20) >>> 0;
 }
 
-/** As update(). */
+/** Like update(). */
 function updateByWords(state: number, log: DataView, begin: number, end: number): number {
   const t = TABLES;
   let c = state;

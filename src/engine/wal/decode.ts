@@ -1,6 +1,6 @@
 /**
- * One whole WAL record (page headers already removed) to a
- * `WalRecord`: xlogreader.c DecodeXLogRecord, PostgreSQL 18.
+ * Decodes one complete WAL record (page headers already removed) into a `WalRecord`: xlogreader.c
+ * DecodeXLogRecord, PostgreSQL 18.
  *
  * Record: header (24 bytes), then fragment headers, then payloads in the order of their headers.
  *   header    xl_tot_len u32, xl_xid u32, xl_prev u64, xl_info u8, xl_rmid u8, pad 2, xl_crc u32
@@ -121,8 +121,8 @@ class Decoded implements WalRecord {
 }
 
 /**
- * Decodes the record `raw` that starts at `startLsn` and ends (as stamped on pages) at `endLsn`.
- * The result's buffers are views into `raw`.
+ * Decodes the record `raw` that starts at `startLsn` and ends (as stamped on pages) at `endLsn`. The result's
+ * buffers are views into `raw`.
  *
  * Throws WAL_BAD_LENGTH (xl_tot_len is not raw's length), WAL_BAD_CRC, WAL_BAD_RMID, WAL_BAD_HEADER,
  * WAL_BAD_BLOCK_REF, WAL_BAD_IMAGE or WAL_BAD_RECORD (fragments and lengths do not add up).
@@ -306,8 +306,8 @@ export function checkRecordCrc(raw: Buffer, startLsn: Lsn): void {
 }
 
 /**
- * Checks what the 24 header bytes alone can tell: length range, resource manager id, flag bits.
- * Throws WAL_BAD_LENGTH, WAL_BAD_RMID or WAL_BAD_HEADER.
+ * Checks what the 24 header bytes alone can tell: length range, resource manager id, flag bits. Throws
+ * WAL_BAD_LENGTH, WAL_BAD_RMID or WAL_BAD_HEADER.
  */
 export function checkRecordHeader(header: Buffer, startLsn: Lsn): void {
   checkRecordLength(u32(header, 0), startLsn);

@@ -1,6 +1,6 @@
 /**
- * Records in words, as pg_waldump and pg_walinspect print them:
- * every resource manager and record type of PostgreSQL 18.
+ * Describes records as pg_waldump and pg_walinspect print them: every resource manager and record type of
+ * PostgreSQL 18.
  */
 import { DbError } from '../errors.js';
 import { formatLsn } from '../lsn.js';
@@ -62,8 +62,8 @@ const RMGRS: readonly RmgrDesc[] = [
 ];
 
 /**
- * All built-in resource managers in the order of their ids,
- * with the names of their record types (+INIT variants too).
+ * All built-in resource managers in the order of their ids, with the names of their record types (+INIT
+ * variants too).
  */
 export const RMGR_RECORD_TYPES: readonly { rmid: number; name: string; types: readonly string[] }[] =
   RMGRS.map((rmgr, rmid) => ({ rmid, name: rmgr.name, types: Object.values(rmgr.ops).map((op) => op.name) }));
@@ -76,8 +76,8 @@ export interface RecordDescription {
   /** The text that PostgreSQL prints after the name; may be empty. Times are in UTC. */
   readonly desc: string;
   /**
-   * pg_walinspect's block_ref: `blkref #0: rel 1663/5/1259
-   * fork main blk 3 (FPW); hole: ...`; empty without blocks.
+   * pg_walinspect's block_ref: `blkref #0: rel 1663/5/1259 fork main blk 3 (FPW); hole: ...`; empty without
+   * blocks.
    */
   readonly blockRefs: string;
 }
@@ -158,8 +158,8 @@ export function imageBytes(rec: WalRecord): number {
 }
 
 /**
- * The record on one line, as pg_waldump prints it (LSNs with
- * eight low digits, as there). Throws as describeRecord.
+ * The record on one line, as pg_waldump prints it (LSNs with eight low digits, as it has). Throws as
+ * describeRecord.
  */
 export function formatRecord(rec: WalRecord): string {
   const { rmgr, name, desc } = describeRecord(rec);

@@ -1,6 +1,6 @@
 /**
- * Constants of PostgreSQL 18's WAL format (xlogrecord.h, xlog_internal.h),
- * shared by the reader and the writer. Everything is little-endian.
+ * Constants of PostgreSQL 18's WAL format (xlogrecord.h, xlog_internal.h), shared by the reader and the
+ * writer. Everything is little-endian.
  */
 
 export const XLOG_PAGE_MAGIC = 0xd118;
@@ -63,8 +63,8 @@ export function u32(b: Uint8Array, at: number): number {
 }
 
 /**
- * A u64 as a number: exact below 2^53; larger (garbage)
- * values come out rounded and fail whatever test follows.
+ * A u64 as a number: exact below 2^53; larger (garbage) values come out rounded and fail whatever test
+ * follows.
  */
 export function u64(b: Uint8Array, at: number): number {
   return u32(b, at + 4) * 0x1_0000_0000 + u32(b, at);

@@ -33,7 +33,7 @@ export interface PageHeaderExpectation {
   segmentSize: number;
   /** Checked in long headers when given. */
   systemId?: bigint;
-  /** Timeline of the page before, 0 when unknown: timelines never go back along a log. */
+  /** Timeline of the page before, 0 when unknown: timelines never decrease within the WAL. */
   timeline: number;
 }
 
@@ -43,7 +43,7 @@ export function pageHeaderSize(pageLsn: Lsn | number, segmentSize: number): numb
 
 /**
  * Parses and checks the header of the page at `pageLsn`; `bytes` holds at least pageHeaderSize() bytes.
- * Throws WAL_BAD_PAGE, or WAL_WRONG_SYSTEM when the page is sound but of another cluster.
+ * Throws WAL_BAD_PAGE, or WAL_WRONG_SYSTEM when the page is valid but belongs to another cluster.
  */
 export function parsePageHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeaderExpectation): PageHeader {
   const size = pageHeaderSize(pageLsn, expected.segmentSize);
@@ -99,7 +99,7 @@ function checkLongHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeaderExpect
 }
 
 /**
- * Reads the log's properties from the long header of a segment's first page, before anything is known about
+ * Reads the WAL's properties from the long header of a segment's first page, before anything is known about
  * it. Null when the bytes are not a PostgreSQL 18 long page header. `bytes` holds 40 bytes or more.
  */
 export function probeLongHeader(

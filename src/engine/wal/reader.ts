@@ -1,7 +1,7 @@
 /**
- * Records out of any place that holds WAL bytes: a pg_wal folder, a storage node's
- * log, a volume over the network. A `WalSource` hands out bytes by LSN; `WalReader`
- * finds the first record, decodes, and says where and why the log ended.
+ * Reads records from any source of WAL bytes: a pg_wal directory, a storage node's WAL, a volume over the
+ * network. A `WalSource` returns bytes by LSN; `WalReader` finds the first record, decodes, and reports where
+ * and why the WAL ended.
  */
 import { DbError, errorMessage, isDbError } from '../errors.js';
 import { formatLsn, INVALID_LSN, maxAlign, type Lsn } from '../lsn.js';
@@ -13,13 +13,13 @@ import type { WalRecord } from './types.js';
 
 export interface WalSource {
   readonly segmentSize: number;
-  /** Checked against the log's page headers when known. */
+  /** Checked against the WAL's page headers when known. */
   readonly systemId?: bigint;
   /** First byte available. */
   readonly start: Lsn;
   /**
-   * A record boundary at or after `start`, when the source
-   * knows one; else it is found through the page headers.
+   * A record boundary at or after `start`, when the source knows one; otherwise it is found through the page
+   * headers.
    */
   readonly firstRecord?: Lsn;
   /**
@@ -27,13 +27,13 @@ export interface WalSource {
    */
   readonly end: Lsn | null;
   /**
-   * Bytes [begin, end) or the first part of them, one at least; none
-   * when there is nothing at `begin` (yet). The caller keeps the buffer.
+   * Bytes [begin, end) or the first part of them, at least one; none when there is nothing at `begin` (yet).
+   * The caller keeps the buffer.
    */
   read(begin: Lsn, end: Lsn): Buffer | Promise<Buffer>;
   /**
-   * Resolves when there may be news beyond `at`, and when
-   * `signal` fires. Sources without it cannot be followed.
+   * Resolves when there may be new WAL beyond `at`, and when `signal` fires. Sources without it cannot be
+   * followed.
    */
   waitForMore?(at: Lsn, signal: AbortSignal): Promise<void>;
   close?(): Promise<void>;
@@ -44,18 +44,18 @@ export interface WalReaderOptions {
   start?: Lsn;
   /** Stop before the first record at or after this LSN. */
   end?: Lsn;
-  /** At the end of the log, wait for more (until `signal` fires). */
+  /** At the end of the WAL, wait for more (until `signal` fires). */
   follow?: boolean;
   signal?: AbortSignal;
 }
 
-/** The place at which reading stopped, and the reason. */
+/** The position at which reading stopped, and the reason. */
 export interface WalEnd {
   /** End of the last complete record (or where reading began, without any). */
   readonly lsn: Lsn;
   /**
-   * `limit`: the `end` option. `eof`: no more bytes. `aborted`: the signal.
-   * `invalid`: the bytes there are no record: the log's end, or damage.
+   * `limit`: the `end` option. `eof`: no more bytes. `aborted`: the signal. `invalid`: the bytes there are
+   * not a record: the WAL's end, or damage.
    */
   readonly kind: 'limit' | 'eof' | 'aborted' | 'invalid';
   /** WAL_* code of the fault, for `invalid`. */
@@ -80,14 +80,14 @@ export class WalReader {
     this.from = options.start ?? source.start;
   }
 
-  /** End of the last record handed out. */
+  /** End of the last record returned. */
   get position(): Lsn {
     return this.decoder?.position ?? this.from;
   }
 
   /**
-   * The records in batches (one per piece of log read, never empty). Ends, with `end` set, at the `end`
-   * option, where the bytes stop, or where they are no valid record; with `follow`, the last two wait for
+   * The records in batches (one per piece of WAL read, never empty). Ends, with `end` set, at the `end`
+   * option, where the bytes stop, or where they are not a valid record; with `follow`, the last two wait for
    * more instead. Throws USAGE_WAL_START when `start` is outside the source, and the source's errors.
    */
   async *batches(): AsyncGenerator<WalRecord[], void, undefined> {
@@ -112,17 +112,17 @@ export class WalReader {
         return;
       }
       await this.source.waitForMore(end.lsn, signal);
-      // Whatever was half written is read afresh.
+      // Whatever was half written is read again.
       if (this.decoder !== null) this.decoder = this.resume(this.decoder);
     }
   }
 
-  /** The records one by one; for the convenience of small readers. */
+  /** The records one by one, which is more convenient where speed does not matter. */
   async *records(): AsyncGenerator<WalRecord, void, undefined> {
     for await (const batch of this.batches()) yield* batch;
   }
 
-  /** One piece of the log. */
+  /** One piece of the WAL. */
   private async step(): Promise<{ batch: WalRecord[]; end: WalEnd | null }> {
     const batch: WalRecord[] = [];
     if (this.decoder === null) {
@@ -149,7 +149,7 @@ export class WalReader {
     return { batch, end: this.decode(decoder, bytes, batch) };
   }
 
-  /** Decodes `bytes` into `batch`; returns the end when it was met. */
+  /** Decodes `bytes` into `batch`; returns the end if it was reached. */
   private decode(decoder: WalStreamDecoder, bytes: Buffer, batch: WalRecord[]): WalEnd | null {
     decoder.push(bytes);
     try {
@@ -195,7 +195,7 @@ export class WalReader {
     return this.firstRecordFrom(Math.ceil(source.start / XLOG_BLCKSZ) * XLOG_BLCKSZ);
   }
 
-  /** Skips what the page at `page` continues from before it (XLogFindNextRecord). */
+  /** Skips the remainder of a record that continues onto the page at `page` (XLogFindNextRecord). */
   private async firstRecordFrom(page: number): Promise<Lsn | null> {
     const { segmentSize, systemId } = this.source;
     for (;;) {
@@ -207,7 +207,7 @@ export class WalReader {
       const rest = size + maxAlign(header.remLen);
       if (rest < XLOG_BLCKSZ) return (page + rest) as Lsn;
       page += XLOG_BLCKSZ;
-      // A record that ends exactly with this page leaves the next one a boundary: its header says so.
+      // If a record ends exactly with this page, the next page starts at a boundary, and its header says so.
     }
   }
 

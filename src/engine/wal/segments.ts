@@ -1,4 +1,6 @@
-/** A pg_wal folder of PostgreSQL 18 as a `WalSource`: any segment size, any running or stopped server's. */
+/**
+ * A pg_wal directory of PostgreSQL 18 as a `WalSource`: any segment size, of a running or a stopped server.
+ */
 import { watch, type FSWatcher } from 'node:fs';
 import { open, readdir, type FileHandle } from 'node:fs/promises';
 import path from 'node:path';
@@ -49,13 +51,13 @@ export function parseHistoryFileName(name: string): number | null {
 }
 
 export interface WalDirectoryOptions {
-  /** Default: that of the newest segment. Segments of older timelines serve where this one has none. */
+  /** Default: that of the newest segment. Segments of older timelines are used where this one has none. */
   timeline?: number;
 }
 
 /**
- * Opens `dir`, a pg_wal folder or a data directory with one in it. Throws USAGE_WAL_DIRECTORY
- * when it holds no segment, WAL_NOT_PG18 when none begins with a PostgreSQL 18 page header.
+ * Opens `dir`, a pg_wal directory or a data directory with one in it. Throws USAGE_WAL_DIRECTORY when it
+ * holds no segment, WAL_NOT_PG18 when none begins with a PostgreSQL 18 page header.
  */
 export async function openWalDirectory(
   dir: string,
@@ -66,8 +68,8 @@ export async function openWalDirectory(
     if (names.length === 0) continue;
     for (const name of names) {
       const header = await readLongHeader(path.join(directory, name));
-      // A recycled segment, renamed ahead of use, still has
-      // its old address inside, but everything else holds.
+      // A recycled segment, renamed ahead of use, still has its old address inside, but everything else is
+      // valid.
       if (header !== null)
         return await WalDirectory.open(directory, header.segmentSize, header.systemId, options);
     }
@@ -188,7 +190,7 @@ export class WalDirectory implements WalSource {
       return handle;
     } catch (err) {
       if (!isAbsent(err)) throw err;
-      // The server recycles old segments under our feet.
+      // The server recycles old segments while we read.
       this.files.delete(segmentNumber);
       return null;
     }
@@ -207,8 +209,8 @@ export class WalDirectory implements WalSource {
 }
 
 /**
- * Per segment the file of the highest timeline that is not above
- * `timeline`: a new timeline begins with a copy of its parent's segment.
+ * Per segment the file of the highest timeline that is not above `timeline`: a new timeline begins with a
+ * copy of its parent's segment.
  */
 function chooseFiles(names: string[], segmentSize: number, timeline: number): Map<number, string> {
   const files = new Map<number, string>();
@@ -220,7 +222,7 @@ function chooseFiles(names: string[], segmentSize: number, timeline: number): Ma
   return files;
 }
 
-/** File-system events of a folder; an event between two waits ends the next one at once. */
+/** File-system events of a directory; an event between two waits ends the next one at once. */
 class DirectoryChanges {
   private readonly watcher: FSWatcher | null;
   private changed = false;
@@ -229,7 +231,7 @@ class DirectoryChanges {
   constructor(dir: string) {
     this.watcher = watcherOf(dir);
     this.watcher?.on('change', () => this.notify());
-    this.watcher?.on('error', () => this.notify()); // no more events then: the timer below stands in for them
+    this.watcher?.on('error', () => this.notify()); // no more events will come; the timer below takes over
   }
 
   /** Resolves after a change, after RECHECK_MS, or when `signal` fires. */
@@ -261,7 +263,7 @@ class DirectoryChanges {
   }
 }
 
-/** Null when this machine has no watcher left to give (fs.inotify.max_user_watches, max_user_instances). */
+/** Null when this machine has run out of watchers (fs.inotify.max_user_watches, max_user_instances). */
 function watcherOf(dir: string): FSWatcher | null {
   try {
     return watch(dir);

@@ -1,6 +1,6 @@
 /**
- * Counts and sizes per resource manager and record type, as
- * pg_waldump --stats (xlogstats.c, XLogDumpDisplayStats).
+ * Counts and sizes per resource manager and record type, as pg_waldump --stats (xlogstats.c,
+ * XLogDumpDisplayStats).
  */
 import { formatLsn, INVALID_LSN, type Lsn } from '../lsn.js';
 import { imageBytes, recordTypeName, RMGR_RECORD_TYPES, rmgrName } from './describe.js';

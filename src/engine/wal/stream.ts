@@ -1,13 +1,14 @@
 /**
- * A stream of WAL bytes, cut anywhere, to records (xlogreader.c XLogDecodeNextRecord and its page checks).
+ * Decodes a stream of WAL bytes, split anywhere, into records (xlogreader.c XLogDecodeNextRecord and its page
+ * checks).
  *
  * Where records lie, in short: each starts at a multiple of 8; each 8192-byte page begins with a header,
  * which may fall anywhere inside a record; a record that ends exactly on a page boundary ends *there*, and
  * the next one begins after the header. A SWITCH record ends its segment: what is left of it is zeros, page
  * headers included.
  *
- * A record is handed out when every byte up to its end LSN (padding, and the zeros after a SWITCH) has
- * been pushed. So `position` never runs ahead of the bytes received, and a new decoder can start there.
+ * A record is returned when every byte up to its end LSN (padding, and the zeros after a SWITCH) has been
+ * pushed. So `position` never runs ahead of the bytes received, and a new decoder can start there.
  */
 import { DbError } from '../errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../lsn.js';
@@ -30,47 +31,50 @@ import type { WalRecord } from './types.js';
 
 export interface WalStreamOptions {
   /**
-   * A record boundary: a record's start, a record's end as stamped
-   * on pages, or a page or segment boundary between records.
+   * A record boundary: a record's start, a record's end as stamped on pages, or a page or segment boundary
+   * between records.
    */
   startLsn: Lsn;
   segmentSize: number;
   /** Checked against the long page headers when given. */
   systemId?: bigint;
-  /** Timeline of the log just before startLsn; pages of an earlier one are refused. */
+  /** Timeline of the WAL just before startLsn; pages of an earlier one are refused. */
   timeline?: number;
   /**
-   * Start of the record that ends at startLsn, to check the
-   * first record's xl_prev; `lastRecordLsn` of a former decoder.
+   * Start of the record that ends at startLsn, to check the first record's xl_prev; `lastRecordLsn` of a
+   * former decoder.
    */
   lastRecordLsn?: Lsn;
   /**
-   * The bytes come from files that PostgreSQL reuses: when it crashed between a
-   * SWITCH and the zeros after it, older bytes stay there for good. By default
-   * anything but zeros is refused: it may be records that a damaged one hides.
+   * Set this if the bytes come from files that PostgreSQL recycles. If it crashed between a SWITCH and the
+   * zeros after it, older bytes stay there permanently. By default anything but zeros is refused: it could be
+   * valid records hidden by a damaged one.
    */
   recycledFiles?: boolean;
   /**
-   * Records by resource manager and info (flags of PostgreSQL's own included) that are to be handed out. Most
-   * others are skipped without decoding; some may come all the same.
+   * Records by resource manager and info (flags of PostgreSQL's own included) that are to be returned. Most
+   * others are skipped without decoding; some may still be returned.
    */
   wanted?: ((rmid: number, info: number) => boolean) | undefined;
 }
 
-/** Takes records where they lie, in place of their decoding; see WalStreamDecoder.offer(). */
+/** Consumes records in place, without decoding them; see WalStreamDecoder.offer(). */
 export interface RecordTaker {
   /**
-   * Whether it would take the record of `length` bytes at `at`, which may be damaged. It must want none that
-   * decodeRecord() refuses but for its checksum, and no SWITCH.
+   * Whether it would take the record of `length` bytes at `at`, which may be damaged. It must reject every
+   * SWITCH, and every record that decodeRecord() would refuse for a reason other than its checksum.
    */
   wants(log: DataView, at: number, length: number): boolean;
-  /** Takes the record that it has just wanted. It lies `offset` bytes into the stretch. */
+  /** Takes the record that wants() has just accepted. It lies `offset` bytes into the current sequence. */
   take(offset: number, length: number, xid: number, endLsn: Lsn): void;
-  /** Ends a stretch of records that were taken: these are their bytes, with the padding after each. */
+  /** Ends a sequence of records that were taken. These are their bytes, with the padding after each. */
   taken(stretch: Uint8Array): void;
 }
 
-/** Long records that span pages are put together in pieces of one buffer of this size: one each costs more than the copy. */
+/**
+ * Long records that span pages are assembled in slices of one buffer of this size, because allocating one for
+ * each costs more than the copy.
+ */
 const JOINED_BYTES = 256 * 1024;
 
 const ZEROS: Readonly<Buffer> = Buffer.alloc(64 * 1024);
@@ -100,8 +104,8 @@ export class WalStreamDecoder {
   /** A SWITCH record waiting for the zeros up to its segment's end. */
   private switching: WalRecord | null = null;
   /**
-   * The page just entered promises an OVERWRITE_CONTRECORD;
-   * the LSN is the dropped record's, 0 if it was not seen.
+   * The page just entered promises an OVERWRITE_CONTRECORD; the LSN is the dropped record's, 0 if it was not
+   * seen.
    */
   private overwrite: { lsn: Lsn } | null = null;
   private failure: unknown = null;
@@ -161,17 +165,17 @@ export class WalStreamDecoder {
   }
 
   /**
-   * Adds the bytes that follow those pushed before. They must
-   * not change as long as records decoded from them are in use.
+   * Adds the bytes that follow those pushed before. They must not change as long as records decoded from them
+   * are in use.
    */
   push(bytes: Buffer): void {
     this.chunks.push(bytes);
   }
 
   /**
-   * The next record, or null when it is not complete yet. Throws WAL_BAD_PAGE,
-   * WAL_WRONG_SYSTEM, WAL_BAD_CONTRECORD, WAL_BAD_PREV, WAL_BAD_SWITCH and the
-   * codes of decodeRecord; after an error the decoder is spent and throws it again.
+   * The next record, or null when it is not complete yet. Throws WAL_BAD_PAGE, WAL_WRONG_SYSTEM,
+   * WAL_BAD_CONTRECORD, WAL_BAD_PREV, WAL_BAD_SWITCH and the codes of decodeRecord; after an error the
+   * decoder is unusable, and throws it again.
    */
   next(): WalRecord | null {
     if (this.failure !== null) throw this.failure;
@@ -184,9 +188,9 @@ export class WalStreamDecoder {
   }
 
   /**
-   * Offers the next records to `taker` until it does not want one, or one is not whole on this page and in this
-   * chunk; returns how many it took. A record with a wrong link or checksum is left to next(), which reports it.
-   * When the taker throws, the decoder has not moved.
+   * Offers the next records to `taker` until it does not want one, or one is not whole on this page and in
+   * this chunk; returns how many it took. A record with a wrong link or checksum is left to next(), which
+   * reports it. When the taker throws, the decoder has not moved.
    */
   offer(taker: RecordTaker): number {
     if (this.failure !== null || this.partial || this.switching || this.overwrite) return 0;
@@ -246,7 +250,7 @@ export class WalStreamDecoder {
     }
   }
 
-  /** The common case: the record lies in one chunk and on one page, so it is handed out as a view. */
+  /** The common case: the record lies in one chunk and on one page, so it is returned as a view. */
   private wholeRecord(): WalRecord | null {
     const { head, offset } = this.chunks;
     const here = head.length - offset;
@@ -312,12 +316,12 @@ export class WalStreamDecoder {
   }
 
   /**
-   * All bytes are there; null while the padding after them is
-   * not, or when a SWITCH has yet to reach its segment's end.
+   * All bytes are there; null while the padding after them is not, or when a SWITCH has yet to reach its
+   * segment's end.
    */
   private finishPartial(partial: Partial): WalRecord | null {
-    // Continuations begin right after a header, a multiple of
-    // 8, so the padded end follows from the position alone.
+    // Continuations begin right after a header, a multiple of 8, so the padded end follows from the position
+    // alone.
     const pad = Math.ceil(this.at / 8) * 8 - this.at;
     if (this.chunks.length < pad) return null;
     const raw = partial.pieces.length === 1 ? partial.pieces[0]! : this.join(partial);
@@ -383,7 +387,7 @@ export class WalStreamDecoder {
       timeline: this.lastTimeline,
     });
     if ((header.info & XLP_FIRST_IS_OVERWRITE_CONTRECORD) !== 0) {
-      // The writer crashed inside a record and went on here: what there was of the record is void.
+      // The writer crashed inside a record and continued here: the partial record is discarded.
       this.overwrite = { lsn: this.partial === null ? INVALID_LSN : this.partial.startLsn };
       this.partial = null;
     } else if (this.partial !== null) {

@@ -1,6 +1,6 @@
 /**
- * WAL records and their block references in decoded form,
- * with PostgreSQL's numbers of resource managers and forks.
+ * WAL records and their block references in decoded form, with PostgreSQL's numbers of resource managers and
+ * forks.
  */
 import type { Lsn } from '../lsn.js';
 
@@ -35,8 +35,8 @@ export interface BlockRef extends RelFileLocator {
   readonly holeOffset: number;
   readonly holeLength: number;
   /**
-   * The image as logged (perhaps compressed, without its
-   * hole); a view into `WalRecord.raw`. Use restoreImage().
+   * The image as logged (perhaps compressed, without its hole); a view into `WalRecord.raw`. Use
+   * restoreImage().
    */
   readonly image: Buffer | null;
   /** The block's data payload; a view into `WalRecord.raw`; empty when there is none. */

@@ -1,7 +1,7 @@
 /**
- * Writing WAL: a record's bytes with its CRC, and its placement into the log, page headers included
- * (xloginsert.c XLogRecordAssemble, xlog.c CopyXLogRecordToWAL). Used for the records that storage itself
- * adds to a log: the checkpoint that a new writer starts from, and LogicalMessage records that carry files.
+ * Writes WAL: encodes a record with its CRC, and places it into the WAL, page headers included (xloginsert.c
+ * XLogRecordAssemble, xlog.c CopyXLogRecordToWAL). Used for the records that storage itself adds to a WAL:
+ * the checkpoint that a new writer starts from, and LogicalMessage records that carry files.
  */
 import { DbError } from '../errors.js';
 import { formatLsn, writeLsn, type Lsn } from '../lsn.js';
@@ -34,8 +34,8 @@ export interface BlockToWrite extends RelFileLocator {
   readonly willInit?: boolean;
   readonly data?: Buffer;
   /**
-   * Image bytes as they go into the log (hole removed,
-   * perhaps compressed), described by imageInfo (bimg_info).
+   * Image bytes as they go into the WAL (hole removed, perhaps compressed), described by imageInfo
+   * (bimg_info).
    */
   readonly image?: Buffer | null;
   readonly imageInfo?: number;
@@ -141,7 +141,7 @@ function blockHeader(block: BlockToWrite, previous: BlockToWrite | null): Buffer
 }
 
 export interface PlacedRecord {
-  /** The log's bytes in [at, endLsn): page headers, the record, zero padding to the next multiple of 8. */
+  /** The WAL's bytes in [at, endLsn): page headers, the record, zero padding to the next multiple of 8. */
   readonly bytes: Buffer;
   /** Start of the record proper: after the page header when `at` is a page boundary. */
   readonly startLsn: Lsn;
@@ -150,9 +150,9 @@ export interface PlacedRecord {
 }
 
 /**
- * Lays the record `raw` into the log from `at`, the end of the record before it (or a page boundary).
- * A page that begins within [at, endLsn) gets its header here; one that begins at endLsn does not.
- * Throws WAL_BAD_LSN when no record can begin at `at`.
+ * Places the record `raw` in the WAL at `at`, the end of the record before it (or a page boundary). A page
+ * that begins within [at, endLsn) gets its header here; one that begins at endLsn does not. Throws
+ * WAL_BAD_LSN when no record can begin at `at`.
  */
 export function placeRecord(raw: Buffer, at: Lsn, identity: PageIdentity): PlacedRecord {
   const { segmentSize } = identity;
@@ -186,8 +186,8 @@ export function recordStartAt(end: Lsn, segmentSize: number): Lsn {
 }
 
 /**
- * Main data of a LogicalMessage record (message.c xl_logical_message): dbId u32, transactional
- * u8, pad 3, prefix_size u64 (its NUL included), message_size u64, prefix, NUL, message.
+ * Main data of a LogicalMessage record (message.c xl_logical_message): dbId u32, transactional u8, pad 3,
+ * prefix_size u64 (its NUL included), message_size u64, prefix, NUL, message.
  */
 export function encodeLogicalMessage(message: {
   prefix: string;

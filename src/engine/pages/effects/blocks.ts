@@ -1,7 +1,7 @@
 /**
- * Blocks that PostgreSQL writes to its files without logging them, and misses when they are gone:
- * free space maps, and the init forks that some extensions' index types fill. Computes put them into
- * the log as LogicalMessage records with the prefix `aurora.blocks`. The payload, little-endian:
+ * Blocks that PostgreSQL writes to its files without logging them, but that should survive the loss of a
+ * compute: free space maps, and the init forks that some extensions' index types fill. Computes put them into
+ * the WAL as LogicalMessage records with the prefix `aurora.blocks`. The payload, little-endian:
  *   HMAC-SHA256(secret, "*blocks\0" + the rest)   32 bytes; no file of the volume has such a name, see files.ts
  *   count u16
  *   count times: tablespace u32, database u32, relation u32, fork u8, block u32
@@ -16,13 +16,13 @@ import { ForkNumber, type RelFileLocator } from '../../wal/types.js';
 import type { Effect } from './types.js';
 
 export const BLOCKS_MESSAGE_PREFIX = 'aurora.blocks';
-/** Half a megabyte: unpacked, checked and stored in some milliseconds. */
+/** Half a megabyte, which takes a few milliseconds to unpack, check and store. */
 export const BLOCKS_PER_MESSAGE = 64;
 
 const MAC_BYTES = 32;
 const HEAD = MAC_BYTES + 2;
 const ENTRY_BYTES = 17;
-/** A free space map of 2^32 - 1 heap blocks has no more. */
+/** The size of the free space map for the largest heap, 2^32 - 1 blocks. */
 const MAP_BLOCKS_MAX = 1_056_000;
 
 export interface UnloggedBlock {

@@ -1,6 +1,6 @@
 /**
- * Effects of Database, Tablespace and RelMap records (dbcommands.c
- * dbase_redo, tablespace.c tblspc_redo, relmapper.c relmap_redo, 18).
+ * Effects of Database, Tablespace and RelMap records (dbcommands.c dbase_redo, tablespace.c tblspc_redo,
+ * relmapper.c relmap_redo, 18).
  */
 import { RecordReader, unknownRecord } from '../../control/record-reader.js';
 import { RELMAP_SIZE, sealRelmap } from '../../control/relmap.js';
@@ -20,7 +20,7 @@ export function databaseDrop(dbOid: number, spcOids: readonly number[]): { info:
   return { info: DbOp.drop | XLR_SPECIAL_REL_UPDATE, mainData };
 }
 
-/** Whether the record copies a database's files, which takes as long as it has pages. */
+/** Whether the record copies a database's files, which takes time in proportion to its size. */
 export function copiesDatabase(rec: WalRecord): boolean {
   return rec.rmid === Rmgr.Database && (rec.info & 0xf0) === DbOp.createFileCopy;
 }
@@ -57,8 +57,8 @@ export function tablespaceEffects(rec: WalRecord): Effect[] {
     case TablespaceOp.create: {
       const r = new RecordReader(rec, 'CREATE');
       const oid = r.u32();
-      // Wherever it was on the compute that made it: its files are in storage
-      // like all others, and the next data directory has it in place.
+      // The tablespace's original location does not matter: its files are in storage like all others, and the
+      // next data directory has it as an in-place tablespace.
       r.cstring();
       r.end();
       return [{ kind: 'tablespaceCreate', oid }];

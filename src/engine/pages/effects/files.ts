@@ -1,7 +1,7 @@
 /**
  * Effects of LogicalMessage records, and the volume's files that travel in them: settings and statistics that
  * PostgreSQL does not log, under the prefix `aurora.file`. Any SQL user may write such a record with
- * pg_logical_emit_message(), so the payload carries a code made with the volume's secret:
+ * pg_logical_emit_message(), so the payload carries an authentication code made with the volume's secret:
  *   one line of JSON { "name", "mac" }, "\n", content; mac = hex HMAC-SHA256(secret, name + "\0" + content)
  */
 import {
@@ -96,7 +96,7 @@ function prefixBytes(prefix: string): Buffer {
 }
 
 // Sealed files: files of the volume that only its computes may read, such as private keys. They are encrypted
-// with a key derived from the volume's secret, so that neither log nor pages reveal them.
+// with a key derived from the volume's secret, so that neither WAL nor pages reveal them.
 //   01, 12 bytes of nonce, 16 bytes of tag, AES-256-GCM(content); the file's name is authenticated with it
 
 const CIPHER = 'aes-256-gcm';

@@ -1,7 +1,7 @@
 /**
- * effectsOf(): all that a WAL record does beyond its block references. One file
- * per group of resource managers; each checks the length of what it parses and
- * throws REDO_BAD_RECORD, or REDO_UNKNOWN_RECORD, with the record's LSN.
+ * effectsOf(): all that a WAL record does beyond its block references. One file per group of resource
+ * managers; each checks the length of what it parses and throws REDO_BAD_RECORD, or REDO_UNKNOWN_RECORD, with
+ * the record's LSN.
  */
 import { parseParameterChange } from '../../control/advance.js';
 import { DO_NOT_REPLICATE_ID } from '../../control/files.js';
@@ -29,8 +29,8 @@ const ORIGIN_SET = 0x00;
 const ORIGIN_DROP = 0x10;
 
 /**
- * The effects of `rec`, which must have passed assertReplayable(); a shared empty array for most
- * records. `ctx.control` is the state before `rec`. Throws REDO_BAD_RECORD, REDO_UNKNOWN_RECORD.
+ * The effects of `rec`, which must have passed assertReplayable(); a shared empty array for most records.
+ * `ctx.control` is the state before `rec`. Throws REDO_BAD_RECORD, REDO_UNKNOWN_RECORD.
  */
 export function effectsOf(rec: WalRecord, ctx: EffectContext): readonly Effect[] {
   switch (rec.rmid) {
@@ -81,8 +81,8 @@ function vmEffects(rec: WalRecord): readonly Effect[] {
 }
 
 /**
- * clog.c clog_redo: a truncation that would take the page in use is
- * a wrap-around gone wrong, and is left undone (SimpleLruTruncate).
+ * clog.c clog_redo: a truncation that would remove the page in use indicates a wraparound problem, and is
+ * skipped (SimpleLruTruncate).
  */
 function clogEffects(rec: WalRecord, ctx: EffectContext): readonly Effect[] {
   switch (rec.info & 0xf0) {
@@ -120,8 +120,8 @@ function commitTsEffects(rec: WalRecord): Effect[] {
 }
 
 /**
- * commit_ts.c CommitTsParameterChange: switching it on makes
- * the page of the next xid exist, switching it off empties all.
+ * commit_ts.c CommitTsParameterChange: turning it on creates the page of the next xid; turning it off removes
+ * all pages.
  */
 function parameterChangeEffects(rec: WalRecord, ctx: EffectContext): readonly Effect[] {
   const before = ctx.control.parameters.trackCommitTimestamp;

@@ -1,6 +1,6 @@
 /**
- * Effects of MultiXact records (multixact.c multixact_redo,
- * RecordNewMultiXact, PerformMembersTruncation, 18).
+ * Effects of MultiXact records (multixact.c multixact_redo, RecordNewMultiXact, PerformMembersTruncation,
+ * 18).
  */
 import {
   MultiXactOp,
@@ -22,7 +22,7 @@ export function multiXactEffects(rec: WalRecord, ctx: EffectContext): readonly E
   switch (rec.info & 0xf0) {
     case MultiXactOp.zeroOffPage: {
       const pageno = parseZeroPage(rec, 'ZERO_OFF_PAGE');
-      if (tracked.preInitialized === pageno) return NO_EFFECTS; // CREATE_ID made it, and has written to it
+      if (tracked.preInitialized === pageno) return NO_EFFECTS; // CREATE_ID has created it and written to it
       return [{ kind: 'slru', slru: 'multixact_offsets', pageno, delta: ZERO_PAGE_DELTA }];
     }
     case MultiXactOp.zeroMemPage: {
@@ -68,7 +68,7 @@ function createEffects(
   return effects;
 }
 
-/** Members may go on to further pages, and from the last possible one, which is shorter, to page 0. */
+/** Members may continue to further pages, and from the last possible one, which is shorter, to page 0. */
 function pushMembers(effects: Effect[], { offset, xids, statuses }: MultiXactCreate): void {
   let at = offset;
   for (let i = 0; i < xids.length;) {
@@ -86,8 +86,8 @@ function pushMembers(effects: Effect[], { offset, xids, statuses }: MultiXactCre
 }
 
 /**
- * Members go by a range of segments, [start, end), which may wrap:
- * their space can be full, so that "before" has no meaning there.
+ * Members are removed by a range of segments, [start, end), which may wrap. Their whole id space can be in
+ * use, so "before" has no meaning there.
  */
 function truncateEffects(rec: WalRecord): Effect[] {
   const { startMember, endMember, endOffset } = parseMultiXactTruncate(rec);

@@ -1,8 +1,8 @@
 /**
  * The deltas of SLRU pages (page/slru.ts has their layout).
  *
- * A delta is an opcode byte and its operands, little-endian;
- * all entry numbers are positions within the page (u16):
+ * A delta is an opcode byte and its operands, little-endian; all entry numbers are positions within the page
+ * (u16):
  *   0 ZERO                                    the page becomes zeros
  *   1 TOUCH                                   nothing, except that the page exists from now on
  *   2 STATUS      status u8, entry...         transaction statuses
@@ -24,8 +24,8 @@ import {
 } from '../../page/slru.js';
 
 /**
- * Whether page `a` is older than page `b` in wrap-around order
- * (CLOGPagePrecedes and its kin): all of a before all of b.
+ * Whether page `a` is older than page `b` in wrap-around order (CLOGPagePrecedes and similar functions), for
+ * all of their entries.
  */
 export function slruPagePrecedes(slru: SlruName, a: number, b: number): boolean {
   const entries = SLRU_ENTRIES[slru];
@@ -37,8 +37,8 @@ export function slruPagePrecedes(slru: SlruName, a: number, b: number): boolean 
 }
 
 /**
- * Whether truncation to `cutoffPage` removes the segment that
- * holds `pageno` (SlruMayDeleteSegment): both its ends precede it.
+ * Whether truncation to `cutoffPage` removes the segment that holds `pageno` (SlruMayDeleteSegment): both its
+ * ends precede it.
  */
 export function slruSegmentPrecedes(slru: SlruName, pageno: number, cutoffPage: number): boolean {
   const first = pageno - (pageno % SLRU_PAGES_PER_SEGMENT);
@@ -126,7 +126,7 @@ export function applySlruDelta(page: Buffer, delta: Buffer): void {
   }
 }
 
-/** Whether the page's content before `delta` does not matter. */
+/** Whether `delta` defines the whole page, regardless of its previous content. */
 export function slruDeltaIsWhole(delta: Buffer): boolean {
   return delta[0] === Op.zero;
 }

@@ -1,4 +1,4 @@
-/** Effects of Storage records: relation files created and cut (catalog/storage.c smgr_redo, 18). */
+/** Effects of Storage records: relation files created and truncated (catalog/storage.c smgr_redo, 18). */
 import { RecordReader, unknownRecord } from '../../control/record-reader.js';
 import { ForkNumber, type WalRecord } from '../../wal/types.js';
 import type { Effect } from './types.js';
@@ -52,8 +52,8 @@ function truncateEffects(rec: WalRecord): Effect[] {
 }
 
 /**
- * Block of the free space map's leaf page for a heap block:
- * leaves lie behind the inner pages above them (freespace.c).
+ * Block of the free space map's leaf page for a heap block: leaves come after the inner pages above them
+ * (freespace.c).
  */
 function fsmPageOf(heapBlk: number): number {
   const leaf = Math.floor(heapBlk / FSM_SLOTS);

@@ -2,7 +2,7 @@
  * Effects: the changes of a WAL record beyond its block references: SLRU pages, relation files, databases,
  * relation maps, prepared transactions, replication origins, files of the volume. effectsOf() (index.ts)
  * derives the list from the record alone and the control state before it, so that every node that ingests the
- * same log comes to the same list.
+ * same WAL computes the same list.
  */
 import type { ControlState } from '../../control/state.js';
 import type { ForeignLsn } from '../../lsn.js';
@@ -10,13 +10,13 @@ import type { RelFileLocator, WalRecord } from '../../wal/types.js';
 import type { SlruName } from '../../page/slru.js';
 
 /**
- * Effects take place at the record's end LSN, in list order. The
- * order matters only for two deltas of one SLRU page: zero, then set.
+ * Effects take place at the record's end LSN, in list order. The order matters only for two deltas of one
+ * SLRU page: zero, then set.
  */
 export type Effect =
   /**
-   * Clears `bits` (1 all-visible, 2 all-frozen) of one heap
-   * block in the visibility map; the map page's LSN stays.
+   * Clears `bits` (1 all-visible, 2 all-frozen) of one heap block in the visibility map; the map page's LSN
+   * stays.
    */
   | {
       readonly kind: 'vmClear';
@@ -25,18 +25,18 @@ export type Effect =
       readonly bits: number;
     }
   /**
-   * Applied by applySlruDelta(page, delta). A page that does
-   * not exist starts as zeros, as in PostgreSQL's recovery.
+   * Applied by applySlruDelta(page, delta). A page that does not exist starts as zeros, as in PostgreSQL's
+   * recovery.
    */
   | { readonly kind: 'slru'; readonly slru: SlruName; readonly pageno: number; readonly delta: Buffer }
   /**
-   * Whole segments (32 pages) that precede `cutoffPage` vanish:
-   * see slruSegmentPrecedes(), which knows about wrap-around.
+   * Whole segments (32 pages) that precede `cutoffPage` are removed: see slruSegmentPrecedes(), which knows
+   * about wrap-around.
    */
   | { readonly kind: 'slruTruncate'; readonly slru: SlruName; readonly cutoffPage: number }
   /**
-   * Pages [firstPage, endPage) vanish, plainly: multixact
-   * member segments, and all of commit_ts when tracking ends.
+   * Pages [firstPage, endPage) are removed, without regard to wraparound: multixact member segments, and all
+   * of commit_ts when tracking ends.
    */
   | {
       readonly kind: 'slruDrop';
@@ -45,7 +45,7 @@ export type Effect =
       readonly endPage: number;
     }
   | { readonly kind: 'relCreate'; readonly rel: RelFileLocator; readonly fork: number }
-  /** Blocks at and beyond `nblocks` vanish (a fork that is smaller or does not exist stays as it is). */
+  /** Blocks at and beyond `nblocks` are removed (a fork that is smaller or does not exist stays as it is). */
   | {
       readonly kind: 'relTruncate';
       readonly rel: RelFileLocator;
@@ -53,10 +53,10 @@ export type Effect =
       readonly nblocks: number;
     }
   /**
-   * The heap was cut to `nHeapBlocks`: in the map page that holds the boundary, the bits of all heap blocks
-   * at and beyond it are cleared without touching its LSN; the map pages after it go by a relTruncate of the
-   * vm fork in the same list. FSM needs no such care: its fork is cut one page earlier, which only loses
-   * hints.
+   * The heap was truncated to `nHeapBlocks`: in the map page that holds the boundary, the bits of all heap
+   * blocks at and beyond it are cleared without touching its LSN; the map pages after it are removed by a
+   * relTruncate of the vm fork in the same list. FSM needs no such care: its fork is truncated one page
+   * earlier, which only loses hints.
    */
   | { readonly kind: 'vmTruncate'; readonly rel: RelFileLocator; readonly nHeapBlocks: number }
   /** All forks. */
@@ -104,8 +104,8 @@ export interface EffectContext {
   /** The volume's secret, which authenticates messages of computes; null accepts none of them. */
   readonly secret: Buffer | null;
   /**
-   * Called for a message under one of our prefixes that is not ours (any SQL user may write one); for a
-   * counter.
+   * Called, for statistics, when a message has one of our prefixes but is not authentic. Any SQL user can
+   * write one.
    */
   readonly onRejectedFile?: (rec: WalRecord, reason: string) => void;
 }

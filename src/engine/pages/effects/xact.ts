@@ -1,6 +1,6 @@
 /**
- * Effects of Transaction records: clog, commit timestamps, dropped
- * relations, prepared transactions, origins (xact.c xact_redo, 18).
+ * Effects of Transaction records: clog, commit timestamps, dropped relations, prepared transactions, origins
+ * (xact.c xact_redo, 18).
  */
 import { DO_NOT_REPLICATE_ID } from '../../control/files.js';
 import { unknownRecord } from '../../control/record-reader.js';

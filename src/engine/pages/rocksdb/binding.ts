@@ -4,11 +4,14 @@ export interface StoreOptions {
   readonly blockCacheBytes: number;
   /** The memory for all memtables of the store. */
   readonly memtableBytes: number;
-  /** Gets the errors of work that continues after the call that began it. */
+  /** Receives errors from background work that outlives the call that started it. */
   onError(err: unknown): void;
 }
 
-/** `rows` fills the block cache. `check` reads the same without doing so, and `keys` also leaves the values out. */
+/**
+ * `rows` fills the block cache. `check` reads the same without doing so, and `keys` also leaves the values
+ * out.
+ */
 export type ReadMode = 'rows' | 'check' | 'keys';
 
 export interface ReadResult {

@@ -1,8 +1,8 @@
 /**
  * Chooses the RocksDB binding of this process. Both are optional dependencies, and neither runs everywhere.
  *
- * A process must never load both: the dynamic linker merges static variables of the two releases of RocksDB, and it
- * crashes.
+ * A process must never load both: the dynamic linker merges static variables of the two releases of RocksDB,
+ * and the process crashes.
  */
 import { closeSync, openSync, readSync } from 'node:fs';
 import { DbError, errorMessage } from '../../errors.js';
@@ -10,7 +10,9 @@ import { BINDING_NAMES, type Binding, type BindingName } from './binding.js';
 import { loadHarper, needsHarper } from './harper.js';
 import { loadNxtedition } from './nxtedition.js';
 
-/** The x64 binary of nxtedition is compiled for AMD Zen: without these it would end the process with SIGILL. */
+/**
+ * The x64 binary of nxtedition is compiled for AMD Zen: without these it would kill the process with SIGILL.
+ */
 const NXTEDITION_FLAGS = ['avx2', 'bmi2'];
 
 const LOADERS: Record<BindingName, () => Binding> = {
@@ -39,7 +41,10 @@ function cpuInfo(): string {
   }
 }
 
-/** The instruction sets that nxtedition needs and the text of /proc/cpuinfo lacks. None, if it lists no flags. */
+/**
+ * The instruction sets that nxtedition needs but /proc/cpuinfo does not list. Empty if it lists no flags at
+ * all.
+ */
 export function missingFlags(info: string): string[] {
   const flags = /^flags\s*:(.*)\n/m.exec(info)?.[1]!.split(' ');
   return flags ? NXTEDITION_FLAGS.filter((flag) => !flags.includes(flag)) : [];
@@ -56,8 +61,8 @@ function namesWanted(wanted: string | undefined): readonly BindingName[] {
 }
 
 /**
- * The first binding that loads, or the `wanted` one; but for a store that harper has opened, always that.
- * Throws INSTALL_NATIVE, USAGE_BAD_OPTION.
+ * Returns the `wanted` binding, or else the first that loads. A store that harper has opened always needs
+ * harper. Throws INSTALL_NATIVE, USAGE_BAD_OPTION.
  */
 export function chooseBinding(
   dir: string,
@@ -82,8 +87,8 @@ export function chooseBinding(
 }
 
 /**
- * The binding of this process, which its first store decides. A storage node opens a volume before its branches.
- * Throws as chooseBinding(), and NODE_STORE_OPEN.
+ * The binding of this process, which is determined by the first store that it opens. A storage node opens a
+ * volume before its branches. Throws like chooseBinding(), and NODE_STORE_OPEN.
  */
 export function bindingFor(dir: string): Binding {
   inUse ??= chooseBinding(dir, process.env['AURORA_ROCKSDB'], (name) => LOADERS[name]());

@@ -1,12 +1,13 @@
 /**
  * The add-on of `@harperfast/rocksdb-js`, which comes in one package for each platform.
  *
- * The JavaScript of the main package is not used: it encodes keys and values, which the page store does itself, and has
- * dependencies with install scripts. These types describe the add-on of the exact version in package.json.
+ * The JavaScript of the main package is not used: it encodes keys and values, which the page store does
+ * itself, and has dependencies with install scripts. These types describe the add-on of the exact version in
+ * package.json.
  */
 import { createRequire } from 'node:module';
 
-/** Of a key or value with `start` and `end`, the add-on takes only that part. */
+/** If a key or value has `start` and `end`, the add-on uses only that part. */
 export type Slice = Buffer & { start?: number; end?: number };
 
 /** A handle on one column family. Handles with the same path share one RocksDB. */

@@ -85,8 +85,8 @@ const FIRST_BYTES = 4096;
 const DELETED = -1;
 
 /**
- * The add-on has transactions but no batches. Two open transactions with the same key would conflict, so the rows are
- * collected here, and a transaction lasts only for the call of write().
+ * The add-on has transactions but no batches. Two open transactions with the same key would conflict, so the
+ * rows are collected here, and a transaction lasts only for the call of write().
  */
 export class CollectedBatch implements NativeBatch {
   private bytes: Slice = Buffer.allocUnsafeSlow(FIRST_BYTES);

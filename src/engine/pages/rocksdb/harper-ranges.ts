@@ -1,8 +1,9 @@
 /**
  * Range deletion for Harper's add-on, which can only delete row by row.
  *
- * A short range is deleted at once. A long one is recorded in a second column family and hidden from reads, and its rows
- * are deleted in slices, between other work. Both families share RocksDB's WAL, so the record is in order with batches.
+ * A short range is deleted at once. A long one is recorded in a second column family and hidden from reads,
+ * and its rows are deleted in slices, between other work. Both families share RocksDB's WAL, so the record is
+ * in order with batches.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { AFTER_LAST_KEY, FIRST_KEY, UNLIMITED, type ReadMode, type ReadResult } from './binding.js';
@@ -10,13 +11,15 @@ import type { Family } from './harper-family.js';
 
 /** Reading a key reads its page image too, so a slice takes a few milliseconds. */
 const SLICE_ROWS = 128;
-/** A range with this many rows is compacted afterwards: that frees its space, and spares reads its tombstones. */
+/**
+ * A range with this many rows is compacted afterwards: that frees its space, and spares reads its tombstones.
+ */
 const COMPACT_ROWS = 8192;
 
 interface Range {
   readonly gte: Buffer;
   readonly lt: Buffer;
-  /** The rows before this key have been deleted; null when all have. */
+  /** The rows before this key have been deleted; null once the whole range is. */
   next: Buffer | null;
   deleted: number;
 }
@@ -29,7 +32,7 @@ export class HiddenRanges {
   private isWorking = false;
   private isStopped = false;
 
-  /** Continues with the ranges that `records` has. */
+  /** Resumes deleting the ranges stored in `records`. */
   constructor(
     private readonly rows: Family,
     private readonly records: Family,
@@ -84,8 +87,9 @@ export class HiddenRanges {
   }
 
   /**
-   * Must precede a put of `key`, which would be hidden otherwise. It blocks until the rest of the range is deleted, but
-   * that takes a large relation whose file number is used again just when its history has been removed.
+   * Must precede a put of `key`, which would be hidden otherwise. It blocks until the rest of the range is
+   * deleted, but that happens only if a large relation's file number is reused just after its history was
+   * removed.
    */
   uncover(key: Buffer): void {
     const range = this.holding(key);

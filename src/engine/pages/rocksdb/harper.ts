@@ -1,8 +1,9 @@
 /**
  * The binding `@harperfast/rocksdb-js`, with RocksDB 11. It has binaries for x64 and arm64.
  *
- * It reads the stores of RocksDB 9, but writes tables in a format that RocksDB 9 takes for corrupt, and has no option
- * for that. So a store is marked before this binding opens it, and stays with it.
+ * It reads the stores of RocksDB 9, but writes tables in a format that RocksDB 9 considers corrupt, and has
+ * no option for that. So a store is marked before this binding opens it, and must use this binding from then
+ * on.
  */
 import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, renameSync, rmSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -23,15 +24,20 @@ import { HiddenRanges } from './harper-ranges.js';
 
 const MARK_FILE = 'ROCKSDB-11';
 /**
- * The column family of HiddenRanges. Releases without this binding do not know the mark, but they refuse a store with a
- * second family before they read a table, and their message shows this name.
+ * The column family of HiddenRanges. Releases without this binding do not know the marker, but they refuse a
+ * store with a second family before they read a table, and their message shows this name.
  */
 const SECOND_FAMILY = 'needs-a-later-release-of-openaurora';
-/** Suffixes of the store's directory: while RocksDB is forced to close, and while its files are being removed. */
+/**
+ * Suffixes of the store's directory: while RocksDB is forced to close, and while its files are being removed.
+ */
 const CLOSING = '.closing';
 const REMOVED = '.removed';
 
-/** The size of the block cache that each open store has asked for, by directory. The process has one cache for all. */
+/**
+ * The size of the block cache that each open store has asked for, by directory. The process has one cache for
+ * all.
+ */
 const openStores = new Map<string, number>();
 /** Handles whose RocksDB has refused to close, by directory. */
 const stuck = new Map<string, Database>();
@@ -71,8 +77,9 @@ function mark(dir: string): void {
 }
 
 /**
- * After a failed write the add-on closes RocksDB only by destroy(), so the files are moved out of its reach for that
- * time. RocksDB's WAL has all that was written, as after a crash. A call that was interrupted is completed by the next.
+ * After a failed write the add-on closes RocksDB only by destroy(), so the files are moved out of its reach
+ * meanwhile. RocksDB's WAL has all that was written, as after a crash. A call that was interrupted is
+ * completed by the next.
  */
 function forceClose(dir: string): void {
   const db = stuck.get(dir);
@@ -95,7 +102,7 @@ function familyOptions(name: string, { memtableBytes }: StoreOptions): Record<st
     // The sizes that the other binding derives from its budget.
     writeBufferSize: Math.floor(memtableBytes / 4),
     maxWriteBufferNumber: 6,
-    // The least history for conflict checks; 0 would mean the most.
+    // The minimum history for conflict checks; 0 would mean the maximum.
     maxWriteBufferSizeToMaintain: 1,
     parallelismThreads: 2,
     infoLogLevel: 5,
@@ -116,7 +123,7 @@ class HarperStore implements NativeStore {
     private readonly dir: string,
     private readonly options: StoreOptions,
   ) {
-    // The add-on would share the store, where RocksDB refuses.
+    // The add-on would share an open store, whereas RocksDB itself refuses to open it twice.
     if (openStores.has(dir)) throw new Error(`IO error: lock held by this process: ${dir}/LOCK`);
     this.openNow();
   }
@@ -184,7 +191,7 @@ class HarperStore implements NativeStore {
 
   private get parts(): Opened {
     if (this.opened) return this.opened;
-    // In RocksDB's words, so that the node opens the store again.
+    // Worded like RocksDB's own error, so that the node reopens the store.
     throw new Error(`IO error: ${this.dir} could not be opened after it was emptied`);
   }
 

@@ -69,18 +69,17 @@ export function loadNxtedition(): Binding {
 function levelOptions({ memtableBytes, blockCacheBytes }: StoreOptions): Record<string, unknown> {
   return {
     createIfMissing: true,
-    // Level compaction leaves the two youngest levels uncompressed
-    // and zstd for the rest: little work on what is soon merged away.
+    // Level compaction leaves the two youngest levels uncompressed and zstd for the rest: little work on what
+    // is soon merged away.
     compaction: 'level',
     // False leaves zstd at those levels, but without a dictionary: training one for each file costs more than
     // compressing it, and blocks of this size gain little by it.
     compression: false,
     memtableMemoryBudget: memtableBytes,
     cacheSize: Math.min(blockCacheBytes, CACHE_BYTES_MAX),
-    // Two page images a block: smaller blocks make the
-    // index large, larger ones waste reads of single pages.
+    // Two page images a block: smaller blocks make the index large, larger ones waste reads of single pages.
     blockSize: 16384,
-    // RocksDB's own log is written on our thread, and read only after a crash.
+    // RocksDB's own WAL is written on our thread, and read only after a crash.
     walCompression: false,
     parallelism: 2,
   };
@@ -149,7 +148,9 @@ class LevelStore implements NativeStore {
     return { rows: result.rows.filter((row) => row !== undefined), finished: result.finished };
   }
 
-  /** One range tombstone, which costs nothing now and goes away with the rows when RocksDB merges its files. */
+  /**
+   * One range tombstone, which costs nothing now and goes away with the rows when RocksDB merges its files.
+   */
   deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void {
     this.db._clear({ gte, lt }, (err) => {
       if (err) failed(err);

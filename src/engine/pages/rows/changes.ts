@@ -1,16 +1,16 @@
 /**
- * The change list: one row for each batch of ingest, written with it, under the LSN where it ends. It names
- * the pages, forks and facts that have new versions, so that upkeep visits these and not the whole store; new
- * pages that need none are left out (REST_DELTAS). A row is removed when all its entries have been vacuumed
- * as of a horizon at or after its LSN.
+ * The change list: one row for each batch of ingest, written with it, under the LSN where it ends. It lists
+ * the pages, forks and facts that have new versions, so that garbage collection visits only these instead of
+ * the whole store; new pages that need none are left out (COLD_PAGE_DELTAS). A row is removed when all its
+ * entries have been collected as of a horizon at or after its LSN.
  *
  *   head      05 zero:4               rows at or before this LSN are gone: u64
  *   row       05 zero:4 lsn:8         entries, one after another
  *
  * An entry is the length of a name (u16, little-endian), the name, and ranges of pages. The name is the
  * prefix of that object's keys: up to the page's number, or up to the LSN of forks and facts, which have no
- * ranges; or any shorter prefix without ranges, for all that is under it. Each range is two varints, ascending: pages between it and the one before, plus 1; and pages in it.
- * 0 ends them.
+ * ranges; or any shorter prefix without ranges, for all that is under it. Each range is two varints,
+ * ascending: pages between it and the one before, plus 1; and pages in it. 0 ends them.
  */
 import { INVALID_LSN, readLsnBE, writeLsnBE, type Lsn } from '../../lsn.js';
 import { spaceKey, KeySpace, LSN_BYTES } from './keys.js';
@@ -21,9 +21,9 @@ export type ChangedRange = readonly [first: number, last: number];
 
 export const LAST_PAGE = 0xffff_ffff;
 /**
- * A page at rest with this many deltas gets an image in place of its chain. Fewer
- * cost less room than an image might, and hardly any time to replay. So a new page
- * with a base and fewer deltas needs no upkeep, and is not listed.
+ * A page that has stopped changing gets an image in place of its chain if it has this many deltas. Fewer take
+ * less space than an image might, and hardly any time to replay. So a new page with a base version and fewer
+ * deltas needs no garbage collection, and is not listed.
  */
 export const REST_DELTAS = 8;
 const BYTES = 64 * 1024;
@@ -131,8 +131,8 @@ export class ChangeList {
 }
 
 /**
- * Calls `use` for each entry of a row that begins within its first `bytes`. Returns the rest of the row. Names are
- * views of it.
+ * Calls `use` for each entry of a row that begins within its first `bytes`. Returns the rest of the row.
+ * Names are views of it.
  */
 export function eachChange(
   row: Buffer,

@@ -1,7 +1,7 @@
 /**
- * Facts: small values versioned by LSN, for everything that is not a page or a fork size: which databases and
- * tablespaces exist, relation maps, prepared transactions, replication origins, the volume's files, which
- * SLRU pages exist, the control state.
+ * Facts are small values versioned by LSN. They cover everything that is not a page or a fork size: which
+ * databases and tablespaces exist, relation maps, prepared transactions, replication origins, the volume's
+ * files, which SLRU pages exist, the control state.
  *
  * Key: space, zero, class, id, ~lsn. Value: 00 (no longer true) or 01 and the fact's data.
  */
@@ -63,7 +63,7 @@ export class Facts {
     private readonly changes: ChangeList,
   ) {}
 
-  /** `data` null: no longer true from `at` on. */
+  /** Null `data` means that the fact no longer holds from `at` on. */
   put(
     batch: RocksBatch,
 

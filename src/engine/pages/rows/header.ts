@@ -11,11 +11,11 @@ import { spaceKey, FORMAT_KEY, KeySpace, markerKey } from './keys.js';
 import type { Rocks, RocksBatch } from './rocks.js';
 
 const FORMAT = Buffer.from('aurora pages 2');
-/** FORMAT without runs. */
+/** FORMAT without delta runs. */
 const FORMAT_WITHOUT_RUNS = Buffer.from('aurora pages 1');
 /**
  * FORMAT with points (points.ts) or an origin (origin.ts). A release that knows neither would remove versions
- * that other stores read here, or read zeros where pages are lent.
+ * that other stores read here, or read zeros for pages that come from a parent.
  */
 const FORMAT_SHARED = Buffer.from('aurora pages 3');
 /**
@@ -25,7 +25,9 @@ const FORMAT_SHARED = Buffer.from('aurora pages 3');
 const FORMAT_LENT_FORKS = Buffer.from('aurora pages 4');
 const READ = [FORMAT, FORMAT_SHARED, FORMAT_LENT_FORKS];
 
-/** Marks the store as one of this format, if it is older or empty. Throws PAGE_FORMAT, VOLUME_OTHER_POSTGRES. */
+/**
+ * Marks the store as one of this format, if it is older or empty. Throws PAGE_FORMAT, VOLUME_OTHER_POSTGRES.
+ */
 export function checkFormat(db: Rocks): void {
   const found = db.get(FORMAT_KEY);
   if (found && READ.some((format) => format.equals(found))) return checkMajorVersion(db);
@@ -33,7 +35,8 @@ export function checkFormat(db: Rocks): void {
     throw new DbError('PAGE_FORMAT', `the page store in ${db.dir} has format "${found.toString()}"`, {
       hint: `This release reads up to "${FORMAT_LENT_FORKS.toString()}".`,
     });
-  // Written before the first run: a release that knows no runs must not open the store after that.
+  // Written before the first delta run: a release that does not support them must not open the store after
+  // that.
   const batch = db.batch();
   batch.put(FORMAT_KEY, FORMAT);
   batch.write(true);
@@ -60,10 +63,10 @@ export function putLentForksFormat(batch: RocksBatch): void {
   batch.put(FORMAT_KEY, FORMAT_LENT_FORKS);
 }
 
-// The horizon: history before it is no longer kept. The vacuum removes the versions that no read at or after
-// it can see; the remaining older ones still answer some reads, see past.ts. It is written before the first
-// removal that it allows, so a store that lost either, or the rest of its unsynced writes, in a crash is
-// right all the same. Never beyond the applied LSN. Value: u64.
+// The horizon: history before it is no longer kept. Garbage collection removes the versions that no read at
+// or after it can see; the remaining older ones still answer some reads, see past.ts. It is written before
+// the first removal that it allows, so the store stays correct if a crash loses its latest unsynced writes.
+// Never beyond the applied LSN. Value: u64.
 
 /** 0 when nothing was ever removed. */
 export function readHorizon(db: Rocks): Lsn {
@@ -90,12 +93,13 @@ export function goneError(what: string, at: Lsn, horizon: Lsn): DbError {
   );
 }
 
-// The marker: how far the log is ingested. Written in the same batch as the versions that it covers. Value:
+// The marker: how far the WAL is ingested. Written in the same batch as the versions that it covers. Value:
 // applied LSN u64, start of the last record u64, LSN up to which changes may not be listed u64, and a byte
-// that says whether the list of relations is whole.
+// that says whether the list of relations is complete.
 //
-// Releases that keep no list of changes write the first two only, also into a store that has one, and those
-// without a list of relations the first three. So the marker's length shows which list is missing.
+// Releases without a list of changes write only the first two fields, even into a store that has such a list.
+// Releases without a list of relations write the first three. So the marker's length shows which list is
+// missing.
 
 /** The position of ingest. */
 export interface Position {

@@ -1,6 +1,6 @@
 /**
  * Keys of the page store. Big-endian throughout, so that byte order is scan order; LSNs are inverted, so that
- * a forward scan from (page, LSN) meets the newest version at or before that LSN first, then the older ones.
+ * a forward scan from (page, LSN) finds the newest version at or before that LSN first, then the older ones.
  *
  *   marker    00 zero:4                                                       applied LSN, start of the last record
  *   format    01                                                              version of this layout
@@ -20,10 +20,11 @@
  *   fork      30 zero:4 spc:4 db:4 rel:4 fork:1 ~lsn:8                        26 bytes, see forks.ts
  *   fact      40 zero:4 class:1 id:* ~lsn:8                                   see facts.ts
  *
- * `zero` is four bytes of 0. They are part of the stored format and mean nothing: each branch has a store of its own.
+ * `zero` is four bytes of 0. They are part of the stored format and mean nothing: each branch has a store of
+ * its own.
  *
  * `kind` orders the versions that one record, and the coalescer after it, write for one page at one LSN: the
- * lowest is met first, and a base ends the search.
+ * lowest is found first, and a base version ends the search.
  */
 import { INVALID_LSN, lsn, type Lsn } from '../../lsn.js';
 import type { VersionKind } from '../types.js';
@@ -63,10 +64,10 @@ export const Kind = {
   /** Several deltas under the LSN of the oldest, see values.ts. */
   run: 8,
 } as const;
-/** A version of a kind below this is a base: it defines the page without any older version. */
+/** A version of a kind below this is a base version: it defines the page without any older version. */
 export const FIRST_DELTA_KIND = Kind.delta;
 
-/** Names of all kinds but runs, which are reported delta by delta. */
+/** Names of all kinds except delta runs, which are reported delta by delta. */
 export const kindNames: readonly VersionKind[] = [
   'coalesced',
   'zero',
@@ -101,8 +102,8 @@ export function readInvertedLsn(key: Buffer, at: number): Lsn {
 }
 
 /**
- * A reusable key of one versioned page (a relation's or an SLRU's): the prefix that names the page
- * is set once, LSN and kind vary. RocksDB copies keys at the call, so one buffer serves for all.
+ * A reusable key of one versioned page (a relation's or an SLRU's): the prefix that names the page is set
+ * once, LSN and kind vary. RocksDB copies keys at the call, so one buffer serves for all.
  */
 export class VersionedKey {
   constructor(
@@ -226,5 +227,5 @@ export function prefixEnd(prefix: Buffer): Buffer {
   return end;
 }
 
-/** Below every real LSN: nothing hides a page's older versions. */
+/** Lower than every real LSN. As a lower bound, it hides none of a page's versions. */
 export const OLDEST: Lsn = INVALID_LSN;

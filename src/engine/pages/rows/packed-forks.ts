@@ -1,6 +1,7 @@
 /**
- * Relation forks back to back, as they are sent and stored: there may be 100,000s of them. Each is tablespace, database
- * and relation number (u32, little-endian), fork (u8) and blocks (u32), in the order of their keys.
+ * Relation forks back to back, as they are sent and stored: there may be 100,000s of them. Each is
+ * tablespace, database and relation number (u32, little-endian), fork (u8) and blocks (u32), in the order of
+ * their keys.
  */
 import type { RelFileLocator } from '../../wal/types.js';
 import type { RelationFork } from '../types.js';
@@ -17,7 +18,7 @@ export interface ForkNow extends RelFileLocator {
 
 /**
  * A cursor over packed forks that itself acts as the current fork. An object for each of 100,000 forks would
- * take ten times as long, above all in a process that has just started, and leave garbage to collect.
+ * take ten times as long, especially in a process that has just started, and leave garbage to collect.
  */
 export class ForkCursor implements RelationFork {
   private readonly view: DataView;
@@ -117,7 +118,7 @@ export function mergeForks(packed: Buffer, now: readonly ForkNow[]): Buffer {
   return out.subarray(0, end);
 }
 
-/** As mergeForks(); `now` must be in the order of the keys. */
+/** Like mergeForks(); `now` must be in the order of the keys. */
 export function* mergeForksInSteps(packed: Buffer, now: readonly ForkNow[]): Generator<void, Buffer> {
   const parts: Buffer[] = [];
   let [from, next] = [0, 0];

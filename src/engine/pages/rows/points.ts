@@ -1,10 +1,10 @@
 /**
- * Points: LSNs whose state stays whole however far the horizon rises, because another store reads its pages
- * as of that LSN (origin.ts). They hold back neither the horizon nor the log.
+ * Points are LSNs whose state stays readable however far the horizon advances, because another store reads
+ * its pages as of that LSN (origin.ts). They hold back neither the horizon nor the WAL.
  *
  *   points    08 zero:4 name:*          the LSN u64, under the name of the point's user
  *   held      09 zero:4 lsn:8 key:*     empty. `key` is the key prefix of an object with versions that stay
- *                                       only for that point; it is vacuumed again when the point is gone
+ *                                       only for that point; it is collected once the point is gone
  */
 import { readLsn, readLsnBE, writeLsn, writeLsnBE, type Lsn } from '../../lsn.js';
 import { spaceKey, KeySpace, LSN_BYTES, prefixEnd } from './keys.js';
@@ -20,7 +20,7 @@ const HELD_LSN_AT = 5;
 const HELD_KEY_AT = HELD_LSN_AT + LSN_BYTES;
 
 export class Points {
-  /** Counts released points, which leave work for the vacuum. */
+  /** Counts released points, which leave work for garbage collection. */
   removals = 0;
   private readonly byName = new Map<string, Lsn>();
   /** The distinct LSNs, newest first. */
@@ -48,7 +48,7 @@ export class Points {
     return this.byName.get(name);
   }
 
-  /** Whether the state as of `at` stays. */
+  /** Whether the state as of `at` is kept. */
   keep(at: Lsn): boolean {
     return this.sorted.includes(at);
   }
@@ -88,16 +88,16 @@ export class Points {
   }
 }
 
-/** Notes that the object with the key prefix `prefix` has versions that stay only for the point at `at`. */
+/** Records that the object with the key prefix `prefix` has versions that stay only for the point at `at`. */
 export function putHeld(db: Rocks, batch: RocksBatch, at: Lsn, prefix: Buffer): void {
   const key = Buffer.concat([heldAt(at), prefix]);
-  // A page that changes all the time is noted once.
+  // A page that changes all the time is recorded once.
   if (db.get(key) === null) batch.put(key, Buffer.alloc(0));
 }
 
 /**
- * Returns up to `max` notes, from `from` on (null: the first), of one LSN that is not among `points`; empty
- * at the end.
+ * Returns up to `max` `held` rows of one LSN that is not among `points`, starting at `from` (null for the
+ * first). Empty when none are left.
  */
 export function abandonedNotes(
   db: Rocks,

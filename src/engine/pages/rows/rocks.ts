@@ -1,7 +1,7 @@
 /**
- * RocksDB, as much of it as the page store needs: ordered batches and range reads,
- * all synchronous. The store is read and written on one thread, and a call costs a
- * few microseconds, less than a promise and a trip through the thread pool.
+ * The part of RocksDB that the page store needs: ordered batches and range reads, all synchronous. The store
+ * is read and written on one thread, and a call costs a few microseconds, less than a promise and a trip
+ * through the thread pool.
  *
  * ../rocksdb/choose.ts picks one of two bindings.
  */
@@ -21,14 +21,14 @@ import { bindingFor } from '../rocksdb/choose.js';
 import type { OnStoreFault, StoreFault } from '../types.js';
 
 /**
- * Keys and values of a range read: rows[0] key, rows[1]
- * value, rows[2] key, ... Each buffer is the caller's own.
+ * Keys and values of a range read: rows[0] key, rows[1] value, rows[2] key, ... Each buffer is the caller's
+ * own.
  */
 export type Rows = Buffer[];
 
 /**
- * Writes collected for one atomic write. Keys and values
- * are copied by put(): their buffers may be reused at once.
+ * Writes collected for one atomic write. Keys and values are copied by put(): their buffers may be reused at
+ * once.
  */
 export class RocksBatch {
   private native: NativeBatch | null = null;
@@ -60,9 +60,9 @@ export class RocksBatch {
   }
 
   /**
-   * Writes all or nothing, after every batch written before it, and empties the batch.
-   * Without `sync` it survives the death of the process but perhaps not that of the
-   * machine; what survives then is a prefix of the writes. On an error the batch is kept.
+   * Writes all or nothing, after every batch written before it, and empties the batch. Without `sync` it
+   * survives a crash of the process, but perhaps not of the machine; what survives then is a prefix of the
+   * writes. On an error the batch is kept.
    */
   write(sync: boolean): void {
     const { batch } = this;
@@ -114,9 +114,9 @@ export class Rocks {
   }
 
   /**
-   * Closes and opens again: RocksDB writes no more after some errors. With `setAside` the
-   * folder is moved there first (in place of one that is there), and the store is empty then.
-   * In between, all calls throw NODE_STORE_BUSY. Throws as open(); the store is closed then.
+   * Closes and reopens the store, because RocksDB refuses all writes after some errors. With `setAside`, the
+   * directory is first moved there, replacing any earlier one, and the store starts empty. Meanwhile all
+   * calls throw NODE_STORE_BUSY. Throws like open(), and then leaves the store closed.
    */
   async openAgain(setAside: string | null): Promise<void> {
     await this.close();
@@ -130,8 +130,8 @@ export class Rocks {
   }
 
   /**
-   * Opens the store that was set aside in `folder`, in place of this one, which is removed. Throws as open();
-   * then this store is empty, and the other one where it was.
+   * Opens the store that was set aside in `directory`, in place of this one, which is removed. Throws like
+   * open(); this store is then empty, and the other one stays where it was.
    */
   async takeBack(directory: string): Promise<void> {
     await this.close();
@@ -177,7 +177,8 @@ export class Rocks {
   }
 
   /**
-   * Reports `err` to `onFault` if it is a fault of the store, and throws it as a DbError then, else as it is.
+   * If `err` is a fault of the store, reports it to `onFault` and throws it as a DbError. Otherwise rethrows
+   * it.
    */
   failed(err: unknown): never {
     const found = faultOf(err, this.dir);
@@ -204,8 +205,8 @@ export class Rocks {
   }
 
   /**
-   * Rows with gte <= key < lt in key order: at most `limit`, and
-   * no more once they hold over `bytes` bytes (but at least one).
+   * Rows with gte <= key < lt in key order: at most `limit`, and no more once they hold over `bytes` bytes
+   * (but at least one).
    */
   range(gte: Buffer, lt: Buffer, limit = UNLIMITED, bytes = UNLIMITED): Rows {
     return this.read(gte, lt, limit, bytes, 'rows').rows;
@@ -238,16 +239,16 @@ export class Rocks {
   }
 
   /**
-   * Removes all keys with gte <= key < lt, in a time that does not depend on their number; their space is freed
-   * later. In order with batches, unsynced like them. `failed` gets any error, soon after the call.
+   * Removes all keys with gte <= key < lt, in a time that does not depend on their number; their space is
+   * freed later. In order with batches, unsynced like them. `failed` gets any error, soon after the call.
    */
   deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void {
     this.db.deleteRange(gte, lt, this.reporting(failed));
   }
 
   /**
-   * Like deleteRange() up to the last key, for a store that is about to be filled again. Only few keys may lie before
-   * `gte`, and a crash during the call may remove them too.
+   * Like deleteRange() up to the last key, for a store that is about to be filled again. Only few keys may
+   * lie before `gte`, and a crash during the call may remove them too.
    */
   deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void {
     this.db.deleteAllFrom(gte, this.reporting(failed));
@@ -273,16 +274,16 @@ export class Rocks {
   }
 
   /**
-   * A RocksDB property, e.g. "rocksdb.estimate-live-data-size";
-   * empty if unknown, or while the store is opened anew.
+   * A RocksDB property, e.g. "rocksdb.estimate-live-data-size"; empty if unknown, or while the store is
+   * opened again.
    */
   property(name: string): string {
     return this.native?.property(name) ?? '';
   }
 
   /**
-   * Safe to repeat. A close that fails has closed all the same: data that it could not write comes back from
-   * the log.
+   * Safe to repeat. A close that fails still closes the store: data that it could not write comes back from
+   * the WAL.
    */
   async close(): Promise<void> {
     const { native } = this;
@@ -340,8 +341,8 @@ function refusal(err: unknown, dir: string): Fault {
 }
 
 /**
- * The binding nxtedition makes files of 1/8 of the memtables' budget (binding.cc, InitOptions), and has no option for
- * them alone.
+ * The binding nxtedition makes files of 1/8 of the memtables' budget (binding.cc, InitOptions), and has no
+ * option for them alone.
  */
 const FILES_PER_BUDGET = 8;
 /** The limit of the factor, because memory use grows with it. */

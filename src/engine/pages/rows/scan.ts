@@ -10,12 +10,13 @@ const MIN_CHUNK = 4;
 const MAX_CHUNK = 256;
 
 /**
- * Calls `use` with key and value of the newest version at
- * or before `at` of each id under `prefix`, in key order.
+ * Calls `use` with key and value of the newest version at or before `at` of each id under `prefix`, in key
+ * order.
  *
- * A range read where objects have few versions, a search where they have many: when a chunk ends within an id
- * that is done (or whose versions are too new), the next chunk starts past it, and chunks shrink; else they
- * grow. A step has a few hundred keys: the caller decides when to take the next.
+ * Reads sequentially where objects have few versions, and seeks where they have many. When a chunk ends
+ * within an id that is finished (or whose versions are too new), the next chunk starts after it, and chunks
+ * get smaller; otherwise they grow. Each step covers a few hundred keys, and the caller decides when to take
+ * the next.
  */
 export function* newestInSteps(
   db: Rocks,
@@ -47,7 +48,7 @@ export function* newestInSteps(
   }
 }
 
-/** Takes all steps in one go. */
+/** Runs all steps without pausing. */
 export function finish<T>(steps: Generator<void, T>): T {
   for (;;) {
     const step = steps.next();

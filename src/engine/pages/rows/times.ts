@@ -1,20 +1,20 @@
 /**
- * An index from time to LSN, just dense enough to find the first end of a transaction that is later than some
- * time. Clocks differ and are set, so times in the log may go back; but the latest so far only grows, and it
- * passes any time at just that first later end. So samples of it are kept, in the order of time and of the
- * log at once. Ingest writes one when the latest time grows and the last sample is SAMPLE_BYTES of log
- * behind: between two samples it only grows within so many bytes after the first. All of this follows from
- * the log, and is the same on every node.
+ * An index from time to LSN, just dense enough to find the first transaction that ended after a given time.
+ * Clocks differ and get adjusted, so times in the WAL can go backwards. But the latest time seen so far only
+ * increases, and it passes the given time at exactly that transaction. So the index stores samples of this
+ * maximum, which are ordered by both time and LSN. Ingest writes a sample when the maximum increases and the
+ * last sample is SAMPLE_BYTES of WAL behind. Between two samples, it can therefore increase only within that
+ * many bytes of the first. All of this is derived from the WAL, and is the same on every node.
  *
- * After a step back of the clock (engine/log-clock.ts) all times here are shifted, so that they go on growing, and there
- * is a sample at the step. The head has another key from the first step on: a release that knows no steps finds none,
- * and makes its samples anew.
+ * After a step back of the clock (engine/log-clock.ts) all times here are shifted, so that they keep
+ * increasing, and there is a sample at the step. The head has another key from the first step on: a release
+ * that does not support steps finds no head, and rebuilds its samples.
  *
- *   head      07 zero:4 [00]          how far the log is indexed, and the last sample: see Head; u64 each
+ *   head      07 zero:4 [00]          how far the WAL is indexed, and the last sample: see Head; u64 each
  *   steps     07 zero:4 00 00         ShiftedStep[] as JSON
  *   sample    07 zero:4 time:8        see TimeSample; u64 each
  *
- * A release that keeps no samples leaves the head behind the applied LSN; the log in between is indexed later
+ * A release that keeps no samples leaves the head behind the applied LSN; the WAL in between is indexed later
  * (storage/volume/history/moments.ts).
  */
 import { LogClock, type ClockJump, type ClockStep, type Micros } from '../../log-clock.js';
@@ -42,7 +42,7 @@ export interface RecordEnd {
   readonly lastRecordLsn: Lsn;
 }
 
-/** Samples are whole up to `lsn`. */
+/** Samples are complete up to `lsn`. */
 interface Head extends RecordEnd {
   readonly latest: Micros;
   /** Time of the newest sample. */
@@ -52,19 +52,22 @@ interface Head extends RecordEnd {
   readonly steps: readonly ShiftedStep[];
 }
 
-/** The most log that is read to find a time. */
+/** The most WAL that is read to find a time. */
 export const SAMPLE_BYTES = 256 * 1024;
 const TIME_AT = 5;
 const PREFIX = spaceKey(KeySpace.times);
 const END = prefixEnd(PREFIX);
 const SHIFTED_HEAD = Buffer.concat([PREFIX, Buffer.alloc(1)]);
 const STEPS = Buffer.concat([PREFIX, Buffer.alloc(2)]);
-/** Number of clock steps from before the history that are kept, since their times may still be to come. */
+/**
+ * How many clock steps from before the retained history are kept, since their times may still lie in the
+ * future.
+ */
 const OLD_STEPS = 16;
-/** 150 years: beyond that, shifted times would not be exact numbers. A larger step is not noted. */
+/** 150 years: beyond that, shifted times would not be exact numbers. A larger step is not recorded. */
 const SHIFT_MAX = 150 * 365 * 86_400_000_000;
 
-/** Gives the shift of times after the first `passed` steps. */
+/** Returns the shift of times after the first `passed` steps. */
 export function shiftAfter(steps: readonly ShiftedStep[], passed: number): Micros {
   if (passed > 0) return steps[passed - 1]!.shift;
   return steps[0] ? steps[0].shift - shiftBy(steps[0]) : 0;
@@ -74,7 +77,7 @@ function shiftBy({ from, to }: ClockJump): Micros {
   return from - to + 1;
 }
 
-/** Ends of transactions in a stretch of log. */
+/** Ends of transactions in a stretch of WAL. */
 export class TransactionEnds {
   /**
    * Three numbers for each end: its time, the LSN before its record, and the start of the record that ends
@@ -105,7 +108,7 @@ export class CommitTimes {
 
   constructor(private readonly db: Rocks) {}
 
-  /** How far the log is indexed; null: not at all. */
+  /** How far the WAL is indexed; null: not at all. */
   get head(): Head | null {
     if (this.known === undefined) {
       const shifted = this.db.get(SHIFTED_HEAD);
@@ -139,7 +142,7 @@ export class CommitTimes {
     });
   }
 
-  /** Puts the stretch of log from `from` to `to`, if all before it is indexed. */
+  /** Puts the stretch of WAL from `from` to `to`, if all before it is indexed. */
   put(batch: RocksBatch, from: Lsn, to: RecordEnd, { ends }: TransactionEnds): void {
     const { head } = this;
     if (head?.lsn !== from) return;

@@ -42,7 +42,7 @@ export function encodeImage(page: Readonly<Buffer>, into?: Buffer): Buffer {
   const upper = readU16(page, PD_UPPER);
   const hole = upper - lower;
   if (lower < PAGE_HEADER || upper > BLCKSZ || hole < MIN_HOLE) return page as Buffer;
-  // Redo may leave old bytes between lower and upper; an image must give them back.
+  // Redo may leave old bytes between lower and upper; an image must preserve them.
   if (page.compare(ZERO_PAGE as Buffer, 0, hole, lower, upper) !== 0) return page as Buffer;
   const length = HOLE_HEADER + BLCKSZ - hole;
   const value = into ? into.subarray(0, length) : Buffer.allocUnsafe(length);
@@ -133,26 +133,27 @@ export function withoutCheckImages(rec: WalRecord): Buffer {
   });
 }
 
-// Runs: deltas of one page that came in one ingest batch, stored as one value under the LSN of the oldest.
-// A page that a thousand records of a batch change costs a few rows so, not a thousand. Little-endian:
+// A delta run holds the deltas of one page from one ingest batch, stored as one value under the LSN of the
+// oldest. A page that a thousand records of a batch change then costs a few rows instead of a thousand.
+// Little-endian:
 //
 //   count u16
 //   count times, oldest first: LSN u32 counted from the key's, kind u8, length u16
 //   the values one after another, each as it would be stored alone
 //
 // Invariants that all readers of versions rely on:
-//   - From a run's first LSN to its last there is no other version of the page, but that an image may lie at
-//     the last. So a scan backwards from some LSN meets the run that begins at or before it, and has to skip
-//     the deltas beyond that LSN.
-//   - No run reaches across a change of its fork (creation, drop, truncation): a change that hides its first
-//     delta hides all of them.
+//   - From a run's first LSN to its last there is no other version of the page, except that an image may lie
+//     at the last. So a scan backwards from some LSN finds the run that begins at or before it, and has to
+//     skip the deltas beyond that LSN.
+//   - No run spans a change of its fork (creation, drop, truncation): a change that hides its first delta
+//     hides all of them.
 //   - The changes of one record are never divided between two runs.
 
 const HEAD = 2;
 const ENTRY = 7;
 const KIND_AT = 4;
 const LENGTH_AT = 5;
-/** A run is read whole for each of its deltas: it should cost no more than an image. */
+/** A delta run is read in full to get any of its deltas, so it should cost no more than an image. */
 export const RUN_BYTES_MAX = 8192;
 export const RUN_DELTAS_MAX = 128;
 /** Longer values gain little from being part of a run. */
@@ -180,8 +181,8 @@ export function writeRunHead(buffer: Buffer, run: number, count: number): void {
 }
 
 /**
- * Writes the entry of delta `i`, counted from the oldest, `sinceFirst`
- * bytes of log after it. Its value is the caller's to write.
+ * Writes the entry of delta `i`, counted from the oldest, `sinceFirst` bytes of WAL after it. Its value is
+ * the caller's to write.
  */
 export function writeRunEntry(
   buffer: Buffer,
@@ -248,8 +249,8 @@ export function eachInRun(
 }
 
 /**
- * The part of the run beyond `at` as a run of its own, which
- * begins at `first`; null if there is none. Throws PAGE_BAD_VALUE.
+ * The part of the run beyond `at` as a run of its own, which begins at `first`; null if there is none. Throws
+ * PAGE_BAD_VALUE.
  */
 export function restOfRun(key: Buffer, value: Buffer, at: Lsn): { first: Lsn; value: Buffer } | null {
   const deltas: { at: Lsn; kind: number; value: Buffer }[] = [];

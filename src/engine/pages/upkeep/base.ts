@@ -1,7 +1,7 @@
 /**
- * A store's state as of one LSN, as the base of another node's copy: the versions that remain when all
- * earlier history is removed (past.ts). Each keeps its original LSN, so that a reader of the past, say a
- * compute whose data directory is older, gets the same answers from the copy.
+ * A store's state as of one LSN, from which another node builds its copy: the versions that remain when all
+ * earlier history is removed (past.ts). Each keeps its original LSN, so that a read at an earlier LSN, say by
+ * a compute with an older data directory, gets the same answers from the copy.
  */
 import { DbError } from '../../errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../lsn.js';
@@ -55,7 +55,7 @@ export function* baseRowsInSteps(store: PageStore, at: Lsn): Generator<void, Bas
   return rows;
 }
 
-/** As baseRowsInSteps(), for a caller that keeps none. */
+/** Like baseRowsInSteps(), for a caller that keeps none. */
 export function* eachBaseRowInSteps(
   store: PageStore,
   at: Lsn,
@@ -65,16 +65,16 @@ export function* eachBaseRowInSteps(
   const { db, forks } = store.parts;
   const { horizon } = store;
   const take = (key: Buffer, value: Buffer): void => {
-    // A drop at or before the horizon (not yet vacuumed, or hiding a parent's row) means the same as no row.
+    // A drop at or before the horizon (not yet collected, or hiding a parent's row) means the same as no row.
     const isOver = value[0] === 0 && readInvertedLsn(key, key.length - LSN_BYTES) <= horizon;
     if (!isOver && !isControl(key)) use({ key, value });
   };
   yield* forks.rows.newestInSteps(spaceKey(KeySpace.fork), at, take);
   yield* newestInSteps(db, spaceKey(KeySpace.fact), at, take);
-  assertReadable(store, at); // history may have been given up between the steps
+  assertReadable(store, at); // the horizon may have been raised between the steps
 }
 
-/** Throws PAGE_BAD_IMPORT unless it is a row that baseRowsInSteps() at `at` may give. */
+/** Throws PAGE_BAD_IMPORT unless it is a row that baseRowsInSteps() at `at` could return. */
 export function checkBaseRow({ key, value }: BaseRow, at: Lsn): void {
   const known =
     (key[0] === KeySpace.fork && key.length === FORK_KEY) ||
@@ -96,7 +96,7 @@ export function assertVersion(version: Lsn, at: Lsn): void {
 }
 
 /**
- * Returns the images of a run of pages. `known`: the versions that the caller already has, from `first` on;
+ * Returns the images of a range of pages. `known`: the versions that the caller already has, from `first` on;
  * 0: none. Pages still at that version are left out, and a page that was never written is included if the
  * caller has a version of it. Throws PAGE_NO_RELATION, PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, REDO_* on damage.
  */
@@ -190,7 +190,7 @@ export function baseVersions(
   );
 }
 
-/** The page is lent by the builder, so an image that is the page itself must be copied. */
+/** The builder reuses its page buffer, so an image that is the page itself must be copied. */
 function imageOf(page: Readonly<Buffer>): Buffer {
   const image = encodeImage(page);
   return image.length === BLCKSZ ? Buffer.from(image) : image;

@@ -1,17 +1,18 @@
 /**
- * Removes history: everything that no read at or after a horizon H can see. A page keeps its newest base at
- * or before H and all newer versions; a fork or a fact keeps its newest version at or before H and all newer
- * ones. Removed are:
- *   - versions behind that base,
- *   - versions that a drop, a new incarnation or a floor has hidden at H, and so for good, since these only
- *     ever hide more,
+ * Garbage collection, which README.md in the parent directory introduces. It removes everything that no read
+ * at or after a horizon H can see. A page keeps its newest base version at or before H and all newer
+ * versions; a fork or a fact keeps its newest version at or before H and all newer ones. Removed are:
+ *   - versions older than that base version,
+ *   - versions that a drop, a new incarnation or a floor has hidden at H, and therefore permanently, since
+ *     these only ever hide more,
  *   - objects that had ceased to exist by H.
  * Versions that a read as of a point before H sees (points.ts) stay, too. A page that has not changed since H
- * and still needs a chain of deltas gets an image first, and the chain goes; so does any with a long chain.
+ * and still needs a chain of deltas gets an image first, and the chain is removed; the same goes for any page
+ * with a long chain.
  *
- * A pass visits the objects that ingest has listed as changed, in slices; ingest and reads come in between,
- * and so may a crash. At each of these moments the store answers as before: a drop marker is removed after
- * all that it hides. The next pass finds the rest.
+ * A pass visits the objects that ingest has listed as changed, in slices; ingest, reads or a crash may come
+ * in between. Reads return the same results at every such moment, because a drop marker is removed after all
+ * that it hides. The next pass finds the rest.
  */
 import type { Lsn } from '../../lsn.js';
 import { FactClass } from '../rows/facts.js';
@@ -20,7 +21,7 @@ import type { PageStore } from '../store.js';
 import { HeldSweep, ListedSweep, RowSweep, WholeSweep } from './sweeps.js';
 import type { KeyRange, Pass, Sweep, GcCounters } from './pass.js';
 
-/** Keys of one step: some milliseconds. */
+/** Keys per step, which take a few milliseconds. */
 const STEP_KEYS = 64;
 
 export class GarbageCollector {
@@ -44,7 +45,7 @@ export class GarbageCollector {
     private readonly stepKeys = STEP_KEYS,
   ) {}
 
-  /** A pass is under way. */
+  /** A pass is in progress. */
   get running(): boolean {
     return this.sweeps.length > 0;
   }
@@ -55,8 +56,8 @@ export class GarbageCollector {
   }
 
   /**
-   * Gives up history before `horizon` and begins a pass, in place of
-   * one that is under way. Throws RangeError beyond the applied LSN.
+   * Raises the horizon and begins a pass, replacing any that is in progress. Throws RangeError beyond the
+   * applied LSN.
    */
   begin(horizon: Lsn): void {
     this.store.raiseHorizon(horizon);
@@ -77,8 +78,8 @@ export class GarbageCollector {
   }
 
   /**
-   * Works on the pass until `over` says so, once at least; true when the pass is complete. Never in the
-   * middle of an ingest batch. An error ends the pass; the next one does the rest.
+   * Takes at least one step, and continues until `over` returns true. Returns true when the pass is complete.
+   * Never call it in the middle of an ingest batch. An error ends the pass; the next one does the rest.
    */
   slice(over: () => boolean): boolean {
     // The store's content was replaced since the pass began.
@@ -89,7 +90,7 @@ export class GarbageCollector {
         if (over()) break;
       }
     } catch (err) {
-      // A resumed sweep would visit keys a second time, and take them for older versions.
+      // A resumed sweep would visit keys a second time, and mistake them for older versions.
       this.sweeps = [];
       throw err;
     }

@@ -1,22 +1,22 @@
-/** One pass of the vacuum: the state that its sweeps share, and the walk through keys. */
+/** One pass of garbage collection: the state that its sweeps share, and the walk through keys. */
 import type { Lsn } from '../../lsn.js';
 import { LSN_BYTES, writeInvertedLsn } from '../rows/keys.js';
 import { putHeld } from '../rows/points.js';
 import type { RocksBatch } from '../rows/rocks.js';
 import type { StoreParts } from '../parts.js';
 
-/** Counted since the vacuum was made. */
+/** Counted since the collector was created. */
 export interface GcCounters {
   passes: number;
   /** Keys visited. */
   keysVisited: number;
   /** Versions of pages, forks and facts removed one by one. */
   versionsRemoved: number;
-  /** Dropped forks whose pages went all at once. */
+  /** Dropped forks whose pages were removed by one range deletion. */
   forksRemoved: number;
-  /** Images written in place of the chains of pages at rest. */
+  /** Images written to replace the chains of cold pages. */
   imagesWritten: number;
-  /** Pages at rest that could not be rebuilt: reading them fails with the reason. They keep their chain. */
+  /** Cold pages that could not be rebuilt: reading them fails with the reason. They keep their chain. */
   failures: number;
 }
 
@@ -45,11 +45,10 @@ export interface KeyRange {
 
 /** A search costs about as much as reading this many consecutive keys. */
 const SEARCH_KEYS = 8;
-/** Images of one step: two milliseconds. */
+/** Images per step, which take about two milliseconds. */
 const IMAGES_PER_STEP = 4;
 /**
- * Number of an object's versions after the horizon that are skipped one by one; beyond it a search costs
- * less.
+ * How many of an object's versions after the horizon are skipped one by one. Beyond that, a seek is cheaper.
  */
 const NEWER_KEYS = 12;
 const AFTER = Buffer.from([0]);
@@ -116,7 +115,7 @@ export abstract class KeySweep implements Sweep {
     return next;
   }
 
-  /** Notes that the object with the key prefix `prefix` has versions that stay only for `point`. */
+  /** Records that the object with the key prefix `prefix` has versions that stay only for `point`. */
   protected hold(point: Lsn, prefix: Buffer): void {
     const { parts, batch } = this.pass;
     putHeld(parts.db, batch, point, prefix);

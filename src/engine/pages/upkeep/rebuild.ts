@@ -1,13 +1,13 @@
 /**
- * Filling an empty store with another node's state at one LSN (base.ts), in steps that survive a crash: forks
+ * Fills an empty store with another node's state at one LSN (base.ts), in steps that survive a crash: forks
  * and facts first, then SLRU pages, then page images in the order of the forks' keys. The progress is stored
- * beside the copied data (key space `rebuild`), so a node that is killed goes on where it was. Until finish()
- * the store says that it is empty, and its content cannot be read.
+ * beside the copied data (key space `rebuild`), so a node that is killed continues where it was. Until
+ * finish() the store reports that it is empty, and its content cannot be read.
  *
  * A store that shares the pages of another one on this node gets only those that differ (share.ts).
  *
  * Each version keeps its original LSN, and the horizon is the LSN of the copy: reads before it are answered
- * as after a vacuum (past.ts).
+ * as after garbage collection (past.ts).
  *
  *   rebuild 04 zero:4 00     the plan: JSON of the copy's LSN and control state
  *   rebuild 04 zero:4 01     the cursor: JSON of the next position
@@ -38,7 +38,7 @@ interface Cursor {
   pages: number;
 }
 
-/** A run of consecutive pages to fetch next. */
+/** A range of consecutive pages to fetch next. */
 export type RebuildStep =
   | {
       readonly kind: 'slru';
@@ -90,15 +90,15 @@ export class PageRebuild {
   }
 
   /**
-   * Clears the store, which must be empty as far as readers know, and begins with everything but pages.
-   * `rows` and `control` must be of `at`; `parent`: the store whose pages are shared. Throws
+   * Clears the store, which must already look empty to readers, and writes everything except pages. `rows`
+   * and `control` must be as of `at`; `parent`: the store whose pages are shared. Throws
    * PAGE_STORE_NOT_EMPTY, PAGE_BAD_IMPORT.
    */
   static begin(...given: Parameters<typeof PageRebuild.beginInSteps>): PageRebuild {
     return finish(PageRebuild.beginInSteps(...given));
   }
 
-  /** As begin(), in steps of a few milliseconds. */
+  /** Like begin(), in steps of a few milliseconds. */
   static *beginInSteps(
     store: PageStore,
     at: Lsn,
@@ -119,7 +119,7 @@ export class PageRebuild {
     const { replacements } = store;
     const batch = store.parts.db.batch();
     for (const { key, value } of rows) {
-      // Rows of dropped objects are not kept, as after a vacuum.
+      // Rows of dropped objects are not kept, as after garbage collection.
       if (value[0] !== 0) batch.put(key, value);
       if (batch.length < ROWS_PER_WRITE) continue;
       batch.write(false);
@@ -132,8 +132,8 @@ export class PageRebuild {
     }
     const plan: Plan = { lsn: at, control };
     const cursor: Cursor = { part: 0, done: 0, pages: 0 };
-    // The plan comes with the last rows: without it there is
-    // nothing to go on with, and the next attempt clears the store.
+    // The plan is written with the last rows. Without it there is nothing to resume, and the next attempt
+    // clears the store.
     putHorizon(batch, at);
     batch.put(PLAN_KEY, Buffer.from(JSON.stringify(plan)));
     batch.put(CURSOR_KEY, Buffer.from(JSON.stringify(cursor)));
@@ -172,10 +172,7 @@ export class PageRebuild {
     return this.cursor.pages;
   }
 
-  /**
-   * The steps from here to the end, in the order in which put() takes them: for a caller that fetches several
-   * at a time.
-   */
+  /** The remaining steps, in the order that put() expects, for a caller that fetches several at a time. */
   *steps(pagesMax: number): Generator<RebuildStep, void> {
     for (let { part, done } = this.cursor; part < this.parts.length; part++, done = 0) {
       const whole = this.parts[part]!;
@@ -190,15 +187,18 @@ export class PageRebuild {
     return origin.from !== null && !origin.isKept;
   }
 
-  /** The versions of a step's pages that need not be copied, as basePages() takes them. Throws PAGE_PARENT_GONE. */
+  /**
+   * The versions of a step's pages that need not be copied, as basePages() takes them. Throws
+   * PAGE_PARENT_GONE.
+   */
   known(step: RebuildStep): Lsn[] {
     if (this.store.sharedFrom === null) return [];
     return lentVersions(this.store, step, step.first, step.count, this.lsn);
   }
 
   /**
-   * Takes the pages of the next step, without those that are as known() says, or
-   * were never written and are not known. Throws PAGE_BAD_IMPORT.
+   * Stores the pages of the next step. They omit pages that match known(), and unknown pages that were never
+   * written. Throws PAGE_BAD_IMPORT.
    */
   put(step: RebuildStep, images: readonly BaseImage[]): void {
     const batch = this.store.parts.db.batch();
@@ -231,7 +231,7 @@ export class PageRebuild {
     finish(this.finishInSteps());
   }
 
-  /** As finish(), in steps of a few milliseconds. */
+  /** Like finish(), in steps of a few milliseconds. */
   *finishInSteps(): Generator<void, void> {
     if (this.cursor.part < this.parts.length) throw new Error('the rebuild is not finished');
     const { store, plan } = this;

@@ -15,13 +15,13 @@ interface Sample {
   readonly lsn: Lsn;
 }
 
-/** Samples within the retention time: the horizon is never off by more than one of their intervals. */
+/** Samples per retention period. The horizon is never off by more than one sampling interval. */
 const SAMPLES = 60;
 
 /**
  * A coarse map from the node's running time to the applied LSN, so that history can be kept for a time and
  * not only for a number of bytes. Running time is counted by a monotonic clock while the node runs, and added
- * up over its starts: setting the system clock moves nothing, and downtime does not age the history. Stored
+ * up across restarts: setting the system clock has no effect, and downtime does not age the history. Stored
  * as JSON.
  */
 export class RunningTime {
@@ -45,7 +45,7 @@ export class RunningTime {
     return this.keeps.timeMs;
   }
 
-  /** Notes where the applied LSN is, if that is worth a sample. */
+  /** Records the applied LSN, if a sample is due. */
   note(nowMs: number): void {
     const runMs = nowMs - this.begunAt;
     const last = this.samples.at(-1);
@@ -59,7 +59,7 @@ export class RunningTime {
     batch.write(false);
   }
 
-  /** An LSN that was already applied `keepMs` ago; 0 when none is known any more, or not yet. */
+  /** An LSN that was already applied `keepMs` ago; 0 if none is known. */
   keptFrom(nowMs: number): Lsn {
     const runMs = nowMs - this.begunAt;
     return this.samples.findLast((sample) => sample.runMs <= runMs - this.keepMs)?.lsn ?? INVALID_LSN;
@@ -72,7 +72,7 @@ export { TransactionEnds, SAMPLE_BYTES, shiftAfter, type RecordEnd, type TimeSam
 const TRIM_MAX = 1000;
 
 /**
- * Searches and upkeep of the index of commit times (rows/times.ts): log that came without samples is indexed,
+ * Searches and upkeep of the index of commit times (rows/times.ts): WAL that came without samples is indexed,
  * and samples are removed with their history.
  */
 export class PastTimes {
@@ -83,7 +83,7 @@ export class PastTimes {
     this.samples = this.times = store.parts.times;
   }
 
-  /** Whether all applied log is indexed. */
+  /** Whether all applied WAL is indexed. */
   get isWhole(): boolean {
     return this.times.head?.lsn === this.store.appliedLsn;
   }
@@ -100,7 +100,7 @@ export class PastTimes {
     this.write(() => batch.write(false));
   }
 
-  /** Indexes a stretch of log, unless the store's content was replaced meanwhile. */
+  /** Indexes a stretch of WAL, unless the store's content was replaced meanwhile. */
   takeUp(from: Lsn, to: RecordEnd, ends: TransactionEnds): void {
     const batch = this.store.parts.db.batch();
     this.times.put(batch, from, to, ends);
@@ -112,7 +112,7 @@ export class PastTimes {
     this.times.trim(horizon, TRIM_MAX);
   }
 
-  /** The LSN from which the log is needed to find every time of the history from `horizon` on. */
+  /** The LSN from which the WAL is needed to find every time of the history from `horizon` on. */
   neededFrom(horizon: Lsn): Lsn {
     const sample = this.times.upTo(horizon);
     return sample && sample.lsn + SAMPLE_BYTES > horizon ? sample.lsn : horizon;
@@ -124,7 +124,7 @@ export class PastTimes {
     const sinceAt = (at: number): Lsn | undefined =>
       parts.facts.get(FactClass.control, EMPTY_ID, lsn(at))?.since;
     let found = sinceAt(appliedLsn) ?? lsn(0);
-    // Keys lead from newer to older states, and there may be many: so this is a binary search.
+    // Keys are ordered from newer to older states, and there may be many: so this is a binary search.
     for (let below = 0; found - below > 1;) {
       const middle = below + Math.floor((found - below) / 2);
       const since = sinceAt(middle);
@@ -148,7 +148,7 @@ export class PastTimes {
 /** The LSNs after `after` at which the volume's files changed, as far as those versions are kept. */
 export function fileVersions({ parts: { facts }, appliedLsn }: PageStore, after: Lsn): Lsn[] {
   const found: Lsn[] = [];
-  // No restore has slots, and these files change every few seconds.
+  // A restore never includes slots, and these files change every few seconds.
   const files = finish(facts.listInSteps(FactClass.file, appliedLsn)).filter(
     ({ id }) => ![SLOTS_FILE, MAPPINGS_FILE].includes(nameOfId(id)),
   );

@@ -1,6 +1,6 @@
 /**
  * Compares the pages of several stores, and repairs a page that differs from the majority. Every node replays
- * the same bytes, so a page as of one LSN is the same everywhere to the last bit, and nothing is masked.
+ * the same bytes, so a page as of one LSN is the same everywhere bit for bit, and nothing is masked.
  */
 import { crc32c } from '@node-rs/crc32';
 import { isDbError } from '../../errors.js';
@@ -37,7 +37,7 @@ export type ScrubRun =
     }
   | { readonly kind: 'slru'; readonly slru: SlruName; readonly first: number; readonly count: number };
 
-/** CRC-32C of each page of a run, and which of them cannot be built. */
+/** CRC-32C of each page in a range, and which of them cannot be built. */
 export interface RunDigest {
   readonly crcs: Uint32Array;
   readonly unreadable: ReadonlySet<number>;
@@ -59,7 +59,7 @@ const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 /** Versions of one page that are listed at a time. */
 const VERSIONS_AT_ONCE = 1000;
 const AFTER = Buffer.from([0]);
-/** Rows handled in one step: some milliseconds. */
+/** Rows handled in one step: a few milliseconds. */
 const ROWS_PER_STEP = 1024;
 
 /** Builds pages from the disk, bypassing the page cache. */
@@ -69,7 +69,7 @@ export class PageScrub {
 
   constructor(private readonly store: PageStore) {}
 
-  /** All runs of pages that exist as of `at`, of at most `pagesMax` pages each. */
+  /** All ranges of pages that exist as of `at`, of at most `pagesMax` pages each. */
   *runsInSteps(at: Lsn, pagesMax: number): Generator<void, ScrubRun[]> {
     const { forks, facts } = this.store.parts;
     const out: ScrubRun[] = [];
@@ -92,7 +92,7 @@ export class PageScrub {
     return out;
   }
 
-  /** The part of a run that still exists as of `at`; null if none does. */
+  /** The part of a range that still exists as of `at`; null if none does. */
   clip(run: ScrubRun, at: Lsn): ScrubRun | null {
     if (run.kind === 'slru') return run;
     const version = this.store.parts.forks.asOf(run.rel, run.fork, at);
@@ -101,8 +101,8 @@ export class PageScrub {
   }
 
   /**
-   * Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, PAGE_STORE_DAMAGED, PAGE_PARENT_GONE,
-   * NODE_STORE_BUSY. Blocks that do not exist count as zeros.
+   * Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, PAGE_STORE_DAMAGED, PAGE_PARENT_GONE, NODE_STORE_BUSY. Blocks
+   * that do not exist count as zeros.
    */
   digest(run: ScrubRun, at: Lsn): RunDigest {
     if (at < this.store.horizon) throw goneError('a run of pages', at, this.store.horizon);
@@ -127,8 +127,8 @@ export class PageScrub {
   }
 
   /**
-   * Digests all forks and facts as of `at`. Dropped ones are included as long as the vacuum has left them,
-   * unless `isThere` is set.
+   * Digests all forks and facts as of `at`. Dropped ones are included as long as garbage collection has left
+   * them, unless `isThere` is set.
    */
   *rowsInSteps(at: Lsn, isThere = false): Generator<void, RowsDigest> {
     const digest = { rows: 0, crc: 0 };
@@ -140,12 +140,12 @@ export class PageScrub {
 
   /**
    * Replaces the page's history up to `at` by `image`, its state on other nodes (version 0: never written).
-   * It is unknown since when the page was wrong, so the store gives up history before `at`, which other nodes
-   * still serve (a page that has not changed since is served here all the same, see past.ts). Later deltas
-   * stay, since they come from the log; later images go, since they may have been made from the wrong page.
-   * Versions that a point sees, from before the image's version, stay too: if they are wrong, the stores that
-   * read them find out in their own scrub. Durable on return. Never call it in the middle of an ingest batch;
-   * a caller that keeps pages in memory must forget this one.
+   * There is no telling how long the page has been wrong, so the store gives up its history before `at`,
+   * which other nodes still serve. (Pages that have not changed since are still served here; see past.ts.)
+   * Later deltas stay, since they come from the WAL; later images are removed, since they may have been made
+   * from the wrong page. Versions that a point sees, from before the image's version, stay too: if they are
+   * wrong, the stores that read them find out in their own scrub. Durable on return. Never call it in the
+   * middle of an ingest batch; a caller that keeps pages in memory must forget this one.
    */
   replace(run: ScrubRun, image: BaseImage, at: Lsn): void {
     const { db, cache, origin } = this.store.parts;
@@ -170,7 +170,7 @@ export class PageScrub {
       from = last && found.length === VERSIONS_AT_ONCE ? Buffer.concat([last, AFTER]) : null;
     }
     if (image.version > 0) batch.put(key.set(image.version, Kind.coalesced), image.image);
-    // Without a base here the page would be the parent's, which is wrong, too.
+    // Without a base version here, reads would fall through to the parent's page, which is also wrong.
     else if (origin.lends(oldest)) batch.put(key.set(lsn(Math.max(oldest, 1)), Kind.zero), EMPTY_VALUE);
     batch.write(true);
     cache.putRight(key.name());
@@ -235,7 +235,7 @@ export function runText(run: ScrubRun, blkno: number): string {
 /** The result of comparing one page's digests from several nodes; index 0 is this node. */
 type PageVerdict =
   | { readonly kind: 'equal' }
-  /** `nodes` differ from the majority. `right`: a node of the majority. */
+  /** `nodes` differ from the majority. `right` is a node in the majority. */
   | { readonly kind: 'wrong'; readonly nodes: readonly number[]; readonly right: number }
   /** They differ, and none of them has a majority. */
   | { readonly kind: 'disputed' };

@@ -1,10 +1,11 @@
 /**
- * Page stores that share pages. A store, the parent, keeps its state as of one LSN whole (a point,
- * points.ts), and another one, the child, is filled with the facts and the control state of then, but no
- * pages and no forks: it reads these from the parent (origin.ts), and stores only its own changes. Readers of
- * the child see no difference.
+ * Page stores that share pages. The parent store keeps its complete state as of one LSN (a point, points.ts).
+ * The child store is filled with the facts and the control state as of that LSN, but with no pages or forks.
+ * It reads those from the parent (origin.ts), and stores only its own changes. Readers of the child see no
+ * difference.
  *
- * First comes the point, then the child; and the point stays for as long as the child shares (PageStore.sharedFrom).
+ * The point must be created before the child, and must be kept for as long as the child shares pages
+ * (PageStore.sharedFrom).
  */
 import type { ControlState } from '../../control/state.js';
 import { DbError } from '../../errors.js';
@@ -34,9 +35,9 @@ import { isControl } from './base.js';
 export type { Point } from '../rows/points.js';
 
 /**
- * Creates a point: from now on everything stays that a read as of exactly `at` needs, however far the horizon
- * rises. Durable on return; to repeat it is harmless. `control`: the control state as of `at`, which the
- * store itself has at the ends of batches only. Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, PAGE_POINT_TAKEN,
+ * Creates a point: from now on, everything that a read at exactly `at` needs is kept, however far the horizon
+ * advances. Durable on return; safe to repeat. `control`: the control state as of `at`, which the store
+ * itself has at the ends of batches only. Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, PAGE_POINT_TAKEN,
  * PAGE_BAD_IMPORT.
  */
 export function retainPoint(store: PageStore, name: string, at: Lsn, control: ControlState): void {
@@ -65,8 +66,8 @@ export function retainPoint(store: PageStore, name: string, at: Lsn, control: Co
 }
 
 /**
- * Releases a point that is no longer read. The vacuum removes the versions that stayed only for it. Durable
- * on return.
+ * Releases a point that is no longer read. Garbage collection removes the versions that stayed only for it.
+ * Durable on return.
  */
 export function releasePoint(store: PageStore, name: string): void {
   store.parts.points.remove(name);
@@ -78,9 +79,9 @@ export function retainedPoints(store: PageStore): Point[] {
 
 /**
  * Fills the empty store `child` with the state of `parent` as of its point `name` at `at`, in steps of a few
- * milliseconds at most. At the end the child is durable and readable, and `at` is its applied LSN. Until then it is
- * empty: after a crash, or when steps are no longer taken, begin again.
- * Throws PAGE_STORE_NOT_EMPTY, PAGE_PARENT_GONE.
+ * milliseconds at most. At the end the child is durable and readable, and `at` is its applied LSN. Until then
+ * it is empty: after a crash, or when steps are no longer taken, begin again. Throws PAGE_STORE_NOT_EMPTY,
+ * PAGE_PARENT_GONE.
  */
 export function* shareFrom(
   child: PageStore,
@@ -95,15 +96,15 @@ export function* shareFrom(
       throw parentGone(point, child.dir);
   };
   assertThere();
-  // Leftovers of an interrupted attempt go by one range deletion; if that fails, beginImport() removes them
-  // row by row.
+  // Leftovers of an interrupted attempt are removed by one range deletion; if that fails, beginImport()
+  // removes them row by row.
   if (child.appliedLsn === 0) child.reset(() => undefined);
   child.beginImport(at);
   const { db, facts, origin } = child.parts;
   const batch = db.batch();
   putLentForksFormat(batch);
   const steps = newestInSteps(parent.parts.db, spaceKey(KeySpace.fact), at, (key, value) => {
-    // Rows of dropped objects are not kept, as after a vacuum.
+    // Rows of dropped objects are not kept, as after garbage collection.
     if (value[0] !== 0 && !isControl(key)) batch.put(key, value);
   });
   while (!steps.next().done) {
@@ -140,8 +141,9 @@ export interface SharedParent {
 const PAGES_PER_STEP = 200;
 
 /**
- * The parent's point `name`, made as of now if there is none. `upTo`: the last LSN at which parent and child had the
- * same history. Durable on return. Throws PAGE_NOT_APPLIED while the parent's pages are not there, or not so far.
+ * The parent's point `name`, created at its applied LSN if there is none. `upTo`: the last LSN at which
+ * parent and child had the same history. Durable on return. Throws PAGE_NOT_APPLIED while the parent's pages
+ * are missing or have not reached that LSN.
  */
 export function pointAgain(parent: PageStore, name: string, upTo: Lsn): SharedParent {
   const known = parent.parts.points.find(name);
@@ -185,9 +187,9 @@ export function lentVersions(
 type Fork = RelFileLocator & { readonly fork: number };
 
 /**
- * Hides the pages that the child has cut or dropped as of `at`, and the parent has not: should they come
- * back, they begin with zeros. To repeat it is harmless; it is not durable before the next durable batch.
- * Throws PAGE_PARENT_GONE.
+ * Hides the pages that the child has truncated or dropped as of `at`, and the parent has not: if they come
+ * back, they must start as zeros. Safe to repeat; it is not durable before the next durable batch. Throws
+ * PAGE_PARENT_GONE.
  */
 export function* hideInSteps(child: PageStore, at: Lsn): Generator<void, void> {
   const { db, forks, facts, origin, uncached } = child.parts;
@@ -204,7 +206,7 @@ export function* hideInSteps(child: PageStore, at: Lsn): Generator<void, void> {
     key.setPage(rel, rel.fork, 0);
     for (let blkno = rel.nblocks; above?.exists && blkno < above.nblocks; blkno++) {
       const oldest = oldestVisible(version, blkno);
-      if (!origin.lends(oldest)) break; // nor are the later blocks lent: a floor covers all of them
+      if (!origin.lends(oldest)) break; // a floor hides all later blocks too
       hide(key.setBlock(blkno), oldest);
       if (++looked % PAGES_PER_STEP === 0) yield;
     }
@@ -222,7 +224,7 @@ export function* hideInSteps(child: PageStore, at: Lsn): Generator<void, void> {
   batch.write(false);
 }
 
-/** Marks the page as never written, or not since it was cut, whatever the parent has. */
+/** Marks the page as never written, or not written since a truncation, whatever the parent has. */
 export function putHidden(batch: RocksBatch, key: VersionedKey, at: Lsn): void {
   batch.put(key.set(at, Kind.zero), EMPTY_VALUE);
 }

@@ -1,6 +1,6 @@
 /**
- * The sweeps of the vacuum: over the versions of forks and facts, over the change list, over the notes of
- * released points, and over the whole store.
+ * The sweeps of garbage collection: over the versions of forks and facts, over the change list, over the
+ * `held` rows of released points, and over the whole store.
  */
 import { readLsnBE, writeLsnBE, type Lsn } from '../../lsn.js';
 import { changeRows, eachChange, LAST_PAGE, removeChangeRows, type ChangedRange } from '../rows/changes.js';
@@ -62,7 +62,8 @@ export class RowSweep extends KeySweep {
     this.passedAt = null;
     this.last = null;
     this.hiding = [];
-    // The pages of a dropped fork go by one range deletion, while the row that marks the drop is still there.
+    // The pages of a dropped fork are removed by one range deletion, while the row that marks the drop still
+    // exists.
     if (last?.[0] === KeySpace.fork) removePagesOf(this.pass, last);
     if (id === null || hiding.length === 0) return;
     if (!this.isLent(id)) for (const { key } of hiding) this.remove(key);
@@ -81,7 +82,10 @@ export interface Work {
   readonly sweeps: Sweep[];
 }
 
-/** Works off a list that is kept in the store, a piece at a time: a piece leaves the list when it is done. */
+/**
+ * Processes a list that is kept in the store, one piece at a time. A piece is removed from the list when it
+ * is done.
+ */
 abstract class WorkSweep implements Sweep {
   private work: Work | null = null;
 
@@ -121,14 +125,14 @@ function sweepsOf(pass: Pass, keysOf: (space: number) => Iterator<KeyRange, void
   ];
 }
 
-/** Notes in one piece of work. */
+/** `held` rows per piece of work. */
 const NOTES_MAX = 256;
 
 /**
  * Visits the objects again whose versions stayed only for a point (rows/points.ts), once that point is gone.
  */
 export class HeldSweep extends WorkSweep {
-  /** The key at which to look for the next notes, to skip the deleted ones. */
+  /** The key at which to look for the next rows, so that the deleted ones are skipped. */
   private from: Buffer | null = null;
 
   protected override nextWork(): Work | null {
@@ -136,7 +140,7 @@ export class HeldSweep extends WorkSweep {
     const rows = abandonedNotes(parts.db, points, this.from, NOTES_MAX);
     if (rows.length === 0) return null;
     this.from = keyAfter(rows.at(-1)!);
-    // Notes are in the order of their prefixes.
+    // The rows are ordered by their prefixes.
     const keysOf = (space: number) => rangesOf(rows.map(heldPrefix).filter((prefix) => prefix[0] === space));
     return { rows, sweeps: sweepsOf(this.pass, keysOf) };
   }
@@ -150,7 +154,7 @@ function* rangesOf(prefixes: readonly Buffer[]): Generator<KeyRange, void> {
   for (const prefix of prefixes) yield { from: prefix, end: prefixEnd(prefix) };
 }
 
-/** Rows of one piece of work: to decode and sort them takes a millisecond or two. */
+/** Rows of one piece of work: decoding and sorting them takes a millisecond or two. */
 const ROWS_BYTES = 16 * 1024;
 const ROWS_MAX = 1000;
 
@@ -158,7 +162,7 @@ const ROWS_MAX = 1000;
 type Changes = Map<string, ChangedRange[]>;
 
 /**
- * Works off the change list (changes.ts) up to the horizon, and removes the versions of the listed objects
+ * Processes the change list (changes.ts) up to the horizon, and removes the versions of the listed objects
  * that no read at or after the horizon can see. So the work is proportional to the writes, whatever the size
  * of the store.
  *

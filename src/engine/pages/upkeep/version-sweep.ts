@@ -32,7 +32,7 @@ export interface PageAtPoint {
   readonly oldest: Lsn;
 }
 
-/** Finds the versions of a page that points need. A point needs no more once it has met a base. */
+/** Finds the versions of a page that points need. A point needs no more once a base version is reached. */
 export class PointNeeds {
   constructor(private open: readonly PageAtPoint[]) {}
 
@@ -47,16 +47,16 @@ export class PointNeeds {
 }
 
 const VERSION_SUFFIX = LSN_BYTES + 1;
-/** Rows of a chain that are removed one by one; a longer one goes all at once. */
+/** Rows of a chain that are removed one by one; a longer chain is removed by a range deletion. */
 const CHAIN_MAX = 1024;
 /**
- * A dropped fork with fewer versions needs no range deletion. RocksDB sorts all of those again for the first read
- * after each new one, which takes seconds when a database of many small tables is dropped.
+ * A dropped fork with fewer versions needs no range deletion. RocksDB sorts all of those again for the first
+ * read after each new one, which takes seconds when a database of many small tables is dropped.
  */
 const FEW_VERSIONS = 64;
 /**
- * A page that is still changing gets an image in place of this many deltas before the horizon. Ingest makes none for
- * a page that nobody reads, until its chain has several times the size of an image.
+ * A page that is still changing gets an image in place of this many deltas before the horizon. Ingest makes
+ * none for a page that nobody reads, until its chain has several times the size of an image.
  */
 const LONG_CHAIN_DELTAS = 64;
 const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
@@ -65,11 +65,14 @@ const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 interface PageAtHorizon {
   /** Versions before this are hidden; NEWEST when the page does not exist, so that all of them are. */
   readonly oldest: Lsn;
-  /** Reads see it, so that an image in place of a chain is of use. */
+  /** Whether reads can see it, so that replacing its chain by an image is useful. */
   readonly visible: boolean;
   /** The points at which the page exists, newest first. */
   readonly points: readonly PageAtPoint[];
-  /** Its fork was dropped for good, and stays for points: these need no note for each page. */
+  /**
+   * Its fork was dropped permanently and is kept only for points, so its pages need no `held` rows of their
+   * own.
+   */
   readonly isDropped?: boolean;
 }
 
@@ -79,11 +82,11 @@ interface PageInSweep extends PageAtHorizon {
   readonly needs: PointNeeds;
   /** Some of its versions stay for points only. */
   held: boolean;
-  /** The newest base at or before the horizon has been visited. */
+  /** The newest base version at or before the horizon has been visited. */
   based: boolean;
   /** It has changed after the horizon. */
   changed: boolean;
-  /** A run of its deltas reaches across the horizon, where no image may lie then. */
+  /** One of its delta runs spans the horizon, so no image may be stored there. */
   straddles: boolean;
   /** Deltas at or before the horizon that stay. */
   deltas: number;
@@ -153,8 +156,8 @@ abstract class VersionSweep extends KeySweep {
   }
 
   /**
-   * Counts a row of deltas at or before the horizon whose chain has no base yet; a run may reach beyond the
-   * horizon.
+   * Counts a row of deltas at or before the horizon whose chain has no base version yet; a delta run may
+   * extend beyond the horizon.
    */
   private stays(page: PageInSweep, key: Buffer): void {
     const run = versionKind(key) === Kind.run ? this.pass.parts.db.get(key) : null;
@@ -187,7 +190,7 @@ abstract class VersionSweep extends KeySweep {
     let image: Buffer;
     let version: Lsn;
     try {
-      // Bypasses the cache: readers are not about to want pages at rest.
+      // Bypasses the cache, because readers are unlikely to want cold pages.
       const built = parts.uncached.build(key, target, horizon, page.oldest);
       image = encodeImage(built.page);
       version = built.version;
@@ -209,7 +212,7 @@ abstract class VersionSweep extends KeySweep {
       }
       if (chain.length < CHAIN_MAX) return;
       behind = keyAfter(chain.at(-1)!);
-      // The image must be there before the rest goes.
+      // The image must be written before the rest of the chain is removed.
       batch.write(false);
       if (page.points.length > 0) continue;
       parts.db.deleteRange(behind, end, failed);
@@ -257,7 +260,7 @@ export class PageSweep extends VersionSweep {
     return { oldest: oldestVisible(version, blkno), visible: blkno < version.nblocks, points };
   }
 
-  /** A fork that is created again hides its earlier pages by itself. */
+  /** A recreated fork already hides its earlier pages. */
   protected override get hidesMore(): boolean {
     return false;
   }
@@ -324,7 +327,7 @@ export class SlruSweep extends VersionSweep {
       this.existing.set(slru, pages);
     }
     if (rangesHave(pages, pageno)) return { oldest: OLDEST, visible: true, points };
-    // The page must begin with zeros if it comes back, and no row in the store will say so any more.
+    // The page must start as zeros if it comes back, and no other row in the store will record that.
     this.pass.parts.cache.delete(key.toString('latin1', 0, key.length - VERSION_SUFFIX));
     return { oldest: NEWEST, visible: false, points };
   }

@@ -1,7 +1,8 @@
 /**
- * Builds a page from its versions: finds the newest base at or before an LSN, and applies the later versions
- * in order. A cached page saves the work up to its version. Where a store shares pages (origin.ts), the
- * parent's page stands for a base that is not there.
+ * Builds a page from its versions: finds the newest base version at or before an LSN, and applies the later
+ * versions in order. A cached page saves the work up to its version. Where a store shares pages (origin.ts),
+ * the parent's page takes the place of a missing base version. README.md in the parent directory has an
+ * example.
  */
 import { formatLsn, lsn, type Lsn } from '../../lsn.js';
 import { applyRecord } from '../../redo/index.js';
@@ -33,7 +34,7 @@ import type { Counters, PageKey, VersionInfo } from '../types.js';
 
 const NO_VERSION = 0 as Lsn;
 const NEVER_WRITTEN: BuiltPage = { page: ZERO_PAGE, version: NO_VERSION, deltas: 0 };
-/** The first read of a chain stops after these bytes: past one image, or some dozens of deltas. */
+/** The first read of a chain stops after these bytes: enough for one image or a few dozen deltas. */
 const FIRST_READ_BYTES = 6144;
 const NEXT_READ_BYTES = 65536;
 /** Appended to a key: the first key after it. */
@@ -49,13 +50,13 @@ export class PageBuilder implements PageSource {
     private readonly redo: RedoContext,
     private readonly counters: Counters,
     private readonly origin: Origin,
-    /** The parent's builder that lent pages are read from. */
+    /** Which of the parent's builders to read shared pages with. */
     private readonly kind: 'builder' | 'uncached',
   ) {}
 
   /**
-   * The page that `key` names, as of `at`; versions before `oldest` do not count. `target`
-   * is the relation page, null for an SLRU page. Throws REDO_*, WAL_* or PAGE_* on damage, PAGE_PARENT_GONE.
+   * The page that `key` names, as of `at`; versions before `oldest` do not count. `target` is the relation
+   * page, null for an SLRU page. Throws REDO_*, WAL_* or PAGE_* on damage, PAGE_PARENT_GONE.
    */
   build(
     key: VersionedKey,
@@ -91,8 +92,7 @@ export class PageBuilder implements PageSource {
     let after = NO_VERSION;
     let deltas = onBase && versionKind(rows.at(-2)!) !== Kind.init ? -1 : 0;
     if (usable && !onBase) {
-      // Its buffer is reused: should a delta fail, it is half
-      // changed, so it must be out of the cache by then.
+      // Its buffer is reused. A failing delta would leave it half changed, so remove it from the cache first.
       this.cache.delete(name);
       page = usable.page;
       after = usable.version;
@@ -109,7 +109,7 @@ export class PageBuilder implements PageSource {
     }
     for (let i = rows.length - 2; i >= 0; i -= 2)
       deltas += this.applyRow(page, rows[i]!, rows[i + 1]!, after, at, target);
-    // A reader of the past, or of everything, must not push out what readers of the present use.
+    // Point-in-time reads and bulk reads must not evict the pages that current readers use.
     if (page === bulk?.page) return { page, version: newest, deltas };
     if (!cached || cached.version <= newest)
       this.cache.set(name, { page, version: newest, known: at, resume: resumeAfter(rows, newest) });
@@ -144,8 +144,8 @@ export class PageBuilder implements PageSource {
   }
 
   /**
-   * Writes the parent's page over `page`, which is zeros. The result enters no cache: the parent's is for its
-   * own readers.
+   * Writes the parent's page over `page`, which is zeros. Bypasses the parent's cache, which is for the
+   * parent's own readers.
    */
   private lent(
     key: VersionedKey,
@@ -168,8 +168,8 @@ export class PageBuilder implements PageSource {
   }
 
   /**
-   * Keys and values, newest first, from `at` back to a base or, for want
-   * of one, to `oldest`. The first may be a run that goes on after `at`.
+   * Keys and values, newest first, from `at` back to a base version or, if there is none, to `oldest`. The
+   * first may be a delta run that continues after `at`.
    */
   private versionsBack(key: VersionedKey, at: Lsn, oldest: Lsn): Rows {
     const end = Buffer.from(key.endOf(oldest));
@@ -252,15 +252,15 @@ export class PageBuilder implements PageSource {
 }
 
 /**
- * The LSN at which a later read looks for versions after `newest`: the newest row may be a run that reaches
- * further.
+ * The LSN at which a later read looks for versions after `newest`: the newest row may be a delta run that
+ * extends further.
  */
 function resumeAfter([key, value]: Rows, newest: Lsn): Lsn {
   const goesOn = key && value && versionKind(key) === Kind.run && runEnd(key, value) > newest;
   return goesOn ? versionLsn(key) : lsn(newest + 1);
 }
 
-/** Whether rows, newest first, lead back to a base. */
+/** Whether rows, newest first, lead back to a base version. */
 function endsInBase(rows: Rows): boolean {
   return rows.length > 0 && versionKind(rows[rows.length - 2]!) < FIRST_DELTA_KIND;
 }

@@ -1,10 +1,10 @@
 /**
- * An LRU cache of rebuilt pages. At most one entry a page: the newest state that was asked for.
+ * An LRU cache of rebuilt pages. It has at most one entry per page: the newest state that was asked for.
  *
  * An entry says: the page is `page` at every LSN from `version` (its newest version, 0 if it has none) to
  * `known` (up to where a read has found no newer one). Ingest does not touch the cache: versions that come
  * later lie beyond `known`, and a read at a later LSN looks for versions after `version` only, applies them
- * and moves the entry on.
+ * and updates the entry.
  */
 import type { Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
@@ -13,7 +13,9 @@ export interface CachedPage {
   page: Buffer;
   version: Lsn;
   known: Lsn;
-  /** Versions after `version` are in rows at or after this LSN: in the middle of a run, its first one. */
+  /**
+   * Versions after `version` are in rows at or after this LSN: in the middle of a delta run, its first one.
+   */
   resume: Lsn;
 }
 
@@ -30,7 +32,7 @@ export class PageCache {
     return this.entries.size;
   }
 
-  /** Returns a zeroed buffer for a new page. It may be one that was lent before. */
+  /** Returns a zeroed buffer for a new page. It may be a buffer that an earlier read returned. */
   blank(): Buffer {
     const { spare } = this;
     this.spare = null;

@@ -5,9 +5,9 @@ import { lsn, type Lsn } from '../../lsn.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import type { VersionInfo } from '../types.js';
 
-/** Steps back in a page's history; a page with more is counted up to there. */
+/** The most chains that are followed back through a page's history; older versions are not counted. */
 const CHAINS_MAX = 10_000;
-/** Versions that stand alone; all others are changes upon one. */
+/** The kinds that are base versions; all others are deltas. */
 const WHOLE: ReadonlySet<string> = new Set(['coalesced', 'image', 'zero']);
 
 interface ForkOfRelation extends RelFileLocator {
@@ -58,8 +58,8 @@ export async function countVersions(
 }
 
 /**
- * The chain that the page is built from at `at`, then the one
- * that it was built from before that, back to the horizon.
+ * The chain that the page is built from at `at`, then the one that it was built from before that, back to the
+ * horizon.
  */
 async function allVersions(
   source: VersionSource,

@@ -1,8 +1,8 @@
 /**
- * The rows of forks (forks.ts). A store that shares pages may have its parent's forks as of the point, too:
- * then it has rows of its own for those only that were changed in it, and all others are read there
- * (origin.ts). So a new branch need not list its parent's forks. A fork that it has dropped keeps the row
- * that says so, or the parent's would be back.
+ * The rows of forks (forks.ts). A store that shares pages may also share its parent's forks as of the point.
+ * It then has rows only for the forks that changed in it, and reads all others from the parent (origin.ts),
+ * so a new branch need not copy the list of forks. The row that marks a dropped fork must be kept, or the
+ * parent's fork would reappear.
  */
 import type { Lsn } from '../../lsn.js';
 import type { RelFileLocator } from '../../wal/types.js';
@@ -52,7 +52,7 @@ interface ForkOrigin {
 }
 
 /**
- * Number of relations past a missing fork that a search covers. It does not go on to the next row wherever
+ * Number of relations past a missing fork that a search covers. It does not continue to the next row wherever
  * that is, because deleted rows that RocksDB has not merged away cost time.
  */
 const NEAR_RELATIONS = 64;
@@ -83,7 +83,9 @@ export class ForkRows {
     return this.origin.lendsForks;
   }
 
-  /** The fork's newest row at or before `at`, which may say that it does not exist. Throws PAGE_PARENT_GONE. */
+  /**
+   * The fork's newest row at or before `at`, which may say that it does not exist. Throws PAGE_PARENT_GONE.
+   */
   newest(rel: RelFileLocator, fork: number, at: Lsn): ForkRow | null {
     writeRelPrefix(this.key, KeySpace.fork, rel, fork);
     writeInvertedLsn(this.key, at, REL_PREFIX);
@@ -96,8 +98,8 @@ export class ForkRows {
   }
 
   /**
-   * As newest(); or, if there is no row, the place of a fork up to which there are none at all (forkOrder()).
-   * Throws PAGE_PARENT_GONE.
+   * Like newest(); or, if there is no row, the position of a fork up to which there are no rows at all
+   * (forkOrder()). Throws PAGE_PARENT_GONE.
    */
   nearest(rel: RelFileLocator, fork: number, at: Lsn): ForkRow | number {
     const lastNear = Math.min(rel.relNumber + NEAR_RELATIONS, LAST_RELATION);
@@ -125,12 +127,12 @@ export class ForkRows {
     return row !== null && exists(row.value) ? row : null;
   }
 
-  /** As newestInSteps(), without the parent's rows. */
+  /** Like newestInSteps(), without the parent's rows. */
   *ownInSteps(prefix: Buffer, at: Lsn, use: UseRow): Generator<void, void> {
     yield* newestInSteps(this.db, prefix, at, use);
   }
 
-  /** As newestInSteps() in scan.ts, for forks under `prefix`. Throws PAGE_PARENT_GONE. */
+  /** Like newestInSteps() in scan.ts, for forks under `prefix`. Throws PAGE_PARENT_GONE. */
   *newestInSteps(prefix: Buffer, at: Lsn, use: UseRow): Generator<void, void> {
     const parent = this.origin.forks();
     if (parent === null) return yield* newestInSteps(this.db, prefix, at, use);
@@ -178,12 +180,12 @@ interface Gap {
 /** Databases whose gap is kept. */
 const GAPS_MAX = 1024;
 
-/** A fork's place among those of its database. */
+/** A fork's position among those of its database. */
 export const forkOrder = (relNumber: number, fork: number): number => relNumber * 4 + fork;
 
 /**
- * Remembers the last gap met in each database. A new relation has no rows yet, and a dropped one often has
- * only a main fork: without this, searches in vain are most of the cost of a transaction that changes the
+ * Remembers the last gap found in each database. A new relation has no rows yet, and a dropped one often has
+ * only a main fork: without this, fruitless searches are most of the cost of a transaction that changes the
  * schema. A gap describes the store as it was then: a caller that forgets forks created since must clear()
  * it.
  */

@@ -1,14 +1,14 @@
 /**
- * Relation forks: whether they exist, how many blocks they have,
- * which page versions of older times are hidden. Versioned by LSN.
+ * Relation forks: whether they exist, how many blocks they have, and which of their older page versions are
+ * hidden. Versioned by LSN.
  *
  * A fork's nblocks is the highest block logged + 1. PostgreSQL extends files in bulk without logging it, so a
  * compute's file may be longer; the surplus holds nothing. Versions become invisible without being touched:
- *   - `since`: the LSN at which this incarnation began; what a
- *     dropped relation of the same number left behind is older.
- *   - floors: a truncation to n blocks at LSN t hides versions at or before t of blocks
- *     from n on, also when the fork has grown again. Few blocks get a 'zero' version
- *     each instead, see ingest; so that floors are rare and their list stays short.
+ *   - `since`: the LSN at which this incarnation began; what a dropped relation of the same number left
+ *     behind is older.
+ *   - floors: a truncation to n blocks at LSN t hides versions at or before t of blocks from n on, also when
+ *     the fork has grown again. When only a few blocks are truncated, each gets a 'zero' version instead
+ *     (writing/writer.ts), so floors are rare and their list stays short.
  *
  * Value: exists u8, nblocks u32, since u64, then per floor: fromBlock u32, lsn u64. Little-endian.
  */
@@ -78,15 +78,15 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
   /** Key of this fork's pages; block, LSN and kind vary. */
   readonly pageKey: PageVersionKey;
   /**
-   * See PageOwner: grows before and after a change that hides
-   * versions of its pages, so that no run lies on both sides of it.
+   * See PageOwner: incremented before and after a change that hides versions of its pages, so that no delta
+   * run spans the change.
    */
   era = 0;
   /** The change that is not yet in the batch hides versions. */
   private hides = false;
   /** It hides versions of blocks from this one on, without a version of theirs that says so. */
   hiddenFrom = LAST_PAGE + 1;
-  /** No fork of this number existed before, and it has never been cut. */
+  /** No fork of this number existed before, and it has never been truncated. */
   private isNew = false;
   /** Blocks of a new fork before the current batch. */
   private flushedBlocks = 0;
@@ -118,7 +118,7 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
     this.flushedBlocks = this.nblocks;
   }
 
-  /** Notes that it has pages that were not put one by one. */
+  /** Records that it has pages that were not put one by one. */
   filled(): void {
     this.isNew = false;
   }
@@ -151,7 +151,7 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
     this.dirty = true;
   }
 
-  /** Cuts the fork to fewer blocks. */
+  /** Truncates the fork to fewer blocks. */
   cut(nblocks: number, at: Lsn): void {
     this.nblocks = nblocks;
     this.isNew = false;
@@ -167,7 +167,7 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
     this.change(at);
   }
 
-  /** Notes a change that hides versions, if there are any. */
+  /** Records a change that hides versions, if there are any. */
   private change(at: Lsn): void {
     this.changedAt = at;
     this.dirty = true;
@@ -189,7 +189,7 @@ export class ForkTable {
   /** True while the table has changes of a batch that is not written. */
   unwritten = false;
   readonly recent = new ForkChanges<Fork>();
-  /** Forks by slot. Those not used since the last trim() are in `older`, and go with the next. */
+  /** Forks by slot. Those not used since the last trim() are in `older`, and are evicted by the next one. */
   private slots = new Map<number, Fork>();
   private older = new Map<number, Fork>();
   private count = 0;
@@ -258,14 +258,14 @@ export class ForkTable {
     fork.written();
   }
 
-  /** Puts a version that the table does not learn of: forget() must follow when it is applied. */
+  /** Puts a version without updating the table: forget() must follow when it is applied. */
   putAhead(batch: RocksBatch, rel: ForkNow, version: ForkVersion, at: Lsn): void {
     writeRelPrefix(this.key, KeySpace.fork, rel, rel.fork);
     writeInvertedLsn(this.key, at, REL_PREFIX);
     batch.put(this.key, encodeFork(version));
   }
 
-  /** Tells the vacuum of a drop that was put ahead. */
+  /** Tells garbage collection of a drop that was put ahead. */
   listDrop(rel: ForkNow): void {
     writeRelPrefix(this.key, KeySpace.page, rel, rel.fork);
     this.changes.pages(this.key, REL_PREFIX, 0, LAST_PAGE);
@@ -274,8 +274,8 @@ export class ForkTable {
   }
 
   /**
-   * Existing forks as of `at` whose key starts with the given leading oids (none: all; tablespace; tablespace and
-   * database). See newestInSteps().
+   * Existing forks as of `at` whose key starts with the given leading oids (none: all; tablespace; tablespace
+   * and database). See newestInSteps().
    */
   *listInSteps(
     at: Lsn,
@@ -288,7 +288,7 @@ export class ForkTable {
     return found;
   }
 
-  /** As listInSteps(), of one database. `use` also gets the LSN of each fork's last change. */
+  /** Like listInSteps(), of one database. `use` also gets the LSN of each fork's last change. */
   *eachInSteps(
     at: Lsn,
     database: DatabaseEntry,
@@ -386,7 +386,7 @@ function decodeFork(value: Buffer): ForkVersion {
 /** The newest change of a fork. */
 export interface ForkChange extends RelFileLocator {
   readonly fork: number;
-  /** 0: it is not remembered any more. */
+  /** 0 once the change has been forgotten. */
   lsn: Lsn;
 }
 
@@ -397,10 +397,10 @@ interface ChangingFork extends RelFileLocator {
   newestChange: ForkChange | null;
 }
 
-/** Some megabytes at most. */
+/** Limits the memory to a few megabytes. */
 const CHANGES_MAX = 65_536;
 
-/** The forks that have changed lately, to turn a list of the present forks into one of a moment ago. */
+/** The forks that have changed recently, to turn a list of the current forks into one of a moment ago. */
 class ForkChanges<F extends ChangingFork> {
   /** Changes of the batch that is not written yet. */
   readonly unwritten = new Set<F>();
@@ -424,7 +424,10 @@ class ForkChanges<F extends ChangingFork> {
     if (this.changes.length > CHANGES_MAX) this.dropOldest();
   }
 
-  /** Each fork that has changed after an LSN, perhaps in the batch that is not written yet. Some may come twice. */
+  /**
+   * Each fork that has changed after an LSN, perhaps in the batch that is not written yet. Some may come
+   * twice.
+   */
   after(lsn: Lsn): ForkChange[] {
     return this.changes.filter((change) => change.lsn > lsn);
   }

@@ -1,12 +1,14 @@
 /**
  * The source of the pages that a store does not hold itself: another store, its parent, as of one LSN that
- * has a point there (points.ts). Deltas written here apply on top of the parent's page; a base here hides it.
+ * has a point there (points.ts). Deltas written here apply on top of the parent's page; a base version here
+ * hides it.
  *
- * The two have their history in common up to one LSN. That is where the point is, unless the store was made anew when
- * the parent had gone on (upkeep/share.ts): then a page that the parent has changed since is not shared.
+ * The two have their history in common up to one LSN. That is where the point is, unless the store was
+ * rebuilt after the parent had moved on (upkeep/share.ts): then a page that the parent has changed since is
+ * not shared.
  *
  *   origin    0a zero:4       the point's LSN u64, the last common LSN u64, and the name of the point
- *   origin    0a zero:4 01    empty: it has the forks from there, too (fork-rows.ts)
+ *   origin    0a zero:4 01    empty: forks are read from the parent too (fork-rows.ts)
  */
 import { DbError } from '../../errors.js';
 import { formatLsn, lsn, readLsn, writeLsn, type Lsn } from '../../lsn.js';
@@ -34,14 +36,14 @@ import type { PageCache } from './cache.js';
 import type { LentForks } from './fork-rows.js';
 import { oldestVisible, type ForkTable, type ForkVersion } from './forks.js';
 
-/** A page lent by the builder: read or copy it before the next call, never change it. */
+/** A page in the builder's own buffer. Read or copy it before the next call, and never change it. */
 export interface BuiltPage {
   readonly page: Readonly<Buffer>;
   /** LSN of the newest version in it, 0 if it has none. */
   readonly version: Lsn;
   /**
-   * Deltas between that and the base in the store; 0 = the newest
-   * version is a base (or there is none). Unknown (-1) on a cache hit.
+   * Deltas between that and the base in the store; 0 = the newest version is a base (or there is none).
+   * Unknown (-1) on a cache hit.
    */
   readonly deltas: number;
 }
@@ -96,7 +98,7 @@ const FORKS_KEY = Buffer.concat([KEY, Buffer.from([1])]);
 export class Origin {
   private point: SharedPoint | null = null;
   private hasForks = false;
-  /** The fork that was looked for last, as the parent has it at the point: that never changes. */
+  /** The fork that was last looked up, as the parent has it at the point. That state never changes. */
   private fork: { readonly name: Buffer; readonly version: ForkVersion | null } | null = null;
 
   constructor(
@@ -156,7 +158,9 @@ export class Origin {
     return this.hasForks;
   }
 
-  /** The rows of the parent's forks, which count as of `at`; null: all rows are here. Throws PAGE_PARENT_GONE. */
+  /**
+   * The rows of the parent's forks, which count as of `at`; null: all rows are here. Throws PAGE_PARENT_GONE.
+   */
   forks(): LentForks | null {
     if (!this.hasForks) return null;
     const { lender, point } = this.kept();
@@ -164,8 +168,8 @@ export class Origin {
   }
 
   /**
-   * Whether a page without a base here may go on in the parent, if versions
-   * at or after `oldest` count; if not, it was never written before.
+   * Whether a page without a base version here may continue in the parent, if versions at or after `oldest`
+   * count; if not, it was never written before.
    */
   lends(oldest: Lsn): boolean {
     return this.point !== null && oldest <= this.point.upTo;
@@ -197,9 +201,9 @@ export class Origin {
   }
 
   /**
-   * Pages that the parent has dropped or cut since the last common LSN may still be stored there, or be gone:
-   * only those that its own readers see at the point stay. An SLRU page that is gone there has a version that
-   * says so.
+   * Pages that the parent has dropped or truncated since the last common LSN may still be stored there, or be
+   * gone: only those that its own readers see at the point stay. An SLRU page that is gone there has a
+   * version that says so.
    */
   private visibleSince(lender: Lender, key: Buffer, at: Lsn, oldest: Lsn): Lsn {
     if (key[0] !== KeySpace.page) return oldest;
@@ -248,15 +252,15 @@ export class RowsAhead {
   /** The read-ahead in the parent's store. */
   parent: RowsAhead | null = null;
 
-  /** `end`: the first key behind all pages that are going to be read. */
+  /** `end`: the first key after all pages that are going to be read. */
   constructor(
     private readonly db: Rocks,
     readonly end: Buffer,
   ) {}
 
   /**
-   * Keys and values from `newest` back to a base, or to the exclusive `oldest`. Null: they are not
-   * all here, and are to be read by themselves. Pages must be asked for in their order.
+   * Keys and values from `newest` back to a base version, or to the exclusive `oldest`. Returns null if they
+   * were not all read ahead, and must be read separately. Pages must be asked for in their order.
    */
   take(newest: Buffer, oldest: Buffer): Rows | null {
     const { rows } = this;

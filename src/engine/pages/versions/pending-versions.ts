@@ -4,7 +4,7 @@
  */
 import type { Lsn } from '../../lsn.js';
 
-/** The number that stands for no version. */
+/** The index that means "no version". */
 export const NONE = -1;
 
 const VERSIONS = 16 * 1024;
@@ -22,7 +22,7 @@ export class PendingVersions {
   private lengths = new Uint32Array(VERSIONS);
   private links = new Int32Array(VERSIONS);
 
-  /** `value` and `length`: the place of its bytes in BatchBytes. */
+  /** `value` and `length`: the position of its bytes in BatchBytes. */
   add(at: Lsn, kind: number, era: number, value: number, length: number, older: number): number {
     const i = this.count++;
     if (i === this.lsns.length) this.grow();
@@ -96,23 +96,23 @@ const BYTES_KEPT = 32 * 1024 * 1024;
  * batch would be copied by the garbage collector again and again.
  */
 export class BatchBytes {
-  /** Replaced by a longer one when there is no room: do not keep it. */
+  /** Replaced by a larger buffer when it fills up, so do not keep a reference. */
   buffer = Buffer.allocUnsafeSlow(BYTES);
   private end = 0;
 
-  /** The place of the bytes that are put next. */
+  /** The position at which the next bytes are put. */
   get length(): number {
     return this.end;
   }
 
-  /** Copies the bytes; gives their place in `buffer`. */
+  /** Copies the bytes, and returns their position in `buffer`. */
   put(bytes: Uint8Array): number {
     const at = this.reserve(bytes.length);
     this.buffer.set(bytes, at);
     return at;
   }
 
-  /** Reserves `length` bytes of any content; returns their place. */
+  /** Reserves `length` uninitialised bytes, and returns their position. */
   reserve(length: number): number {
     const at = this.end;
     if (at + length > this.buffer.length) this.grow(at + length);
@@ -156,7 +156,7 @@ export class PageState {
   version = 0 as Lsn;
   /** Used since the hand of the clock algorithm last came by. */
   used = false;
-  /** Waits among the pages that are due. */
+  /** Whether the page is queued for an image. */
   due = false;
 
   constructor(readonly pageno: number) {}

@@ -1,18 +1,18 @@
 /**
  * All forks that exist as of the applied LSN, in rows of their own: each start of a compute asks for them,
- * and to gather 100,000 from their versions (forks.ts) takes half a second. A row has the forks of GROUP
+ * and gathering 100,000 from their versions (forks.ts) takes half a second. A row has the forks of GROUP
  * relation numbers, and is written again in the batch that changes one of them, so that the list is kept at a
  * cost proportional to the changes.
  *
  *   relations 0b zero:4 spc:4 db:4 group:4         see packed-forks.ts
  *
- * The marker says whether the rows are whole. They are not in a store that a release without them has written
- * to: then the next request for the list makes them.
+ * The marker says whether the rows are complete. They are not if an older release has written to the store;
+ * the next request for the list then rebuilds them.
  *
  * A store that reads its parent's forks (fork-rows.ts) begins without rows, and has those of a database from
  * the first request for it.
  *
- *   listed    0c zero:4 spc:4 db:4                 empty: the rows of this database are whole, whatever the marker says
+ *   listed    0c zero:4 spc:4 db:4                 empty: the rows of this database are complete, whatever the marker says
  */
 import { isDbError } from '../../errors.js';
 import type { Lsn } from '../../lsn.js';
@@ -45,14 +45,17 @@ const STEP_MERGES = 16;
 const STEP_SEARCHES = 64;
 /** A search costs as much as this many rows of a scan. */
 const SEARCH_ROWS = 4;
-/** A list that is being made follows ingest in steps this often; then it takes the rest in one. */
+/**
+ * While the list is being built, it catches up with ingest in this many rounds of steps, then does the rest
+ * at once.
+ */
 const CATCH_UP_ROUNDS = 8;
 const NOTHING = Buffer.alloc(0);
 
 export class RelationList implements KnownRelations {
   /** True when the rows list all forks as of the applied LSN. */
   isWhole = false;
-  /** Otherwise, the databases whose rows are whole, by their keys in the space `listed`. */
+  /** Otherwise, the databases whose rows are complete, by their keys in the space `listed`. */
   private readonly listed = new Set<string>();
   private isMaking = false;
   /** Counts how often the store was replaced. */
@@ -120,8 +123,9 @@ export class RelationList implements KnownRelations {
   }
 
   /**
-   * Prepares the rows for one record that ends at `at` and makes these changes, in this order. Returns the function
-   * that adds them to the record's batch. The changes are too many to remember, so earlier lists need a scan then.
+   * Prepares the rows for one record that ends at `at` and makes these changes, in this order. Returns the
+   * function that adds them to the record's batch. The changes are too many to remember, so earlier lists
+   * need a scan then.
    */
   *changeInSteps(
     changes: readonly (readonly ForkNow[])[],
@@ -140,7 +144,7 @@ export class RelationList implements KnownRelations {
     };
   }
 
-  /** Whether the rows of a folder are whole. */
+  /** Whether the rows of a directory are complete. */
   private has(directory: Directory): boolean {
     return (
       this.isWhole || (this.listed.size > 0 && this.listed.has(keyOf(LISTED, directory).toString('latin1')))
@@ -162,7 +166,8 @@ export class RelationList implements KnownRelations {
       yield;
     }
     if (life !== this.life || !this.has(directory) || at < recent.since) return null;
-    // Rows are as of the batches that were written before each step, and `at` may be earlier than all of them.
+    // Rows are as of the batches that were written before each step, and `at` may be earlier than all of
+    // them.
     const changed = this.changedAfter(at, directory);
     const listed = [...groups.values()].reduce((sum, row) => sum + row.length / PACKED_FORK, 0);
     if (changed.length > Math.max(GROUP, listed / SEARCH_ROWS)) return null;
@@ -173,7 +178,7 @@ export class RelationList implements KnownRelations {
     return Buffer.concat([...groups.keys()].sort().map((name) => groups.get(name)!));
   }
 
-  /** Forks of a folder that have changed after an LSN. */
+  /** Forks of a directory that have changed after an LSN. */
   private changedAfter(at: Lsn, [spcOid, dbOid]: Directory): ForkChange[] {
     const changed = this.forks.recent.after(at);
     return spcOid === undefined
@@ -181,7 +186,7 @@ export class RelationList implements KnownRelations {
       : changed.filter((fork) => fork.spcOid === spcOid && fork.dbOid === dbOid);
   }
 
-  /** Makes all rows of a folder anew, while ingest may go on. */
+  /** Rebuilds all rows of a directory, while ingest may continue. */
   private *make(applied: () => Lsn, directory: Directory): Generator<void, void> {
     const { recent } = this.forks;
     const isOfAll = directory.length === 0;
@@ -243,7 +248,7 @@ export class RelationList implements KnownRelations {
     }
   }
 
-  /** Marks the rows of all databases as not whole. */
+  /** Marks the rows of all databases as incomplete. */
   private unlist(batch: RocksBatch): void {
     for (const name of this.listed) batch.delete(Buffer.from(name, 'latin1'));
     batch.write(false);

@@ -1,8 +1,8 @@
 /**
- * Page versions on their way into a batch. Deltas of one page that follow one another become runs (values.ts).
- * Rows enter in the order of their keys: RocksDB's memtable inserts a key that follows the one before it at
- * once and searches the place of any other, so this saves a search for each further version of a page that
- * the batch changes.
+ * Page versions on their way into a batch. Consecutive deltas of one page become delta runs (values.ts). Rows
+ * enter in the order of their keys: RocksDB's memtable inserts a key that follows the one before it directly,
+ * but has to search for any other, so this saves a search for each further version of a page that the batch
+ * changes.
  */
 import type { Lsn } from '../../lsn.js';
 import {
@@ -35,9 +35,9 @@ import type { SlruName } from '../../page/slru.js';
 
 /** An object with numbered pages: a fork or an SLRU. */
 export interface PageOwner {
-  /** Place among the owners of a batch. Two may share one. */
+  /** Sort position among the owners in a batch. Two owners may have the same one. */
   readonly order: number;
-  /** Deltas of one page from before and after a change of this number are not put together. */
+  /** Deltas from before and after a change of this number never share a delta run. */
   readonly era: number;
   /** Pages with versions that are not in the batch yet. For VersionPuts only. */
   readonly touched: PageState[];
@@ -45,7 +45,7 @@ export interface PageOwner {
   readonly pages: PageStates | null;
   /** No page from this one on had a version before this batch. */
   readonly newFrom: number;
-  /** Key of one page's versions, lent until the next call. */
+  /** Key of one page's versions, valid until the next call. */
   versionKey(pageno: number): VersionedKey;
   /** Called when all pending versions are in the batch. */
   flushed(): void;
@@ -83,12 +83,12 @@ export class VersionPuts {
   constructor(
     private readonly bytes: BatchBytes,
     private readonly changes: ChangeList,
-    /** True: new pages with short chains are not listed, since only long chains get images. */
+    /** If true, new pages with short chains are not listed, since only long chains get images. */
     private readonly passesOverNew: boolean,
   ) {}
 
   /**
-   * `value`: the place of its bytes, which must stay there until flush(). `at` is not before that of any
+   * `value`: the position of its bytes, which must stay there until flush(). `at` is not before that of any
    * version put earlier.
    */
   page(owner: PageOwner, state: PageState, at: Lsn, kind: number, value: number, length: number): void {
@@ -142,8 +142,8 @@ export class VersionPuts {
   }
 
   /**
-   * Inserts another version of the page of `newest`, behind those of the same LSN that have a lower kind; in
-   * place of one that has the same key.
+   * Inserts another version of the page of `newest`, after those of the same LSN that have a lower kind.
+   * Replaces a version with the same key.
    */
   private insert(newest: number, at: Lsn, kind: number, era: number, value: number, length: number): void {
     const { versions } = this;
@@ -158,8 +158,8 @@ export class VersionPuts {
   }
 
   /**
-   * Puts a page's pending versions. Returns whether, if these are all its versions, it needs no upkeep: a
-   * base and few deltas.
+   * Puts a page's pending versions. Returns true if they are a base version and only a few deltas, so that
+   * the page needs no garbage collection unless it has other versions.
    */
   private putPage(batch: RocksBatch, key: VersionedKey, newest: number): boolean {
     const { versions, bytes, span } = this;
@@ -181,7 +181,7 @@ export class VersionPuts {
   }
 
   /**
-   * Puts the run of `span`. It is assembled behind its values, in the same memory, where bytes are moved
+   * Puts the delta run of `span`. It is assembled after its values, in the same memory, where bytes are moved
    * without an object for each.
    */
   private putRun(batch: RocksBatch, key: VersionedKey, newest: number): void {
@@ -205,7 +205,10 @@ export class VersionPuts {
   }
 }
 
-/** 2^32 pages times this are exact as a number. A batch touches less, being a few megabytes of records. */
+/**
+ * 2^32 pages times this is still an exact number. A batch has only a few megabytes of records, so it touches
+ * fewer pages than this.
+ */
 const TOUCHED_MAX = 2 ** 21;
 
 /**
@@ -228,8 +231,8 @@ class Span {
   constructor(private readonly versions: PendingVersions) {}
 
   /**
-   * Selects the run whose newest delta is `newest`, or that version alone if it fits no run. The changes of
-   * one record are not divided.
+   * Selects the delta run whose newest delta is `newest`, or that version alone if it fits no run. The
+   * changes of one record are not divided.
    */
   from(newest: number): this {
     const { versions } = this;

@@ -1,12 +1,12 @@
 /**
- * The pages of a database that is copied file by file (CREATE DATABASE ... STRATEGY
- * file_copy, ALTER DATABASE ... SET TABLESPACE): one record of the log, and as many
- * pages as the source has. They are written in steps, before the record itself is put (long-record.ts).
+ * The pages of a database that is copied file by file (CREATE DATABASE ... STRATEGY file_copy, ALTER DATABASE
+ * ... SET TABLESPACE): one record of the WAL, and as many pages as the source has. They are written in steps,
+ * before the record itself is put (long-record.ts).
  *
  * Until then no reader sees them: they are images at the record's end LSN, which is beyond the applied one. A
- * crash in between leaves some of them, and the record, which comes again, writes the same keys with the same
- * values. The vacuum (vacuum.ts), which removes pages without a fork, must wait for the record: the target
- * may have existed before.
+ * crash in between leaves some of them, and the record, when it is ingested again, writes the same keys with
+ * the same values. Garbage collection (garbage-collector.ts), which removes pages without a fork, must wait
+ * for the record: the target may have existed before.
  */
 import type { Lsn } from '../../lsn.js';
 import { oldestVisible } from '../versions/forks.js';
@@ -50,7 +50,7 @@ export function* copyPagesInSteps(
   for (let blkno = 0; blkno < from.nblocks; blkno++) {
     if (blkno % PAGES_PER_STEP === 0) yield;
     const oldest = oldestVisible(version, blkno);
-    // Bypasses the cache: these pages would push out those that readers want.
+    // Bypasses the cache: these pages would evict those that readers want.
     const { page } = parts.uncached.build(fromKey.setBlock(blkno), { ...from, blkno }, applied, oldest, {
       rows,
       page: scratch,

@@ -1,4 +1,7 @@
-/** Writes effects (see effects/types.ts) into the batch. The forks of whole databases are left to long-record.ts. */
+/**
+ * Writes effects (see effects/types.ts) into the batch. The forks of whole databases are handled by
+ * long-record.ts.
+ */
 import { readForeignLsn, type ForeignLsn, type Lsn } from '../../lsn.js';
 import { FactClass, nameId, numberId } from '../rows/facts.js';
 import type { Effect } from '../effects/types.js';
@@ -109,7 +112,9 @@ export class EffectWriter {
       this.fact(FactClass.database, numberId(target.dbOid, target.spcOid), at, NOTHING);
   }
 
-  /** Whether the directory is a database's own one: others only hold its relations in a tablespace. */
+  /**
+   * Whether this is the database's default directory. Others only hold its relations in another tablespace.
+   */
   private isDatabase({ dbOid, spcOid }: DatabaseEntry, at: Lsn): boolean {
     return this.parts.facts.get(FactClass.database, numberId(dbOid, spcOid), at) !== null;
   }
@@ -132,8 +137,8 @@ function unknownEffect(effect: never): never {
 }
 
 /**
- * Prepared transactions are found by their 32-bit xid, which
- * is all that their end names; there is one at a time.
+ * Prepared transactions are found by their 32-bit xid, because the record that ends one has nothing more.
+ * Only one with that xid can exist at a time.
  */
 export function twoPhaseId(fullXid: number): Buffer {
   return numberId(fullXid % 0x1_0000_0000);

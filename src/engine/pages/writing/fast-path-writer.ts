@@ -1,6 +1,6 @@
 /**
- * Puts plain records (redo/plain.ts) into the batch as the decoder finds them, a stretch of consecutive ones at a
- * time. The versions are those that PageWriter.blocks() would put.
+ * Puts fast-path records (redo/fast-path.ts) into the batch as the decoder finds them, a stretch of
+ * consecutive ones at a time. The versions are those that PageWriter.blocks() would put.
  */
 import type { Lsn } from '../../lsn.js';
 import { NO_BLOCK, FastPathRecord } from '../../redo/fast-path.js';
@@ -21,7 +21,7 @@ export class FastPathWriter implements RecordTaker {
   private oldPage: PageState | null = null;
   private xid = 0;
 
-  /** `sawXid` is told the transaction of each record, unless it is that of the one before. */
+  /** `sawXid` is called with each record's transaction id, unless the previous record had the same one. */
   constructor(
     private readonly parts: StoreParts,
     private readonly puts: VersionPuts,
@@ -30,7 +30,7 @@ export class FastPathWriter implements RecordTaker {
     private readonly sawXid: (xid: number) => void,
   ) {}
 
-  /** A record that adds a block, or changes a page that is kept rebuilt, has more to do. */
+  /** A record that adds a block, or changes a page that is kept in memory, needs the general path. */
   wants(log: DataView, at: number, length: number): boolean {
     const { record, queue } = this;
     if (!record.read(log, at, length)) return false;

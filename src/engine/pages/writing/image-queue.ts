@@ -1,16 +1,17 @@
 /**
- * Decides when a page gets an image of its own (CoalescePolicy). Counts deltas since the last base by page,
- * in memory and bounded: after a restart, or when the counts are thrown away for want of room, a chain can
- * grow to twice the threshold before it is noticed.
+ * Decides when a page gets an image of its own (CoalescePolicy). Counts deltas since the last base version
+ * for each page, in a bounded amount of memory: after a restart, or when the counts are discarded to free
+ * memory, a chain can grow to twice the threshold before it is noticed.
  *
  * An image falls due at the policy's number of deltas, and is written when ingest has nothing else to do.
  * While it is busy only overdue ones are written, at OVERDUE times as many, so that under load a hot page
  * gets one image where it would have got OVERDUE. On demand, a relation's page falls due only by a read: the
- * compute that changed it mostly has it, and of the nodes only one is asked.
+ * compute that changed it usually still has it, and a read goes to only one of the nodes.
  *
- * Pages that were coalesced recently are kept rebuilt here, SLRU pages too, and each delta is applied as it
- * comes, while its record is decoded anyway: the image that falls due later then costs no reading. Hot pages
- * need nothing else. Unless images are made on demand, so are pages that were begun by a small record or image.
+ * Pages that were coalesced recently are kept up to date in memory, SLRU pages too, and each delta is applied
+ * as it comes, while its record is decoded anyway: the image that falls due later then costs no reading. Hot
+ * pages need nothing else. Unless images are made on demand, the same goes for pages that were initialised by
+ * a small record or image.
  */
 import type { Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
@@ -41,15 +42,18 @@ export type DuePage = { readonly chain: PageState } & (
 
 const MAX_KNOWN_PAGES = 200_000;
 const OVERDUE = 8;
-/** A bulk statement gives a page some hundred deltas, and then leaves it: these are not overdue. */
+/**
+ * A bulk statement adds a few hundred deltas to a page and then moves on. That should not make the page
+ * overdue.
+ */
 const OVERDUE_ON_DEMAND = 32;
-/** Pages that may be due while ingest is busy. Beyond, their images are written with each batch. */
+/** How many pages may be due while ingest is busy. Beyond that, images are written with each batch. */
 const MAX_DUE = 20_000;
-/** Pages kept rebuilt: 64 MiB. An evicted page costs a read of its chain when its next image is due. */
+/** Pages kept in memory: 64 MiB. An evicted page costs a read of its chain when its next image is due. */
 const MAX_KEPT_PAGES = 8192;
 /**
- * A record of more bytes that begins a page (of a COPY, say), or an image of more,
- * fills it: few others will follow, and keeping it rebuilt would be for nothing.
+ * A larger record that initialises a page (from COPY, say), or a larger image, fills the page. Few changes
+ * will follow, so keeping the page in memory would be wasted.
  */
 const FULL_PAGE_RECORD = BLCKSZ / 2;
 
@@ -59,7 +63,7 @@ export class CoalesceQueue {
   private round = 0;
   private readonly known = { pages: 0 };
   private readonly slrus = new Map<SlruName, PageStates>();
-  /** Null: the limits below decide. */
+  /** A custom policy; if null, the limits below decide. */
   private readonly own: ReplayPolicy | null;
   private readonly isLazy: boolean;
   private readonly isOnDemand: boolean;
@@ -100,21 +104,21 @@ export class CoalesceQueue {
     return (fork.pages = this.states(fork.pages)).at(blkno);
   }
 
-  /** As page(). */
+  /** Like page(). */
   slruPage(slru: SlruName, pageno: number): PageState {
     const states = this.states(this.slrus.get(slru) ?? null);
     this.slrus.set(slru, states);
     return states.at(pageno);
   }
 
-  /** Makes room, if need be. Nothing may be pending. */
+  /** Frees memory if necessary. No versions may be pending. */
   trim(): void {
     if (this.known.pages > MAX_KNOWN_PAGES) this.purge();
   }
 
   /**
-   * Notes that a record, which has passed assertReplayable(), changed the page, or with `block.willInit`
-   * began it.
+   * Registers a delta: a record that has passed assertReplayable() changed the page, or initialised it if
+   * `block.willInit` is set.
    */
   recordDelta(fork: Fork, chain: PageState, rec: WalRecord, block: BlockRef): void {
     if (this.isLazy) return;
@@ -132,7 +136,7 @@ export class CoalesceQueue {
     }
   }
 
-  /** Notes a delta of a page that is not kept. */
+  /** Records a delta of a page that is not kept. */
   fastPathDelta(fork: Fork, chain: PageState): void {
     if (!this.isLazy) this.pageDelta(fork, chain);
   }
@@ -155,7 +159,7 @@ export class CoalesceQueue {
     this.enqueue({ kind: 'page', chain, key: keyOf(fork, chain) });
   }
 
-  /** Notes a change of a visibility map page, as stored under `kind`. */
+  /** Records a change of a visibility map page, as stored under `kind`. */
   mapDelta(fork: Fork, chain: PageState, at: Lsn, kind: number, value: Buffer): void {
     if (this.isLazy) return;
     this.pageDelta(fork, chain);
@@ -178,7 +182,7 @@ export class CoalesceQueue {
       });
   }
 
-  /** Notes that the SLRU page is all zeros from `at` on. */
+  /** Records that the SLRU page is all zeros from `at` on. */
   slruZero(chain: PageState, at: Lsn): void {
     this.base(chain);
     if (this.isLazy) return;
@@ -186,13 +190,13 @@ export class CoalesceQueue {
     chain.version = at;
   }
 
-  /** Notes that the page has a new base. */
+  /** Records that the page has a new base version. */
   base(chain: PageState): void {
     this.drop(chain);
     chain.deltas = 0;
   }
 
-  /** Notes that the page has a new image, of `stored` bytes in the store. */
+  /** Records that the page has a new image, of `stored` bytes in the store. */
   pageImage(chain: PageState, page: Readonly<Buffer>, stored: number, at: Lsn): void {
     this.base(chain);
     if (!this.keepsNew(stored)) return;
@@ -205,14 +209,14 @@ export class CoalesceQueue {
     return this.keptAmong(fork.pages, blkno);
   }
 
-  /** As keptPage(). */
+  /** Like keptPage(). */
   keptSlruPage(slru: SlruName, pageno: number): { page: Buffer; version: Lsn } | null {
     return this.keptAmong(this.slrus.get(slru) ?? null, pageno);
   }
 
   /**
-   * An image of the page as of `version` has been written: the
-   * chain begins anew, on a page that is kept from now on.
+   * An image of the page as of `version` has been written: the chain begins again, on a page that is kept
+   * from now on.
    */
   coalesced(fork: Fork, blkno: number, page: Readonly<Buffer>, version: Lsn): void {
     this.startedOver(this.page(fork, blkno), page, version);
@@ -252,7 +256,7 @@ export class CoalesceQueue {
     if (this.isDue(page)) taken.push(page);
   }
 
-  /** False if the page has got a base meanwhile. */
+  /** False if the page has received a base version in the meantime. */
   private isDue(page: DuePage): boolean {
     return page.chain.deltas >= this.limitOf(page);
   }

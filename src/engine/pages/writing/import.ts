@@ -1,6 +1,5 @@
 /**
- * Filling an empty store: everything is a version at one
- * LSN, and the marker, written last, makes it readable.
+ * Fills an empty store: everything is a version at one LSN, and the marker, written last, makes it readable.
  */
 import type { ControlState } from '../../control/state.js';
 import { DbError } from '../../errors.js';
@@ -97,7 +96,7 @@ export class BaseImporter implements BaseImport {
     this.pages.endRecord(this.at);
     this.pages.flush();
     this.finished = true;
-    // Everything has a single version, so the vacuum has nothing to do.
+    // Everything has a single version, so garbage collection has nothing to do.
     this.parts.changes.clear();
     // The data directory was stopped at this time: no transaction in it ended later.
     const stoppedAt = control.checkpoint.time * 1_000_000;

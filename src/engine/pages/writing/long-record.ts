@@ -1,11 +1,11 @@
 /**
- * A record whose work grows with a database: it creates, copies or drops one, or drops many relations. The work is
- * done in steps before the record is put, and while no other record is.
+ * A record whose work grows with a database: it creates, copies or drops one, or drops many relations. The
+ * work is done in steps before the record is put, and while no other record is.
  *
- * A few forks are changed in the record's batch, like any others. Many would make that batch take seconds, so their
- * versions are written ahead, as a copy's pages are (database-copy.ts): they lie at the record's end LSN, where no
- * reader sees them before the record is applied. After a crash the record comes again, reads only what lies before
- * it, and writes the same rows.
+ * A few forks are changed in the record's batch, like any others. Many would make that batch take seconds, so
+ * their versions are written ahead, as a copy's pages are (database-copy.ts): they lie at the record's end
+ * LSN, where no reader sees them before the record is applied. After a crash the record is ingested again,
+ * reads only what lies before it, and writes the same rows.
  */
 import type { Lsn } from '../../lsn.js';
 import { ForkNumber, Rmgr, type RelFileLocator, type WalRecord } from '../../wal/types.js';
@@ -19,7 +19,7 @@ import { databasePrefix } from '../versions/forks.js';
 import { copyPagesInSteps, isBehind } from './database-copy.js';
 import type { PageWriter } from './writer.js';
 
-/** Forks that one batch changes in some milliseconds: more than a new database has. */
+/** How many forks one batch can change in a few milliseconds. A new database has fewer. */
 const FEW_FORKS = 1024;
 /** Each relation that a transaction drops takes 12 bytes of its last record. */
 const FEW_DROPS_BYTES = 12 * FEW_FORKS;
@@ -43,7 +43,7 @@ export class LongRecord {
   private readonly steps: Generator<void, void>;
   private readonly dropped: (RelFileLocator & { fork: number })[] = [];
   private readonly created: RelationFork[] = [];
-  /** Prefixes of the keys of whole databases that the vacuum must visit. */
+  /** Prefixes of the keys of whole databases that garbage collection must visit. */
   private readonly changed: Buffer[] = [];
   /** Set when the forks were written ahead. */
   private putList: ((batch: RocksBatch) => void) | null = null;
@@ -64,12 +64,14 @@ export class LongRecord {
     return isBehind(this.parts.db);
   }
 
-  /** Whether the forks were written ahead, so that those in memory are out of date once the record is written. */
+  /**
+   * Whether the forks were written ahead, so that those in memory are out of date once the record is written.
+   */
   get bypassesMemory(): boolean {
     return this.putList !== null;
   }
 
-  /** Works until `over` says so, or a batch is full. */
+  /** Works until `over` returns true, or a batch is full. */
   step(over: () => boolean): void {
     do this.done = this.steps.next().done === true;
     while (!this.done && this.batch.length < ROWS_PER_WRITE && !over());
@@ -130,7 +132,7 @@ export class LongRecord {
     this.changed.push(databasePrefix(KeySpace.fork, target));
   }
 
-  /** `listsEach`: the forks are not all of their databases, so the vacuum is told of each. */
+  /** `listsEach`: the forks are not all of their databases, so garbage collection is told of each. */
   private *writeForks(listsEach: boolean): Generator<void, void> {
     const { parts, batch, applied, at } = this;
     const gone: ForkNow[] = [];

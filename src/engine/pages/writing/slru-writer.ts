@@ -1,6 +1,6 @@
 /**
- * SLRU pages (transaction status, multixacts, commit times):
- * versions like those of relation pages, and which pages exist.
+ * SLRU pages (transaction status, multixacts, commit times): versions like those of relation pages, and which
+ * pages exist.
  */
 import type { Lsn } from '../../lsn.js';
 import type { BatchBytes, PageState } from '../versions/pending-versions.js';
@@ -45,7 +45,7 @@ export class SlruWriter {
     this.deltas.push({ slru, pageno, parts: [delta] });
   }
 
-  /** `image` may be used again at once. */
+  /** The caller may reuse `image` immediately. */
   image(slru: SlruName, pageno: number, image: Buffer, at: Lsn): void {
     this.add(slru, pageno);
     this.batch.put(this.key.setPage(slru, pageno).set(at, Kind.image), encodeImage(image));

@@ -1,7 +1,7 @@
 /**
- * Puts what records change into one RocksDB batch: page versions from block
- * references, everything else from effects. Nothing is read back from the
- * store except newest fork sizes (cached), so a record costs a few puts.
+ * Puts the changes of records into one RocksDB batch: page versions from block references, everything else
+ * from effects. Nothing is read back from the store except newest fork sizes (cached), so a record costs a
+ * few puts.
  */
 import type { Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
@@ -28,7 +28,8 @@ import type { SlruName } from '../../page/slru.js';
 
 const FORKS = Object.values(ForkNumber);
 /**
- * Up to here a truncation writes a 'zero' version for each cut block; beyond it, one floor (see forks.ts).
+ * Up to this many blocks, a truncation writes a 'zero' version for each removed block; beyond it, one floor
+ * (see forks.ts).
  */
 const MAX_CUT_BLOCKS = 1024;
 const MAX_FLOORS = 16;
@@ -148,9 +149,9 @@ export class PageWriter {
   }
 
   /**
-   * Puts a block that a compute wrote without logging it. It may come after the relation is gone, which it
-   * must not bring back; and unlogged relations, of which storage has no main fork, begin without a map at
-   * each start.
+   * Puts a block that a compute wrote without logging it. It may arrive after the relation was dropped, and
+   * must not recreate it. Unlogged relations, of which storage has no main fork, begin without a map at each
+   * start.
    */
   unloggedBlock(rel: RelFileLocator, forkNumber: number, blkno: number, page: Buffer, at: Lsn): void {
     const owner = forkNumber === ForkNumber.init ? ForkNumber.init : ForkNumber.main;
@@ -194,7 +195,7 @@ export class PageWriter {
     return this.parts.forks.current(rel, fork);
   }
 
-  /** The fork, existing (PostgreSQL's recovery creates what a record refers to) and with block `blkno`. */
+  /** Returns the fork, first creating or extending it to include `blkno`, as PostgreSQL's recovery does. */
   private grown(rel: RelFileLocator, forkNumber: number, blkno: number, at: Lsn): Fork {
     const fork = this.parts.forks.current(rel, forkNumber);
     if (fork.exists && blkno < fork.nblocks) return fork;

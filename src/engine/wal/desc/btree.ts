@@ -14,8 +14,8 @@ const split = ({ mainData: d }: WalRecord): string =>
   `newitemoff: ${d.readUInt16LE(6)}, postingoff: ${d.readUInt16LE(8)}`;
 
 /**
- * Block data of DELETE and VACUUM: deleted offsets, updated
- * offsets, per update a count and posting-list indexes.
+ * Block data of DELETE and VACUUM: deleted offsets, updated offsets, per update a count and posting-list
+ * indexes.
  */
 function deletions(data: Buffer, deleted: number, updated: number): string {
   if (data.length === 0) return '';

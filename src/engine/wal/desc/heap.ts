@@ -75,8 +75,8 @@ const PRUNE = {
 } as const;
 
 /**
- * xl_heap_prune: reason u8, flags u8, [conflict horizon u32];
- * lists in block 0's data, in the order of their flags.
+ * xl_heap_prune: reason u8, flags u8, [conflict horizon u32]; lists in block 0's data, in the order of their
+ * flags.
  */
 function prune(rec: WalRecord): string {
   const d = rec.mainData;

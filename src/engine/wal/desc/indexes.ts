@@ -246,7 +246,7 @@ export const sequenceDesc: RmgrDesc = {
 };
 
 /**
- * Main data of a Generic record is always empty in PostgreSQL
- * 18: its deltas travel as block data, and are not printed.
+ * Main data of a Generic record is always empty in PostgreSQL 18: its deltas travel as block data, and are
+ * not printed.
  */
 export const genericDesc: RmgrDesc = { name: 'Generic', opMask: 0x00, ops: { 0x00: { name: 'Generic' } } };

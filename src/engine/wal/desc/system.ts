@@ -169,14 +169,14 @@ export const replicationOriginDesc: RmgrDesc = {
 };
 
 /**
- * Bytes of a message that are shown: of the longest ones (1 GB)
- * PostgreSQL's tools make more text than a string here can hold.
+ * How many bytes of a message are shown. For the longest (1 GB), PostgreSQL's tools print more than a
+ * JavaScript string can hold.
  */
 const MESSAGE_BYTES_SHOWN = 4 * 1024 * 1024;
 
 /**
- * xl_logical_message: dbId u32, transactional u8, pad 3,
- * prefix_size u64, message_size u64, prefix with NUL, payload.
+ * xl_logical_message: dbId u32, transactional u8, pad 3, prefix_size u64, message_size u64, prefix with NUL,
+ * payload.
  */
 function logicalMessage({ mainData: d }: WalRecord): string {
   const prefixSize = Number(d.readBigUInt64LE(8));

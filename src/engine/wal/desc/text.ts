@@ -1,4 +1,4 @@
-/** Pieces that the record descriptions share, worded as PostgreSQL's rmgrdesc files word them. */
+/** Helpers that the record descriptions share, worded as PostgreSQL's rmgrdesc files word them. */
 import { formatLsn, readForeignLsn } from '../../lsn.js';
 import type { RelFileLocator, WalRecord } from '../types.js';
 
@@ -45,14 +45,15 @@ export function fullXidAt(data: Buffer, at: number): string {
 }
 
 /**
- * A TimestampTz (microseconds since 2000-01-01 UTC) as
- * SQL prints it in UTC, e.g. `2026-02-03 04:05:06.07+00`.
+ * A TimestampTz (microseconds since 2000-01-01 UTC) as SQL prints it in UTC, e.g. `2026-02-03
+ * 04:05:06.07+00`.
  */
 export function timestampAt(data: Buffer, at: number): string {
   const micros = data.readBigInt64LE(at);
   if (micros === INFINITY) return 'infinity';
   if (micros === -INFINITY - 1n) return '-infinity';
-  // An origin's time may lie beyond the range of Date, so only its place within a cycle of the calendar goes there.
+  // An origin's time may lie beyond the range of Date, so only its offset within a 400-year cycle is passed
+  // to Date.
   const inCycle = ((micros % CYCLE_MICROS) + CYCLE_MICROS) % CYCLE_MICROS;
   const date = new Date(UNIX_EPOCH_2000_MS + Number(inCycle / 1000n));
   const year = date.getUTCFullYear() + CYCLE_YEARS * Number((micros - inCycle) / CYCLE_MICROS);
@@ -91,7 +92,7 @@ export function offsetList(data: Buffer, at: number, count: number): string {
 
 /** %g of PostgreSQL's printf: six significant digits, no trailing zeros, exponent of two digits or more. */
 export function formatG(value: number): string {
-  if (!Number.isFinite(value)) return String(value); // NaN, Infinity, -Infinity: so does PostgreSQL's own printf
+  if (!Number.isFinite(value)) return String(value); // NaN, Infinity, -Infinity, as in PostgreSQL's own printf
   if (value === 0) return Object.is(value, -0) ? '-0' : '0';
   const [mantissa, exponent] = value.toExponential(5).split('e') as [string, string];
   const power = Number(exponent);
