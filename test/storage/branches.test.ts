@@ -344,7 +344,7 @@ describe('storage: branches', function () {
   function pagesBytes(id: string, volumeId?: string): number {
     const { dir } = volume.node(id);
     const pages = path.join(volumeId ? path.join(dir, 'branches', volumeId) : dir, 'pages');
-    const tables = readdirSync(pages).filter((name) => /\.(sst|log)$/.test(name));
+    const tables = readdirSync(pages).filter((name) => /\.(sst|blob|log)$/.test(name));
     return tables.reduce((sum, name) => sum + statSync(path.join(pages, name)).size, 0);
   }
 

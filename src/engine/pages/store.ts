@@ -369,7 +369,7 @@ export class PageStore implements PageReader {
     const batch = db.batch();
     batch.delete(markerKey());
     batch.write(true);
-    db.deleteRange(Buffer.from([FORMAT_KEY[0]! + 1]), Buffer.from([0xff]), failed);
+    db.deleteAllFrom(Buffer.from([FORMAT_KEY[0]! + 1]), failed);
     this.replaced();
   }
 
