@@ -5,6 +5,8 @@ cd "$(dirname "$0")/../.."
 . test/arm64/expect.sh
 aurora() { echo "\$ aurora $*" && node bin/run.js "$@"; }
 export PGDATABASE=postgres PGHOST=127.0.0.1
+# Emulated on a busy machine, a primary may miss its heartbeats for many seconds.
+export AURORA_COMPUTE_SETTINGS='{"failover":{"enabled":false,"aloneMs":0}}'
 port_of() { [[ $(<"$AURORA_HOME/run/compute-$1.json") =~ $'\n  "port": '([0-9]+) ]] && echo "${BASH_REMATCH[1]}"; }
 # PostgreSQL's own psql starts much sooner here than Node.js does.
 PSQL=(psql)
