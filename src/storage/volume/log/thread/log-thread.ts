@@ -1,6 +1,6 @@
 /** A storage node's log thread as the main thread sees it: gives out tickets for lanes, and hands their sockets over. */
 import { randomBytes } from 'node:crypto';
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Socket } from 'node:net';
 import path from 'node:path';
@@ -17,6 +17,7 @@ import {
   type Standing,
 } from '../../../../net/append-channel.js';
 import type { AppendRequest } from '../../../../net/request-client.js';
+import { DetachedSocket } from '../../../../net/socket-handle.js';
 import type { Order, Report } from './orders.js';
 
 /** The session that a lane belongs to. */
@@ -36,19 +37,11 @@ export interface OpenedChannel {
   close(): void;
 }
 
-/** The part of a socket's handle that is used here. Node.js 20 has no public way to move a socket to a thread. */
-interface Handle {
-  readonly fd: number;
-  readStop(): void;
-  unref(): void;
-  close(): void;
-}
-
 interface Entry {
   readonly number: number;
   readonly ticket: ChannelTicket;
   owner: ChannelOwner | null;
-  handle: Handle | null;
+  socket: DetachedSocket | null;
 }
 
 export class LogThread {
@@ -59,7 +52,7 @@ export class LogThread {
   private readonly invited = new Map<string, Entry>();
   private readonly served = new Map<number, Entry>();
   /** Handles whose descriptors the thread has closed. */
-  private spent: Handle[] = [];
+  private unreleased: DetachedSocket[] = [];
   private lastNumber = 0;
 
   constructor(
@@ -71,7 +64,7 @@ export class LogThread {
   invite(owner: ChannelOwner): OpenedChannel {
     const key = randomBytes(this.options.hasTls ? TICKET_KEY_BYTES : 0);
     const ticket = { id: randomBytes(TICKET_ID_BYTES), key };
-    const entry: Entry = { number: ++this.lastNumber, ticket, owner, handle: null };
+    const entry: Entry = { number: ++this.lastNumber, ticket, owner, socket: null };
     const lane = entry.number;
     this.invited.set(ticket.id.toString('hex'), entry);
     return {
@@ -90,15 +83,10 @@ export class LogThread {
     if (!entry) return false;
     this.invited.delete(id.toString('hex'));
     this.worker ??= this.start();
-    const inner = socket as unknown as { _handle: Handle | null };
-    const handle = (entry.handle = inner._handle!);
-    handle.readStop();
-    handle.unref();
-    inner._handle = null; // so that destroy() leaves the descriptor open
-    socket.destroy();
+    const { fd } = (entry.socket = new DetachedSocket(socket));
     this.served.set(entry.number, entry);
     const key = Uint8Array.from(entry.ticket.key);
-    this.order({ kind: 'serve', lane: entry.number, fd: handle.fd, key, syncUs: this.options.syncUs });
+    this.order({ kind: 'serve', lane: entry.number, fd, key, syncUs: this.options.syncUs });
     return true;
   }
 
@@ -144,30 +132,8 @@ export class LogThread {
 
   private ended(entry: Entry): void {
     this.served.delete(entry.number);
-    this.spent = [...this.spent, entry.handle!].filter((handle) => !release(handle));
+    this.unreleased = [...this.unreleased, entry.socket!].filter((socket) => !socket.release());
     entry.owner?.onClosed();
-  }
-}
-
-/**
- * Frees a handle whose descriptor is closed already. Freeing closes that number again, which may be any other file's
- * by now: so it is first made ours. False: the number is in use, and the handle must wait.
- */
-function release(handle: Handle): boolean {
-  const opened: number[] = [];
-  try {
-    // The system gives out the lowest free number.
-    do opened.push(openSync('/dev/null', 'r'));
-    while (opened.at(-1)! < handle.fd);
-    if (opened.at(-1) !== handle.fd) return false;
-    opened.pop();
-    handle.close();
-    return true;
-  } catch (err) {
-    if ((err as NodeJS.ErrnoException).code === 'EMFILE') return false;
-    throw err;
-  } finally {
-    for (const fd of opened) closeSync(fd);
   }
 }
 
