@@ -36,7 +36,7 @@ export async function openCatalog(
   if (ids.length > 1)
     throw new DbError('BACKUP_SEVERAL', `there are backups of ${ids.length} volumes in ${url}`, {
       reaction: 'usage',
-      hint: `Name one of them:${(await describeVolumes(store, ids)).map((line) => `\n  ${line}`).join('')}`,
+      hint: `Specify one of them:${(await describeVolumes(store, ids)).map((line) => `\n  ${line}`).join('')}`,
     });
   const [id] = ids;
   const volume = id === undefined ? null : await readVolumeFacts(store, id);
@@ -63,17 +63,17 @@ export function chooseBase(all: readonly Restorable[], target: RestoreTarget): R
   };
   const chosen = all.findLast(isBefore);
   const [first] = all;
-  if (!first) throw new DbError('BACKUP_NONE', 'there is no base yet that is whole', { reaction: 'usage' });
+  if (!first) throw new DbError('BACKUP_NONE', 'there is no complete base backup yet', { reaction: 'usage' });
   if (!chosen)
     throw new DbError(
       'BACKUP_TOO_OLD',
-      `the oldest moment that can be restored is ${formatMicros(timeOf(first.base))} (${formatLsn(first.base.lsn)})`,
+      `the earliest point in time that can be restored is ${formatMicros(timeOf(first.base))} (${formatLsn(first.base.lsn)})`,
       { reaction: 'usage' },
     );
   if (target.kind === 'lsn' && target.lsn > chosen.end)
     throw new DbError(
       'BACKUP_TOO_NEW',
-      `from base ${chosen.base.id} on there is log up to ${formatLsn(chosen.end)} only, not up to ${formatLsn(target.lsn)}`,
+      `the WAL after base backup ${chosen.base.id} ends at ${formatLsn(chosen.end)}, before ${formatLsn(target.lsn)}`,
       { reaction: 'usage' },
     );
   return chosen;

@@ -49,7 +49,7 @@ export function parseBackupSettings(value: unknown): BackupSettings {
     maxLagBytes === null || (isCount(maxLagBytes) && maxLagBytes >= MAX_LAG_MIN),
     'the maximum lag must be at least 64 MB',
   );
-  check(isCount(baseAfterMs), 'no time for the next base');
+  check(isCount(baseAfterMs), 'no time for the next base backup');
   if (schedule !== null) lastDue(schedule, new Date());
   if (place !== null) openStore(place);
   const { volume } = given;

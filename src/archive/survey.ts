@@ -84,7 +84,7 @@ export async function surveyBackups(
       await requireAll(await readPacks(store, base), ofPacks);
       const { end } = log.from(logBegin(base));
       if (end < base.lsn)
-        throw noObject(store.objects.url, `log from ${formatLsn(end)} to ${formatLsn(base.lsn)}`);
+        throw noObject(store.objects.url, `WAL from ${formatLsn(end)} to ${formatLsn(base.lsn)}`);
       return { base, end };
     } catch (error) {
       if (!isLoss(error)) throw error;
@@ -110,14 +110,14 @@ export async function surveyBackups(
 export function requireBase({ whole, broken }: Survey, id: string): Restorable {
   const found = whole.find(({ base }) => base.id === id);
   if (found) return found;
-  const hint = 'See what there is with: aurora backup list';
+  const hint = 'List the base backups with: aurora backup list';
   const lost = broken.find((one) => one.id === id);
-  if (!lost) throw new DbError('BACKUP_NONE', `there is no base "${id}"`, { reaction: 'usage', hint });
+  if (!lost) throw new DbError('BACKUP_NONE', `there is no base backup "${id}"`, { reaction: 'usage', hint });
   throw new DbError(lost.error.code, brokenText(lost), { reaction: 'corrupt', hint });
 }
 
 export function brokenText({ id, error }: BrokenBase): string {
-  return `base ${id} cannot be restored: ${error.message}`;
+  return `base backup ${id} cannot be restored: ${error.message}`;
 }
 
 export function brokenJson(broken: BrokenBase): BrokenJson {
@@ -129,7 +129,7 @@ export function gapsBetween(whole: readonly Restorable[]): string[] {
   return whole.flatMap(({ end }, i) => {
     const next = whole[i + 1]?.base;
     return next && end < next.lsn
-      ? [`log is missing between ${formatLsn(end)} and ${formatLsn(next.lsn)}`]
+      ? [`WAL is missing between ${formatLsn(end)} and ${formatLsn(next.lsn)}`]
       : [];
   });
 }
@@ -137,7 +137,8 @@ export function gapsBetween(whole: readonly Restorable[]): string[] {
 /** Says why the state as of `wanted` cannot be restored; null when it can. */
 export function shortfall({ whole, broken }: Survey, wanted: Lsn): string | null {
   const [newest, lost] = [whole.at(-1), broken.at(-1)];
-  if (!newest) return lost ? `no base is whole; ${brokenText(lost)}` : 'there is no base that is whole';
+  if (!newest)
+    return lost ? `no base backup is complete; ${brokenText(lost)}` : 'there is no complete base backup';
   return newest.end < wanted ? logGone(newest, wanted).message : null;
 }
 
@@ -145,7 +146,7 @@ export function shortfall({ whole, broken }: Survey, wanted: Lsn): string | null
 export function logGone({ base, end }: Restorable, wanted: Lsn): DbError {
   return new DbError(
     'BACKUP_LOG_GONE',
-    `log is missing or damaged: base ${base.id} leads up to ${formatLsn(end)} only, and the volume went on to ${formatLsn(wanted)}`,
+    `WAL is missing or damaged: base backup ${base.id} can be restored only up to ${formatLsn(end)}, but the volume reached ${formatLsn(wanted)}`,
     { reaction: 'usage', hint: `Restore what came before with --target-lsn ${formatLsn(end)}.` },
   );
 }

@@ -46,7 +46,7 @@ export async function placeTarget(
   } catch (err) {
     if (!isDbError(err)) throw err;
     // Damage after the target must not stop a restore, and damage before it stops the replay.
-    unread = `the log could not be searched to its end for a wrong clock: ${err.message}`;
+    unread = `could not search all of the WAL for clock errors: ${err.message}`;
   }
   const warning = clockWarning(clock, time, now) ?? unread;
   const { passed, stamp } = readTime(clock.steps, time, now);

@@ -31,8 +31,8 @@ export async function describeVolumes(store: ObjectStore, ids: readonly string[]
           if (prefix !== BASES) logMs = Math.max(logMs, modified.getTime());
           else if (name.includes('/manifest.')) baseMs = Math.min(baseMs, modified.getTime());
         }
-    const base = baseMs === Infinity ? 'no base' : `oldest base of ${text(baseMs)}`;
-    const log = logMs === 0 ? 'no log' : `newest log of ${text(logMs)}`;
+    const base = baseMs === Infinity ? 'no base backup' : `oldest base backup from ${text(baseMs)}`;
+    const log = logMs === 0 ? 'no WAL' : `newest WAL from ${text(logMs)}`;
     lines.push({ logMs, line: `${store.url}/${id}  ${base}, ${log}` });
   }
   return lines.sort((a, b) => a.logMs - b.logMs).map(({ line }) => line);
@@ -68,7 +68,7 @@ export function volumeGone({ url }: ObjectStore, volumeId: string): DbError {
     `${url} has no ${volumeId}/${VOLUME_OBJECT}: it is not mounted, or backups were removed`,
     {
       reaction: 'usage',
-      hint: 'Mount it, or begin anew with: aurora backup configure --to URL',
+      hint: 'Mount it, or start over with: aurora backup configure --to URL',
     },
   );
 }

@@ -80,7 +80,7 @@ export class ExportDirectory {
         reaction: 'usage',
         hint: existsSync(path.join(this.dir, 'cluster.db'))
           ? 'It is the cluster itself: -D names the new data directory; name the cluster with --cluster or AURORA_HOME.'
-          : 'Name a new directory, or empty this one.',
+          : 'Specify a new directory, or empty this one.',
       });
     if (maker !== 0 && isAlive(maker))
       throw new DbError('EXPORT_BUSY', `another process (PID: ${maker}) is exporting to "${this.dir}"`, {

@@ -139,7 +139,7 @@ async function fill(
   await directory.complete(point.controlFile, owner);
   if (owner && !(await reachableBy(owner, path.join(dir, 'PG_VERSION'))))
     warn(
-      `account "${owner.name}", which owns ${dir}, cannot get there: it lacks search permission on a folder above`,
+      `account "${owner.name}", which owns ${dir}, cannot reach it: it lacks search permission on a parent directory`,
     );
   return {
     pgdata: dir,
@@ -167,10 +167,10 @@ async function requireSpace(dir: string, bytes: number): Promise<void> {
   if (free >= bytes + SPARE_BYTES) return;
   throw new DbError(
     'EXPORT_NO_SPACE',
-    `the data directory takes ${shortBytes(bytes)}, and ${shortBytes(free)} are free where "${dir}" is`,
+    `the data directory needs ${shortBytes(bytes)}, and ${shortBytes(free)} are free where "${dir}" is`,
     {
       reaction: 'usage',
-      hint: 'Name a directory on another disk, or make room.',
+      hint: 'Specify a directory on another disk, or free some space.',
     },
   );
 }

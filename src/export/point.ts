@@ -71,7 +71,7 @@ export async function recoveringPoint(
   const wanted = await source.locate(moment);
   const then = await stateAt(source, wanted, false);
   const { lastCheckpoint: last, segmentSize } = then;
-  if (!last) throw noCheckpoint(wanted, 'the log has no checkpoint');
+  if (!last) throw noCheckpoint(wanted, 'the WAL has no checkpoint');
   const { redo } = last.checkpoint;
   await source.keep(redo).catch((err: unknown) => {
     throw isDbError(err, 'NODE_HISTORY_GONE') ? noCheckpoint(wanted, err.message) : err;
@@ -79,7 +79,7 @@ export async function recoveringPoint(
   const at = await redoRecordEnd(source, { redo, online: last.online, segmentSize });
   const state = await stateAt(source, at, checksums);
   if (state.parameters.walLevel === WAL_LEVEL_MINIMAL)
-    throw noCheckpoint(wanted, 'the last one is of wal_level=minimal');
+    throw noCheckpoint(wanted, 'the last one was written with wal_level=minimal');
   const controlFile = buildControlFile(state, {
     checkpointLsn: last.lsn,
     checkpoint: last.checkpoint,
@@ -116,6 +116,6 @@ function nowSeconds(): number {
 function noCheckpoint(wanted: Lsn, why: string): DbError {
   return new DbError('EXPORT_NO_CHECKPOINT', `no usable checkpoint before ${formatLsn(wanted)}: ${why}`, {
     reaction: 'usage',
-    hint: 'The SQL command CHECKPOINT makes a new one; then export again, as of now.',
+    hint: 'Run the SQL command CHECKPOINT, then export the current state.',
   });
 }

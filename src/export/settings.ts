@@ -121,6 +121,6 @@ function plainNamed(file: NamedFile, warn: Warn): NamedFile {
 
 function plainSettings(file: string, text: string, warn: Warn): string {
   return withoutIgnored(text, (name) =>
-    warn(`"${name}" in ${file} was not in effect in the cluster: it is a comment now`),
+    warn(`"${name}" in ${file} was not in effect in the cluster: it has been commented out`),
   );
 }

@@ -160,10 +160,10 @@ export class ExportSource {
     const pieces: Buffer[] = [];
     for (let at = begin; at < end;) {
       const maxBytes = Math.min(LOG_PIECE_BYTES, end - at);
-      const bytes = await this.read('the log', async (node) => {
+      const bytes = await this.read('the WAL', async (node) => {
         const piece = await node.readCommitted({ begin: at, maxBytes, waitMs: LOG_WAIT_MS });
         if (piece.bytes.length > 0) return piece.bytes.subarray(0, maxBytes);
-        throw new DbError('NODE_BEHIND', `node ${node.nodeId} has no log from ${formatLsn(at)} on yet`);
+        throw new DbError('NODE_BEHIND', `node ${node.nodeId} does not have the WAL at ${formatLsn(at)} yet`);
       });
       pieces.push(bytes);
       at = lsn(at + bytes.length);
@@ -202,10 +202,10 @@ function mayPass(err: unknown): boolean {
 function unsettled(known: Lsn): DbError {
   return new DbError(
     'EXPORT_UNSETTLED',
-    `it is not known whether what was written after ${formatLsn(known)} is committed: no primary runs that could tell`,
+    `it is not known whether what was written after ${formatLsn(known)} is committed: no primary is running`,
     {
       reaction: 'usage',
-      hint: `Start the cluster, which settles it, or export the state before: --as-of ${formatLsn(known)}`,
+      hint: `Start the cluster, which resolves this, or export the state before it: --as-of ${formatLsn(known)}`,
     },
   );
 }

@@ -155,7 +155,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     this.stopping.abort();
     for (const server of this.servers) server.close();
     if (this.sessions.size > 0)
-      this.options.say(`${sessionsOf(this.sessions.size)} may go on for ${drainMs / 1000} s`);
+      this.options.say(`${sessionsOf(this.sessions.size)} may continue for ${drainMs / 1000} s`);
     await within(drainMs, hurry ? [hurry] : [], (enough) => this.untilEmpty(this.sessions, enough));
     for (const session of this.sessions) session.end();
     // Waiting clients are getting their error message.
@@ -351,7 +351,7 @@ export async function listen(server: Server, host: string, port: number, flag: s
       reject(
         cause.code === 'EADDRINUSE'
           ? new DbError('CLUSTER_PORT_IN_USE', `port ${port} on ${host} is already in use`, {
-              hint: `Give another one with ${flag}.`,
+              hint: `Choose another port with ${flag}.`,
               cause,
             })
           : new DbError('GATEWAY_LISTEN', `could not listen on ${host} port ${port}: ${cause.message}`, {

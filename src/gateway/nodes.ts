@@ -125,13 +125,13 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
   get ownProblems(): string[] {
     const { ownHost } = this.access;
     if (ownHost === undefined) return [];
-    if (!this.configuration) return ['no storage node has named the members yet'];
+    if (!this.configuration) return ['no storage node has reported the members yet'];
     const own = this.configuration.members.filter(({ host }) => host === ownHost);
     return own.flatMap(({ id, voter }) => {
       const answer = this.answers.get(id);
       if (!answer || performance.now() - answer.atMs > FRESH_MS) return `storage node ${id} does not answer`;
-      if (!voter || !answer.isWhole) return `storage node ${id} is being filled from the others`;
-      return answer.hasCaughtUp ? [] : `storage node ${id} is catching up with the log`;
+      if (!voter || !answer.isWhole) return `storage node ${id} is being rebuilt from its peers`;
+      return answer.hasCaughtUp ? [] : `storage node ${id} is catching up with the WAL`;
     });
   }
 

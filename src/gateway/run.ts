@@ -89,7 +89,7 @@ async function serveHealth(gateway: Gateway, host: string, port: number): Promis
             restarts: workerRestarts() ?? NO_RESTARTS,
           })
         : JSON.stringify({
-            error: { code: 'USAGE_NO_ROUTE', message: 'there are /health, /live and /ready' },
+            error: { code: 'USAGE_NO_ROUTE', message: 'the available paths are /health, /live and /ready' },
           }),
     );
   });

@@ -42,7 +42,7 @@ export async function connectTo(
   let timer: NodeJS.Timeout | undefined;
   try {
     await new Promise<void>((resolve, reject) => {
-      giveUp = () => reject(failed('not wanted any more'));
+      giveUp = () => reject(failed('no longer needed'));
       timer = setTimeout(() => reject(failed(`no answer within ${timeoutMs} ms`)), timeoutMs);
       socket.once('connect', resolve);
       // Later errors are followed by 'close', which is handled instead.

@@ -171,12 +171,18 @@ export class AppendChannel {
       }
     } catch (cause) {
       lane.close();
-      throw new DbError('NET_CONNECT', `no lane to ${host}:${port}: ${(cause as Error).message}`, { cause });
+      throw new DbError(
+        'NET_CONNECT',
+        `could not open an append channel to ${host}:${port}: ${(cause as Error).message}`,
+        { cause },
+      );
     } finally {
       clearTimeout(late);
     }
     lane.handlers = handlers;
-    lane.socket.on('close', () => lane.fail(new DbError('NET_CLOSED', `the lane to ${host}:${port} ended`)));
+    lane.socket.on('close', () =>
+      lane.fail(new DbError('NET_CLOSED', `the append channel to ${host}:${port} ended`)),
+    );
     return lane;
   }
 
@@ -210,7 +216,9 @@ export class AppendChannel {
           life: ack.readUInt32LE(32),
         };
       } catch (cause) {
-        return this.fail(new DbError('NET_PROTOCOL', 'an invalid acknowledgement on a lane', { cause }));
+        return this.fail(
+          new DbError('NET_PROTOCOL', 'an invalid acknowledgement on an append channel', { cause }),
+        );
       }
       if (this.way) this.way.after(() => this.handlers?.onAck(answer));
       else this.handlers?.onAck(answer);

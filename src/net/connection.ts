@@ -124,7 +124,8 @@ export class Connection extends EventEmitter<ConnectionEvents> {
     if (this.closedWith !== undefined) return;
     this.heard();
     try {
-      if (!isBinary) throw new DbError('WIRE_TEXT', 'a text message where only binary frames are spoken');
+      if (!isBinary)
+        throw new DbError('WIRE_TEXT', 'received a text message, but the protocol has only binary frames');
       const frame = decoded(toBuffer(data));
       if (frame.requestId === 0 && isFrameOf(frame, Failure)) this.close(errorOf(frame.body));
       else this.emit('frame', frame);

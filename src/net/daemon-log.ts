@@ -82,7 +82,7 @@ export class LogOutput implements DestinationStream {
 
 /** Logs the error that ends the process. Node.js writes it to standard error, which does not follow a rotation. */
 export function logCrashes(logger: Logger): void {
-  process.on('uncaughtExceptionMonitor', (err) => logger.fatal({ err }, 'ending on an uncaught error'));
+  process.on('uncaughtExceptionMonitor', (err) => logger.fatal({ err }, 'exiting on an uncaught error'));
 }
 
 /**

@@ -79,7 +79,7 @@ export async function dial(
     timeoutMs,
   );
   const abort = (): void =>
-    connection.destroy(new DbError('NET_CLOSED', `connecting to ${where} was given up`));
+    connection.destroy(new DbError('NET_CLOSED', `connecting to ${where} was cancelled`));
   options.signal?.addEventListener('abort', abort, { once: true });
   try {
     await Promise.race([opened, closed]);
@@ -115,10 +115,10 @@ function refusalOf(response: IncomingMessage, where: string): DbError {
     case 'NET_TLS_CERTIFICATE':
     case 'NET_TLS_IDENTITY':
       return new DbError(code, `storage node ${where} does not accept our certificate`, {
-        hint: "The node's log says why. Compare the authorities on both sides, and the dates: aurora cert list",
+        hint: "The node's log says why. Compare the CAs on both sides, and the dates: aurora cert list",
       });
     case 'NET_BUSY':
-      return new DbError(code, `storage node ${where} takes no connections now`);
+      return new DbError(code, `storage node ${where} is not accepting connections`);
     default:
       return new DbError('NET_CONNECT', `cannot connect to ${where}: HTTP status ${response.statusCode}`);
   }

@@ -160,8 +160,8 @@ export const Ack = message(132, 'Ack', {
   generation: u64,
 });
 /** Asks for a second connection, for appends alone (append-channel.ts). Only for nodes that have APPEND_CHANNEL_FEATURE. */
-export const OpenChannel = message(138, 'OpenLane', {});
-export const ChannelTicket = message(139, 'LaneTicket', { id: bytes, key: bytes });
+export const OpenChannel = message(138, 'OpenChannel', {});
+export const ChannelTicket = message(139, 'ChannelTicket', { id: bytes, key: bytes });
 export const Refused = message(38, 'Refused', { epoch: u64, promisedEpoch: u64 });
 export const Gap = message(39, 'Gap', { epoch: u64, expected: lsn });
 export const NotStarted = message(40, 'NotStarted', { epoch: u64 });
@@ -344,7 +344,7 @@ const computeHeartbeat = {
   successor: str,
 };
 /** A compute reports that it is alive, and its state. */
-export const Heartbeat = message(162, 'Beat', computeHeartbeat, COMPUTES_BYTES_MAX);
+export const Heartbeat = message(162, 'Heartbeat', computeHeartbeat, COMPUTES_BYTES_MAX);
 const knownCompute = struct('KnownCompute', { ...computeHeartbeat, ageMs: u32, connected: bool });
 /** All computes with a recent beat on this node, and the writer of the newest promised epoch. */
 export const ComputesKnown = message(
@@ -434,7 +434,7 @@ export const FindMoment = message(192, 'FindMoment', {
 /** `committedAt`: the latest time of a commit up to there, in microseconds since 1970; 0 = none is known. */
 export const MomentFound = message(193, 'MomentFound', { lsn, committedAt: u64, ttlMs: u32 });
 /** As RenewLease, which also ends it, for pages only and for `leftMs` at most. The answer is LeaseHeld. */
-export const HoldPointInTime = message(194, 'HoldPast', { name: str, lsn, purpose: str, leftMs: u64 });
+export const HoldPointInTime = message(194, 'HoldPointInTime', { name: str, lsn, purpose: str, leftMs: u64 });
 /** The newer window wins, and is the answer. Only for nodes that have HISTORY_WINDOW_FEATURE. */
 export const ConfigureHistory = message(195, 'ConfigureHistory', { version: u64, timeMs: u64, bytes: u64 });
 export const HistoryConfigured = message(196, 'HistoryConfigured', { version: u64, timeMs: u64, bytes: u64 });
@@ -457,9 +457,9 @@ export const DropBranch = message(209, 'DropBranch', { volumeId: str });
 export const GetBranches = message(210, 'GetBranches', {});
 export const BranchesOf = message(211, 'Branches', { branches: json<BranchStatus[]>() });
 /** Asks a peer for its list of branches: a node that was away learns so which were made or dropped. */
-export const GetBranchUpdate = message(212, 'GetBranchNews', {});
+export const GetBranchUpdate = message(212, 'GetBranchUpdate', {});
 /** The receiver checks them: storage/branch-row.ts. */
-export const BranchUpdate = message(213, 'BranchNews', { branches: json<unknown>() });
+export const BranchUpdate = message(213, 'BranchUpdate', { branches: json<unknown>() });
 /** Opens a branch on a peer, for a node that repairs its own copy from it. Answered with Done. */
 export const OpenBranch = message(214, 'OpenBranch', { volumeId: str });
 const knownVersion = struct('KnownVersion', { version: lsn });

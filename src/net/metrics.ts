@@ -18,7 +18,7 @@ export function addTlsMetrics(registry: Registry, prefix: string, tls: TlsCreden
   if (!tls) return;
   new Gauge({
     name: `${prefix}tls_certificate_not_after_timestamp_seconds`,
-    help: 'End of the TLS certificate in use',
+    help: 'Expiry time of the TLS certificate in use',
     registers: [registry],
     collect() {
       this.set(tls.notAfter.getTime() / 1000);

@@ -50,20 +50,20 @@ type Judge = (status: NodeStatus) => string | null;
 const JUDGES: Readonly<Record<ProblemKind, Judge>> = {
   // A full disk names that error itself.
   'log-unwritable': ({ writeError, disk }) =>
-    writeError === null || disk.problem?.includes(writeError) ? null : `cannot write its log: ${writeError}`,
+    writeError === null || disk.problem?.includes(writeError) ? null : `cannot write its WAL: ${writeError}`,
   'disk-full': ({ disk, state }) =>
     disk.problem === null && state !== 'disk-full'
       ? null
-      : `disk full: ${disk.problem ?? 'less is free than its reserve'}; takes no log, serves reads`,
+      : `disk full: ${disk.problem ?? 'free space is below the reserve'}; accepts no WAL, still serves reads`,
   stopping: ({ state }) => (state === 'draining' ? 'stopping' : null),
   'ingest-stopped': ({ ingestError: error }) =>
     error && `ingest stopped at ${formatLsn(error.lsn)}: ${error.message} (${error.code})`,
   'store-refused': ({ storeError }) =>
-    storeError ? `makes no pages, and tries again by itself: ${storeError}` : null,
+    storeError ? `cannot write pages, and keeps retrying: ${storeError}` : null,
   'log-damaged': ({ damaged: [first, ...more] }) =>
     first === undefined
       ? null
-      : `log damaged at ${formatLsn(first.begin)} in ${first.file}${more.length > 0 ? `, and in ${more.length} more places` : ''}`,
+      : `WAL damaged at ${formatLsn(first.begin)} in ${first.file}${more.length > 0 ? `, and in ${more.length} more places` : ''}`,
   outside: ({ membership }) =>
     membership.state === 'outside' ? 'it is no longer a member of the volume: it can be stopped' : null,
   learner(status) {
@@ -81,7 +81,7 @@ const JUDGES: Readonly<Record<ProblemKind, Judge>> = {
   }) =>
     first === undefined
       ? null
-      : `${first.what} as of ${formatLsn(first.lsn)} differs between nodes ${first.nodes.join(', ')}, and no majority tells which is right`,
+      : `${first.what} as of ${formatLsn(first.lsn)} differs between nodes ${first.nodes.join(', ')}, and no majority shows which is right`,
   'open-files': ({ metrics }) =>
     openFilesProblem(metrics['pageFiles'] ?? 0, metrics['openFilesLimit'] || Infinity),
   certificate({ certificateDays }) {
@@ -92,7 +92,7 @@ const JUDGES: Readonly<Record<ProblemKind, Judge>> = {
     const seconds = metrics['logSyncSeconds'] ?? 0;
     return seconds < SLOW_SYNC_SECONDS
       ? null
-      : `slow disk: it takes ${Math.round(seconds * 1000)} ms to make log durable`;
+      : `slow disk: it takes ${Math.round(seconds * 1000)} ms to sync WAL`;
   },
 };
 
@@ -100,14 +100,14 @@ const JUDGES: Readonly<Record<ProblemKind, Judge>> = {
 export function openFilesProblem(files: number, limit: number): string | null {
   return files < FILES_NEAR * limit
     ? null
-    : `the page store has ${files} files open, of ${limit} that the process may have, and makes no pages beyond: raise that limit (ulimit -n, or LimitNOFILE of systemd) and restart the node`;
+    : `the page store has ${files} files open, of ${limit} that the process may have, and cannot write pages beyond that: raise that limit (ulimit -n, or LimitNOFILE of systemd) and restart the node`;
 }
 
 /** Describes the end of a certificate with `days` left; null while that is far. */
 export function certificateEnd(days: number): string | null {
   if (days > CERTIFICATE_NEAR_DAYS) return null;
-  if (days <= 0) return 'has ended';
-  return days <= 1 ? 'ends within a day' : `ends within ${Math.ceil(days)} days`;
+  if (days <= 0) return 'has expired';
+  return days <= 1 ? 'expires within a day' : `expires within ${Math.ceil(days)} days`;
 }
 
 /** Gives all problems, the worst first. */
@@ -154,6 +154,6 @@ export function rebuildText({ rebuild }: Pick<NodeStatus, 'rebuild'>): string | 
   if (state === 'copying')
     return `copying pages${from} as of ${formatLsn(lsn)}: ${pagesDone} of ${pagesTotal} (${percent} %)`;
   if (state === 'following')
-    return `has its pages as of ${formatLsn(lsn)}; waits to hold all log that it may once have acknowledged, and to be known to enough others`;
-  return `waits for a peer to be rebuilt from${lastError === null ? '' : `: ${lastError}`}`;
+    return `has its pages as of ${formatLsn(lsn)}; waiting for all WAL that it may have acknowledged, and to be registered with enough peers`;
+  return `waiting for a peer to rebuild from${lastError === null ? '' : `: ${lastError}`}`;
 }

@@ -178,7 +178,7 @@ export class FrameServer {
     const isWhole =
       id.length === TICKET_ID_BYTES && CHANNEL_MAGIC.equals(preface.subarray(0, CHANNEL_MAGIC.length));
     if (isWhole && !this.draining && this.options.onChannel?.(id, socket)) stranger.settle();
-    else stranger.cut(new DbError('NET_AUTH', 'a lane without a valid ticket'));
+    else stranger.cut(new DbError('NET_AUTH', 'an append channel without a valid ticket'));
   }
 
   private speakHttp(socket: Socket, stranger: Stranger): void {
@@ -361,7 +361,7 @@ function requireIdentity(socket: TLSSocket, { role, clientId }: Handshake): void
 }
 
 export function wrongVolume(volumeId: string): DbError {
-  return new DbError('NET_WRONG_VOLUME', `this node belongs to another volume than ${volumeId}`, {
+  return new DbError('NET_WRONG_VOLUME', `this node belongs to a volume other than ${volumeId}`, {
     reaction: 'usage',
   });
 }

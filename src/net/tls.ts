@@ -159,7 +159,7 @@ export function identityError(
   const found = identitiesOf(certificate);
   if (found.includes(identity)) return null;
   const is = found.length === 0 ? 'of no member of this cluster' : `of ${found.join(', ').slice(0, 100)}`;
-  return new DbError('NET_TLS_IDENTITY', `${who} shows the certificate ${is}`);
+  return new DbError('NET_TLS_IDENTITY', `${who} presented the certificate ${is}`);
 }
 
 /**
@@ -185,7 +185,7 @@ export function tlsFailure(err: Error, where: string): DbError | null {
       'NET_TLS_CERTIFICATE',
       `the certificate of ${where} is not valid here: ${err.message}`,
       {
-        hint: 'Compare the authorities on both sides, the clocks, and the dates: aurora cert list',
+        hint: 'Compare the CAs on both sides, the clocks, and the dates: aurora cert list',
         cause: err,
       },
     );
@@ -216,7 +216,7 @@ export function requireTls(
     'USAGE_TLS_REQUIRED',
     `${what} ${host} is not a loopback address, and there is no certificate for TLS`,
     {
-      hint: 'Give "tls" (caFile, certFile, keyFile; see aurora cert issue). On a network that is safe from eavesdropping, "allowPlaintext": true accepts plain text.',
+      hint: 'Set "tls" (caFile, certFile, keyFile; see aurora cert issue). On a network that is safe from eavesdropping, "allowPlaintext": true accepts plain text.',
     },
   );
 }
@@ -257,7 +257,7 @@ function read(files: TlsFiles): Loaded {
     throw new DbError(
       'USAGE_TLS',
       `the certificate ${files.certFile} is valid from ${certificate.validFrom} to ${certificate.validTo}, which is not now`,
-      { hint: "Check this host's clock. Renew a certificate that has ended: aurora cert renew" },
+      { hint: "Check this host's clock. Renew a certificate that has expired: aurora cert renew" },
     );
   return { pem, certificate, stamp };
 }

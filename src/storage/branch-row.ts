@@ -78,13 +78,13 @@ export function digestOf(rows: readonly BranchRow[], nowMs: number): string | un
 /** Checks the rows that a peer sent. Throws WIRE_BAD_VALUE, USAGE_BRANCH, MEMBER_BAD_CONFIGURATION. */
 export function parseAnnounced(value: unknown): BranchRow[] {
   if (!Array.isArray(value) || value.length > BRANCHES_MAX)
-    throw new DbError('WIRE_BAD_VALUE', 'invalid news of branches: not a list');
+    throw new DbError('WIRE_BAD_VALUE', 'invalid branch update: not a list');
   return value.map((row: Partial<Record<keyof BranchRow, unknown>> | null) => {
     const { at, state, droppedMs } = row ?? {};
     if (!Number.isSafeInteger(droppedMs) || (state === 'dropped') !== (droppedMs as number) > 0)
-      throw new DbError('WIRE_BAD_VALUE', 'news of a branch without the time when it was dropped');
+      throw new DbError('WIRE_BAD_VALUE', 'a branch update lacks the time of the drop');
     if (!Number.isSafeInteger(at) || (at as number) <= 0 || (state !== 'ready' && state !== 'dropped'))
-      throw new DbError('WIRE_BAD_VALUE', 'news of a branch without its place or state');
+      throw new DbError('WIRE_BAD_VALUE', 'a branch update lacks the branch point or state');
     return {
       volumeId: checkBranchId(row?.volumeId),
       parentId: checkBranchId(row?.parentId),

@@ -52,7 +52,7 @@ export async function run(args: readonly string[]): Promise<number> {
     // A start would make the folder anew, perhaps where a disk is no longer mounted.
     if (isRestart && !existsSync(path.join(config.dir, IDENTITY_FILE)))
       throw new DbError('USAGE_DIR', `the node is not restarted: its data in ${config.dir} is gone`, {
-        hint: `Bring the folder back and start the node, or run: aurora storage replace ${config.nodeId}`,
+        hint: `Restore the directory and start the node, or run: aurora storage replace ${config.nodeId}`,
       });
     if (pidFile !== undefined && isRestartOn()) successor = new Successor(pidFile, logger);
     // Under systemd a death shows by the file that an orderly stop removes.

@@ -202,9 +202,9 @@ describe('temporary S3 credentials', () => {
       failsWith('BACKUP_NO_CREDENTIALS', /invalid address/),
     );
     for (const [answer, words] of [
-      ['[]', /no valid keys/],
-      ['null', /no valid keys/],
-      ['<html>', /no valid keys/],
+      ['[]', /no valid S3 credentials/],
+      ['null', /no valid S3 credentials/],
+      ['<html>', /no valid S3 credentials/],
       [302, /redirect/],
     ] as const) {
       answers = { 'GET /keys': () => answer };

@@ -125,7 +125,10 @@ describe('when the backup destination loses objects,', function () {
     const since = Date.now();
     const { status, stdout } = await aurora(['backup', 'check', '-D', root]);
     assert.equal(status, 1);
-    assert.match(stdout, /no base is whole; base \S+ cannot be restored: there is no packs\//);
+    assert.match(
+      stdout,
+      /no base backup is complete; base backup \S+ cannot be restored: there is no packs\//,
+    );
     const id = await baseSince(since);
     await fs.rm((await files(/volume\.json/))[0]!);
     await assert.rejects(configureBackup(root, { passphrase: 'wrong' }), /another passphrase/);

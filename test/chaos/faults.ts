@@ -256,7 +256,7 @@ const flippedLog: Fault = {
     tell(`${party}: ${where}${stopFirst ? ', stopped' : ', running'}`);
     if (stopFirst) await start(context, party);
   },
-  hold: (context, parties) => found(context, parties, /damaged log/),
+  hold: (context, parties) => found(context, parties, /damaged WAL/),
   end: async () => undefined,
 };
 

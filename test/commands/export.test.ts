@@ -224,7 +224,7 @@ describe('aurora export', function () {
   it('refuses a directory that is not empty, the cluster itself, and invalid times or times without history', async () => {
     await fs.mkdir(path.join(directory.dir, 'full/global'), { recursive: true });
     const cases: [string, string[], RegExp, RegExp][] = [
-      ['full', [], /error: directory .*full" exists but is not empty/, /hint: Name a new directory/],
+      ['full', [], /error: directory .*full" exists but is not empty/, /hint: Specify a new directory/],
       [
         path.relative(directory.dir, cluster.layout.root),
         [],

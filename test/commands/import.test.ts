@@ -81,7 +81,7 @@ describe('aurora import', function () {
     await refused(
       directory.dir,
       /error: .* is not a PostgreSQL data directory/,
-      /hint: Give the data directory of PostgreSQL 18/,
+      /hint: Specify a data directory of PostgreSQL 18/,
     );
     await server.stop('immediate');
     await fs.rm(path.join(server.dataDir, 'postmaster.pid'), { force: true });
@@ -245,7 +245,7 @@ describe('aurora import', function () {
     await refused(server.dataDir, /error: tablespace 16999 .* outside/, /hint: Move its relations/);
     await fs.rm(link);
     await fs.writeFile(path.join(server.dataDir, 'PG_VERSION'), '17\n');
-    await refused(server.dataDir, /is of PostgreSQL 17/, /hint: Give the data directory of PostgreSQL 18/);
+    await refused(server.dataDir, /is of PostgreSQL 17/, /hint: Specify a data directory of PostgreSQL 18/);
     await fs.writeFile(path.join(server.dataDir, 'PG_VERSION'), '18\n');
     const { status, stderr } = await aurora(['import', server.dataDir, '-D', root]);
     assert.equal(status, 1);

@@ -158,7 +158,7 @@ describe('aurora inspect wal --verify', function () {
     assert.equal(status, 1);
     assert.match(
       stdout,
-      new RegExp(`the log cannot be read beyond .*: WAL record at ${formatLsn(at.startLsn)} has checksum`),
+      new RegExp(`the WAL cannot be read beyond .*: WAL record at ${formatLsn(at.startLsn)} has checksum`),
     );
     const cut = await changedLog('cut', lastLsn, (bytes) => bytes.fill(0));
     await fs.cp(path.join(log.finalDir, 'global'), path.join(dir, 'global'), { recursive: true });
@@ -177,7 +177,7 @@ describe('aurora inspect wal --verify', function () {
       assert.match(stderr, /error: nothing was verified: the \d+ records hold no page images/);
       assert.match(stderr, /hint: .*wal_consistency_checking = all/);
       const other = await verify('--base', plain.baseDir, wal());
-      assert.match(other.stderr, /error: the log was written by another cluster/);
+      assert.match(other.stderr, /error: the WAL was written by a different cluster/);
     } finally {
       await plain.destroy();
     }
@@ -188,7 +188,7 @@ describe('aurora inspect wal --verify', function () {
       [['--base', path.join(dir, 'none'), wal()], /is not a PostgreSQL data directory/],
       [
         ['--base', log.finalDir, '--end', formatLsn(lastLsn), wal()],
-        /the base is .* as of LSN .*, but the log/,
+        /the base is .* as of LSN .*, but the WAL/,
       ],
       [['--follow', wal()], /--follow/],
     ] as const) {

@@ -173,7 +173,7 @@ describe('a record that cannot be replayed', function () {
     assert.match(
       refused.stderr,
       new RegExp(
-        `^aurora inspect page: error: this node cannot replay the log beyond ${at}: REDO_[A-Z_]+: cannot replay the record at ${at}: .*128`,
+        `^aurora inspect page: error: this node cannot replay the WAL beyond ${at}: REDO_[A-Z_]+: cannot replay the record at ${at}: .*128`,
         'm',
       ),
     );

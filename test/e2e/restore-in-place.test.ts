@@ -119,7 +119,7 @@ describe('restore in place', function () {
       async () => (await checkBackups(cluster.layout.root)).backup?.problem === null,
     );
     await assert.rejects(openCatalog(backups, null), {
-      hint: /oldest base of \d{4}-.*, newest log of \d{4}-/,
+      hint: /oldest base backup from \d{4}-.*, newest WAL from \d{4}-/,
     });
     // Each further restore would begin with a full base backup.
     if (!THOROUGH) await endBackups(cluster.layout.root);

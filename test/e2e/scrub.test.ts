@@ -220,7 +220,7 @@ describe('e2e: the scrub', function () {
     await untilStatus('1', 'the dispute', (s) => s.scrub.pagesDisputed >= 1);
     const reports = (await cluster.status()).storage;
     for (const id of ['1', '2'])
-      assert.match(reports.find((r) => r.id === id)!.problem!, /block 5 .* no majority tells which is right/);
+      assert.match(reports.find((r) => r.id === id)!.problem!, /block 5 .* no majority shows which is right/);
     await start('3');
     await untilStatus('2', 'the repair', (s) => s.scrub.pagesRepaired === 1);
     for (const id of ['1', '2']) await untilStatus(id, 'no dispute', (s) => s.scrub.disputed.length === 0);
@@ -233,7 +233,7 @@ describe('e2e: the scrub', function () {
     const file = await largest(path.join(directory('3'), 'pages'), /\.sst$/);
     flip(file, Math.floor(statSync(file).size / 2));
     await start('3');
-    await rebuilt('3', /are made anew from node \d: .*damaged: Corruption/);
+    await rebuilt('3', /are rebuilt from node \d: .*damaged: Corruption/);
   });
 
   it("rebuilds the pages of a node whose list of relations differs from the majority's", async () => {
@@ -242,7 +242,7 @@ describe('e2e: the scrub', function () {
     await start('3');
     await rebuilt(
       '3',
-      /are made anew from node \d: the lists of relations and facts as of \S+ differ: node 3 /,
+      /are rebuilt from node \d: the lists of relations and facts as of \S+ differ: node 3 /,
     );
   });
 

@@ -122,7 +122,7 @@ describe('e2e: among unsupported operations,', function () {
       assert.equal((await client.getPages({ ...page, lsn: parseLsn(storage[0]!.applied!) })).length, 8192);
       await assert.rejects(
         client.getPages({ ...page, lsn: parseLsn(storage[0]!.commit!) }),
-        /INGEST_STOPPED|cannot replay the log beyond/,
+        /INGEST_STOPPED|cannot replay the WAL beyond/,
       );
     } finally {
       client.close();

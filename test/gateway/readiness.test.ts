@@ -31,7 +31,7 @@ describe("a gateway's own storage node", () => {
       return nodes.ownProblems;
     };
     for (const polls of [1, 20])
-      assert.deepEqual(await problemsAfter(polls), ['storage node 1 is catching up with the log']);
+      assert.deepEqual(await problemsAfter(polls), ['storage node 1 is catching up with the WAL']);
     ends['1'] = 900;
     assert.deepEqual(await problemsAfter(20), []);
   });

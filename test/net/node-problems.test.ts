@@ -48,7 +48,7 @@ interface Expected {
 const CASES: Record<ProblemKind, Expected> = {
   'log-unwritable': {
     status: { writeError: 'EIO: i/o error, write' },
-    says: 'cannot write its log: EIO: i/o error, write',
+    says: 'cannot write its WAL: EIO: i/o error, write',
     health: 'unavailable',
     condition: 'damaged',
   },
@@ -58,7 +58,7 @@ const CASES: Record<ProblemKind, Expected> = {
       writeError: 'ENOSPC',
       disk: { freeBytes: 1, reserveBytes: 9, problem: '1 kB is free; ENOSPC' },
     },
-    says: 'disk full: 1 kB is free; ENOSPC; takes no log, serves reads',
+    says: 'disk full: 1 kB is free; ENOSPC; accepts no WAL, still serves reads',
     health: 'unavailable',
     condition: 'disk-full',
   },
@@ -71,13 +71,13 @@ const CASES: Record<ProblemKind, Expected> = {
   },
   'store-refused': {
     status: { storeError: 'Too many open files' },
-    says: 'makes no pages, and tries again by itself: Too many open files',
+    says: 'cannot write pages, and keeps retrying: Too many open files',
     health: 'degraded',
     condition: 'damaged',
   },
   'log-damaged': {
     status: { damaged: [damage, damage] },
-    says: 'log damaged at 0/1000 in 00000001.log, and in 1 more places',
+    says: 'WAL damaged at 0/1000 in 00000001.log, and in 1 more places',
     health: 'degraded',
     condition: 'damaged',
   },
@@ -105,25 +105,25 @@ const CASES: Record<ProblemKind, Expected> = {
         disputed: [{ what: 'block 3', lsn: at, nodes: ['1', '2'] }],
       } as unknown as NodeStatus['scrub'],
     },
-    says: 'block 3 as of 0/1000 differs between nodes 1, 2, and no majority tells which is right',
+    says: 'block 3 as of 0/1000 differs between nodes 1, 2, and no majority shows which is right',
     health: 'degraded',
     condition: 'ok',
   },
   'open-files': {
     status: { metrics: { pageFiles: 700, openFilesLimit: 1000 } },
-    says: 'the page store has 700 files open, of 1000 that the process may have, and makes no pages beyond: raise that limit (ulimit -n, or LimitNOFILE of systemd) and restart the node',
+    says: 'the page store has 700 files open, of 1000 that the process may have, and cannot write pages beyond that: raise that limit (ulimit -n, or LimitNOFILE of systemd) and restart the node',
     health: 'ok',
     condition: 'ok',
   },
   certificate: {
     status: { certificateDays: 9.5 },
-    says: 'its certificate ends within 10 days: replace it, or run "aurora cert renew" on its host',
+    says: 'its certificate expires within 10 days: replace it, or run "aurora cert renew" on its host',
     health: 'ok',
     condition: 'ok',
   },
   'slow-disk': {
     status: { metrics: { logSyncSeconds: 0.2 } },
-    says: 'slow disk: it takes 200 ms to make log durable',
+    says: 'slow disk: it takes 200 ms to sync WAL',
     health: 'ok',
     condition: 'ok',
   },
@@ -152,7 +152,7 @@ describe('the problems of a storage node', () => {
       nodeProblems(status).map(({ kind }) => kind),
       ['log-unwritable', 'slow-disk'],
     );
-    assert.match(problemText(status)!, /^cannot write its log: .*; slow disk: /);
+    assert.match(problemText(status)!, /^cannot write its WAL: .*; slow disk: /);
     assert.equal(stateText({ state: 'running', voter: true, health: 'unavailable' }), 'running, unavailable');
   });
 });

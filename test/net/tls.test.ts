@@ -92,9 +92,9 @@ describe('net: TLS connections', () => {
       withClockAhead(days, () => certificateWarnings(own.dir, { kind: 'own' }));
     assert.deepEqual(await after(330), []);
     assert.deepEqual(await after(355), [
-      `the certificate ${certFile} ends within 10 days: run "aurora cert renew"`,
+      `the certificate ${certFile} expires within 10 days: run "aurora cert renew"`,
     ]);
-    assert.match((await after(366)).join(), /has ended/);
+    assert.match((await after(366)).join(), /has expired/);
   });
 
   it('authenticate both ways, under TLS 1.3, with requests and HTTP', async () => {

@@ -131,7 +131,7 @@ describe('old WAL of a storage node', function () {
     const dropped = new Promise<void>((resolve) => (told = resolve));
     const logger = pino(
       {},
-      { write: (line: string) => (line.includes('old log removed') ? told() : undefined) },
+      { write: (line: string) => (line.includes('old WAL removed') ? told() : undefined) },
     );
     const service = new GcService(
       {

@@ -152,7 +152,7 @@ describe('points in time on storage nodes', function () {
       'MOMENT_AHEAD',
       /is in the future; the newest commit is of 20/,
     );
-    await refuses({ kind: 'lsn', lsn: lsn(volume.recording.end + 9000) }, 'MOMENT_AHEAD', /the log ends at/);
+    await refuses({ kind: 'lsn', lsn: lsn(volume.recording.end + 9000) }, 'MOMENT_AHEAD', /the WAL ends at/);
     await refuses(
       { kind: 'lsn', lsn: lsn(8) },
       'MOMENT_TOO_OLD',

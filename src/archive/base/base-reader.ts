@@ -44,7 +44,7 @@ export class BaseReader {
         if (image?.blkno !== blkno || image.version !== version)
           throw new DbError(
             'BACKUP_DAMAGED',
-            `block ${blkno} of ${chunkName(step, first)} is not where base ${this.manifest.id} says`,
+            `block ${blkno} of ${chunkName(step, first)} is not where the index of base backup ${this.manifest.id} says`,
             { reaction: 'corrupt' },
           );
         images.push(image);

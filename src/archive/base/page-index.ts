@@ -142,7 +142,7 @@ export class PageEntries {
   constructor(private readonly encoded: Buffer) {
     this.length = encoded.length / ENTRY;
     if (!Number.isInteger(this.length))
-      throw new DbError('BACKUP_DAMAGED', 'a chunk of an index ends within an entry', {
+      throw new DbError('BACKUP_DAMAGED', 'an index chunk ends in the middle of an entry', {
         reaction: 'corrupt',
       });
   }
@@ -328,7 +328,7 @@ export async function readManifest(store: VolumeStore, id: string): Promise<Base
   if (manifest.format === FORMAT) return manifest;
   throw new DbError(
     'BACKUP_FORMAT',
-    `base ${id} has format ${manifest.format}, this release reads ${FORMAT}`,
+    `base backup ${id} has format ${manifest.format}, this release reads ${FORMAT}`,
     { reaction: 'usage' },
   );
 }

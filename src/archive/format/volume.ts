@@ -143,7 +143,7 @@ export class VolumeStore {
       reaction: 'corrupt',
       cause,
       details: { object: name },
-      hint: 'If the cluster still runs, move that object out of the place and run "aurora backup start": the new base does without it.',
+      hint: 'If the cluster is still running, move that object out of the backup destination and run "aurora backup start": the new base backup will not need it.',
     });
   }
 }
@@ -207,7 +207,7 @@ export async function prepareVolume(
 ): Promise<{ facts: VolumeFacts; key: Buffer | null }> {
   const there = await readVolumeFacts(store, volume.volumeId);
   if (there && encrypt && !there.encryption)
-    throw keyError(there, 'are not encrypted', 'Choose another place for encrypted ones.');
+    throw keyError(there, 'are not encrypted', 'Choose another destination for encrypted backups.');
   if (there) return { facts: there, key: await volumeKey(there, passphrase) };
   const salt = randomBytes(16);
   if (encrypt && !passphrase)

@@ -178,8 +178,8 @@ export class LogArchive {
   private otherHistory(): DbError {
     return new DbError(
       'BACKUP_OTHER_HISTORY',
-      `${this.store.objects.url} has another log of this volume, up to ${formatLsn(this.reached)}: was the cluster set back to an older copy?`,
-      { reaction: 'usage', hint: 'Send backups to another place: aurora backup configure --to' },
+      `${this.store.objects.url} has different WAL for this volume, up to ${formatLsn(this.reached)}: was the cluster reverted to an older copy?`,
+      { reaction: 'usage', hint: 'Send backups to another destination: aurora backup configure --to' },
     );
   }
 
@@ -320,7 +320,7 @@ export class ArchivedLog {
     if (!piece)
       throw new DbError(
         'BACKUP_LOG_GONE',
-        `the archived log ends at ${formatLsn(this.end)}, before ${formatLsn(at)}`,
+        `the archived WAL ends at ${formatLsn(this.end)}, before ${formatLsn(at)}`,
         { reaction: 'usage' },
       );
     const name = `${TAIL}${segmentName(at, this.form)}/${stretchName(piece)}`;

@@ -26,18 +26,18 @@ export async function checkStore(store: ObjectStore): Promise<StoreCheck> {
   const notes: string[] = [];
   await store.put(name, body);
   try {
-    assert((await store.get(name)).equals(body), 'it gives back other bytes than it was given');
+    assert((await store.get(name)).equals(body), 'it returns different bytes than were written');
     const [found] = await listAll(store, name);
-    assert(found?.name === name && found.bytes === body.length, 'it does not list what is there');
+    assert(found?.name === name && found.bytes === body.length, 'its listing omits an existing object');
     if (await store.put(name, body, { ifAbsent: true }))
-      notes.push('it replaces objects that are there also when asked not to; backups do not need that');
+      notes.push('it overwrites existing objects even when asked not to; backups work regardless');
   } finally {
     await store.delete(name);
   }
   assert((await store.head(name)) === null, 'it does not delete');
   if (store instanceof S3Store && store.clockOffsetMs !== 0)
     notes.push(
-      `its clock and the one here differ by ${Math.round(Math.abs(store.clockOffsetMs) / 60_000)} minutes`,
+      `its clock and the local clock differ by ${Math.round(Math.abs(store.clockOffsetMs) / 60_000)} minutes`,
     );
   return { url: store.url, notes };
 }

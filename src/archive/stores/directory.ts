@@ -129,7 +129,7 @@ export class DirectoryStore implements ObjectStore {
       throw err;
     });
     if (!found?.isDirectory())
-      throw new DbError('BACKUP_STORE_AWAY', `there is no folder ${this.root}`, {
+      throw new DbError('BACKUP_STORE_AWAY', `directory ${this.root} does not exist`, {
         reaction: 'retry',
         hint: 'Create it, or mount its file system.',
       });
@@ -159,7 +159,7 @@ export class DirectoryStore implements ObjectStore {
       return new DbError('BACKUP_STORE_FULL', `${this.url} is full`, {
         reaction: 'usage',
         cause,
-        hint: 'Make room there, or shorten --retention.',
+        hint: 'Free some space there, or shorten --retention.',
       });
     if (code === 'EACCES' || code === 'EPERM' || code === 'EROFS')
       return new DbError('BACKUP_STORE_DENIED', `no access to ${where}: ${errnoWords(cause)}`, {

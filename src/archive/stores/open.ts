@@ -31,17 +31,17 @@ function parse(url: string): Parsed {
       throw wrong('a bucket has 3 to 63 letters, digits, "." and "-"');
     const parts = prefix.split('/').filter((part) => part !== '');
     if (parts.some((part) => !/^[\w.=+@ -]+$/.test(part) || /^\.+$/.test(part)))
-      throw wrong('its prefix has other characters than letters, digits and "_.=+@ -"');
+      throw wrong('its prefix contains characters other than letters, digits and "_.=+@ -"');
     return { bucket, path: parts.join('/') };
   }
-  if (!url.startsWith('file:///')) throw wrong('it begins neither with s3:// nor with file:///');
+  if (!url.startsWith('file:///')) throw wrong('it must begin with s3:// or file:///');
   let directory: string;
   try {
     directory = fileURLToPath(url);
   } catch {
     throw wrong('it is not a valid path');
   }
-  if (directory === '/') throw wrong('the root folder is not for backups alone');
+  if (directory === '/') throw wrong('the root directory cannot be used for backups');
   return { bucket: null, path: path.resolve(directory) };
 }
 

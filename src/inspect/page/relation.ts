@@ -54,11 +54,11 @@ export async function resolveRelation(
   const { row, dbname } = await lookUp(text, { ...server, dbname: database ?? 'postgres', askPassword });
   if (!row)
     throw new DbError('USAGE_RELATION', `relation "${text}" does not exist in database "${dbname}"`, {
-      hint: 'Name another database with --db, or give the relation as SPC/DB/REL.',
+      hint: 'Specify another database with --db, or specify the relation as SPC/DB/REL.',
     });
   if (row.filenode === null)
     throw new DbError('USAGE_RELATION', `relation "${text}" has no storage of its own`, {
-      hint: 'Views, partitioned tables and the like have no pages; look at their parts.',
+      hint: 'Views, partitioned tables and the like have no pages; inspect the underlying tables or partitions.',
     });
   if (row.relpersistence !== 'p')
     throw new DbError(
@@ -89,7 +89,7 @@ async function lookUp(
     if (!isDbError(err, 'PSQL_CONNECT')) throw err;
     throw new DbError('PSQL_CONNECT', `cannot look up relation "${text}": ${err.message.split('\n')[0]}`, {
       reaction: 'usage',
-      hint: 'PostgreSQL resolves names. While it is down, give the relation as SPC/DB/REL, e.g. 1663/5/1259.',
+      hint: 'PostgreSQL resolves names. While it is down, specify the relation as SPC/DB/REL, e.g. 1663/5/1259.',
       cause: err,
     });
   }

@@ -34,7 +34,7 @@ export async function pageReport(
   if (lsn > volume.commitLsn)
     throw new DbError(
       'USAGE_LSN',
-      `LSN ${formatLsn(lsn)} is not committed yet: the log is committed up to ${formatLsn(volume.commitLsn)}`,
+      `LSN ${formatLsn(lsn)} is not committed yet: the WAL is committed up to ${formatLsn(volume.commitLsn)}`,
     );
   try {
     return await reportAt(volume, relation, fork, blkno, lsn);

@@ -48,7 +48,7 @@ export async function openDataDirBase(dataDir: string): Promise<VerifyBase> {
   const control = await controlFileOf(dataDir);
   if (control === null)
     throw new DbError('USAGE_VERIFY_BASE', `"${dataDir}" is not a PostgreSQL data directory`, {
-      hint: 'The base is a copy of the data directory, made while the server was stopped, before the log was written.',
+      hint: 'The base is a copy of the data directory, made while the server was stopped, before the WAL was written.',
     });
   assertSupportedCluster(control);
   if (control.dbState !== DbState.shutdowned)
@@ -101,7 +101,7 @@ class DataDirPages implements BasePages {
     const bytes = readSync(this.descriptor(file), page, 0, BLCKSZ, (blkno - segment * RELSEG_SIZE) * BLCKSZ);
     if (bytes === BLCKSZ) return page;
     throw new DbError('VERIFY_BASE_CHANGED', `${file} ends before block ${blkno}`, {
-      hint: 'Does a server run on the base directory?',
+      hint: 'Is a server running in the base directory?',
     });
   }
 

@@ -40,7 +40,7 @@ export function verifyText(report: VerifyReport, quiet = false): string {
 
 function heading({ start, end, base, records, compared, mismatched }: VerifyReport): string {
   const range = start === null ? '' : ` from ${formatLsn(start)} to ${formatLsn(end!)}`;
-  const upon = base === null ? 'no base: the first image of each page was believed' : `base: ${base}`;
+  const upon = base === null ? 'no base: the first image of each page was assumed correct' : `base: ${base}`;
   const outcome = mismatched === 0 ? 'all as PostgreSQL made them' : `${mismatched} mismatched`;
   return `${records} records${range}\n${upon}\n${compared} pages compared, ${outcome}`;
 }

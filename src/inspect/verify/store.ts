@@ -100,7 +100,7 @@ export async function openNodeBase(
       return { ...baseOf(state, at, `storage node ${dir}`), pages: storePages(store, at), close };
     const reach = formatLsn(store.appliedLsn);
     await close();
-    return `the pages in ${dir} reach LSN ${reach} only`;
+    return `the pages in ${dir} only reach LSN ${reach}`;
   } catch (err) {
     await close();
     throw err;
@@ -127,7 +127,7 @@ export async function openVolumeBase(
     return client.controlState({ lsn: recordEnd });
   });
   const at = await beginning(source, start, state);
-  if (at === null) return 'the log ends before its first record';
+  if (at === null) return 'the WAL ends before its first record';
   const { relations } = await volume.ask((client) => client.manifest({ lsn: at }));
   const pages = new FetchedPages(volume, at, relations);
   return {

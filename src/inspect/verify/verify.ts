@@ -91,15 +91,15 @@ function checkBase(base: VerifyBase, { source, end: inputEnd }: WalInput, option
     new DbError('USAGE_VERIFY_BASE', message, { hint });
   if (source.systemId !== undefined && source.systemId.toString() !== base.systemIdentifier)
     throw fault(
-      `the log was written by another cluster (${source.systemId}) than the base (${base.systemIdentifier})`,
-      'Give the data directory that the log was written upon.',
+      `the WAL was written by a different cluster (${source.systemId}) than the base (${base.systemIdentifier})`,
+      'Specify a copy of the data directory from before this WAL was written.',
     );
   const end = options.end ?? inputEnd ?? source.end ?? Infinity;
   if (base.from < source.start || base.from >= end)
     throw fault(
-      `the base is ${base.name}, but the log to verify goes from ${formatLsn(source.start)}` +
+      `the base is ${base.name}, but the WAL to verify runs from ${formatLsn(source.start)}` +
         (end === Infinity ? '' : ` to ${formatLsn(end)}`),
-      'Replay begins where the base was stopped: keep the log from there on (wal_keep_size), and copy the base before the log is written.',
+      'Replay begins where the base was stopped: keep the WAL from there on (wal_keep_size), and copy the base before the WAL is written.',
     );
   if (options.start !== undefined && options.start < base.from)
     options.note(`the base is as of ${formatLsn(base.from)}: records before it cannot be verified`);
@@ -185,7 +185,7 @@ class VerifyRun {
 
 function nothingCompared({ records, types, base }: VerifyReport): DbError {
   if (records === 0)
-    return new DbError('VERIFY_NOTHING', 'nothing was verified: the log holds no such record', {
+    return new DbError('VERIFY_NOTHING', 'nothing was verified: the WAL contains no such record', {
       hint: 'List its records with: aurora inspect wal.',
     });
   let adopted = 0;
@@ -194,13 +194,13 @@ function nothingCompared({ records, types, base }: VerifyReport): DbError {
     return new DbError(
       'VERIFY_NOTHING',
       `nothing was verified: without a base the first image of a page cannot be checked, and each of the ${adopted} pages has only one`,
-      { hint: 'Give the data directory that the log was written upon: --base DATADIR.' },
+      { hint: 'Specify a copy of the data directory from before this WAL was written: --base DATADIR.' },
     );
   return new DbError(
     'VERIFY_NOTHING',
     `nothing was verified: the ${records} records hold no page images to compare with`,
     {
-      hint: "Write the log with wal_consistency_checking = all (ALTER SYSTEM SET wal_consistency_checking = 'all'; SELECT pg_reload_conf()).",
+      hint: "Write the WAL with wal_consistency_checking = all (ALTER SYSTEM SET wal_consistency_checking = 'all'; SELECT pg_reload_conf()).",
     },
   );
 }
@@ -208,7 +208,7 @@ function nothingCompared({ records, types, base }: VerifyReport): DbError {
 /** Distinguishes the end of a log from damage: null when the writer stopped at `end`, else a description. */
 async function logProblem(input: WalInput, end: WalEnd): Promise<string | null> {
   if (end.kind === 'limit' || end.kind === 'aborted') return null;
-  const at = `the log cannot be read beyond ${formatLsn(end.lsn)}`;
+  const at = `the WAL cannot be read beyond ${formatLsn(end.lsn)}`;
   if (input.tornTail !== undefined) return `${at}: ${input.tornTail}`;
   const { source, place } = input;
   if (source.end !== null) return end.lsn >= source.end ? null : `${at}: ${end.reason}`;

@@ -154,7 +154,7 @@ async function stopped(dirs: readonly string[]): Promise<Found> {
   }
   if (best) return best;
   throw new DbError('INSPECT_NO_NODE', `no storage node can be read: ${problem}`, {
-    hint: 'Look at the nodes with: aurora status',
+    hint: 'Check the nodes with: aurora status',
   });
 }
 

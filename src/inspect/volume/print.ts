@@ -62,12 +62,12 @@ function nodeLines(node: VolumeNodeReport, width: number): ToneLine[] {
     fact('pages', `applied to ${node.applied}, any LSN from ${node.horizon} on`),
     fact(
       'room',
-      `log ${shortBytes(node.logBytes)}, pages ${shortBytes(node.pagesBytes)}, free ${shortBytes(node.freeBytes)}`,
+      `WAL ${shortBytes(node.logBytes)}, pages ${shortBytes(node.pagesBytes)}, free ${shortBytes(node.freeBytes)}`,
     ),
   ];
   if (retention)
     lines.push(
-      fact('retention', `${shortAge(retention.timeMs)}, at most ${shortBytes(retention.bytes)} of log`),
+      fact('retention', `${shortAge(retention.timeMs)}, at most ${shortBytes(retention.bytes)} of WAL`),
     );
   if (vacuum)
     lines.push(
@@ -93,7 +93,7 @@ function fileLines(
   const shown = rows.slice(-FILES_SHOWN);
   const lines = tableLines(
     [
-      { title: 'log file', cell: ({ file }) => file },
+      { title: 'WAL file', cell: ({ file }) => file },
       { title: 'from', cell: ({ startLsn }) => startLsn },
       { title: 'to', cell: ({ endLsn }) => endLsn },
       { title: 'size', align: 'right', cell: ({ bytes }) => shortBytes(bytes) },

@@ -39,7 +39,7 @@ export interface DumpOptions {
 export async function dumpWal(input: WalInput, options: DumpOptions): Promise<void> {
   const { source } = input;
   if (options.follow && !source.waitForMore)
-    throw new DbError('USAGE_FOLLOW', "a storage node's folder cannot be followed", {
+    throw new DbError('USAGE_FOLLOW', "a storage node's directory cannot be followed", {
       hint: 'Follow the volume instead: aurora inspect wal -D DIR --follow',
     });
   const fromEnd = options.follow && options.start === undefined && options.end === undefined;

@@ -43,7 +43,7 @@ export class VolumeLogSource implements WalSource {
       if (bytes.length === 0)
         throw new DbError(
           'NODE_BEHIND',
-          `node ${client.nodeId} does not have the log at ${formatLsn(begin)} yet`,
+          `node ${client.nodeId} does not have the WAL at ${formatLsn(begin)} yet`,
         );
       return bytes;
     });

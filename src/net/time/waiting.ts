@@ -5,7 +5,7 @@ import { DbError } from '../../engine/errors.js';
 const GRACE_MS = 200;
 
 export function notWaitedFor(): DbError {
-  return new DbError('COMPUTE_STOPPED', 'stopped; this is not waited for any more', { reaction: 'usage' });
+  return new DbError('COMPUTE_STOPPED', 'stopped waiting because of a shutdown', { reaction: 'usage' });
 }
 
 /**

@@ -88,7 +88,7 @@ async function readControl(dataDir: string): Promise<ControlFile> {
     throw refusal(
       'IMPORT_NOT_A_CLUSTER',
       `${dataDir} is ${what}`,
-      `Give the data directory of PostgreSQL ${PG_MAJOR}.`,
+      `Specify a data directory of PostgreSQL ${PG_MAJOR}.`,
     );
   }
   if (await exists(path.join(dataDir, 'postmaster.pid')))
@@ -110,7 +110,7 @@ async function readControl(dataDir: string): Promise<ControlFile> {
     throw refusal(
       'IMPORT_NOT_A_CLUSTER',
       `${dataDir} has no global/pg_control`,
-      'Give a complete data directory.',
+      'Specify a complete data directory.',
     );
   const control = parseControlFile(file);
   assertSupportedCluster(control);
@@ -189,7 +189,7 @@ export async function findDirectories(
     if (!isOid(entry.name) || !(entry.isDirectory() || (await exists(path.join(dataDir, dir))))) {
       throw refusal(
         'IMPORT_TABLESPACE',
-        `tablespace ${entry.name} of ${dataDir} lies outside the data directory, in a folder without ${TABLESPACE_VERSION_DIR}`,
+        `tablespace ${entry.name} of ${dataDir} lies outside the data directory, in a directory without ${TABLESPACE_VERSION_DIR}`,
         'Move its relations into pg_default (ALTER DATABASE ... SET TABLESPACE, ALTER TABLE ALL IN TABLESPACE ...) and drop it, or mount its disk.',
       );
     }

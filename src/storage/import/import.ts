@@ -253,7 +253,7 @@ function verify(page: Buffer, blkno: number, file: string, n: number): void {
   throw refusal(
     'IMPORT_BAD_CHECKSUM',
     `block ${n} of ${file} is damaged: it says that its checksum is ${found}, and it is ${expected}`,
-    'Put the file back from a backup, or recreate the table without the lost rows. pg_checksums --check lists all damage; after pg_checksums --disable the pages are taken as they are.',
+    'Restore the file from a backup, or recreate the table without the lost rows. pg_checksums --check lists all damage; after pg_checksums --disable the pages are imported as they are.',
   );
 }
 
@@ -278,7 +278,7 @@ export async function buildDirectory<T>(dir: string, build: (partialDir: string)
     throw refusal(
       'IMPORT_TARGET_EXISTS',
       `${dir} exists and is not empty`,
-      'Choose another folder, or remove it.',
+      'Choose another directory, or remove it.',
     );
   const partial = `${dir}.partial`;
   await fs.rm(partial, { recursive: true, force: true });

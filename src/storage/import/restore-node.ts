@@ -197,7 +197,7 @@ class Replay {
     }
     this.ingester.write();
     if (target.kind === 'lsn' && target.lsn > log.end)
-      throw new DbError('BACKUP_TOO_NEW', `the archived log ends at ${formatLsn(log.end)}`, {
+      throw new DbError('BACKUP_TOO_NEW', `the archived WAL ends at ${formatLsn(log.end)}`, {
         reaction: 'usage',
       });
     if (target.kind !== 'time') this.reached = true;

@@ -127,12 +127,12 @@ export class DiskGuard implements Disk {
       this.timesFull += 1;
       this.logger.error(
         { freeBytes: this.freeBytes, reserveBytes: this.config.reserveBytes },
-        `disk full: ${this.problem}; this node takes no log until there is room, and goes on serving reads`,
+        `disk full: ${this.problem}; this node accepts no WAL until space is freed, but still serves reads`,
       );
       return;
     }
     this.refusal = null;
-    this.logger.warn({ freeBytes: this.freeBytes }, 'there is room on the disk again: this node takes log');
+    this.logger.warn({ freeBytes: this.freeBytes }, 'the disk has free space again: this node accepts WAL');
     for (const listener of this.listeners) listener();
   }
 }

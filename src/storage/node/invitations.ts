@@ -24,7 +24,7 @@ export class Invitations {
     this.offered.delete(id);
     if (ttlMs === 0) return;
     if (this.offered.size >= INVITATIONS_MAX)
-      throw new DbError('USAGE_INVITATIONS', `there are ${INVITATIONS_MAX} tokens that were not used yet`, {
+      throw new DbError('USAGE_INVITATIONS', `there are ${INVITATIONS_MAX} unused tokens`, {
         reaction: 'usage',
         hint: 'Use them, or wait until they expire.',
       });

@@ -91,7 +91,7 @@ export class Successor {
       shell.once('error', (err) => this.replace(err.message));
       if (shell.pid === undefined) return;
       this.shell = shell;
-      shell.stdin.on('error', (err) => this.logger.debug({ err }, 'the successor has ended'));
+      shell.stdin.on('error', (err) => this.logger.debug({ err }, 'the watchdog has ended'));
       shell.once('exit', () => {
         // Without its file it was cancelled by a command that is stopping this node.
         if (this.shell === shell && pidIn(this.file) === shell.pid) this.replace('it was killed');

@@ -100,7 +100,7 @@ function logRoutes({ log, logService, logReader, committed }: RequestParts): Rou
       if (begin < log.startLsn)
         throw new DbError(
           'LOG_GONE',
-          `this node's log begins at ${formatLsn(log.startLsn)}, after ${formatLsn(begin)}`,
+          `this node's WAL begins at ${formatLsn(log.startLsn)}, after ${formatLsn(begin)}`,
           { reaction: 'retry' },
         );
       for (;;) {

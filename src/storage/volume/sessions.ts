@@ -281,7 +281,7 @@ export class Sessions {
       'NODE_REMOVED',
       `this node is not a member of the volume as of generation ${generation}`,
       {
-        hint: 'Stop it; its folder can be deleted. Members: aurora storage list',
+        hint: 'Stop it; its directory can be deleted. Members: aurora storage list',
       },
     );
     session.connection.fail(err, frame.requestId);

@@ -166,7 +166,7 @@ async function openLog(
   try {
     const log = await LogStore.open(dir, options, known);
     const { tornTail, bytesScanned } = log.report;
-    logger.info({ scl: formatLsn(log.durableEnd), bytesScanned }, 'log opened');
+    logger.info({ scl: formatLsn(log.durableEnd), bytesScanned }, 'WAL opened');
     if (tornTail)
       logger.warn(
         tornTail,
@@ -177,7 +177,7 @@ async function openLog(
   } catch (err) {
     const unreadable = isDbError(err, 'LOG_DAMAGED');
     if (!unreadable && !isDbError(err, 'LOG_MISSING')) throw err;
-    logger.error({ err }, `the log of this node is lost: ${err.message}`);
+    logger.error({ err }, `the WAL of this node is lost: ${err.message}`);
     if (unreadable && existsSync(dir)) renameSync(dir, `${dir}.damaged-${generation}`);
     return { log: await LogStore.create(dir, options, lsn(0), []), lost: true };
   }
@@ -196,7 +196,7 @@ export async function closeStores(
     // Both only spare the next start some work: all that was acknowledged is durable already.
     logger.error({ err }, `the last state was not saved: ${errorMessage(err)}`);
   }
-  await log.close().catch((err: unknown) => logger.error({ err }, 'closing the log failed'));
+  await log.close().catch((err: unknown) => logger.error({ err }, 'closing the WAL failed'));
   await pages.close();
   identity.close();
 }

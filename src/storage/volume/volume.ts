@@ -452,7 +452,7 @@ export class Volume {
   }
 
   private logDamaged(damage: Damage): void {
-    this.logger.error({ ...damage }, `damaged log: ${describeDamage(damage)}`);
+    this.logger.error({ ...damage }, `damaged WAL: ${describeDamage(damage)}`);
     this.node.pace.markActive();
     this.logService.damaged();
     this.catchUp.wake();

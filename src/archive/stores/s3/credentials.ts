@@ -64,7 +64,7 @@ function renewedKeys(env: Environment): Keys {
     `no credentials for S3 in the environment, nor in profile "${profileName(env)}" of ${credentialsFile(env)}`,
     {
       reaction: 'usage',
-      hint: 'Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE to a profile that has both keys. Where a cloud gives keys, set AWS_EC2_METADATA_SERVICE_ENDPOINT or AWS_CONTAINER_CREDENTIALS_FULL_URI to the address: no address is asked by default.',
+      hint: 'Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE to a profile that has both keys. If your cloud provides temporary credentials, set AWS_EC2_METADATA_SERVICE_ENDPOINT or AWS_CONTAINER_CREDENTIALS_FULL_URI to its address: none is contacted by default.',
     },
   );
 }
@@ -264,13 +264,17 @@ async function ask(url: string, request: Omit<HttpRequest, 'timeoutMs'>): Promis
     text = answer.body.toString('utf8');
   } catch (cause) {
     const why = failureOf(cause);
-    throw missing(`could not get keys for S3 from ${url}: ${why}`, { reaction: 'retry', cause });
+    throw missing(`could not get S3 credentials from ${url}: ${why}`, { reaction: 'retry', cause });
   }
   if (status === 200) return text;
   if (status >= 300 && status < 400)
-    throw missing(`could not get keys for S3 from ${url}: a redirect is not followed`, { reaction: 'retry' });
+    throw missing(`could not get S3 credentials from ${url}: a redirect is not followed`, {
+      reaction: 'retry',
+    });
   const mayHelp = status >= 500 || status === 429;
-  throw missing(`${url} gives no keys for S3 (HTTP ${status})`, { reaction: mayHelp ? 'retry' : 'usage' });
+  throw missing(`${url} returned no S3 credentials (HTTP ${status})`, {
+    reaction: mayHelp ? 'retry' : 'usage',
+  });
 }
 
 interface Answer {
@@ -295,7 +299,7 @@ function checked(answer: Answer, where: string): EndingKeys {
   const { AccessKeyId, SecretAccessKey, Token, SessionToken, Expiration } = answer;
   const endsAt = Expiration === undefined ? Infinity : Date.parse(Expiration);
   if (typeof AccessKeyId !== 'string' || typeof SecretAccessKey !== 'string' || Number.isNaN(endsAt))
-    throw missing(`the answer of ${where} has no valid keys for S3`);
+    throw missing(`the response from ${where} contains no valid S3 credentials`);
   const sessionToken = Token ?? SessionToken ?? null;
   return { accessKeyId: AccessKeyId, secretAccessKey: SecretAccessKey, sessionToken, endsAt };
 }

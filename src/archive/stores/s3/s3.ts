@@ -136,7 +136,7 @@ export class S3Store implements ObjectStore {
     const { body } = await this.askOnce({ method: 'GET', query }, []);
     const page = listedObjects(body.toString('utf8'));
     if (page && page.next !== query['continuation-token']) return page;
-    throw this.away('GET list', 'the listing is not whole, and does not say where it goes on');
+    throw this.away('GET list', 'the listing is truncated and has no continuation token');
   }
 
   /** Answers with a status below 300, or one of `expected`. */
@@ -163,7 +163,7 @@ export class S3Store implements ObjectStore {
     if (this.keys && answerCode(answer.body) === 'ExpiredToken') {
       // The keys expired by the server's clock, or were revoked. The source may have new ones by now.
       this.renewed!.forget(this.keys);
-      throw new DbError('BACKUP_STORE_DENIED', `${this.url} reports that the keys have expired`, {
+      throw new DbError('BACKUP_STORE_DENIED', `${this.url} reports that the credentials have expired`, {
         reaction: 'retry',
       });
     }
@@ -208,7 +208,7 @@ export class S3Store implements ObjectStore {
       cause,
       hint:
         cause && isUntrusted(cause)
-          ? 'Set AWS_CA_BUNDLE to a file with the certificate of the authority that signed for this server.'
+          ? 'Set AWS_CA_BUNDLE to a file with the certificate of the CA that signed the certificate of this server.'
           : `The request went to ${new URL(this.base).origin}; AWS_ENDPOINT_URL sets that address.`,
     });
   }
@@ -223,19 +223,19 @@ export class S3Store implements ObjectStore {
     if (code === 'QuotaExceeded' || code === 'XMinioStorageFull' || status === 507)
       return new DbError('BACKUP_STORE_FULL', `${this.url} is full: ${code ?? `HTTP ${status}`}`, {
         reaction: 'usage',
-        hint: 'Make room there, or shorten --retention.',
+        hint: 'Free some space there, or shorten --retention.',
       });
     if (status >= 500 || status === 429 || status === 408 || PASSING.has(code ?? ''))
       return new DbError('BACKUP_STORE_AWAY', says, { reaction: 'retry' });
     if (code === 'NoSuchBucket')
       return new DbError('BACKUP_STORE_REFUSED', `there is no bucket "${this.options.bucket}"`, {
         reaction: 'usage',
-        hint: 'Make it first, or see whether AWS_ENDPOINT_URL and AWS_REGION are right.',
+        hint: 'Create it first, or check AWS_ENDPOINT_URL and AWS_REGION.',
       });
     if (status === 401 || status === 403)
       return new DbError('BACKUP_STORE_DENIED', says, {
         reaction: 'usage',
-        hint: 'Are the credentials right, and may they read, write, list and delete there?',
+        hint: 'Check that the credentials are correct and allow reading, writing, listing and deleting there.',
       });
     return new DbError('BACKUP_STORE_REFUSED', says, { reaction: 'usage' });
   }

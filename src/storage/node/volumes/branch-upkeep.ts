@@ -74,7 +74,7 @@ export class BranchUpkeep {
     for (const peer of home.peers.connected) {
       const { id, status } = peer;
       const isNew = status.branches !== undefined && status.branches !== branches.digest;
-      const isLearned = !isNew || (await this.watched(`news of node ${id}`, () => this.learnFrom(peer)));
+      const isLearned = !isNew || (await this.watched(`update from node ${id}`, () => this.learnFrom(peer)));
       if (isLearned && fresh.includes(peer)) this.recalledFrom.add(id);
     }
     // A rejoin quorum together knows every branch that ever had a writer.
@@ -114,7 +114,7 @@ export class BranchUpkeep {
       const isShared = volume.pages.sharedFrom !== null;
       volume.followParent();
       if (isShared && this.isOrphan(branch))
-        volume.rebuild.pagesDamaged('the node does not keep the pages any more that the branch shares');
+        volume.rebuild.pagesDamaged('the node no longer keeps the pages that the branch shares');
       else if ((row.inRepair || !isShared) && !volume.needsPeers)
         await this.watched(`pages of ${row.volumeId}`, () => branches.endRepair(branch));
     }

@@ -68,7 +68,7 @@ async function copyLog(
   if (from.startLsn > begin)
     throw new DbError(
       'LOG_GONE',
-      `a branch at ${formatLsn(end)} needs log from ${formatLsn(begin)} on, and it begins at ${formatLsn(from.startLsn)}`,
+      `a branch at ${formatLsn(end)} needs WAL from ${formatLsn(begin)} on, but the WAL begins at ${formatLsn(from.startLsn)}`,
       { reaction: 'retry' },
     );
   const log = await LogStore.create(dir, owner, begin, [{ epoch: 0, startLsn: begin }]);

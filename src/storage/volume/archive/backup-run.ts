@@ -231,11 +231,15 @@ export class BackupRun {
     await this.review();
     this.inVain = holdings.isSound ? 0 : this.inVain + 1;
     if (!holdings.isSound)
-      throw new DbError('BACKUP_FAILED', holdings.lost ?? `base ${id} is not whole in the place`, {
-        reaction: 'retry',
-      });
+      throw new DbError(
+        'BACKUP_FAILED',
+        holdings.lost ?? `base backup ${id} is incomplete at the destination`,
+        {
+          reaction: 'retry',
+        },
+      );
     this.problem = null;
-    logger.info({ id, pages, newPages, newBytes }, 'a base of the backups is complete');
+    logger.info({ id, pages, newPages, newBytes }, 'base backup complete');
     this.isRetentionDue = true;
   }
 

@@ -103,7 +103,7 @@ export class BackupService {
     newest.client
       .backupSettings()
       .then((settings) => settings && this.configure(settings))
-      .catch((err: unknown) => this.logger.warn({ err }, `settings of backups: ${errorMessage(err)}`))
+      .catch((err: unknown) => this.logger.warn({ err }, `backup settings: ${errorMessage(err)}`))
       .finally(() => (this.learning = false));
   }
 

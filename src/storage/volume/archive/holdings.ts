@@ -35,7 +35,7 @@ export class Holdings {
     const written = await this.archive.refill(this.newest && logBegin(this.newest));
     for (const { begin, end } of written)
       this.logger.warn(
-        `backup: log from ${formatLsn(begin)} to ${formatLsn(end)} was missing, and is archived again`,
+        `backup: WAL from ${formatLsn(begin)} to ${formatLsn(end)} was missing, and is archived again`,
       );
     if (written.length > 0) await this.look();
     if (this.lost !== null) this.logger.error(`backup: ${this.lost}`);

@@ -133,10 +133,10 @@ export class GcService {
     if (lease.past && !release && this.parts.isShort())
       throw new DbError(
         'LEASE_ENDED',
-        `the disk of this node runs short: it holds no past for "${lease.name}"`,
+        `the disk of this node is nearly full: it no longer keeps history for "${lease.name}"`,
         {
           reaction: 'retry',
-          hint: 'Reads there may fail from now on. Make room on the disks of the storage nodes, then start again.',
+          hint: 'Reads at that point in time may now fail. Free some disk space on the storage nodes, then start again.',
         },
       );
     if (release) this.leases.release(lease.name);
@@ -178,7 +178,7 @@ export class GcService {
     } catch (err) {
       if (this.stopping.signal.aborted) return;
       this.errors[what] = errorMessage(err);
-      this.logger.error({ err }, `vacuum: ${this.errors[what]}`);
+      this.logger.error({ err }, `garbage collection: ${this.errors[what]}`);
     }
   }
 
@@ -205,7 +205,7 @@ export class GcService {
     if (leases.length > 0)
       this.logger.warn(
         { leases },
-        'the disk runs short: leases on the past are ended, and the history that only they held is removed',
+        'the disk is nearly full: ending point-in-time leases, and removing the history that only they held',
       );
   }
 
@@ -337,7 +337,7 @@ export class LogRetention {
       slots: formatLsn(slots),
       pages: formatLsn(synced),
     };
-    this.logger.info({ logStart: formatLsn(log.startLsn), bytes: dropped, neededBy }, 'old log removed');
+    this.logger.info({ logStart: formatLsn(log.startLsn), bytes: dropped, neededBy }, 'old WAL removed');
   }
 
   private notePeers(): void {

@@ -56,7 +56,7 @@ export class Leases {
     if (past && (past.purpose.length > NAME_LENGTH_MAX || past.leftMs <= 0))
       throw new DbError(
         'USAGE_LEASE',
-        `a lease on the past needs time left, and a purpose of at most ${NAME_LENGTH_MAX} characters`,
+        `a point-in-time lease needs time left, and a purpose of at most ${NAME_LENGTH_MAX} characters`,
       );
     if (this.held.size >= LEASES_MAX && !this.held.has(name))
       throw new DbError('USAGE_LEASE', `there are ${LEASES_MAX} leases already`);

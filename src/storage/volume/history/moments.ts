@@ -85,8 +85,8 @@ export class Moments {
     } finally {
       giveUp.abort();
     }
-    throw new DbError('NODE_BEHIND', 'this node still reads its log for the times in it', {
-      hint: 'Another node may be further.',
+    throw new DbError('NODE_BEHIND', 'this node is still scanning its WAL for commit times', {
+      hint: 'Another node may be further ahead.',
     });
   }
 
@@ -98,7 +98,7 @@ export class Moments {
       if (at > newest)
         throw new DbError(
           'MOMENT_AHEAD',
-          `${formatLsn(wanted)} is not written yet: the log ends at ${formatLsn(newest)}`,
+          `${formatLsn(wanted)} is not written yet: the WAL ends at ${formatLsn(newest)}`,
           { reaction: 'usage' },
         );
       await this.settled(at);
@@ -134,7 +134,7 @@ export class Moments {
         `what was written after ${applied} is not known to be committed yet`,
         {
           reaction: 'usage',
-          hint: `A primary settles it when it starts. Until then the newest state is that of ${applied}.`,
+          hint: `A primary resolves this when it starts. Until then the newest state is that of ${applied}.`,
         },
       );
     }
@@ -357,7 +357,7 @@ export class LogTimes {
       return to.lsn - from.lsn < PASS_BYTES;
     });
     if (to === from)
-      throw new DbError('NODE_LOG_TIMES', `no record follows ${formatLsn(from.lsn)} in the log`, {
+      throw new DbError('NODE_LOG_TIMES', `no record follows ${formatLsn(from.lsn)} in the WAL`, {
         reaction: 'bug',
       });
     this.past.takeUp(from.lsn, to, ends);

@@ -57,7 +57,7 @@ export class CommittedLogReader {
     if (at > this.log.durableEnd)
       throw new DbError(
         'NODE_BEHIND',
-        `the log ends at ${formatLsn(this.log.durableEnd)}, before ${formatLsn(at)}`,
+        `the WAL ends at ${formatLsn(this.log.durableEnd)}, before ${formatLsn(at)}`,
       );
     const snapshot = this.pages.controlSnapshot(lsn(Math.min(at, this.pages.appliedLsn)));
     if (!snapshot)
@@ -163,7 +163,7 @@ export class CommittedLog {
     if (begin < this.log.startLsn)
       throw new DbError(
         'LOG_GONE',
-        `this node's log begins at ${formatLsn(this.log.startLsn)}, after ${formatLsn(begin)}`,
+        `this node's WAL begins at ${formatLsn(this.log.startLsn)}, after ${formatLsn(begin)}`,
         { reaction: 'retry' },
       );
     if (this.readable() <= begin && waitMs > 0)

@@ -116,7 +116,7 @@ export class LogService {
     if (this.log.history.length === 0)
       throw new DbError(
         'NODE_LOST_LOG',
-        'this node lost its log: it must be rebuilt before it can follow a writer',
+        'this node lost its WAL: it must be rebuilt before it can follow a writer',
       );
     this.recall();
     const step = this.acceptor.startEpoch(message);
@@ -152,7 +152,10 @@ export class LogService {
     const { persist, answer } = this.acceptor.register(request);
     if (persist) {
       this.save(persist);
-      this.logger.info(request, `node ${request.nodeId} lost its memory and begins life ${request.life}`);
+      this.logger.info(
+        request,
+        `node ${request.nodeId} lost its memory and begins disk generation ${request.life}`,
+      );
     }
     return answer;
   }
@@ -194,7 +197,7 @@ export class LogService {
   async rebase(at: Lsn, history: EpochHistory): Promise<void> {
     const record = this.acceptor.rebase(at, history);
     if (!record)
-      throw new DbError('BUG_REBASE', `the log of a voter was to begin anew at ${formatLsn(at)}`, {
+      throw new DbError('BUG_REBASE', `attempt to reset the WAL of a voter at ${formatLsn(at)}`, {
         reaction: 'bug',
       });
     this.save(record);
@@ -268,12 +271,12 @@ export class LogService {
     if (common === null || common < end)
       throw new DbError(
         'CATCHUP_MISMATCH',
-        `log [${formatLsn(begin)}, ${formatLsn(end)}) of a peer: its history ${formatHistory(theirs)} is not ours, ${formatHistory(history)}`,
+        `WAL [${formatLsn(begin)}, ${formatLsn(end)}) of a peer: its history ${formatHistory(theirs)} is not ours, ${formatHistory(history)}`,
         { reaction: 'retry' },
       );
     const step = this.acceptor.append({ epoch: history.at(-1)!.epoch, begin, end, commitLsn: lsn(0) });
     if (step.kind === 'answer')
-      throw new DbError('CATCHUP_NOT_NOW', `log from a peer at ${formatLsn(begin)} (${step.answer.kind})`, {
+      throw new DbError('CATCHUP_NOT_NOW', `WAL from a peer at ${formatLsn(begin)} (${step.answer.kind})`, {
         reaction: 'retry',
       });
     if (step.end > step.begin) this.writeLog(step.begin, bytes.subarray(step.skip));
@@ -290,7 +293,7 @@ export class LogService {
     const { promisedEpoch, learner } = this.acceptor.state;
     throw new DbError(
       'EPOCH_STALE',
-      `this log is no source for epoch ${epoch}: epoch ${promisedEpoch} is promised${learner ? `, and the node is a learner (${learner})` : ''}`,
+      `this WAL cannot be the source for epoch ${epoch}: epoch ${promisedEpoch} is promised${learner ? `, and the node is a learner (${learner})` : ''}`,
     );
   }
 
@@ -318,7 +321,7 @@ export class LogService {
     } catch (err) {
       this.logger.error(
         { err },
-        `last sync of the log failed: ${errorMessage(err)}; nothing of it was acknowledged`,
+        `final sync of the WAL failed: ${errorMessage(err)}; none of it was acknowledged`,
       );
     }
     this.stopping.abort();
@@ -405,7 +408,7 @@ export class LogService {
       try {
         this.pace.begin();
         await this.log.sync().finally(() => this.pace.end());
-        if (this.writeError !== null) this.logger.info('the log can be written again');
+        if (this.writeError !== null) this.logger.info('the WAL can be written again');
         this.writeError = null;
       } catch (err) {
         // Nothing is lost: the log keeps the bytes and writes them again with the next sync.
@@ -413,7 +416,7 @@ export class LogService {
         for (const [sink, epoch] of due) if (!this.waiting.has(sink)) this.waiting.set(sink, epoch);
         const words = errorMessage(err);
         if (this.writeError !== words)
-          this.logger.error({ err }, `the log cannot be made durable: ${words}; trying again`);
+          this.logger.error({ err }, `the WAL cannot be made durable: ${words}; trying again`);
         this.writeError = words;
         this.hooks.onWriteFailed(err);
         await sleep(RETRY_MS, undefined, { signal: this.stopping.signal });

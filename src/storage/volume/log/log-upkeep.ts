@@ -59,7 +59,7 @@ export class LogUpkeep {
     // The files that the start did not read are checked at once.
     for (let due = log.report.indexed; due || (await pause(scrub.intervalMs, stop)); due = false) {
       const { bytesChecked, found } = await log.scrub(stop, SCRUB_DUTY);
-      this.logger.info({ bytesChecked, found: found.length }, 'log scrubbed');
+      this.logger.info({ bytesChecked, found: found.length }, 'WAL scrubbed');
     }
   }
 }

@@ -26,8 +26,7 @@ export function logDisk({ syncUs, logInPlace }: StorageSwitches, fileBytes: numb
 async function fill(fd: number, bytes: number): Promise<void> {
   for (let at = 0; at < bytes; at += ZEROS.length) {
     const part = ZEROS.subarray(0, Math.min(ZEROS.length, bytes - at));
-    if ((await nodeFs.writev(fd, [part], at)) < part.length)
-      throw new Error('a file of the log is cut short');
+    if ((await nodeFs.writev(fd, [part], at)) < part.length) throw new Error('short write to a WAL file');
   }
   await nodeFs.datasync(fd);
 }

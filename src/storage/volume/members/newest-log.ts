@@ -42,7 +42,7 @@ export async function newestLog(nodes: VolumeNodes): Promise<Lsn> {
   if (ends.length >= needed) return lsn(Math.max(durableEnd, ...ends));
   throw new DbError(
     'NODE_BEHIND',
-    `whether this node has the newest log is only known when ${needed} of the storage nodes answer; these do not: ${problems.join(', ')}`,
+    `whether this node has the newest WAL is only known when ${needed} of the storage nodes answer; these do not: ${problems.join(', ')}`,
   );
 }
 

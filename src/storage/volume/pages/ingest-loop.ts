@@ -339,7 +339,7 @@ export class IngestLoop {
     const { appliedLsn, lastRecordLsn } = this.pages;
     const control = this.pages.controlSnapshot(appliedLsn);
     if (!control)
-      throw new DbError('NODE_NO_PAGES', 'this node has no pages to apply log to: it must be rebuilt');
+      throw new DbError('NODE_NO_PAGES', 'this node has no pages to apply WAL to: it must be rebuilt');
     return new WalStreamDecoder({
       startLsn: appliedLsn,
       segmentSize: control.state.segmentSize,
@@ -360,7 +360,7 @@ export class IngestLoop {
     this.error = { code: isDbError(err) ? err.code : 'INGEST_FAILED', message, lsn: at };
     this.logger.error(
       { err, lsn: formatLsn(at) },
-      `ingest stopped at ${formatLsn(at)}: ${message}; the log goes on, pages beyond are not served`,
+      `ingest stopped at ${formatLsn(at)}: ${message}; WAL is still accepted, but later pages are not served`,
     );
     this.waiters.failAll(this.stopped());
   }
@@ -369,10 +369,10 @@ export class IngestLoop {
     const { code, message, lsn: at } = this.error!;
     return new DbError(
       'INGEST_STOPPED',
-      `this node cannot replay the log beyond ${formatLsn(at)}: ${code}: ${message}`,
+      `this node cannot replay the WAL beyond ${formatLsn(at)}: ${code}: ${message}`,
       {
         reaction: 'retry',
-        hint: `Another node may have got further; if all stop here, this release cannot replay what was written. A newer one may, or go on without this record: aurora stop, then: aurora start --leave-out ${formatLsn(at)}`,
+        hint: `Another node may have got further; if all stop here, this release cannot replay what was written. A newer one may, or you can skip this record: aurora stop, then: aurora start --leave-out ${formatLsn(at)}`,
       },
     );
   }
@@ -418,8 +418,8 @@ export class LsnWaiters {
           reject(
             new DbError(
               'NODE_BEHIND',
-              `this node has applied the log up to ${formatLsn(applied())}, not yet up to ${formatLsn(lsn)}`,
-              { hint: 'Another node may be further.' },
+              `this node has applied the WAL up to ${formatLsn(applied())}, not yet up to ${formatLsn(lsn)}`,
+              { hint: 'Another node may be further ahead.' },
             ),
           );
         }, timeoutMs),
@@ -469,7 +469,7 @@ export function makeIngester(
     leavesOut: (rec, reason) => {
       const at = formatLsn(rec.startLsn);
       if (!config.leaveOut.includes(at)) return false;
-      logger.warn({ lsn: at, reason: errorMessage(reason) }, `the record at ${at} is left out, as asked for`);
+      logger.warn({ lsn: at, reason: errorMessage(reason) }, `the record at ${at} is left out, as requested`);
       return true;
     },
   });
@@ -477,7 +477,7 @@ export function makeIngester(
 }
 
 function verifierOf(pages: PageStore, logger: Logger): LiveVerifier {
-  logger.warn('redo_verify is on: every record is replayed and compared when it comes');
+  logger.warn('redo_verify is on: every record is replayed and compared as it arrives');
   return new LiveVerifier(pages, {
     redo: pages.redoContext,
     // One log entry a line: an entry's text is escaped, and this report must be readable.

@@ -165,7 +165,10 @@ const PAGE_NUMBERS = 2 ** 32;
 
 function checkRange(first: number, count: number): void {
   if (count < 1 || count > PAGES_MAX)
-    throw new DbError('USAGE_PAGE_COUNT', `${count} pages asked for at once, 1 to ${PAGES_MAX} can be`);
+    throw new DbError(
+      'USAGE_PAGE_COUNT',
+      `${count} pages requested at once; the allowed range is 1 to ${PAGES_MAX}`,
+    );
   if (first + count > PAGE_NUMBERS)
     throw new DbError('USAGE_PAGE_COUNT', `there are no ${count} pages from page ${first} on`);
 }
@@ -213,7 +216,10 @@ export class BaseService {
     build: (first: number, count: number) => BaseImage[],
   ): Promise<BaseImage[]> {
     if (run.count < 1 || run.count > PAGES_MAX)
-      throw new DbError('USAGE_PAGE_COUNT', `${run.count} pages asked for at once, 1 to ${PAGES_MAX} can be`);
+      throw new DbError(
+        'USAGE_PAGE_COUNT',
+        `${run.count} pages requested at once; the allowed range is 1 to ${PAGES_MAX}`,
+      );
     await this.ingest.waitApplied(run.lsn, this.waitMs);
     const images: BaseImage[] = [];
     for (let done = 0; done < run.count; done += PAGES_PER_TURN) {

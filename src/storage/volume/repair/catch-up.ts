@@ -146,13 +146,13 @@ export class CatchUp {
     if (this.status.state !== 'fetching')
       this.logger.info(
         { peer: best.peer.id, from: formatLsn(logEnd), to: formatLsn(best.end) },
-        'fetching missing log from a peer',
+        'fetching missing WAL from a peer',
       );
     Object.assign(this.status, { state: 'fetching', peer: best.peer.id, target: best.end });
     const end = lsn(Math.min(best.end, logEnd + FETCH_BYTES));
     const reply = await best.peer.client!.readLog({ begin: logEnd, end, maxBytes: FETCH_BYTES });
     if (reply.bytes.length === 0)
-      throw new DbError('CATCHUP_EMPTY', `node ${best.peer.id} gave no log at ${formatLsn(logEnd)}`, {
+      throw new DbError('CATCHUP_EMPTY', `node ${best.peer.id} returned no WAL at ${formatLsn(logEnd)}`, {
         reaction: 'retry',
       });
     checkWalPages(reply.bytes, reply.begin, this.options.segmentSize());
@@ -199,7 +199,7 @@ export class CatchUp {
           agreed === null ||
           agreed < end
         )
-          throw new DbError('CATCHUP_EMPTY', `node ${peer.id} has not all of the range`, {
+          throw new DbError('CATCHUP_EMPTY', `node ${peer.id} does not have the whole range`, {
             reaction: 'retry',
           });
         checkWalPages(reply.bytes, reply.begin, this.options.segmentSize());
@@ -207,7 +207,7 @@ export class CatchUp {
         this.status.healedBytes += reply.bytes.length;
         this.logger.warn(
           { peer: peer.id, file: range.file, begin: formatLsn(range.begin), end: formatLsn(end) },
-          `damaged log [${formatLsn(range.begin)}, ${formatLsn(end)}) of ${range.file} healed from node ${peer.id}`,
+          `damaged WAL [${formatLsn(range.begin)}, ${formatLsn(end)}) of ${range.file} healed from node ${peer.id}`,
         );
         if (this.log.damages.length === 0) this.healed();
         return true;
@@ -273,6 +273,9 @@ export class Registration {
         this.logger.warn({ err: result.reason as unknown }, `registration: ${errorMessage(result.reason)}`);
     const { promisedEpoch } = acceptor.state;
     if (!logService.registration(this.options.nodeId, ''))
-      this.logger.info({ life: request.life, promisedEpoch }, `registered: this is life ${request.life}`);
+      this.logger.info(
+        { life: request.life, promisedEpoch },
+        `registered: this is disk generation ${request.life}`,
+      );
   }
 }

@@ -237,7 +237,7 @@ export class Rebuild {
     const { log, logService } = this.parts;
     this.logger.error(
       { logEnd: formatLsn(log.endLsn) },
-      'this node lags behind what its peers keep of the log: it gives up its own state and is rebuilt',
+      'this node needs WAL that its peers no longer keep: it discards its own state and is rebuilt',
     );
     logService.giveUp();
   }
@@ -247,7 +247,7 @@ export class Rebuild {
     for (let failures = 0; !signal.aborted && this.hasWork;) {
       try {
         if (this.parts.isFull())
-          throw new DbError('NODE_DISK_FULL', 'there is no room on the disk to rebuild this node on', {
+          throw new DbError('NODE_DISK_FULL', 'there is not enough free disk space to rebuild this node', {
             reaction: 'retry',
           });
         // Each step gives up pages or log because of what the peers have, so it goes by first-hand answers.
@@ -285,7 +285,7 @@ export class Rebuild {
     }
     this.logger.error(
       { peer: peer.id, aside: asideDirectory },
-      `the pages of this node are damaged, and are made anew from node ${peer.id}: ${this.damage}`,
+      `the pages of this node are damaged, and are rebuilt from node ${peer.id}: ${this.damage}`,
     );
     notePagesGivenUp(true);
     this.pagesMissing = true;
@@ -304,7 +304,7 @@ export class Rebuild {
       await pages.takeBack(asideDirectory);
     } catch (err) {
       this.asideIsLost = true;
-      this.logger.error({ err }, `the damaged pages cannot be taken back: ${errorMessage(err)}`);
+      this.logger.error({ err }, `the damaged pages cannot be put back into service: ${errorMessage(err)}`);
       return;
     }
     this.damage ??= why;
@@ -313,7 +313,7 @@ export class Rebuild {
     ingest().reset();
     this.logger.warn(
       { applied: formatLsn(pages.appliedLsn) },
-      'no peer is whole: the damaged pages of this node serve again',
+      'no peer is intact: the damaged pages of this node are back in service',
     );
   }
 
@@ -330,10 +330,10 @@ export class Rebuild {
     if (!this.source.hasReached(at)) throw noPeer(at);
     this.logger.error(
       { applied: formatLsn(at) },
-      'no peer keeps the log from the applied LSN of this node on: its pages are given up',
+      'no peer has the WAL after the applied LSN of this node: its pages are discarded',
     );
     this.pagesMissing = true;
-    pages.reset((err) => this.logger.error({ err }, 'space of the former pages was not given back yet'));
+    pages.reset((err) => this.logger.error({ err }, 'the space of the former pages has not been freed yet'));
     ingest().reset();
   }
 
@@ -353,11 +353,11 @@ export class Rebuild {
       heldBySlots(this.parts.pages.newestFile(SLOTS_FILE), this.options.volumeId, logStart) ?? segment;
     const begin = lsn(Math.max(Math.min(segment, held), logStart));
     if (begin > at)
-      throw new DbError('REBUILD_LOG_GONE', `node ${peer.id} has no log from ${formatLsn(at)} on any more`, {
+      throw new DbError('REBUILD_LOG_GONE', `node ${peer.id} no longer has the WAL at ${formatLsn(at)}`, {
         reaction: 'retry',
       });
     await this.parts.logService.rebase(begin, peer.status.history);
-    this.logger.info({ peer: peer.id, begin: formatLsn(begin) }, `log begins anew at ${formatLsn(begin)}`);
+    this.logger.info({ peer: peer.id, begin: formatLsn(begin) }, `WAL restarts at ${formatLsn(begin)}`);
     this.parts.onLogReady();
   }
 
@@ -365,9 +365,9 @@ export class Rebuild {
     const { pages, ingest } = this.parts;
     this.step = 'copying';
     this.current ??= await takeSteps(PageRebuild.resumeInSteps(pages));
-    if (this.current?.isOrphan) this.startOver('the pages that were going to be shared were given up');
+    if (this.current?.isOrphan) this.startOver('the pages that were going to be shared were discarded');
     if (this.current)
-      this.logger.info(this.progress(), `rebuild goes on as of ${formatLsn(this.current.lsn)}`);
+      this.logger.info(this.progress(), `rebuild continues as of ${formatLsn(this.current.lsn)}`);
     else this.current = await this.begin();
     const { current } = this;
     const serves = this.logServes(current.lsn);
@@ -393,10 +393,10 @@ export class Rebuild {
   }
 
   private startOver(why: string): void {
-    this.logger.warn(this.progress(), `${why}: rebuild begins anew`);
+    this.logger.warn(this.progress(), `${why}: rebuild starts over`);
     this.current = null;
     this.parts.pages.reset((err) =>
-      this.logger.error({ err }, 'space of a broken-off rebuild was not given back yet'),
+      this.logger.error({ err }, 'the space of an interrupted rebuild has not been freed yet'),
     );
   }
 
@@ -444,7 +444,7 @@ export class Rebuild {
       const now = performance.now();
       if (now - told > PROGRESS_MS) {
         told = now;
-        this.logger.info(this.progress(), 'rebuild goes on');
+        this.logger.info(this.progress(), 'rebuild continues');
       }
       const { bytesPerSecond } = this.options;
       const dueMs = bytesPerSecond > 0 ? begun + (bytes / bytesPerSecond) * 1000 - now : 0;

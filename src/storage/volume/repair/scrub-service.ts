@@ -203,7 +203,7 @@ export class ScrubService {
     const deadline = performance.now() + PEERS_TIMEOUT_MS;
     for (;;) {
       if (!this.parts.ready())
-        throw new DbError('SCRUB_NOT_NOW', 'the pages of this node are being made anew', {
+        throw new DbError('SCRUB_NOT_NOW', 'the pages of this node are being rebuilt', {
           reaction: 'retry',
         });
       const { appliedLsn, horizon } = this.parts.pages;
@@ -221,7 +221,9 @@ export class ScrubService {
         return { at, peers };
       }
       if (performance.now() > deadline)
-        throw new DbError('SCRUB_NO_PEER', 'no peer is there to compare pages with', { reaction: 'retry' });
+        throw new DbError('SCRUB_NO_PEER', 'no peer is available to compare pages with', {
+          reaction: 'retry',
+        });
       this.status.state = 'waiting';
       if (!(await this.pause(RETRY_MS))) throw new DbError('NODE_STOPPING', 'this node is stopping');
       this.status.state = 'running';
@@ -283,7 +285,7 @@ export class ScrubService {
         this.status.pagesDisputed += 1;
         this.logger.error(
           { page, said },
-          `scrub: ${page} differs between nodes, and no majority tells which is right: ${said.join(', ')}; nothing is changed`,
+          `scrub: ${page} differs between nodes, and no majority shows which is right: ${said.join(', ')}; nothing is changed`,
         );
         note(
           crcs.map((_, n) => n),
@@ -315,13 +317,19 @@ export class ScrubService {
     const [found] = await fetchPage(peer, one, at);
     const image = found ?? { blkno, version: lsn(0), image: Buffer.alloc(0) };
     if (image.blkno !== blkno || image.version > at || imageCrc(image.image) !== crc)
-      throw new DbError('SCRUB_BAD_PAGE', `node ${peer.id} gave another ${runText(run, blkno)} than it has`, {
-        reaction: 'retry',
-      });
+      throw new DbError(
+        'SCRUB_BAD_PAGE',
+        `node ${peer.id} returned a copy of ${runText(run, blkno)} that does not match its checksum`,
+        {
+          reaction: 'retry',
+        },
+      );
     this.scrub.replace(run, image, at);
     this.parts.onReplaced();
     if (this.scrub.digest(one, at).crcs[0] !== crc)
-      throw new DbError('SCRUB_BAD_PAGE', `${runText(run, blkno)} was not put right`, { reaction: 'bug' });
+      throw new DbError('SCRUB_BAD_PAGE', `${runText(run, blkno)} could not be repaired`, {
+        reaction: 'bug',
+      });
     this.status.pagesRepaired += 1;
     this.logger.warn(
       { peer: peer.id },

@@ -106,7 +106,7 @@ export class LogThread {
     worker.on('error', (err) =>
       this.logger.error(
         { err },
-        `the log thread failed: ${errorMessage(err)}; the main thread takes the log`,
+        `the log thread failed: ${errorMessage(err)}; the main thread takes over its appends`,
       ),
     );
     worker.on('exit', () => {
@@ -121,7 +121,7 @@ export class LogThread {
     if (!entry) return;
     if (report.kind === 'written') entry.owner?.onWritten();
     else if (report.kind === 'closed') {
-      this.logger.debug({ lane: report.lane, reason: report.failure }, 'lane closed');
+      this.logger.debug({ lane: report.lane, reason: report.failure }, 'append channel closed');
       this.ended(entry);
     } else {
       const { epoch, begin, commitLsn, bytes, failure } = report;
