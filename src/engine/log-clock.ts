@@ -113,7 +113,7 @@ export function clockWarning(
   doubtsOnly = false,
 ): string | null {
   const text = (micros: Micros): string => formatMicros(BigInt(micros));
-  const advice = 'An LSN in place of the time is exact';
+  const advice = 'For an exact result, specify an LSN instead of a time';
   const { passed } = readTime(steps, time, now);
   const isPlain = ({ from, to }: ClockStep): boolean => to <= time && from - now > STEP_MICROS;
   const near = steps
@@ -123,12 +123,12 @@ export function clockWarning(
   const step = near.findLast((one) => wasAhead(one, now)) ?? near[0];
   if (!step) {
     if (latest - now <= STEP_MICROS) return null;
-    return `the primary's clock is ahead, or was: a commit is stamped ${text(latest)}, so commits of before that moment may be left out. ${advice}`;
+    return `the primary's clock is or was ahead: a commit is stamped ${text(latest)}, so commits made before the requested time may be left out. ${advice}`;
   }
   const back = `the primary's clock went back from ${text(step.from)} to ${text(step.to)} at ${formatLsn(step.lsn)}`;
-  const ahead = `it is taken to have been ahead${step.leap ? ` since ${formatLsn(step.leap.lsn)}` : ''}`;
+  const ahead = `it is assumed to have been ahead${step.leap ? ` since ${formatLsn(step.leap.lsn)}` : ''}`;
   if (steps.indexOf(step) < passed)
-    return `${back}; ${ahead}, and the commits of that time are included. ${advice}`;
-  if (step.leap) return `${back}; ${ahead}, and some commits of that time may be left out. ${advice}`;
-  return `${back}; commits after that are left out, also those stamped before that moment. ${advice}`;
+    return `${back}; ${ahead}, and the commits from that period are included. ${advice}`;
+  if (step.leap) return `${back}; ${ahead}, and some commits from that period may be left out. ${advice}`;
+  return `${back}; commits after that are left out, even those stamped before the requested time. ${advice}`;
 }

@@ -34,7 +34,7 @@ export function parseMoment(text: string, now: Date): Moment {
   if (/^[0-9a-f]+\/[0-9a-f]+$/i.test(words)) return { kind: 'lsn', lsn: parseLsn(words) };
   const micros = words.toLowerCase() === 'now' ? microsOf(now) : (ageOf(words, now) ?? timeOf(words, now));
   if (micros !== null) return { kind: 'time', micros };
-  throw new DbError('USAGE_MOMENT', `"${text}" is neither a time nor a place in the log`, {
+  throw new DbError('USAGE_MOMENT', `"${text}" is neither a time nor an LSN`, {
     hint: 'Write it like one of these: "2026-02-01 10:00", 2026-02-01T10:00:30.5+01, 10:00 (today), "10 minutes ago", 0/1A2B3C40.',
   });
 }

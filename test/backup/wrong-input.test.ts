@@ -13,10 +13,7 @@ describe('invalid input to the backup commands', function () {
   const cases: [args: string[], says: RegExp][] = [
     [['restore', 's3://x'], /invalid backup URL "s3:\/\/x": a bucket has 3 to 63 letters[^]*hint: Write s3:/],
     [['restore', 'file:///nonesuch', '--target', 'latest'], /there are no backups in file:[^]*hint: /],
-    [
-      ['restore', 'file:///nonesuch', '--target-time', 'soon'],
-      /"soon" is neither a time nor a place in the log/,
-    ],
+    [['restore', 'file:///nonesuch', '--target-time', 'soon'], /"soon" is neither a time nor an LSN/],
     [['restore', 'file:///nonesuch', '--target-time', '2999-01-01'], /"2999-01-01" is in the future/],
     [['restore', 'file:///nonesuch', '--target-lsn', 'x'], /invalid WAL location: "x"/],
     [['backup', 'configure', '--retention', '5'], /option --retention: invalid retention "5"/],

@@ -397,7 +397,7 @@ describe('over the lifecycle of a cluster,', function () {
       bytes[size >> 1]! ^= 0x10;
       await fs.writeFile(file, bytes);
     });
-    assert.match(flipped.stderr, /flipped\S+: log \[\S+, \S+\) is damaged at offset \d+/);
+    assert.match(flipped.stderr, /flipped\S+: WAL \[\S+, \S+\) is damaged at offset \d+/);
     for (const { stdout } of [torn, flipped]) {
       const lines = stdout.trimEnd().split('\n');
       assert.ok(lines.length > 1000 && lines.length < whole.length);

@@ -94,7 +94,7 @@ describe('among the point-in-time commands,', function () {
 
   it('psql --as-of refuses invalid moments and other servers with a message', async () => {
     const refusals: [string[], RegExp][] = [
-      [['--as-of', 'someday'], /neither a time nor a place in the log/],
+      [['--as-of', 'someday'], /neither a time nor an LSN/],
       [['--as-of', '2099-01-01'], /is in the future/],
       [['--as-of', '2001-01-01'], /there is no history of 2001-01-01/],
       [['--as-of', 'now', '-h', 'localhost'], /name no other server/],

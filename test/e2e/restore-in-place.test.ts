@@ -168,7 +168,7 @@ describe('restore in place', function () {
     assert.deepEqual(await rows(), ['tea', 'wrong']);
     const env = { AURORA_HOME: root };
     const refused = await aurora(['restore', '--to', 'yesterday-ish'], { env });
-    assert.deepEqual([refused.status, /neither a time nor a place/.test(refused.stderr)], [1, true]);
+    assert.deepEqual([refused.status, /neither a time nor an LSN/.test(refused.stderr)], [1, true]);
     const done = await aurora(['restore', '--to', undone.keptAs, '--json'], { env });
     kept = (JSON.parse(done.stdout) as RestoredInPlace).keptAs;
     assert.deepEqual(await rows(), ['tea', 'milk', 'since']);

@@ -28,7 +28,7 @@ export class ComputeRegistry {
   beat(beat: ComputeHeartbeat, via: unknown, nowMs: number): boolean {
     this.forget(nowMs);
     if (this.known.size >= COMPUTES_MAX && !this.known.has(beat.name))
-      throw new DbError('NODE_BUSY', `${COMPUTES_MAX} computes are known already`);
+      throw new DbError('NODE_BUSY', `${COMPUTES_MAX} computes are already registered`);
     const before = this.known.get(beat.name)?.beat;
     this.known.set(beat.name, { beat, atMs: nowMs, via, connected: true });
     return NEWS.some((field) => before?.[field] !== beat[field]);

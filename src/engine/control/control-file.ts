@@ -133,7 +133,7 @@ export function assertSupportedCluster(cf: ControlFile): void {
   for (const [what, found, wanted] of expected) {
     if (found !== wanted)
       throw unsupported(
-        `the cluster has ${what} ${String(found)}, this build serves ${String(wanted)}`,
+        `the cluster has ${what} ${String(found)}, but this build supports only ${String(wanted)}`,
         'Only clusters of PostgreSQL 18 in its default build for 64-bit little-endian machines can be imported.',
       );
   }
@@ -144,7 +144,7 @@ export function assertSupportedCluster(cf: ControlFile): void {
     );
   if (cf.dataChecksumVersion > 1)
     throw unsupported(
-      `the cluster has data checksums of kind ${cf.dataChecksumVersion}, this build knows kind 1`,
+      `the cluster has data checksums of kind ${cf.dataChecksumVersion}, but this build supports only kind 1`,
       'Switch them off first: pg_checksums --disable -D DATADIR.',
     );
 }

@@ -89,7 +89,7 @@ export class RecordReader {
   /** A NUL-terminated string. */
   cstring(): string {
     const end = this.data.indexOf(0, this.at);
-    if (end < 0) throw this.bad('string without an end');
+    if (end < 0) throw this.bad('unterminated string');
     const text = this.data.toString('utf8', this.at, end);
     this.at = end + 1;
     return text;

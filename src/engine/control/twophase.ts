@@ -41,7 +41,7 @@ export function parseTwoPhaseState(data: Buffer, where: string): TwoPhaseState {
   let end = subxactsAt + maxAlign(nsubxacts * 4);
   counts.forEach((n, i) => (end += maxAlign(n * sizes[i]!)));
   if (end > data.length) throw bad(where, `its parts need ${end} bytes, it has ${data.length}`);
-  if (data[HEADER_SIZE + gidLength - 1] !== 0) throw bad(where, 'its identifier has no end');
+  if (data[HEADER_SIZE + gidLength - 1] !== 0) throw bad(where, 'its identifier is not terminated');
   const subxacts: number[] = [];
   for (let i = 0; i < nsubxacts; i++) subxacts.push(data.readUInt32LE(subxactsAt + i * 4));
   return {

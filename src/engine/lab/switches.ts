@@ -105,7 +105,7 @@ function filled<T extends object>(
       `"switches.${refused}" is not allowed for volume ${volumeId}, which may hold data that matters`,
       {
         reaction: 'usage',
-        hint: 'It works only in clusters of the laboratory, which are made for one run: aurora lab run',
+        hint: 'It works only in laboratory clusters, which are created for a single run: aurora lab run',
       },
     );
   return switches;

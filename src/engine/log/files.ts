@@ -145,10 +145,10 @@ export class LogFiles {
       this.offset = at;
       return places;
     } catch (err) {
-      throw new DbError('LOG_WRITE_FAILED', `cannot write the log in ${this.dir}: ${errorMessage(err)}`, {
+      throw new DbError('LOG_WRITE_FAILED', `cannot write WAL in ${this.dir}: ${errorMessage(err)}`, {
         reaction: 'retry',
         cause: err,
-        hint: 'Nothing was acknowledged. Free some space or replace the disk; the node then continues by itself.',
+        hint: 'Nothing was acknowledged. Free some space or replace the disk; the node then resumes automatically.',
       });
     }
   }

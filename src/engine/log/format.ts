@@ -9,7 +9,8 @@
  *    12  4  CRC-32C of the 512 bytes with this field zero
  *    16  4  sequence, as in the file's name
  *    24  8  startLsn: logical end of the WAL when the file was created
- *    32  8  prevEnd: offset at which the previous file ends; what it holds beyond was never acknowledged. 0 in the first file
+ *    32  8  prevEnd: offset at which the previous file ends; what it holds beyond was
+ *           never acknowledged. 0 in the first file
  *    64 64  volume id (UTF-8, zero padded)
  *   128 64  node id
  *
@@ -19,7 +20,8 @@
  *     8  4  length of the payload, at most MAX_PAYLOAD
  *    12  4  CRC-32C of the payload
  *    16  8  beginLsn: LSN of the first payload byte (DATA, HEAL); the cut (HISTORY)
- *    24  4  syncedTo: all of this file before this offset was synced when the frame was written; 0 = not known (older releases)
+ *    24  4  syncedTo: all of this file before this offset was synced when the frame was written;
+ *           0 = not known (older releases)
  *    28  4  CRC-32C of the 28 bytes before, seeded with the file's salt
  *   trailer
  *     0  4  type << 24 | length    4  4  payload CRC    8  8  beginLsn (all as in the header)
@@ -145,7 +147,7 @@ export function parseFileHeader(area: Buffer, file: string): FileHeader | null {
     if (version !== FORMAT_VERSION)
       throw new DbError(
         'LOG_BAD_VERSION',
-        `${file}: log format ${version}, this program knows ${FORMAT_VERSION}`,
+        `${file}: WAL file format ${version} is not supported; this release reads format ${FORMAT_VERSION}`,
         {
           reaction: 'usage',
         },

@@ -104,7 +104,7 @@ async function ownerOf(fs: LogFs, dir: string): Promise<LogOwner> {
 }
 
 function noLog(dir: string): DbError {
-  return new DbError('USAGE_LOG_DIRECTORY', `no log files in ${dir}`, {
-    hint: "Name a storage node's folder, or the log folder in it.",
+  return new DbError('USAGE_LOG_DIRECTORY', `no WAL files of a storage node in ${dir}`, {
+    hint: 'Specify the directory of a storage node, or its "log" subdirectory.',
   });
 }

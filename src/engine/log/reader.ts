@@ -20,7 +20,7 @@ export interface LogScrubReport {
 
 export function describeDamage(damage: Damage): string {
   const range = `[${formatLsn(damage.begin)}, ${formatLsn(damage.end)})`;
-  return `${damage.file}: log ${range} is damaged at offset ${damage.offset} (${damage.reason})`;
+  return `${damage.file}: WAL ${range} is damaged at offset ${damage.offset} (${damage.reason})`;
 }
 
 /**
@@ -142,7 +142,7 @@ export class LogReader {
       return read();
     } catch (err) {
       this.note(range, range.begin, range.end, range.from, errorMessage(err), null);
-      const what = `log at ${formatLsn(range.begin)}: cannot read ${this.files.pathOf(range.file)}`;
+      const what = `WAL at ${formatLsn(range.begin)}: cannot read ${this.files.pathOf(range.file)}`;
       throw new DbError('LOG_DAMAGED', `${what}: ${errorMessage(err)}`, { cause: err });
     }
   }
@@ -151,7 +151,7 @@ export class LogReader {
     const damage = this.extents.damageIn(begin, end);
     if (!damage) return;
     throw new DbError('LOG_DAMAGED', describeDamage(damage), {
-      hint: 'The node heals it from a peer; read from another node meanwhile.',
+      hint: 'The node repairs it from a peer. Until then, read from another node.',
       details: { file: damage.file, begin: damage.begin, end: damage.end, offset: damage.offset },
     });
   }
@@ -165,7 +165,7 @@ function rethrow(err: unknown): never {
 function whole(parts: Buffer[], begin: Lsn, end: Lsn): Buffer[] {
   const length = parts.reduce((sum, part) => sum + part.length, 0);
   if (length === end - begin) return parts;
-  throw new DbError('LOG_BAD_INDEX', `log [${formatLsn(begin)}, ${formatLsn(end)}): ${length} bytes found`, {
+  throw new DbError('LOG_BAD_INDEX', `WAL [${formatLsn(begin)}, ${formatLsn(end)}): ${length} bytes found`, {
     reaction: 'bug',
   });
 }

@@ -177,7 +177,7 @@ function joinFiles(extents: Extents, header: FileHeader | null, file: string): v
     end: header.startLsn,
     file,
     offset: 0,
-    reason: 'log before this file is missing',
+    reason: 'WAL before this file is missing',
     payloadCrc: null,
   });
 }
@@ -200,7 +200,7 @@ async function findFiles(
     if (header && (header.volumeId !== owner.volumeId || header.nodeId !== owner.nodeId))
       throw new DbError(
         'LOG_WRONG_OWNER',
-        `${file} is the log of volume ${header.volumeId}, node ${header.nodeId}; expected ${owner.volumeId}, ${owner.nodeId}`,
+        `${file} contains the WAL of volume ${header.volumeId}, node ${header.nodeId}; expected ${owner.volumeId}, ${owner.nodeId}`,
         { reaction: 'usage' },
       );
     // Frames are only written once the header is durable: a last file without either was being created when

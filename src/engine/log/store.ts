@@ -133,7 +133,7 @@ export class LogStore {
     const fs = options.fs ?? nodeFs;
     await fs.mkdir(dir);
     if ((await fs.list(dir)).some((name) => name.endsWith('.log')))
-      throw new DbError('LOG_EXISTS', `${dir} already holds a log`, { reaction: 'usage' });
+      throw new DbError('LOG_EXISTS', `${dir} already contains WAL`, { reaction: 'usage' });
     await new IndexKeeper(fs, options.indexFile).remove(); // left over from a WAL that no longer exists
     const store = new LogStore(dir, options, {
       startLsn,
@@ -169,7 +169,7 @@ export class LogStore {
     const read = (): Promise<Recovered | null> => recoverLog(fs, dir, options, options.indexFile);
     const found =
       known ?? (await read().catch((err: unknown) => (isAbsent(err) ? null : Promise.reject(err))));
-    if (!found) throw new DbError('LOG_MISSING', `no log in ${dir}`, { reaction: 'corrupt' });
+    if (!found) throw new DbError('LOG_MISSING', `no WAL in ${dir}`, { reaction: 'corrupt' });
     const store = new LogStore(dir, options, found);
     if (found.leftover) await fs.unlink(found.leftover);
     await store.files.settle(found.unsettled);
@@ -233,7 +233,7 @@ export class LogStore {
     if (begin !== this.end)
       throw new DbError(
         'LOG_NOT_CONTIGUOUS',
-        `append at ${formatLsn(begin)}, but the log ends at ${formatLsn(this.end)}`,
+        `append at ${formatLsn(begin)}, but the WAL ends at ${formatLsn(this.end)}`,
         { reaction: 'bug' },
       );
     if (bytes.length === 0) return;
@@ -254,7 +254,7 @@ export class LogStore {
     if (cutAt < this.start || (cutAt > this.end && !empty))
       throw new DbError(
         'LOG_NOT_CONTIGUOUS',
-        `cut at ${formatLsn(cutAt)}, outside of the log [${formatLsn(this.startLsn)}, ${formatLsn(this.end)})`,
+        `cannot truncate at ${formatLsn(cutAt)}, which is outside the WAL [${formatLsn(this.startLsn)}, ${formatLsn(this.end)})`,
         { reaction: 'bug' },
       );
     this.queue.history(cutAt, history);
@@ -363,7 +363,7 @@ export class LogStore {
       if (d.payloadCrc !== null && (from > d.begin || to < d.end))
         throw new DbError(
           'LOG_HEAL_PARTIAL',
-          `${describeDamage(d)}: give all of it, to be checked as a whole`,
+          `${describeDamage(d)}: the whole range must be supplied, so that it can be verified`,
           { reaction: 'bug' },
         );
       if (d.payloadCrc !== null && crc32c(part) !== d.payloadCrc)
@@ -410,7 +410,7 @@ export class LogStore {
     if (at > this.durable)
       throw new DbError(
         'LOG_NOT_CONTIGUOUS',
-        `cannot drop log before ${formatLsn(at)}: it is only durable up to ${formatLsn(this.durable)}`,
+        `cannot remove WAL before ${formatLsn(at)}: it is only durable up to ${formatLsn(this.durable)}`,
         { reaction: 'bug' },
       );
     const first = this.files.firstFor(at);
@@ -425,7 +425,7 @@ export class LogStore {
       () => undefined,
     );
     await result.catch((err: unknown) => {
-      throw new DbError('LOG_DROP_FAILED', `old log cannot be removed: ${errorMessage(err)}`, {
+      throw new DbError('LOG_DROP_FAILED', `cannot remove old WAL: ${errorMessage(err)}`, {
         reaction: 'retry',
         cause: err,
       });
@@ -476,7 +476,7 @@ export class LogStore {
     if (begin < this.startLsn || end > this.end || begin > end)
       throw new DbError(
         'LOG_OUT_OF_RANGE',
-        `log [${formatLsn(begin)}, ${formatLsn(end)}) asked, [${formatLsn(this.startLsn)}, ${formatLsn(this.end)}) is here`,
+        `WAL [${formatLsn(begin)}, ${formatLsn(end)}) was requested, but this node has [${formatLsn(this.startLsn)}, ${formatLsn(this.end)})`,
         { reaction: 'retry' },
       );
     return lsn(Math.min(end, Math.max(begin, this.cache.begin)));
@@ -487,13 +487,15 @@ export class LogStore {
   }
 
   private assertOpen(): void {
-    if (this.closed) throw new DbError('LOG_CLOSED', 'the log is closed', { reaction: 'bug' });
+    if (this.closed) throw new DbError('LOG_CLOSED', 'the WAL store is closed', { reaction: 'bug' });
   }
 
   private assertOurs(): void {
     this.assertOpen();
     if (this.isLent)
-      throw new DbError('BUG_LOG_LENT', 'the log is changed while it is lent', { reaction: 'bug' });
+      throw new DbError('BUG_LOG_LENT', 'the WAL was changed while it was lent to another thread', {
+        reaction: 'bug',
+      });
   }
 
   /** Writes batches until no caller waits. Never rejects: failures go to the waiters. */

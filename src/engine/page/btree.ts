@@ -260,7 +260,7 @@ export function checkPosting(buf: Buffer, at: number, length: number, offnum: nu
   const fits =
     keySize >= INDEX_TUPLE_HEADER_SIZE && (keySize & 7) === 0 && keySize + count * TID_SIZE <= length;
   if (!isPosting(buf, at) || count < 2 || !fits) {
-    throw new DbError('REDO_BAD_ITEM', `item ${offnum} is not a sound posting list tuple`);
+    throw new DbError('REDO_BAD_ITEM', `item ${offnum} is not a valid posting list tuple`);
   }
   return keySize;
 }

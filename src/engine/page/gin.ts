@@ -6,12 +6,12 @@
  * internal data page; heap rows of a list page), flags u16 @6. Block 0 is the metapage, block 1 the root of
  * the entry tree.
  *
- *   entry page   line pointers and index tuples. Leaf: tid offset 0xFFFF = block field is the root of a posting tree; otherwise number of
- *                tids, with the byte offset of the posting list in the
- *                block field (0x80000000 = compressed). Internal: downlink.
- *   data page    (posting tree) right bound tid @24, content @32. Leaf: compressed posting lists up to pd_lower (gin-posting.ts); before
- *                9.4 an array of maxoff tids, pd_lower meaningless. Internal:
- *                maxoff posting items of 10 bytes { child 4, key tid 6 }.
+ *   entry page   line pointers and index tuples. Leaf: tid offset 0xFFFF = block field is the root of a posting
+ *                tree; otherwise number of tids, with the byte offset of the posting list in the block field
+ *                (0x80000000 = compressed). Internal: downlink.
+ *   data page    (posting tree) right bound tid @24, content @32. Leaf: compressed posting lists up to
+ *                pd_lower (gin-posting.ts); before 9.4 an array of maxoff tids, pd_lower meaningless.
+ *                Internal: maxoff posting items of 10 bytes { child 4, key tid 6 }.
  *   list page    (pending list) line pointers and index tuples that carry the heap tid.
  */
 import { DbError } from '../errors.js';

@@ -109,7 +109,7 @@ export function addItemBytes(
   if (newLower > upper) {
     throw new DbError(
       'REDO_ADD_ITEM',
-      `no room for an item of ${length} bytes: ${pdUpper(page) - lower} bytes are free`,
+      `no space for an item of ${length} bytes: ${pdUpper(page) - lower} bytes are free`,
     );
   }
   if (makeRoom) {
@@ -197,7 +197,7 @@ export function indexTupleOverwrite(page: Buffer, offnum: number, tuple: Buffer)
   if (newSize > oldSize + free) {
     throw new DbError(
       'REDO_ADD_ITEM',
-      `no room to grow item ${offnum} to ${newSize} bytes: ${free} are free`,
+      `no space to grow item ${offnum} to ${newSize} bytes: ${free} are free`,
     );
   }
   const flags = itemFlags(page, offnum);

@@ -7,10 +7,11 @@
  * holds unchained leaf tuples until it is split; from then on it is an inner page with exactly one tuple.
  *
  * Bits 0-1 of every tuple are its state. Sizes include the header and are multiples of 8, 16 or more.
- *   inner tuple      u32 @0: state, all-the-same bit 2, nodes 3-15, prefix size 16-31; size u16 @4; prefix @8; then the nodes, which have
- *                    index tuple headers (tid = downlink, offset 0 = none yet; t_info bits 0-12 = size)
- *   leaf tuple       u32 @0: state, size 2-31; next u16 @4 (bits 0-13 offset of the next tuple of the chain, 0x8000 has a null mask);
- *                    heap tid @6
+ *   inner tuple      u32 @0: state, all-the-same bit 2, nodes 3-15, prefix size 16-31; size u16 @4;
+ *                    prefix @8; then the nodes, which have index tuple headers (tid = downlink, offset 0 =
+ *                    none yet; t_info bits 0-12 = size)
+ *   leaf tuple       u32 @0: state, size 2-31; next u16 @4 (bits 0-13 offset of the next tuple of the
+ *                    chain, 0x8000 has a null mask); heap tid @6
  *   any other state  u32 @0 as a leaf's; tid @6 where a redirect leads to; xid u32 @12 of the transaction that made it
  */
 import { DbError } from '../errors.js';

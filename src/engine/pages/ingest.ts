@@ -416,7 +416,10 @@ export class Ingester {
     if (this.control) return this.control;
     const snapshot = this.store.controlSnapshot(this.store.appliedLsn);
     if (!snapshot || snapshot.lsn !== this.store.appliedLsn)
-      throw new DbError('PAGE_STORE_EMPTY', `the page store in ${this.store.dir} has no base to ingest upon`);
+      throw new DbError(
+        'PAGE_STORE_EMPTY',
+        `the page store in ${this.store.dir} is empty: import a data directory before ingesting WAL`,
+      );
     const counters = this.store.parts.counters;
     this.control = snapshot.state;
     this.context = {

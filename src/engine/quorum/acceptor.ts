@@ -448,7 +448,7 @@ export class Acceptor {
     if (end > this.end)
       throw new DbError(
         'QUORUM_BAD_SCL',
-        `log durable up to ${formatLsn(scl)} but appended only up to ${formatLsn(this.end)}`,
+        `WAL is durable up to ${formatLsn(scl)} but appended only up to ${formatLsn(this.end)}`,
         { reaction: 'bug' },
       );
     this.durableEnd = end;
@@ -517,7 +517,7 @@ export class Acceptor {
     if (point < Math.min(this.commit, this.end))
       throw new DbError(
         'QUORUM_COMMITTED_CUT',
-        `history ${formatHistory(history)} would cut the log at ${formatLsn(point)}, below the commit LSN ${formatLsn(this.commit)}`,
+        `history ${formatHistory(history)} would truncate the WAL at ${formatLsn(point)}, below the commit LSN ${formatLsn(this.commit)}`,
         { reaction: 'bug' },
       );
     return point;

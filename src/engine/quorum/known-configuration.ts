@@ -46,7 +46,7 @@ export class KnownConfiguration {
     if (isOther && !sameConfiguration(ours, configuration))
       throw new DbError(
         'QUORUM_CONFIGURATION_CLASH',
-        `generation ${generation} of the volume's configuration exists in two forms`,
+        `two different configurations of the volume have generation ${generation}`,
         { reaction: 'usage', hint: 'Two manifests of this volume are in use; keep the newer one.' },
       );
     const isNewer = !ours || generation > ours.generation;

@@ -100,7 +100,7 @@ export function checkStep(from: Configuration, to: Configuration): void {
     refuse('a new writer could miss an acknowledged write');
   // The node that lost its state counts on neither side.
   if (a.rejoinQuorum + Math.min(b.electQuorum, b.writeQuorum) - 1 <= union - 1)
-    refuse('a node that lost its memory could vote again too early');
+    refuse('a node that lost its state could vote again too early');
 }
 
 /**

@@ -329,7 +329,7 @@ export class WriterCore {
     if (this.current !== 'leading' || end < this.end || recordEnd > end)
       throw new DbError(
         'QUORUM_BAD_APPEND',
-        `append up to ${formatLsn(end)} (record end ${formatLsn(recordEnd)}) in phase ${this.current}, log ends at ${formatLsn(this.end)}`,
+        `append up to ${formatLsn(end)} (record end ${formatLsn(recordEnd)}) in phase ${this.current}, WAL ends at ${formatLsn(this.end)}`,
         { reaction: 'bug' },
       );
     this.end = end;

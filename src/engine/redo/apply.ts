@@ -1,7 +1,8 @@
 /**
  * The redo driver: everything about applying a record to a page that does not depend on the record's type. It
  * follows XLogReadBufferForRedoExtended (access/transam/xlogutils.c, PostgreSQL 18):
- *   image to apply   restored whatever the page holds; pd_lsn := end of record, except that a new page (pd_upper 0) keeps 0;
+ *   image to apply   restored whatever the page holds; pd_lsn := end of record, except that a new page
+ *                    (pd_upper 0) keeps 0;
  *                    a few record types change the restored page further (RedoOp.afterImage)
  *   WILL_INIT        the page is zeroed and built by the handler, whatever it held
  *   new page         left alone ('notfound'): PostgreSQL expects the relation to be truncated or dropped later

@@ -144,7 +144,7 @@ export class PageRebuild {
     if (PAGE_HEADER_SIZE + (this.count + 1) * ITEM_ID_SIZE > at) {
       throw new DbError(
         'REDO_ADD_ITEM',
-        `rebuilt page has no room for item ${this.count + 1} of ${length} bytes`,
+        `rebuilt page has no space for item ${this.count + 1} of ${length} bytes`,
       );
     }
     this.upper = at;

@@ -137,7 +137,7 @@ function put(page: Buffer, to: number, source: Buffer, start: number, end: numbe
 }
 
 function noRoom(): Error {
-  return redoError('REDO_BAD_RECORD', 'the posting lists do not fit on the page any more');
+  return redoError('REDO_BAD_RECORD', 'the posting lists no longer fit on the page');
 }
 
 /**
@@ -195,7 +195,7 @@ export function insertPostingItem(page: Buffer, data: Buffer, left: number, righ
   const count = postingItemCount(page);
   checkChild(page, offnum, count, left);
   if (count === GIN_MAX_POSTING_ITEMS)
-    throw redoError('REDO_ADD_ITEM', `no room for posting item ${count + 1}`);
+    throw redoError('REDO_ADD_ITEM', `no space for posting item ${count + 1}`);
   setPostingItemChild(page, offnum, right);
   page.copyWithin(postingItemAt(offnum + 1), postingItemAt(offnum), postingItemAt(count + 1));
   data.copy(page, postingItemAt(offnum), 2);

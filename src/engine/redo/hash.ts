@@ -51,7 +51,7 @@ function checkInitMeta(rec: WalRecord): void {
   const tuples = rec.mainData.readDoubleLE(0);
   const ffactor = rec.mainData.readUInt16LE(12);
   if (!(tuples >= 0) || ffactor < MIN_FFACTOR)
-    throw badRecord(`a hash index of ${tuples} tuples, ${ffactor} a bucket`);
+    throw badRecord(`a hash index of ${tuples} tuples, ${ffactor} per bucket`);
   if (rec.blocks[0]!.blkno !== 0) throw badRecord(`block ${rec.blocks[0]!.blkno} as metapage`);
 }
 

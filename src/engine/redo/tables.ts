@@ -72,7 +72,7 @@ function refuse(rec: WalRecord): never {
         reaction: 'usage',
         hint:
           'Only the extension itself can replay its records. It cannot be used here: take its library out of shared_preload_libraries ' +
-          'of the server that writes this log, and drop the objects that store data through it.',
+          'of the server that writes this WAL, and drop the objects that store data through it.',
         details: { rmid: rec.rmid },
       },
     );

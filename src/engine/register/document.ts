@@ -50,12 +50,12 @@ export function parseDocument(text: string): MembersDocument {
     if (!isNames(retired) || !isNames(hosts))
       throw new DbError('WIRE_BAD_VALUE', '"retired" or "hosts" is not a list of names');
     if (!isTextByName(replacing) || !isTextByName(homes))
-      throw new DbError('WIRE_BAD_VALUE', '"replacing" or "homes" is not a map of names to texts');
+      throw new DbError('WIRE_BAD_VALUE', '"replacing" or "homes" is not a map of names to strings');
     return { ...value, configuration: parseConfiguration(configuration), retired, replacing, homes, hosts };
   } catch (cause) {
     throw new DbError(
       'DOCUMENT_UNREADABLE',
-      `the storage nodes keep a document about the members that this release cannot read: ${errorMessage(cause)}`,
+      `the storage nodes hold a membership document that this release cannot read: ${errorMessage(cause)}`,
       { reaction: 'usage', cause, hint: 'Use the release that wrote it, or a newer one.' },
     );
   }

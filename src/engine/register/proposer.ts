@@ -60,7 +60,7 @@ export class DocumentChange {
         'the outcome of the change is unknown: too many other changes followed it',
         {
           reaction: 'retry',
-          hint: 'Check the present state, then run the command again if it is still needed.',
+          hint: 'Check the current state, then run the command again if it is still needed.',
         },
       );
     const changed = this.apply(document);

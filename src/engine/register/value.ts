@@ -62,9 +62,9 @@ export function parseAccepted(value: unknown): Accepted {
 }
 
 export function parseDiskGenerations(value: unknown): Record<string, number> {
-  const lives = fieldsOf(value, 'list of lives');
+  const lives = fieldsOf(value, 'list of disk generations');
   if (!Object.values(lives).every((life) => life === 0 || isCount(life)))
-    throw bad('a life without a number');
+    throw bad('a disk generation without a number');
   return lives as Record<string, number>;
 }
 

@@ -71,7 +71,7 @@ export function parsePageHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeade
   }
   const timeline = u32(bytes, 4);
   if (timeline === 0 || timeline < expected.timeline)
-    throw badPage(pageLsn, `is of timeline ${timeline}, after timeline ${expected.timeline}`);
+    throw badPage(pageLsn, `belongs to timeline ${timeline}, after timeline ${expected.timeline}`);
   const remLen = u32(bytes, 16);
   if (((info & XLP_FIRST_IS_CONTRECORD) !== 0) !== remLen > 0)
     throw badPage(pageLsn, `has a continuation flag that disagrees with xlp_rem_len ${remLen}`);
@@ -82,7 +82,7 @@ export function parsePageHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeade
 function checkLongHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeaderExpectation): void {
   const segmentSize = u32(bytes, 32);
   if (segmentSize !== expected.segmentSize)
-    throw badPage(pageLsn, `is of a log with segment size ${segmentSize}, expected ${expected.segmentSize}`);
+    throw badPage(pageLsn, `has segment size ${segmentSize}, expected ${expected.segmentSize}`);
   const blockSize = u32(bytes, 36);
   if (blockSize !== XLOG_BLCKSZ)
     throw badPage(pageLsn, `has WAL block size ${blockSize}, expected ${XLOG_BLCKSZ}`);

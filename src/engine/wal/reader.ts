@@ -96,7 +96,7 @@ export class WalReader {
       throw new DbError(
         'USAGE_WAL_START',
         `WAL location ${formatLsn(this.from)} is not available: there is ${formatLsn(this.source.start)} to ` +
-          `${this.source.end === null ? 'the end of the log' : formatLsn(this.source.end)}`,
+          `${this.source.end === null ? 'the end of the WAL' : formatLsn(this.source.end)}`,
       );
     }
     for (;;) {

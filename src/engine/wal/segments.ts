@@ -76,11 +76,11 @@ export async function openWalDirectory(
     throw new DbError(
       'WAL_NOT_PG18',
       `no WAL segment in ${directory} begins with a PostgreSQL 18 page header (${names.length} tried)`,
-      { reaction: 'usage', hint: 'WAL of other major versions has another format.' },
+      { reaction: 'usage', hint: 'WAL of other major versions has a different format.' },
     );
   }
   throw new DbError('USAGE_WAL_DIRECTORY', `no WAL segment files in ${dir}`, {
-    hint: 'Name a pg_wal folder or a PostgreSQL data directory.',
+    hint: 'Specify a pg_wal directory or a PostgreSQL data directory.',
   });
 }
 

@@ -84,10 +84,10 @@ export function putHorizon(batch: RocksBatch, horizon: Lsn): void {
 export function goneError(what: string, at: Lsn, horizon: Lsn): DbError {
   return new DbError(
     'PAGE_GONE_BY_GC',
-    `${what} as of ${formatLsn(at)} is not kept any more: history before ${formatLsn(horizon)} was removed`,
+    `${what} as of ${formatLsn(at)} is no longer available: history before ${formatLsn(horizon)} was removed`,
     {
       reaction: 'retry',
-      hint: '"aurora storage configure" sets how far back history is kept. Older history that a lease holds is removed when disk space runs short.',
+      hint: '"aurora storage configure" sets how far back history is kept. Older history that a lease holds is removed when the disk fills up.',
       details: { lsn: at, horizon },
     },
   );

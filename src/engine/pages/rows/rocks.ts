@@ -162,7 +162,7 @@ export class Rocks {
       if (fault && fault.fault !== 'refused') throw fault.err;
       throw new DbError('NODE_STORE_OPEN', `cannot open the page store in ${dir}: ${errorMessage(cause)}`, {
         cause,
-        hint: 'Is another storage node running on this folder? Else check that it can be written, and the limit of open files.',
+        hint: 'Is another storage node running in this directory? If not, check that it is writable, and check the limit on open files.',
       });
     }
   }
@@ -307,7 +307,7 @@ function faultOf(err: unknown, dir: string): Fault | null {
       err: new DbError('NODE_DISK_FULL', `the page store in ${dir} cannot be written: ${text}`, {
         reaction: 'retry',
         cause: err,
-        hint: 'Free some disk space; the node then continues by itself.',
+        hint: 'Free some disk space; the node then resumes automatically.',
       }),
     };
   if (
@@ -319,7 +319,7 @@ function faultOf(err: unknown, dir: string): Fault | null {
       err: new DbError('PAGE_STORE_DAMAGED', `the page store in ${dir} is damaged: ${text}`, {
         reaction: 'corrupt',
         cause: err,
-        hint: 'The node is rebuilt from its peers by itself; check its disk.',
+        hint: 'The node is rebuilt from its peers automatically. Check its disk.',
       }),
     };
   return /\bIO error/.test(text) ? refusal(err, dir) : null;
@@ -334,7 +334,7 @@ function refusal(err: unknown, dir: string): Fault {
       {
         reaction: 'retry',
         cause: err,
-        hint: 'Check that the folder can be written, and the limit of open files; the node then continues by itself.',
+        hint: 'Check that the directory is writable, and check the limit on open files; the node then resumes automatically.',
       },
     ),
   };

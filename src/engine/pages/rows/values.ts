@@ -1,8 +1,8 @@
 /**
  * Values of page versions, by the kind in their key. Little-endian, as PostgreSQL writes.
  *
- *   coalesced, image  8192 bytes as they are; or holeOffset u16, holeLength u16 and the page without its hole, which is all zeros;
- *                     or empty for a page of zeros
+ *   coalesced, image  8192 bytes as they are; or holeOffset u16, holeLength u16 and the page without
+ *                     its hole, which is all zeros; or empty for a page of zeros
  *   zero              empty: the page is zeros from here
  *   init, delta       the WAL record as logged, but without images that only serve wal_consistency_checking
  *   vmClear           n times: heap block u32, bits u8
@@ -277,5 +277,8 @@ function deltaLsn(first: Lsn, value: Buffer, i: number): Lsn {
 }
 
 function badRun(key: Buffer, what: string): DbError {
-  return new DbError('PAGE_BAD_VALUE', `the stored run at ${formatLsn(versionLsn(key))} is damaged: ${what}`);
+  return new DbError(
+    'PAGE_BAD_VALUE',
+    `the stored delta run at ${formatLsn(versionLsn(key))} is damaged: ${what}`,
+  );
 }

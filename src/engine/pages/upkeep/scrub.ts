@@ -105,7 +105,7 @@ export class PageScrub {
    * that do not exist count as zeros.
    */
   digest(run: ScrubRun, at: Lsn): RunDigest {
-    if (at < this.store.horizon) throw goneError('a run of pages', at, this.store.horizon);
+    if (at < this.store.horizon) throw goneError('a range of pages', at, this.store.horizon);
     const crcs = new Uint32Array(run.count);
     const unreadable = new Set<number>();
     const fork = run.kind === 'pages' ? this.store.parts.forks.asOf(run.rel, run.fork, at) : null;

@@ -47,7 +47,7 @@ export function retainPoint(store: PageStore, name: string, at: Lsn, control: Co
   if (known !== undefined)
     throw new DbError(
       'PAGE_POINT_TAKEN',
-      `the point "${name}" is at ${formatLsn(known)} already, and cannot be at ${formatLsn(at)}`,
+      `the point "${name}" already exists at ${formatLsn(known)}, and cannot be moved to ${formatLsn(at)}`,
       { reaction: 'usage' },
     );
   if (at > store.appliedLsn)

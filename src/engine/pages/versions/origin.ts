@@ -225,18 +225,14 @@ export class Origin {
 }
 
 /** The error for a read that needs pages which the parent no longer keeps. */
-export function parentGone(
-  point: Point | null,
-  dir: string,
-  why = 'which does not keep them any more',
-): DbError {
+export function parentGone(point: Point | null, dir: string, why = 'which no longer keeps them'): DbError {
   const at = point ? ` as of ${formatLsn(point.lsn)}` : '';
   return new DbError(
     'PAGE_PARENT_GONE',
     `the page store in ${dir} shares the pages of another one${at}, ${why}`,
     {
       reaction: 'retry',
-      hint: 'Ask another storage node; this one copies the pages from its peers by itself.',
+      hint: 'Ask another storage node; this one copies the pages from its peers automatically.',
       details: point ? { ...point } : {},
     },
   );
