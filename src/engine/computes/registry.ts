@@ -10,10 +10,18 @@ const FORGET_MS = 30_000;
 const COMPUTES_MAX = 200;
 
 /** The fields of a heartbeat that do not change with the WAL or with queries. */
-const NEWS = ['role', 'state', 'epoch', 'failover', 'checkpointAfter', 'resigned', 'successor'] as const;
+const SIGNIFICANT_FIELDS = [
+  'role',
+  'state',
+  'epoch',
+  'failover',
+  'checkpointAfter',
+  'resigned',
+  'successor',
+] as const;
 
 interface Known {
-  readonly beat: ComputeHeartbeat;
+  readonly heartbeat: ComputeHeartbeat;
   readonly atMs: number;
   /** The connection that the heartbeat came over. */
   readonly via: unknown;
@@ -25,13 +33,13 @@ export class ComputeRegistry {
   private readonly known = new Map<string, Known>();
 
   /** Returns whether the heartbeat reports a change that other computes act on. Throws NODE_BUSY. */
-  beat(beat: ComputeHeartbeat, via: unknown, nowMs: number): boolean {
+  beat(heartbeat: ComputeHeartbeat, via: unknown, nowMs: number): boolean {
     this.forget(nowMs);
-    if (this.known.size >= COMPUTES_MAX && !this.known.has(beat.name))
+    if (this.known.size >= COMPUTES_MAX && !this.known.has(heartbeat.name))
       throw new DbError('NODE_BUSY', `${COMPUTES_MAX} computes are already registered`);
-    const before = this.known.get(beat.name)?.beat;
-    this.known.set(beat.name, { beat, atMs: nowMs, via, connected: true });
-    return NEWS.some((field) => before?.[field] !== beat[field]);
+    const before = this.known.get(heartbeat.name)?.heartbeat;
+    this.known.set(heartbeat.name, { heartbeat, atMs: nowMs, via, connected: true });
+    return SIGNIFICANT_FIELDS.some((field) => before?.[field] !== heartbeat[field]);
   }
 
   /** Marks the computes of a closed connection as disconnected. */
@@ -41,8 +49,8 @@ export class ComputeRegistry {
 
   list(nowMs: number): KnownCompute[] {
     this.forget(nowMs);
-    return [...this.known.values()].map(({ beat, atMs, connected }) => ({
-      ...beat,
+    return [...this.known.values()].map(({ heartbeat, atMs, connected }) => ({
+      ...heartbeat,
       ageMs: Math.round(nowMs - atMs),
       connected,
     }));
@@ -50,10 +58,10 @@ export class ComputeRegistry {
 
   private forget(nowMs: number): void {
     let newest = -1;
-    for (const { beat } of this.known.values())
-      if (beat.role === 'primary') newest = Math.max(newest, beat.epoch);
-    for (const [name, { beat, atMs }] of this.known) {
-      if (nowMs - atMs <= FORGET_MS || (beat.role === 'primary' && beat.epoch === newest)) continue;
+    for (const { heartbeat } of this.known.values())
+      if (heartbeat.role === 'primary') newest = Math.max(newest, heartbeat.epoch);
+    for (const [name, { heartbeat, atMs }] of this.known) {
+      if (nowMs - atMs <= FORGET_MS || (heartbeat.role === 'primary' && heartbeat.epoch === newest)) continue;
       this.known.delete(name);
     }
   }

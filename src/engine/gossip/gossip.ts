@@ -162,9 +162,9 @@ export class Gossip {
     validateMessage(message);
     this.advance(nowMs);
     if (this.self.status === 'left' || from === this.self.id) return [];
-    for (const news of message.news) {
-      if (news.id === this.self.id) this.heardOfSelf(digestOf(news), nowMs);
-      else this.members.absorb(news, nowMs, this.elapsedMs);
+    for (const update of message.news) {
+      if (update.id === this.self.id) this.heardOfSelf(digestOf(update), nowMs);
+      else this.members.absorb(update, nowMs, this.elapsedMs);
     }
     switch (message.kind) {
       case 'ping':
@@ -256,7 +256,7 @@ export class Gossip {
     helpers.length = Math.min(helpers.length, this.options.helpers ?? HELPERS);
     this.counters.indirectProbes += helpers.length;
     return helpers.map((to) =>
-      this.message(to, 'ping-req', probe.seq, { target: probe.target, news: this.rumourNews() }),
+      this.message(to, 'ping-req', probe.seq, { target: probe.target, news: this.rumours() }),
     );
   }
 
@@ -273,10 +273,10 @@ export class Gossip {
     // Membership before progress: a wrong status can get a member declared dead.
     const membership: MemberUpdate[] = [];
     const progress: MemberUpdate[] = [];
-    for (const news of this.members.all()) {
-      const known = theirs.get(news.id);
-      if (known ? compareStatus(news, known) > 0 : !isGone(news.status)) membership.push(news);
-      else if (known && isNewer(digestOf(news), known)) progress.push(news);
+    for (const update of this.members.all()) {
+      const known = theirs.get(update.id);
+      if (known ? compareStatus(update, known) > 0 : !isGone(update.status)) membership.push(update);
+      else if (known && isNewer(digestOf(update), known)) progress.push(update);
     }
     this.rotate(progress);
     const news = fitUpdates([this.self, ...membership, ...progress]);
@@ -290,7 +290,7 @@ export class Gossip {
     if (relay?.target === from) {
       this.relays.delete(seq);
       out.push(
-        this.message(relay.origin, 'relayed-ack', relay.originSeq, { target: from, news: this.rumourNews() }),
+        this.message(relay.origin, 'relayed-ack', relay.originSeq, { target: from, news: this.rumours() }),
       );
     }
     const wanted = wants.flatMap((id) => this.members.get(id) ?? []);
@@ -336,15 +336,15 @@ export class Gossip {
   private ping(to: string, seq: number): Outgoing {
     // The digest includes the receiver's own entry: it must learn of a wrong suspicion to refute it.
     const digest = [digestOf(this.self)];
-    for (const news of this.members.all()) digest.push(digestOf(news));
-    return this.message(to, 'ping', seq, { digest, news: this.rumourNews() });
+    for (const update of this.members.all()) digest.push(digestOf(update));
+    return this.message(to, 'ping', seq, { digest, news: this.rumours() });
   }
 
   /**
    * This node's own state, which is always the first to go stale elsewhere, and the latest updates about
    * others.
    */
-  private rumourNews(): MemberUpdate[] {
+  private rumours(): MemberUpdate[] {
     const told = this.updateQueue.take().flatMap((id) => this.members.get(id) ?? []);
     return fitUpdates([this.self, ...told]);
   }
@@ -362,8 +362,8 @@ export class Gossip {
   private nextTarget(): string | null {
     for (let passes = 0; passes < 2; passes++) {
       for (let id = this.pass.pop(); id !== undefined; id = this.pass.pop()) {
-        const news = this.members.get(id);
-        if (news && !isGone(news.status)) return id;
+        const update = this.members.get(id);
+        if (update && !isGone(update.status)) return id;
       }
       this.pass = this.presentIds();
       this.shuffle(this.pass);

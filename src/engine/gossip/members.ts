@@ -30,7 +30,7 @@ const FORGET_ROUNDS = 3600;
 const EVENTS_MAX = 1000;
 
 interface Member {
-  news: MemberUpdate;
+  update: MemberUpdate;
   /** A configured member is never forgotten. */
   seed: boolean;
   /** When a newer version last arrived, by the caller's clock; null = never. */
@@ -68,10 +68,10 @@ export class Members {
     for (const [id, member] of this.byId) member.seed = seeds.some((seed) => seed.id === id);
     for (const { id, address } of seeds) {
       if (id === this.selfId || this.byId.has(id)) continue;
-      const news: MemberUpdate = { id, incarnation: 0, status: 'alive', vector: emptyVector(address) };
+      const update: MemberUpdate = { id, incarnation: 0, status: 'alive', vector: emptyVector(address) };
       this.presentCount += 1;
       this.byId.set(id, {
-        news,
+        update,
         seed: true,
         heardAtMs: null,
         stateSinceMs: nowMs,
@@ -88,30 +88,30 @@ export class Members {
 
   /** Whether all configured members are alive and healthy, and no other one is under suspicion. */
   get areWell(): boolean {
-    for (const { news, seed } of this.byId.values())
-      if (seed ? !isWell(news) : news.status === 'suspect') return false;
+    for (const { update, seed } of this.byId.values())
+      if (seed ? !isWell(update) : update.status === 'suspect') return false;
     return true;
   }
 
   get(id: string): MemberUpdate | undefined {
-    return this.byId.get(id)?.news;
+    return this.byId.get(id)?.update;
   }
 
   *all(): Iterable<MemberUpdate> {
-    for (const { news } of this.byId.values()) yield news;
+    for (const { update } of this.byId.values()) yield update;
   }
 
   /** Applies an update about another member. */
-  absorb(news: MemberUpdate, nowMs: number, elapsedMs: number): void {
-    const member = this.byId.get(news.id);
+  absorb(update: MemberUpdate, nowMs: number, elapsedMs: number): void {
+    const member = this.byId.get(update.id);
     if (!member) {
-      this.meet(news, nowMs, elapsedMs);
+      this.meet(update, nowMs, elapsedMs);
       return;
     }
-    const before = member.news;
-    const after = join(before, news);
+    const before = member.update;
+    const after = join(before, update);
     if (after === before) return;
-    member.news = after;
+    member.update = after;
     if (!isSameState(before.vector, after.vector)) this.changes += 1;
     const isNewVector =
       after.incarnation > before.incarnation || after.vector.version > before.vector.version;
@@ -121,15 +121,15 @@ export class Members {
 
   /** Suspects a member that did not answer this node. */
   suspect(id: string, nowMs: number, elapsedMs: number): void {
-    const news = this.byId.get(id)?.news;
-    if (news?.status === 'alive') this.absorb({ ...news, status: 'suspect' }, nowMs, elapsedMs);
+    const update = this.byId.get(id)?.update;
+    if (update?.status === 'alive') this.absorb({ ...update, status: 'suspect' }, nowMs, elapsedMs);
   }
 
   /** Declares overdue suspects dead, and forgets members that have been gone for a long time. */
   expire(nowMs: number, elapsedMs: number): void {
     for (const [id, member] of this.byId) {
       if (member.suspectUntil !== null && elapsedMs >= member.suspectUntil)
-        this.absorb({ ...member.news, status: 'dead' }, nowMs, elapsedMs);
+        this.absorb({ ...member.update, status: 'dead' }, nowMs, elapsedMs);
       if (
         !member.seed &&
         member.goneSince !== null &&
@@ -148,12 +148,12 @@ export class Members {
   }
 
   view(nowMs: number): MemberView[] {
-    return [...this.byId.values()].map(({ news, heardAtMs, stateSinceMs }) => ({
-      id: news.id,
+    return [...this.byId.values()].map(({ update, heardAtMs, stateSinceMs }) => ({
+      id: update.id,
       self: false,
-      state: news.incarnation === 0 && news.status !== 'dead' ? 'unknown' : news.status,
-      incarnation: news.incarnation,
-      ...vectorView(news.vector),
+      state: update.incarnation === 0 && update.status !== 'dead' ? 'unknown' : update.status,
+      incarnation: update.incarnation,
+      ...vectorView(update.vector),
       newsAgeMs: heardAtMs === null ? null : Math.max(0, nowMs - heardAtMs),
       stateAgeMs: Math.max(0, nowMs - stateSinceMs),
     }));
@@ -163,26 +163,26 @@ export class Members {
    * Adds an unknown member, unless it is gone: a node that has forgotten it must not learn of it again from
    * nodes that forget it later.
    */
-  private meet(news: MemberUpdate, nowMs: number, elapsedMs: number): void {
-    if (isGone(news.status)) return;
+  private meet(update: MemberUpdate, nowMs: number, elapsedMs: number): void {
+    if (isGone(update.status)) return;
     if (this.byId.size >= MEMBERS_MAX - 1) {
       this.counters.membersRefused += 1;
       return;
     }
     const member: Member = {
-      news,
+      update,
       seed: false,
-      heardAtMs: news.vector.version > 0 ? nowMs : null,
+      heardAtMs: update.vector.version > 0 ? nowMs : null,
       stateSinceMs: nowMs,
       suspectUntil: null,
       goneSince: null,
     };
-    this.byId.set(news.id, member);
+    this.byId.set(update.id, member);
     this.changed(member, null, nowMs, elapsedMs);
   }
 
   private changed(member: Member, before: MemberUpdate | null, nowMs: number, elapsedMs: number): void {
-    const { id, status, incarnation } = member.news;
+    const { id, status, incarnation } = member.update;
     this.changes += 1;
     const wasPresent = before !== null && !isGone(before.status);
     this.presentCount += Number(!isGone(status)) - Number(wasPresent);
@@ -199,14 +199,14 @@ export class Members {
 }
 
 /** Starts of a node are counted durably, refutations are not; this many of them fit between two starts. */
-const REFUTATIONS_PER_LIFE = 10_000;
+const REFUTATIONS_PER_RUN = 10_000;
 
 /**
  * `generation` counts the node's starts from 1. If one run needed more refutations, the next learns that from
  * its peers and raises its incarnation further.
  */
 export function firstIncarnation(generation: number): number {
-  return generation * REFUTATIONS_PER_LIFE;
+  return generation * REFUTATIONS_PER_RUN;
 }
 
 export function emptyVector(address: string): StateVector {
@@ -296,7 +296,7 @@ export function digestOf({ id, incarnation, status, vector }: MemberUpdate): Dig
  * Upper bound of the bytes that this takes on the wire: 8 fixed fields of 8 bytes, 3 short ones, 2 strings
  * with their lengths, and the details.
  */
-export function newsBytes({ id, vector }: MemberUpdate): number {
+export function updateBytes({ id, vector }: MemberUpdate): number {
   const detailsBytes = vector.details ? 3 * 8 + 4 + HASH_LENGTH : 0;
   return 72 + detailsBytes + Buffer.byteLength(id) + Buffer.byteLength(vector.address);
 }
@@ -305,11 +305,11 @@ export function newsBytes({ id, vector }: MemberUpdate): number {
 export function fitUpdates(candidates: Iterable<MemberUpdate>): MemberUpdate[] {
   const chosen = new Map<string, MemberUpdate>();
   let bytes = 0;
-  for (const news of candidates) {
-    if (chosen.has(news.id)) continue;
-    bytes += newsBytes(news);
+  for (const update of candidates) {
+    if (chosen.has(update.id)) continue;
+    bytes += updateBytes(update);
     if (bytes > UPDATE_BYTES_MAX || chosen.size === MEMBERS_MAX) break;
-    chosen.set(news.id, news);
+    chosen.set(update.id, update);
   }
   return [...chosen.values()];
 }

@@ -13,7 +13,7 @@ import {
   STATUSES,
   type GossipMessage,
 } from './types.js';
-import { newsBytes } from './members.js';
+import { updateBytes } from './members.js';
 
 const HASH = new RegExp(`^[0-9a-f]{${HASH_LENGTH}}$`);
 
@@ -50,7 +50,7 @@ export function validateMessage(message: GossipMessage): void {
         need(isCount(details[key], Number.MAX_SAFE_INTEGER), key, details[key]);
       need(HASH.test(details.factsHash), 'factsHash', details.factsHash);
     }
-    bytes += newsBytes(item);
+    bytes += updateBytes(item);
   }
   need(bytes <= UPDATE_BYTES_MAX, 'news bytes', bytes);
   for (const id of wants) need(isName(id, ID_BYTES_MAX), 'wanted id', id);

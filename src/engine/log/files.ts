@@ -225,9 +225,9 @@ export class LogFiles {
   }
 
   /** If the bytes fit into `scratch`, the result is a view of it. */
-  async read(sequence: number, from: number, to: number, room?: Buffer): Promise<Buffer> {
+  async read(sequence: number, from: number, to: number, scratch?: Buffer): Promise<Buffer> {
     const buf =
-      room && room.length >= to - from ? room.subarray(0, to - from) : Buffer.allocUnsafe(to - from);
+      scratch && scratch.length >= to - from ? scratch.subarray(0, to - from) : Buffer.allocUnsafe(to - from);
     const fd = await this.fs.open(this.pathOf(sequence), 'r');
     try {
       return buf.subarray(0, await this.fs.read(fd, buf, from));

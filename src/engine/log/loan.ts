@@ -106,12 +106,12 @@ export class Loan {
     const published = Atomics.load(words, PUBLISHED);
     if (published === this.taken) return null;
     const frames: number[] = [];
-    const room = Buffer.allocUnsafe(published - this.taken + MAX_PAYLOAD * this.lapsUpTo(published));
+    const copied = Buffer.allocUnsafe(published - this.taken + MAX_PAYLOAD * this.lapsUpTo(published));
     let filled = 0;
     while (this.taken < published) {
       const at = (this.taken % RING_BYTES) + LENGTH_BYTES;
       const length = ring.readUInt32LE(at - LENGTH_BYTES);
-      room.fill(ring.subarray(at, at + length), filled, (filled += length)); // copy() would go byte by byte
+      copied.fill(ring.subarray(at, at + length), filled, (filled += length)); // copy() would go byte by byte
       frames.push(length);
       this.taken = following(this.taken, length);
     }
@@ -119,7 +119,7 @@ export class Loan {
     const before = this.syncs;
     this.syncs = Atomics.load(words, SYNCS);
     return {
-      bytes: room.subarray(0, filled),
+      bytes: copied.subarray(0, filled),
       frames,
       commitLsn: lsn(Number(Atomics.load(this.lsns, COMMIT))),
       syncs: this.syncs - before,
@@ -184,7 +184,7 @@ export class BorrowedEnd {
    */
   append(begin: Lsn, bytes: Buffer, commitLsn: Lsn): boolean {
     const { words, offset } = this;
-    if (begin !== this.end || offset >= this.terms.limit || !this.hasRoom(bytes.length)) return false;
+    if (begin !== this.end || offset >= this.terms.limit || !this.hasSpace(bytes.length)) return false;
     if (Atomics.compareExchange(words, STATE, IDLE, WRITING) !== IDLE) return false;
     const buffers: Buffer[] = [];
     let position = this.published;
@@ -217,7 +217,7 @@ export class BorrowedEnd {
     return Atomics.exchange(this.words, WAKE, 0) === 1 || waiting >= WAKE_BYTES;
   }
 
-  private hasRoom(length: number): boolean {
+  private hasSpace(length: number): boolean {
     const until = this.published + maxAlign(length) + LENGTH_BYTES * Math.ceil(length / MAX_PAYLOAD);
     return until - Atomics.load(this.words, TAKEN) <= RING_BYTES && until < POSITION_MAX;
   }

@@ -100,12 +100,12 @@ export class WriteQueue {
   take(): Batch {
     const batch: Batch = { frames: [], histories: [], mark: 0, cutAt: null };
     let mark = 0;
-    let room = BATCH_BYTES;
-    while (this.ops.length > 0 && room > 0) {
+    let budget = BATCH_BYTES;
+    while (this.ops.length > 0 && budget > 0) {
       const op = this.ops[0]!;
       if (op.kind === 'data') {
-        const end = lsn(Math.min(op.end, op.begin + room));
-        room -= end - op.begin;
+        const end = lsn(Math.min(op.end, op.begin + budget));
+        budget -= end - op.begin;
         this.pushData(batch, op.begin, end);
         mark = op.mark - (op.end - end);
         if (end < op.end) {

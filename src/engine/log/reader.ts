@@ -65,13 +65,13 @@ export class LogReader {
     const before = new Set(this.extents.damages);
     let bytesChecked = 0;
     // One buffer is reused: touching new memory takes longer than the read.
-    const room = Buffer.allocUnsafeSlow(2 * SCRUB_CHUNK);
+    const scratch = Buffer.allocUnsafeSlow(2 * SCRUB_CHUNK);
     for (const range of this.extents.everything(SCRUB_CHUNK)) {
       if (stop?.aborted) break;
       if (range.end <= from) continue;
       const begun = performance.now();
-      const buf = await this.files.read(range.file, range.from, range.to, room).catch((err: unknown) => {
-        this.note(range, range.begin, range.end, range.from, errorMessage(err), null);
+      const buf = await this.files.read(range.file, range.from, range.to, scratch).catch((err: unknown) => {
+        this.recordDamage(range, range.begin, range.end, range.from, errorMessage(err), null);
         return null;
       });
       if (buf) this.check(buf, range, () => undefined);
@@ -105,21 +105,22 @@ export class LogReader {
     let stand = range.firstLsn;
     for (const item of replayFrames(scanned, range.firstLsn, range.lastLsn)) {
       if (item.kind === 'damage') {
-        this.note(range, item.begin, item.end, range.from + item.at, item.reason, item.payloadCrc);
+        this.recordDamage(range, item.begin, item.end, range.from + item.at, item.reason, item.payloadCrc);
         stand = lsn(Math.max(stand, item.end));
       } else if (item.kind === 'frame' && item.info.type === wanted) {
         give(item.info.begin, item.payload);
         stand = lsn(Math.max(stand, item.info.begin + item.info.length));
       }
     }
-    if (stand < range.lastLsn) this.note(range, stand, range.lastLsn, range.to, 'frames are missing', null);
+    if (stand < range.lastLsn)
+      this.recordDamage(range, stand, range.lastLsn, range.to, 'frames are missing', null);
   }
 
   /**
    * Records the part of a damaged range that the WAL actually uses, excluding bytes that have since been
    * truncated, overridden or healed.
    */
-  private note(
+  private recordDamage(
     range: FileRange,
     begin: Lsn,
     end: Lsn,
@@ -141,7 +142,7 @@ export class LogReader {
     try {
       return read();
     } catch (err) {
-      this.note(range, range.begin, range.end, range.from, errorMessage(err), null);
+      this.recordDamage(range, range.begin, range.end, range.from, errorMessage(err), null);
       const what = `WAL at ${formatLsn(range.begin)}: cannot read ${this.files.pathOf(range.file)}`;
       throw new DbError('LOG_DAMAGED', `${what}: ${errorMessage(err)}`, { cause: err });
     }

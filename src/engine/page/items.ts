@@ -103,8 +103,8 @@ export function addItemBytes(
       throw new DbError('REDO_ADD_ITEM', `will not overwrite item ${offnum}, which is in use`);
     }
   }
-  const makeRoom = existing && !options.overwrite;
-  const newLower = !existing || makeRoom ? lower + ITEM_ID_SIZE : lower;
+  const shiftsItems = existing && !options.overwrite;
+  const newLower = !existing || shiftsItems ? lower + ITEM_ID_SIZE : lower;
   const upper = pdUpper(page) - ((length + 7) & ~7);
   if (newLower > upper) {
     throw new DbError(
@@ -112,7 +112,7 @@ export function addItemBytes(
       `no space for an item of ${length} bytes: ${pdUpper(page) - lower} bytes are free`,
     );
   }
-  if (makeRoom) {
+  if (shiftsItems) {
     const at = PAGE_HEADER_SIZE + (offnum - 1) * ITEM_ID_SIZE;
     page.copyWithin(at + ITEM_ID_SIZE, at, at + (limit - offnum) * ITEM_ID_SIZE);
   }

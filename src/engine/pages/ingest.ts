@@ -86,7 +86,7 @@ export class Ingester {
   private readonly images: RocksBatch;
   private readonly queue: CoalesceQueue;
   private readonly pages: PageWriter;
-  private readonly plain: FastPathWriter;
+  private readonly fastPath: FastPathWriter;
   private readonly effects: EffectWriter;
   private readonly secret: Buffer | null;
   private readonly leavesOut: (rec: WalRecord, reason: unknown) => boolean;
@@ -120,7 +120,7 @@ export class Ingester {
     this.images = store.parts.db.batch();
     this.queue = new CoalesceQueue(store.policy, store.parts.redo);
     this.pages = new PageWriter(store.parts, this.batch, this.queue, this.bytes);
-    this.plain = new FastPathWriter(store.parts, this.pages.puts, this.bytes, this.queue, (xid) => {
+    this.fastPath = new FastPathWriter(store.parts, this.pages.puts, this.bytes, this.queue, (xid) => {
       const { checkpoint } = this.loadedControl();
       checkpoint.nextXid = nextXidPast(checkpoint.nextXid, xid);
     });
@@ -170,7 +170,7 @@ export class Ingester {
     try {
       for (; count < records.length; count++) this.ingest(records[count]!);
     } catch (err) {
-      this.again();
+      this.rebuildBatch();
       throw stopped(err, records[count]!.startLsn);
     }
     if (this.check) this.write();
@@ -191,7 +191,7 @@ export class Ingester {
       try {
         this.ingest(rec);
       } catch (err) {
-        this.again();
+        this.rebuildBatch();
         throw stopped(err, rec.startLsn);
       }
       count++;
@@ -208,9 +208,9 @@ export class Ingester {
     const raw = this.bytes.length;
     let count: number;
     try {
-      count = decoder.offer(this.plain);
+      count = decoder.offer(this.fastPath);
     } catch (err) {
-      this.again();
+      this.rebuildBatch();
       throw stopped(err, begin);
     }
     if (count === 0) return 0;
@@ -254,7 +254,7 @@ export class Ingester {
     try {
       this.writeBatch();
     } catch {
-      this.again();
+      this.rebuildBatch();
     }
   }
 
@@ -296,7 +296,7 @@ export class Ingester {
    * Rebuilds and writes the batch after a failure. A single record cannot be taken out of a batch. Failures
    * are rare, so the good records are simply put again, which produces the same batch.
    */
-  private again(): void {
+  private rebuildBatch(): void {
     const records = this.unwrittenRecords();
     this.forget();
     const { check } = this;
@@ -385,8 +385,8 @@ export class Ingester {
       return { rec, effects: effectsOf(rec, this.context!) };
     } catch (err) {
       if (!this.leavesOut(rec, err)) throw err;
-      const hollow = { ...rec, rmid: Rmgr.XLOG, info: NOOP, mainData: Buffer.alloc(0), blocks: [] };
-      return { rec: hollow, effects: [] };
+      const noop = { ...rec, rmid: Rmgr.XLOG, info: NOOP, mainData: Buffer.alloc(0), blocks: [] };
+      return { rec: noop, effects: [] };
     }
   }
 
@@ -436,7 +436,7 @@ export class Ingester {
   private forget(): void {
     this.batch.clear();
     this.pages.forget();
-    this.plain.forget();
+    this.fastPath.forget();
     this.effects.forget();
     this.ahead = null;
     this.queue.forget();

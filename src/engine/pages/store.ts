@@ -79,7 +79,7 @@ export class PageStore implements PageReader {
     readonly policy: CoalescePolicy | ReplayPolicy,
   ) {
     this.marker = readMarker(parts.db);
-    this.kept = this.horizonThere();
+    this.kept = this.storedHorizon();
     parts.relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
   }
 
@@ -314,13 +314,13 @@ export class PageStore implements PageReader {
   }
 
   *manifestInSteps(lsn: Lsn, hasRelations = true): Generator<void, PackedManifest> {
-    const assertThere = (): void => {
+    const assertReadable = (): void => {
       this.assertApplied(lsn);
       this.assertKept('the list of relations', lsn);
     };
-    assertThere();
+    assertReadable();
     const manifest = yield* readManifest(this.parts, lsn, hasRelations ? () => this.appliedLsn : null);
-    assertThere(); // the store may have been emptied, or the horizon raised, between the steps
+    assertReadable(); // the store may have been emptied, or the horizon raised, between the steps
     return manifest;
   }
 
@@ -420,14 +420,14 @@ export class PageStore implements PageReader {
     times.forget();
     cache.clear();
     this.marker = readMarker(db);
-    this.kept = this.horizonThere();
+    this.kept = this.storedHorizon();
     relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
     points.load();
     origin.load();
   }
 
   /** A store that is being filled already has a horizon, but must still look empty to readers. */
-  private horizonThere(): Lsn {
+  private storedHorizon(): Lsn {
     return this.appliedLsn === INVALID_LSN ? INVALID_LSN : readHorizon(this.parts.db);
   }
 

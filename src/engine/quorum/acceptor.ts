@@ -77,7 +77,7 @@ export class Acceptor {
   private floor: LogPosition;
   private commit: Lsn;
   private learnerReason: LearnerReason | null;
-  private readonly lives: DiskGenerations;
+  private readonly diskGenerations: DiskGenerations;
   private readonly configurations: KnownConfiguration;
   /**
    * Set once the writer of `epoch` has confirmed that it counts only our answers from disk generation `life`.
@@ -92,7 +92,7 @@ export class Acceptor {
     commitLsn: Lsn,
     identity?: Pick<IdentityRecord, 'lives' | 'membership'>,
   ) {
-    this.lives = new DiskGenerations(identity?.lives);
+    this.diskGenerations = new DiskGenerations(identity?.lives);
     this.configurations = new KnownConfiguration(identity?.membership);
     checkHistory(log.history);
     this.promised = promised;
@@ -141,7 +141,7 @@ export class Acceptor {
 
   /** The record to keep in identity.db as of now. */
   get identity(): IdentityRecord {
-    const { record } = this.lives;
+    const { record } = this.diskGenerations;
     const membership = this.configurations.record;
     return {
       ...this.promised,
@@ -178,17 +178,17 @@ export class Acceptor {
     const before = this.configurations.generation;
     const changed = this.configurations.learn(configuration, settled);
     // A registration with the previous generation's voters no longer counts: see membership.ts.
-    if (this.configurations.generation > before) this.lives.registerAgain();
+    if (this.configurations.generation > before) this.diskGenerations.registerAgain();
     return changed;
   }
 
   /** The field that tells a writer with an older generation about our configuration; otherwise empty. */
-  private newerText(theirs: number): { readonly configuration?: Configuration } {
+  private newerConfigurationField(theirs: number): { readonly configuration?: Configuration } {
     const { current, generation } = this.configurations;
     return current && generation > theirs ? { configuration: current } : {};
   }
 
-  private get generationText(): { readonly generation?: number } {
+  private get generationField(): { readonly generation?: number } {
     const { generation } = this.configurations;
     return generation === 0 ? {} : { generation };
   }
@@ -252,25 +252,25 @@ export class Acceptor {
       scl: this.durableEnd,
       commitLsn: this.commit,
       history: this.entries,
-      ...this.lifeText,
-      lives: this.lives.known,
-      ...this.generationText,
-      ...this.newerText(theirs),
+      ...this.diskGenerationField,
+      lives: this.diskGenerations.known,
+      ...this.generationField,
+      ...this.newerConfigurationField(theirs),
     };
     return { persist, answer };
   }
 
   /** The field that reports this node's disk generation in answers; omitted for generation 0. */
-  private get lifeText(): { readonly life?: number } {
-    return this.lives.current === 0 ? {} : { life: this.lives.current };
+  private get diskGenerationField(): { readonly life?: number } {
+    return this.diskGenerations.current === 0 ? {} : { life: this.diskGenerations.current };
   }
 
   /** Records the new disk generation of a peer that lost its state. */
   register(request: RegisterRequest): RegisterStep {
-    const changed = this.lives.register(request);
+    const changed = this.diskGenerations.register(request);
     const { record } = this.configurations;
     const answer = {
-      ...this.lives.answer(request, !this.learnerReason, this.promised.promisedEpoch),
+      ...this.diskGenerations.answer(request, !this.learnerReason, this.promised.promisedEpoch),
       ...(record && { configuration: record.configuration, settled: record.settled }),
     };
     return { persist: changed ? this.identity : null, answer };
@@ -285,10 +285,10 @@ export class Acceptor {
     nodeId: string,
     token: string,
   ): { readonly persist: IdentityRecord | null; readonly request: RegisterRequest } | null {
-    if (this.learnerReason !== 'amnesia' || this.lives.ceiling !== null) return null;
-    const begun = this.lives.isBegun;
-    if (!begun) this.lives.begin(token);
-    return { persist: begun ? null : this.identity, request: this.lives.request(nodeId) };
+    if (this.learnerReason !== 'amnesia' || this.diskGenerations.ceiling !== null) return null;
+    const begun = this.diskGenerations.isBegun;
+    if (!begun) this.diskGenerations.begin(token);
+    return { persist: begun ? null : this.identity, request: this.diskGenerations.request(nodeId) };
   }
 
   /**
@@ -305,7 +305,7 @@ export class Acceptor {
     const isVoter = current?.members.some(({ id, voter }) => id === from && voter) ?? true;
     if (learnt || !inOurs || !isVoter) return learnt ? this.identity : null;
     const enough = current ? quorumOf(current).rejoinQuorum : needed;
-    const outcome = this.lives.answered(from, answer, enough);
+    const outcome = this.diskGenerations.answered(from, answer, enough);
     if (outcome === null) return null;
     if (outcome !== 'again' && outcome > this.promised.promisedEpoch)
       this.promised = { promisedEpoch: outcome, promisedTo: '' };
@@ -318,16 +318,16 @@ export class Acceptor {
    * persist it before doing anything else; the node votes from then on.
    */
   rejoin(): IdentityRecord | null {
-    const ceiling = this.lives.ceiling;
+    const ceiling = this.diskGenerations.ceiling;
     const newest = this.entries.at(-1);
     if (this.learnerReason !== 'amnesia' || ceiling === null || !newest) return null;
     const { epoch, startLsn } = newest;
     if (this.durableEpoch !== epoch || epoch < ceiling || epoch < this.promised.promisedEpoch) return null;
     if (this.durableEnd < startLsn) return null;
     const { counted } = this;
-    const isCounted = counted?.epoch === epoch && counted.life === this.lives.current;
+    const isCounted = counted?.epoch === epoch && counted.life === this.diskGenerations.current;
     if (epoch === ceiling && (!isCounted || this.durableEnd < counted.commitLsn)) return null;
-    this.lives.rejoined();
+    this.diskGenerations.rejoined();
     this.learnerReason = null;
     this.floor = this.position;
     return this.identity;
@@ -391,7 +391,7 @@ export class Acceptor {
       answer: this.startAnswer(message, accepted),
     });
     if (isOld || epoch < this.promised.promisedEpoch) return answer(false);
-    const { ceiling, current: life } = this.lives;
+    const { ceiling, current: life } = this.diskGenerations;
     const isNew = this.counted?.epoch !== epoch || this.counted.life !== life;
     if (ceiling !== null && message.life === life && isNew)
       this.counted = { epoch, life, commitLsn: message.commitLsn ?? INVALID_LSN };
@@ -466,7 +466,7 @@ export class Acceptor {
     if (this.entries.at(-1)?.epoch !== epoch) return { kind: 'not-started', epoch };
     if (this.durableEpoch !== epoch) return null;
     const { durableEnd: scl, learnerReason: learner } = this;
-    return { kind: 'accepted', epoch, scl, learner, ...this.lifeText, ...this.generationText };
+    return { kind: 'accepted', epoch, scl, learner, ...this.diskGenerationField, ...this.generationField };
   }
 
   /**
@@ -499,9 +499,9 @@ export class Acceptor {
       promisedEpoch,
       learner,
       scl,
-      ...this.lifeText,
-      ...this.generationText,
-      ...this.newerText(message.configuration?.generation ?? 0),
+      ...this.diskGenerationField,
+      ...this.generationField,
+      ...this.newerConfigurationField(message.configuration?.generation ?? 0),
     };
   }
 

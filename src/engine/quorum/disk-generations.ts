@@ -116,7 +116,7 @@ export class DiskGenerations {
    * answer.
    */
   register({ nodeId, life, token }: RegisterRequest): boolean {
-    return this.note(nodeId, { life, token });
+    return this.recordOther(nodeId, { life, token });
   }
 
   answer({ nodeId }: RegisterRequest, voter: boolean, promisedEpoch: Epoch): RegisterAnswer {
@@ -138,8 +138,9 @@ export class DiskGenerations {
       return 'again';
     }
     if (answer.life !== this.own.life || !answer.voter) return null;
-    for (const [id, life] of Object.entries(answer.others)) if (id !== answer.nodeId) this.note(id, life);
-    if (answer.own.life > 0) this.note(from, answer.own);
+    for (const [id, life] of Object.entries(answer.others))
+      if (id !== answer.nodeId) this.recordOther(id, life);
+    if (answer.own.life > 0) this.recordOther(from, answer.own);
     this.confirmed.set(from, { promisedEpoch: answer.promisedEpoch, life: answer.own.life });
     // A voter that has since lost its own disk may have lost our registration with it.
     const valid = [...this.confirmed].filter(([id, { life }]) => life >= (this.others.get(id)?.life ?? 0));
@@ -164,7 +165,7 @@ export class DiskGenerations {
     this.confirmed.clear();
   }
 
-  private note(nodeId: string, life: DiskGeneration): boolean {
+  private recordOther(nodeId: string, life: DiskGeneration): boolean {
     if (life.life <= (this.others.get(nodeId)?.life ?? 0)) return false;
     this.others.set(nodeId, { life: life.life, token: life.token });
     return true;

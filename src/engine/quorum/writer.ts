@@ -103,7 +103,7 @@ export class WriterCore {
   private newerConfiguration: Configuration | null = null;
   private settledGeneration: number;
   /** The known disk generations of nodes, whether or not they are members. */
-  private readonly lives = new Map<string, number>();
+  private readonly diskGenerations = new Map<string, number>();
   private grants = new Map<string, PromiseAnswer>();
   private nodes = new Map<string, Progress>();
   private current: WriterPhase = 'electing';
@@ -227,14 +227,14 @@ export class WriterCore {
   }
 
   promiseRequest(): PromiseRequest {
-    return { epoch: this.epoch, writerId: this.writerId, ...this.configurationText };
+    return { epoch: this.epoch, writerId: this.writerId, ...this.configurationField };
   }
 
   onPromiseAnswer(nodeId: string, answer: PromiseAnswer): void {
     if (answer.epoch !== this.epoch || answer.writerId !== this.writerId) return;
     if (this.refused(answer.promisedEpoch)) return;
     if (this.current !== 'electing' && this.current !== 'elected') return;
-    this.noteConfiguration(answer.configuration);
+    this.learnConfiguration(answer.configuration);
     if (!this.isMember(nodeId)) return;
     this.recordDiskGeneration(nodeId, answer.life ?? 0);
     for (const [id, life] of Object.entries(answer.lives ?? {})) this.recordDiskGeneration(id, life);
@@ -286,21 +286,21 @@ export class WriterCore {
     if (this.current !== 'leading' || !this.isMember(nodeId)) return null;
     const { epoch, writerId, ownHistory: history, commit: commitLsn } = this;
     const { handshake, life } = this.node(nodeId);
-    const { configurationText } = this;
+    const { configurationField } = this;
     return {
       epoch,
       writerId,
       handshake,
       history,
       ...(life > 0 && { life, commitLsn }),
-      ...configurationText,
+      ...configurationField,
     };
   }
 
   onStartEpochAnswer(nodeId: string, answer: StartEpochAnswer): void {
     if (answer.epoch !== this.epoch || this.refused(answer.promisedEpoch)) return;
     if (this.current !== 'leading') return;
-    this.noteConfiguration(answer.configuration);
+    this.learnConfiguration(answer.configuration);
     if (!answer.accepted || !this.isMember(nodeId)) return;
     const node = this.node(nodeId);
     if (answer.handshake !== node.handshake) return;
@@ -403,7 +403,7 @@ export class WriterCore {
       learner: null,
       regressed: false,
       generation: -1,
-      life: this.lives.get(nodeId) ?? 0,
+      life: this.diskGenerations.get(nodeId) ?? 0,
       handshake: 1,
       sclAtHandshake: INVALID_LSN,
     };
@@ -419,13 +419,13 @@ export class WriterCore {
     return isOurs && !node.learner && !node.regressed;
   }
 
-  private get configurationText(): { readonly configuration?: Configuration } {
+  private get configurationField(): { readonly configuration?: Configuration } {
     const { configuration } = this.config;
     return configuration ? { configuration } : {};
   }
 
   /** Records a node's configuration, if it is newer than ours. */
-  private noteConfiguration(configuration: Configuration | undefined): void {
+  private learnConfiguration(configuration: Configuration | undefined): void {
     if (!configuration || configuration.generation <= (this.newerConfiguration ?? this.config).generation)
       return;
     this.newerConfiguration = configuration;
@@ -461,7 +461,7 @@ export class WriterCore {
    * that its old answers helped to commit.
    */
   private recordDiskGeneration(nodeId: string, life: number): void {
-    this.lives.set(nodeId, Math.max(life, this.lives.get(nodeId) ?? 0));
+    this.diskGenerations.set(nodeId, Math.max(life, this.diskGenerations.get(nodeId) ?? 0));
     const node = this.nodes.get(nodeId);
     if (!node || life <= node.life) return;
     Object.assign(node, { life, started: false, nextLsn: INVALID_LSN, scl: INVALID_LSN, regressed: false });

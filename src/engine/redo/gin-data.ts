@@ -131,12 +131,12 @@ function loggedSize(data: Buffer, at: number, i: number): number {
 
 /** Copies source[start, end) to `to` on the page and returns where it ends there. */
 function put(page: Buffer, to: number, source: Buffer, start: number, end: number): number {
-  if (to + end - start > GIN_SPECIAL) throw noRoom();
+  if (to + end - start > GIN_SPECIAL) throw noSpace();
   source.copy(page, to, start, end);
   return to + end - start;
 }
 
-function noRoom(): Error {
+function noSpace(): Error {
   return redoError('REDO_BAD_RECORD', 'the posting lists no longer fit on the page');
 }
 
@@ -156,7 +156,7 @@ function addItems(
 ): number {
   const old = decodePostingList(source, from, end, oldItems, 0);
   const total = mergeTids(oldItems, old, tids, at, count, newItems);
-  if (encodePostingList(newItems, 0, total, page, to, GIN_SPECIAL - to) !== total) throw noRoom();
+  if (encodePostingList(newItems, 0, total, page, to, GIN_SPECIAL - to) !== total) throw noSpace();
   return to + postingListSize(page, to, GIN_SPECIAL);
 }
 

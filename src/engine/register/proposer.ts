@@ -104,7 +104,7 @@ export class Round {
   }
 
   onPrepared(nodeId: string, state: RegisterState): void {
-    this.noteBallot(state);
+    this.recordBallot(state);
     if (state.granted && this.proposed === null) this.promises.add(nodeId, state);
   }
 
@@ -131,7 +131,7 @@ export class Round {
   }
 
   onAccepted(nodeId: string, state: RegisterState): void {
-    this.noteBallot(state);
+    this.recordBallot(state);
     if (state.granted) this.accepts.add(nodeId, state);
   }
 
@@ -139,7 +139,7 @@ export class Round {
     return this.proposed !== null && this.needed.every((quorum) => this.accepts.isQuorum(quorum));
   }
 
-  private noteBallot({ promised }: RegisterState): void {
+  private recordBallot({ promised }: RegisterState): void {
     this.highest = Math.max(this.highest, promised?.number ?? 0);
   }
 }
@@ -161,10 +161,10 @@ export class Votes {
   /** The answers that count, of any member. */
   get valid(): ReadonlyMap<string, RegisterState> {
     const known = new Map<string, number>();
-    const note = (id: string, life: number): void => void known.set(id, Math.max(life, known.get(id) ?? 0));
+    const raise = (id: string, life: number): void => void known.set(id, Math.max(life, known.get(id) ?? 0));
     for (const [id, { life, lives }] of this.states) {
-      note(id, life);
-      for (const [other, noted] of Object.entries(lives)) note(other, noted);
+      raise(id, life);
+      for (const [other, recorded] of Object.entries(lives)) raise(other, recorded);
     }
     return new Map(
       [...this.states].filter(

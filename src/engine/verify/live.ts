@@ -158,7 +158,7 @@ class LivePages implements VerifyPages {
   }
 
   private hold(fork: string, blkno: number, page: Buffer): Buffer {
-    if (this.held.size >= this.maxPages) this.makeRoom();
+    if (this.held.size >= this.maxPages) this.evict();
     const held: HeldPage = { page, fork, blkno, changedAt: this.at };
     this.held.set(`${fork}:${blkno}`, held);
     let blocks = this.byFork.get(fork);
@@ -170,7 +170,7 @@ class LivePages implements VerifyPages {
   /**
    * The first page that is already written is also the least recently used one, since every use is a change.
    */
-  private makeRoom(): void {
+  private evict(): void {
     for (const held of this.held.values()) {
       if (held.changedAt > this.store.appliedLsn) break;
       this.remove(held);

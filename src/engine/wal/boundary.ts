@@ -109,11 +109,11 @@ export class RecordBoundaryScanner {
     if (this.headerBytes >= wanted) return true;
     let position = this.skipPageHeader(this.advance(this.nextRecord, this.headerBytes));
     while (this.headerBytes < wanted) {
-      const room = Math.min(wanted - this.headerBytes, PAGE - (position % PAGE), end - position);
-      if (room <= 0) return false;
-      copyBytes(bytes, this.header, this.headerBytes, position - begin, position - begin + room);
-      this.headerBytes += room;
-      position = this.skipPageHeader(position + room);
+      const available = Math.min(wanted - this.headerBytes, PAGE - (position % PAGE), end - position);
+      if (available <= 0) return false;
+      copyBytes(bytes, this.header, this.headerBytes, position - begin, position - begin + available);
+      this.headerBytes += available;
+      position = this.skipPageHeader(position + available);
     }
     return true;
   }

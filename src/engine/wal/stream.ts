@@ -202,17 +202,17 @@ export class WalStreamDecoder {
     }
     const { words } = this;
     const { log } = words;
-    const room = Math.min(head.length - offset, this.pageEnd - this.at) | 0;
+    const available = Math.min(head.length - offset, this.pageEnd - this.at) | 0;
     const first = this.at;
     let last: number = this.lastStart;
     let done = 0;
     let count = 0;
-    for (; done + RECORD_HEADER <= room; count++) {
+    for (; done + RECORD_HEADER <= available; count++) {
       const at = offset + done;
       const length = log.getInt32(at, true);
-      if (length < RECORD_HEADER || length > room - done) break;
+      if (length < RECORD_HEADER || length > available - done) break;
       const next = done + ((length + 7) & ~7);
-      if (next > room || !taker.wants(log, at, length)) break;
+      if (next > available || !taker.wants(log, at, length)) break;
       const prev = log.getUint32(at + 12, true) * 0x1_0000_0000 + log.getUint32(at + 8, true);
       if (prev !== last || recordCrcAt(log, at, length) !== log.getUint32(at + 20, true)) break;
       taker.take(done, length, log.getUint32(at + 4, true), (first + next) as Lsn);

@@ -167,8 +167,8 @@ export function placeRecord(raw: Buffer, at: Lsn, identity: PageIdentity): Place
     const here = (at + out) as Lsn;
     if (here % XLOG_BLCKSZ === 0)
       out += writePageHeader(bytes, out, here, taken === 0 ? 0 : raw.length - taken, identity);
-    const room = XLOG_BLCKSZ - ((at + out) % XLOG_BLCKSZ);
-    const piece = Math.min(room, raw.length - taken);
+    const available = XLOG_BLCKSZ - ((at + out) % XLOG_BLCKSZ);
+    const piece = Math.min(available, raw.length - taken);
     raw.copy(bytes, out, taken, taken + piece);
     taken += piece;
     out += piece;

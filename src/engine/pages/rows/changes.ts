@@ -25,7 +25,7 @@ export const LAST_PAGE = 0xffff_ffff;
  * less space than an image might, and hardly any time to replay. So a new page with a base version and fewer
  * deltas needs no garbage collection, and is not listed.
  */
-export const REST_DELTAS = 8;
+export const COLD_PAGE_DELTAS = 8;
 const BYTES = 64 * 1024;
 /** A name, and two varints of up to 5 bytes each. */
 const ENTRY_HEAD = 2;

@@ -99,7 +99,7 @@ export function putHeld(db: Rocks, batch: RocksBatch, at: Lsn, prefix: Buffer): 
  * Returns up to `max` `held` rows of one LSN that is not among `points`, starting at `from` (null for the
  * first). Empty when none are left.
  */
-export function abandonedNotes(
+export function abandonedHeldRows(
   db: Rocks,
 
   points: readonly Lsn[],
@@ -117,8 +117,8 @@ export function abandonedNotes(
 }
 
 /** The prefix that putHeld() was given. */
-export function heldPrefix(note: Buffer): Buffer {
-  return note.subarray(HELD_KEY_AT);
+export function heldPrefix(heldRow: Buffer): Buffer {
+  return heldRow.subarray(HELD_KEY_AT);
 }
 
 function heldAt(at: number): Buffer {

@@ -173,7 +173,7 @@ export class PageScrub {
     // Without a base version here, reads would fall through to the parent's page, which is also wrong.
     else if (origin.lends(oldest)) batch.put(key.set(lsn(Math.max(oldest, 1)), Kind.zero), EMPTY_VALUE);
     batch.write(true);
-    cache.putRight(key.name());
+    cache.dropRepaired(key.name());
   }
 
   private oldestAt(target: PageKey | null, at: Lsn): Lsn {

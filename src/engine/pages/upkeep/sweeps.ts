@@ -5,7 +5,7 @@
 import { readLsnBE, writeLsnBE, type Lsn } from '../../lsn.js';
 import { changeRows, eachChange, LAST_PAGE, removeChangeRows, type ChangedRange } from '../rows/changes.js';
 import { spaceKey, KeySpace, LSN_BYTES, PAGENO_BYTES, prefixEnd, readInvertedLsn } from '../rows/keys.js';
-import { abandonedNotes, heldPrefix } from '../rows/points.js';
+import { abandonedHeldRows, heldPrefix } from '../rows/points.js';
 import type { PageStore } from '../store.js';
 import { keyAfter, KeySweep, type KeyRange, type Pass, type Sweep } from './pass.js';
 import { PageSweep, relOf, removePagesOf, SlruSweep } from './version-sweep.js';
@@ -126,7 +126,7 @@ function sweepsOf(pass: Pass, keysOf: (space: number) => Iterator<KeyRange, void
 }
 
 /** `held` rows per piece of work. */
-const NOTES_MAX = 256;
+const HELD_ROWS_MAX = 256;
 
 /**
  * Visits the objects again whose versions stayed only for a point (rows/points.ts), once that point is gone.
@@ -137,7 +137,7 @@ export class HeldSweep extends WorkSweep {
 
   protected override nextWork(): Work | null {
     const { parts, points } = this.pass;
-    const rows = abandonedNotes(parts.db, points, this.from, NOTES_MAX);
+    const rows = abandonedHeldRows(parts.db, points, this.from, HELD_ROWS_MAX);
     if (rows.length === 0) return null;
     this.from = keyAfter(rows.at(-1)!);
     // The rows are ordered by their prefixes.
@@ -146,7 +146,7 @@ export class HeldSweep extends WorkSweep {
   }
 
   protected override done(rows: readonly Buffer[]): void {
-    for (const note of rows) this.pass.batch.delete(note);
+    for (const heldRow of rows) this.pass.batch.delete(heldRow);
   }
 }
 

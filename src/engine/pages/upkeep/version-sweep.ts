@@ -3,7 +3,7 @@
  * point.
  */
 import type { Lsn } from '../../lsn.js';
-import { REST_DELTAS } from '../rows/changes.js';
+import { COLD_PAGE_DELTAS } from '../rows/changes.js';
 import { rangesHave, type PageRange } from '../rows/facts.js';
 import {
   FIRST_DELTA_KIND,
@@ -179,11 +179,11 @@ abstract class VersionSweep extends KeySweep {
     this.page = null;
     if (page?.last && !page.held && !this.hidesMore) this.remove(page.last);
     if (!page?.visible || page.straddles) return;
-    if (page.deltas >= (page.changed ? LONG_CHAIN_DELTAS : REST_DELTAS)) this.enterIdleMode(page);
+    if (page.deltas >= (page.changed ? LONG_CHAIN_DELTAS : COLD_PAGE_DELTAS)) this.replaceChainByImage(page);
   }
 
   /** Replaces the page's chain up to the horizon by an image. */
-  private enterIdleMode(page: PageInSweep): void {
+  private replaceChainByImage(page: PageInSweep): void {
     const { parts, batch, horizon, counters, failed } = this.pass;
     const { key, target } = this.keyOf(page.name);
     this.images++;

@@ -71,7 +71,7 @@ export class PageCache {
   }
 
   /** Drops a page that was repaired. */
-  putRight(name: string): void {
+  dropRepaired(name: string): void {
     this.delete(name);
     this.repairs++;
   }

@@ -192,7 +192,7 @@ export const forkOrder = (relNumber: number, fork: number): number => relNumber 
 export class ForkGaps {
   private readonly byDatabase = new Map<number, Gap>();
 
-  note({ spcOid, dbOid }: RelFileLocator, from: number, to: number): void {
+  record({ spcOid, dbOid }: RelFileLocator, from: number, to: number): void {
     if (this.byDatabase.size >= GAPS_MAX) this.byDatabase.clear();
     this.byDatabase.set(dbOid, { spcOid, from, to });
   }

@@ -254,7 +254,7 @@ export class ForkTable {
     fork.listedIn = this.changes.row;
     if (fork.hiddenFrom <= LAST_PAGE)
       this.changes.pages(fork.pageKey.bytes, REL_PREFIX, fork.hiddenFrom, LAST_PAGE);
-    this.recent.note(fork);
+    this.recent.record(fork);
     fork.written();
   }
 
@@ -331,7 +331,7 @@ export class ForkTable {
     const loaded = new Fork(rel, fork);
     if (this.gaps.includes(rel, fork)) return loaded;
     const row = this.rows.nearest(rel, fork, NEWEST);
-    if (typeof row === 'number') this.gaps.note(rel, forkOrder(rel.relNumber, fork), row);
+    if (typeof row === 'number') this.gaps.record(rel, forkOrder(rel.relNumber, fork), row);
     else Object.assign(loaded, decodeFork(row.value), { changedAt: row.at });
     return loaded;
   }
@@ -412,7 +412,7 @@ class ForkChanges<F extends ChangingFork> {
     return this.begin;
   }
 
-  note(fork: F): void {
+  record(fork: F): void {
     this.unwritten.add(fork);
     if (fork.newestChange && fork.newestChange.lsn !== INVALID_LSN) {
       fork.newestChange.lsn = fork.changedAt;

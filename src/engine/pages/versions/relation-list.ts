@@ -59,7 +59,7 @@ export class RelationList implements KnownRelations {
   private readonly listed = new Set<string>();
   private isMaking = false;
   /** Counts how often the store was replaced. */
-  private life = 0;
+  private restarts = 0;
 
   constructor(
     private readonly db: Rocks,
@@ -68,7 +68,7 @@ export class RelationList implements KnownRelations {
 
   /** Call when the store was opened, or its content replaced. */
   restart(isWhole: boolean, applied: Lsn): void {
-    this.life++;
+    this.restarts++;
     this.isWhole = isWhole;
     this.isMaking = false;
     this.listed.clear();
@@ -131,7 +131,7 @@ export class RelationList implements KnownRelations {
     changes: readonly (readonly ForkNow[])[],
     at: Lsn,
   ): Generator<void, (batch: RocksBatch) => void> {
-    const state = (): string => `${this.life} ${this.isWhole} ${this.listed.size}`;
+    const state = (): string => `${this.restarts} ${this.isWhole} ${this.listed.size}`;
     const begun = state();
     const groups = new Map<string, Buffer>();
     const has = ({ spcOid, dbOid }: ForkNow): boolean => this.has([spcOid, dbOid]);
@@ -154,7 +154,7 @@ export class RelationList implements KnownRelations {
   /** Returns null when a scan must answer, because of too many changes since `at`. */
   private *read(at: Lsn, directory: Directory): Generator<void, Buffer | null> {
     const { recent } = this.forks;
-    const { life } = this;
+    const { restarts } = this;
     const groups = new Map<string, Buffer>();
     const prefix = keyOf(PREFIX, directory);
     const end = prefixEnd(prefix);
@@ -165,7 +165,7 @@ export class RelationList implements KnownRelations {
       from = Buffer.concat([rows.at(-2)!, Buffer.from([0])]);
       yield;
     }
-    if (life !== this.life || !this.has(directory) || at < recent.since) return null;
+    if (restarts !== this.restarts || !this.has(directory) || at < recent.since) return null;
     // Rows are as of the batches that were written before each step, and `at` may be earlier than all of
     // them.
     const changed = this.changedAfter(at, directory);
@@ -173,7 +173,7 @@ export class RelationList implements KnownRelations {
     if (changed.length > Math.max(GROUP, listed / SEARCH_ROWS)) return null;
     const before = yield* this.versionsInSteps(changed, at);
     yield* mergeInSteps(groups, before, () => NOTHING);
-    if (life !== this.life) return null;
+    if (restarts !== this.restarts) return null;
     if (before.length === 0) return Buffer.concat([...groups.values()]);
     return Buffer.concat([...groups.keys()].sort().map((name) => groups.get(name)!));
   }
@@ -191,8 +191,8 @@ export class RelationList implements KnownRelations {
     const { recent } = this.forks;
     const isOfAll = directory.length === 0;
     // A running read of a database's rows must not return rows that are about to be removed.
-    if (isOfAll) this.life++;
-    const { life } = this;
+    if (isOfAll) this.restarts++;
+    const { restarts } = this;
     let at = applied();
     this.isMaking = true;
     try {
@@ -202,7 +202,7 @@ export class RelationList implements KnownRelations {
       // A client may ask for a database that does not exist.
       if (!isOfAll && forks.length === 0) return;
       const prefix = keyOf(PREFIX, directory);
-      for (let left = true; left && life === this.life;) {
+      for (let left = true; left && restarts === this.restarts;) {
         const keys = this.db.keys(prefix, prefixEnd(prefix), STEP_ROWS);
         for (const key of keys) batch.delete(key);
         batch.write(false);
@@ -211,7 +211,7 @@ export class RelationList implements KnownRelations {
       }
       let put = 0;
       for (const [name, group] of eachGroup(forks)) {
-        if (life !== this.life) return;
+        if (restarts !== this.restarts) return;
         batch.put(Buffer.from(name, 'latin1'), packForks(group));
         put += group.length;
         if (put < STEP_FORKS) continue;
@@ -219,7 +219,7 @@ export class RelationList implements KnownRelations {
         batch.write(false);
         yield;
       }
-      if (life !== this.life) return;
+      if (restarts !== this.restarts) return;
       // Write those rows first: the ones that have changed since are read again.
       batch.write(false);
       for (let round = 0; at < applied() && round < CATCH_UP_ROUNDS; round++) {
@@ -228,7 +228,7 @@ export class RelationList implements KnownRelations {
         if (changed.length <= STEP_ROWS) break;
         const groups = new Map<string, Buffer>();
         yield* mergeInSteps(groups, yield* this.versionsInSteps(changed, now), (name) => this.row(name));
-        if (life !== this.life) return;
+        if (restarts !== this.restarts) return;
         putRows(batch, groups);
         batch.write(false);
         at = now;
@@ -244,7 +244,7 @@ export class RelationList implements KnownRelations {
       // A disk that refuses writes must not make the read fail.
       if (!isDbError(err, 'NODE_DISK_FULL') && !isDbError(err, 'NODE_STORE_REFUSED')) throw err;
     } finally {
-      if (life === this.life) this.isMaking = false;
+      if (restarts === this.restarts) this.isMaking = false;
     }
   }
 

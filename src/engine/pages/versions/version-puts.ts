@@ -12,7 +12,7 @@ import {
   type PageState,
   type PageStates,
 } from './pending-versions.js';
-import { REST_DELTAS, type ChangeList } from '../rows/changes.js';
+import { COLD_PAGE_DELTAS, type ChangeList } from '../rows/changes.js';
 import {
   FIRST_DELTA_KIND,
   Kind,
@@ -177,7 +177,7 @@ export class VersionPuts {
       }
       from = versions.older(oldest);
     }
-    return settled && deltas < REST_DELTAS;
+    return settled && deltas < COLD_PAGE_DELTAS;
   }
 
   /**

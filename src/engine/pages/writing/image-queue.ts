@@ -332,17 +332,17 @@ export class CoalesceQueue {
 
   /** A zeroed page. */
   private blank(): Buffer {
-    return this.room().fill(0);
+    return this.pageBuffer().fill(0);
   }
 
   private copyOf(page: Readonly<Buffer>): Buffer {
-    const own = this.room();
+    const own = this.pageBuffer();
     page.copy(own);
     return own;
   }
 
   /** Returns a buffer for a page, with any content. */
-  private room(): Buffer {
+  private pageBuffer(): Buffer {
     return this.spare.pop() ?? Buffer.allocUnsafeSlow(BLCKSZ);
   }
 

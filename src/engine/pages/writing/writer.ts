@@ -9,7 +9,7 @@ import { vmBlockOf } from '../../page/vm.js';
 import { applyReplayable, changesBlock } from '../../redo/index.js';
 import { ForkNumber, type BlockRef, type RelFileLocator, type WalRecord } from '../../wal/types.js';
 import type { BatchBytes, PageState } from '../versions/pending-versions.js';
-import { REST_DELTAS } from '../rows/changes.js';
+import { COLD_PAGE_DELTAS } from '../rows/changes.js';
 import type { CoalesceQueue } from './image-queue.js';
 import type { Fork } from '../versions/forks.js';
 import { Kind } from '../rows/keys.js';
@@ -56,7 +56,7 @@ export class PageWriter {
 
     private readonly bytes: BatchBytes,
   ) {
-    this.puts = new VersionPuts(bytes, parts.changes, queue.shortestChain > REST_DELTAS);
+    this.puts = new VersionPuts(bytes, parts.changes, queue.shortestChain > COLD_PAGE_DELTAS);
     this.slru = new SlruWriter(parts, batch, this.puts, bytes, queue);
   }
 
