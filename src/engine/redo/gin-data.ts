@@ -137,7 +137,7 @@ function put(page: Buffer, to: number, source: Buffer, start: number, end: numbe
 }
 
 function noSpace(): Error {
-  return redoError('REDO_BAD_RECORD', 'the posting lists no longer fit on the page');
+  return redoError('REDO_BAD_RECORD', 'the posting lists do not fit on the page after the change');
 }
 
 /**
