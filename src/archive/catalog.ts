@@ -1,4 +1,6 @@
-/** The catalog of a place for backups: opens a volume's backups, and chooses the base for a restore. */
+/**
+ * The catalog of a backup destination: opens a volume's backups, and chooses the base backup for a restore.
+ */
 import { requireOurMajor } from '../engine/control/major-version.js';
 import { DbError } from '../engine/errors.js';
 import { formatLsn, type Lsn } from '../engine/lsn.js';
@@ -22,8 +24,8 @@ export type RestoreTarget =
 const VOLUME_ID = /^(.*)\/([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\/?$/;
 
 /**
- * Opens a volume's backups. `url`: the place, or one volume's folder in it. Throws USAGE_BACKUP_URL, BACKUP_NONE,
- * BACKUP_SEVERAL, BACKUP_KEY, VOLUME_OTHER_POSTGRES, and as ObjectStore.
+ * Opens a volume's backups. `url`: the destination, or one volume's directory in it. Throws USAGE_BACKUP_URL,
+ * BACKUP_NONE, BACKUP_SEVERAL, BACKUP_KEY, VOLUME_OTHER_POSTGRES, and the errors of ObjectStore.
  */
 export async function openCatalog(
   url: string,
@@ -50,12 +52,15 @@ export async function openCatalog(
   return { volume, store: new VolumeStore(store, volume.volumeId, key) };
 }
 
-/** Lists the bases that are whole, the oldest first. Where log is missing after one, moments are missing. */
+/**
+ * Lists the complete base backups, oldest first. Where WAL is missing after one, some points in time cannot
+ * be restored.
+ */
 export async function restorable({ store, volume }: Catalog): Promise<readonly Restorable[]> {
   return (await surveyBackups(store, volume)).whole;
 }
 
-/** The newest base from which the target can be reached. Throws BACKUP_TOO_OLD, BACKUP_TOO_NEW. */
+/** The newest base backup from which the target can be reached. Throws BACKUP_TOO_OLD, BACKUP_TOO_NEW. */
 export function chooseBase(all: readonly Restorable[], target: RestoreTarget): Restorable {
   const isBefore = ({ base }: Restorable): boolean => {
     if (target.kind === 'latest') return true;
@@ -79,7 +84,7 @@ export function chooseBase(all: readonly Restorable[], target: RestoreTarget): R
   return chosen;
 }
 
-/** The time of the base's state, in microseconds since 1970: its newest commit, or else its start. */
+/** The time of the base backup's state, in microseconds since 1970: its newest commit, or else its start. */
 export function timeOf({ committedAt, startedAt }: BaseManifest): bigint {
   return committedAt === 0 ? microsOf(new Date(startedAt)) : BigInt(committedAt);
 }

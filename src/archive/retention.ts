@@ -1,6 +1,6 @@
 /**
- * Removes expired backups. Manifests go first, then the objects that no base needs: so after an interruption each base
- * that has a manifest is still whole.
+ * Removes expired backups. Manifests are removed first, then the objects that no base backup needs. So after
+ * an interruption, every base backup that has a manifest is still complete.
  */
 import { logBegin, manifestName, readPacks, type BaseManifest } from './base/page-index.js';
 import {
@@ -18,7 +18,9 @@ import {
 import { isLoss, type VolumeStore } from './format/volume.js';
 import { surveyBackups } from './survey.js';
 
-/** An object that no manifest names is kept this long: it may belong to a base that is being made. */
+/**
+ * An object that no manifest refers to is kept this long, because it may belong to a base backup in progress.
+ */
 const UNNAMED_MS = 86_400_000;
 
 export interface Removed {
@@ -26,7 +28,10 @@ export interface Removed {
   objects: number;
 }
 
-/** Keeps all that a restore to any moment since `now - retentionMs` needs. Throws as VolumeStore. */
+/**
+ * Keeps everything needed to restore to any point in time since `now - retentionMs`. Throws the errors of
+ * VolumeStore.
+ */
 export async function applyRetention(
   store: VolumeStore,
   form: SegmentForm,
@@ -35,7 +40,7 @@ export async function applyRetention(
   const removed: Removed = { bases: 0, objects: 0 };
   const { ids: all, whole, broken } = await surveyBackups(store, form);
   if (whole.length === 0) return removed;
-  // The newest whole base that was there when the window began is where a restore to its first moment begins.
+  // A restore to the start of the window needs the newest complete base backup that existed at that time.
   let first = 0;
   for (const { base } of whole) {
     if (Date.parse(base.finishedAt) > now.getTime() - retentionMs) break;
@@ -47,7 +52,7 @@ export async function applyRetention(
   }
   const ids = new Set(all.slice(first));
   const kept = [...whole, ...broken].flatMap(({ base }) => (base && ids.has(base.id) ? [base] : []));
-  // No pack is removed while a base's manifest or list of packs is unreadable: it may be brought back.
+  // No pack is removed while a base backup's manifest or list of packs is unreadable: someone may restore it.
   const named = kept.length === ids.size ? await packsOf(store, kept) : null;
   const remove = async (
     prefix: string,
@@ -67,7 +72,7 @@ export async function applyRetention(
   return removed;
 }
 
-/** Collects the names of the packs of these bases; null when the list of one is lost. */
+/** Collects the names of the packs of these base backups; null when the list of one is lost. */
 async function packsOf(store: VolumeStore, bases: readonly BaseManifest[]): Promise<Set<string> | null> {
   const named = new Set<string>();
   try {
@@ -80,7 +85,8 @@ async function packsOf(store: VolumeStore, bases: readonly BaseManifest[]): Prom
 }
 
 /**
- * Removes the log before the segment that begins at `needed`. Names sort by LSN, so it stops at the first needed one.
+ * Removes the WAL before the segment that begins at `needed`. Names sort by LSN, so it stops at the first
+ * needed one.
  */
 async function removeLog(
   store: VolumeStore,

@@ -1,4 +1,4 @@
-/** Times as cron has them: `minute hour day month weekday`, in the time of this machine. */
+/** Schedules in cron's format, `minute hour day month weekday`, in this machine's time zone. */
 import { DbError } from '../engine/errors.js';
 
 const FIELDS: readonly (readonly [name: string, first: number, last: number])[] = [
@@ -15,7 +15,7 @@ const NAMED: Readonly<Record<string, string>> = {
   '@weekly': '0 0 * * 0',
   '@monthly': '0 0 1 * *',
 };
-/** The 29th of February is that far back at most. */
+/** The last February 29 is at most this many days ago. */
 const DAYS_BACK = 366 * 8 + 2;
 
 /** The last time at or before `now` at which something was due. Throws USAGE_SCHEDULE. */
@@ -48,7 +48,7 @@ export function lastDue(schedule: string, now: Date): Date {
   throw wrong(schedule, 'there is no such day');
 }
 
-/** `*`, `5`, `1-5`, `*\/15`, and several of them with commas. */
+/** Parses one field: `*`, `5`, `1-5`, `*\/15`, or a comma-separated list of these. */
 function valuesOf(word: string, field: number, schedule: string): Set<number> {
   const [name, first, last] = FIELDS[field]!;
   const values = new Set<number>();

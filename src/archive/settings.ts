@@ -6,26 +6,32 @@ import { openStore, type StorePlace } from './stores/open.js';
 import { lastDue } from './schedule.js';
 
 export interface BackupSettings {
-  /** The highest version wins: milliseconds since 1970 at the change, or one more than the last. */
+  /**
+   * The highest version wins. It is the time of the change in milliseconds since 1970, or the previous
+   * version plus one.
+   */
   readonly version: number;
-  /** Null: backups are turned off. The place includes the store's credentials. */
+  /** The destination, including its credentials; null if backups are turned off. */
   readonly place: StorePlace | null;
   /** The encryption key, in hexadecimal; null: objects are not encrypted. */
   readonly key: string | null;
   readonly form: SegmentForm;
-  /** A copy of volume.json: a lifecycle rule removes that first, and with it the key's salt. Earlier releases kept none. */
+  /**
+   * A copy of volume.json: a lifecycle rule removes that first, and with it the key's salt. Earlier releases
+   * kept none.
+   */
   readonly volume?: VolumeFacts;
-  /** When a base is due, as cron has it; null: only when it is asked for. */
+  /** When base backups are due, in cron's format; null: only on request. */
   readonly schedule: string | null;
   /** How far back a restore can go. */
   readonly retentionMs: number;
-  /** Most log to keep while the store is unreachable; null: as much as the disk allows. */
+  /** Maximum WAL to keep while the store is unreachable; null: as much as the disk allows. */
   readonly maxLagBytes: number | null;
-  /** A new base is due unless one began after this time; milliseconds since 1970. */
+  /** A new base backup is due unless one began after this time; milliseconds since 1970. */
   readonly baseAfterMs: number;
 }
 
-/** With less, a busy cluster would drop log before its next segment is archived. */
+/** With less, a busy cluster would drop WAL before its next segment is archived. */
 export const MAX_LAG_MIN = 64 * 1024 * 1024;
 export const RETENTION_MS_MIN = 3_600_000;
 

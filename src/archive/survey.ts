@@ -1,6 +1,7 @@
 /**
- * The survey of a volume's backups: each object that a base needs is looked for in the place. A manifest only says that
- * a base was whole once; lifecycle rules, cron jobs and people remove objects later.
+ * A survey of a volume's backups: checks that every object that a base backup needs exists at the
+ * destination. A manifest only shows that a base backup was once complete; lifecycle rules, cron jobs and
+ * people remove objects later.
  */
 import { DbError } from '../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../engine/lsn.js';
@@ -17,7 +18,7 @@ import { baseLsn, BASES, PACKS, type SegmentForm } from './format/names.js';
 import { isLoss, type VolumeStore, type Written } from './format/volume.js';
 import { noObject } from './stores/object-store.js';
 
-/** A stretch of log with a base at its begin: each moment in it can be restored. */
+/** A range of WAL that starts at a base backup, so that any point in it can be restored. */
 export interface Restorable {
   readonly base: BaseManifest;
   readonly end: Lsn;
@@ -36,17 +37,17 @@ export interface BrokenJson {
   problem: string;
 }
 
-/** Lists have the oldest base first. */
+/** All lists are sorted oldest first. */
 export interface Survey {
   readonly ids: readonly string[];
   readonly whole: readonly Restorable[];
   readonly broken: readonly BrokenBase[];
-  /** The farthest LSN in any object's name. Log is missing when no base leads there. */
+  /** The farthest LSN in any object's name. WAL is missing when no base backup leads there. */
   readonly knownEnd: Lsn;
 }
 
 export interface SurveyOptions {
-  /** Leaves out the bases before the newest that is whole. */
+  /** Leaves out the base backups before the newest that is whole. */
   readonly newestOnly?: boolean;
   /** Objects that were read and found damaged, which a listing does not show. */
   readonly damaged?: ReadonlyMap<string, DbError>;
@@ -54,13 +55,16 @@ export interface SurveyOptions {
 
 const BASES_AT_ONCE = 8;
 
-/** Costs a listing of the volume's objects, and two small reads for each base. Throws as ObjectStore, BACKUP_FORMAT. */
+/**
+ * Costs a listing of the volume's objects, and two small reads for each base backup. Throws the same errors
+ * as ObjectStore, BACKUP_FORMAT.
+ */
 export async function surveyBackups(
   store: VolumeStore,
   form: SegmentForm,
   { newestOnly = false, damaged = new Map() }: SurveyOptions = {},
 ): Promise<Survey> {
-  // Manifests are listed first: all that they name was written before them.
+  // Manifests are listed first, because everything that they refer to was written before them.
   const ofBases = await store.sizes(BASES);
   const ofPacks = await store.sizes(PACKS);
   const log = await LogListing.read(store, form, { without: damaged });
@@ -106,7 +110,7 @@ export async function surveyBackups(
   };
 }
 
-/** Finds the base of this id. Throws BACKUP_NONE, or what is wrong with it. */
+/** Finds the base backup of this id. Throws BACKUP_NONE, or what is wrong with it. */
 export function requireBase({ whole, broken }: Survey, id: string): Restorable {
   const found = whole.find(({ base }) => base.id === id);
   if (found) return found;
@@ -124,7 +128,7 @@ export function brokenJson(broken: BrokenBase): BrokenJson {
   return { id: broken.id, problem: brokenText(broken) };
 }
 
-/** Names the stretches between bases in which no moment can be restored. */
+/** Describes the ranges between base backups that cannot be restored. */
 export function gapsBetween(whole: readonly Restorable[]): string[] {
   return whole.flatMap(({ end }, i) => {
     const next = whole[i + 1]?.base;
@@ -142,7 +146,10 @@ export function shortfall({ whole, broken }: Survey, wanted: Lsn): string | null
   return newest.end < wanted ? logGone(newest, wanted).message : null;
 }
 
-/** Makes the error for a base whose log ends before `wanted`, up to where the volume is known to have come. */
+/**
+ * Builds the error for a base backup whose WAL ends before `wanted`, an LSN that the volume is known to have
+ * reached.
+ */
 export function logGone({ base, end }: Restorable, wanted: Lsn): DbError {
   return new DbError(
     'BACKUP_LOG_GONE',

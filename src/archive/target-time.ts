@@ -10,20 +10,24 @@ import { logBegin, type BaseManifest } from './base/page-index.js';
 import { timeOf, type Catalog, type RestoreTarget } from './catalog.js';
 
 /**
- * How far after the target the log is searched for a clock that stepped back. No wrong time zone makes a larger step.
+ * How far after the target the WAL is searched for a clock that stepped back. No wrong time zone makes a
+ * larger step.
  */
 const BEYOND_MICROS = 14 * 3600 * 1_000_000;
 const RECORDS_PER_TURN = 2000;
 
 export interface PlacedTarget {
-  /** An LSN where the first later commit would be the wrong place to stop; else as it was given. */
+  /** The target as given, or an LSN if the first later commit would be the wrong place to stop. */
   readonly target: RestoreTarget;
   readonly clockWarning: string | null;
-  /** True: the target is an LSN now, because the backups end there before the time. */
+  /** True if the target was turned into an LSN because the backups end there, before the requested time. */
   readonly endsBefore: boolean;
 }
 
-/** Reads the archived log around a time. `bases`: the oldest first. Throws as the catalog's store. */
+/**
+ * Reads the archived WAL around a time. `bases`: the oldest first. Throws the same errors as the catalog's
+ * store.
+ */
 export async function placeTarget(
   catalog: Catalog,
   bases: readonly BaseManifest[],
@@ -32,7 +36,7 @@ export async function placeTarget(
 ): Promise<PlacedTarget> {
   const same = { target, clockWarning: null, endsBefore: false };
   if (target.kind !== 'time') return same;
-  // The first base may itself have the time of a clock that was ahead.
+  // The first base backup may itself have the time of a clock that was ahead.
   const base = bases.findLast((one) => timeOf(one) <= target.micros) ?? bases[0];
   if (!base) return same;
   const time = Number(target.micros);
@@ -57,7 +61,10 @@ export async function placeTarget(
   return { target: { kind: 'lsn', lsn }, clockWarning: warning, endsBefore: isLast };
 }
 
-/** Visits the ends of transactions after a base, and gives the place before the one that is refused, or the log's end. */
+/**
+ * Visits the transaction ends after a base backup. Returns the position before the first one that the visitor
+ * rejects, or the end of the WAL.
+ */
 async function followEnds(
   { store, volume }: Catalog,
   base: BaseManifest,

@@ -1,4 +1,7 @@
-/** The volumes in a place for backups. Each is known by its volume.json, which also shows that the place is the right one. */
+/**
+ * The volumes in a backup destination. Each is identified by its volume.json, which also shows that the
+ * destination is the right one.
+ */
 import { DbError } from '../engine/errors.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import { BASES, TAIL, VOLUME_OBJECT, WALS } from './format/names.js';
@@ -19,7 +22,10 @@ export async function volumesIn(store: ObjectStore): Promise<string[]> {
   return found;
 }
 
-/** Describes each volume in a line, the one with the newest log last. Times are the place's, so no key is needed. */
+/**
+ * Describes each volume in a line, the one with the newest WAL last. The times come from the store, so no
+ * encryption key is needed.
+ */
 export async function describeVolumes(store: ObjectStore, ids: readonly string[]): Promise<string[]> {
   const text = (ms: number): string => formatMicros(microsOf(new Date(ms - (ms % 1000))));
   const lines: { logMs: number; line: string }[] = [];
@@ -49,9 +55,10 @@ export interface OwnVolume {
 }
 
 /**
- * Finds the volume's volume.json, or writes it where other objects show that this is the place that was configured: the
- * volume's own, or those of the volume that it replaced by a restore in place. Null: nothing shows that, as in the empty
- * folder below a disk that is not mounted. Throws as ObjectStore.
+ * Finds the volume's volume.json. If it is missing, writes it again, provided that other objects prove this
+ * to be the configured destination: the volume's own, or those of the volume that it replaced in an in-place
+ * restore. Returns null without such proof, as in the empty mount point of an unmounted disk. Throws the
+ * errors of ObjectStore.
  */
 export async function recoverVolumeFacts(store: ObjectStore, own: OwnVolume): Promise<VolumeFacts | null> {
   const { volumeId, timeline, copy } = own;
@@ -61,7 +68,7 @@ export async function recoverVolumeFacts(store: ObjectStore, own: OwnVolume): Pr
   return model && writeVolumeFacts(store, { ...model, volumeId, timeline });
 }
 
-/** Makes the error for a place that was configured, and lacks the volume. */
+/** Builds the error for a configured destination that lacks the volume. */
 export function volumeGone({ url }: ObjectStore, volumeId: string): DbError {
   return new DbError(
     'BACKUP_NONE',
@@ -93,7 +100,7 @@ async function readableFacts(store: ObjectStore, volumeId: string): Promise<Volu
   }
 }
 
-/** Skips empty pages, which a bucket with versions gives where many objects were deleted. */
+/** Skips empty pages, which a versioned bucket returns where many objects were deleted. */
 async function firstObject(store: ObjectStore, prefix: string, after?: string): Promise<StoredObject | null> {
   for await (const [first] of store.list(prefix, after)) if (first) return first;
   return null;

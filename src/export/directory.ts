@@ -1,6 +1,7 @@
 /**
- * The folder that an export fills. Until it is complete it lacks global/pg_control, so no PostgreSQL starts in it, and
- * has a file with the exporter's pid instead. By that file the next export recognises the remains of a crash.
+ * The directory that an export fills. Until it is complete it lacks global/pg_control, so no PostgreSQL
+ * starts in it, and has a file with the exporter's pid instead. By that file the next export recognises the
+ * remains of a crash.
  */
 import {
   chmodSync,
@@ -24,7 +25,7 @@ const UNFINISHED = 'global/pg_control.unfinished';
 export class ExportDirectory {
   private constructor(
     readonly dir: string,
-    /** Folders that were not there before, the outermost first. */
+    /** The directories that this export created, outermost first. */
     private readonly made: readonly string[],
   ) {}
 
@@ -66,7 +67,7 @@ export class ExportDirectory {
     await syncOne(path.join(this.dir, 'global'));
   }
 
-  /** Removes all that the export has made. */
+  /** Removes everything that the export has created. */
   undo(): void {
     this.empty();
     removeEmpty(this.made);
@@ -89,7 +90,7 @@ export class ExportDirectory {
     this.empty();
   }
 
-  /** Empties the folder. The pid file goes last, so that remains can still be recognised. */
+  /** Empties the directory. The pid file goes last, so that remains can still be recognised. */
   private empty(): void {
     const remove = (directory: string, spared: string): void => {
       for (const name of readdirSync(directory))
@@ -102,7 +103,7 @@ export class ExportDirectory {
   }
 }
 
-/** Syncs a tree of folders and, with `files`, their files. */
+/** Syncs a tree of directories and, with `files`, their files. */
 export async function sync(dir: string, files: boolean): Promise<void> {
   for (const entry of await fs.readdir(dir, { withFileTypes: true })) {
     const full = path.join(dir, entry.name);
@@ -117,7 +118,10 @@ async function syncOne(file: string): Promise<void> {
   await handle.sync().finally(() => handle.close());
 }
 
-/** Reads the pid of the export that began to fill the folder; 0: it died before writing it. Null: no export did. */
+/**
+ * Returns the pid of the export that began to fill the directory: 0 if it died before writing its pid, null
+ * if there was none.
+ */
 function makerOf(dir: string): number | null {
   try {
     const pid = Number.parseInt(readFileSync(path.join(dir, UNFINISHED), 'latin1'), 10);

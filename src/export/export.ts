@@ -20,21 +20,21 @@ import { recoveringPoint, stoppedPoint } from './point.js';
 import { plainFiles, settingsForRoom, writeBundles } from './settings.js';
 import { ExportSource } from './source.js';
 
-/** Left free on the disk: for PostgreSQL to start in. */
+/** Disk space left free, so that PostgreSQL can start. */
 const SPARE_BYTES = 64 * 1024 * 1024;
 const NO_WORKERS = `warning: replay may enable subscriptions, so ${ALTERED_FILE} sets max_logical_replication_workers = 0. Remove that line once those that must not run are disabled.`;
 
 export interface ExportOptions {
-  /** The cluster's folder. */
+  /** The cluster's directory. */
   readonly root: string;
-  /** The folder to make: new, or empty. */
+  /** The directory to create. If it exists, it must be empty. */
   readonly dataDir: string;
-  /** Null: now. */
+  /** The point in time to export; null means now. */
   readonly moment: Moment | null;
   readonly checksums: boolean;
-  /** Makes a directory that goes on by replaying the cluster's log, instead of one that starts at once. */
+  /** Creates a directory that starts by replaying the cluster's WAL, instead of one that is ready at once. */
   readonly forRecovery: boolean;
-  /** Ends the export and leaves nothing. */
+  /** Cancels the export and removes what it has written. */
   readonly stop: AbortSignal;
   onPages(done: number, total: number): void;
   /** Receives warnings for the user. */
@@ -45,19 +45,19 @@ export interface Exported {
   readonly pgdata: string;
   /** The LSN that all files are as of. */
   readonly lsn: string;
-  /** The account that it belongs to, when that is not ours. */
+  /** The account that owns the directory, if it is not the current one. */
   readonly owner: string | null;
-  /** The first segment of the log that its recovery asks for; null: it needs none. */
+  /** The first WAL segment that its recovery requests; null if it needs none. */
   readonly replayFrom: string | null;
   readonly files: number;
   readonly bytes: number;
-  /** Lines about subscriptions and jobs that are disabled in it. */
+  /** Messages about the subscriptions and jobs that were disabled in it. */
   readonly notice: readonly string[];
 }
 
 /**
- * Makes a data directory that PostgreSQL starts as after a clean stop. All of it is on disk when this returns, and
- * nothing is left when it throws: EXPORT_*, CLUSTER_*, NODE_*, MOMENT_*, and `stop`'s reason.
+ * Creates a data directory that PostgreSQL starts as if after a clean shutdown. Everything is on disk when
+ * this returns, and nothing is left if it throws: EXPORT_*, CLUSTER_*, NODE_*, MOMENT_*, or `stop`'s reason.
  */
 export function exportCluster(options: ExportOptions): Promise<Exported> {
   const { root, moment, warn } = options;
@@ -116,7 +116,7 @@ async function fill(
     ...point.room,
     max_prepared_transactions: Math.max(manifest.twoPhase.length, point.room.max_prepared_transactions ?? 0),
   };
-  // Without it PostgreSQL takes them for damage when it recovers.
+  // Without it PostgreSQL treats them as damaged during recovery.
   const inPlace = manifest.tablespaces.length === 0 ? '' : 'allow_in_place_tablespaces = on\n';
   const noWorkers = mayEnable ? 'max_logical_replication_workers = 0\n' : '';
   await fs.appendFile(

@@ -1,5 +1,6 @@
 /**
- * Copies pages from storage nodes into the files of a data directory, with many requests at once and bounded memory.
+ * Copies pages from storage nodes into the files of a data directory, with many requests at once and bounded
+ * memory.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -17,7 +18,7 @@ import type { ExportSource } from './source.js';
 
 /** Pages of one request: a node builds this many before it serves other clients. */
 const RUN_PAGES = 32;
-/** Requests under way for each storage node: while one is on the network, it makes pages for another. */
+/** Concurrent requests per storage node: while one is on the network, the node builds pages for another. */
 const RUNS_PER_NODE = 8;
 
 /** A file of pages to write. */
@@ -30,8 +31,8 @@ export interface PageFile {
 }
 
 /**
- * The files of relations and SLRUs as of `at`. An unlogged relation is as after a crash: its init
- * fork, and a main fork that is a copy of it.
+ * The files of relations and SLRUs as of `at`. An unlogged relation is as after a crash: its init fork, and a
+ * main fork that is a copy of it.
  */
 export function* pageFiles(
   source: ExportSource,
@@ -92,7 +93,7 @@ export interface CopyOptions {
   readonly dataDir: string;
   readonly owner: RunAs | null;
   readonly checksums: boolean;
-  /** Requests at once. */
+  /** Number of concurrent requests. */
   readonly atOnce: number;
   readonly stop: AbortSignal;
   /** Called after each run with the number of pages that it wrote. */
@@ -103,7 +104,9 @@ export function runsAtOnce(nodes: number): number {
   return RUNS_PER_NODE * Math.max(1, nodes);
 }
 
-/** Writes all files, each on disk when this returns. Throws as their reads, errors of the file system, and `stop`'s reason. */
+/**
+ * Writes and syncs all files. Throws the errors of their reads and of the file system, and `stop`'s reason.
+ */
 export async function copyPages(files: Iterable<PageFile>, options: CopyOptions): Promise<void> {
   const { stop } = options;
   const open = new Set<OpenFile>();
@@ -156,7 +159,7 @@ class OpenFile {
     this.left = Math.max(1, Math.ceil(file.pages / RUN_PAGES));
   }
 
-  /** Copies one run. True: it was the last of the file, which is then on disk. */
+  /** Copies one run. Returns true if it was the file's last, in which case the file is on disk. */
   async copy(first: number, count: number): Promise<boolean> {
     const { dataDir, owner, checksums, onPages } = this.options;
     const { firstBlock } = this.file;

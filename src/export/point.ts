@@ -1,4 +1,6 @@
-/** The start point of an exported PostgreSQL: a clean shutdown that we make up, or a checkpoint to replay from. */
+/**
+ * The start point of an exported PostgreSQL: a synthesized clean shutdown, or a checkpoint to replay from.
+ */
 import { makeStartPoint, endsWithStatistics } from '../compute/primary/start-point.js';
 import { roomForAll, roomSettings } from '../compute/postgres/standby-limits.js';
 import { redoRecordEnd } from '../compute/replica/start-point.js';
@@ -26,8 +28,9 @@ export interface ExportPoint extends Omit<FrameInput, 'manifest'> {
 }
 
 /**
- * Makes the point of a PostgreSQL that was shut down at that moment. Its log begins anew with the next segment, as
- * after pg_resetwal, so none of the cluster's log is needed. Throws as ExportSource.locate() and keep().
+ * Builds the start point of a PostgreSQL that was shut down at that point in time. Its WAL restarts with the
+ * next segment, as after pg_resetwal, so none of the cluster's WAL is needed. Throws the errors of
+ * ExportSource.locate() and keep().
  */
 export async function stoppedPoint(
   source: ExportSource,
@@ -42,7 +45,7 @@ export async function stoppedPoint(
   const { checkpoint, controlFile } = makeStartPoint(state, begin, nowSeconds());
   const readLog = (from: Lsn, to: Lsn): Promise<Buffer> => source.readLog(from, to);
   const keepStatistics = await endsWithStatistics(readLog, state, at).catch((err: unknown) => {
-    // The log before it is gone already. Without statistics PostgreSQL counts anew.
+    // The WAL before it is gone already. Without statistics, PostgreSQL counts from zero.
     if (isDbError(err) && isDbError(err.cause, 'LOG_GONE')) return false;
     throw err;
   });
@@ -60,8 +63,9 @@ export async function stoppedPoint(
 }
 
 /**
- * Makes the point of a standby that was stopped at the last checkpoint before that moment. It has to be given the
- * cluster's log to go on. Throws as ExportSource.locate(), EXPORT_NO_CHECKPOINT.
+ * Builds the start point of a standby that was stopped at the last checkpoint before that moment. It has to
+ * be given the cluster's WAL to continue. Throws the same errors as ExportSource.locate(),
+ * EXPORT_NO_CHECKPOINT.
  */
 export async function recoveringPoint(
   source: ExportSource,

@@ -21,8 +21,8 @@ const FORMER_LINES = [
 const RULE = /^#-+$/;
 
 /**
- * Leaves out what a template of ours has put into a file, line by line: those that were
- * changed or added since are the user's and stay.
+ * Removes the lines that our template put into a file. Lines that were changed or added since belong to the
+ * user, and stay.
  */
 export function withoutTemplate(text: string, template: string): string {
   const lines = text.split('\n');
@@ -39,8 +39,9 @@ export function withoutTemplate(text: string, template: string): string {
 }
 
 /**
- * Comments out settings that the cluster overrides. They would take effect after the export: an archive_command from
- * before an import would write to another server's archive. `onLeftOut` is called for each.
+ * Comments out settings that the cluster overrides. They would take effect after the export: an
+ * archive_command from before an import would write to another server's archive. `onLeftOut` is called for
+ * each.
  */
 export function withoutIgnored(text: string, onLeftOut: (name: string) => void): string {
   const lines = text.split('\n');
@@ -70,7 +71,10 @@ export async function plainFiles(
   });
 }
 
-/** Unpacks the volume's bundles: files that settings name, and files that extensions left at the last clean stop. */
+/**
+ * Unpacks the volume's bundles: files that settings name, and files that extensions left at the last clean
+ * stop.
+ */
 export async function writeBundles(
   dataDir: string,
   {
@@ -99,8 +103,8 @@ export async function writeBundles(
 }
 
 /**
- * Lines for settings that PostgreSQL would have less of than it needs to start: room
- * for prepared transactions, say, which the cluster's computes were given on their command line.
+ * Returns lines for the settings that would be too low for PostgreSQL to start, such as
+ * max_prepared_transactions. The cluster's computes got these on their command line.
  */
 export async function settingsForRoom(
   install: PgInstall,

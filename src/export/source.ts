@@ -1,4 +1,7 @@
-/** The storage nodes that an export reads from: connections, a lease on history, and reads that outlast a restart. */
+/**
+ * The storage nodes that an export reads from: connections, a lease on history, and reads that survive a
+ * node's restart.
+ */
 import { once, setMaxListeners } from 'node:events';
 import os from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -24,9 +27,9 @@ const CLIENT = 'export';
 /** The export gives up when no node has answered for this long: longer than a node takes to restart. */
 const GIVE_UP_MS = 60_000;
 const AGAIN_MS = 250;
-/** How much longer than for the first connection to wait for the others. */
+/** How long to wait for the other connections once the first is open. */
 const OTHERS_MS = 500;
-/** A node may have to read much log to know where its last record ends. */
+/** A node may have to read much WAL to know where its last record ends. */
 const FIND_MS = 120_000;
 /** A writer reports its commit LSN once a second. */
 const SETTLED_MS = 3000;
@@ -49,7 +52,7 @@ export class ExportSource {
     private readonly stop: AbortSignal,
     private readonly warn: (line: string) => void,
   ) {
-    setMaxListeners(0, stop); // each read under way is one
+    setMaxListeners(0, stop); // each pending read adds a listener
     links.on('up', (client) => this.router.add(client));
     links.on('down', (client) => this.router.remove(client));
   }
@@ -95,7 +98,7 @@ export class ExportSource {
     return at;
   }
 
-  /** Waits until a node has applied all log that existed at the call, and returns its applied LSN. */
+  /** Waits until a node has applied all WAL that existed at the call, and returns its applied LSN. */
   private async newest(): Promise<Lsn> {
     const { copies, writeQuorum } = this.volume;
     const tails = await this.ask((node) => node.logTail(FIND_MS));
@@ -118,7 +121,7 @@ export class ExportSource {
     }
   }
 
-  /** The answers of all nodes that give one. Throws the last error when none does. */
+  /** Returns the answers of all nodes that respond. Throws the last error if none does. */
   private async ask<T>(question: (node: StorageClient) => Promise<T>): Promise<T[]> {
     const asked = await Promise.allSettled(this.links.connected().map(question));
     const answers = asked.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
@@ -130,8 +133,8 @@ export class ExportSource {
   }
 
   /**
-   * From now on, until close(), the nodes keep all that reads at or after `at` need.
-   * Throws NODE_HISTORY_GONE when none has it any more.
+   * Makes the nodes keep everything that reads at or after `at` need, until close(). Throws NODE_HISTORY_GONE
+   * if no node still has it.
    */
   async keep(at: Lsn): Promise<void> {
     const lease = new LeaseKeeper(this.leaseName, this.links, () => at, SILENT);
@@ -155,7 +158,7 @@ export class ExportSource {
     }
   }
 
-  /** The committed log [begin, end). Throws LOG_GONE, NODE_NONE_READABLE. */
+  /** The committed WAL [begin, end). Throws LOG_GONE, NODE_NONE_READABLE. */
   async readLog(begin: Lsn, end: Lsn): Promise<Buffer> {
     const pieces: Buffer[] = [];
     for (let at = begin; at < end;) {
@@ -191,7 +194,7 @@ export class ExportSource {
   }
 }
 
-/** Whether another attempt may go better: a node starts again, or has yet to apply the log. */
+/** Whether a retry may succeed: a node is restarting, or has yet to apply the WAL. */
 function mayPass(err: unknown): boolean {
   if (!isDbError(err, 'NODE_NONE_READABLE')) return false;
   const { cause } = err;

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { errorResponse, PACKET_BYTES_MAX, parseOpening, type Opening } from './startup.js';
 
-/** A client asks for encryption in two ways at most, then it begins. */
+/** A client asks for at most two kinds of encryption before it starts its session. */
 const OPENINGS_MAX = 3;
 
 export interface Refusal {
@@ -25,7 +25,10 @@ export class Client {
     return this.leaving.signal;
   }
 
-  /** Gives the next packet. Null: the client has gone, is too slow, or speaks another protocol; it gets no answer. */
+  /**
+   * Returns the next packet. Null: the client has gone, is too slow, or speaks another protocol; it gets no
+   * answer.
+   */
   async opening(timeoutMs: number): Promise<Opening | null> {
     return new Promise((resolve) => {
       const look = (): void => {
@@ -44,7 +47,7 @@ export class Client {
     });
   }
 
-  /** Gives all bytes received so far. The socket is paused, and belongs to the caller from now on. */
+  /** Returns all bytes received so far. The socket is paused, and belongs to the caller from now on. */
   handOn(): Buffer {
     this.socket.off('data', this.onData).off('end', this.onLeft).off('close', this.onLeft);
     this.socket.pause();
@@ -52,8 +55,8 @@ export class Client {
   }
 
   /**
-   * Sends the reason why there is no session. A request for encryption is declined first, because only then does the
-   * client read an error. It sends its startup packet in plain text then, but never a password.
+   * Sends the reason why there is no session. A request for encryption is declined first, because only then
+   * does the client read an error. It sends its startup packet in plain text then, but never a password.
    */
   async refuse({ sqlstate, message }: Refusal, timeoutMs: number): Promise<void> {
     for (let i = 0; i < OPENINGS_MAX; i++) {

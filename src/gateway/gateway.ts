@@ -1,6 +1,6 @@
 /**
- * The gateway: accepts clients on a port for writers and a port for readers, and passes their bytes on to the right
- * compute. It has no state, so any number of gateways may run.
+ * The gateway: accepts clients on a port for writers and a port for readers, and forwards their bytes to the
+ * right compute. It has no state, so any number of gateways may run.
  */
 import { EventEmitter, once, setMaxListeners } from 'node:events';
 import net from 'node:net';
@@ -77,7 +77,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   private readonly sessions = new Set<Session>();
   /** Servers of the sessions whose keys were seen. */
   private readonly keys = new Map<string, Target>();
-  /** Fires when no new session may begin any more. */
+  /** Fires when new sessions are no longer accepted. */
   private readonly stopping = new AbortController();
   private readonly silence = new SilenceWatch(({ name, host }, waiting) => {
     for (const session of waiting) session.end();
@@ -101,7 +101,10 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     });
   }
 
-  /** Returns when it listens; the storage nodes may still be unknown. Throws CLUSTER_PORT_IN_USE, GATEWAY_LISTEN. */
+  /**
+   * Returns when it listens; the storage nodes may still be unknown. Throws CLUSTER_PORT_IN_USE,
+   * GATEWAY_LISTEN.
+   */
   static async start(options: GatewayOptions): Promise<Gateway> {
     const gateway = new Gateway(options);
     try {
@@ -141,7 +144,10 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     return { write: count('write'), read: count('read') };
   }
 
-  /** Resolves when `signal` fires. Rejects when every storage node refuses us (NET_AUTH, NET_TLS_* and others). */
+  /**
+   * Resolves when `signal` fires. Rejects when every storage node refuses us (NET_AUTH, NET_TLS_* and
+   * others).
+   */
   async untilStopped(signal: AbortSignal): Promise<void> {
     if (signal.aborted) return;
     await new Promise<void>((resolve, reject) => {
@@ -150,7 +156,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     });
   }
 
-  /** Takes no more clients, and lets sessions go on until they end, `drainMs` have passed or `hurry` fires. */
+  /** Stops accepting clients. Sessions continue until they end, `drainMs` have passed, or `hurry` fires. */
   async close(drainMs: number, hurry?: AbortSignal): Promise<void> {
     this.stopping.abort();
     for (const server of this.servers) server.close();
@@ -197,7 +203,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     }
   }
 
-  /** Computes the routing again, and ends the sessions that must not go on. */
+  /** Computes the routing again, and ends the sessions that must not continue. */
   private reroute(): void {
     this.checkNodes();
     const { lagMsMax, say } = this.options;
@@ -251,7 +257,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
       client.socket.destroy();
       return;
     }
-    // A cancel request passes also beyond the limit: it may free a connection.
+    // A cancel request is accepted even over the limit, because it may free a connection.
     if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
     if (tooMany) return client.refuse(TOO_MANY, OPENING_MS);
     const found = await this.findServer(client, purpose);
@@ -319,8 +325,9 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   }
 
   /**
-   * Sends a cancel request to the server of its session. If the key was not seen, because the session is encrypted or
-   * came through another gateway, it goes to every possible server: the others ignore an unknown key.
+   * Sends a cancel request to the server of its session. If the key was not seen, because the session is
+   * encrypted or came through another gateway, it goes to every possible server: the others ignore an unknown
+   * key.
    */
   private async cancel(client: Client, purpose: Purpose, request: Buffer): Promise<void> {
     const known = this.keys.get(keyOfCancel(request));

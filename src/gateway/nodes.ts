@@ -1,4 +1,6 @@
-/** The storage nodes' reports on the computes, polled several times a second over one connection to each node. */
+/**
+ * The storage nodes' reports on the computes, polled several times a second over one connection to each node.
+ */
 import { EventEmitter } from 'node:events';
 import { FRESH_MS, type NodeReport } from '../engine/computes/policy.js';
 import type { ComputesView } from '../engine/computes/types.js';
@@ -13,7 +15,7 @@ import type { TlsCredentials } from '../net/tls.js';
 
 const ASK_MS = 250;
 const ANSWER_MS = 1000;
-/** Every so often, counted in polls, a node is also asked for the volume's members. */
+/** A node is also asked for the volume's members once in this many polls. */
 const MEMBERS_EVERY = 8;
 /** Pause between two lookups of a branch's volume. */
 const BRANCH_MS = 1000;
@@ -23,13 +25,19 @@ export interface VolumeAccess {
   readonly volumeId: string;
   readonly secret: Buffer;
   readonly tls: TlsCredentials | null;
-  /** The first members to ask; they name the others. */
+  /** The first members to ask; they report the others. */
   readonly nodes: readonly Endpoint[];
   /** The address of the storage nodes on the gateway's own host, if there are any. */
   readonly ownHost?: string | undefined;
-  /** Finds a primary of this host that may be asleep: nodes forget it when they restart, or close an idle branch. */
+  /**
+   * Finds a primary of this host that may be asleep: nodes forget it when they restart, or close an idle
+   * branch.
+   */
   readonly sleeper?: (() => (Endpoint & { readonly name: string }) | null) | undefined;
-  /** Finds the present volume of a branch, which a reset or restore changes. `isUrgent`: clients wait. Null: not known. */
+  /**
+   * Finds the present volume of a branch, which a reset or restore changes. `isUrgent`: clients wait. Null:
+   * not known.
+   */
   readonly branchVolume?: ((isUrgent: boolean) => Promise<string | null>) | undefined;
 }
 
@@ -40,9 +48,9 @@ interface Answer {
   readonly via: StorageClient;
   /** Answers on this connection so far. */
   readonly count: number;
-  /** The node votes, and has all its pages. */
+  /** The node is a voter, and has all of its pages. */
   readonly isWhole: boolean;
-  /** The node has the log that was known to be committed when it was asked. */
+  /** The node has the WAL that was known to be committed when it was asked. */
   readonly hasCaughtUp: boolean;
   /** The node's commit LSN at its last status. */
   readonly commitLsn: number;
@@ -51,13 +59,18 @@ interface Answer {
 interface NodesEvents {
   /** A node has answered, or some time has passed without an answer. */
   news: [];
-  /** No node has ever answered, and each refuses the gateway's credentials: the operator has to correct them. */
+  /**
+   * No node has ever answered, and each refuses the gateway's credentials: the operator has to correct them.
+   */
   refused: [DbError];
 }
 
 const keyOf = ({ host, port }: Endpoint): string => `${host}:${port}`;
 
-/** The storage nodes as a gateway knows them; follows the volume's members, and the main branch, as they change. */
+/**
+ * The storage nodes as a gateway knows them; follows the volume's members, and the main branch, as they
+ * change.
+ */
 export class StorageNodes extends EventEmitter<NodesEvents> {
   private readonly keepers = new Map<string, ConnectionKeeper>();
   private readonly clients = new Set<StorageClient>();
@@ -65,9 +78,11 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
   private readonly answers = new Map<string, Answer>();
   private readonly asked = new Set<StorageClient>();
   private configuration: Configuration | null = null;
-  /** Has the volume that clients come for. */
+  /** Tracks the volume that clients connect to. */
   private main: MainFollower;
-  /** Whether a node has ever named that volume as main. The gateway of any other branch stays with its branch. */
+  /**
+   * Whether a node has ever named that volume as main. The gateway of any other branch stays with its branch.
+   */
   private isMain = false;
   private timer: NodeJS.Timeout | null = null;
   private branchLookupMs = -Infinity;
@@ -85,7 +100,10 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     }, ASK_MS);
   }
 
-  /** Connects to the new volume of a branch that was reset or restored. Does nothing if it was called just now. */
+  /**
+   * Connects to the new volume of a branch that was reset or restored. Does nothing if it was called very
+   * recently.
+   */
   async followBranch(isUrgent: boolean): Promise<void> {
     const { branchVolume } = this.access;
     if (!branchVolume || this.isMain || performance.now() - this.branchLookupMs < BRANCH_MS) return;

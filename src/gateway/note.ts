@@ -1,4 +1,4 @@
-/** The note that a gateway keeps in a cluster's run/ folder while it runs, for `aurora status`. */
+/** The file that a running gateway keeps in the cluster's run/ directory, for `aurora status`. */
 import { existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { errorMessage } from '../engine/errors.js';
@@ -17,7 +17,7 @@ export interface GatewayReport {
 
 export class GatewayNote {
   constructor(
-    /** A reset gives a branch another one. */
+    /** Changes when the branch is reset. */
     private readonly runDir: () => string,
     private readonly address: Pick<GatewayReport, 'host' | 'port'>,
     private readonly warn: (line: string) => void,
@@ -28,7 +28,7 @@ export class GatewayNote {
     return path.join(this.runDir(), `gateway-${encodeURIComponent(host)}-${port}.json`);
   }
 
-  /** Continues the count of a supervisor that was killed, and so left its note. */
+  /** Continues the count of a supervisor that was killed, and so left its file. */
   inherited(): Restarts {
     const left = read(this.file);
     return left ? restartAfter(left.restarts.count) : NO_RESTARTS;
@@ -49,14 +49,14 @@ export class GatewayNote {
   }
 }
 
-/** Lists the gateways that run with this folder. */
+/** Lists the gateways that run with this directory. */
 export function runningGateways(runDir: string): GatewayReport[] {
   return notesIn(runDir)
     .flatMap((name) => read(path.join(runDir, name)) ?? [])
     .filter(({ pid }) => runsWith(pid, (word) => word === 'gateway'));
 }
 
-/** Moves all notes to the new directory of a branch. */
+/** Moves all gateway files to the new directory of a branch. */
 export function moveGatewayNotes(from: string, to: string): void {
   for (const name of notesIn(from)) renameSync(path.join(from, name), path.join(to, name));
 }
@@ -69,7 +69,7 @@ function read(file: string): GatewayReport | null {
   try {
     return JSON.parse(readIfThere(file) ?? 'null') as GatewayReport | null;
   } catch (err) {
-    // Notes are not synced: a power cut may leave an empty one.
+    // These files are not synced: a power failure may leave an empty one.
     if (err instanceof SyntaxError) return null;
     throw err;
   }

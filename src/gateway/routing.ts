@@ -1,6 +1,6 @@
 /**
- * Routing: the server for each new client, and the sessions that must end. It follows from the storage nodes' reports,
- * by the rules that the computes use themselves (engine/computes/policy.ts). Pure.
+ * Routing: the server for each new client, and the sessions that must end. It follows from the storage nodes'
+ * reports, by the rules that the computes use themselves (engine/computes/policy.ts). Pure.
  */
 import {
   FRESH_MS,
@@ -30,13 +30,13 @@ export interface ReaderTarget extends Target {
 export type Purpose = 'write' | 'read';
 
 export interface Routing {
-  /** The primary, when there is one that takes clients, or wakes for them. */
+  /** The primary, if there is one that accepts clients or wakes for them. */
   readonly writer: Target | null;
   /** Replicas that are not too far behind; the primary when there is none. */
   readonly readers: readonly ReaderTarget[];
   /** Computes that are cut off from the storage nodes: their answers may be stale. */
   readonly cutOff: ReadonlySet<string>;
-  /** The writer sleeps or is waking, and its door takes the clients. */
+  /** The writer is asleep or waking, and its activator accepts the clients. */
   readonly isAtActivator?: true;
 }
 
@@ -56,8 +56,8 @@ export interface RoutingRules {
 }
 
 /**
- * Computes the routing from the `reports` of voting nodes. `before` stays in force while the nodes know no better: too
- * few answer, or they have just started and know no compute yet.
+ * Computes the routing from the `reports` of voting nodes. `before` stays in force while the nodes know no
+ * better: too few answer, or they have just started and know no compute yet.
  */
 export function routingOf(reports: readonly NodeReport[], rules: RoutingRules, before: Routing): Routing {
   const { readQuorum, times, lagMsMax } = rules;
@@ -67,15 +67,15 @@ export function routingOf(reports: readonly NodeReport[], rules: RoutingRules, b
 
   const nodesWith = (name: string, is: (compute: KnownCompute) => boolean): number =>
     fresh.filter(({ view, sinceMs }) =>
-      // Silence says nothing against a compute that sleeps.
+      // A sleeping compute is expected to be silent.
       view.computes.some(
         (c) => c.name === name && c.state !== 'asleep' && is({ ...c, ageMs: c.ageMs + sinceMs }),
       ),
     ).length;
   const isGone = ({ name }: KnownCompute): boolean =>
     nodesWith(name, (c) => !isHeard(c, times)) >= readQuorum;
-  // A process that ended takes its sessions along, and a connection that broke is soon made
-  // anew: sessions are ended for silence alone, which is what a lost network looks like.
+  // Sessions are ended only for silence, which is what a network failure looks like. A process that exits
+  // closes its sessions itself, and a broken connection is soon reopened.
   const isCutOff = ({ name }: KnownCompute): boolean =>
     nodesWith(name, (c) => c.ageMs > times.silentMs) >= readQuorum;
 
@@ -92,7 +92,8 @@ export function routingOf(reports: readonly NodeReport[], rules: RoutingRules, b
       ? targetOf(primary)
       : null
     : before.writer;
-  // Nodes forget a dead replica one after the other: those that still list it may be fewer than a read quorum.
+  // Nodes forget a dead replica one after the other: those that still list it may be fewer than a read
+  // quorum.
   const isHeardAnywhere = ({ name }: KnownCompute): boolean => nodesWith(name, (c) => isHeard(c, times)) > 0;
   const replicas = living.filter(
     (c) => c.role === 'replica' && takesClients(c) && c.lagMs <= lagMsMax && isHeardAnywhere(c),
@@ -110,7 +111,7 @@ export function routingOf(reports: readonly NodeReport[], rules: RoutingRules, b
   };
 }
 
-/** Gives the reason why a session must end; null: it may go on. */
+/** Returns the reason why a session must end; null: it may continue. */
 export function endOf(session: { purpose: Purpose; server: string }, routing: Routing): string | null {
   const { purpose, server } = session;
   if (routing.cutOff.has(server)) return `${server} is cut off from the storage nodes`;
@@ -119,14 +120,17 @@ export function endOf(session: { purpose: Purpose; server: string }, routing: Ro
   return null;
 }
 
-/** Addresses that PostgreSQL listens on at all interfaces with, and where it is then found from its own host. */
+/** The wildcard listen addresses, and the address at which each is reached from the same host. */
 const ANY_ADDRESS: Readonly<Record<string, string>> = {
   '*': 'localhost',
   '0.0.0.0': '127.0.0.1',
   '::': '::1',
 };
 
-/** A compute's `host` is a list, as PostgreSQL's listen_addresses: others reach it at the last one at the latest. */
+/**
+ * A compute's `host` is a list, like PostgreSQL's listen_addresses. Its last entry is reachable from other
+ * hosts if any is.
+ */
 function targetOf({ name, host, port }: KnownCompute): Target {
   const hosts = host.split(',').map((one) => one.trim());
   const reachable = hosts.find((one) => !/^(localhost|127\..*|::1)$/.test(one)) ?? hosts[0]!;
@@ -143,8 +147,8 @@ export interface ReaderLoad {
 }
 
 /**
- * Gives the name of one of `readers`, of which there is at least one. `random`: uniform in [0, 1).
- * Asked for each new session; it must be quick, and change nothing.
+ * Returns the name of one of `readers`, of which there is at least one. `random`: uniform in [0, 1). Asked
+ * for each new session; it must be quick, and change nothing.
  */
 export type BalancingPolicy = (readers: readonly ReaderLoad[], random: () => number) => string;
 

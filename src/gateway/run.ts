@@ -1,4 +1,4 @@
-/** A gateway as a process: its life from the start until signals end it, and its health by HTTP. */
+/** A gateway as a process: runs it until a signal ends it, and serves its health over HTTP. */
 import http from 'node:http';
 import { isDbError } from '../engine/errors.js';
 import { NO_RESTARTS } from '../net/restart-policy.js';
@@ -6,9 +6,9 @@ import { Gateway, listen, type GatewayOptions } from './gateway.js';
 import { STOP_SIGNALS, workerRestarts, type WorkerMessage } from './supervisor.js';
 
 export interface RunOptions extends GatewayOptions {
-  /** Null: no health by HTTP. */
+  /** Null: no HTTP health endpoint. */
   readonly httpPort: number | null;
-  /** How long sessions may go on after the first signal. */
+  /** How long sessions may continue after the first signal. */
   readonly drainMs: number;
 }
 
@@ -19,7 +19,7 @@ export interface RunOptions extends GatewayOptions {
 export async function runGateway(options: RunOptions): Promise<void> {
   const { host, port, readPort, httpPort, drainMs, say } = options;
   const [stop, hurry] = [new AbortController(), new AbortController()];
-  // One signal may come twice, directly and through the supervisor: each way has its own count.
+  // One signal may come twice, directly and through the supervisor: each path is counted separately.
   const [direct, passedOn] = [
     [stop, hurry],
     [stop, hurry],
@@ -65,9 +65,10 @@ async function notifySupervisor(message: WorkerMessage): Promise<void> {
 const CONNECTIONS_MAX = 64;
 
 /**
- * Serves the gateway's health by HTTP. GET /health: 200 when there is a writer, else 503. GET /live: 200 while the
- * gateway accepts clients, who may then have to wait for a writer. GET /ready: as /live, while the storage nodes of
- * this host count for the quorum, so that another host may be taken away. Throws CLUSTER_PORT_IN_USE, GATEWAY_LISTEN.
+ * Serves the gateway's health by HTTP. GET /health: 200 when there is a writer, else 503. GET /live: 200
+ * while the gateway accepts clients, who may then have to wait for a writer. GET /ready: as /live, while the
+ * storage nodes of this host count for the quorum, so that another host may be taken away. Throws
+ * CLUSTER_PORT_IN_USE, GATEWAY_LISTEN.
  */
 async function serveHealth(gateway: Gateway, host: string, port: number): Promise<http.Server> {
   const limits = { headersTimeout: 5000, requestTimeout: 5000, connectionsCheckingInterval: 1000 };

@@ -1,5 +1,6 @@
 /**
- * Connections between a client and a server: connecting, passing bytes on, cancel requests, and time limits for these.
+ * Connections between a client and a server: connecting, forwarding bytes, cancel requests, and time limits
+ * for these.
  */
 import net from 'node:net';
 import type { Socket } from 'node:net';
@@ -18,7 +19,7 @@ export const SOCKET_OPTIONS = {
   keepAliveInitialDelay: KEEP_ALIVE_MS,
 } as const;
 
-/** A client whose bytes are passed on. */
+/** A client whose bytes are being forwarded. */
 export interface Session {
   readonly purpose: Purpose;
   readonly server: Target;
@@ -61,8 +62,8 @@ export async function connectTo(
 }
 
 /**
- * Passes bytes both ways until both sides have ended: `pipe` waits for the slower one, and ends one half
- * when the other side has ended its own. A connection that breaks takes the other one along.
+ * Forwards bytes in both directions until both sides have ended. `pipe` waits for the slower side, and
+ * propagates a half-close. If one connection breaks, the other is closed too.
  */
 export async function passOn(client: Socket, server: Socket, first: Buffer): Promise<void> {
   const closed = (socket: Socket, other: Socket): Promise<void> =>
@@ -77,8 +78,8 @@ export async function passOn(client: Socket, server: Socket, first: Buffer): Pro
       else socket.once('close', done);
     });
   const ended = Promise.all([closed(client, server), closed(server, client)]);
-  // A server that has closed its half is gone, and the client has all its bytes. An idle client might not close for
-  // hours.
+  // A server that has closed its half is gone, and the client has all its bytes. An idle client might not
+  // close for hours.
   client.once('finish', () => client.setTimeout(LINGER_MS, () => client.destroy()));
   server.write(first);
   client.pipe(server);
@@ -86,7 +87,7 @@ export async function passOn(client: Socket, server: Socket, first: Buffer): Pro
   await ended;
 }
 
-/** Hands a cancel request on, and returns when the server has seen to it, or cannot be reached. */
+/** Forwards a cancel request. Returns when the server has handled it, or cannot be reached. */
 export async function sendCancel(server: Target, request: Buffer, timeoutMs: number): Promise<void> {
   const signal = AbortSignal.timeout(timeoutMs);
   const socket = await connectTo(server, timeoutMs, signal);

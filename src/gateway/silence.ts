@@ -1,14 +1,17 @@
 /**
- * The watch for servers whose host is out of the gateway's reach. TCP's keepalives find that only on an idle
- * connection; with bytes under way it tries for a quarter of an hour, and Node.js cannot set TCP_USER_TIMEOUT. The
- * routing does not help either when the storage nodes still hear the server, or are out of reach as well.
+ * Detects servers whose host the gateway can no longer reach. TCP keepalives detect that only on an idle
+ * connection: with unacknowledged bytes TCP retries for a quarter of an hour, and Node.js cannot set
+ * TCP_USER_TIMEOUT. Routing does not help if the storage nodes still hear the server, or are unreachable too.
  */
 import { isDbError } from '../engine/errors.js';
 import type { Target } from './routing.js';
 import { connectTo, type Session } from './session.js';
 
 const CHECK_MS = 4000;
-/** Checks that a server may be silent at; the second and third probe it. Sessions end at the next, within 16 s. */
+/**
+ * The number of checks for which a server may be silent; the second and third probe it. Its sessions end at
+ * the next check, within 16 s.
+ */
 const SILENT_CHECKS_MAX = 3;
 
 interface Watched {
@@ -22,7 +25,10 @@ interface Watched {
 /** Resolves with whether the server's host answers within the time. */
 export type Probe = (server: Target, timeoutMs: number, signal: AbortSignal) => Promise<boolean>;
 
-/** Probes a server that leaves sessions waiting, as it also does in a long query, and reports it when it is lost. */
+/**
+ * Probes a server that keeps sessions waiting, which a long query also does, and reports it if it is
+ * unreachable.
+ */
 export class SilenceWatch {
   private readonly watched = new Map<string, Watched>();
   private readonly closed = new AbortController();
@@ -82,7 +88,7 @@ async function answers(server: Target, timeoutMs: number, signal: AbortSignal): 
   } catch (err) {
     if (!isDbError(err, 'GATEWAY_CONNECT')) throw err;
     const { code } = (err.cause ?? {}) as NodeJS.ErrnoException;
-    // Other errors, such as too many open files, say nothing against the host.
+    // Other errors, such as too many open files, do not mean that the host is down.
     return code !== undefined && !['EHOSTUNREACH', 'ENETUNREACH', 'ETIMEDOUT'].includes(code);
   }
 }

@@ -3,20 +3,23 @@
 const CANCEL_REQUEST = 80877102;
 const SSL_REQUEST = 80877103;
 const GSSENC_REQUEST = 80877104;
-/** The first byte of a TLS connection that was not asked for first (sslnegotiation=direct). */
+/** The first byte of a direct TLS connection (sslnegotiation=direct). */
 const TLS_HANDSHAKE = 0x16;
 /** PostgreSQL's own limit (MAX_STARTUP_PACKET_LENGTH), and the length word, which it does not count. */
 export const PACKET_BYTES_MAX = 10_000 + 4;
 const HEADER_BYTES = 8;
 
-/** A client's first packet: it asks for a session or for encryption, cancels another session's query, or begins TLS. */
+/**
+ * A client's first packet: it asks for a session or for encryption, cancels another session's query, or
+ * begins TLS.
+ */
 export interface Opening {
   readonly kind: 'startup' | 'encryption' | 'cancel' | 'tls';
   /** Its bytes; empty for TLS, which the gateway does not read. */
   readonly packet: Buffer;
 }
 
-/** Null: more must come. 'bad': this is not PostgreSQL's protocol. */
+/** Returns null if more bytes are needed, and 'bad' if this is not PostgreSQL's protocol. */
 export function parseOpening(bytes: Buffer): Opening | 'bad' | null {
   if (bytes[0] === TLS_HANDSHAKE) return { kind: 'tls', packet: bytes.subarray(0, 0) };
   if (bytes.length < HEADER_BYTES) return null;
@@ -59,7 +62,7 @@ export class KeyFinder {
   private begun = false;
   private rest = Buffer.alloc(0);
 
-  /** Takes the server's bytes as they come; true: there is nothing more to look for. */
+  /** Scans the server's bytes as they arrive. Returns true when the search is over. */
   push(chunk: Buffer): boolean {
     this.seen += chunk.length;
     if (this.seen > LOOK_BYTES_MAX) return true;

@@ -1,6 +1,6 @@
 /**
- * The supervisor of a gateway: `aurora gateway` runs itself again as a worker, and restarts that when it dies. Shells,
- * systemd and containers wait for the pid that they started, so this one has to stay.
+ * The supervisor of a gateway: `aurora gateway` runs itself again as a worker, and restarts that when it
+ * dies. Shells, systemd and containers wait for the pid that they started, so this one has to stay.
  */
 import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
@@ -18,16 +18,19 @@ import type { GatewayNote } from './note.js';
 const WORKER_VARIABLE = 'AURORA_GATEWAY_WORKER';
 export const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
-/** `failed`: the worker ends with an error that it reports itself, and that a restart does not mend. */
+/** `failed`: the worker ends with an error that it reports itself, and that a restart does not repair. */
 export type WorkerMessage = 'listening' | 'failed';
 
-/** Gives the restarts that led to this process; null when it is not a worker. */
+/** Returns the restarts that led to this process; null when it is not a worker. */
 export function workerRestarts(): Restarts | null {
   const text = process.env[WORKER_VARIABLE];
   return text === undefined ? null : (JSON.parse(text) as Restarts);
 }
 
-/** Runs workers until one ends on purpose, and gives the exit status. `note`: null without a cluster's folder. */
+/**
+ * Runs workers until one ends on purpose, and returns the exit status. `note`, the gateway's file in run/, is
+ * null without a cluster directory.
+ */
 export async function superviseGateway(
   args: () => readonly string[],
   note: GatewayNote | null,

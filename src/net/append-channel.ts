@@ -1,14 +1,16 @@
 /**
- * A lane: a writer's second connection to a storage node's port, which carries appends and their acknowledgements and
- * nothing else. The node's log thread serves it. Little-endian, as messages.ts.
+ * An append channel is a writer's second connection to a storage node's port, which carries appends and their
+ * acknowledgements and nothing else. The node's log thread serves it (storage/volume/log/README.md).
+ * Little-endian, as messages.ts.
  *
  *   preface  writer: CHANNEL_MAGIC (8), the ticket's id (16)
  *   go       node: one byte, once its log thread has the socket. With TLS a handshake follows, by the ticket's key
  *   append   writer: u64 epoch, u64 begin, u64 commit LSN, u32 length, the bytes
- *   ack      node: u64 epoch, u64 durable end, u64 applied LSN, u64 generation, u32 life
+ *   ack      node: u64 epoch, u64 durable end, u64 applied LSN, u64 generation, u32 disk generation
  *
- * The ticket comes from OpenChannel on an authenticated session, is good for one connection, and ends with that session.
- * Every other answer to an append, and every answer of the node's main thread, goes by the session.
+ * The ticket comes from OpenChannel on an authenticated session, is valid for one connection, and ends with
+ * that session. Every other answer to an append, and every answer of the node's main thread, is sent on the
+ * session.
  */
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
@@ -22,7 +24,7 @@ export const CHANNEL_MAGIC = Buffer.from('\x01AURLANE', 'latin1');
 export const TICKET_ID_BYTES = 16;
 export const TICKET_KEY_BYTES = 32;
 export const GO = Buffer.of(1);
-/** OpenSSL ties a key that was agreed beforehand to SHA-256. */
+/** OpenSSL ties a pre-shared key to SHA-256. */
 export const CHANNEL_TLS = { minVersion: 'TLSv1.3', ciphers: 'TLS_AES_128_GCM_SHA256' } as const;
 
 const APPEND_HEAD = 28;
@@ -87,7 +89,10 @@ export function setChannelAck(ack: Buffer, scl: Lsn, appliedLsn: Lsn): void {
   writeLsn(ack, appliedLsn, 16);
 }
 
-/** Cuts a lane's stream into appends. Log is a stream of bytes too, so each part that arrives is an append by itself. */
+/**
+ * Splits the byte stream of a channel into appends. WAL is itself a byte stream, so each fragment that
+ * arrives is a valid append.
+ */
 export class ChannelReader {
   private readonly head = Buffer.alloc(APPEND_HEAD);
   private headBytes = 0;
@@ -97,7 +102,7 @@ export class ChannelReader {
   /** The arguments of `onAppend` are valid during the call only. */
   constructor(private readonly onAppend: (head: AppendHead, bytes: Buffer) => void) {}
 
-  /** Takes the first `length` bytes of `chunk`. Throws WAL_BAD_LSN. */
+  /** Consumes the first `length` bytes of `chunk`. Throws WAL_BAD_LSN. */
   push(chunk: Buffer, length: number): void {
     const { head, next } = this;
     for (let at = 0; at < length;) {
@@ -123,11 +128,11 @@ export class ChannelReader {
 
 export interface ChannelHandlers {
   onAck(ack: ChannelAck): void;
-  /** Called once, unless the lane is closed from this side. */
+  /** Called once, unless the channel is closed from this side. */
   onClose(reason: DbError): void;
 }
 
-/** The writer's end of a lane. */
+/** The writer's end of an append channel. */
 export class AppendChannel {
   private socket!: Socket;
   private handlers: ChannelHandlers | null = null;
@@ -136,7 +141,7 @@ export class AppendChannel {
 
   private constructor(private readonly way: DelayLine | null) {}
 
-  /** `way`: see DialOptions. Throws NET_CONNECT. */
+  /** `delay`: see DialOptions. Throws NET_CONNECT. */
   static async open(
     { host, port }: { host: string; port: number },
     ticket: ChannelTicket,
@@ -166,7 +171,8 @@ export class AppendChannel {
         const secure = connectTls({ ...CHANNEL_TLS, socket: plain, pskCallback }, () => proceed());
         lane.socket = secure.on('data', (chunk: Buffer) => lane.receive(chunk, chunk.length));
         await step();
-        // A session that is "reused" rests on the key; any other rests on a certificate, which proves nothing here.
+        // A "reused" session was authenticated by the key. Any other relies on a certificate, which proves
+        // nothing here.
         if (!secure.isSessionReused()) throw new Error('the other side does not have the key');
       }
     } catch (cause) {
@@ -192,7 +198,7 @@ export class AppendChannel {
     else writeNow(this.socket, frame);
   }
 
-  /** Cuts the lane, dropping unsent appends. Safe to repeat. */
+  /** Closes the channel, dropping unsent appends. Idempotent. */
   close(): void {
     this.handlers = null;
     this.socket.destroy();

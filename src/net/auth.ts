@@ -1,5 +1,5 @@
 /**
- * Challenge-response with the cluster secret, which itself never travels:
+ * Challenge-response with the cluster secret, which is never sent itself:
  *
  *   client -> Hello        volume, role, its name, the node it wants ('' = any), its nonce
  *   node   -> Challenge    its name, its nonce
@@ -7,8 +7,8 @@
  *   node   -> Welcome      HMAC-SHA256(secret, "node"   and all of the above, and the channel)
  *
  * Both nonces are in both codes, so an old exchange cannot be replayed; the label stops reflecting one side's
- * code back at it. The client proves nothing to a node with another name than the one it wants, so that
- * no relay can pass its proof on to the node of that name. The channel is the TLS connection's exporter
+ * code back at it. The client proves nothing to a node with another name than the one it wants, so that no
+ * relay can pass its proof on to the node of that name. The channel is the TLS connection's exporter
  * (tls.ts): an attacker in between with two TLS connections, even with a good certificate, has two channels,
  * and neither side's code is any use on the other. Without TLS it is empty, and a man in the middle is
  * possible: loopback only.

@@ -1,4 +1,7 @@
-/** Codecs for the bodies that are more than one flat struct: base rows, manifests, gossip, and a learner's reason. */
+/**
+ * Codecs for the bodies that consist of more than one flat struct: base rows, manifests, gossip, and a
+ * learner's reason.
+ */
 import { DbError } from '../engine/errors.js';
 import type { GossipMessage, MemberUpdate, VectorDetails } from '../engine/gossip/types.js';
 import { INVALID_LSN } from '../engine/lsn.js';
@@ -23,7 +26,8 @@ export function decodeBaseRows(buf: Buffer): Promise<BaseRow[]> {
 }
 
 /**
- * The body of a GetManifest answer: one struct of lists. Like base rows, it is cut into Part messages by the sender.
+ * The body of a GetManifest answer: one struct of lists. Like base rows, it is cut into Part messages by the
+ * sender.
  */
 const database = struct('ManifestDatabase', { dbOid: u32, spcOid: u32 });
 const tablespace = struct('ManifestTablespace', { oid: u32 });
@@ -35,7 +39,9 @@ const origin = struct('ManifestOrigin', { id: u32, remoteLsn: foreignLsn });
 const file = struct('ManifestFile', { name: str, content: bytes });
 const manifest = struct('Manifest', {
   lsn,
-  /** Packed: there may be 100,000s, which takes a tenth of the time that a list of structs takes. */
+  /**
+   * Packed, because there may be hundreds of thousands: this takes a tenth of the time of a list of structs.
+   */
   relations: bytes,
   databases: list(database),
   tablespaces: list(tablespace),
@@ -98,7 +104,10 @@ const NO_DETAILS: VectorDetails = {
   factsHash: '',
 };
 
-/** Gives the body of a DetailedGossip frame, in which a member's news is flat. A Gossip frame takes a part of it. */
+/**
+ * Returns the body of a DetailedGossip frame, in which each member's update is a flat struct. A Gossip frame
+ * uses a subset of it.
+ */
 export function gossipBody(message: GossipMessage): BodyOf<typeof DetailedGossip> {
   return {
     ...message,
@@ -112,7 +121,10 @@ export function gossipBody(message: GossipMessage): BodyOf<typeof DetailedGossip
   };
 }
 
-/** Gives the gossip message in a frame; null for any other frame. The receiver checks its bounds (validateMessage). */
+/**
+ * Returns the gossip message in a frame; null for any other frame. The receiver checks its bounds
+ * (validateMessage).
+ */
 export function gossipIn(frame: Frame): GossipMessage | null {
   if (!isFrameOf(frame, DetailedGossip) && !isFrameOf(frame, Gossip)) return null;
   const body: BodyOf<typeof Gossip> = frame.body;

@@ -1,4 +1,4 @@
-/** Connections to storage nodes that are made anew when they break. */
+/** Connections to storage nodes that reconnect when they break. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { StorageClient, type Endpoint, type StorageClientOptions } from './storage-client.js';
@@ -14,9 +14,9 @@ export interface KeeperOptions {
 }
 
 /**
- * Keeps one connection to one node open: calls `onOpen` with each new client, and reconnects after its close, with
- * exponential backoff and jitter, until close(). A node that refuses (wrong secret, wrong volume for long) is retried
- * only rarely, because an operator has to fix that; `onRefused` reports each reason once.
+ * Keeps one connection to one node open: calls `onOpen` with each new client, and reconnects after its close,
+ * with exponential backoff and jitter, until close(). A node that refuses (wrong secret, wrong volume for
+ * long) is retried only rarely, because an operator has to fix that; `onRefused` reports each reason once.
  */
 export class ConnectionKeeper {
   client: StorageClient | null = null;
@@ -42,7 +42,7 @@ export class ConnectionKeeper {
     return this.client === null && isRefused(this.lastError);
   }
 
-  /** Closes the connection and ends the loop. Safe to repeat. */
+  /** Closes the connection and ends the loop. Idempotent. */
   async close(): Promise<void> {
     this.stopping.abort();
     this.client?.close();

@@ -1,4 +1,4 @@
-/** A connection of the storage protocol, for both of its ends: frames, keep-alive, and errors that travel. */
+/** A connection of the storage protocol, for both of its ends: frames, keep-alive, and error reporting. */
 import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { WebSocket, type RawData } from 'ws';
@@ -16,19 +16,21 @@ interface ConnectionEvents {
 
 /** ws has no drain event; this is for bulk answers to slow readers only. */
 const DRAIN_POLL_MS = 5;
-/** Time between two checks of a paced connection at rest. Its pings keep routers from forgetting it. */
+/**
+ * Interval between the checks of a paced connection in idle mode. Its pings keep routers from dropping it.
+ */
 const REST_MS = 30_000;
 
 export interface KeepAlive {
-  /** A ping leaves after this much silence. */
+  /** A ping is sent after this much silence. */
   pingMs: number;
-  /** Without any byte from the peer for this long the connection is cut. */
+  /** The connection is closed when the peer has sent nothing for this long. */
   deadMs: number;
 }
 
 /**
- * Frames over one WebSocket, the same on both sides. A frame that does not decode is answered with
- * Failure and ends the connection; a Failure with request id 0 from the peer is its reason for closing.
+ * Frames over one WebSocket, the same on both sides. A frame that does not decode is answered with Failure
+ * and ends the connection; a Failure with request id 0 from the peer is its reason for closing.
  */
 export class Connection extends EventEmitter<ConnectionEvents> {
   private closedWith: DbError | null | undefined;
@@ -69,7 +71,10 @@ export class Connection extends EventEmitter<ConnectionEvents> {
     return this.ws.bufferedAmount;
   }
 
-  /** Lets the keep-alive rest with `pace`. The caller has another way to notice a silent peer, and stirs it then. */
+  /**
+   * Slows the keep-alive down while `pace` is in idle mode. The caller must have another way to notice a
+   * silent peer, and then marks the pace active.
+   */
   restWith(pace: Pace): void {
     const { keepAlive } = this;
     if (!keepAlive || this.closedWith !== undefined) return;
@@ -100,7 +105,7 @@ export class Connection extends EventEmitter<ConnectionEvents> {
     this.send(Failure, failureOf(err), requestId);
   }
 
-  /** Closes the connection in order: frames already sent still leave. */
+  /** Closes the connection gracefully: frames already sent are still delivered. */
   close(reason: DbError | null = null): void {
     if (this.closedWith !== undefined) return;
     this.ws.close(1000);
@@ -110,7 +115,7 @@ export class Connection extends EventEmitter<ConnectionEvents> {
     this.finish(reason);
   }
 
-  /** Cuts the connection at once, dropping unsent frames. */
+  /** Closes the connection at once, dropping unsent frames. */
   destroy(reason: DbError | null = null): void {
     this.finish(reason);
     this.ws.terminate();
@@ -130,8 +135,8 @@ export class Connection extends EventEmitter<ConnectionEvents> {
       if (frame.requestId === 0 && isFrameOf(frame, Failure)) this.close(errorOf(frame.body));
       else this.emit('frame', frame);
     } catch (err) {
-      // Fields that lie about their contents (RangeError,
-      // WIRE_*) are the peer's fault; any other error is ours.
+      // Fields that lie about their contents (RangeError, WIRE_*) are the peer's fault; any other error is
+      // ours.
       if (!(err instanceof RangeError) && !(isDbError(err) && err.code.startsWith('WIRE_'))) throw err;
       const coded = isDbError(err) ? err : new DbError('WIRE_BAD_VALUE', err.message, { cause: err });
       this.fail(coded);
@@ -149,7 +154,8 @@ export class Connection extends EventEmitter<ConnectionEvents> {
   private look({ pingMs, deadMs }: KeepAlive): void {
     const now = performance.now();
     const isPingDue = now - this.lastHeardMs >= pingMs;
-    // A pause of this process is not the peer's silence: its messages wait to be read. Nor is a rest.
+    // If this process was paused or in idle mode, the peer was not silent: its messages may be waiting to be
+    // read.
     const missedMs = now - this.lastLookMs - pingMs;
     if (missedMs > pingMs) this.lastHeardMs = Math.min(now, this.lastHeardMs + missedMs);
     this.lastLookMs = now;
@@ -183,7 +189,7 @@ function transportError(err: Error, peerName: string): DbError {
   return new DbError('NET_FAILED', `connection to ${peerName}: ${err.message}`, { cause: err });
 }
 
-/** Gives the body of a Failure. An error without a code is a bug here, and goes out as NODE_INTERNAL. */
+/** Returns the body of a Failure. An error without a code is a bug here, and goes out as NODE_INTERNAL. */
 export function failureOf(err: unknown): { code: string; reaction: string; message: string; hint: string } {
   if (isDbError(err))
     return { code: err.code, reaction: err.reaction, message: err.message, hint: err.hint ?? '' };

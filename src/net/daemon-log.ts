@@ -1,13 +1,13 @@
-/** Logging of the daemons: JSON lines to a file or to standard output, which never hold a daemon up. */
+/** Logging for the daemons: JSON lines to a file or to standard output, without ever blocking the daemon. */
 import { closeSync, fstatSync, mkdirSync, openSync, statSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import pino, { type DestinationStream, type Logger } from 'pino';
 import { LOG_FILE_VARIABLE } from './pid-file.js';
 
 /**
- * A daemon's log: one JSON object a line, with `time` (ISO 8601), `level` (its name), `component`, `pid`, `msg`, and
- * `code` for an error (those of errors.ts are stable). Secrets are never logged; fields named like one are redacted
- * all the same.
+ * A daemon's log: one JSON object a line, with `time` (ISO 8601), `level` (its name), `component`, `pid`,
+ * `msg`, and `code` for an error (those of errors.ts are stable). Secrets are never logged; fields named like
+ * one are redacted all the same.
  */
 export function daemonLogger(
   component: string,
@@ -29,9 +29,9 @@ export function daemonLogger(
 const BACKLOG_BYTES = 256 * 1024;
 
 /**
- * The destination of a daemon's log. Each line is written at once, so that none is missing after a crash. A full disk
- * or a stalled reader neither blocks nor ends the daemon: lines then go out with a later one, and those beyond the
- * backlog are dropped.
+ * The destination of a daemon's log. Each line is written at once, so that none is missing after a crash. A
+ * full disk or a stalled reader neither blocks nor ends the daemon: lines then go out with a later one, and
+ * those beyond the backlog are dropped.
  */
 export class LogOutput implements DestinationStream {
   private fd: number;
@@ -63,7 +63,7 @@ export class LogOutput implements DestinationStream {
         else this.lines.shift();
       }
     } catch {
-      // There is no place to report this; the next line tries again.
+      // There is nowhere to report this; the next line tries again.
     }
   }
 
@@ -80,14 +80,17 @@ export class LogOutput implements DestinationStream {
   }
 }
 
-/** Logs the error that ends the process. Node.js writes it to standard error, which does not follow a rotation. */
+/**
+ * Logs the error that ends the process. Node.js writes it to standard error, which does not follow a
+ * rotation.
+ */
 export function logCrashes(logger: Logger): void {
   process.on('uncaughtExceptionMonitor', (err) => logger.fatal({ err }, 'exiting on an uncaught error'));
 }
 
 /**
- * Tells whether the open log `fd` has been rotated: it was renamed, or `file` is another file now. A log that was only
- * deleted is not made again, for its folder may be being deleted.
+ * Returns whether the open log `fd` has been rotated: it was renamed, or `file` is another file now. A log
+ * that was only deleted is not recreated, because its directory may be being deleted.
  */
 export function isRotated(fd: number, file: string): boolean {
   const [open, named] = [fstatSync(fd), statSync(file, { throwIfNoEntry: false })];

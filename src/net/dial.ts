@@ -23,7 +23,7 @@ export interface DialOptions {
   role: Role;
   /** The client's name, for the node's log and status (compute name, node id). */
   clientId: string;
-  /** Speak TLS, and nothing else; null or absent: plain text. */
+  /** Use TLS only; null or absent: plain text. */
   tls?: TlsCredentials | null | undefined;
   /** Refuse any other node at this address; default: any node of the volume. */
   nodeId?: string;
@@ -31,16 +31,16 @@ export interface DialOptions {
   keepAlive?: KeepAlive;
   /** An added delay for messages in each direction; null or absent: none. */
   way?: DelayLine | null | undefined;
-  /** Ends an attempt to connect; later it has no effect. */
+  /** Cancels the connection attempt; has no effect once connected. */
   signal?: AbortSignal;
 }
 
 const DEFAULT_KEEP_ALIVE: KeepAlive = { pingMs: 2000, deadMs: 10_000 };
 
 /**
- * The calling end: connects and authenticates. Throws NET_CONNECT, NET_TIMEOUT,
- * NET_AUTH, NET_WRONG_VOLUME, NET_WRONG_NODE, NET_BUSY, WIRE_VERSION, and NET_TLS_*
- * when one side speaks TLS and the other does not, or a certificate is not good enough.
+ * Connects and authenticates. Throws NET_CONNECT, NET_TIMEOUT, NET_AUTH, NET_WRONG_VOLUME, NET_WRONG_NODE,
+ * NET_BUSY, WIRE_VERSION, and NET_TLS_* when one side speaks TLS and the other does not, or a certificate is
+ * rejected.
  */
 export async function dial(
   endpoint: Endpoint,
@@ -52,8 +52,8 @@ export async function dial(
     perMessageDeflate: false,
     maxPayload: m.FRAME_BYTES_MAX,
     handshakeTimeout: timeoutMs,
-    // Masks protect proxies from browsers. Between daemons they
-    // would cost a copy of every log byte; all zero is legal.
+    // Masks protect proxies from browsers. Between daemons they would cost a copy of every WAL byte; all zero
+    // is legal.
     generateMask: (mask) => mask.fill(0),
     ...tlsOptions(options),
   });
@@ -73,7 +73,7 @@ export async function dial(
   const closed = new Promise<never>((_, reject) =>
     connection.once('close', (err) => reject(err ?? new DbError('NET_CLOSED', `${where} was closed`))),
   );
-  closed.catch(() => undefined); // raced below; later closes are the client's business
+  closed.catch(() => undefined); // raced below; the client handles later closes
   const timer = setTimeout(
     () => connection.destroy(new DbError('NET_TIMEOUT', `no answer from ${where} within ${timeoutMs} ms`)),
     timeoutMs,
@@ -104,7 +104,7 @@ function tlsOptions({ tls, nodeId }: DialOptions): object {
   return { ...tls.context, rejectUnauthorized: true, checkServerIdentity: serverIdentityCheck(nodeId) };
 }
 
-/** Gives the error for an HTTP refusal, whose code is in a header. */
+/** Returns the error for an HTTP refusal, whose code is in a header. */
 function refusalOf(response: IncomingMessage, where: string): DbError {
   const code = response.headers['x-aurora-code'];
   switch (code) {

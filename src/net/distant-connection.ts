@@ -1,12 +1,12 @@
-/** A connection whose messages take longer than the network does, in both directions. */
+/** A connection that adds a delay to messages in both directions. */
 import type { RawData, WebSocket } from 'ws';
 import type { DbError } from '../engine/errors.js';
 import { Connection, type KeepAlive } from './connection.js';
 import type { DelayLine } from './time/delay-line.js';
 
-/** For experiments: the other end needs to know nothing of it. */
+/** For experiments. The other end does not need to know about it. */
 export class DistantConnection extends Connection {
-  /** Frames that are on their way out, and how many bytes. */
+  /** The number and total size of the outgoing frames that are being delayed. */
   private readonly leaving: Buffer[] = [];
   private leavingBytes = 0;
 
@@ -14,7 +14,7 @@ export class DistantConnection extends Connection {
     ws: WebSocket,
     peerName: string,
     keepAlive: KeepAlive,
-    /** One way. Lines may be shared by connections. */
+    /** The one-way delay. Connections may share a delay line. */
     readonly way: DelayLine,
   ) {
     super(ws, peerName, keepAlive);
@@ -31,7 +31,7 @@ export class DistantConnection extends Connection {
     this.way.after(() => this.sendNext());
   }
 
-  /** Frames already sent still leave, as without a delay. */
+  /** Frames already sent are still delivered, as they would be without a delay. */
   override close(reason: DbError | null = null): void {
     while (this.leaving.length > 0) this.sendNext();
     super.close(reason);

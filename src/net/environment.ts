@@ -2,8 +2,8 @@
 import { DbError, errorMessage } from '../engine/errors.js';
 
 /**
- * A daemon's settings that an environment variable holds
- * as a JSON object; {} without it. Throws USAGE_CONFIG.
+ * A daemon's settings that an environment variable holds as a JSON object; {} without it. Throws
+ * USAGE_CONFIG.
  */
 export function environmentSettings(variable: string): Record<string, unknown> {
   const text = process.env[variable];
@@ -20,13 +20,14 @@ export function environmentSettings(variable: string): Record<string, unknown> {
 }
 
 // A daemon and its PostgreSQL inherit the environment of the starting process, except the variables meant for
-// PostgreSQL's clients. libpq, which is in every walreceiver, and node-postgres follow those (PGSSLMODE, PGSERVICE,
-// PGTARGETSESSIONATTRS, ...), so a shell's setting would decide whether a replica finds its log. PGDATESTYLE,
-// PGCLIENTENCODING and PGPORT, which a postmaster itself would read, are removed too: a database must be the same
-// whichever machine or shell starts it.
+// PostgreSQL's clients. libpq, which is in every walreceiver, and node-postgres follow those (PGSSLMODE,
+// PGSERVICE, PGTARGETSESSIONATTRS, ...), so a shell's setting would decide whether a replica finds its WAL.
+// PGDATESTYLE, PGCLIENTENCODING and PGPORT, which a postmaster itself would read, are removed too: a database
+// must be the same whichever machine or shell starts it.
 
 /**
- * libpq's variables have no underscore, with one exception. PG_OOM_ADJUST_FILE and PGBACKREST_* are not for clients.
+ * libpq's variables have no underscore, with one exception. PG_OOM_ADJUST_FILE and PGBACKREST_* are not for
+ * clients.
  */
 const FOR_CLIENTS = /^PG(?:[A-Z]+|CONNECT_TIMEOUT)$/;
 

@@ -1,16 +1,17 @@
 /**
- * Features that not every release of this protocol version has. A storage node lists its own in its status, so that a
- * newer daemon sends no message, and writes no log record, that an older one does not know. A new message, or a new
- * kind of log record that pages are made from, gets a name here and is used only once lacking() gives an empty list.
+ * Features that not every release of this protocol version has. A storage node lists its own in its status,
+ * so that a newer daemon sends no message, and writes no WAL record, that an older one does not know. A new
+ * message, or a new kind of WAL record that pages are made from, gets a name here and is used only once
+ * lacking() returns an empty list.
  */
 import type { NodeStatus } from './node-status.js';
 
-/** `aurora.blocks` messages in the log (engine/pages/effects/blocks.ts). */
+/** `aurora.blocks` messages in the WAL (engine/pages/effects/blocks.ts). */
 export const BLOCKS_FEATURE = 'blocks';
 
 /**
- * Heap records that name the pages of the visibility map which they change,
- * as PostgreSQL's newer minor releases write them (engine/redo/vm-clear.ts).
+ * Heap records that name the pages of the visibility map which they change, as PostgreSQL's newer minor
+ * releases write them (engine/redo/vm-clear.ts).
  */
 export const HEAP_MAPS_FEATURE = 'heap-maps';
 
@@ -21,9 +22,12 @@ export const VERSION_COUNTS_FEATURE = 'version-counts';
 export const HOSTS_FEATURE = 'hosts';
 /** The members' document: GetDocument, PrepareDocument, AcceptDocument (engine/register). */
 export const DOCUMENT_FEATURE = 'members-document';
-/** FindMoment and HoldPointInTime: a node finds the LSN of a time, and keeps the past for its readers. */
+/**
+ * FindMoment and HoldPointInTime: a node finds the LSN of a time, and keeps history for point-in-time
+ * readers.
+ */
 export const MOMENTS_FEATURE = 'moments';
-/** GetClockWarning: a node knows where the clock of the log went back. */
+/** GetClockWarning: a node knows where the clock of the WAL went back. */
 export const CLOCK_FEATURE = 'clock-steps';
 /** ConfigureHistory: one command sets the history window for all nodes. */
 export const HISTORY_WINDOW_FEATURE = 'history-window';
@@ -40,22 +44,25 @@ export const RELATIONS_FEATURE = 'relations-by-database';
 /** DetailedGossip: a node's gossip carries all that its peers need, so they do not poll its status. */
 export const GOSSIP_DETAILS_FEATURE = 'gossip-details';
 
-/** The node keeps the log that the volume's replication slots need (engine/control/slots.ts). */
+/** The node keeps the WAL that the volume's replication slots need (engine/control/slots.ts). */
 export const SLOTS_FEATURE = 'slots';
 
 /** ExchangeReleases: computes learn the releases of all members. */
 export const RELEASES_FEATURE = 'releases';
 
-/** AwaitActivity: a node at rest tells its computes when something happens, so they need not poll it. */
+/** AwaitActivity: a node in idle mode tells its computes when something happens, so they need not poll it. */
 export const IDLE_MODE_FEATURE = 'rest';
 
-/** OpenChannel: the node's log thread takes appends by a connection of their own (append-channel.ts). */
+/** OpenChannel: the node's log thread accepts appends on a separate connection (append-channel.ts). */
 export const APPEND_CHANNEL_FEATURE = 'lane';
 
-/** The node writes volume.json with the timeline of its own backup settings, not that of the volume it replaces. */
+/**
+ * The node writes volume.json with the timeline of its own backup settings, not that of the volume it
+ * replaces.
+ */
 export const TIMELINES_FEATURE = 'timelines';
 
-/** Names are never changed, nor taken away while a release that asks for them can be around. */
+/** A name is never changed, and not removed while a release that asks for it may still be in use. */
 export const FEATURES: readonly Feature[] = [
   BLOCKS_FEATURE,
   HEAP_MAPS_FEATURE,
@@ -85,7 +92,7 @@ export interface HeardMember {
   readonly status: Pick<NodeStatus, 'features'> | null;
 }
 
-/** Gives the members that lack the feature, or have not reported it. Empty: all members have it. */
+/** Returns the members that lack the feature, or have not reported it. Empty: all members have it. */
 export function lacking(feature: Feature, members: readonly HeardMember[]): string[] {
   return members.filter(({ status }) => !featuresOf(status).includes(feature)).map(({ id }) => id);
 }

@@ -1,6 +1,6 @@
 /**
- * Lists of 100,000s of structs, encoded and decoded without holding the event loop. The bytes are those of a struct
- * whose only field is a list() (wire.ts).
+ * Lists of hundreds of thousands of structs, encoded and decoded without blocking the event loop. The bytes
+ * are those of a struct whose only field is a list() (wire.ts).
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import { bytes, struct, type Of, type Shape, type Struct } from './wire.js';

@@ -1,12 +1,13 @@
 /**
- * Decides from the statuses of storage nodes whether a restore has made another volume main. Computes, gateways and
- * commands all follow main by this rule; they differ in how they collect statuses, and in how many nodes they require.
+ * Decides from the statuses of storage nodes whether a restore has made another volume main. Computes,
+ * gateways and commands all follow main by this rule; they differ in how they collect statuses, and in how
+ * many nodes they require.
  */
 import type { MainBranchStatus } from './node-status.js';
 
 /**
- * agreed: only a main that the hosts have agreed on counts. any: so does the one in a node's own configuration, which is
- * all that a cluster on one host has.
+ * agreed: only a main that the hosts have agreed on counts. any: so does the one in a node's own
+ * configuration, which is all that a cluster on one host has.
  */
 export type MainEvidence = 'agreed' | 'any';
 
@@ -14,13 +15,13 @@ export class MainFollower {
   /** The latest report of each node that names another volume. */
   private readonly others = new Map<string, MainBranchStatus>();
 
-  /** `volumeId`: the volume that the caller takes for main. */
+  /** `volumeId`: the volume that the caller believes to be main. */
   constructor(
     readonly volumeId: string,
     private readonly evidence: MainEvidence,
   ) {}
 
-  /** Notes a node's report; nodes of older releases make none. */
+  /** Records a node's report. Nodes of older releases send none. */
   report(nodeId: string, main: MainBranchStatus | undefined): void {
     const counts = main !== undefined && (main.isAgreed || this.evidence === 'any');
     if (counts && main.volumeId !== this.volumeId) this.others.set(nodeId, main);
@@ -28,8 +29,8 @@ export class MainFollower {
   }
 
   /**
-   * Gives the new main, with its newest members, once `quorum` nodes name the same one; null until then. A single node
-   * may have accepted a change that never took effect.
+   * Returns the new main, with its newest members, once `quorum` nodes name the same one; null until then. A
+   * single node may have accepted a change that never took effect.
    */
   successor(quorum: number): MainBranchStatus | null {
     const reports = [...this.others.values()].sort((a, b) => generationOf(b) - generationOf(a));

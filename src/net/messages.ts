@@ -39,28 +39,28 @@ import type { DiskGeneration, Configuration } from '../engine/quorum/types.js';
 import { parseAccepted, parseBallot, parseDiskGenerations, parseValue } from '../engine/register/value.js';
 import type { BranchStatus, NodeStatus } from './node-status.js';
 
-/** The receiver checks it: archive/settings.ts. */
+/** The receiver validates it: archive/settings.ts. */
 export type BackupSettingsJson = Readonly<Record<string, unknown>>;
 
 export const PROTOCOL_VERSION = 3;
 export const HEADER_BYTES = 12;
 /** No frame is longer; the WebSocket layer refuses it by its length, before it is buffered. */
 export const FRAME_BYTES_MAX = 64 * 1024 * 1024;
-/** Log bytes of one Append or of one ReadLog answer. */
+/** WAL bytes of one Append or of one ReadLog answer. */
 export const APPEND_BYTES_MAX = 16 * 1024 * 1024;
 /** Pages of one GetPages, GetSlruPages or CountVersions. */
 export const PAGES_MAX = 2048;
-/** Piece of a long answer (manifest). */
+/** Size of one part of a long answer, such as a manifest. */
 export const PART_BYTES = 4 * 1024 * 1024;
-/** Whole of a long answer. */
+/** Total size of a long answer. */
 export const PARTS_BYTES_MAX = 1024 * 1024 * 1024;
 /** All that a connection may send before it has authenticated. */
 export const HANDSHAKE_BYTES_MAX = 16 * 1024;
 /** One Gossip frame: more than the bounds of its parts (engine/gossip/types.ts) add up to. */
 export const GOSSIP_BYTES_MAX = 256 * 1024;
-/** One Beat or its answer. */
+/** One Heartbeat or its answer. */
 const COMPUTES_BYTES_MAX = 256 * 1024;
-/** One message with the members' document: 64 KiB of text, of which JSON may make six times as much. */
+/** One message with the members' document: 64 KiB of text, which JSON escaping may make six times as long. */
 const DOCUMENT_BYTES_MAX = 512 * 1024;
 
 /** An answer of a compute's control server. */
@@ -114,7 +114,7 @@ export const Failure = message(5, 'Failure', { code: str, reaction: str, message
 export const GetStatus = message(16, 'GetStatus', {});
 export const Status = message(17, 'Status', { status: json<NodeStatus>() });
 
-// Log, writer to node. Append has no answer of its own: one Ack tells the durable end after each sync.
+// WAL, writer to node. Append has no answer of its own: one Ack reports the durable end after each sync.
 export const Promise_ = message(128, 'Promise', { epoch: u64, writerId: str, configuration });
 export const PromiseReply = message(129, 'PromiseReply', {
   epoch: u64,
@@ -159,14 +159,17 @@ export const Ack = message(132, 'Ack', {
   life: u32,
   generation: u64,
 });
-/** Asks for a second connection, for appends alone (append-channel.ts). Only for nodes that have APPEND_CHANNEL_FEATURE. */
+/**
+ * Asks for a second connection, for appends alone (append-channel.ts). Only for nodes that have
+ * APPEND_CHANNEL_FEATURE.
+ */
 export const OpenChannel = message(138, 'OpenChannel', {});
 export const ChannelTicket = message(139, 'ChannelTicket', { id: bytes, key: bytes });
 export const Refused = message(38, 'Refused', { epoch: u64, promisedEpoch: u64 });
 export const Gap = message(39, 'Gap', { epoch: u64, expected: lsn });
 export const NotStarted = message(40, 'NotStarted', { epoch: u64 });
 
-// A node that lost its memory, to its peers; see engine/quorum/lives.ts.
+// From a node that lost its memory to its peers; see engine/quorum/disk-generations.ts.
 export const Register = message(45, 'Register', { nodeId: str, life: u32, token: str });
 export const Registered = message(133, 'Registered', {
   nodeId: str,
@@ -182,16 +185,18 @@ export const Registered = message(133, 'Registered', {
 
 // The volume's members (engine/quorum/membership.ts).
 /**
- * Sends a node, even one that is no longer a member, the newest configuration that the sender knows, and up to which
- * generation configurations are settled.
+ * Sends a node, even one that is no longer a member, the newest configuration that the sender knows, and up
+ * to which generation configurations are settled.
  */
 export const Configure = message(134, 'Configure', { configuration, settled: u64 });
 export const Configured = message(135, 'Configured', { generation: u64, settled: u64 });
 export const GetConfiguration = message(136, 'GetConfiguration', {});
 export const ConfigurationOf = message(137, 'ConfigurationOf', { configuration, settled: u64 });
 
-// Log, reading.
-/** `epoch`: set by a writer that needs its donor's log, uncommitted tail included; 0 for all other readers. */
+// WAL, reading.
+/**
+ * `epoch`: set by a writer that needs its donor's WAL, uncommitted tail included; 0 for all other readers.
+ */
 export const ReadLog = message(48, 'ReadLog', { begin: lsn, end: lsn, maxBytes: u32, epoch: u64 });
 export const LogBytes = message(49, 'LogBytes', {
   begin: lsn,
@@ -213,10 +218,14 @@ export const ControlStateAt = message(70, 'ControlStateAt', { state: json<Contro
 export const GetManifest = message(71, 'GetManifest', { lsn });
 /** A long answer in pieces with the same request id; see codecs.ts for what they make up. */
 export const Part = message(72, 'Part', { last: bool, bytes: rest });
-/** As GetManifest, without relations. This one and GetRelations are only for nodes that have RELATIONS_FEATURE. */
+/**
+ * Like GetManifest, without relations. This one and GetRelations are only for nodes that have
+ * RELATIONS_FEATURE.
+ */
 export const GetDataDirFrame = message(84, 'GetDataDirFrame', { lsn });
 /**
- * Lists one database in one tablespace. The answer comes in Parts, and is packed (engine/pages/rows/packed-forks.ts).
+ * Lists one database in one tablespace. The answer comes in Parts, and is packed
+ * (engine/pages/rows/packed-forks.ts).
  */
 export const GetRelations = message(85, 'GetRelations', { spcOid: u32, dbOid: u32, lsn });
 export const WaitApplied = message(73, 'WaitApplied', { lsn, timeoutMs: u32 });
@@ -299,8 +308,8 @@ export const GossipViewOf = message(98, 'GossipView', { view: json<GossipView>()
 
 // Leases on history; see storage/volume/history/leases.ts.
 /**
- * Holds history from `lsn` on, until `ttlMs` of the answer
- * have passed without a repetition; `release` ends it at once.
+ * Holds history from `lsn` on, until `ttlMs` of the answer have passed without a renewal; `release` ends it
+ * at once.
  */
 export const RenewLease = message(112, 'RenewLease', { name: str, lsn, release: bool });
 /** `horizon`: history before it is gone, whatever the lease says. */
@@ -315,10 +324,12 @@ export const PageDigests = message(154, 'PageDigests', { unreadable: list(blockN
 export const GetRowsDigest = message(155, 'GetRowsDigest', { lsn });
 export const RowsDigest = message(156, 'RowsDigest', { rows: u32, crc: u32 });
 
-// Replicas, and the beats that computes exchange through the storage nodes; see engine/computes.
-/** Log from `begin` on that is committed; answered when there is some, or empty after `waitMs`. */
+// Replicas, and the heartbeats that computes exchange through the storage nodes; see engine/computes.
+/** WAL from `begin` on that is committed; answered when there is some, or empty after `waitMs`. */
 export const ReadCommitted = message(160, 'ReadCommitted', { begin: lsn, maxBytes: u32, waitMs: u32 });
-/** `commitLsn`: up to where this node has, and may give, log. `history` is of the log up to there. */
+/**
+ * `commitLsn`: the end of the WAL that this node has and may serve. `history` describes the WAL up to there.
+ */
 export const CommittedLog = message(161, 'CommittedLog', {
   begin: lsn,
   commitLsn: lsn,
@@ -346,19 +357,20 @@ const computeHeartbeat = {
 /** A compute reports that it is alive, and its state. */
 export const Heartbeat = message(162, 'Heartbeat', computeHeartbeat, COMPUTES_BYTES_MAX);
 const knownCompute = struct('KnownCompute', { ...computeHeartbeat, ageMs: u32, connected: bool });
-/** All computes with a recent beat on this node, and the writer of the newest promised epoch. */
+/** All computes with a recent heartbeat on this node, and the writer of the newest promised epoch. */
 export const ComputesKnown = message(
   163,
   'ComputesKnown',
   { promisedEpoch: u64, promisedTo: str, commitLsn: lsn, computes: list(knownCompute) },
   COMPUTES_BYTES_MAX,
 );
-/** Asks for ComputesKnown without a Beat; for tools. */
+/** Asks for ComputesKnown without a Heartbeat; for tools. */
 export const GetComputes = message(164, 'GetComputes', {});
-/** Answered with Done as soon as the node is not at rest (pace.ts). Needs IDLE_MODE_FEATURE. */
+/** Answered with Done as soon as the node is not in idle mode (pace.ts). Needs IDLE_MODE_FEATURE. */
 export const AwaitActivity = message(165, 'AwaitActivity', {});
 
-// Commands' questions to computes on other hosts, and invitations to new hosts: both go through the storage nodes.
+// Commands' questions to computes on other hosts, and invitations to new hosts: both go through the storage
+// nodes.
 /** A request of a compute's control server (compute/control/server.ts), from a tool. */
 export const AskCompute = message(240, 'AskCompute', {
   compute: str,
@@ -386,7 +398,7 @@ export const OfferInvitation = message(
   INVITATION_BYTES_MAX,
 );
 export const Done = message(246, 'Done', {});
-/** A compute names its version of OpenAurora. Only for nodes that have RELEASES_FEATURE. */
+/** A compute reports its version of OpenAurora. Only for nodes that have RELEASES_FEATURE. */
 export const ExchangeReleases = message(247, 'ExchangeReleases', { release: str });
 /** The node's own release, and those of the computes that it knows. */
 export const Releases = message(
@@ -423,8 +435,10 @@ export const DocumentState = message(
   DOCUMENT_BYTES_MAX,
 );
 
-// Moments of the past (storage/volume/history/moments.ts). Only for nodes that have MOMENTS_FEATURE.
-/** `micros`: since 1970, as a number in text. `lease`: name of the lease to take on what is found; '' = none. */
+// Points in time (storage/volume/history/moments.ts). Only for nodes that have MOMENTS_FEATURE.
+/**
+ * `micros`: since 1970, as a number in text. `lease`: name of the lease to take on what is found; '' = none.
+ */
 export const FindMoment = message(192, 'FindMoment', {
   kind: oneOf(['lsn', 'time'] as const),
   lsn,
@@ -433,7 +447,10 @@ export const FindMoment = message(192, 'FindMoment', {
 });
 /** `committedAt`: the latest time of a commit up to there, in microseconds since 1970; 0 = none is known. */
 export const MomentFound = message(193, 'MomentFound', { lsn, committedAt: u64, ttlMs: u32 });
-/** As RenewLease, which also ends it, for pages only and for `leftMs` at most. The answer is LeaseHeld. */
+/**
+ * Like RenewLease, but for pages only and for at most `leftMs`. RenewLease also releases it. The answer is
+ * LeaseHeld.
+ */
 export const HoldPointInTime = message(194, 'HoldPointInTime', { name: str, lsn, purpose: str, leftMs: u64 });
 /** The newer window wins, and is the answer. Only for nodes that have HISTORY_WINDOW_FEATURE. */
 export const ConfigureHistory = message(195, 'ConfigureHistory', { version: u64, timeMs: u64, bytes: u64 });
@@ -449,14 +466,20 @@ export const ConfigureBackup = message(200, 'ConfigureBackup', { settings: backu
 export const GetBackupSettings = message(201, 'GetBackupSettings', {});
 export const BackupSettingsOf = message(202, 'BackupSettings', { settings: backupSettings });
 
-// Branches, volumes that share the pages of another (storage/node/volumes). Only for nodes that have BRANCH_FEATURE.
-/** Makes a branch of the connection's volume as of `lsn`. Answered with Done when this node's copy is durable. */
+// Branches, volumes that share the pages of another (storage/node/volumes). Only for nodes that have
+// BRANCH_FEATURE.
+/**
+ * Makes a branch of the connection's volume as of `lsn`. Answered with Done when this node's copy is durable.
+ */
 export const MakeBranch = message(208, 'MakeBranch', { volumeId: str, lsn, configuration, timeoutMs: u32 });
 /** Drops a branch of any volume that this node serves. Answered with Done. */
 export const DropBranch = message(209, 'DropBranch', { volumeId: str });
 export const GetBranches = message(210, 'GetBranches', {});
 export const BranchesOf = message(211, 'Branches', { branches: json<BranchStatus[]>() });
-/** Asks a peer for its list of branches: a node that was away learns so which were made or dropped. */
+/**
+ * Asks a peer for its list of branches: this is how a node that was down learns which were created or
+ * dropped.
+ */
 export const GetBranchUpdate = message(212, 'GetBranchUpdate', {});
 /** The receiver checks them: storage/branch-row.ts. */
 export const BranchUpdate = message(213, 'BranchUpdate', { branches: json<unknown>() });
@@ -464,8 +487,8 @@ export const BranchUpdate = message(213, 'BranchUpdate', { branches: json<unknow
 export const OpenBranch = message(214, 'OpenBranch', { volumeId: str });
 const knownVersion = struct('KnownVersion', { version: lsn });
 /**
- * As GetBasePages, for a node that shares pages: `known` has its version of each page, 0: none. Answered with
- * BasePages, without the pages that are the same; a known page that was never written has version 0.
+ * Like GetBasePages, for a node that shares pages: `known` has its version of each page, 0: none. Answered
+ * with BasePages, without the pages that are the same; a known page that was never written has version 0.
  */
 export const GetChangedPages = message(215, 'GetChangedPages', {
   ...relFields,

@@ -1,6 +1,6 @@
 /**
- * The problems of a storage node, judged in one place from its status, so that /healthz, its metrics, its gossip,
- * `aurora status`, `storage status` and `top` all agree.
+ * The problems of a storage node, judged in one place from its status, so that /healthz, its metrics, its
+ * gossip, `aurora status`, `storage status` and `top` all agree.
  */
 import { formatLsn } from '../engine/lsn.js';
 import type { NodeCondition } from '../engine/gossip/index.js';
@@ -30,17 +30,17 @@ export interface NodeProblem {
 }
 
 /**
- * ok: it does all that it should, perhaps slowly; degraded: it
- * serves, and does less than that; unavailable: it takes no log.
+ * ok: the node does all its work, perhaps slowly; degraded: it serves, but not fully; unavailable: it accepts
+ * no WAL.
  */
 export type NodeHealth = 'ok' | 'degraded' | 'unavailable';
 
 const UNAVAILABLE: ReadonlySet<ProblemKind> = new Set(['log-unwritable', 'disk-full', 'stopping']);
-/** Problems that are reported although the node does all that it should. */
+/** Problems that are reported although the node does all its work. */
 const WARNINGS: ReadonlySet<ProblemKind> = new Set(['open-files', 'certificate', 'slow-disk']);
 /** Share of the limit of open files from which the node warns. */
 const FILES_NEAR = 0.6;
-/** A disk that is well takes one to ten milliseconds, a busy one a few dozen. */
+/** A healthy disk takes one to ten milliseconds, a busy one a few dozen. */
 const SLOW_SYNC_SECONDS = 0.15;
 
 const CERTIFICATE_NEAR_DAYS = 30;
@@ -48,7 +48,7 @@ const CERTIFICATE_NEAR_DAYS = 30;
 type Judge = (status: NodeStatus) => string | null;
 
 const JUDGES: Readonly<Record<ProblemKind, Judge>> = {
-  // A full disk names that error itself.
+  // The problem of a full disk already includes this error.
   'log-unwritable': ({ writeError, disk }) =>
     writeError === null || disk.problem?.includes(writeError) ? null : `cannot write its WAL: ${writeError}`,
   'disk-full': ({ disk, state }) =>
@@ -96,21 +96,23 @@ const JUDGES: Readonly<Record<ProblemKind, Judge>> = {
   },
 };
 
-/** Gives the warning for a page store with `files` open files in a process that may have `limit`; else null. */
+/**
+ * Returns the warning for a page store with `files` open files in a process that may have `limit`; else null.
+ */
 export function openFilesProblem(files: number, limit: number): string | null {
   return files < FILES_NEAR * limit
     ? null
     : `the page store has ${files} files open, of ${limit} that the process may have, and cannot write pages beyond that: raise that limit (ulimit -n, or LimitNOFILE of systemd) and restart the node`;
 }
 
-/** Describes the end of a certificate with `days` left; null while that is far. */
+/** Describes the expiry of a certificate with `days` left; null while it is far off. */
 export function certificateEnd(days: number): string | null {
   if (days > CERTIFICATE_NEAR_DAYS) return null;
   if (days <= 0) return 'has expired';
   return days <= 1 ? 'expires within a day' : `expires within ${Math.ceil(days)} days`;
 }
 
-/** Gives all problems, the worst first. */
+/** Returns all problems, the worst first. */
 export function nodeProblems(status: NodeStatus): NodeProblem[] {
   return PROBLEM_KINDS.flatMap((kind) => {
     const text = JUDGES[kind](status);
@@ -123,7 +125,7 @@ export function nodeHealth(problems: readonly NodeProblem[]): NodeHealth {
   return problems.some(({ kind }) => UNAVAILABLE.has(kind)) ? 'unavailable' : 'degraded';
 }
 
-/** Gives all problems in one line; null: there are none. */
+/** Returns all problems in one line; null: there are none. */
 export function problemText(status: NodeStatus): string | null {
   const problems = nodeProblems(status);
   return problems.length === 0 ? null : problems.map(({ text }) => text).join('; ');
@@ -136,7 +138,9 @@ export function stateText(node: { state: string; voter: boolean | null; health: 
   return state === 'running' && health !== null && health !== 'ok' ? `${state}, ${health}` : state;
 }
 
-/** Reduces the problems to one of gossip's conditions, which are few because they are part of its protocol. */
+/**
+ * Reduces the problems to one of gossip's conditions, which are few because they are part of its protocol.
+ */
 export function nodeCondition(problems: readonly NodeProblem[]): NodeCondition {
   const has = (...kinds: ProblemKind[]): boolean => problems.some(({ kind }) => kinds.includes(kind));
   if (has('disk-full')) return 'disk-full';

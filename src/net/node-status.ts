@@ -1,7 +1,4 @@
-/**
- * The status that a storage node reports of itself, part
- * by part, and the check of one that another node sent.
- */
+/** The status that a storage node reports, and the validation of a status received from another node. */
 import { DbError } from '../engine/errors.js';
 import type { Lsn } from '../engine/lsn.js';
 import type { EpochHistory, LearnerReason, Configuration } from '../engine/quorum/types.js';
@@ -14,52 +11,54 @@ export interface NodeStatus {
   id: string;
   volumeId: string;
   /**
-   * Its features beyond the first release of the protocol version (features.ts). Absent from older releases, which
-   * have none.
+   * The features that it supports beyond the first release of this protocol version (features.ts). Absent
+   * from older releases, which have none.
    */
   features?: readonly string[];
   /** The volume's major version of PostgreSQL. Absent from older releases: 18. */
   postgresMajor?: number;
   pid: number;
-  /** Counts the starts of this node's process. */
+  /** How many times this node's process has started. */
   generation: number;
   /** Absent from older releases. */
   restarts?: Restarts;
   /** The version of OpenAurora that it runs. Absent from older releases. */
   release?: string;
-  /** The time of day on its host. Absent from older releases. */
+  /** The wall-clock time on its host. Absent from older releases. */
   clockMs?: number;
-  /** disk-full: takes no log, makes no pages, serves reads. */
+  /** In the state disk-full, the node accepts no WAL and writes no pages, but still serves reads. */
   state: 'running' | 'draining' | 'disk-full';
-  /** False: neither grants epochs nor counts for a quorum; `learnerReason` says why. */
+  /** If false, the node neither grants epochs nor counts toward a quorum; `learnerReason` says why. */
   voter: boolean;
   learnerReason: LearnerReason | null;
   promisedEpoch: number;
   promisedWriter: string;
   history: EpochHistory;
-  /** Segment complete: the durable end of the contiguous log. */
+  /** Segment complete LSN: the end of the node's contiguous, durable WAL. */
   scl: Lsn;
-  /** Highest position known to be committed (what a write quorum holds). */
+  /** The highest LSN known to be committed, that is, held by a write quorum. */
   commitLsn: Lsn;
-  /** The log up to here has become page versions. */
+  /** The WAL up to this LSN has been turned into page versions. */
   appliedLsn: Lsn;
-  /** First LSN of the log that is still here. */
+  /** The first LSN of the WAL that the node still has. */
   logStart: Lsn;
   damaged: { begin: Lsn; end: Lsn; file: string }[];
   ingestError: { code: string; message: string; lsn: Lsn } | null;
-  /** The reason why the log cannot be made durable, such as a full disk. Nothing is acknowledged meanwhile. */
+  /**
+   * The reason why the WAL cannot be made durable, such as a full disk. Nothing is acknowledged meanwhile.
+   */
   writeError: string | null;
   /** The reason why the page store cannot use its files. Absent from older releases. */
   storeError?: string | null;
-  /** Days until the node's certificate ends; null without TLS. Absent from older releases. */
+  /** Days until the node's certificate expires; null without TLS. Absent from older releases. */
   certificateDays?: number | null;
   catchUp: CatchUpStatus;
   /** The free space on the node's disk. */
   disk: { freeBytes: number | null; reserveBytes: number; problem: string | null };
   membership: MembershipStatus;
-  /** Null while this node has lost nothing. */
+  /** Null unless this node has lost data and is being rebuilt. */
   rebuild: RebuildStatus | null;
-  /** History before this LSN is not kept any more; 0 when all of it is. */
+  /** History before this LSN is no longer kept; 0 if all history is kept. */
   gcLsn: Lsn;
   vacuum: GcStatus;
   scrub: ScrubStatus;
@@ -69,57 +68,63 @@ export interface NodeStatus {
   mainBranch?: MainBranchStatus;
   /** A hash of the node's list of branches; absent if there never was one. */
   branches?: string;
-  /** The version of the node's last gossip vector, which is older than this status. Absent from older releases. */
+  /**
+   * The version of the node's last gossip vector, which is older than this status. Absent from older
+   * releases.
+   */
   gossipVersion?: number;
   metrics: Record<string, number>;
 }
 
-/** The volume that the computes in the cluster's own folders serve. A restore changes it. */
+/** The volume that the computes in the cluster's own directories serve. A restore changes it. */
 export interface MainBranchStatus {
   volumeId: string;
   /** Its members; null: this node does not know them, or voters are fixed. */
   configuration: Configuration | null;
-  /** True if all hosts have agreed on it; else it is the setting that this node was started with. */
+  /** True if all hosts have agreed on it. Otherwise it is the setting that this node was started with. */
   isAgreed: boolean;
 }
 
 /** A node's copy of a branch: a volume that shares the pages of another as of one LSN. */
 export interface BranchStatus {
   volumeId: string;
-  /** The volume that it was made from: the node's home volume, or another branch. */
+  /** The volume that it was created from: the node's home volume, or another branch. */
   parentId: string;
   /** The branch begins with the parent's state at this LSN. */
   at: Lsn;
-  /** Whether it is open at present. A closed branch takes neither memory nor time. */
+  /** Whether it is currently open. A closed branch uses neither memory nor processor time. */
   isOpen: boolean;
-  /** Disk space of its own, without the pages that it shares. */
+  /** Its own disk usage, excluding shared pages. */
   bytes: number;
 }
 
-/** The volume's backups, as one node makes or knows them. */
+/** The state of the volume's backups, as one node sees it. */
 export interface BackupStatus {
   /** The version of the node's backup settings. */
   version: number;
-  /** The place of the backups; null: they are switched off. */
+  /** The backup destination; null if backups are turned off. */
   url: string | null;
-  /** Whether it is this node that writes them. */
+  /** Whether this node is the one that writes the backups. */
   active: boolean;
-  /** All committed log before it is in the archive, but for gaps; null: not known yet. */
+  /** All committed WAL before this LSN is in the archive, except for gaps; null if not known yet. */
   archivedLsn: Lsn | null;
-  /** The time for which log has been waiting to be archived. */
+  /** How long WAL has been waiting to be archived. */
   behindMs: number;
-  /** The last stretch of log that the archive never got. */
+  /** The last gap in the archived WAL. */
   gap: { begin: Lsn; end: Lsn } | null;
-  /** The newest base that is whole, if this node knows. */
+  /** The newest complete base backup, if this node knows it. */
   base: { id: string; lsn: Lsn; startedAt: string } | null;
-  /** The reason why the objects in the place do not restore the archived log. Absent: this node has not checked. */
+  /**
+   * Why the archived WAL cannot be restored from the objects at the destination. Absent if this node has not
+   * checked.
+   */
   lost?: string | null;
-  /** The base that is being made here. */
+  /** The base backup that this node is taking. */
   making: { lsn: Lsn; pagesDone: number; pagesTotal: number } | null;
   problem: string | null;
 }
 
-/** The comparison of this node's pages with its peers', since it started. */
+/** The results of comparing this node's pages with those of its peers, since the node started. */
 export interface ScrubStatus {
   state: 'off' | 'idle' | 'running' | 'waiting';
   /** Passes over all pages. */
@@ -131,11 +136,11 @@ export interface ScrubStatus {
   pagesDiffering: number;
   /** Differing pages that were wrong here, and were replaced by the majority's. */
   pagesRepaired: number;
-  /** Differing pages for which there was no majority, so nothing was changed. */
+  /** Differing pages for which there was no majority, and which were therefore left unchanged. */
   pagesDisputed: number;
-  /** Bytes read to check the blocks of RocksDB. */
+  /** Bytes read to verify RocksDB's blocks. */
   bytesVerified: number;
-  /** Pages that nodes differed about when they were compared last. */
+  /** Pages that were disputed at their last comparison. */
   disputed: ScrubFinding[];
   /** The newest first. */
   findings: ScrubFinding[];
@@ -149,46 +154,49 @@ export interface ScrubFinding {
   /** The nodes that are wrong; all of them for a disputed page. */
   nodes: string[];
   /**
-   * repaired: the page was replaced here; rebuilt: the whole store is rebuilt here; theirs: another node is wrong;
-   * disputed: there is no majority.
+   * repaired: this node replaced the page; rebuilt: this node rebuilds its whole store; theirs: another node
+   * is wrong; disputed: there is no majority.
    */
   verdict: 'repaired' | 'rebuilt' | 'theirs' | 'disputed';
 }
 
 /** A node's view of the volume's members (engine/quorum/membership.ts). */
 export interface MembershipStatus {
-  /** Null: fixed voters. */
+  /** Null if the set of voters is fixed. */
   configuration: Configuration | null;
   /** Highest generation known to be settled. */
   settled: number;
   /**
-   * joining: without a vote yet; leaving: it was removed, which
-   * is not settled yet; outside: not, or not any more, a member.
+   * joining: it has no vote yet; leaving: it was removed, but that change is not settled yet; outside: it is
+   * not, or no longer, a member.
    */
   state: 'voter' | 'joining' | 'leaving' | 'outside';
 }
 
-/** The removal of history that is no longer needed, and the node's disk use. */
+/** The state of garbage collection, and the node's disk usage. */
 export interface GcStatus {
   state: 'off' | 'idle' | 'running';
-  /** History is kept for `timeMs`, but for no more than `bytes` of log. */
+  /** History is kept for `timeMs`, but for no more than `bytes` of WAL. */
   retention: { timeMs: number; bytes: number };
-  /** The same, as a command has set it for all nodes; version 0: each goes by its own configuration. */
+  /**
+   * The history window that a command has set for all nodes. Version 0 means that each node uses its own
+   * configuration.
+   */
   window?: HistoryWindow;
-  /** The history that computes can start in; null: not known yet. */
+  /** The range of history in which computes can start; null if not known yet. */
   history?: HistoryKept | null;
   /** Passes over the whole store since the node started. */
   passes: number;
   /**
-   * The leases on history, with their LSN and the time since their renewal. `past`: the purpose and remaining time of
-   * a lease that holds pages only.
+   * The leases on history, with their LSN and the time since their renewal. `past` has the purpose and
+   * remaining time of a point-in-time lease, which holds pages only.
    */
   leases: { name: string; lsn: Lsn; ageMs: number; past?: { purpose: string; leftMs: number } | undefined }[];
   disk: DiskUse;
   lastError: string | null;
 }
 
-/** How much history all nodes keep. The higher version counts. */
+/** How much history all nodes keep. The higher version wins. */
 export interface HistoryWindow {
   readonly version: number;
   readonly timeMs: number;
@@ -196,37 +204,37 @@ export interface HistoryWindow {
 }
 
 export interface HistoryKept {
-  /** Computes can start there, and at any later LSN. */
+  /** Computes can start at this LSN or any later one. */
   lsn: Lsn;
-  /** The time of that, in microseconds since 1970; 0: none is known. */
+  /** The time of that LSN, in microseconds since 1970; 0 if unknown. */
   since: number;
-  /** Log written since. Versions of pages take about as much again. */
+  /** Bytes of WAL written since then. Page versions take about as much space again. */
   bytes: number;
 }
 
-/** Room that the node takes on its disk, and what is free there, as measured some seconds ago. */
+/** The node's disk usage and the free space, as measured a few seconds ago. */
 export interface DiskUse {
   logBytes: number;
   pagesBytes: number;
   freeBytes: number;
 }
 
-/** A node that lost its memory, or a part of its disk, on its way to be a voter again. */
+/** The progress of a node that lost its memory or part of its disk, and is being rebuilt to vote again. */
 export interface RebuildStatus {
-  /** The reason why its pages, and nothing else, are rebuilt; null if it lost its memory. */
+  /** Why only its pages are being rebuilt; null if it lost its memory. */
   cause: string | null;
   /**
-   * copying: pages come from a peer; following: they are here, and the
-   * log comes up to where this node may vote; waiting: for a peer.
+   * copying: pages are being copied from a peer; following: the pages are complete, and the WAL is catching
+   * up until the node may vote; waiting: it is waiting for a peer.
    */
   state: 'copying' | 'following' | 'waiting';
-  /** Peer in use, or ''. */
+  /** The peer being copied from, or ''. */
   peer: string;
   /** The pages are, or will be, as of this LSN. */
   lsn: Lsn;
   pagesDone: number;
   pagesTotal: number;
-  /** Page images taken from peers since the process started. */
+  /** Bytes of page images copied from peers since the process started. */
   copiedBytes: number;
   attempts: number;
   lastError: string | null;
@@ -234,19 +242,19 @@ export interface RebuildStatus {
 
 export interface CatchUpStatus {
   state: 'idle' | 'fetching' | 'healing' | 'waiting' | 'failed';
-  /** Peer in use, or ''. */
+  /** The peer being copied from, or ''. */
   peer: string;
   target: Lsn;
   fetchedBytes: number;
-  /** Bytes of damaged log replaced. */
+  /** Bytes of damaged WAL replaced. */
   healedBytes: number;
   attempts: number;
   lastError: string | null;
 }
 
 /**
- * Fields that nodes of every release of this protocol version send.
- * `features` is not among them: older nodes would be refused.
+ * Fields that nodes of every release of this protocol version send. `features` is not among them: older nodes
+ * would be refused.
  */
 const SHAPE: Readonly<Record<string, readonly (keyof NodeStatus)[]>> = {
   string: ['id', 'volumeId', 'state', 'promisedWriter'],

@@ -1,6 +1,6 @@
 /**
- * Files that name a daemon's process, and checks whether it is alive. Both the starting command and the daemon write
- * the file, because either may end before the other gets to it.
+ * Files that name a daemon's process, and checks whether it is alive. Both the starting command and the
+ * daemon write the file, because either may end before the other gets to it.
  */
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 
@@ -21,7 +21,7 @@ export function writePid(file: string, pid: number): void {
   }
 }
 
-/** Writes the daemon's pid, before anything else. Its children must not take the file for theirs. */
+/** Writes the daemon's pid, before anything else. Its children must not mistake the file for their own. */
 export function writeOwnPid(): void {
   const file = process.env[PID_FILE_VARIABLE];
   if (file === undefined) return;
@@ -29,7 +29,7 @@ export function writeOwnPid(): void {
   writePid(file, process.pid);
 }
 
-/** Names the file with the pid of the process that stands by to restart a daemon (src/storage/node/successor.ts). */
+/** Returns the name of the pid file of the watchdog, the process that stands by to restart a daemon. */
 export function successorFile(pidFile: string): string {
   return `${pidFile.replace(/\.pid$/, '')}.next`;
 }
@@ -48,9 +48,9 @@ export function runsWith(pid: number, isWanted: (argument: string) => boolean): 
 const EXEC_MS = 2000;
 
 /**
- * Reads a process's arguments. Linux shows none in the middle of an exec, and spawn() returns before that is over:
- * a daemon that was just started would pass for another program. A process without memory (it is ending, or is a thread
- * of the kernel) will never have any.
+ * Reads a process's arguments. Linux shows none in the middle of an exec, and spawn() returns before that is
+ * over: a daemon that was just started would be mistaken for another program. A process without memory (it is
+ * ending, or is a thread of the kernel) will never have any.
  */
 function commandLineOf(pid: number): string | null {
   const deadline = performance.now() + EXEC_MS;
@@ -73,7 +73,9 @@ export function isAlive(pid: number): boolean {
   return stat === null || !/^\d+ \(.*\) Z/.test(stat);
 }
 
-/** Waits for a process that is not our child to end. There is no event for that, so it polls, as pg_ctl does. */
+/**
+ * Waits for a process that is not our child to end. There is no event for that, so it polls, as pg_ctl does.
+ */
 export async function gone(pid: number, timeoutMs: number): Promise<boolean> {
   const deadline = performance.now() + timeoutMs;
   while (isAlive(pid)) {
@@ -83,7 +85,7 @@ export async function gone(pid: number, timeoutMs: number): Promise<boolean> {
   return true;
 }
 
-/** Gives null if the file does not exist or may not be read. */
+/** Returns null if the file does not exist or may not be read. */
 export function readIfThere(file: string): string | null {
   try {
     return readFileSync(file, 'utf8');

@@ -16,9 +16,9 @@ const CODE_MAX = 40;
 const CODES_MAX = 32;
 
 /**
- * Logs refusals with their code, but no more lines than a person can read: a client that sends garbage must not fill
- * the disk. Omitted refusals are counted by code, and reported with the next line or, if none comes, in a line of
- * their own.
+ * Logs refusals with their code, but no more lines than a person can read: a client that sends garbage must
+ * not fill the disk. Omitted refusals are counted by code, and reported with the next line or, if none comes,
+ * in a line of their own.
  */
 export class RefusalLog {
   private tokens: number;

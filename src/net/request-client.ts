@@ -1,6 +1,6 @@
 /**
- * The client's end of a connection to a storage node: requests with their answers, and the node's own messages as
- * events.
+ * The client's end of a connection to a storage node: requests with their answers, and the node's own
+ * messages as events.
  */
 import { EventEmitter } from 'node:events';
 import { DbError } from '../engine/errors.js';
@@ -60,19 +60,19 @@ export class RequestClient extends EventEmitter<StorageClientEvents> {
     this.connection.restWith(pace);
   }
 
-  /** Closes the connection in order; outstanding requests reject with NET_CLOSED. */
+  /** Closes the connection gracefully; outstanding requests reject with NET_CLOSED. */
   close(): void {
     this.connection.close();
   }
 
-  /** Cuts the connection at once, dropping unsent frames. */
+  /** Closes the connection at once, dropping unsent frames. */
   destroy(reason: DbError | null = null): void {
     this.connection.destroy(reason);
   }
 
   /**
-   * `whileHeard`: the answer grows with the database, so the request times out only after that much silence from the
-   * node.
+   * `whileHeard`: the answer grows with the database, so the request times out only after that much silence
+   * from the node.
    */
   protected request<Q extends Shape, A extends Shape>(
     question: m.Message<Q>,
@@ -190,12 +190,12 @@ export interface AppendRequest {
 }
 
 type AnswerOf<K> = Extract<AppendAnswer, { kind: K }>;
-/** The answer that WriterCore takes, and the node's applied LSN. */
+/** The answer that WriterCore expects, and the node's applied LSN. */
 export type AckEvent = AnswerOf<'accepted'> & { readonly appliedLsn: Lsn };
 export type LogTailReply = m.BodyOf<typeof m.LogTail>;
 /**
- * `bytes` may be shorter than asked: up to maxBytes, the node's
- * log end, or a damaged range. `history` holds for them.
+ * `bytes` may be shorter than asked: up to maxBytes, the node's WAL end, or a damaged range. `history` holds
+ * for them.
  */
 export interface LogBytesReply {
   readonly begin: Lsn;
@@ -204,23 +204,23 @@ export interface LogBytesReply {
   readonly bytes: Buffer;
 }
 
-/** The first four events are the answers to appends, of the types that WriterCore takes. */
+/** The first four events are the answers to appends, of the types that WriterCore expects. */
 export interface StorageClientEvents {
-  /** After a sync on the node: all log below `scl` is durable there, in this epoch. */
+  /** After a sync on the node: all WAL below `scl` is durable there, in this epoch. */
   ack: [AckEvent];
   /** The node has promised a newer epoch: this writer is fenced. */
   refused: [AnswerOf<'refused'>];
-  /** An append began beyond the node's log end: send from `expected` on. */
+  /** An append began beyond the node's WAL end: send from `expected` on. */
   gap: [AnswerOf<'gap'>];
   /** The node has not adopted this epoch's history: send startEpoch. */
   notStarted: [AnswerOf<'not-started'>];
   /** A message of the gossip between storage nodes. */
   gossip: [GossipMessage];
-  /** A command's question to this compute; answerQuestion() takes the answer. */
+  /** A command's question to this compute; answerQuestion() sends the answer. */
   question: [m.BodyOf<typeof m.Question>];
   /**
-   * Emitted once; every outstanding request has been rejected
-   * with the same error before. Null after our own close().
+   * Emitted once; every outstanding request has been rejected with the same error before. Null after our own
+   * close().
    */
   close: [DbError | null];
 }

@@ -1,4 +1,4 @@
-/** The rules by which storage nodes and gateways are started again after they died. */
+/** The policy for restarting storage nodes and gateways after a crash. */
 import { DbError } from '../engine/errors.js';
 
 /** Restarts of a daemon since it was last started on purpose. */
@@ -9,13 +9,15 @@ export interface Restarts {
 }
 
 export const NO_RESTARTS: Restarts = { count: 0, lastAt: null };
-/** A daemon that has served for this long has recovered: its next death is the first in a row. */
+/** A daemon that has run for this long has recovered: its next crash counts as the first in a row. */
 export const RECOVERED_MS = 60_000;
-/** Deaths in a row after which a daemon stays down; their pauses add up to an hour and a half. */
+/**
+ * Number of consecutive crashes after which a daemon stays down. Their pauses add up to an hour and a half.
+ */
 export const DEATHS_MAX = 100;
 const PAUSE_SECONDS_MAX = 60;
 
-/** Gives the pause after `deaths` deaths in a row: 1, 2, 4 ... 60. */
+/** Returns the pause in seconds after `deaths` consecutive crashes: 1, 2, 4 ... 60. */
 export function pauseSeconds(deaths: number): number {
   return Math.min(2 ** (deaths - 1), PAUSE_SECONDS_MAX);
 }

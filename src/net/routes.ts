@@ -1,9 +1,9 @@
-/** Addresses of storage nodes for one process, in place of those in the volume's configuration. */
+/** Addresses of storage nodes for one process, overriding those in the volume's configuration. */
 import type { Endpoint } from './storage-client.js';
 
 /**
- * The addresses at which a process reaches other members, by id, if they differ from the configuration's: behind a
- * forwarded port or a proxy.
+ * The addresses at which a process reaches other members, by id, if they differ from the configuration's:
+ * behind a forwarded port or a proxy.
  */
 export type Routes = Readonly<Record<string, Endpoint>>;
 
@@ -12,7 +12,7 @@ export function addressText({ host, port }: Endpoint): string {
   return `${host.includes(':') ? `[${host}]` : host}:${port}`;
 }
 
-/** The nodes at the addresses that lead to them from here. */
+/** Returns the nodes with the addresses at which this process reaches them. */
 export function routed<T extends Endpoint & { readonly id: string }>(
   nodes: readonly T[],
   routes: Routes,

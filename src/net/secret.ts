@@ -1,7 +1,7 @@
 /**
  * The cluster's secret file, which every daemon and tool of a cluster reads. Its first line authenticates the
- * members. Its last line signs the files in the volume's log (engine/pages/effects/files.ts). A new cluster has one
- * line for both; a copied cluster gets a first line of its own, while its log stays signed as it is.
+ * members. Its last line signs the files in the volume's WAL (engine/pages/effects/files.ts). A new cluster
+ * has one line for both; a copied cluster gets a first line of its own, while its WAL stays signed as it is.
  */
 import {
   closeSync,
@@ -21,21 +21,21 @@ const SECRET_BYTES_MIN = 16;
 const SECRET_BYTES = 32;
 
 /**
- * Gives the secret that authenticates members. Throws USAGE_SECRET if the file is missing, open to other users, or
- * too short.
+ * Returns the secret that authenticates members. Throws USAGE_SECRET if the file is missing, open to other
+ * users, or too short.
  */
 export function loadSecret(file: string): Buffer {
   return Buffer.from(secretLines(file)[0]!);
 }
 
-/** Gives the secret that signs files in the volume's log. Throws as loadSecret. */
+/** Returns the secret that signs files in the volume's WAL. Throws the same errors as loadSecret. */
 export function loadFileSecret(file: string): Buffer {
   return Buffer.from(secretLines(file).at(-1)!);
 }
 
 /**
- * Writes a new secret by which members know each other from now on; the one that signs files in
- * the log stays. The file is whole and durable on return, or as it was. Throws as loadSecret.
+ * Writes a new secret for authenticating members, and keeps the one that signs files in the WAL. The file is
+ * replaced atomically and durably. Throws the errors of loadSecret.
  */
 export function renewSecret(file: string): void {
   const signing = loadFileSecret(file).toString();

@@ -1,4 +1,6 @@
-/** The port of a storage node: accepts connections, authenticates the clients, and hands over their sessions. */
+/**
+ * The port of a storage node: accepts connections, authenticates the clients, and hands over their sessions.
+ */
 import {
   createServer as createHttpServer,
   type IncomingMessage,
@@ -33,22 +35,25 @@ export interface FrameServerOptions {
   port: number;
   secret: Buffer;
   nodeId: string;
-  /** With it, only TLS is spoken, and only with holders of a certificate of the cluster. */
+  /** If set, only TLS is accepted, and only from clients with a certificate of the cluster. */
   tls?: TlsCredentials | null;
   /** HTTP on the same port (metrics, health). */
   onHttp(request: IncomingMessage, response: ServerResponse): void;
   /**
-   * With TLS and while there are invitations, clients without a certificate get HTTP, and nothing else. Absent: they
-   * are refused.
+   * With TLS and while there are invitations, clients without a certificate get HTTP, and nothing else.
+   * Absent: they are refused.
    */
   hasInvitations?(): boolean;
   onGuest?(request: IncomingMessage, response: ServerResponse): void;
   /**
-   * Hands over an authenticated session. The client may send once this has returned or resolved, which can take as
-   * long as opening a volume. Throws NET_WRONG_VOLUME for a volume that is not served here.
+   * Hands over an authenticated session. The client may send once this has returned or resolved, which can
+   * take as long as opening a volume. Throws NET_WRONG_VOLUME for a volume that is not served here.
    */
   onSession(session: Session): Promise<void> | void;
-  /** Takes over the socket of a lane (append-channel.ts). False, or absent: there is no such ticket. */
+  /**
+   * Takes over the socket of an append channel (append-channel.ts). False, or absent: there is no such
+   * ticket.
+   */
   onChannel?(ticketId: Buffer, socket: Socket): boolean;
   /** Called once for each connection that was refused or failed before it became a session. */
   onRefused(remote: string, err: DbError): void;
@@ -57,20 +62,20 @@ export interface FrameServerOptions {
   /** From the first packet to the end of the handshake. */
   handshakeTimeoutMs?: number;
   keepAlive?: KeepAlive;
-  /** Connections that have not authenticated; the one waiting longest makes room for the next. */
+  /** Maximum number of unauthenticated connections. The oldest is closed to admit a new one. */
   unauthenticatedMax?: number;
 }
 
 const DEFAULT_KEEP_ALIVE: KeepAlive = { pingMs: 2000, deadMs: 15_000 };
 const HANDSHAKE_TIMEOUT_MS = 5000;
 const UNAUTHENTICATED_MAX = 256;
-/** First byte of every TLS connection: a handshake record. No HTTP request begins so. */
+/** First byte of every TLS connection: a handshake record. No HTTP request begins with it. */
 const TLS_HANDSHAKE = 0x16;
 
 /**
- * The listening end: WebSocket and HTTP on one port, within TLS when there is
- * a certificate. Nothing reaches `onSession` before it has proved the cluster secret,
- * and nothing is parsed as HTTP before its certificate was checked, but for guests.
+ * The listening end: WebSocket and HTTP on one port, within TLS when there is a certificate. Nothing reaches
+ * `onSession` before it has proved the cluster secret, and nothing is parsed as HTTP before its certificate
+ * was checked, except for guests.
  */
 export class FrameServer {
   private readonly listener: Server;
@@ -100,7 +105,7 @@ export class FrameServer {
     );
     this.listener = createServer({ noDelay: true }, (socket) => this.accept(socket));
     this.http = createHttpServer((request, response) => {
-      response.setHeader('connection', 'close'); // one scrape a connection: an idle one would count as unauthenticated
+      response.setHeader('connection', 'close'); // one scrape per connection: an idle one would count as unauthenticated
       if (this.guests.has(request.socket)) options.onGuest?.(request, response);
       else options.onHttp(request, response);
     });
@@ -148,7 +153,7 @@ export class FrameServer {
     this.draining = true;
   }
 
-  /** Cuts all remaining connections. */
+  /** Closes all remaining connections. */
   async closeAll(): Promise<void> {
     this.drain();
     for (const client of this.wss.clients) client.terminate();
@@ -172,7 +177,7 @@ export class FrameServer {
     });
   }
 
-  /** A preface is one small write, so it comes whole. */
+  /** A preface is one small write, so it arrives in one piece. */
   private acceptChannel(socket: Socket, stranger: Stranger, preface: Buffer): void {
     const id = preface.subarray(CHANNEL_MAGIC.length);
     const isWhole =
@@ -200,8 +205,8 @@ export class FrameServer {
 
   private tlsServer(credentials: TlsCredentials): TlsServer {
     const { options } = this;
-    // Certificates are judged below and not by the library, which
-    // would cut the connection without a word to either side.
+    // Certificates are checked below rather than by the library, which would close the connection without
+    // telling either side why.
     const server = createTlsServer({
       ...credentials.context,
       requestCert: true,
@@ -314,8 +319,8 @@ export class FrameServer {
     const { nodeId } = this.options;
     if (!isRole(role) || nonce.length !== NONCE_BYTES || ![volumeId, clientId, wantedId].every(isName))
       throw new DbError('NET_PROTOCOL', 'malformed Hello');
-    // Checked before any proof: a proof meant for another node must not be made here. The node's id is no secret,
-    // since Challenge has it.
+    // Checked before any proof: a proof meant for another node must not be made here. The node's id is no
+    // secret, since Challenge has it.
     if (wantedId !== '' && wantedId !== nodeId)
       throw new DbError('NET_WRONG_NODE', `this is node ${nodeId}, not ${wantedId}`);
     return {
@@ -331,7 +336,7 @@ export class FrameServer {
   }
 }
 
-/** Without a certificate Node.js gives an empty object, although the type promises one. */
+/** Without a certificate Node.js returns an empty object, although the type promises one. */
 function hasNoCertificate(socket: TLSSocket): boolean {
   return Object.keys(socket.getPeerCertificate() ?? {}).length === 0;
 }
@@ -350,8 +355,8 @@ function memberError(socket: TLSSocket): DbError | null {
 }
 
 /**
- * A node's certificate speaks for that node only, a compute's for that
- * compute; tools have the least rights, and any certificate will do.
+ * A node's certificate is valid for that node only, a compute's for that compute; tools have the least
+ * rights, and any certificate will do.
  */
 function requireIdentity(socket: TLSSocket, { role, clientId }: Handshake): void {
   if (role === 'tool') return;

@@ -40,7 +40,7 @@ export type { Endpoint } from './dial.js';
 export type { AckEvent, AppendRequest, LogBytesReply, LogTailReply, PageRun } from './request-client.js';
 
 export interface StorageClientOptions extends DialOptions {
-  /** Time-out of requests that name none themselves; 0 = no time-out. */
+  /** Timeout of requests that do not specify their own; 0 = none. */
   requestTimeoutMs?: number;
 }
 
@@ -49,9 +49,9 @@ const ANSWER_MARGIN_MS = 5000;
 const NO_BYTES = Buffer.alloc(0);
 
 /**
- * One authenticated connection to one storage node. Requests may overlap; answers
- * come in any order. Appends are fire-and-forget: their results are the events.
- * After `close` the client is spent: connect again (see ConnectionKeeper).
+ * One authenticated connection to one storage node. Requests may overlap; answers come in any order. Appends
+ * are fire-and-forget: their results are the events. After `close` the client cannot be reused: connect again
+ * (see ConnectionKeeper).
  */
 export class StorageClient extends RequestClient {
   /** Connects and authenticates; see dial() for what it throws. */
@@ -76,8 +76,8 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * The node cuts its log to the common point with `history`,
-   * adopts it durably, and answers where its log now ends.
+   * The node truncates its WAL to the common point with `history`, adopts it durably, and answers where its
+   * WAL now ends.
    */
   async startEpoch(message: StartEpoch): Promise<StartEpochAnswer> {
     const { life = 0, commitLsn = INVALID_LSN, configuration = null } = message;
@@ -86,13 +86,16 @@ export class StorageClient extends RequestClient {
     return { ...reply, learner: learnerOf(reply.learner), ...configurationText(reply) };
   }
 
-  /** Registers with a peer the new life of a node that lost its memory. */
+  /** Registers the new disk generation of a node that lost its memory with this peer. */
   async register(request: RegisterRequest): Promise<RegisterAnswer> {
     const reply = await this.request(m.Register, request, m.Registered);
     return { ...reply, ...configurationText(reply) };
   }
 
-  /** Sends the newest configuration, and how far configurations are settled. Answers with the node's own afterwards. */
+  /**
+   * Sends the newest configuration, and how far configurations are settled. Answers with the node's own
+   * afterwards.
+   */
   configure(
     told: { configuration: Configuration; settled: number },
     timeoutMs?: number,
@@ -105,7 +108,9 @@ export class StorageClient extends RequestClient {
     return this.request(m.GetConfiguration, {}, m.ConfigurationOf, timeoutMs);
   }
 
-  /** The node's state of the members' document. As the next two, only for nodes that have DOCUMENT_FEATURE. */
+  /**
+   * The node's state of the members' document. As the next two, only for nodes that have DOCUMENT_FEATURE.
+   */
   document(timeoutMs?: number): Promise<RegisterState> {
     return this.request(m.GetDocument, {}, m.DocumentState, timeoutMs);
   }
@@ -123,14 +128,14 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * Sends a frame made by encodeAppend: the same one can go
-   * to several nodes without copying the log bytes again.
+   * Sends a frame made by encodeAppend: the same one can go to several nodes without copying the WAL bytes
+   * again.
    */
   sendEncodedLog(frame: Buffer): void {
     this.connection.sendEncoded(frame);
   }
 
-  /** Opens a lane beside this session; null if the node's release has none. Throws NET_CONNECT. */
+  /** Opens an append channel beside this session; null if the node's release has none. Throws NET_CONNECT. */
   async openChannel(handlers: ChannelHandlers): Promise<AppendChannel | null> {
     if (lacking(APPEND_CHANNEL_FEATURE, [{ id: '', status: await this.status() }]).length > 0) return null;
     const ticket = await this.request(m.OpenChannel, {}, m.ChannelTicket);
@@ -149,31 +154,31 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * Durable log from `begin`, at most to `end` and `maxBytes` long. A writer that copies its donor's
-   * tail says its epoch: the node then refuses with EPOCH_STALE once it has promised a newer one,
-   * for its log may not be the donor's any more. Throws LOG_GONE below logStart, LOG_DAMAGED.
+   * Durable WAL from `begin`, at most to `end` and `maxBytes` long. A writer that copies its donor's tail
+   * says its epoch: the node then refuses with EPOCH_STALE once it has promised a newer one, for its WAL may
+   * not be the donor's any more. Throws LOG_GONE below logStart, LOG_DAMAGED.
    */
   readLog(request: { begin: Lsn; end: Lsn; maxBytes?: number; epoch?: number }): Promise<LogBytesReply> {
     return this.request(m.ReadLog, { maxBytes: m.APPEND_BYTES_MAX, epoch: 0, ...request }, m.LogBytes);
   }
 
   /**
-   * The last complete record of the node's log, and the log's
-   * end. `epoch` as for readLog: an elected writer must give it.
+   * The last complete record of the node's WAL, and the WAL's end. `epoch` as for readLog: an elected writer
+   * must pass it.
    */
   logTail(timeoutMs?: number, epoch = 0): Promise<LogTailReply> {
     return this.request(m.GetLogTail, { epoch }, m.LogTail, timeoutMs);
   }
 
   /**
-   * count * 8192 bytes, blocks in order; blocks beyond the
-   * relation's end are zeros. Throws INGEST_STOPPED, NODE_BEHIND.
+   * count * 8192 bytes, blocks in order; blocks beyond the relation's end are zeros. Throws INGEST_STOPPED,
+   * NODE_BEHIND.
    */
   async getPages(run: PageRun, timeoutMs?: number): Promise<Buffer> {
     return (await this.request(m.GetPages, run, m.Pages, timeoutMs)).bytes;
   }
 
-  /** As getPages, for pages of an SLRU ('xact', 'multixact_offsets', ...). */
+  /** Like getPages, for pages of an SLRU ('xact', 'multixact_offsets', ...). */
   async getSlruPages(
     run: { slru: string; pageno: number; count: number; lsn: Lsn },
     timeoutMs?: number,
@@ -188,8 +193,8 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * The running checkpoint at `lsn`, which must be a record end
-   * of the node's log; works beyond applied, up to the log's end.
+   * The running checkpoint at `lsn`, which must be a record end of the node's WAL; works beyond applied, up
+   * to the WAL's end.
    */
   /** Throws VOLUME_OTHER_POSTGRES: no data directory or copy is made without this state. */
   async controlState(request: { lsn: Lsn }, timeoutMs?: number): Promise<ControlState> {
@@ -198,7 +203,9 @@ export class StorageClient extends RequestClient {
     return state;
   }
 
-  /** All that a data directory at `lsn` consists of; waits until the node has applied that far. */
+  /**
+   * Returns everything that a data directory at `lsn` consists of. Waits until the node has applied that far.
+   */
   async manifest(request: { lsn: Lsn }, timeoutMs?: number): Promise<DataDirManifest> {
     const manifest = await this.packedManifest(request, timeoutMs);
     return { ...manifest, relations: unpackForks(manifest.relations) };
@@ -209,7 +216,7 @@ export class StorageClient extends RequestClient {
     return decodeManifest((await this.request(m.GetManifest, request, m.Part, timeoutMs, true)).bytes);
   }
 
-  /** As packedManifest, without relations. Only for nodes that have RELATIONS_FEATURE, as relations(). */
+  /** Like packedManifest, without relations. Only for nodes that have RELATIONS_FEATURE, as relations(). */
   async dataDirFrame(request: { lsn: Lsn }, timeoutMs?: number): Promise<PackedManifest> {
     return decodeManifest((await this.request(m.GetDataDirFrame, request, m.Part, timeoutMs, true)).bytes);
   }
@@ -220,9 +227,9 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * Takes or renews a lease: the node keeps history from `lsn` on for as
-   * long as it is repeated within `ttlMs`. `horizon` is where the node's
-   * history begins; a lease on less than that comes too late for the rest.
+   * Takes or renews a lease: the node keeps history from `lsn` on for as long as it is renewed within
+   * `ttlMs`. `horizon` is where the node's history begins; a lease on an earlier LSN cannot bring back what
+   * is gone.
    */
   renewLease(
     lease: { name: string; lsn: Lsn },
@@ -232,9 +239,10 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * As renewLease, for a reader of the past: the node keeps the pages as of `lsn`, but no log to start there again.
-   * The lease ends after `leftMs` however often it is renewed, and before all others when the node's disk runs short:
-   * then LEASE_ENDED is thrown. It replaces an ordinary lease of that name. Only for nodes that have MOMENTS_FEATURE.
+   * Like renewLease, for a point-in-time reader: the node keeps the pages as of `lsn`, but not the WAL needed
+   * to start there again. The lease ends after `leftMs` however often it is renewed, and before all others
+   * when the node's disk is nearly full: then LEASE_ENDED is thrown. It replaces an ordinary lease of that
+   * name. Only for nodes that have MOMENTS_FEATURE.
    */
   holdPointInTime(
     lease: { name: string; lsn: Lsn; purpose: string; leftMs: number },
@@ -248,11 +256,11 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * The newest LSN at which the state is what PostgreSQL's recovery_target_time would give, or the end of the last
-   * record at or before an LSN. A compute can start there. With `lease`, the name of one, the node holds history
-   * from there on as after renewLease(), and nothing can be removed in between. `committedAt`: the latest time of
-   * a commit up to there, in microseconds since 1970. Only for nodes that have MOMENTS_FEATURE.
-   * Throws MOMENT_TOO_OLD, MOMENT_AHEAD, NODE_BEHIND.
+   * The newest LSN at which the state is what PostgreSQL's recovery_target_time would give, or the end of the
+   * last record at or before an LSN. A compute can start there. With `lease`, the name of one, the node holds
+   * history from there on as after renewLease(), and nothing can be removed in between. `committedAt`: the
+   * latest time of a commit up to there, in microseconds since 1970. Only for nodes that have
+   * MOMENTS_FEATURE. Throws MOMENT_TOO_OLD, MOMENT_AHEAD, NODE_BEHIND.
    */
   async findMoment(
     { moment, lease }: { moment: Moment; lease: string | null },
@@ -273,8 +281,8 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * Gives a warning if a wrong clock affects a moment that was found; null: it does not, or the node's release cannot
-   * check.
+   * Returns a warning if a wrong clock affects a moment that was found; null: it does not, or the node's
+   * release cannot check.
    */
   async clockWarning(
     moment: Moment,
@@ -291,14 +299,17 @@ export class StorageClient extends RequestClient {
       : `${text}. The newest commit included is stamped ${formatMicros(committedAt)}`;
   }
 
-  /** Sets the history window. Answers with the one that applies. Only for nodes that have HISTORY_WINDOW_FEATURE. */
+  /**
+   * Sets the history window. Answers with the one that applies. Only for nodes that have
+   * HISTORY_WINDOW_FEATURE.
+   */
   configureHistory(window: HistoryWindow, timeoutMs?: number): Promise<HistoryWindow> {
     return this.request(m.ConfigureHistory, window, m.HistoryConfigured, timeoutMs);
   }
 
   /**
-   * Committed log from `begin` on: nothing of it can ever be cut off. Waits for up to `waitMs`
-   * when there is none yet; then `bytes` is empty. Throws LOG_GONE below the node's log.
+   * Committed WAL from `begin` on: nothing of it can ever be cut off. Waits for up to `waitMs` when there is
+   * none yet; then `bytes` is empty. Throws LOG_GONE below the node's WAL.
    */
   readCommitted(request: {
     begin: Lsn;
@@ -313,7 +324,7 @@ export class StorageClient extends RequestClient {
     return this.request(m.Heartbeat, beat, m.ComputesKnown, timeoutMs);
   }
 
-  /** Resolves as soon as the node is not at rest, however long that takes. Needs IDLE_MODE_FEATURE. */
+  /** Resolves as soon as the node is not in idle mode, however long that takes. Needs IDLE_MODE_FEATURE. */
   async awaitActivity(): Promise<void> {
     await this.request(m.AwaitActivity, {}, m.Done, 0);
   }
@@ -323,7 +334,9 @@ export class StorageClient extends RequestClient {
     return this.request(m.GetComputes, {}, m.ComputesKnown, timeoutMs);
   }
 
-  /** Asks a compute on any host, as its control server takes it. Only for nodes that have HOSTS_FEATURE. */
+  /**
+   * Sends a request to the control server of a compute on any host. Only for nodes that have HOSTS_FEATURE.
+   */
   askCompute(question: m.BodyOf<typeof m.AskCompute>): Promise<m.BodyOf<typeof m.ComputeAnswer>> {
     return this.request(m.AskCompute, question, m.ComputeAnswer, question.timeoutMs + ANSWER_MARGIN_MS);
   }
@@ -343,8 +356,8 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * Sends the backup settings, and answers with those that the node has then. As the next one, only for nodes that
-   * have BACKUP_FEATURE.
+   * Sends the backup settings, and answers with those that the node has then. As the next one, only for nodes
+   * that have BACKUP_FEATURE.
    */
   async configureBackup(
     settings: m.BackupSettingsJson,
@@ -357,16 +370,18 @@ export class StorageClient extends RequestClient {
     return (await this.request(m.GetBackupSettings, {}, m.BackupSettingsOf, timeoutMs)).settings;
   }
 
-  /** Has the node keep a sealed invitation, or drop it (ttlMs 0). Only for nodes that have HOSTS_FEATURE. */
+  /**
+   * Tells the node to keep a sealed invitation, or drop it (ttlMs 0). Only for nodes that have HOSTS_FEATURE.
+   */
   async offerInvitation(offer: m.BodyOf<typeof m.OfferInvitation>, timeoutMs?: number): Promise<void> {
     await this.request(m.OfferInvitation, offer, m.Done, timeoutMs);
   }
 
   /**
-   * Has the node make its copy of a new volume, which begins with this one's state at `at`, the end of a record. It
-   * is durable when this resolves, and a writer can be elected on it; repeating it is harmless. `configuration`: of
-   * generation 1, with the members of this volume. As the next two, only for nodes that have BRANCH_FEATURE. Throws
-   * NODE_BEHIND if `at` is not applied in time, PAGE_GONE_BY_GC, BRANCH_EXISTS.
+   * Tells the node to create its copy of a new volume, which begins with this one's state at `at`, the end of
+   * a record. It is durable when this resolves, and a writer can be elected on it; repeating it is harmless.
+   * `configuration`: of generation 1, with the members of this volume. As the next two, only for nodes that
+   * have BRANCH_FEATURE. Throws NODE_BEHIND if `at` is not applied in time, PAGE_GONE_BY_GC, BRANCH_EXISTS.
    */
   async makeBranch(
     branch: { volumeId: string; at: Lsn; configuration: Configuration },
@@ -378,8 +393,8 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * Has the node delete its copy of a branch, even while clients are connected to it; harmless if it has none. Throws
-   * BRANCH_HAS_BRANCHES.
+   * Tells the node to delete its copy of a branch, even while clients are connected to it; harmless if it has
+   * none. Throws BRANCH_HAS_BRANCHES.
    */
   async dropBranch(volumeId: string, timeoutMs?: number): Promise<void> {
     await this.request(m.DropBranch, { volumeId }, m.Done, timeoutMs);
@@ -395,25 +410,25 @@ export class StorageClient extends RequestClient {
     return (await this.request(m.GetBranchUpdate, {}, m.BranchUpdate, timeoutMs)).branches;
   }
 
-  /** Has the node serve a branch that it has closed, for some minutes. */
+  /** Tells the node to open a branch that it has closed, and to serve it for a few minutes. */
   async openBranch(volumeId: string, timeoutMs?: number): Promise<void> {
     await this.request(m.OpenBranch, { volumeId }, m.Done, timeoutMs);
   }
 
   /**
-   * All forks and facts as of `lsn`, as another page store
-   * begins with them. Throws PAGE_GONE_BY_GC, NODE_BEHIND.
+   * All forks and facts as of `lsn`, as another page store begins with them. Throws PAGE_GONE_BY_GC,
+   * NODE_BEHIND.
    */
   async baseRows(request: { lsn: Lsn }, timeoutMs?: number): Promise<BaseRow[]> {
     return decodeBaseRows((await this.request(m.GetBaseRows, request, m.Part, timeoutMs, true)).bytes);
   }
 
-  /** Pages as of `run.lsn`, each with the LSN since which it is so; pages never written are left out. */
+  /** Pages as of `run.lsn`, each with the LSN of its last change; pages never written are left out. */
   async basePages(run: PageRun, timeoutMs?: number): Promise<BaseImage[]> {
     return (await this.request(m.GetBasePages, run, m.BasePages, timeoutMs)).images;
   }
 
-  /** As basePages, for pages of an SLRU. */
+  /** Like basePages, for pages of an SLRU. */
   async baseSlruPages(
     run: { slru: string; blkno: number; count: number; lsn: Lsn },
     timeoutMs?: number,
@@ -422,15 +437,15 @@ export class StorageClient extends RequestClient {
   }
 
   /**
-   * As basePages, for a branch, without the pages that are unchanged since their `known` version (0: none is known).
-   * A known page that was never written has version 0.
+   * Like basePages, for a branch, without the pages that are unchanged since their `known` version (0: none
+   * is known). A known page that was never written has version 0.
    */
   async changedPages(run: PageRun, known: readonly Lsn[], timeoutMs?: number): Promise<BaseImage[]> {
     const request = { ...run, known: known.map((version) => ({ version })) };
     return (await this.request(m.GetChangedPages, request, m.BasePages, timeoutMs)).images;
   }
 
-  /** As changedPages, for pages of an SLRU. */
+  /** Like changedPages, for pages of an SLRU. */
   async changedSlruPages(
     run: { slru: string; blkno: number; count: number; lsn: Lsn },
     known: readonly Lsn[],
@@ -498,8 +513,8 @@ function configurationText(reply: { configuration: Configuration | null }): {
 }
 
 /**
- * One Append as a frame, for sendEncodedLog, with the log bytes in `pieces`, which are copied once.
- * Throws NET_FRAME_TOO_LONG beyond APPEND_BYTES_MAX.
+ * One Append as a frame, for sendEncodedLog, with the WAL bytes in `pieces`, which are copied once. Throws
+ * NET_FRAME_TOO_LONG beyond APPEND_BYTES_MAX.
  */
 export function encodeAppend(request: Omit<AppendRequest, 'bytes'>, pieces: readonly Buffer[]): Buffer {
   const length = pieces.reduce((sum, piece) => sum + piece.length, 0);

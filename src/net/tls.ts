@@ -1,6 +1,6 @@
 /**
- * Mutual TLS between daemons. Both sides verify the other's certificate against the cluster's CA, and take the
- * other's identity from it: a URI among the certificate's alternative names, `openaurora:node:1`,
+ * Mutual TLS between daemons. Both sides verify the other's certificate against the cluster's CA, and take
+ * the other's identity from it: a URI among the certificate's alternative names, `openaurora:node:1`,
  * `openaurora:compute:primary` or `openaurora:tool`. A certificate may hold several; without any it is not a
  * member's, even if the CA signed it.
  */
@@ -16,11 +16,11 @@ import {
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 
 export interface TlsFiles {
-  /** Certificates of the authorities that sign the cluster's certificates, PEM. */
+  /** The CA certificates that sign the cluster's certificates, in PEM format. */
   caFile: string;
-  /** This side's certificate, with intermediate ones behind it if there are any, PEM. */
+  /** This side's certificate, followed by any intermediate certificates, in PEM format. */
   certFile: string;
-  /** Its private key, PEM, mode 0600; may be the same file as `certFile`. */
+  /** Its private key in PEM format, with mode 0600. May be the same file as `certFile`. */
   keyFile: string;
 }
 
@@ -57,8 +57,8 @@ interface Loaded {
 }
 
 /**
- * One side's certificate, key and authorities, read again when
- * the files change: a renewed certificate needs no restart.
+ * One side's certificate, key and CAs, read again when the files change: a renewed certificate needs no
+ * restart.
  */
 export class TlsCredentials {
   /** Counts the times that the files were read. */
@@ -71,8 +71,8 @@ export class TlsCredentials {
   ) {}
 
   /**
-   * Throws USAGE_TLS: a file that cannot be read, a key open to others,
-   * a key of another certificate, a certificate out of its time.
+   * Throws USAGE_TLS if a file cannot be read, the key is accessible to others or belongs to another
+   * certificate, or the certificate is not currently valid.
    */
   static load(files: TlsFiles): TlsCredentials {
     return new TlsCredentials(files, read(files));
@@ -83,7 +83,7 @@ export class TlsCredentials {
     return {
       ...this.loaded.pem,
       minVersion: 'TLSv1.3',
-      // No resumption: every connection shows a certificate that is good now.
+      // No session resumption: every connection must present a certificate that is valid now.
       secureOptions: constants.SSL_OP_NO_TICKET,
     };
   }
@@ -96,7 +96,7 @@ export class TlsCredentials {
     return new Date(this.loaded.certificate.validTo);
   }
 
-  /** Reads the files anew when they have changed. Throws USAGE_TLS, and stays with what it had. */
+  /** Reads the files again when they have changed. Throws USAGE_TLS, and then keeps the previous ones. */
   refresh(): void {
     const now = performance.now();
     if (now - this.checkedMs < CHECK_MS) return;
@@ -116,14 +116,14 @@ export class TlsCredentials {
   }
 }
 
-/** Gives the identities in a verified certificate, without the URI's prefix. */
+/** Returns the identities in a verified certificate, without the URI's prefix. */
 export function identitiesOf(peer: PeerCertificate): readonly string[] {
   return identitiesIn(peer.subjectaltname);
 }
 
 function identitiesIn(names: string | undefined): readonly string[] {
-  // Node.js quotes a name with a comma or a quote in it. None of
-  // ours has one, and none shall be found inside of such a name.
+  // Node.js quotes a name with a comma or a quote in it. None of ours has one, and none must be matched
+  // inside such a name.
   if (names === undefined || names.includes('"')) return [];
   return names
     .split(', ')
@@ -132,8 +132,8 @@ function identitiesIn(names: string | undefined): readonly string[] {
 }
 
 /**
- * tls.connect's check, once the chain is verified: the address
- * that was dialled, and the node that is expected there.
+ * tls.connect's check, once the chain is verified: the address that was dialled, and the node that is
+ * expected there.
  */
 export function serverIdentityCheck(
   nodeId: string | undefined,
@@ -163,14 +163,14 @@ export function identityError(
 }
 
 /**
- * Names the TLS connection in the authentication code: a
- * code made for one connection is worth nothing on another.
+ * Identifies the TLS connection in the authentication code, so that a code made for one connection is useless
+ * on another.
  */
 export function channelOf(socket: TLSSocket): Buffer {
   return socket.exportKeyingMaterial(CHANNEL_BYTES, EXPORTER_LABEL, Buffer.alloc(0));
 }
 
-/** Gives the coded error for a TLS connection that could not be made; null if TLS is not the cause. */
+/** Returns the coded error for a TLS connection that could not be made; null if TLS is not the cause. */
 export function tlsFailure(err: Error, where: string): DbError | null {
   if (isDbError(err)) return err;
   const { code = '' } = err as NodeJS.ErrnoException;
@@ -202,8 +202,8 @@ export function isLoopback(host: string): boolean {
 }
 
 /**
- * Throws USAGE_TLS_REQUIRED for an address that others can
- * reach, unless there is TLS or the danger was accepted.
+ * Throws USAGE_TLS_REQUIRED for an address that others can reach, unless there is TLS or the danger was
+ * accepted.
  */
 export function requireTls(
   what: string,

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { DbError } from '../engine/errors.js';
 
 export interface StrangerLimits {
-  /** Upper bound. The connection that has waited longest makes room for the next. */
+  /** Maximum number of connections. The oldest is closed to admit a new one. */
   max: number;
   /** Time from the first packet to the end of authentication. */
   timeoutMs: number;
@@ -46,7 +46,9 @@ export class Stranger {
   }
 }
 
-/** All connections of a server that have not authenticated: garbage, slow and hostile ones are bounded here. */
+/**
+ * All connections of a server that have not authenticated: garbage, slow and hostile ones are bounded here.
+ */
 export class UnauthenticatedConnections {
   /** By remote address and port, the longest waiting first. */
   private readonly waiting = new Map<string, Stranger>();
@@ -75,7 +77,7 @@ export class UnauthenticatedConnections {
     return stranger;
   }
 
-  /** The stranger behind a TLS socket, of which only the address is known. */
+  /** Finds the connection behind a TLS socket, by its remote address. */
   at(remote: string): Stranger | undefined {
     return this.waiting.get(remote);
   }

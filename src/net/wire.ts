@@ -57,7 +57,7 @@ export const u32 = fixed<number>(
   (b, at, v) => void b.writeUInt32LE(v, at),
   (b, at) => b.readUInt32LE(at),
 );
-/** Refuses values beyond 2^53 where they enter. */
+/** Rejects values beyond 2^53 when they are decoded. */
 export const lsn = fixed<Lsn>(8, (b, at, v) => writeLsn(b, v, at), readLsn);
 /** All 64 bits. */
 export const foreignLsn = fixed<ForeignLsn>(8, (b, at, v) => writeForeignLsn(b, v, at), readForeignLsn);
@@ -73,7 +73,7 @@ export const bool = fixed<boolean>(
   },
 );
 
-/** One of few words, as its place in `values`. */
+/** One of a few strings, encoded as its index in `values`. */
 export function oneOf<T extends string>(values: readonly T[]): FixedField<T> {
   return fixed<T>(
     1,
@@ -102,8 +102,8 @@ export const str: VarField<string> = {
 };
 
 /**
- * JSON of a type that both peers trust each other to send
- * well-formed (the connection is authenticated by then).
+ * JSON of a type that both peers trust each other to send well-formed (the connection is authenticated by
+ * then).
  */
 export function json<T>(check: (value: unknown) => T = (value) => value as T): VarField<T> {
   return {

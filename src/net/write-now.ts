@@ -1,10 +1,13 @@
-/** Small writes to a socket that skip Node.js's streams, which cost more than the system call. For the way of a commit. */
+/**
+ * Small writes to a socket that bypass Node.js streams, which cost more than the system call. Used on the
+ * commit path.
+ */
 import { writeSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { descriptorOf } from './socket-handle.js';
 
-/** Does socket.write(bytes), but the caller may change `bytes` afterwards. */
+/** Like socket.write(bytes), but the caller may modify `bytes` afterwards. */
 export function writeNow(socket: Socket, bytes: Buffer): void {
   const fd = (socket as Partial<TLSSocket>).encrypted ? null : descriptorOf(socket);
   let written = 0;

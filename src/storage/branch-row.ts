@@ -5,15 +5,15 @@ import { lsn, type Lsn } from '../engine/lsn.js';
 import { parseConfiguration, type Configuration } from '../engine/quorum/index.js';
 
 /**
- * The name of the branch that the computes in the cluster's own folder serve. It names the nodes' home volume until a
- * restore gives it to another branch.
+ * The name of the branch that the computes in the cluster's own directory serve. It names the nodes' home
+ * volume until a restore gives it to another branch.
  */
 export const MAIN = 'main';
 
 /**
- * making: not announced yet; the node's next start resumes the build. ready: it can be served. elsewhere: this node
- * is not one of its members. dropping: its files are being deleted. dropped: the row stays, so that no peer that
- * still has the branch brings it back.
+ * making: not announced yet; the node's next start resumes the build. ready: it can be served. elsewhere:
+ * this node is not one of its members. dropping: its files are being deleted. dropped: the row stays, so that
+ * no peer that still has the branch brings it back.
  */
 export type BranchState = 'making' | 'ready' | 'elsewhere' | 'dropping' | 'dropped';
 
@@ -23,18 +23,23 @@ export interface BranchRow {
   readonly parentId: string;
   /** The branch begins with the parent's state at this LSN. */
   readonly at: Lsn;
-  /** The members, as passed to the volume each time it is opened. The volume itself may know a newer configuration. */
+  /**
+   * The members, as passed to the volume each time it is opened. The volume itself may know a newer
+   * configuration.
+   */
   readonly configuration: Configuration;
   readonly state: BranchState;
   /** Whether the parent's page store must keep its state at `at`, or later, for this node's copy. */
   readonly shares: boolean;
-  /** True while the pages of this node's copy are being rebuilt. The node's next start resumes the rebuild. */
+  /**
+   * True while the pages of this node's copy are being rebuilt. The node's next start resumes the rebuild.
+   */
   readonly inRepair?: boolean;
   /** When it was dropped, in milliseconds since 1970; 0: it was not. */
   readonly droppedMs: number;
 }
 
-/** Ids must be safe as folder names. */
+/** Ids must be safe as directory names. */
 const VOLUME_ID = /^[A-Za-z0-9][A-Za-z0-9-]{0,63}$/;
 /** Upper bound on the rows that a peer sends, dropped ones included. */
 const BRANCHES_MAX = 100_000;
@@ -59,14 +64,14 @@ export function isGone({ state }: Pick<BranchRow, 'state'>): boolean {
   return state === 'dropping' || state === 'dropped';
 }
 
-/** Gives the rows to send to peers. Branches that are still being created are not announced. */
+/** Returns the rows to send to peers. Branches that are still being created are not announced. */
 export function announced(rows: readonly BranchRow[], nowMs: number): BranchRow[] {
   return rows
     .filter((row) => row.state !== 'making' && !isForgotten(row, nowMs))
     .map(({ inRepair: _, ...row }) => ({ ...row, shares: false, state: isGone(row) ? 'dropped' : 'ready' }));
 }
 
-/** Gives a hash that is equal on two nodes that know the same branches; undefined if there are none. */
+/** Returns a hash that is equal on two nodes that know the same branches; undefined if there are none. */
 export function digestOf(rows: readonly BranchRow[], nowMs: number): string | undefined {
   const lines = announced(rows, nowMs).map(({ volumeId, state, configuration }) =>
     state === 'dropped' ? volumeId : `${volumeId} ${configuration.generation}`,

@@ -21,153 +21,171 @@ export interface PeerConfig {
 
 export interface DiskConfig {
   /**
-   * Free bytes below which the node takes no more log. The reserve is for its own book-keeping, the vacuum, and the
-   * operator who makes room.
+   * The node stops accepting WAL when fewer bytes than this are free. The reserve is for its own metadata,
+   * for garbage collection, and for the operator who frees space.
    */
   reserveBytes: number;
-  /** How often the free space is checked; ten times less often at rest. */
+  /** How often the free space is checked; ten times less often in idle mode. */
   checkMs: number;
 }
 
 export interface ScrubConfig {
-  /** Whether log and pages are read regularly to find damage, and pages compared with the peers'. */
+  /**
+   * Whether the node regularly reads its WAL and pages to find damage, and compares its pages with those of
+   * its peers.
+   */
   enabled: boolean;
-  /** Time between two passes over the log. */
+  /** Time between two passes over the WAL. */
   intervalMs: number;
   /** Time between two passes over the pages. */
   pagesIntervalMs: number;
-  /** Share of the node's thread that a pass over the pages may take, in percent. */
+  /** Maximum share of the main thread's time for a pass over the pages, in percent. */
   dutyPercent: number;
-  /** Pages compared at a time. */
+  /** Number of pages compared at a time. */
   batchPages: number;
 }
 
 /** How much history a node keeps. `aurora storage configure` overrides the first two settings. */
 export interface RetentionConfig {
-  /** History is kept for this long (running time of the node), as far as `retention.bytes` allows. */
+  /** How long history is kept, counted in the node's running time and limited by `retention.bytes`. */
   timeMs: number;
-  /** Upper bound on the bytes of log kept as history, and for peers that are behind. */
+  /** Maximum bytes of WAL kept as history, and for peers that are behind. */
   bytes: number;
   /** History is kept for a compute that has renewed its lease within this time. */
   leaseMs: number;
-  /** How long log is kept for a peer that cannot be reached. */
+  /** How long WAL is kept for a peer that cannot be reached. */
   peerMs: number;
 }
 
 export interface GcConfig {
-  /** Whether history that is beyond the retention, and needed by no compute, is removed. */
+  /** Whether garbage collection removes history that is beyond the retention and that no compute needs. */
   enabled: boolean;
-  /** How often the vacuum checks whether there is something to remove. */
+  /** How often garbage collection checks whether there is something to remove. */
   intervalMs: number;
-  /** Longest stretch of removal before pending network work gets its turn. */
+  /** Longest time that garbage collection runs before it yields to network work. */
   sliceMs: number;
-  /** Share of the node's thread that removal may take, in percent. */
+  /** Maximum share of the main thread's time for garbage collection, in percent. */
   dutyPercent: number;
-  /** A pass begins when this much log has become removable. */
+  /** A pass begins when this much WAL has become removable. */
   passBytes: number;
-  /** With less than `vacuum.passBytes` removable, a pass begins this long after the last one. */
+  /** If less than `vacuum.passBytes` is removable, a pass begins this long after the previous one. */
   passMs: number;
 }
 
 /** The settings of a storage node; a JSON file in production. Relative paths are relative to that file. */
 export interface StorageConfig {
-  /** The volume that the node was made with. It serves that volume and its branches. */
+  /** The volume that the node was created with. It serves that volume and its branches. */
   volumeId: string;
-  /** A branch that a restore has put in the place of `volumeId`, and that has most of the node's memory; '' = none. */
+  /**
+   * The branch that replaced `volumeId` as main in a restore, and gets most of the node's memory; '' = none.
+   */
   mainVolumeId: string;
   /** Unique among the storage nodes of the volume. */
   nodeId: string;
-  /** The node's folder; in it are identity.db, log/, pages/, node.log. */
+  /** The node's directory, which contains identity.db, log/, pages/ and node.log. */
   dir: string;
   /** Address to listen on. An address that other machines can reach needs `tls` or `allowPlaintext`. */
   host: string;
-  /** Port to listen on; 0 = any free one, which `readyFile` then names. */
+  /** Port to listen on; 0 = any free port, which is then written to `readyFile`. */
   port: number;
   /** The file with the cluster's secret, by which members authenticate each other; mode 0600. */
   secretFile: string;
   /**
-   * Certificate files. With them the node speaks only TLS, to peers too; the certificate must be for `node:<nodeId>`.
-   * Required off the loopback interface.
+   * Certificate files. If set, the node uses TLS for all connections, including those to peers, and the
+   * certificate must be for `node:<nodeId>`. Required on addresses other than loopback.
    */
   tls: TlsFiles | null;
-  /** Accepts plain text on an address that other machines can reach. */
+  /** Allows unencrypted connections on an address that other machines can reach. */
   allowPlaintext: boolean;
   /** Another port, on loopback and without TLS, for /metrics and /healthz only; null = none. */
   metricsPort: number | null;
-  /** host:port at which others reach this node, if it differs from the address it listens on; '' = the same. */
+  /**
+   * host:port at which others reach this node, if it differs from the address it listens on; '' = the same.
+   */
   advertise: string;
   /** The other storage nodes of the volume; used only without a `configuration`. */
   peers: PeerConfig[];
-  /** Addresses of other nodes, by id, where they are not reached at those of the configuration. */
+  /** Addresses of other nodes, by id, that override those in the configuration. */
   routes: Routes;
   /**
-   * The volume's members, as known to the command that starts the node; null: `peers` and `quorum` apply, and never
-   * change.
+   * The volume's members, as known to the command that starts the node; null: `peers` and `quorum` apply, and
+   * never change.
    */
   configuration: Configuration | null;
-  /** Highest generation of the `configuration` that a writer has taken over, as far as known. */
+  /** The highest generation of the `configuration` that a writer is known to have adopted. */
   settled: number;
   /** Members to ask for the configuration, as host:port; for a node that knows no peer. */
   join: string[];
   quorum: {
-    /** Copies of the volume; like the other two, only used where there is no `configuration`. */
+    /** Number of copies of the volume. Like the two quorums, it is used only without a `configuration`. */
     voters: number;
-    /** Nodes that must have log on disk before it is committed. */
+    /** Number of nodes that must have WAL on disk before it is committed. */
     write: number;
-    /** Nodes that must answer before a new writer may begin. */
+    /** Number of nodes that must answer before a new writer may begin. */
     read: number;
   };
   pages: PageStoreOptions;
   ingest: {
-    /** Longest stretch of replay before pending network work gets its turn. */
+    /** Longest time that replay runs before it yields to network work. */
     sliceMs: number;
-    /** How much log is read for replay at a time. */
+    /** How much WAL is read for replay at a time. */
     readBytes: number;
-    /** How long an idle ingest lets small commits gather; up to ten times as long while more keep coming. */
+    /**
+     * How long an idle ingest waits for more small commits; up to ten times as long while they keep arriving.
+     */
     lingerMs: number;
   };
   /** How long a page read waits for ingest to reach its LSN before it fails with NODE_BEHIND. */
   readWaitMs: number;
-  /** How often a peer of an older release is asked for its status. Gossip carries that of the others. */
+  /**
+   * How often a peer that runs an older release is polled for its status. Other peers report theirs through
+   * gossip.
+   */
   peerPollMs: number;
   /** A node that lost its disk copies page images from a peer. */
   rebuild: {
-    /** How fast a node that lost its disk copies pages from a peer; 0 = as fast as it goes. */
+    /** Maximum rate at which a node that lost its disk copies pages from a peer; 0 = no limit. */
     bytesPerSecond: number;
-    /** Pages that are copied at a time. */
+    /** Number of pages copied at a time. */
     batchPages: number;
   };
   gossip: {
-    /** Time between two rounds of gossip: each probes one member and exchanges news. Catch-up and repair go by it. Ten times as long at rest. */
+    /**
+     * Time between gossip rounds. Each round probes one member and exchanges updates, which drive catch-up
+     * and repair. Ten times as long in idle mode.
+     */
     intervalMs: number;
   };
   retention: RetentionConfig;
   vacuum: GcConfig;
   disk: DiskConfig;
-  /** A log file is ended when it has grown beyond this; old log goes by whole files. */
+  /** A new WAL file is started when the current one exceeds this size. Old WAL is removed in whole files. */
   logFileBytes: number;
-  /** Bytes of the newest log kept in memory, for ingest and for peers. */
+  /** Bytes of the newest WAL kept in memory, for ingest and for peers. */
   logCacheBytes: number;
   /**
-   * Compares every page image that wal_consistency_checking puts into the log with the page replayed here; ingest
-   * stops at the first that differs. Each record is then replayed at once, even if its page is never read: for tests.
-   * The environment variable AURORA_REDO_VERIFY (on, off) overrides it.
+   * Compares every page image that wal_consistency_checking puts into the WAL with the page replayed here;
+   * ingest stops at the first that differs. Meant for tests: every record is then replayed immediately, even
+   * if its page is never read. The environment variable AURORA_REDO_VERIFY (on, off) overrides it.
    */
   redoVerify: boolean;
-  /** LSNs of records that are left out if they cannot be replayed; what they changed is lost. */
+  /** LSNs of records to skip if they cannot be replayed. Their changes are lost. */
   leaveOut: string[];
   scrub: ScrubConfig;
   branches: {
-    /** A branch without a connected compute or command for this long is closed, and takes neither memory nor time. */
+    /**
+     * A branch is closed when no compute or command has been connected for this long. It then uses neither
+     * memory nor processor time.
+     */
     idleMs: number;
   };
-  /** Principles of the design that experiments turn off; see docs/LAB.md. */
+  /** Switches with which experiments turn off parts of the design; see docs/LAB.md. */
   switches: StorageSwitches;
-  /** The least important lines that are logged. */
+  /** The lowest severity that is logged. */
   logLevel: 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'silent';
-  /** Where the node's log goes; '-' = standard output. */
+  /** The node's log file; '-' = standard output. */
   logFile: string;
-  /** A file that gets `{"pid", "port"}` once the node serves, whole or not at all; '' = none. */
+  /** A file to which `{"pid", "port"}` is written atomically once the node is serving; '' = none. */
   readyFile: string;
 }
 
@@ -191,8 +209,8 @@ export const STORAGE_DEFAULTS = {
   peerPollMs: 1000,
   rebuild: { bytesPerSecond: 64 * 1024 * 1024, batchPages: 128 },
   gossip: { intervalMs: 1000 },
-  // Ten minutes outlast every pause of a daemon and every query that a
-  // replica may hold up; a gibibyte bounds what a bulk load adds in them.
+  // Ten minutes cover any pause of a daemon and any query that a replica may hold up; 1 GiB limits what a
+  // bulk load adds in that time.
   retention: { timeMs: 600_000, bytes: 1024 * 1024 * 1024, leaseMs: 60_000, peerMs: 3_600_000 },
   vacuum: {
     enabled: true,
@@ -350,7 +368,10 @@ export function storageConfig(input: StorageConfigInput, baseDir = process.cwd()
   return config;
 }
 
-/** Shortens the times that go into a single timer. The scrub's intervals and the history may be of any length. */
+/**
+ * Caps the durations that are passed to a single timer. The scrub intervals and the history may be of any
+ * length.
+ */
 function fitTimers(config: StorageConfig): void {
   const { ingest, gossip, retention, vacuum, disk } = config;
   config.readWaitMs = timerMs(config.readWaitMs);
@@ -382,8 +403,8 @@ export function redoVerifySetting(configured: boolean | undefined): boolean {
 }
 
 /**
- * Reads and checks the file. AURORA_STORAGE_SETTINGS, a JSON object, goes before
- * what is in the file, for experiments. Throws USAGE_CONFIG with the file's name.
+ * Reads and checks the file. AURORA_STORAGE_SETTINGS, a JSON object, overrides the file, for experiments.
+ * Throws USAGE_CONFIG with the file's name.
  */
 export function loadStorageConfig(file: string): StorageConfig {
   let input: StorageConfigInput;

@@ -1,4 +1,4 @@
-/** The file identity.db in a volume's folder: the ids of node and volume, and the node's promises. */
+/** The file identity.db in a volume's directory: the ids of node and volume, and the node's promises. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
@@ -12,9 +12,9 @@ import type { RegisterMemory, RegisterRecord } from '../engine/register/index.js
 
 export const IDENTITY_FILE = 'identity.db';
 /**
- * 1: as nodes are made. 2: the node has promised something about the members' document; an older
- * release would leave its vote out, and the others too few. 3: the node has branches, to which an older
- * release would give nothing, and whose pages it would take away.
+ * 1: a new node. 2: the node has made a promise about the members' document; an older release would omit its
+ * vote, leaving the others without a quorum. 3: the node has branches, which an older release would not
+ * serve, and whose pages it would remove.
  */
 const FORMAT = 1;
 const FORMAT_DOCUMENT = 2;
@@ -28,11 +28,11 @@ const IS_BRANCH = `key > '${BRANCH_KEY}' AND key < 'branch!'`;
 export interface NodeBirth {
   nodeId: string;
   volumeId: string;
-  /** First LSN of the log and LSN of the imported pages. */
+  /** First LSN of the WAL and LSN of the imported pages. */
   importLsn: Lsn;
 }
 
-/** The stored history window; see history/vacuum-service.ts. */
+/** The stored history window; see history/gc-service.ts. */
 export interface WindowMemory {
   load(): HistoryWindow | null;
   /** Durable on return. */
@@ -48,14 +48,14 @@ export interface BranchMemory {
   remove(volumeId: string): void;
   /** Whether this node may have had copies of branches that it has forgotten. */
   isForgetful(): boolean;
-  /** Notes that the peers have reported all branches. Durable on return. */
+  /** Records that the peers have reported all branches. Durable on return. */
   remembered(): void;
 }
 
 /**
- * The state that a node must not forget: its id, and its promises to writers. SQLite with synchronous=FULL: each
- * write is on disk when the call returns. It is stored apart from log and pages, so that the loss of any of the three
- * shows in the others.
+ * The state that a node must not forget: its id, and its promises to writers. SQLite with synchronous=FULL:
+ * each write is on disk when the call returns. It is stored apart from WAL and pages, so that the loss of any
+ * of the three shows in the others.
  */
 export class Identity {
   private readonly get: Database.Statement<[string], { value: string }>;
@@ -74,8 +74,9 @@ export class Identity {
   }
 
   /**
-   * Makes the identity of a new node, or (amnesia) a new one for a node that lost its own. Throws NODE_EXISTS if
-   * there is one. Durable on return, unless the caller syncs the file itself so as not to block.
+   * Creates the identity of a new node, or (amnesia) a new one for a node that lost its own. Throws
+   * NODE_EXISTS if there is one. Durable on return, unless the caller syncs the file itself so as not to
+   * block.
    */
   static create(dir: string, birth: NodeBirth, amnesia: boolean, isSynced = true): void {
     const file = path.join(dir, IDENTITY_FILE);
@@ -109,8 +110,8 @@ export class Identity {
   }
 
   /**
-   * Opens and counts the start; null when there is none. Throws NODE_IDENTITY when it is damaged,
-   * NODE_WRONG_IDENTITY when it is another node's, NODE_FORMAT for another release's.
+   * Opens the identity and counts the start; returns null if there is none. Throws NODE_IDENTITY when it is
+   * damaged, NODE_WRONG_IDENTITY when it is another node's, NODE_FORMAT for another release's.
    */
   static open(dir: string, expected: { nodeId: string; volumeId: string }): Identity | null {
     const file = path.join(dir, IDENTITY_FILE);
@@ -157,9 +158,9 @@ export class Identity {
     const identity = new Identity(db, birth, generation);
     try {
       db.transaction(() => {
-        // Every page is written once, so that the journal has room for any change to come, and that
-        // nothing is believed to be on disk after a sync that failed before this start. SQLite leaves
-        // a page alone when the value is the same: so there and back (JSON may end in a blank).
+        // Rewrite every page once. This reserves journal space for any later change, and makes sure that
+        // nothing is wrongly assumed durable after a sync that failed before this start. SQLite skips a page
+        // whose value is unchanged, so append a space, which JSON allows, and remove it again.
         db.exec("UPDATE identity SET value = value || ' '");
         db.exec('UPDATE identity SET value = rtrim(value)');
         identity.write('generation', generation);
@@ -176,8 +177,8 @@ export class Identity {
   }
 
   /**
-   * Durable on return. `commitLsn`: a lower bound, which the next start then need not ask for. `sharedLsn`: all other
-   * voters are known to have had the log up to there.
+   * Durable on return. `commitLsn`: a lower bound, which the next start then need not ask for. `sharedLsn`:
+   * all other voters are known to have had the WAL up to there.
    */
   save(record: IdentityRecord, commitLsn: Lsn, sharedLsn: Lsn = INVALID_LSN): void {
     this.db.transaction(() => {
@@ -197,8 +198,8 @@ export class Identity {
   }
 
   /**
-   * True if the pages were given up as damaged while log and promises are whole. Their absence is then no sign of
-   * amnesia.
+   * True if the pages were discarded as damaged while WAL and promises are intact. Their absence is then no
+   * sign of amnesia.
    */
   get pagesGivenUp(): boolean {
     return this.get.get('pagesGivenUp') !== undefined;
@@ -223,7 +224,10 @@ export class Identity {
     };
   }
 
-  /** The branches are in this file, so that a node that still knows its promises knows all of its branches too. */
+  /**
+   * The branches are in this file, so that a node that still knows its promises knows all of its branches
+   * too.
+   */
   get branches(): BranchMemory {
     return {
       load: () =>
@@ -258,7 +262,10 @@ export class Identity {
     this.db.close();
   }
 
-  /** Sets the format that keeps older releases out while there are branches, and resets it when all are dropped. */
+  /**
+   * Sets the format that keeps older releases out while there are branches, and resets it when all are
+   * dropped.
+   */
   private markBranches(): void {
     const format = this.read<number>('formatVersion');
     const branch = this.db
@@ -286,7 +293,7 @@ export class Identity {
 
 function openDatabase(file: string): Database.Database {
   const db = openSqlite(file);
-  // The journal keeps its room between writes: promises must be possible on a disk that others have filled.
+  // The journal keeps its space between writes, so that promises can be saved even on a full disk.
   db.pragma('journal_mode = PERSIST');
   db.pragma('synchronous = FULL');
   return db;

@@ -1,15 +1,15 @@
 /**
  * The storage node's process: one argument, its configuration file (see config.ts).
  *
- *   exit 0  stopped in order, after SIGTERM or SIGINT
- *   exit 1  could not start: a used port, another process on the folder, an unreadable folder; one line on standard error
+ *   exit 0  clean shutdown, after SIGTERM or SIGINT
+ *   exit 1  could not start: a used port, another process on the directory, an unreadable directory; one line on standard error
  *   exit 2  a wrong argument, configuration or secret file; one line on standard error
  *   exit 70 a broken invariant while running
  *
- * A node that a command has started is restarted after any other end than 0 and 2 (successor.ts).
+ * A node that a command has started is restarted after any exit other than 0 and 2, by its watchdog.
  *
- * It serves once it has sent {type: 'ready', pid, port} to its parent (when forked with an IPC channel)
- * and written the same to `readyFile`; a failed start is reported as {type: 'failed', code, message, hint}.
+ * It serves once it has sent {type: 'ready', pid, port} to its parent (when forked with an IPC channel) and
+ * written the same to `readyFile`; a failed start is reported as {type: 'failed', code, message, hint}.
  */
 import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -26,7 +26,7 @@ import { ExpiryAlarm } from './node/expiry-alarm.js';
 import { countStart } from './node/restart-count.js';
 import { deathsBefore, Successor, takeOver } from './node/successor.js';
 
-/** Runs the node until it is stopped or fails; gives the exit status. */
+/** Runs the node until it is stopped or fails; returns the exit status. */
 export async function run(args: readonly string[]): Promise<number> {
   // Installed first: the parent may stop this process the moment it learns that the node is ready.
   const signal = new Promise<NodeJS.Signals>((resolve) => {
@@ -34,7 +34,7 @@ export async function run(args: readonly string[]): Promise<number> {
   });
   let isStopped = false;
   void signal.then(() => (isStopped = true));
-  process.on('SIGHUP', () => undefined); // a terminal that goes away does not end a node
+  process.on('SIGHUP', () => undefined); // closing the terminal must not stop a node
   process.umask(0o077); // the volume's bytes are for this account only
   let node: StorageNode;
   let logger: Logger | undefined;
@@ -49,13 +49,13 @@ export async function run(args: readonly string[]): Promise<number> {
     const config = loadStorageConfig(args[0]!);
     logger = daemonLogger('storage', config.logLevel, { node: config.nodeId }, new LogOutput(config.logFile));
     logCrashes(logger);
-    // A start would make the folder anew, perhaps where a disk is no longer mounted.
+    // A start would recreate the directory, perhaps where a disk is no longer mounted.
     if (isRestart && !existsSync(path.join(config.dir, IDENTITY_FILE)))
       throw new DbError('USAGE_DIR', `the node is not restarted: its data in ${config.dir} is gone`, {
         hint: `Restore the directory and start the node, or run: aurora storage replace ${config.nodeId}`,
       });
     if (pidFile !== undefined && isRestartOn()) successor = new Successor(pidFile, logger);
-    // Under systemd a death shows by the file that an orderly stop removes.
+    // Under systemd, a crash is detected by the file that a clean shutdown removes.
     const followsDeath = pidFile === undefined ? existsSync(path.join(config.dir, 'node.pid')) : isRestart;
     node = await StorageNode.start(config, logger);
     countStart(config.dir, followsDeath, logger);
@@ -89,8 +89,8 @@ export async function run(args: readonly string[]): Promise<number> {
 }
 
 /**
- * Resolves when the parent has the message, or at once without a parent: the node starts even if the command has
- * stopped waiting.
+ * Resolves when the parent has the message, or at once without a parent: the node starts even if the command
+ * has stopped waiting.
  */
 async function sendToParent(message: object): Promise<void> {
   if (process.connected) await new Promise<void>((resolve) => process.send!(message, () => resolve()));

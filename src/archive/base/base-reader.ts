@@ -1,4 +1,4 @@
-/** Reads the rows and pages of a base. */
+/** Reads the rows and pages of a base backup. */
 import { DbError } from '../../engine/errors.js';
 import type { BaseImage, BaseRow } from '../../engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
@@ -21,7 +21,7 @@ export class BaseReader {
     private readonly packs: PackReader,
   ) {}
 
-  /** Throws as VolumeStore. */
+  /** Throws the same errors as VolumeStore. */
   static async open(store: VolumeStore, manifest: BaseManifest): Promise<BaseReader> {
     const packs = new PackReader(store, await readPacks(store, manifest));
     return new BaseReader(store, manifest, new IndexReader(store, manifest.index), packs);

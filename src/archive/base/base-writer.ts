@@ -1,4 +1,6 @@
-/** Writes a base. A page whose version LSN is the same as in the last base is not read again. */
+/**
+ * Writes a base backup. A page whose version LSN is the same as in the last base backup is not read again.
+ */
 import type { ControlState } from '../../engine/control/state.js';
 import type { Lsn } from '../../engine/lsn.js';
 import type { BaseImage, BaseRow } from '../../engine/pages/upkeep/base.js';
@@ -27,18 +29,23 @@ export interface BaseSource {
   readonly committedAt: number;
   readonly fileSecret: string | null;
   rows(): Promise<readonly BaseRow[]>;
-  /** Each fork and each range of SLRU pages, whole. */
+  /** Lists all relation forks and all ranges of SLRU pages. */
   parts(): Promise<readonly RebuildStep[]>;
   /** The version LSN of each page of the step; 0: never written. */
   versions(step: RebuildStep): Promise<readonly Lsn[]>;
   images(step: RebuildStep): Promise<readonly BaseImage[]>;
-  /** Resolves when the log up to `lsn` is in the archive: without it the base could not be restored. */
+  /**
+   * Resolves when the WAL up to `lsn` is in the archive: without it the base backup could not be restored.
+   */
   archived(): Promise<void>;
 }
 
-/** Pages that are compared or read at a time. */
+/** Number of pages compared or read at a time. */
 const RUN = 128;
-/** A pack with a smaller share in use is rewritten. Otherwise its unused pages would stay for ever. */
+/**
+ * A pack is rewritten when less than this share of it is in use. Otherwise its unused pages would stay
+ * forever.
+ */
 const IN_USE_MIN = 0.3;
 
 export class BaseWriter {
@@ -54,7 +61,7 @@ export class BaseWriter {
   constructor(
     private readonly store: VolumeStore,
     readonly source: BaseSource,
-    /** The last base, whole or not. */
+    /** The previous base backup, complete or not. */
     private readonly previous: BaseManifest | null,
   ) {
     this.id = baseId(this.startedAt, source.lsn);
@@ -63,7 +70,8 @@ export class BaseWriter {
   }
 
   /**
-   * Throws as VolumeStore and the source. No manifest names the objects of a failed base, so retention removes them.
+   * Throws the errors of VolumeStore and of the source. No manifest refers to the objects of a failed base
+   * backup, so retention removes them.
    */
   async write(): Promise<BaseManifest> {
     const { source, store, id } = this;
@@ -160,7 +168,7 @@ function runsOf(blocks: readonly number[]): { first: number; count: number }[] {
   return runs;
 }
 
-/** The pages of the last base, as far as their packs are still in the place. */
+/** The pages of the previous base backup whose packs still exist at the destination. */
 class Former {
   private constructor(
     readonly packs: readonly PackInfo[],
@@ -179,7 +187,7 @@ class Former {
       for (const [at, { name, bytes }] of packs.entries()) if (there.get(name) !== bytes) inUse.delete(at);
       return new Former(packs, index, inUse);
     } catch (err) {
-      // Without its lists the last base is of no use, and all pages are written anew.
+      // Without its lists the last base backup is of no use, and all pages are written again.
       if (isLoss(err)) return none;
       throw err;
     }
@@ -189,7 +197,7 @@ class Former {
     return this.index ? this.index.chunk(name) : new PageEntries(Buffer.alloc(0));
   }
 
-  /** Whether pages may stay in that pack. */
+  /** Whether enough of that pack is in use to reuse its pages. */
   isWorthIt(pack: number): boolean {
     return (this.inUse.get(pack) ?? 0) >= IN_USE_MIN * this.packs[pack]!.pages;
   }

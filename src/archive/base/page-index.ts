@@ -1,13 +1,13 @@
 /**
- * The objects of a base: its page index, its packs of pages and its manifest.
+ * The objects of a base backup: its page index, its packs of pages and its manifest.
  *
- * The index says where each page is. Pages of one relation fork or SLRU are listed in chunks of 65536, chunks lie
- * together in objects of some megabytes, and a chunk is found by its name. An entry, little-endian:
+ * The index says where each page is. Pages of one relation fork or SLRU are listed in chunks of 65536, chunks
+ * are grouped into objects of a few megabytes, and a chunk is found by its name. An entry, little-endian:
  *
  *   0  u32  block
  *   4  u64  version LSN of the page
- *  12  u32  pack, by its place in the base's list
- *  16  u32  place in the pack
+ *  12  u32  pack, by its position in the base backup's list
+ *  16  u32  position in the pack
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { ControlState } from '../../engine/control/state.js';
@@ -26,7 +26,7 @@ const ENTRY = 20;
 const OBJECT_BYTES = 4 * 1024 * 1024;
 /** Objects kept in memory. */
 const KEPT = 4;
-/** After this many entries or chunks, the event loop gets a turn. */
+/** Yield to the event loop after this many entries or chunks. */
 const MANY = 4096;
 
 const chunk = struct('IndexChunk', { name: str, entries: bytes });
@@ -38,7 +38,7 @@ export interface PageEntry {
   readonly place: number;
 }
 
-/** Names sort as the chunks are written. */
+/** Names sort in the order in which the chunks are written. */
 export function chunkName(part: RebuildStep, blkno: number): string {
   const hex = (value: number): string => value.toString(16).padStart(8, '0');
   const first = hex(Math.floor(blkno / CHUNK_PAGES));
@@ -173,13 +173,16 @@ export class PageEntries {
 }
 
 const image = struct('PackedPage', { blkno: u32, version: lsnField, image: bytes });
-/** A pack: some hundred pages in one object, in the order of the volume. */
+/** A pack: a few hundred pages in one object, in the volume's order. */
 const pack = struct('Pack', { images: list(image) });
 /** Uncompressed size of a pack: small enough to encode without blocking the event loop. */
 const PACK_BYTES = 4 * 1024 * 1024;
-/** Overhead of an image in a pack. It is all that a page of zeros takes. */
+/** Overhead of one image in a pack. A page of zeros takes only this much. */
 const IMAGE_HEAD = 16;
-/** Unpacked packs that a reader keeps. Each base that a page comes from has one in use. */
+/**
+ * Size of a reader's cache of unpacked packs. It uses one pack at a time from each base backup that
+ * contributes pages.
+ */
 const KEPT_BYTES = 256 * 1024 * 1024;
 
 export interface PackInfo extends Written {
@@ -188,7 +191,7 @@ export interface PackInfo extends Written {
 
 export class PackWriter {
   newPages = 0;
-  /** By the numbers that add() and reuse() give; null while it is filled or written. */
+  /** Indexed by the numbers that add() and reuse() return; null while a pack is being filled or written. */
   private readonly packs: (PackInfo | null)[] = [];
   private readonly known = new Map<string, number>();
   private readonly directory: string;
@@ -204,7 +207,7 @@ export class PackWriter {
     this.directory = `${PACKS}${id}`;
   }
 
-  /** Returns this base's number for a pack of an earlier base. */
+  /** Returns this base backup's number for a pack of an earlier base backup. */
   reuse(pack: PackInfo): number {
     let at = this.known.get(pack.name);
     if (at === undefined) this.known.set(pack.name, (at = this.packs.push(pack) - 1));
@@ -240,7 +243,7 @@ export class PackWriter {
   }
 }
 
-/** The packs that a base has pages in. */
+/** Reads the list of packs that hold a base backup's pages. */
 export async function readPacks(
   store: VolumeStore,
   { packs }: Pick<BaseManifest, 'packs'>,
@@ -280,14 +283,15 @@ export class PackReader {
 const FORMAT = 1;
 
 /**
- * A base: the state of a volume as of one LSN. Its manifest is written last, so a base that has one was whole once.
- * A base names pages in the packs of earlier ones, but needs none of their manifests.
+ * A base backup: the state of a volume as of one LSN. Its manifest is written last, so a base backup that has
+ * one was once complete. A base backup refers to pages in the packs of earlier ones, but needs none of their
+ * manifests.
  */
 export interface BaseManifest {
   readonly format: number;
   readonly id: string;
   readonly lsn: Lsn;
-  /** The latest time of a commit up to there, in microseconds since 1970; 0: none is known. */
+  /** The latest commit time up to that LSN, in microseconds since 1970; 0 if unknown. */
   readonly committedAt: number;
   readonly startedAt: string;
   readonly finishedAt: string;
@@ -299,10 +303,13 @@ export interface BaseManifest {
   /** The list of packs, Written[]. Index entries refer to positions in it. */
   readonly packs: Written;
   readonly pages: number;
-  /** Pages that were read and written for this base, and the bytes that it added to the store. */
+  /** Pages that were read and written for this base backup, and the bytes that it added to the store. */
   readonly newPages: number;
   readonly newBytes: number;
-  /** The secret that signs settings files in the log; null in an unencrypted base, which would expose it. */
+  /**
+   * The secret that signs settings files in the WAL; null in an unencrypted base backup, which would expose
+   * it.
+   */
   readonly fileSecret: string | null;
 }
 
@@ -312,12 +319,15 @@ export function manifestName(id: string): string {
   return `${BASES}${id}/manifest`;
 }
 
-/** Finds the ids of the bases whose manifests are among these names, the oldest first: by LSN, for clocks go wrong. */
+/**
+ * Returns the ids of the base backups whose manifests are among these names, oldest first. They are sorted by
+ * LSN, because clocks can be wrong.
+ */
 export function idsAmong(names: readonly string[]): string[] {
   return names.flatMap((name) => NAME.exec(name)?.[1] ?? []).sort((a, b) => baseLsn(a) - baseLsn(b));
 }
 
-/** The log that a compute needs to start at the base begins in the segment of this LSN. */
+/** The WAL that a compute needs to start at the base backup begins in the segment of this LSN. */
 export function logBegin({ control, lsn: at }: Pick<BaseManifest, 'control' | 'lsn'>): Lsn {
   return lsn(Math.min(control.lastRecordLsn || at, at));
 }

@@ -3,11 +3,11 @@
  *
  *   volume.json                            what is needed to read the rest (volume.ts)
  *   wals/0000000100000000/SEGMENT          ordinary WAL segments, as PostgreSQL names them
- *   tail/SEGMENT/BEGIN-END                 parts of the segment that is not whole yet
- *   gaps/BEGIN-END                         log that the archive never got
- *   files/END-END                          ends of records that bring settings files (log-archive.ts)
+ *   tail/SEGMENT/BEGIN-END                 parts of the segment that is not complete yet
+ *   gaps/BEGIN-END                         WAL that the archive never received
+ *   files/END-END                          ends of records that carry settings files (log-archive.ts)
  *   base/ID/manifest, rows, index-N        the state as of one LSN (page-index.ts)
- *   packs/ID/N                             pages; later bases name those of earlier ones again
+ *   packs/ID/N                             pages; later base backups reuse those of earlier ones
  *
  * All but the first end in `.gz`, or in `.gz.sealed` when they are encrypted.
  */
@@ -22,13 +22,13 @@ export const FILES = 'files/';
 export const BASES = 'base/';
 export const PACKS = 'packs/';
 
-/** A stretch of log; `end` is exclusive. */
+/** A range of WAL; `end` is exclusive. */
 export interface Stretch {
   readonly begin: Lsn;
   readonly end: Lsn;
 }
 
-/** How a volume's log is cut into segments. */
+/** How a volume's WAL is divided into segments. */
 export interface SegmentForm {
   readonly timeline: number;
   readonly segmentSize: number;
@@ -43,7 +43,7 @@ export function walName(at: Lsn | number, form: SegmentForm): string {
   return `${WALS}${name.slice(0, 16)}/${name}`;
 }
 
-/** Parses where the segment of this object begins; null when the name is not a segment's. */
+/** Returns the start LSN of this object's segment; null if the name is not that of a segment. */
 export function walStart(name: string, { segmentSize }: SegmentForm): Lsn | null {
   const [, high, low] = /^wals\/[0-9A-F]{16}\/[0-9A-F]{8}([0-9A-F]{8})([0-9A-F]{8})$/.exec(name) ?? [];
   if (high === undefined) return null;
@@ -54,7 +54,7 @@ export function stretchName({ begin, end }: Stretch): string {
   return [begin, end].map((at) => at.toString(16).toUpperCase().padStart(14, '0')).join('-');
 }
 
-/** Parses the last part of a name as a stretch; null when it has another form. */
+/** Parses the last part of a name as a WAL range; null if it has another form. */
 export function stretchOf(name: string): Stretch | null {
   const [, begin, end] = /(?:^|\/)([0-9A-F]{14})-([0-9A-F]{14})$/.exec(name) ?? [];
   return begin === undefined ? null : { begin: lsn(parseInt(begin, 16)), end: lsn(parseInt(end!, 16)) };
@@ -66,7 +66,7 @@ export function baseId(at: Date, lsnOfBase: Lsn): string {
   return `${time}-${formatLsn(lsnOfBase).replace('/', '_')}`;
 }
 
-/** Reads the LSN in a base's id; 0 when it has none. */
+/** Reads the LSN in a base backup's id; 0 when it has none. */
 export function baseLsn(id: string): Lsn {
   const [, high = '0', low = '0'] = /-([0-9A-F]{1,5})_([0-9A-F]{1,8})$/.exec(id) ?? [];
   return parseLsn(`${high}/${low}`);

@@ -1,4 +1,4 @@
-/** One volume's part of a place for backups: objects are compressed and, with a key, encrypted on their way. */
+/** One volume's part of a backup destination. Objects are compressed and, if there is a key, encrypted. */
 import { hkdfSync, randomBytes, scrypt, timingSafeEqual, webcrypto } from 'node:crypto';
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
@@ -35,8 +35,9 @@ export interface Written {
 }
 
 /**
- * The objects of one volume. Names are given without their endings. Compression, hashing and encryption run in other
- * threads. Throws as ObjectStore, and BACKUP_DAMAGED for an object that differs from what was written.
+ * The objects of one volume. Names are given without their suffixes. Compression, hashing and encryption run
+ * in other threads. Throws the same errors as ObjectStore, and BACKUP_DAMAGED for an object that differs from
+ * what was written.
  */
 export class VolumeStore {
   readonly objects: ObjectStore;
@@ -81,7 +82,7 @@ export class VolumeStore {
     return JSON.parse((await this.read(name)).toString('utf8')) as T;
   }
 
-  /** Lists the objects that have this volume's ending, in pages. */
+  /** Lists the objects that have this volume's suffix, a page at a time. */
   async *list(prefix: string, after?: string): AsyncGenerator<StoredObject[], void> {
     const from = after === undefined ? undefined : after + this.ending;
     for await (const page of this.objects.list(prefix, from))
@@ -148,7 +149,9 @@ export class VolumeStore {
   }
 }
 
-/** Distinguishes a missing or damaged object from an unreachable store. `details.object` names it, if known. */
+/**
+ * Distinguishes a missing or damaged object from an unreachable store. `details.object` names it, if known.
+ */
 export function isLoss(err: unknown): err is DbError {
   return isDbError(err, 'BACKUP_NO_OBJECT') || isDbError(err, 'BACKUP_DAMAGED');
 }
@@ -160,7 +163,7 @@ function cipher(
   return { name: 'AES-GCM', iv: new Uint8Array(nonce), additionalData: new Uint8Array(Buffer.from(name)) };
 }
 
-/** Null when nothing of this volume is there. Throws BACKUP_FORMAT, BACKUP_DAMAGED. */
+/** Returns null if the destination has nothing of this volume. Throws BACKUP_FORMAT, BACKUP_DAMAGED. */
 export async function readVolumeFacts(store: ObjectStore, volumeId: string): Promise<VolumeFacts | null> {
   let text: string;
   try {
@@ -197,8 +200,8 @@ export async function writeVolumeFacts(store: ObjectStore, facts: VolumeFacts): 
 }
 
 /**
- * Writes volume.json unless it exists, and returns it with the key. An existing volume is never changed to suit
- * `encrypt`. Throws BACKUP_KEY.
+ * Writes volume.json unless it exists, and returns it with the key. An existing volume is never changed to
+ * suit `encrypt`. Throws BACKUP_KEY.
  */
 export async function prepareVolume(
   store: ObjectStore,

@@ -1,9 +1,10 @@
 /**
- * The archived log of a volume: its writer (LogArchive), its reader (ArchivedLog) and the notes on settings files.
+ * The archived WAL of a volume: its writer (LogArchive), its reader (ArchivedLog) and the markers of settings
+ * files.
  *
- * A storage node writes whole segments as they fill, and pieces of the next one every few seconds. Committed log has
- * the same bytes on all nodes, so two writers at once do no harm, and a node that takes over finds in the store how far
- * the others came.
+ * A storage node writes whole segments as they fill, and pieces of the next one every few seconds. Committed
+ * WAL has the same bytes on all nodes, so two writers at once do no harm, and a node that takes over finds in
+ * the store how far the others got.
  */
 import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
@@ -23,28 +24,31 @@ import {
 import type { VolumeStore } from '../format/volume.js';
 import { chainOf, LogListing, type LogRun } from './log-listing.js';
 
-/** The committed log of a node. */
+/** The committed WAL of a node. */
 export interface CommittedSource {
-  /** First LSN that is still here. */
+  /** The first LSN that this node still has. */
   begin(): Lsn;
-  /** An archive that has nothing yet begins here: no restore needs what is before its first base. Default: begin(). */
+  /**
+   * An empty archive begins here, because no restore needs WAL from before the first base backup. Default:
+   * begin().
+   */
   wanted?(): Lsn;
-  /** Up to where it is committed, and here. */
+  /** The end of the WAL that is committed and stored on this node. */
   end(): Lsn;
   read(begin: Lsn, end: Lsn): Promise<Buffer>;
 }
 
 /** How long a node may need to learn a commit LSN that the archive has reached already. */
 const BEHIND_MS = 30_000;
-/** This much of the archive's end is compared with our log before we continue it. */
+/** This much of the archive's end is compared with our WAL before we continue it. */
 const COMPARED_BYTES = 65_536;
 
 export class LogArchive {
-  /** Log that was gone before it could be archived. */
+  /** WAL that was removed before it could be archived. */
   lastGap: Stretch | null = null;
   private pieces: TailPieces;
   private pushedMs = -Infinity;
-  /** True once the archive's end is known to match this node's log. */
+  /** True once the archive's end is known to match this node's WAL. */
   private isOurs = false;
   private begunMs: number | null = null;
 
@@ -58,11 +62,11 @@ export class LogArchive {
     this.pieces = new TailPieces(this.segmentOf(reached), stored);
   }
 
-  /** Finds out how far the archive is. Throws as VolumeStore. */
+  /** Finds the end of the archive. Throws the errors of VolumeStore. */
   static async open(store: VolumeStore, form: SegmentForm, source: CommittedSource): Promise<LogArchive> {
     const { segmentSize } = form;
     const first = lsn(Math.ceil(source.begin() / segmentSize) * segmentSize);
-    // Names after that of the segment two before: the one before the first is among them.
+    // List from two segments back, so that the segment before our first is included.
     const after = first < 2 * segmentSize ? undefined : walName(first - 2 * segmentSize, form);
     const stored = new Set<number | null>(
       (await store.names(WALS, after)).map((name) => walStart(name, form)),
@@ -88,19 +92,19 @@ export class LogArchive {
     return archive;
   }
 
-  /** All committed log before it is in the store, but for gaps. */
+  /** All committed WAL before this LSN is in the store, except for gaps. */
   get archivedLsn(): Lsn {
     return this.reached;
   }
 
-  /** The archive needs the node's log from here on. */
+  /** The archive needs the node's WAL from here on. */
   get neededLsn(): Lsn {
     return this.segmentOf(this.reached);
   }
 
   /**
-   * Writes at most one object: a whole segment, or else the new log if the last piece is `tailMs` old. False: nothing
-   * to do for now. After an error the same call tries again.
+   * Writes at most one object: a whole segment, or else the new WAL if the last piece is `tailMs` old.
+   * Returns false if there is nothing to do. Can be called again after an error.
    */
   async step(nowMs: number, tailMs: number): Promise<boolean> {
     this.begunMs ??= nowMs;
@@ -131,8 +135,9 @@ export class LogArchive {
   }
 
   /**
-   * Writes log again that has gone from the store, as far as this node still has it: from `from` on, and what the next
-   * base needs. Returns what it wrote. May run beside step(), for pieces may overlap.
+   * Uploads WAL that has disappeared from the store, if this node still has it: from `from` on, and what the
+   * next base backup needs. Returns the ranges written. May run concurrently with step(), because pieces may
+   * overlap.
    */
   async refill(from: Lsn | null): Promise<Stretch[]> {
     const { source, store, form, reached } = this;
@@ -155,8 +160,8 @@ export class LogArchive {
   }
 
   /**
-   * Checks that our log continues the archive. A cluster that was set back to an old copy of its folders writes
-   * different log at the same LSNs, and no restore could use the mixture. Throws BACKUP_OTHER_HISTORY.
+   * Checks that our WAL continues the archive. A cluster that was reverted to an old copy of its directories
+   * writes different WAL at the same LSNs, and no restore could use the mixture. Throws BACKUP_OTHER_HISTORY.
    */
   private async continues(waitedMs: number): Promise<boolean> {
     const { source, reached, store, form } = this;
@@ -183,7 +188,10 @@ export class LogArchive {
     );
   }
 
-  /** Records a gap for log that was dropped before it was archived, and goes on with the first whole segment. */
+  /**
+   * Records a gap for WAL that was dropped before it was archived, and continues with the first whole
+   * segment.
+   */
   private async skip(): Promise<void> {
     const { segmentSize } = this.form;
     const next = lsn(Math.ceil(this.source.begin() / segmentSize) * segmentSize);
@@ -195,8 +203,8 @@ export class LogArchive {
   }
 
   /**
-   * Removes replaced pieces. Pieces left by a crash or an error are duplicates; retention removes them with their
-   * segment.
+   * Removes replaced pieces. Pieces left by a crash or an error are duplicates; retention removes them with
+   * their segment.
    */
   private async remove(segment: Lsn, pieces: readonly Stretch[]): Promise<void> {
     for (const piece of pieces) await this.store.delete(this.pieceName(segment, piece));
@@ -211,19 +219,22 @@ export class LogArchive {
   }
 }
 
-/** The first segment of an archive that begins later than our log: another node began it. Null when there is none. */
+/**
+ * Returns the first segment of an archive that another node began later than our WAL begins; null if there is
+ * none.
+ */
 async function beginOfArchive(
   store: VolumeStore,
   { segmentSize }: SegmentForm,
   stored: ReadonlySet<number | null>,
 ): Promise<Lsn | null> {
-  // The first segment may not have become whole yet.
+  // The first segment may still be incomplete.
   const tails = (await store.names(TAIL)).map((name) => stretchOf(name)?.begin ?? null);
   const begins = [...stored, ...tails].filter((at) => at !== null);
   return begins.length === 0 ? null : lsn(Math.min(...begins.map((at) => at - (at % segmentSize))));
 }
 
-/** The segment in which an archive ends that has nothing of the log from `before` on; null when there is none. */
+/** Returns the last segment of an archive that has no WAL from `before` on; null if there is none. */
 async function endOfArchive(store: VolumeStore, form: SegmentForm, before: Lsn): Promise<Lsn | null> {
   let last: Lsn | null = null;
   const note = (at: Lsn | null): void => {
@@ -234,7 +245,7 @@ async function endOfArchive(store: VolumeStore, form: SegmentForm, before: Lsn):
       const begin = walStart(name, form);
       note(begin === null ? null : lsn(begin + form.segmentSize));
     }
-  // The first segment may not have become whole.
+  // The first segment may be incomplete.
   for (const name of await store.names(TAIL)) {
     const begin = stretchOf(name)?.begin;
     note(begin === undefined ? null : lsn(begin - (begin % form.segmentSize)));
@@ -243,13 +254,14 @@ async function endOfArchive(store: VolumeStore, form: SegmentForm, before: Lsn):
 }
 
 interface Piece extends Stretch {
-  /** How many pushes it holds. */
+  /** The number of uploads merged into this piece. */
   readonly pushes: number;
 }
 
 /**
- * The pieces of the unfinished segment. A piece replaces those before it that are not larger, as digits carry in a
- * binary count: a segment that fills in a week has some dozen pieces at any time, and each byte is written as often.
+ * The pieces of the unfinished segment. A new piece absorbs the preceding ones that are no larger, like
+ * carries in a binary counter. So a segment that takes a week to fill has about a dozen pieces at any time,
+ * and each byte is uploaded about as many times.
  */
 export class TailPieces {
   private pieces: readonly Piece[] = [];
@@ -275,10 +287,13 @@ export class TailPieces {
   }
 }
 
-/** Attempts to read a piece that is replaced right after it was listed. Each replacement takes at least a second. */
+/**
+ * Attempts to read a piece that is replaced right after it was listed. Each replacement takes at least a
+ * second.
+ */
 const LOOKS_MAX = 5;
 
-/** Reads the archived log from an LSN up to the first gap. */
+/** Reads the archived WAL from an LSN up to the first gap. */
 export class ArchivedLog {
   private constructor(
     private readonly store: VolumeStore,
@@ -286,7 +301,7 @@ export class ArchivedLog {
     private readonly run: LogRun,
   ) {}
 
-  /** Lists the log from the segment of `from` on. Throws as VolumeStore. */
+  /** Lists the WAL from the segment of `from` on. Throws the same errors as VolumeStore. */
   static async open(store: VolumeStore, form: SegmentForm, from: Lsn): Promise<ArchivedLog> {
     return new ArchivedLog(store, form, (await LogListing.read(store, form, { from })).from(from));
   }
@@ -296,7 +311,10 @@ export class ArchivedLog {
     return this.run.end;
   }
 
-  /** Log from `at` on, as much as one object has. Throws BACKUP_LOG_GONE at the end. */
+  /**
+   * Returns the WAL from `at` to the end of the object that contains it. Throws BACKUP_LOG_GONE at the end of
+   * the archive.
+   */
   async read(at: Lsn): Promise<Buffer> {
     let newer: ArchivedLog | null = null;
     for (let looks = 1; ; looks++)
@@ -337,9 +355,9 @@ async function storedPieces(store: VolumeStore, segment: Lsn, form: SegmentForm)
 const nameOf = (at: Lsn): string => FILES + stretchName({ begin: at, end: at });
 
 /**
- * Marks the records of the archived log that carry genuine settings files. Any SQL user can write such a record; only
- * a code made with the cluster's secret proves it. Unencrypted backups lack the secret, so a storage node notes the
- * LSNs of the records that it has verified.
+ * Marks the records of the archived WAL that carry genuine settings files. Any SQL user can write such a
+ * record; only a code made with the cluster's secret proves it. Unencrypted backups lack the secret, so a
+ * storage node records the LSNs of the records that it has verified.
  */
 export class FileNotes {
   private constructor(
@@ -347,18 +365,18 @@ export class FileNotes {
     private readonly noted: Set<Lsn>,
   ) {}
 
-  /** Throws as VolumeStore. */
+  /** Throws the same errors as VolumeStore. */
   static async open(store: VolumeStore): Promise<FileNotes> {
     const names = await store.names(FILES);
     return new FileNotes(store, new Set(names.flatMap((name) => stretchOf(name)?.end ?? [])));
   }
 
-  /** Whether the record that ends there brings a file of the volume. */
+  /** Whether the record that ends at this LSN carries one of the volume's files. */
   has(endOfRecord: Lsn): boolean {
     return this.noted.has(endOfRecord);
   }
 
-  /** Throws as VolumeStore; the caller then passes the same records again. */
+  /** Throws the same errors as VolumeStore; the caller then passes the same records again. */
   async add(endsOfRecords: readonly Lsn[]): Promise<void> {
     for (const at of endsOfRecords) {
       if (this.noted.has(at)) continue;

@@ -1,9 +1,9 @@
-/** The listing of an archive: which segments and pieces of the log are in the place. */
+/** The listing of an archive: which WAL segments and pieces exist at the destination. */
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { stretchOf, TAIL, walName, WALS, walStart, type SegmentForm, type Stretch } from '../format/names.js';
 import type { VolumeStore } from '../format/volume.js';
 
-/** Log without a gap: whole segments, then pieces. */
+/** WAL without a gap: whole segments, then pieces. */
 export interface LogRun {
   readonly wholeUpTo: Lsn;
   readonly pieces: readonly Stretch[];
@@ -18,14 +18,14 @@ interface ListingOptions {
 }
 
 export class LogListing {
-  /** The end of the last object, whatever is missing before it. */
+  /** The end of the last object, even if WAL is missing before it. */
   farthest = lsn(0);
   private readonly segments = new Set<Lsn>();
   private readonly pieces: Stretch[] = [];
 
   private constructor(private readonly form: SegmentForm) {}
 
-  /** Throws as VolumeStore. */
+  /** Throws the same errors as VolumeStore. */
   static async read(
     store: VolumeStore,
     form: SegmentForm,
@@ -33,14 +33,15 @@ export class LogListing {
   ): Promise<LogListing> {
     const listing = new LogListing(form);
     const after = from < form.segmentSize ? undefined : walName(from - form.segmentSize, form);
-    // A piece goes after a larger one or its segment is written. One listing may miss both; the next has the successor.
+    // A piece is deleted after its replacement, a larger piece or the segment, is written. One listing may
+    // miss both; the next one has the replacement.
     for (const pages of [store.list(TAIL), store.list(TAIL), store.list(WALS, after)])
       for await (const page of pages)
         for (const { name, bytes } of page) listing.note(name, bytes > 0 && !without?.has(name));
     return listing;
   }
 
-  /** Follows the log from the beginning of the segment of `at` to the first gap. */
+  /** Follows the WAL from the beginning of the segment of `at` to the first gap. */
   from(at: Lsn): LogRun {
     const { segmentSize } = this.form;
     let wholeUpTo = lsn(at - (at % segmentSize));

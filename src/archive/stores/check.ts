@@ -4,7 +4,10 @@ import { DbError } from '../../engine/errors.js';
 import { S3Store } from './s3/s3.js';
 import { listAll, type ObjectStore } from './object-store.js';
 
-/** Options of a store for a check. A person or a monitor is waiting, so a silent server fails within ten seconds. */
+/**
+ * Options of a store for a check. A person or a monitor is waiting, so a silent server fails within ten
+ * seconds.
+ */
 export const BRIEFLY = { timeoutMs: 5000, retries: { attempts: 2, firstMs: 200, longestMs: 200 } } as const;
 
 export interface StoreCheck {
@@ -13,7 +16,7 @@ export interface StoreCheck {
   readonly notes: readonly string[];
 }
 
-/** Throws as ObjectStore; BACKUP_STORE_REFUSED when the store misbehaves. */
+/** Throws the same errors as ObjectStore; BACKUP_STORE_REFUSED when the store misbehaves. */
 export async function checkStore(store: ObjectStore): Promise<StoreCheck> {
   const name = `check-${randomBytes(8).toString('hex')}`;
   const body = randomBytes(1000);

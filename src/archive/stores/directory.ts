@@ -1,4 +1,4 @@
-/** A folder as an object store, `file:///path`: another disk, or one that several hosts have mounted. */
+/** A directory as an object store, `file:///path`: another disk, or one that several hosts have mounted. */
 import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -13,7 +13,10 @@ const PAGE = 1000;
 export class DirectoryStore implements ObjectStore {
   readonly url: string;
 
-  /** `marker`: an object without which nothing is written. A mount point is a folder also while nothing is mounted. */
+  /**
+   * `marker`: an object that must exist before anything is written. A mount point exists even when nothing is
+   * mounted on it.
+   */
   constructor(
     private readonly root: string,
     private readonly marker?: string,
@@ -29,7 +32,7 @@ export class DirectoryStore implements ObjectStore {
       await this.assertThere(name);
       if (ifAbsent && (await this.head(name))) return false;
       const made = await fs.mkdir(directory, { recursive: true, mode: 0o700 });
-      // A new folder survives a power cut only with its entry in the one above.
+      // A new directory survives a power failure only if its entry in the parent is synced.
       for (let at = directory; made !== undefined && at.startsWith(made); at = path.dirname(at))
         await syncDirectory(path.dirname(at));
       const handle = await fs.open(unfinished, 'wx', 0o600);
@@ -94,7 +97,7 @@ export class DirectoryStore implements ObjectStore {
     }
   }
 
-  /** Names below `folder` as S3 sorts them: a folder's name counts with its slash. */
+  /** Lists the names below `directory` in S3's order, in which a directory's name includes its slash. */
   private async *walk(directory: string, prefix: string, after: string): AsyncGenerator<string, void> {
     const at = path.join(this.root, directory);
     let entries;
@@ -104,7 +107,7 @@ export class DirectoryStore implements ObjectStore {
       if (isAbsent(err)) return;
       throw this.failed(err, directory);
     }
-    // Others' files, such as the lost+found of a disk, are no objects.
+    // Foreign files, such as a disk's lost+found, are not objects.
     const names = entries
       .filter((entry) => isName(entry.name))
       .map((entry) => directory + entry.name + (entry.isDirectory() ? '/' : ''))
@@ -122,7 +125,10 @@ export class DirectoryStore implements ObjectStore {
     }
   }
 
-  /** Checks that the folder is mounted, so that nothing is written to the disk below it. Throws BACKUP_STORE_AWAY. */
+  /**
+   * Checks that the directory is mounted, so that nothing is written to the disk below it. Throws
+   * BACKUP_STORE_AWAY.
+   */
   private async assertThere(name: string): Promise<void> {
     const found = await fs.stat(this.root).catch((err: unknown) => {
       if (isAbsent(err)) return null;

@@ -1,25 +1,29 @@
-/** The interface of a backup store: objects by name, written whole or not at all. A new store implements it and is chosen in open.ts. */
+/**
+ * The interface of a backup store: named objects that are written atomically. To add a kind of store,
+ * implement it and add it to open.ts.
+ */
 import { webcrypto } from 'node:crypto';
 import { DbError } from '../../engine/errors.js';
 
 export interface StoredObject {
-  /** Relative to the store's place. */
+  /** Relative to the destination. */
   readonly name: string;
   readonly bytes: number;
   readonly modified: Date;
 }
 
 /**
- * Objects below one place: a prefix of a bucket, or a folder. Names are of letters, digits and `._=-`, in
- * parts divided by `/`. Every method tries again for a while when the store is away or busy, and throws
- * BACKUP_STORE_AWAY (retry) then; BACKUP_STORE_DENIED, BACKUP_STORE_FULL and BACKUP_STORE_REFUSED at once.
+ * The objects of one destination: a prefix in a bucket, or a directory. Names consist of letters, digits and
+ * `._=-`, in parts separated by `/`. Every method retries for a while if the store is unreachable or busy,
+ * and then throws BACKUP_STORE_AWAY (retry). BACKUP_STORE_DENIED, BACKUP_STORE_FULL and BACKUP_STORE_REFUSED
+ * are thrown immediately.
  */
 export interface ObjectStore {
   /** For messages: `s3://bucket/prefix`, `file:///path`. */
   readonly url: string;
   /**
-   * Stores an object, whole and durable on return. With `ifAbsent` an existing object stays and the result is false; a
-   * store without conditional writes replaces it.
+   * Stores an object, atomically and durably. With `ifAbsent` an existing object stays and the result is
+   * false; a store without conditional writes replaces it.
    */
   put(name: string, bytes: Buffer, options?: { ifAbsent?: boolean }): Promise<boolean>;
   /** Throws BACKUP_NO_OBJECT. `range`: `end` is exclusive. */
@@ -42,7 +46,7 @@ export function isName(name: string): boolean {
   return name.split('/').every((part) => PART.test(part) && !/^\.+$/.test(part));
 }
 
-/** Throws BACKUP_BAD_NAME (bug): we make all names, and none may lead out of the place. */
+/** Throws BACKUP_BAD_NAME (bug): we make all names, and none may point outside the destination. */
 export function assertName(name: string): void {
   if (!isName(name))
     throw new DbError('BACKUP_BAD_NAME', `invalid object name "${name}"`, { reaction: 'bug' });
@@ -55,7 +59,7 @@ export async function listAll(store: ObjectStore, prefix: string, after?: string
   return all;
 }
 
-/** The part of a store below `folder`, as a store of its own. */
+/** The part of a store below `directory`, as a store of its own. */
 export function below(store: ObjectStore, directory: string): ObjectStore {
   const prefix = `${directory}/`;
   const own = (object: StoredObject): StoredObject => ({ ...object, name: object.name.slice(prefix.length) });
@@ -75,7 +79,7 @@ export function below(store: ObjectStore, directory: string): ObjectStore {
   };
 }
 
-/** Hashes in another thread: sixteen megabytes take some dozen milliseconds. */
+/** Hashes in another thread, because 16 MB take tens of milliseconds. */
 export async function sha256(bytes: Buffer): Promise<string> {
   return Buffer.from(await webcrypto.subtle.digest('SHA-256', new Uint8Array(bytes))).toString('hex');
 }

@@ -1,4 +1,7 @@
-/** Opens the store that a URL names: `s3://bucket/prefix` or `file:///path`. A new kind of store is added here. */
+/**
+ * Opens the store that a URL names: `s3://bucket/prefix` or `file:///path`. A new kind of store is added
+ * here.
+ */
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { DbError } from '../../engine/errors.js';
@@ -7,10 +10,10 @@ import { s3Access, type Environment, type S3Access } from './s3/credentials.js';
 import { DirectoryStore } from './directory.js';
 import type { ObjectStore } from './object-store.js';
 
-/** All that is needed to reach a place for backups, from any host; it holds keys. */
+/** Everything needed to reach a backup destination from any host, including credentials. */
 export interface StorePlace {
   readonly url: string;
-  /** Null for a folder. */
+  /** Null for a directory. */
   readonly access: S3Access | null;
 }
 
@@ -45,14 +48,16 @@ function parse(url: string): Parsed {
   return { bucket: null, path: path.resolve(directory) };
 }
 
-/** Makes a place with the credentials that `env` has now. Throws USAGE_BACKUP_URL, BACKUP_NO_CREDENTIALS. */
+/**
+ * Builds a destination with the current credentials of `env`. Throws USAGE_BACKUP_URL, BACKUP_NO_CREDENTIALS.
+ */
 export function storePlace(url: string, env: NodeJS.ProcessEnv = process.env): StorePlace {
   return { url, access: parse(url).bucket === null ? null : s3Access(env) };
 }
 
 /**
- * Opens a store. `env` names the source of temporary keys; `signal` aborts requests and retries; a folder refuses
- * writes while it lacks the object `marker`. Throws USAGE_BACKUP_URL.
+ * Opens a store. `env` names the source of temporary credentials; `signal` aborts requests and retries; a
+ * directory refuses writes while it lacks the object `marker`. Throws USAGE_BACKUP_URL.
  */
 export function openStore(
   { url, access }: StorePlace,

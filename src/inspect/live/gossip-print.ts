@@ -26,7 +26,7 @@ const HEAD = [
   'address',
 ];
 const STATE_COLUMN = 1;
-/** News older than this many rounds are marked. */
+/** Updates older than this many rounds are highlighted. */
 const STALE_ROUNDS = 10;
 
 export function gossipLines(nodes: readonly NodeGossip[]): ToneLine[] {

@@ -12,7 +12,7 @@ export interface NodeGossip {
   readonly problem: string | null;
 }
 
-/** Asks the nodes, and keeps the connections from one time to the next. */
+/** Queries the nodes, and keeps the connections open between queries. */
 export class GossipTool {
   private readonly nodes: NodeClients;
 
@@ -21,12 +21,12 @@ export class GossipTool {
     this.nodes = new NodeClients(root, { node });
   }
 
-  /** One entry a node, those that do not answer among them. Throws INSPECT_NO_NODE when none does. */
+  /** Returns one entry per node, including those that do not answer. Throws INSPECT_NO_NODE if none does. */
   async ask(): Promise<NodeGossip[]> {
     return (await this.nodes.ask(viewOf)).map(({ value, ...rest }) => ({ ...rest, view: value }));
   }
 
-  /** As ask(), but does not throw when no node answers: the live view keeps waiting. */
+  /** Like ask(), but does not throw when no node answers: the live view keeps waiting. */
   async look(): Promise<NodeGossip[]> {
     return (await this.nodes.look(viewOf)).map(({ value, ...rest }) => ({ ...rest, view: value }));
   }

@@ -1,4 +1,7 @@
-/** `aurora top` as lines: everything important in 80 x 24, more columns and curves where there is room. */
+/**
+ * `aurora top` as lines of text. Everything important fits in 80 x 24; a larger terminal gets more columns
+ * and charts.
+ */
 import { stateText } from '../../net/node-problems.js';
 import { piece, tableLines, type Column, type Tone, type ToneLine } from '../../terminal/table.js';
 import type { TopCompute, TopNode, TopReport } from './top.js';
@@ -9,10 +12,10 @@ export interface Size {
   readonly rows: number;
 }
 
-/** Log that a node may lack, or not have applied, before it is marked. */
+/** A node is highlighted when it lacks, or has not applied, more WAL than this. */
 const LAG_BYTES_NOTED = 16 * 1024 * 1024;
 const FREE_BYTES_NOTED = 1024 * 1024 * 1024;
-/** Samples of the curves. */
+/** Number of samples in a chart. */
 const HISTORY_MAX = 240;
 const BARS = '▁▂▃▄▅▆▇█';
 const LABEL_WIDTH = 15;
@@ -102,7 +105,7 @@ const CURVES: readonly Curve[] = [
   { label: 'apply lag', value: (r) => highest(r.storage.map((n) => n.applyLagBytes)), text: shortBytes },
 ];
 
-/** The reports of the last while, for the curves. */
+/** The recent reports, for the charts. */
 export class TopHistory {
   private readonly reports: TopReport[] = [];
 
@@ -116,7 +119,7 @@ export class TopHistory {
   }
 }
 
-/** At most `rows` lines of at most `columns` characters. `history`: draw curves too, where there is room. */
+/** At most `rows` lines of at most `columns` characters. `history`: also draw charts if they fit. */
 export function topLines(report: TopReport, { columns, rows }: Size, history?: TopHistory): ToneLine[] {
   const { volume, storage, computes } = report;
   const quorum = `${volume.copies} copies, write ${volume.writeQuorum}, read ${volume.readQuorum}`;

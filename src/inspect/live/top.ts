@@ -12,11 +12,11 @@ import { ASK_TIMEOUT_MS, NodeClients, type NodeAnswer } from '../../cluster/stat
 import { ServerSampler, type ServerSample } from '../../cluster/status/server-counters.js';
 import { Cluster } from '../../cluster/directory/cluster.js';
 
-/** One storage node. Rates are per second since the sample before, null in the first one. */
+/** One storage node. Rates are per second since the previous sample, and null in the first sample. */
 export interface TopNode {
   id: string;
   address: string;
-  /** running, disk-full, draining, or down: it could not be asked. */
+  /** running, disk-full, draining, or down if the node did not answer. */
   state: string;
   voter: boolean | null;
   epoch: number | null;
@@ -24,15 +24,15 @@ export interface TopNode {
   applied: string | null;
   /** History before this LSN is not kept. */
   horizon: string | null;
-  /** The same, by its older name. */
+  /** The same as `horizon`, under its former name. */
   gcLsn: string | null;
-  /** Committed log that it lacks, and log that it has but has not made pages of. */
+  /** Bytes of committed WAL that the node lacks, and of WAL that it has but has not yet applied to pages. */
   lagBytes: number | null;
   applyLagBytes: number | null;
   logBytesPerSecond: number | null;
   recordsPerSecond: number | null;
   pagesPerSecond: number | null;
-  /** Share of the time that ingest was at work. */
+  /** Share of the time that ingest was busy. */
   ingestBusy: number | null;
   /** The computes' reads: how many, this node's share of them in the interval, and their average latency. */
   readsPerSecond: number | null;
@@ -48,9 +48,9 @@ export interface TopNode {
 
 export interface TopCompute {
   name: string;
-  /** primary, replica or past. */
+  /** primary, replica, or past (a point-in-time compute). */
   role: string;
-  /** As in `aurora status`; stopped: it could not be asked. */
+  /** As in `aurora status`; stopped if the compute did not answer. */
   state: string;
   port: number;
   epoch: number | null;
@@ -60,22 +60,28 @@ export interface TopCompute {
   commitsPerSecond: number | null;
   rollbacksPerSecond: number | null;
   /**
-   * From the local flush of the newest commits to the write
-   * quorum's acknowledgement; null while nothing is written.
+   * Time from the local flush of the newest commits to their acknowledgement by a write quorum; null while
+   * nothing is written.
    */
   commitLatencyMs: number | null;
   walBytesPerSecond: number | null;
-  /** Share of block reads answered by shared buffers in the interval; null without any. */
+  /** Share of block reads served from shared buffers in the interval; null if there were none. */
   cacheHitRatio: number | null;
-  /** Blocks that came from storage. */
+  /** Blocks fetched from storage. */
   blocksFetchedPerSecond: number | null;
   sessions: number | null;
   activeSessions: number | null;
-  /** A replica's replay LSN, the committed log that it has not replayed, and the age of the oldest of that. */
+  /**
+   * A replica's replay LSN, the committed WAL that it has not replayed yet, and the age of the oldest such
+   * WAL.
+   */
   replayLsn: string | null;
   lagBytes: number | null;
   lagMs: number | null;
-  /** Storage keeps history for it from here on, and how much log that is; null without a lease. */
+  /**
+   * The LSN from which storage keeps history for this compute, and the amount of WAL since then; null without
+   * a lease.
+   */
   leaseLsn: string | null;
   leaseBytes: number | null;
   problem: string | null;
@@ -83,7 +89,7 @@ export interface TopCompute {
 
 export interface TopReport {
   at: string;
-  /** Since the sample before; null in the first. */
+  /** Time since the previous sample; null in the first sample. */
   intervalMs: number | null;
   directory: string;
   volume: {
@@ -99,7 +105,7 @@ export interface TopReport {
   computes: TopCompute[];
 }
 
-/** A compute to sample. Computes of the past are included while they run. */
+/** A compute to sample. Point-in-time computes are included while they run. */
 type Asked = Pick<AnyCompute, 'name' | 'port' | 'isHere'> & { readonly role: string };
 
 interface ComputeSample {
@@ -125,7 +131,9 @@ export class TopTool {
     this.nodes = new NodeClients(root);
   }
 
-  /** Takes a sample. Nodes and computes that do not answer are reported as such; it does not throw for them. */
+  /**
+   * Takes a sample. Nodes and computes that do not answer are reported as such; it does not throw for them.
+   */
   async look(): Promise<TopReport> {
     return Cluster.use(this.nodes.layout.root, (cluster) =>
       withComputes(cluster, (computes, all) => {
@@ -208,8 +216,8 @@ function reportOf(directory: string, volume: VolumeInfo, now: Sample, before: Sa
 }
 
 /**
- * The difference per second of a counter; null without
- * two values, or when the process that counts began anew.
+ * The difference per second of a counter; null without two values, or when the process that counts has
+ * restarted.
  */
 function rateOf(
   now: Sample,
@@ -309,7 +317,7 @@ function computeReport(
 ): TopCompute {
   const earlier = before?.computes.find((compute) => compute.info.name === info.name);
   const rate = rateOf(now, before);
-  // A new term counts from zero again, a new PostgreSQL too.
+  // The counters restart from zero with each run of PostgreSQL.
   const sameTerm = status !== null && earlier?.status?.postgresPid === status.postgresPid;
   const was = sameTerm ? earlier?.server : null;
   const hits = server && was ? server.blocksHit - was.blocksHit : 0;

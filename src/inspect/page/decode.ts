@@ -1,5 +1,6 @@
 /**
- * Decodes a page into plain JSON, down to the columns of heap tuples. `inspect page` prints it, or text made from it.
+ * Decodes a page into plain JSON, down to the columns of heap tuples. `inspect page` prints it, or text made
+ * from it.
  */
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, readPageLsn } from '../../engine/lsn.js';
@@ -83,12 +84,12 @@ export interface IndexTupleJson {
 export interface ItemJson {
   offnum: number;
   state: 'unused' | 'normal' | 'redirect' | 'dead';
-  /** Position on the page; for a redirect, the line pointer that it leads to. */
+  /** Offset in the page; for a redirect, the line pointer that it points to. */
   off: number;
   len: number;
   tuple?: HeapTupleJson;
   index?: IndexTupleJson;
-  /** The error that decoding the tuple met. */
+  /** The error that occurred while decoding the tuple. */
   problem?: string;
 }
 
@@ -111,7 +112,7 @@ export interface DecodedPage {
   /** Contents of a hash, GIN, GiST, SP-GiST or BRIN page. */
   index?: IndexPageJson;
   sequence?: { lastValue: string; logCount: string; isCalled: boolean };
-  /** Runs of heap blocks with the same bits; those with none are left out. */
+  /** Ranges of heap blocks with the same bits. Blocks with no bit set are omitted. */
   visibility?: { first: number; last: number; allVisible: boolean; allFrozen: boolean }[];
   /** The error that stopped the decoding. */
   problem?: string;
@@ -139,7 +140,10 @@ export interface PageContext {
   attributes: readonly Attribute[] | null;
 }
 
-/** Decodes 8192 bytes. Damage does not throw: it becomes `problem`, beside all that could be read. */
+/**
+ * Decodes an 8192-byte page. Does not throw for damage: that is reported in `problem`, along with everything
+ * that could be read.
+ */
 export function decodePage(page: Buffer, context: PageContext): DecodedPage {
   const type = pageType(page, context);
   const decoded: DecodedPage = { type, header: header(page), items: [] };
@@ -157,7 +161,10 @@ export function decodePage(page: Buffer, context: PageContext): DecodedPage {
   return decoded;
 }
 
-/** Finds a page's type by its fork, by the relation's kind, or by the size of the special area and the marks in it. */
+/**
+ * Finds a page's type by its fork, by the relation's kind, or by the size of the special area and the marks
+ * in it.
+ */
 function pageType(page: Buffer, { fork, kind }: PageContext): PageType {
   if (isNewPage(page)) return 'new';
   if (fork === ForkNumber.vm) return 'vm';
@@ -247,7 +254,7 @@ function tupleJson(page: Buffer, offnum: number, attributes: readonly Attribute[
   };
 }
 
-/** One digit a column: 1 present, 0 NULL. */
+/** One digit per column: 1 for present, 0 for NULL. */
 function nullBits(bitmap: Buffer, natts: number): string {
   return Array.from({ length: natts }, (_, i) => (bitmap[i >> 3]! >> (i & 7)) & 1).join('');
 }
@@ -363,9 +370,9 @@ export interface Attribute {
 export interface AttributeValue {
   readonly name: string;
   readonly type: string;
-  /** As stored, varlena header included; null for NULL. */
+  /** Like stored, varlena header included; null for NULL. */
   readonly raw: Buffer | null;
-  /** The value as text, where this code knows the type; null otherwise. */
+  /** The value as text; null if its type is not supported. */
   readonly text: string | null;
 }
 
@@ -375,9 +382,9 @@ const TOAST_POINTER_SIZE = 18;
 const TEXT_TYPES = new Set(['text', 'varchar', 'bpchar', 'json', 'xml']);
 
 /**
- * Splits a heap tuple's data into its first `natts` columns; later ones were added after the tuple and have their
- * default. Follows heap_deform_tuple of heaptuple.c, att_align_pointer and varatt.h (PostgreSQL 18). Throws
- * PAGE_BAD_TUPLE.
+ * Splits a heap tuple's data into its first `natts` columns; later ones were added after the tuple and have
+ * their default. Follows heap_deform_tuple of heaptuple.c, att_align_pointer and varatt.h (PostgreSQL 18).
+ * Throws PAGE_BAD_TUPLE.
  */
 function splitAttributes(
   data: Buffer,

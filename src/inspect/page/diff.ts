@@ -26,7 +26,7 @@ export interface PageDiff {
   /** Changes in an index page's special area, entries and the like. */
   contents: FieldChange[];
   items: ItemChange[];
-  /** After `from`, up to `to`, oldest first. */
+  /** The versions after `from` and up to `to`, oldest first. */
   versions: PageReport['versions'];
 }
 

@@ -1,6 +1,6 @@
 /**
- * Pages of the other index types, taken apart by their own
- * parsers, as plain JSON: facts of the page, then its entries.
+ * Decodes the pages of the other index types into plain JSON, using their own parsers: the page's fields,
+ * then its entries.
  */
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { parseBrinPage } from '../../engine/page/brin.js';

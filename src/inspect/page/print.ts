@@ -68,7 +68,7 @@ function otherIndexLines(type: string, { facts, entries }: IndexPageJson): strin
   return lines;
 }
 
-/** Formats facts, leaving out null, false and empty ones: --json has all. */
+/** Formats fields, omitting those that are null, false or empty. --json has them all. */
 function factText(facts: Readonly<Record<string, FactJson>>): string {
   return Object.entries(facts)
     .filter(([, value]) => value !== null && value !== false && value !== '')
@@ -166,7 +166,7 @@ function fit(line: string): string {
   return line.length <= WIDTH ? line : `${line.slice(0, WIDTH - 3)}...`;
 }
 
-/** Breaks at blanks. */
+/** Wraps text at spaces. */
 function fold(text: string, indent = '     '): string[] {
   const lines: string[] = [];
   let line = indent;

@@ -10,7 +10,7 @@ import type { InspectedRelation } from './relation.js';
 import { paintLines, piece, tableLines, type ToneLine } from '../../terminal/table.js';
 import { shortBytes } from '../../terminal/units.js';
 
-/** Requests under way at once, per node that does not count by itself. */
+/** Concurrent requests to a node that cannot count versions itself. */
 const PARALLEL = 32;
 /** Pages that a node is asked to count in one go. */
 const PAGES_AT_ONCE = 1024;
@@ -32,12 +32,12 @@ export interface RelationNodeReport {
   /** Pages examined, and how many of them have any version. */
   pages: number;
   storedPages: number;
-  /** Versions of them that the node has: whole pages, and changes. */
+  /** The versions of those pages that the node stores: full images, and deltas. */
   images: number;
   deltas: number;
-  /** Bytes of these, before RocksDB compresses them. */
+  /** Their size in bytes, before RocksDB's compression. */
   bytes: number;
-  /** Most versions of one page, and which. */
+  /** The page with the most versions, and their number. */
   longest: { fork: string; block: number; versions: number } | null;
   problem: string | null;
 }

@@ -40,8 +40,8 @@ const QUERY = `
   where d.datname = current_database() and c.oid = to_regclass($1)`;
 
 /**
- * `text` is `SPC/DB/REL` in numbers, or a name as SQL writes it (resolved in `database` on `server`).
- * Throws USAGE_RELATION, PSQL_CONNECT.
+ * `text` is `SPC/DB/REL` in numbers, or a name as SQL writes it (resolved in `database` on `server`). Throws
+ * USAGE_RELATION, PSQL_CONNECT.
  */
 export async function resolveRelation(
   text: string,

@@ -10,7 +10,7 @@ export interface PageReport {
   relation: { name: string | null; spcOid: number; dbOid: number; relNumber: number };
   fork: string;
   block: number;
-  /** Blocks of the fork at `lsn`. */
+  /** The size of the fork in blocks, as of `lsn`. */
   blocks: number;
   lsn: string;
   page: DecodedPage;
@@ -20,8 +20,8 @@ export interface PageReport {
 }
 
 /**
- * Reports a page as of `at`; default: the commit LSN. Throws USAGE_LSN, USAGE_RELATION, USAGE_BLOCK, and the nodes'
- * errors.
+ * Reports a page as of `at`; default: the commit LSN. Throws USAGE_LSN, USAGE_RELATION, USAGE_BLOCK, and the
+ * nodes' errors.
  */
 export async function pageReport(
   volume: VolumeTool,

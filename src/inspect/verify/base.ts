@@ -1,6 +1,6 @@
 /**
- * A stopped PostgreSQL data directory as the base of a verification:
- * its relation files, read page by page as they are needed.
+ * A stopped PostgreSQL data directory as the base of a verification: its relation files, read page by page as
+ * they are needed.
  */
 import { closeSync, openSync, promises as fs, readdirSync, readSync, statSync } from 'node:fs';
 import path from 'node:path';
@@ -23,8 +23,8 @@ import { relationPath, segmentPath, databaseDir } from '../../engine/wal/relatio
 export interface VerifyBase {
   readonly pages: BasePages;
   /**
-   * Pages are as of the end of the record that begins here, or of the
-   * one before it: replay begins with the first record at or after.
+   * Pages are as of the end of the record that begins here, or of the one before it: replay begins with the
+   * first record at or after.
    */
   readonly from: Lsn;
   /** System identifier of the cluster that wrote the pages, in decimal. */
@@ -33,8 +33,8 @@ export interface VerifyBase {
   /** For messages: `data directory /x as of LSN y`. */
   readonly name: string;
   /**
-   * To be awaited before these records are replayed: sources
-   * that cannot be read synchronously fetch what they will need.
+   * To be awaited before these records are replayed: sources that cannot be read synchronously fetch what
+   * they will need.
    */
   prepare?(records: readonly WalRecord[]): Promise<void>;
   close(): Promise<void>;

@@ -1,6 +1,6 @@
 /**
- * Pages of the volume as the base of a verification: of a stopped
- * node's page store, or of the running nodes over the network.
+ * Pages of the volume as the base of a verification: of a stopped node's page store, or of the running nodes
+ * over the network.
  */
 import { parseControlFile, type ControlFile, type ControlState } from '../../engine/control/index.js';
 import { DbError } from '../../engine/errors.js';
@@ -25,7 +25,7 @@ import type { VolumeTool } from '../volume/volume.js';
 
 /** Blocks asked for at once. */
 const RUN = 64;
-/** Requests under way at once. */
+/** Requests in progress at once. */
 const PARALLEL = 8;
 
 /** Sizes and lists of the forks of a manifest. */
@@ -57,8 +57,8 @@ function controlFile(state: ControlState): ControlFile {
 }
 
 /**
- * Finds where replay can begin: the first record at or after `start` whose predecessors are all in the volume's pages;
- * null without one. Pages are read as of this LSN, which may lie between two records.
+ * Finds where replay can begin: the first record at or after `start` whose predecessors are all in the
+ * volume's pages; null without one. Pages are read as of this LSN, which may lie between two records.
  */
 async function beginning(
   source: WalSource,
@@ -82,8 +82,8 @@ function baseOf(state: ControlState, from: Lsn, where: string): Omit<VerifyBase,
 }
 
 /**
- * The page store of the node in `dir` as of `start`, or of where its pages begin when that is later.
- * A string says why there is no base: the node runs, has no pages, or has not applied that far.
+ * The page store of the node in `dir` as of `start`, or of where its pages begin when that is later. A string
+ * says why there is no base: the node runs, has no pages, or has not applied that far.
  */
 export async function openNodeBase(
   dir: string,
@@ -134,7 +134,7 @@ export async function openVolumeBase(
     ...baseOf(state, at, `cluster ${volume.root}`),
     pages,
     prepare: (records) => pages.prepare(records),
-    close: async () => undefined, // the volume is closed with its log
+    close: async () => undefined, // the volume is closed with its WAL
   };
 }
 

@@ -1,5 +1,6 @@
 /**
- * `inspect wal --verify`: replays a log upon a base and compares every page with PostgreSQL's image of it.
+ * `inspect wal --verify`: replays WAL on top of a base, and compares every page with PostgreSQL's image of
+ * it.
  */
 import path from 'node:path';
 import { DbError } from '../../engine/errors.js';
@@ -15,24 +16,27 @@ import { controlFileOf, openDataDirBase, type VerifyBase } from './base.js';
 import { openNodeBase, openVolumeBase } from './store.js';
 
 export interface VerifyOptions {
-  /** Judge records from here to there; replay begins where the base says. */
+  /** The range of records to check. Replay itself begins at the base's LSN. */
   start?: Lsn | undefined;
   end?: Lsn | undefined;
-  /** Records judged at most. */
+  /** Maximum number of records to check. */
   limit?: number | undefined;
-  /** Which records to judge. All are replayed. */
+  /** Selects the records to check. All records are replayed. */
   matches: (rec: WalRecord) => boolean;
-  /** Data directory that the log was written upon. */
+  /** A copy of the data directory from before the WAL was written. */
   base?: string | undefined;
   signal: AbortSignal;
   /** Standard error. */
   note(line: string): void;
-  /** Called after each batch of records with the bytes of log replayed; `total` is null when the end is unknown. */
+  /**
+   * Called after each batch of records with the bytes of WAL replayed; `total` is null when the end is
+   * unknown.
+   */
   onProgress?(doneBytes: number, totalBytes: number | null): void;
 }
 
 export interface VerifyReport {
-  /** Start of the first and end of the last record judged; null without any. */
+  /** Start of the first record checked, and end of the last; null if there were none. */
   start: Lsn | null;
   end: Lsn | null;
   /** Name of the base; null without one. */
@@ -41,20 +45,20 @@ export interface VerifyReport {
   types: ReadonlyMap<string, TypeCount>;
   compared: number;
   mismatched: number;
-  /** The first mismatches, readable: see formatMismatch(). */
+  /** The first mismatches, as text; see formatMismatch(). */
   mismatches: string[][];
   failed: number;
   /** Messages of the first records that could not be replayed. */
   failures: string[];
-  /** Why the log cannot be read further, when that is not simply its end. */
+  /** Why the WAL cannot be read further, when that is not simply its end. */
   problem: string | null;
 }
 
 const SHOWN = 10;
 
 /**
- * Reads the log to the end that was asked for, or to its own. Throws USAGE_VERIFY_* when base
- * and log do not belong together, VERIFY_NOTHING when there was not a single page to compare.
+ * Reads the WAL up to the requested end, or its own. Throws USAGE_VERIFY_* if the base and the WAL do not
+ * belong together, and VERIFY_NOTHING if there was no page to compare.
  */
 export async function verifyWal(input: WalInput, options: VerifyOptions): Promise<VerifyReport> {
   const base = await openBase(input, options);
@@ -205,7 +209,7 @@ function nothingCompared({ records, types, base }: VerifyReport): DbError {
   );
 }
 
-/** Distinguishes the end of a log from damage: null when the writer stopped at `end`, else a description. */
+/** Distinguishes the end of a WAL from damage: null when the writer stopped at `end`, else a description. */
 async function logProblem(input: WalInput, end: WalEnd): Promise<string | null> {
   if (end.kind === 'limit' || end.kind === 'aborted') return null;
   const at = `the WAL cannot be read beyond ${formatLsn(end.lsn)}`;
@@ -222,7 +226,10 @@ async function logProblem(input: WalInput, end: WalEnd): Promise<string | null> 
   return `${at}: ${end.reason}; the cluster's last checkpoint is at ${formatLsn(control.checkpointLsn)}`;
 }
 
-/** Checks whether the log is unwritten at `end`: zeros after the last record, or a page of a recycled segment file. */
+/**
+ * Checks whether the WAL is unwritten at `end`: zeros after the last record, or a page of a recycled segment
+ * file.
+ */
 async function isUnused(source: WalSource, end: WalEnd): Promise<boolean> {
   if (end.code === 'WAL_BAD_PAGE') return true;
   if (end.code !== 'WAL_BAD_LENGTH') return false;

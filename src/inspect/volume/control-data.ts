@@ -23,18 +23,21 @@ export interface ControlData {
     appliedLsn: string;
     /** History before this LSN is not kept by any node. */
     horizon: string;
-    /** The same, by its older name. */
+    /** The same as `horizon`, under its former name. */
     oldestLsn: string;
-    /** "in production", or "shut down": no node runs, and the figures are those that a node had applied. */
+    /**
+     * "in production", or "shut down" if no node is running; the values are then as of one node's applied
+     * LSN.
+     */
     state: string;
-    /** The next transaction id and OID of a start as of appliedLsn. */
+    /** The next transaction ID and OID for a start at appliedLsn. */
     nextXid: string;
     nextOid: number;
   };
   systemIdentifier: string;
   controlVersion: number;
   catalogVersion: number;
-  /** The last checkpoint record in the log. */
+  /** The last checkpoint record in the WAL. */
   checkpoint: CheckPointReport;
   parameters: ControlState['parameters'];
   segmentSize: number;
@@ -57,8 +60,8 @@ interface Found {
 }
 
 /**
- * Asks the running nodes; while none runs, looks into the
- * folder of one. Throws CLUSTER_MISSING, INSPECT_NO_NODE.
+ * Queries the running nodes or, if none is running, reads the directory of one. Throws CLUSTER_MISSING,
+ * INSPECT_NO_NODE.
  */
 export async function controlData(root: string): Promise<{ data: ControlData; image: Buffer }> {
   const layout = clusterLayout(root);
@@ -132,7 +135,7 @@ async function running(root: string): Promise<Found | null> {
 }
 
 async function stopped(dirs: readonly string[]): Promise<Found> {
-  // Loaded only here: it brings RocksDB and redo, which a running cluster does not need.
+  // Loaded only here: it imports RocksDB and redo, which a running cluster does not need.
   const { openStoppedStore } = await import('./stopped-store.js');
   let best: Found | null = null;
   let problem = 'there is none on this machine';

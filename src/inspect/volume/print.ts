@@ -1,12 +1,12 @@
 /**
- * `aurora inspect volume` and `inspect leases` as text of
- * at most 80 columns where there is no wider terminal.
+ * `aurora inspect volume` and `inspect leases` as text of at most 80 columns where there is no wider
+ * terminal.
  */
 import type { LeaseReport, VolumeNodeReport, VolumeReport } from './report.js';
 import { paintLines, piece, tableLines, type Column, type ToneLine } from '../../terminal/table.js';
 import { shortAge, shortBytes } from '../../terminal/units.js';
 
-/** Log files shown for a node; --json has all. */
+/** WAL files shown for a node; --json has all. */
 const FILES_SHOWN = 8;
 
 const LEASES: readonly Column<LeaseReport>[] = [
@@ -16,7 +16,7 @@ const LEASES: readonly Column<LeaseReport>[] = [
   { title: 'holds', align: 'right', cell: ({ holdsBytes }) => shortBytes(holdsBytes) },
   { title: 'renewed before', align: 'right', cell: ({ ageMs }) => shortAge(ageMs) },
 ];
-/** Columns that are shown only if a lease of the past exists. */
+/** Columns that are shown only if a point-in-time lease exists. */
 const PAST: readonly Column<LeaseReport>[] = [
   { title: 'for', cell: ({ purpose }) => purpose ?? '' },
   { title: 'ends in', align: 'right', cell: ({ endsInMs }) => (endsInMs === null ? '' : shortAge(endsInMs)) },

@@ -1,4 +1,7 @@
-/** The report of `aurora inspect volume` and `inspect leases`: each storage node's log, pages, history and leases. */
+/**
+ * The report of `aurora inspect volume` and `inspect leases`: each storage node's WAL, pages, history and
+ * leases.
+ */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { fileSequence, HEADER_AREA, parseFileHeader } from '../../engine/log/format.js';
@@ -12,20 +15,20 @@ export interface LeaseReport {
   name: string;
   /** The oldest LSN that its holder may read at. */
   lsn: string;
-  /** Since it was renewed. */
+  /** Time since it was last renewed. */
   ageMs: number;
-  /** How much history it holds on this node, in bytes of log up to what is committed. */
+  /** How much history it holds on this node, in bytes of WAL up to the commit LSN. */
   holdsBytes: number;
-  /** Purpose of a lease of the past, which holds pages and no log; null for other leases. */
+  /** Purpose of a point-in-time lease, which holds pages and no WAL; null for other leases. */
   purpose: string | null;
-  /** Time until a lease of the past ends; null for other leases. */
+  /** Time until a point-in-time lease ends; null for other leases. */
   endsInMs: number | null;
 }
 
-/** A file of a node's log; only where its folder is on this machine. */
+/** One of a node's WAL files. Reported only if the node's directory is on this machine. */
 export interface LogFileReport {
   file: string;
-  /** Where it begins; it ends where the next one does, the last at the node's SCL. */
+  /** Its first LSN. It ends where the next file begins; the last file ends at the node's SCL. */
   startLsn: string;
   bytes: number;
 }
@@ -37,7 +40,7 @@ export interface VolumeNodeReport {
   problem: string | null;
   voter: boolean | null;
   epoch: number | null;
-  /** Each epoch that wrote log, and where it began. */
+  /** Each epoch that wrote WAL, and where it began. */
   history: { epoch: number; startLsn: string }[];
   logStart: string | null;
   scl: string | null;
@@ -45,7 +48,7 @@ export interface VolumeNodeReport {
   applied: string | null;
   /** History before this LSN is not kept. */
   horizon: string | null;
-  /** The same, by its older name. */
+  /** The same as `horizon`, under its former name. */
   gcLsn: string | null;
   logFiles: LogFileReport[] | null;
   logBytes: number | null;
@@ -137,7 +140,7 @@ function nodeReport(id: string, status: NodeStatus | null): NodeFacts {
   };
 }
 
-/** Null when the folder is on another machine. A running node may begin, and remove, files meanwhile. */
+/** Null when the directory is on another machine. A running node may begin, and remove, files meanwhile. */
 async function logFilesIn(nodeDir: string): Promise<LogFileReport[] | null> {
   const dir = path.join(nodeDir, LOG_DIRECTORY);
   if (!existsSync(dir)) return null;

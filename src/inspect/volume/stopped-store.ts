@@ -1,4 +1,4 @@
-/** The page store of a storage node that does not run, for tools: nothing in its folder is changed. */
+/** Opens the page store of a stopped storage node for tools, without changing anything in its directory. */
 import { constants, existsSync, promises as fs, readFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -12,8 +12,8 @@ export interface StoppedStore {
 }
 
 /**
- * Opens a copy of the store in which the table files, which never change, are hard links. A string says why there is no
- * store: the node runs, or has no pages.
+ * Opens a copy of the store in which the table files, which never change, are hard links. A string says why
+ * there is no store: the node runs, or has no pages.
  */
 export async function openStoppedStore(dir: string): Promise<StoppedStore | string> {
   const pages = path.join(dir, PAGES_DIRECTORY);

@@ -1,4 +1,4 @@
-/** A cluster's volume as a tool sees it: the storage nodes that answer, and how far the log is committed. */
+/** A cluster's volume as a tool sees it: the storage nodes that answer, and how far the WAL is committed. */
 import { type VolumeInfo } from '../../cluster/directory/manifest.js';
 import { computeStatus } from '../../cluster/daemons/control-client.js';
 import { isDbError } from '../../engine/errors.js';
@@ -51,17 +51,17 @@ export class VolumeTool {
     }
   }
 
-  /** The cluster's folder. */
+  /** The cluster's directory. */
   get root(): string {
     return this.clients.layout.root;
   }
 
-  /** Some node still has the log from where its pages were imported. */
+  /** Some node still has the WAL from where its pages were imported. */
   get logIsWhole(): boolean {
     return this.nodes.some((node) => node.status.history[0]?.startLsn === node.status.logStart);
   }
 
-  /** First LSN of the log that any node still has. */
+  /** First LSN of the WAL that any node still has. */
   get logStart(): Lsn {
     return Math.min(...this.nodes.map((node) => node.status.logStart)) as Lsn;
   }
@@ -72,8 +72,8 @@ export class VolumeTool {
   }
 
   /**
-   * Updates the commit LSN from the nodes and the running computes. Nodes learn of a commit only with the writer's next
-   * message.
+   * Updates the commit LSN from the nodes and the running computes. Nodes learn of a commit only with the
+   * writer's next message.
    */
   async refresh(): Promise<void> {
     await Promise.allSettled(
@@ -87,9 +87,9 @@ export class VolumeTool {
   }
 
   /**
-   * Asks one node after the other, those with the most log first, until one
-   * answers. An answer that is the same on every node (`usage`) ends the search.
-   * Throws the last node's error, INSPECT_NO_NODE when all connections are gone.
+   * Asks one node after the other, those with the most WAL first, until one answers. An answer that is the
+   * same on every node (`usage`) ends the search. Throws the last node's error, INSPECT_NO_NODE when all
+   * connections are gone.
    */
   async ask<T>(question: (client: StorageClient, status: NodeStatus) => Promise<T>): Promise<T> {
     const open = this.nodes.filter((node) => node.client.isOpen);

@@ -1,4 +1,4 @@
-/** Reads a log through filters and hands out lines, as pg_waldump does. */
+/** Reads WAL, filters it and prints it line by line, as pg_waldump does. */
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { jsonText, printable } from '../../engine/printable.js';
@@ -13,9 +13,12 @@ import type { WalSummary } from './summary.js';
 export interface DumpOptions {
   start?: Lsn | undefined;
   end?: Lsn | undefined;
-  /** Without `start`: from the end of the log on, as `tail -f`. */
+  /** Without `start`: from the end of the WAL on, as `tail -f`. */
   follow?: boolean;
-  /** Records shown at most; of those before the end of the log, where that is where following begins. */
+  /**
+   * Maximum number of records to show. When following from the end of the WAL, the number of earlier records
+   * to show.
+   */
   limit?: number | undefined;
   matches: (rec: WalRecord) => boolean;
   /** Table instead of lines. */
@@ -32,9 +35,9 @@ export interface DumpOptions {
 }
 
 /**
- * Returns when the end that was asked for is reached, the reader is told to stop, or
- * all committed log has been shown. Throws INSPECT_WAL_END when the log ends otherwise:
- * at bytes that are no record, or in the middle of one (pg_waldump's failure).
+ * Returns when the requested end is reached, the reader is told to stop, or all committed WAL has been shown.
+ * Throws INSPECT_WAL_END if the WAL ends in invalid bytes or in the middle of a record, where pg_waldump
+ * fails too.
  */
 export async function dumpWal(input: WalInput, options: DumpOptions): Promise<void> {
   const { source } = input;
@@ -72,7 +75,7 @@ export async function dumpWal(input: WalInput, options: DumpOptions): Promise<vo
   );
 }
 
-/** Sources that know their end stop there in order, unless a record goes on beyond it. */
+/** A source that knows its end stops there without an error, unless a record continues beyond it. */
 function endsAtRecord(sourceEnd: Lsn | null, end: WalEnd): boolean {
   return sourceEnd !== null && end.lsn >= sourceEnd;
 }
@@ -135,7 +138,7 @@ function statsText(stats: WalStats, { stats: per = 'rmgr', json }: DumpOptions):
   return `${JSON.stringify({ start: formatLsn(startLsn), end: formatLsn(endLsn), rows, total: stats.total() }, null, 2)}\n`;
 }
 
-/** A WAL record for `inspect wal --json`: one object a line. */
+/** A WAL record for `inspect wal --json`: one object per line. */
 export interface RecordJson {
   lsn: string;
   endLsn: string;
@@ -143,7 +146,7 @@ export interface RecordJson {
   rmgr: string;
   type: string;
   xid: number;
-  /** Bytes of the whole record, and of it without page images. */
+  /** Length of the record in bytes, with and without its page images. */
   totalLength: number;
   recordLength: number;
   description: string;
@@ -183,8 +186,8 @@ function recordJson(rec: WalRecord): RecordJson {
 const FILE_PAYLOAD = /(prefix "aurora\.file"); payload \(\d+ bytes\): ([0-9A-F ]+)$/;
 
 /**
- * Formats a record as pg_waldump does, except for our settings files, which would be screenfuls of hex. Throws as
- * formatRecord.
+ * Formats a record as pg_waldump does, except for our settings files, which would be screenfuls of hex.
+ * Throws the same errors as formatRecord.
  */
 export function recordLine(rec: WalRecord): string {
   const line = formatRecord(rec);

@@ -1,8 +1,8 @@
 /**
  * The input of `inspect wal`: its source, pg_waldump's filters, and the start of --follow.
  *
- * The source is a volume, a storage node's folder, a pg_wal folder or one segment file. Each loads only its own
- * modules: a segment file needs neither network nor database.
+ * The source is a volume, a storage node's directory, a pg_wal directory or one segment file. Each loads only
+ * its own modules: a segment file needs neither network nor database.
  */
 import { existsSync, promises as fs, type Stats } from 'node:fs';
 import path from 'node:path';
@@ -18,24 +18,26 @@ import type { VolumeTool } from '../volume/volume.js';
 
 export interface WalInput {
   readonly source: WalSource;
-  /** Where to begin and end when nothing else is said: a segment file's own bounds. */
+  /** The default start and end: the bounds of a segment file. */
   readonly start?: Lsn;
   readonly end?: Lsn;
-  /** The volume or folder that the source reads. */
+  /** The volume or directory that the source reads. */
   readonly place: WalPlace;
-  /** Why the log does not go on, when the place itself knows (a torn write); shown after the last record. */
+  /** Why the WAL does not continue, if the source knows (a torn write); shown after the last record. */
   readonly tornTail?: string;
 }
 
-/** A running volume, a storage node's folder, or the folder with the segment files of some PostgreSQL. */
+/**
+ * A running volume, a storage node's directory, or the directory with the segment files of some PostgreSQL.
+ */
 export type WalPlace =
   | { readonly kind: 'volume'; readonly volume: VolumeTool }
   | { readonly kind: 'node'; readonly dir: string }
   | { readonly kind: 'folder'; readonly dir: string };
 
 /**
- * `target` is a path, or else `cluster` is a cluster's directory. Throws
- * USAGE_*, CLUSTER_MISSING, INSPECT_NO_NODE, LOG_*, WAL_NOT_PG18.
+ * `target` is a path, or else `cluster` is a cluster's directory. Throws USAGE_*, CLUSTER_MISSING,
+ * INSPECT_NO_NODE, LOG_*, WAL_NOT_PG18.
  */
 export async function openWalInput(
   target: string | undefined,
@@ -125,8 +127,8 @@ export interface WalFilterOptions {
 }
 
 /**
- * A test for records. All conditions on blocks must hold for
- * one and the same block reference. Throws USAGE_WAL_FILTER.
+ * Builds a filter for records. All conditions on blocks must hold for the same block reference. Throws
+ * USAGE_WAL_FILTER.
  */
 export function walFilter(options: WalFilterOptions): (rec: WalRecord) => boolean {
   const { block, xid, fullPage = false } = options;
@@ -185,10 +187,15 @@ export function rmgrList(): string {
   return RMGR_RECORD_TYPES.map((rmgr) => rmgr.name).join('\n');
 }
 
-/** Bytes of log that are read first to find the last records; each further attempt reads four times as many. */
+/**
+ * Bytes of WAL that are read first to find the last records; each further attempt reads four times as many.
+ */
 const FIRST_WINDOW = 256 * 1024;
 
-/** Finds where --follow begins without --start, as `tail -f`: at the end of the log, or `limit` records before it. */
+/**
+ * Finds where --follow begins without --start, as `tail -f`: at the end of the WAL, or `limit` records before
+ * it.
+ */
 export async function tailStart(
   source: WalSource,
   {
@@ -213,8 +220,8 @@ export async function tailStart(
 }
 
 /**
- * Segment files are there before they are written: the log ends
- * in the last one that begins with the page that belongs there.
+ * Segment files exist before they are written. The WAL ends in the last one whose first page has the right
+ * address.
  */
 async function findEnd(source: WalSource, signal: AbortSignal): Promise<Lsn> {
   let start = source.start;

@@ -1,4 +1,4 @@
-/** A storage node's log folder as a WAL source. */
+/** A storage node's WAL directory as a WAL source. */
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { ReadOnlyLog } from '../../engine/log/read-only.js';
 import { LONG_PAGE_HEADER } from '../../engine/wal/format.js';
@@ -12,7 +12,7 @@ const MAX_SEGMENT = 1024 * MIB;
 
 export class NodeLogSource implements WalSource {
   readonly start: Lsn;
-  /** A node's log begins where its pages were imported, at a record boundary, until old log is given up. */
+  /** A node's WAL begins where its pages were imported, at a record boundary, until old WAL is removed. */
   readonly firstRecord?: Lsn;
   readonly end: Lsn;
 
@@ -54,7 +54,7 @@ async function firstLongHeader(log: ReadOnlyLog): Promise<ReturnType<typeof prob
   return null;
 }
 
-/** No segment begins inside this log, so any size will do of which no multiple lies inside. */
+/** No segment begins inside this WAL, so any size will do if no multiple of it falls inside. */
 function segmentWithout(log: ReadOnlyLog): number {
   for (let size = USUAL_SEGMENT; size < MAX_SEGMENT; size *= 2)
     if (nextMultiple(log.startLsn, size) >= log.endLsn) return size;

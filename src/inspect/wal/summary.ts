@@ -1,4 +1,4 @@
-/** Summaries of a stretch of log, in one table each: bytes by record type as bars, by relation, or by time. */
+/** Summaries of a range of WAL, in one table each: bytes by record type as bars, by relation, or by time. */
 import { endTimeOf, parseXactEnd } from '../../engine/control/xact-record.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { imageBytes } from '../../engine/wal/describe.js';
@@ -9,21 +9,21 @@ import { percent, shortBytes } from '../../terminal/units.js';
 
 export type SummaryKind = 'chart' | 'relation' | 'tps';
 
-/** Takes records in the order of the log. */
+/** Accepts records in WAL order. */
 export interface WalSummary {
   add(rec: WalRecord): void;
   text(width: number): string;
   json(): object;
 }
 
-/** The stretch of log that was read. */
+/** The range of WAL that was read. */
 interface SpanJson {
   start: string;
   end: string;
 }
 
 export interface ChartJson extends SpanJson {
-  /** By resource manager or type of record, the most bytes first. */
+  /** One row per resource manager or record type, largest first. */
   rows: { type: string; count: number; recordBytes: number; fpiBytes: number; bytes: number }[];
   total: { count: number; recordBytes: number; fpiBytes: number };
 }
@@ -43,7 +43,7 @@ export interface RelationsJson extends SpanJson {
 
 export interface RatesJson extends SpanJson {
   stepSeconds: number;
-  /** One for each step in which a transaction ended. */
+  /** One row for each interval in which a transaction ended. */
   rows: (Second & { time: string })[];
 }
 
@@ -132,7 +132,7 @@ interface RelationSums {
   fpiBytes: number;
 }
 
-/** A record that changes several relations counts for each of them, its bytes in equal parts. */
+/** A record that changes several relations counts for each of them, and its bytes are divided equally. */
 class ByRelation implements WalSummary {
   private readonly span = new Span();
   private readonly sums = new Map<string, RelationSums>();

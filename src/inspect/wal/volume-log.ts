@@ -1,16 +1,16 @@
-/** A running volume's committed log as a WAL source, over the network. */
+/** A running volume's committed WAL as a WAL source, over the network. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { WalSource } from '../../engine/wal/reader.js';
 import type { VolumeTool } from '../volume/volume.js';
 
-/** A follower's question to a node is answered by the next commit, or after this time. */
+/** A follower's request returns at the next commit, or after this time. */
 const FOLLOW_WAIT_MS = 1000;
 
 export class VolumeLogSource implements WalSource {
   readonly start: Lsn;
-  /** The log begins where the first cluster was imported, at a record boundary, until old log is given up. */
+  /** The WAL begins where the first cluster was imported, at a record boundary, until old WAL is removed. */
   readonly firstRecord?: Lsn;
 
   private constructor(
@@ -23,14 +23,15 @@ export class VolumeLogSource implements WalSource {
   }
 
   static async open(volume: VolumeTool): Promise<VolumeLogSource> {
-    // Asks as of the applied LSN: the log beyond may be undecodable, and that is just when users want to see it.
+    // Asks as of the applied LSN: the WAL beyond may be undecodable, and that is just when users want to see
+    // it.
     const { segmentSize, systemIdentifier } = await volume.ask((client, { appliedLsn }) =>
       client.controlState({ lsn: appliedLsn }),
     );
     return new VolumeLogSource(volume, segmentSize, BigInt(systemIdentifier));
   }
 
-  /** The commit LSN: log beyond it may still be cut off by another writer. */
+  /** The commit LSN: WAL beyond it may still be cut off by another writer. */
   get end(): Lsn {
     return this.volume.commitLsn;
   }
@@ -76,7 +77,8 @@ export class VolumeLogSource implements WalSource {
       await this.volume.ask((client) => client.waitApplied({ lsn: next, timeoutMs: FOLLOW_WAIT_MS }));
     } catch (err) {
       if (!isDbError(err) || err.code === 'INSPECT_NO_NODE') throw err;
-      // NODE_BEHIND: nothing new in time. Other errors, such as a stopped ingest, come at once and need a pause.
+      // NODE_BEHIND: nothing new in time. Other errors, such as a stopped ingest, come at once and need a
+      // pause.
       if (err.code !== 'NODE_BEHIND')
         await sleep(FOLLOW_WAIT_MS, undefined, { signal }).catch(() => undefined);
     }

@@ -1,10 +1,11 @@
 /**
- * The clock of periodic work. A wake-up of an idle process costs more than most checks do, because it finds the
- * processor's caches cold. So ticks fall on multiples of their interval, and all that are due share one timer.
+ * The clock of periodic work. A wake-up of an idle process costs more than most checks do, because it finds
+ * the processor's caches cold. So ticks fall on multiples of their interval, and all that are due share one
+ * timer.
  */
 import { timerMs } from '../../engine/timers.js';
 
-/** Takes back a timer or a listener. Safe to repeat. */
+/** Cancels a timer or a listener. Idempotent. */
 export type Cancel = () => void;
 
 /** Its timers keep no process alive. */
@@ -23,7 +24,7 @@ interface Tick {
 
 /** Timers of Node.js count whole milliseconds, and may fire this much early. */
 const EARLY_MS = 2;
-/** Makes the time that of the host, so that its daemons tick together and find each other awake. */
+/** Aligns the time with the host's, so that its daemons tick together and find each other awake. */
 const ORIGIN_MS = Number(process.hrtime.bigint()) / 1e6 - performance.now();
 
 class HostClock implements Clock {

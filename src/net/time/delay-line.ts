@@ -1,7 +1,8 @@
 /**
- * Delays of some microseconds up to a second, for disks and networks that are pretended (engine/lab/switches.ts).
- * Timers of Node.js know milliseconds only. Here a thread of its own sleeps until the moment, as precisely as the
- * system can wake it, and spins for the last few microseconds; the event loop goes on meanwhile.
+ * Delays from a few microseconds to a second, for simulated disks and networks (engine/lab/switches.ts).
+ * Node.js timers have only millisecond resolution. Here a separate thread sleeps until the deadline, as
+ * precisely as the system can wake it, and spins for the last few microseconds; the event loop continues
+ * meanwhile.
  */
 /// <reference lib="es2024.sharedmemory" />
 import { Worker } from 'node:worker_threads';
@@ -11,8 +12,9 @@ const ASKED = 0;
 const PASSED = 1;
 
 /**
- * Plain JavaScript, because a worker's file would have to be found from the sources, from dist/ and from a bundle.
- * `timerslack_ns` lets Linux wake the thread at the moment that it asked for, rather than some 50 microseconds later.
+ * Plain JavaScript, because a worker's file would have to be found from the sources, from dist/ and from a
+ * bundle. `timerslack_ns` lets Linux wake the thread at the moment that it asked for, rather than some 50
+ * microseconds later.
  */
 const SLEEPER = `
   const fs = require('node:fs');

@@ -1,20 +1,24 @@
 /**
- * The pace of a daemon's periodic work. Each check has two intervals: a short one while something happens, and a long
- * one at rest. Every sign of a change stirs the pace, and the checks that are overdue by their short interval run at once.
+ * The pace of a daemon's periodic work. Each check has two intervals: a short one while the daemon is active,
+ * and a long one in idle mode. Any sign of change marks the pace active, and the checks that are overdue by
+ * their short interval then run at once.
  */
 import { HOST_CLOCK, repeat, type Cancel, type Clock } from './clock.js';
 
-/** Time from the last stir to the rest. */
+/** Time from the last activity to idle mode. */
 export const AWAKE_MS = 5000;
 
 export class Pace {
   private awakeUntilMs = Infinity;
-  /** Each is called once, when the rest ends. */
+  /** Each is called once, when idle mode ends. */
   private readonly sleepers = new Set<() => void>();
 
   constructor(readonly clock: Clock = HOST_CLOCK) {}
 
-  /** A pace stays awake until this is called: its owner must first see to it that changes stir it. */
+  /**
+   * A pace stays active until this is called. Its owner must first make sure that every change calls
+   * markActive().
+   */
   allowIdleMode(): void {
     this.awakeUntilMs = this.clock.now() + AWAKE_MS;
   }
@@ -23,7 +27,7 @@ export class Pace {
     return this.clock.now() >= this.awakeUntilMs;
   }
 
-  /** Ends the rest, for `forMs` at least. Cheap enough for each commit. */
+  /** Leaves idle mode for at least `forMs`. Cheap enough to call for each commit. */
   markActive(forMs = AWAKE_MS): void {
     this.awakeUntilMs = Math.max(this.awakeUntilMs, this.clock.now() + forMs);
     if (this.sleepers.size === 0) return;
@@ -32,17 +36,17 @@ export class Pace {
     for (const wake of woken) wake();
   }
 
-  /** Stirs after `ms`, unless it is cancelled: for an answer that is due. */
+  /** Marks the pace active after `ms` unless cancelled. Used while an answer is due. */
   markActiveAfter(ms: number): Cancel {
     return this.clock.after(ms, () => this.markActive());
   }
 
-  /** Resolves as soon as the pace is awake. */
+  /** Resolves as soon as the pace is active. */
   async awake(): Promise<void> {
     if (this.isIdleMode) await new Promise<void>((resolve) => this.sleepers.add(resolve));
   }
 
-  /** Calls `work` once: after `ms`, or at rest at the next tick of `restMs`. */
+  /** Calls `work` once: after `ms`, or in idle mode at the next tick of `idleMs`. */
   after(ms: number, restMs: number, work: () => void): Cancel {
     const { clock } = this;
     if (!this.isIdleMode) return clock.after(ms, work);
@@ -67,7 +71,7 @@ export class Pace {
     return repeat((turn) => this.after(ms, restMs, turn), work);
   }
 
-  /** Waits as after() does. False: `signal` has ended the wait. */
+  /** Waits as after() does. Returns false if `signal` ended the wait. */
   pause(ms: number, restMs: number, signal: AbortSignal): Promise<boolean> {
     if (signal.aborted) return Promise.resolve(false);
     return new Promise((resolve) => {

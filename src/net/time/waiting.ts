@@ -9,14 +9,16 @@ export function notWaitedFor(): DbError {
 }
 
 /**
- * Waits for `work` until `signal` fires, and throws COMPUTE_STOPPED then. The work
- * goes on by itself, so it must do no harm when its result is no longer wanted.
+ * Waits for `work` until `signal` fires, and throws COMPUTE_STOPPED then. The work continues by itself, so it
+ * must do no harm when its result is no longer wanted.
  */
 export function untilStopped<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   return signal ? raceSignal(work, signal, notWaitedFor) : work;
 }
 
-/** As untilStopped(), but throws the signal's own reason, also when `work` is done and it has fired before. */
+/**
+ * Like untilStopped(), but throws the signal's own reason, also when `work` is done and it has fired before.
+ */
 export async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   signal?.throwIfAborted();
   return signal ? raceSignal(work, signal, () => signal.reason as Error) : work;
@@ -37,8 +39,9 @@ async function raceSignal<T>(work: Promise<T>, signal: AbortSignal, error: () =>
 }
 
 /**
- * Collects answers until all requests have ended, or for `graceMs` after `enough` have come: by default a majority.
- * A node whose host is cut off may hang until that is noticed. Late requests run on; the caller logs failures.
+ * Collects answers until all requests have ended, or for `graceMs` after `enough` have come: by default a
+ * majority. A node whose host is cut off may hang until that is noticed. Late requests run on; the caller
+ * logs failures.
  */
 export async function enoughAnswers<T>(
   asked: readonly Promise<T>[],

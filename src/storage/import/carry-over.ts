@@ -1,4 +1,6 @@
-/** Copies a storage node's settings to the node that replaces it with another volume. Neither may be running. */
+/**
+ * Copies a storage node's settings to the node that replaces it with another volume. Neither may be running.
+ */
 import { Identity } from '../identity.js';
 import { loadBackupSettings, saveBackupSettings } from '../volume/archive/backup-service.js';
 
@@ -20,6 +22,6 @@ export function carryOver(from: NodeDirectory, to: NodeDirectory): void {
     after?.close();
   }
   const backups = loadBackupSettings(from.dir);
-  // Each volume has backups of its own, which begin with a base.
+  // Each volume has backups of its own, which begin with a base backup.
   if (backups?.moved === null) saveBackupSettings(to.dir, { ...backups.settings, baseAfterMs: Date.now() });
 }

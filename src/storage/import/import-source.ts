@@ -1,4 +1,7 @@
-/** Reads a cleanly stopped PostgreSQL 18 data directory: checks it, and finds its last checkpoint and its files. */
+/**
+ * Reads a cleanly stopped PostgreSQL 18 data directory: checks it, and finds its last checkpoint and its
+ * files.
+ */
 import type { Dirent } from 'node:fs';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -24,7 +27,7 @@ import {
   TABLESPACE_VERSION_DIR,
 } from '../../engine/wal/relation-path.js';
 
-/** Bytes of WAL that surely hold a checkpoint record and the page headers inside it. */
+/** This much WAL is sure to hold a checkpoint record and the page headers inside it. */
 const CHECKPOINT_SPAN = 512;
 const CHECKPOINT_SHUTDOWN = 0x00;
 const LOG_PIECE = 1024 * 1024;
@@ -56,7 +59,7 @@ export interface SourceCluster {
   readonly checksums: boolean;
   /** End of the shutdown checkpoint record: the state of all files is that at this LSN. */
   readonly lsn: Lsn;
-  /** The log to import: from the start of the segment that holds the checkpoint up to `lsn`. */
+  /** The WAL to import: from the start of the segment that holds the checkpoint up to `lsn`. */
   readonly log: { readonly begin: Lsn; readonly end: Lsn };
   readonly directories: readonly DatabaseDirectory[];
   /** OIDs of the tablespaces. All are in place in the volume, also those that are links here. */
@@ -68,8 +71,8 @@ export interface SourceCluster {
 }
 
 /**
- * Checks that `dataDir` can be imported, without reading its relations. Throws IMPORT_* and
- * CONTROL_* (reaction usage, with a hint), and WAL_* when the end of its log is damaged.
+ * Checks that `dataDir` can be imported, without reading its relations. Throws IMPORT_* and CONTROL_*
+ * (reaction usage, with a hint), and WAL_* when the end of its WAL is damaged.
  */
 export async function openSourceCluster(dataDir: string): Promise<SourceCluster> {
   const found = await readControl(dataDir);
@@ -185,7 +188,7 @@ export async function findDirectories(
     directories.push({ dir: databaseDir(DEFAULT_TABLESPACE, dbOid), spcOid: DEFAULT_TABLESPACE, dbOid });
   for (const entry of await list(path.join(dataDir, 'pg_tblspc'))) {
     const dir = `pg_tblspc/${entry.name}/${TABLESPACE_VERSION_DIR}`;
-    // A link to a disk that is not mounted must not pass for an empty tablespace.
+    // A link to a disk that is not mounted must not be mistaken for an empty tablespace.
     if (!isOid(entry.name) || !(entry.isDirectory() || (await exists(path.join(dataDir, dir))))) {
       throw refusal(
         'IMPORT_TABLESPACE',
@@ -212,7 +215,7 @@ function isOid(name: string): boolean {
   return /^[1-9][0-9]{0,9}$/.test(name);
 }
 
-/** Reads the log to import in pieces of up to 1 MiB. Throws IMPORT_WRONG_WAL when its files end early. */
+/** Reads the WAL to import in pieces of up to 1 MiB. Throws IMPORT_WRONG_WAL when its files end early. */
 export async function readLog(
   cluster: SourceCluster,
   use: (begin: Lsn, bytes: Buffer) => void | Promise<void>,
@@ -237,9 +240,9 @@ export async function readLog(
 }
 
 /**
- * The permanent relations in a directory, without the forks of unlogged ones
- * that start empty from their init fork. Temporary relations, caches and other
- * files are left out. Throws IMPORT_BAD_FILE for sizes that no relation has.
+ * The permanent relations in a directory, without the forks of unlogged ones that start empty from their init
+ * fork. Temporary relations, caches and other files are left out. Throws IMPORT_BAD_FILE for sizes that no
+ * relation has.
  */
 export async function relationsIn(dataDir: string, dir: string): Promise<RelationFiles[]> {
   const forks = new Map<string, { relNumber: number; fork: number; segments: Map<number, string> }>();
@@ -263,8 +266,8 @@ export async function relationsIn(dataDir: string, dir: string): Promise<Relatio
 }
 
 /**
- * md.c: a fork ends with its first segment file of less than 1
- * GiB; leftovers behind a gap or a short one are not part of it.
+ * md.c: a fork ends with its first segment file of less than 1 GiB; leftovers behind a gap or a short one are
+ * not part of it.
  */
 async function measure(segments: ReadonlyMap<number, string>): Promise<{ nblocks: number; files: string[] }> {
   const files: string[] = [];

@@ -1,10 +1,10 @@
 /**
- * Import of a cleanly stopped PostgreSQL 18 data directory into
- * a storage node: initdb's result, or an existing cluster.
+ * Import of a cleanly stopped PostgreSQL 18 data directory into a storage node: initdb's result, or an
+ * existing cluster.
  *
- * All its files are the state at one LSN, the end of the shutdown checkpoint record. They become the
- * base of the page store; the log of the node begins with the bytes of the WAL segment that holds
- * the record, up to that LSN, so that the first compute can go on in the middle of the segment.
+ * All its files are the state at one LSN, the end of the shutdown checkpoint record. They become the initial
+ * contents of the page store; the WAL of the node begins with the bytes of the WAL segment that holds the
+ * record, up to that LSN, so that the first compute can continue in the middle of the segment.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -63,8 +63,8 @@ const ZERO_BLOCK = Buffer.alloc(BLCKSZ);
 export interface ImportTarget {
   readonly pages: BaseImport;
   /**
-   * Contiguous pieces of the initial log, from a WAL segment's start
-   * up to the import LSN; each buffer is the target's to keep.
+   * Contiguous pieces of the initial WAL, from a WAL segment's start up to the import LSN; each buffer may be
+   * kept by the target.
    */
   appendLog(begin: Lsn, bytes: Buffer): void | Promise<void>;
 }
@@ -75,7 +75,7 @@ export interface ImportProgress {
 }
 
 export interface ImportResult {
-  /** All pages are the state at this LSN; the log ends here. */
+  /** All pages are the state at this LSN; the WAL ends here. */
   readonly lsn: Lsn;
   readonly control: ControlState;
   /** Forks of relations. */
@@ -87,9 +87,9 @@ export interface ImportResult {
 }
 
 /**
- * Feeds `cluster` to `target`, reading each file once in pieces of 1 MiB, and finishes the base
- * import. Throws IMPORT_BAD_FILE, IMPORT_BAD_CHECKSUM, RELMAP_BAD, TWOPHASE_BAD, ORIGIN_BAD for
- * damaged files, and whatever the target throws; the target is then to be thrown away.
+ * Feeds `cluster` to `target`, reading each file once in pieces of 1 MiB, and finishes the page store's
+ * import. Throws IMPORT_BAD_FILE, IMPORT_BAD_CHECKSUM, RELMAP_BAD, TWOPHASE_BAD, ORIGIN_BAD for damaged
+ * files, and whatever the target throws; the target must then be discarded.
  */
 export async function importCluster(
   cluster: SourceCluster,
@@ -142,8 +142,8 @@ class ImportRun {
   }
 
   /**
-   * Only a database's own directory has PG_VERSION; elsewhere
-   * it would keep its tablespace from being dropped.
+   * Only a database's own directory has PG_VERSION; elsewhere it would keep its tablespace from being
+   * dropped.
    */
   private async directory({ dir, spcOid, dbOid }: DatabaseDirectory): Promise<void> {
     const at = path.join(this.cluster.dataDir, dir);
@@ -210,8 +210,8 @@ class ImportRun {
   }
 
   /**
-   * The newest page of pg_multixact/offsets: that of the next
-   * multixact, or the one after it where it exists already.
+   * The newest page of pg_multixact/offsets: that of the next multixact, or the one after it where it exists
+   * already.
    */
   lastOffsetsPage(control: ControlFile): number {
     const page = slruPageOf('multixact_offsets', control.checkpoint.nextMulti);
@@ -220,8 +220,8 @@ class ImportRun {
   }
 
   /**
-   * Calls `use` with each 8192-byte block (valid during the call)
-   * and its number in the file; returns how many there were.
+   * Calls `use` with each 8192-byte block (valid during the call) and its number in the file; returns how
+   * many there were.
    */
   private async eachBlock(file: string, use: (page: Buffer, blkno: number) => void): Promise<number> {
     const handle = await fs.open(file, 'r');
@@ -269,9 +269,9 @@ async function fill(handle: fs.FileHandle, buffer: Buffer, position: number): Pr
 }
 
 /**
- * Makes the folder `dir` by filling `<dir>.partial` and renaming it: after a crash there
- * is either all of it or, under another name, a remainder which the next attempt removes.
- * `build` must leave its own files synced and closed. Throws IMPORT_TARGET_EXISTS.
+ * Creates the directory `dir` by filling `<dir>.partial` and renaming it. A crash leaves either the complete
+ * directory or the partial one, which the next attempt removes. `build` must sync and close its own files.
+ * Throws IMPORT_TARGET_EXISTS.
  */
 export async function buildDirectory<T>(dir: string, build: (partialDir: string) => Promise<T>): Promise<T> {
   if ((await list(dir)).length > 0 || ((await exists(dir)) && !(await fs.stat(dir)).isDirectory()))
@@ -315,9 +315,9 @@ async function syncDirectory(dir: string): Promise<void> {
 export { LOG_DIRECTORY, PAGES_DIRECTORY };
 
 /**
- * Makes the folder of a new storage node from a cleanly stopped data directory:
- * pages and log as of its last checkpoint, and an identity that has promised
- * nothing. All of it or nothing is left in `dir`. Throws IMPORT_*, LOG_WRITE_FAILED.
+ * Creates the directory of a new storage node from a cleanly stopped data directory: pages and WAL as of its
+ * last checkpoint, and an identity that has promised nothing. `dir` is created atomically. Throws IMPORT_*,
+ * LOG_WRITE_FAILED.
  */
 export async function createNode(
   options: { dir: string; nodeId: string; volumeId: string; pages?: PageStoreOptions },

@@ -1,6 +1,7 @@
 /**
- * Makes a new storage node from backups: the pages of a base, then the archived log up to the wanted moment. The
- * result is like a node that has lost all later writes and begun a timeline, and a compute starts on it as after a crash.
+ * Creates a new storage node from backups: the pages of a base backup, then the archived WAL up to the
+ * target. The result is like a node that has lost all later writes and begun a timeline, and a compute starts
+ * on it as after a crash.
  */
 import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
@@ -36,12 +37,12 @@ export interface Restored {
   readonly dir: string;
   /** The LSN of the restored state: the end of a record. */
   readonly lsn: Lsn;
-  /** The latest time of a commit that was replayed, in microseconds since 1970; 0: none was. */
+  /** The latest time of a replayed commit, in microseconds since 1970; 0 if there was none. */
   readonly committedAt: number;
-  /** False: the log ended before the target's time. */
+  /** False: the WAL ended before the target's time. */
   readonly reached: boolean;
   readonly pages: number;
-  /** The end of the archived log when it was replayed. */
+  /** The end of the archived WAL when it was replayed. */
   readonly logEnd: Lsn;
   /** The timeline that the new volume is on. */
   readonly timeline: number;
@@ -49,7 +50,7 @@ export interface Restored {
   readonly newWal: Buffer;
   /** The start of the last record before `lsn`. */
   readonly lastRecordLsn: Lsn;
-  /** Lines about what its first start disables. */
+  /** Messages about what its first start disables. */
   readonly notice: readonly string[];
 }
 
@@ -64,7 +65,10 @@ const RECORDS_AT_ONCE = 500;
 const COPY_SLICE_MS = 20;
 const COPY_WAIT_MS = 20;
 
-/** Leaves a complete folder or none. Throws as the catalog's store, PAGE_*, WAL_*, IMPORT_TARGET_EXISTS. */
+/**
+ * Leaves a complete directory or none. Throws the same errors as the catalog's store, PAGE_*, WAL_*,
+ * IMPORT_TARGET_EXISTS.
+ */
 export function restoreNode(
   birth: NodeBirth,
   { catalog, base, target }: { catalog: Catalog; base: BaseManifest; target: RestoreTarget },
@@ -131,7 +135,7 @@ async function copyPages(
   return rebuild.pagesTotal;
 }
 
-/** The log begins with the segment of the last record, because a compute continues in the middle of it. */
+/** The WAL begins with the segment of the last record, because a compute continues in the middle of it. */
 async function finish(
   dir: string,
   { nodeId, volumeId }: NodeBirth,
@@ -159,7 +163,7 @@ async function finish(
   Identity.create(dir, { nodeId, volumeId, importLsn: lsn(end + newWal.length) }, false);
 }
 
-/** Replays log onto the pages of a base, up to the target. */
+/** Replays WAL onto the pages of a base backup, up to the target. */
 class Replay {
   reached = false;
   private readonly clock: LogClock;
@@ -171,7 +175,7 @@ class Replay {
     private readonly store: PageStore,
     base: BaseManifest,
     private readonly target: RestoreTarget,
-    /** Null: the base has the secret that files are signed with. */
+    /** Null: the base backup has the secret that files are signed with. */
     private readonly files: NotedFiles | null,
   ) {
     this.clock = new LogClock(base.committedAt);
@@ -189,7 +193,7 @@ class Replay {
   async run(log: ArchivedLog): Promise<void> {
     const { target, decoder } = this;
     if (target.kind === 'lsn' && target.lsn <= this.store.appliedLsn) this.reached = true;
-    // Log beyond the target is not read: it may be damaged.
+    // WAL beyond the target is not read: it may be damaged.
     const end = target.kind === 'lsn' ? Math.min(target.lsn, log.end) : log.end;
     while (!this.reached && decoder.pushedLsn < end) {
       decoder.push(await log.read(decoder.pushedLsn));
@@ -203,7 +207,7 @@ class Replay {
     if (target.kind !== 'time') this.reached = true;
   }
 
-  /** Ends the replay as PostgreSQL ends a recovery: a timeline begins behind the last record. */
+  /** Ends the replay as PostgreSQL ends a recovery: a timeline begins after the last record. */
   async beginTimeline(): Promise<Pick<Restored, 'timeline' | 'newWal' | 'notice'>> {
     const { store, ingester } = this;
     const at = store.appliedLsn;
@@ -241,7 +245,10 @@ class Replay {
     this.ingester.ingestBatch(batch);
   }
 
-  /** Follows recovery_target_time and recovery_target_lsn: a record that ends exactly at the target is included. */
+  /**
+   * Follows recovery_target_time and recovery_target_lsn: a record that ends exactly at the target is
+   * included.
+   */
   private isBeyond(rec: WalRecord): boolean {
     if (this.target.kind === 'lsn' && rec.endLsn > this.target.lsn) return true;
     const time = endTimeOf(rec);
@@ -284,8 +291,8 @@ async function syncFile(file: string): Promise<void> {
   }
 }
 
-// Backups without the cluster's secret cannot verify the files in their log. Replay accepts those that a storage node
-// has noted.
+// Backups without the cluster's secret cannot verify the files in their WAL. Replay accepts those that a
+// storage node has marked as genuine.
 
 /** Offsets in a LogicalMessage's own header: the sizes of its prefix and of its content. */
 const PREFIX_SIZE_AT = 8;
@@ -298,7 +305,7 @@ class NotedFiles {
 
   constructor(private readonly notes: FileNotes) {}
 
-  /** Signs a noted file's record with this secret. Any other record is returned unchanged. */
+  /** Signs the record of a marked file with this secret. Any other record is returned unchanged. */
   resign(rec: WalRecord): WalRecord {
     if (rec.rmid !== Rmgr.LogicalMessage || !this.notes.has(rec.endLsn)) return rec;
     const { mainData } = rec;

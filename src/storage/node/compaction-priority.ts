@@ -6,11 +6,14 @@ import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
 import type { Pace } from '../../net/time/pace.js';
 
-/** RocksDB's name for its compacting threads. Flushes, which writes may have to wait for, run in other threads. */
+/**
+ * RocksDB's name for its compacting threads. Flushes, which writes may have to wait for, run in other
+ * threads.
+ */
 const COMPACTING = 'rocksdb:low';
 const THREADS = '/proc/self/task';
 const CHECK_MS = 2000;
-/** Only writes lead to a compaction. */
+/** Only writes cause a compaction, so checks are rare in idle mode. */
 const REST_MS = 600_000;
 
 /** Lists the compacting threads of this process. RocksDB starts them with its first compaction. */

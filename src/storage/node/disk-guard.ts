@@ -1,4 +1,6 @@
-/** Watches a storage node's free disk space, so that its volumes stop taking log before the disk is full. */
+/**
+ * Watches a storage node's free disk space, so that its volumes stop accepting WAL before the disk is full.
+ */
 import { promises as fs } from 'node:fs';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
@@ -11,13 +13,16 @@ const REFUSED_MS = 3000;
 /** Multiples of the reserve. */
 const SHORT_MIN = 3;
 const SHORT_MAX = 32;
-/** Intervals from one check to the next at rest, while the disk has room. The end of the rest brings one at once. */
+/**
+ * Number of intervals between checks in idle mode, while the disk has free space. Leaving idle mode triggers
+ * a check at once.
+ */
 const IDLE_INTERVALS = 10;
 
 /**
- * Knows whether the node's disk is full: less than the reserve is free, or a write
- * was refused for want of room. A full node takes no log and makes no pages, so it
- * acknowledges nothing; it goes on reading, voting, and removing history.
+ * Tracks whether the node's disk is full: less than the reserve is free, or a write was refused for lack of
+ * space. A full node accepts no WAL and writes no pages, so it acknowledges nothing; it continues reading,
+ * voting, and removing history.
  */
 export class DiskGuard implements Disk {
   /** Null before the first check. */
@@ -108,7 +113,7 @@ export class DiskGuard implements Disk {
       this.totalBytes = blocks * bsize;
       const free = (this.freeBytes = bavail * bsize);
       const { reserveBytes } = this.config;
-      // A quarter more than the reserve before it goes on, or each freed block would start and stop it.
+      // Resume only at a quarter more than the reserve, or each freed block would start and stop the node.
       if (free < reserveBytes) this.become(true);
       else if (free >= reserveBytes * 1.25 && performance.now() - this.refusedAtMs >= REFUSED_MS)
         this.become(false);

@@ -1,7 +1,8 @@
 /**
- * The alarm that deletes expired branches. Storage nodes are the only processes that always run, but a deletion also
- * stops computes and changes the registry. So commands note the time of the next expiry in the cluster's run/
- * directory, and at that time a node runs `aurora branch list`, which deletes what has expired.
+ * The alarm that deletes expired branches. Storage nodes are the only processes that always run, but a
+ * deletion also stops computes and changes the registry. So commands record the time of the next expiry in
+ * the cluster's run/ directory, and at that time a node runs `aurora branch list`, which deletes what has
+ * expired.
  */
 import { execFile, type ChildProcess } from 'node:child_process';
 import { existsSync, renameSync, writeFileSync } from 'node:fs';
@@ -12,7 +13,10 @@ import { packageRoot } from '../../engine/package-root.js';
 import { readIfThere } from '../../net/pid-file.js';
 
 const NEVER = 'never';
-/** The note is read after one to two times this, at random, so that one node of a host usually acts alone. */
+/**
+ * The expiry file is read at random intervals of one to two times this, so that usually only one node of a
+ * host acts.
+ */
 const CHECK_MS = 5000;
 /** Bounds of the pause after a run that left an expired branch. It doubles each time. */
 const RETRY_MS_MIN = 30_000;
@@ -21,7 +25,10 @@ const COMMAND_MS = 900_000;
 
 const noteFile = (runDir: string): string => path.join(runDir, 'next-expiry');
 
-/** `at`: ISO 8601; null: no branch expires. The note is not synced: a node runs the command once if it cannot read it. */
+/**
+ * `at`: ISO 8601; null: no branch expires. The file is not synced: a node runs the command once if it cannot
+ * read it.
+ */
 export function writeExpiryNote(runDir: string, at: string | null): void {
   const file = noteFile(runDir);
   if (readIfThere(file) === (at ?? NEVER)) return;
@@ -32,7 +39,7 @@ export function writeExpiryNote(runDir: string, at: string | null): void {
 export class ExpiryAlarm {
   private timer: NodeJS.Timeout | undefined;
   private command: ChildProcess | undefined;
-  /** The note at the last run, and the pause before the same note causes another. */
+  /** The file's content at the last run, and the pause before the same content causes another run. */
   private last: { readonly note: string | null; readonly atMs: number; readonly pauseMs: number } | null =
     null;
 

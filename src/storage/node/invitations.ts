@@ -1,6 +1,6 @@
 /**
- * Invitations to new hosts, left by `aurora token create`: sealed for the holder of the token, in memory only, each
- * given out once. A restarted node has none, but the token's other nodes do.
+ * Invitations to new hosts, left by `aurora token create`: sealed for the holder of the token, in memory
+ * only, each given out once. A restarted node has none, but the token's other nodes do.
  */
 import { DbError } from '../../engine/errors.js';
 
@@ -31,7 +31,7 @@ export class Invitations {
     this.offered.set(id, { sealed: Buffer.from(sealed), untilMs: this.now() + Math.min(ttlMs, TTL_MS_MAX) });
   }
 
-  /** Gives the invitation and removes it; null if it is unknown, used or expired. */
+  /** Returns the invitation and removes it; null if it is unknown, used or expired. */
   take(id: string): Buffer | null {
     this.forgetOld();
     const found = this.offered.get(id);

@@ -2,7 +2,7 @@
 import type { Cancel } from '../../net/time/clock.js';
 import type { Pace } from '../../net/time/pace.js';
 
-/** A delay is seen as the lateness of a timer, so up to one interval of it is missed. */
+/** A delay is measured as the lateness of a timer, so up to one interval of it is missed. */
 const EVERY_MS = 20;
 /** Node's own monitor would wake an idle process all the time. */
 const AT_REST_MS = 1000;

@@ -28,7 +28,9 @@ import { Branches } from './volumes/branches.js';
 import { MainBranch } from './volumes/main-branch.js';
 import { Volumes } from './volumes/volumes.js';
 
-/** `StorageNode.start` resolves when the node accepts connections; `failure` rejects when it cannot go on. */
+/**
+ * `StorageNode.start` resolves when the node accepts connections; `failure` rejects when it cannot continue.
+ */
 export class StorageNode implements NodeServices, ReportingNode {
   port = 0;
   readonly pace = new Pace();
@@ -38,8 +40,9 @@ export class StorageNode implements NodeServices, ReportingNode {
   readonly volumes: Volumes;
   readonly branches: Branches;
   /**
-   * The volume that the node was made with, in the node's own folder. Its members are the cluster's storage nodes,
-   * and its identity.db lists the branches, so it is open as long as the node runs. It is main until a restore.
+   * The volume that the node was created with, in the node's own directory. Its members are the cluster's
+   * storage nodes, and its identity.db lists the branches, so it is open as long as the node runs. It is main
+   * until a restore.
    */
   readonly home: Volume;
   private readonly main: MainBranch;
@@ -94,7 +97,10 @@ export class StorageNode implements NodeServices, ReportingNode {
     );
   }
 
-  /** Throws NET_PORT_IN_USE, USAGE_SECRET, NODE_WRONG_IDENTITY, NODE_STORE_OPEN, ... Nothing is left running then. */
+  /**
+   * Throws NET_PORT_IN_USE, USAGE_SECRET, NODE_WRONG_IDENTITY, NODE_STORE_OPEN, ... Nothing is left running
+   * then.
+   */
   static async start(config: StorageConfig, logger: Logger): Promise<StorageNode> {
     const secret = loadSecret(config.secretFile);
     const tls = config.tls === null ? null : TlsCredentials.load(config.tls);
@@ -171,7 +177,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     });
   }
 
-  /** Lets all accepted log become durable, then closes. Safe to repeat. */
+  /** Lets all accepted WAL become durable, then closes. Idempotent. */
   stop(): Promise<void> {
     return (this.stopped ??= this.shutDown());
   }
@@ -193,7 +199,9 @@ export class StorageNode implements NodeServices, ReportingNode {
     this.logger.info('storage node stopped');
   }
 
-  /** Hands a session to the volume that it names. Throws NET_WRONG_VOLUME, and as Volumes.admit(). */
+  /**
+   * Hands a session to the volume that it names. Throws NET_WRONG_VOLUME, and the errors of Volumes.admit().
+   */
   private admit(session: Session): Promise<void> {
     if (this.branches.isAbsent(session.volumeId)) throw wrongVolume(session.volumeId);
     return this.volumes.admit(session);

@@ -1,4 +1,7 @@
-/** The requests that concern the node as a whole: status, branches and invitations. Every volume's sessions take them. */
+/**
+ * The requests that concern the node as a whole: status, branches and invitations. Every volume's sessions
+ * accept them.
+ */
 import { DbError } from '../../engine/errors.js';
 import * as m from '../../net/messages.js';
 import { announced } from '../branch-row.js';

@@ -1,4 +1,7 @@
-/** The count of a storage node's restarts. It is kept in the node's folder, so that those by systemd count, too. */
+/**
+ * The count of a storage node's restarts. It is kept in the node's directory, so that restarts by systemd
+ * count too.
+ */
 import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
@@ -8,12 +11,12 @@ import { NO_RESTARTS, restartAfter, restartsText, type Restarts } from '../../ne
 
 let restarts = NO_RESTARTS;
 
-/** Gives the restarts of this process, which all its volumes share. */
+/** Returns the restarts of this process, which all its volumes share. */
 export function ownRestarts(): Restarts {
   return restarts;
 }
 
-/** Counts a start that follows a death; any other start resets the count. */
+/** Counts a start that follows a crash; any other start resets the count. */
 export function countStart(dir: string, followsDeath: boolean, logger: Logger): void {
   const file = path.join(dir, 'restarts');
   try {

@@ -1,4 +1,7 @@
-/** A storage node's two ports: one for its protocol and HTTP, and an optional one for /metrics and /healthz alone. */
+/**
+ * A storage node's two ports: one for its protocol and HTTP, and an optional one for /metrics and /healthz
+ * alone.
+ */
 import {
   createServer,
   type IncomingMessage,
@@ -67,7 +70,7 @@ export class NodeServer {
     this.httpPort = new HttpPort((request, response) => this.http(request, response));
   }
 
-  /** Gives the port. Throws NET_PORT_IN_USE. */
+  /** Returns the port. Throws NET_PORT_IN_USE. */
   async listen(): Promise<number> {
     const port = await this.server.listen();
     const { metricsPort } = this.parts.config;
@@ -96,8 +99,8 @@ export class NodeServer {
 }
 
 /**
- * GET /metrics (Prometheus text) and GET /healthz: 200 while the node serves, also when it
- * does less than it should ("degraded", with the reasons); 503 while it stops or cannot write.
+ * GET /metrics (Prometheus text) and GET /healthz: 200 while the node serves, also when it does less than it
+ * should ("degraded", with the reasons); 503 while it stops or cannot write.
  */
 function serveHttp(
   request: IncomingMessage,
@@ -147,8 +150,8 @@ function serveGuest(
 }
 
 /**
- * /metrics and /healthz on a loopback port of their own,
- * for health checks and collectors without a certificate.
+ * /metrics and /healthz on a loopback port of their own, for health checks and collectors without a
+ * certificate.
  */
 class HttpPort {
   private readonly server: Server;

@@ -1,9 +1,9 @@
 /**
- * The successor of a storage node that a command has started: a shell that sleeps on a pipe from the node. The pipe
- * closes however the node dies; the shell then pauses, and becomes the next node under its own pid.
+ * The watchdog of a storage node that a command has started: a shell that sleeps on a pipe from the node. The
+ * pipe closes however the node dies; the shell then pauses, and becomes the next node under its own pid.
  *
- * Its pid is in NAME.next, which it renames to NAME.pid to take over. Commands remove NAME.next before they look at
- * NAME.pid. So either the rename fails and the successor ends, or the command finds a node that runs.
+ * Its pid is in NAME.next, which it renames to NAME.pid to take over. Commands remove NAME.next before they
+ * look at NAME.pid. So either the rename fails and the watchdog exits, or the command finds a running node.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
@@ -19,15 +19,18 @@ const SCRIPT = [
   `while read -r n s; do export ${DEATHS_VARIABLE}=$n; pause=$s; done`,
   `[ -n "$pause" ] && command -p sleep "$pause" && [ -e "$${PID_FILE_VARIABLE}" ] && exec "$@"`,
 ].join('; ');
-/** A successor that was killed is not replaced at once: the node is often the next to be killed. */
+/** A watchdog that was killed is not replaced at once: the node is often the next to be killed. */
 const REPLACE_MS = 10_000;
 
-/** Gives the deaths in a row that led to this process; 0 when it is no successor. */
+/** Returns the number of consecutive crashes that led to this process; 0 if no watchdog started it. */
 export function deathsBefore(): number {
   return Number(process.env[DEATHS_VARIABLE] ?? 0);
 }
 
-/** Makes this process the node that `pidFile` names. False: the restart was cancelled, or the folder is gone. */
+/**
+ * Makes this process the node that `pidFile` names. False: the restart was cancelled, or the directory is
+ * gone.
+ */
 export function takeOver(pidFile: string): boolean {
   const file = successorFile(pidFile);
   if (pidIn(file) !== process.pid) return false;
@@ -67,7 +70,7 @@ export class Successor {
     setTimeout(recovered, RECOVERED_MS).unref();
   }
 
-  /** Ends the successor, so that the node stays down. */
+  /** Ends the watchdog, so that the node stays down. */
   async dismiss(): Promise<void> {
     const { shell } = this;
     this.shell = null;
@@ -83,7 +86,7 @@ export class Successor {
     try {
       const shell = spawn('/bin/sh', ['-c', SCRIPT, 'aurora-successor', ...command], {
         argv0: 'aurora-successor',
-        // A group of its own lets one signal end the shell and its `sleep`.
+        // A separate process group lets one signal end the shell and its `sleep`.
         detached: true,
         env: { ...process.env, [PID_FILE_VARIABLE]: this.pidFile },
         stdio: ['pipe', 'inherit', 'inherit'],

@@ -1,4 +1,7 @@
-/** The disk as a volume sees it: whether it is full, the size of the volume's folders, and the limit of open files. */
+/**
+ * The disk as a volume sees it: whether it is full, the size of the volume's directories, and the limit of
+ * open files.
+ */
 import { promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
@@ -9,13 +12,13 @@ import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
 
 /** The node's disk, which all of its volumes share. */
 export interface Disk {
-  /** While it is true, a volume takes no log and makes no pages. */
+  /** While it is true, a volume accepts no WAL and writes no pages. */
   readonly full: boolean;
-  /** True when the disk is nearly full. Leases on the past end then. */
+  /** True when the disk is nearly full. Point-in-time leases end then. */
   readonly short: boolean;
   /** Null before the first check. */
   readonly freeBytes: number | null;
-  /** Counts bytes that are about to be written: many of them bring the next check forward. */
+  /** Counts bytes that are about to be written: a large amount triggers an early check. */
   noteWrite(bytes: number): void;
   /** Reports a write that the file system refused for lack of space. */
   refused(err: Error): void;
@@ -39,8 +42,8 @@ const WRITTEN_ONCE = /\.(sst|blob)$/;
 const SETTLED_MS = 60_000;
 
 /**
- * Measures the size of a folder repeatedly. Only files that may have changed are checked, so measuring many files
- * costs little more than listing them.
+ * Measures the size of a directory repeatedly. Only files that may have changed are checked, so measuring
+ * many files costs little more than listing them.
  */
 export class DirectoryUse {
   /** Files at the last measurement. */
@@ -49,14 +52,17 @@ export class DirectoryUse {
 
   constructor(private readonly dir: string) {}
 
-  /** Gives the bytes of all files in and below the folder; 0 if it does not exist. Files may come and go meanwhile. */
+  /**
+   * Returns the bytes of all files in and below the directory; 0 if it does not exist. Files may come and go
+   * meanwhile.
+   */
   async bytes(): Promise<number> {
     const settled = new Map<string, number>();
     let bytes = 0;
     this.files = 0;
     const directories = [this.dir];
     for (let dir = directories.pop(); dir !== undefined; dir = directories.pop()) {
-      // A store that was replaced counts its files from the beginning again.
+      // A store that was replaced numbers its files from the start again.
       const place = await fs.stat(dir).then(({ ino }) => ino, absent(0));
       for (const entry of await fs.readdir(dir, { withFileTypes: true }).catch(absent([]))) {
         const name = path.join(dir, entry.name);
@@ -114,8 +120,8 @@ function absent<T>(instead: T): (err: NodeJS.ErrnoException) => T {
 }
 
 /**
- * Gives the number of files that this process may have open, which bounds a page store: RocksDB keeps all of its
- * files open. Null outside Linux. Node.js has raised the soft limit to the hard one.
+ * Returns the number of files that this process may have open, which bounds a page store: RocksDB keeps all
+ * of its files open. Null outside Linux. Node.js has raised the soft limit to the hard one.
  */
 export function openFilesLimit(): number | null {
   let text: string;

@@ -1,4 +1,7 @@
-/** The requests that a volume answers: for each message the roles that may send it, and the service that handles it. */
+/**
+ * The requests that a volume answers: for each message the roles that may send it, and the service that
+ * handles it.
+ */
 import type { ComputeRegistry } from '../../engine/computes/registry.js';
 import { DbError } from '../../engine/errors.js';
 import type { LogStore } from '../../engine/log/index.js';
@@ -107,7 +110,7 @@ function logRoutes({ log, logService, logReader, committed }: RequestParts): Rou
         const { history, durableEnd } = log;
         const upTo = Math.min(end, durableEnd, begin + Math.min(maxBytes, m.APPEND_BYTES_MAX));
         const bytes = upTo > begin ? await log.readAsync(begin, lsn(upTo)) : Buffer.alloc(0);
-        // After a cut during the read the bytes may belong to the old history.
+        // After a truncation during the read the bytes may belong to the old history.
         if (log.history !== history) continue;
         logService.assertServesTail(epoch);
         reply.send(m.LogBytes, { begin, scl: durableEnd, history: [...history], bytes });
@@ -116,7 +119,7 @@ function logRoutes({ log, logService, logReader, committed }: RequestParts): Rou
     }),
     route(m.GetLogTail, ALL_ROLES, async ({ epoch }, reply) => {
       const tail = await logReader.tail();
-      logService.assertServesTail(epoch); // as of now: a newer epoch may have begun while the log was read
+      logService.assertServesTail(epoch); // as of now: a newer epoch may have begun while the WAL was read
       reply.send(m.LogTail, tail);
     }),
     route(m.GetControlState, ALL_ROLES, async (body, reply) =>

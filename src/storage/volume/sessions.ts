@@ -1,4 +1,7 @@
-/** The sessions of a volume: receives their frames, checks the sender's role, and calls the handler of each request. */
+/**
+ * The sessions of a volume: receives their frames, checks the sender's role, and calls the handler of each
+ * request.
+ */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import type { ComputeRegistry } from '../../engine/computes/registry.js';
@@ -34,7 +37,7 @@ export interface SessionParts {
 }
 
 export interface Reply {
-  /** The connection of the request, and the name that its client gave. */
+  /** The connection of the request, and the name that its client reported. */
   readonly via: Connection;
   readonly clientId: string;
   readonly role: Role;
@@ -65,16 +68,16 @@ export function route<S extends Shape>(
   return { code: message.code, roles, handle: (body, reply) => handle(body as Of<S>, reply) };
 }
 
-/** Limit of the requests under way on one connection; more are refused with NODE_BUSY. */
+/** Limit of the requests in progress on one connection; more are refused with NODE_BUSY. */
 const REQUESTS_MAX = 256;
-/** To copy and encrypt this much takes a millisecond or two. */
+/** Copying and encrypting this much takes a millisecond or two. */
 const SENT_PART_BYTES = m.PART_BYTES / 4;
 /** Limit of the answers that a slow reader has not taken yet; its requests wait until it has. */
 const UNSENT_BYTES_MAX = 32 * 1024 * 1024;
 
 /**
- * The requests that a node still answers when it is no member of the volume. A writer with an old configuration learns
- * the newer one from its refusals, and a host from its copy of the members' document.
+ * The requests that a node still answers when it is not a member of the volume. A writer with an old
+ * configuration learns the newer one from its refusals, and a host from its copy of the members' document.
  */
 const OUTSIDERS: readonly number[] = [
   m.GetStatus,
@@ -88,7 +91,7 @@ const OUTSIDERS: readonly number[] = [
   m.AcceptDocument,
 ].map((question) => question.code);
 
-/** The requests that an idle cluster repeats for ever. All others end the node's rest. */
+/** The requests that an idle cluster repeats forever. All others end idle mode. */
 const ROUTINE: readonly number[] = [
   m.AwaitActivity,
   m.Heartbeat,
@@ -125,7 +128,9 @@ export class Sessions {
     return this.open.size;
   }
 
-  /** Whether a compute or a command is connected: other storage nodes alone are no reason to serve a volume. */
+  /**
+   * Whether a compute or a command is connected: other storage nodes alone are no reason to serve a volume.
+   */
   get haveClients(): boolean {
     return [...this.open].some(({ role }) => role !== 'peer');
   }
@@ -140,7 +145,7 @@ export class Sessions {
     this.attach(session);
   }
 
-  /** Cuts all sessions, and refuses new ones. */
+  /** Closes all sessions, and refuses new ones. */
   closeAll(): void {
     this.closing = true;
     for (const { connection } of this.open)
@@ -215,7 +220,7 @@ export class Sessions {
     });
   }
 
-  /** Answers with the ticket for a lane. Gives the function that ends the lane. */
+  /** Answers with the ticket for an append channel. Returns the function that ends the channel. */
   private openChannel(session: Session, sink: AppendSink, requestId: number): () => void {
     const { logService, logThread, membership } = this.parts;
     const lane = logThread.invite({
@@ -307,7 +312,8 @@ export class Sessions {
     };
     try {
       await connection.drained(UNSENT_BYTES_MAX);
-      // Before: the request sees all log that is acknowledged. After: if it waits for more, the next write wakes it.
+      // Collect before, so that the request sees all acknowledged WAL. Collect after, so that the next write
+      // wakes it if it waits for more.
       this.parts.logService.collect();
       const handled = handle(frame.body, reply);
       this.parts.logService.collect();

@@ -1,4 +1,7 @@
-/** Opens and closes the stores in a volume's folder, whatever a crash or a lost disk has left of them. */
+/**
+ * Opens and closes the stores in a volume's directory, in whatever state a crash or a lost disk has left
+ * them.
+ */
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
@@ -27,7 +30,7 @@ export interface VolumeStores {
 export interface StoreOptions {
   /** The page store that has the pages which this volume has not changed. */
   readonly parent?: PageStore | undefined;
-  /** The state of a log that this process has just written. It spares reading the files. */
+  /** The state of a WAL that this process has just written. It avoids reading the files. */
   readonly knownLog?: Recovered | undefined;
 }
 
@@ -36,7 +39,7 @@ interface FaultListener {
   readonly onStoreFault: OnStoreFault;
 }
 
-/** Passes on the faults of log and pages. Those found while opening are kept until there is a listener. */
+/** Passes on the faults of WAL and pages. Those found while opening are kept until there is a listener. */
 export class Faults {
   private listener: FaultListener | null = null;
   private readonly early: ((listener: FaultListener) => void)[] = [];
@@ -53,8 +56,9 @@ export class Faults {
 }
 
 /**
- * Opens a volume's folder. Identity, log and pages each vouch for the others: if one is missing, or older than another
- * says, the node is a learner, because it may have promised or acknowledged something that it has forgotten.
+ * Opens a volume's directory. Identity, WAL and pages each vouch for the others: if one is missing, or older
+ * than another says, the node is a learner, because it may have promised or acknowledged something that it
+ * has forgotten.
  */
 export async function openStores(
   config: StorageConfig,
@@ -66,7 +70,7 @@ export async function openStores(
   const onStoreFault: OnStoreFault = (fault, err) => faults.report((to) => to.onStoreFault(fault, err));
   const { dir, nodeId, volumeId } = config;
   mkdirSync(dir, { recursive: true, mode: 0o700 });
-  // Pages first, for their lock: a second process on this folder fails here.
+  // Pages first, for their lock: a second process on this directory fails here.
   const pages = await openPages(config, onStoreFault, parent ?? null, logger);
   try {
     const expected = { nodeId, volumeId };
@@ -114,8 +118,8 @@ export async function openStores(
 }
 
 /**
- * A store that cannot be opened because it is damaged is set aside,
- * and an empty one takes its place: it is rebuilt from the peers.
+ * A store that cannot be opened because it is damaged is set aside, and an empty one takes its place: it is
+ * rebuilt from the peers.
  */
 async function openPages(
   config: StorageConfig,
@@ -150,7 +154,7 @@ async function openPages(
   }
 }
 
-/** Replaces a lost log by an empty one, so that the node can start and report the loss. */
+/** Replaces a lost WAL by an empty one, so that the node can start and report the loss. */
 async function openLog(
   config: StorageConfig,
   { generation, sharedLsn }: Identity,
@@ -183,7 +187,9 @@ async function openLog(
   }
 }
 
-/** Saves the state that shortens the next start, and closes. No service may be at work on the stores any more. */
+/**
+ * Saves the state that shortens the next start, and closes. No service may be at work on the stores any more.
+ */
 export async function closeStores(
   { log, pages, identity }: VolumeStores,
   logUpkeep: LogUpkeep,
@@ -193,7 +199,7 @@ export async function closeStores(
     logUpkeep.save();
     pages.sync();
   } catch (err) {
-    // Both only spare the next start some work: all that was acknowledged is durable already.
+    // Both only save the next start some work: everything that was acknowledged is already durable.
     logger.error({ err }, `the last state was not saved: ${errorMessage(err)}`);
   }
   await log.close().catch((err: unknown) => logger.error({ err }, 'closing the WAL failed'));

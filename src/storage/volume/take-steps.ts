@@ -1,4 +1,4 @@
-/** Runs long work of the engine, which comes in steps of some milliseconds. */
+/** Runs long engine work that is divided into steps of a few milliseconds. */
 import { setImmediate as turn } from 'node:timers/promises';
 
 /** Yields to the event loop between the steps. */

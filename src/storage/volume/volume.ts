@@ -1,6 +1,6 @@
 /**
- * A storage node's copy of one volume: its log and pages, and the services that keep them. Main and branches are the
- * same kind of volume. They differ in their options only: folder, budget, members and parent.
+ * A storage node's copy of one volume: its WAL and pages, and the services that keep them. Main and branches
+ * are the same kind of volume. They differ in their options only: directory, budget, members and parent.
  */
 import path from 'node:path';
 import type { Logger } from 'pino';
@@ -39,15 +39,18 @@ import { volumeRoutes } from './requests.js';
 import { Sessions, type Route } from './sessions.js';
 import { closeStores, type VolumeStores } from './stores.js';
 
-/** Intervals of gossip from one round to the next, at rest. The home volume's rounds watch the peers for all volumes. */
+/**
+ * Number of gossip intervals between rounds in idle mode. The home volume's rounds watch the peers for all
+ * volumes.
+ */
 export const IDLE_INTERVALS = { home: 10, branch: 60 };
 
-/** The services that a storage node gives to each of its volumes. */
+/** The services that a storage node provides to each of its volumes. */
 export interface NodeServices {
   readonly secret: Buffer;
   readonly tls: TlsCredentials | null;
   readonly disk: Disk;
-  /** One for all volumes: the node rests while nothing happens in any of them. */
+  /** Shared by all volumes: the node is in idle mode while nothing happens in any of them. */
   readonly pace: Pace;
   readonly logThread: LogThread;
   /** host:port at which peers reach the node. */
@@ -58,7 +61,7 @@ export interface NodeServices {
 }
 
 export interface VolumeOptions {
-  /** Id, folder, members, and the limits of memory and time. */
+  /** Id, directory, members, and the limits of memory and time. */
   readonly config: StorageConfig;
   /** See StorageNode.home. */
   readonly isHome?: boolean;
@@ -130,7 +133,7 @@ export class Volume {
     });
     this.failure.catch(() => undefined); // the owner awaits it, perhaps later
 
-    // Log
+    // WAL
     this.logService = new LogService(
       acceptor,
       log,
@@ -342,7 +345,7 @@ export class Volume {
     return this.stores.pages;
   }
 
-  /** False while this copy has lost its memory, or its log is damaged. */
+  /** False while this copy has lost its memory, or its WAL is damaged. */
   get votes(): boolean {
     return this.stores.acceptor.learner === null;
   }
@@ -363,7 +366,7 @@ export class Volume {
 
   /** True while a compute or a command is connected, or work is running that will end by itself. */
   get isNeeded(): boolean {
-    // Log that cannot be archived now is kept, and archived when the volume is open again.
+    // WAL that cannot be archived now is kept, and archived when the volume is open again.
     const { active = false, behindMs = 0, making = null, problem = null } = this.backup.status ?? {};
     const isArchiving = active && (behindMs > 0 || making !== null) && problem === null;
     // A peer in repair may be copying from here.
@@ -396,12 +399,12 @@ export class Volume {
     return this.node.statusOf(this);
   }
 
-  /** Keeps log and pages from `at` on, under a lease of that name; null releases it. */
+  /** Keeps WAL and pages from `at` on, under a lease of that name; null releases it. */
   hold(name: string, at: Lsn | null): void {
     this.history.vacuum.lease({ name, lsn: at ?? INVALID_LSN }, at === null);
   }
 
-  /** Restarts ingest if the parent's page store was reopened: ingest waits while that store is away. */
+  /** Restarts ingest if the parent's page store was reopened: ingest waits while that store is closed. */
   followParent(): void {
     const { parentOpenings } = this.pages;
     if (this.parentOpenings === parentOpenings) return;
@@ -409,12 +412,12 @@ export class Volume {
     this.ingest.reset();
   }
 
-  /** Ends all work and connections, after all accepted log is durable. The stores stay open. Safe to repeat. */
+  /** Ends all work and connections, after all accepted WAL is durable. The stores stay open. Idempotent. */
   drain(): Promise<void> {
     return (this.drained ??= this.stopServices());
   }
 
-  /** Drains, then closes the stores. Safe to repeat. */
+  /** Drains, then closes the stores. Idempotent. */
   close(): Promise<void> {
     return (this.closed ??= this.drain().then(() => closeStores(this.stores, this.logUpkeep, this.logger)));
   }
@@ -443,7 +446,7 @@ export class Volume {
     this.backup.learn();
   }
 
-  /** Called when the durable end of the log or the commit LSN has moved. */
+  /** Called when the durable end of the WAL or the commit LSN has moved. */
   private logAdvanced(): void {
     this.node.pace.markActive();
     this.ingest.kick();
@@ -460,7 +463,7 @@ export class Volume {
 
   private ingestTarget(): Lsn {
     if (!this.rebuild.pagesReady) return INVALID_LSN;
-    // A full disk has better uses for its last space than pages, which can be made from the log at any time.
+    // A full disk should not spend its last space on pages, which can be rebuilt from the WAL at any time.
     return this.node.disk.full ? this.pages.appliedLsn : this.stores.acceptor.readableLsn;
   }
 

@@ -14,7 +14,10 @@ export interface ListedPage {
   readonly next: string | null;
 }
 
-/** Reads a page of a listing. Null: it is cut off, is a proxy's web page or an error, or lacks the token that it needs. */
+/**
+ * Parses a page of a listing. Returns null if it is truncated, is an error or a proxy's web page, or lacks a
+ * required continuation token.
+ */
 export function listedObjects(xml: string): ListedPage | null {
   const root = /<([\w:]+)/.exec(xml)?.[1];
   if (root === undefined || /^(html|error)$/i.test(root) || !xml.includes(`</${root}>`)) return null;

@@ -1,8 +1,9 @@
 /**
- * Credentials, region and endpoint for S3, from the environment and AWS's shared files, as every S3 tool reads them.
+ * Credentials, region and endpoint for S3, from the environment and AWS's shared files, as every S3 tool
+ * reads them.
  *
- * Temporary keys come from a program, a container's agent, an instance's metadata or a token service. Each is asked
- * only when the environment or the profile names it: this file has no built-in address.
+ * Temporary credentials come from a program, a container's agent, an instance's metadata or a token service.
+ * Each is contacted only when the environment or the profile names it: this file has no built-in address.
  */
 import { exec } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -19,21 +20,26 @@ export interface S3Access {
   /** The token of temporary credentials. */
   readonly sessionToken: string | null;
   /**
-   * The keys above are empty: each host gets temporary ones from the source in its own environment, and renews them.
+   * If true, the keys above are empty: each host gets and renews temporary credentials from the source in its
+   * own environment.
    */
   readonly renewed?: true;
   readonly region: string;
   /** Null: Amazon's own. */
   readonly endpoint: string | null;
-  /** Certificates (PEM) to trust instead of the usual ones: their text, for other hosts may lack the file. */
+  /**
+   * CA certificates (PEM) to trust instead of the default ones. This is their text, because other hosts may
+   * lack the file.
+   */
   readonly authorities?: string;
 }
 
 const DEFAULT_REGION = 'us-east-1';
 
 /**
- * Reads the access to S3, without any request. The environment goes before the files, and fixed keys before temporary
- * ones. Throws BACKUP_NO_CREDENTIALS, USAGE_BACKUP_ENDPOINT, USAGE_BACKUP_AUTHORITY.
+ * Reads the S3 access settings without sending a request. The environment takes precedence over the files,
+ * and fixed credentials over temporary ones. Throws BACKUP_NO_CREDENTIALS, USAGE_BACKUP_ENDPOINT,
+ * USAGE_BACKUP_AUTHORITY.
  */
 export function s3Access(env: Environment = process.env): S3Access {
   const profile = readProfile(env);
@@ -78,12 +84,12 @@ function endpointOf(text: string | undefined): string | null {
   return text.replace(/\/+$/, '');
 }
 
-/** Keys are renewed this long before they expire, but not in the first half of their life. */
+/** Credentials are renewed this long before they expire, but not in the first half of their lifetime. */
 const EARLY_MS = 5 * 60_000;
-/** Pause after a failed renewal, while the old keys are still valid. */
+/** Pause after a failed renewal, while the old credentials are still valid. */
 const AGAIN_MS = 10_000;
 
-/** This host's temporary keys for S3, renewed before they expire. */
+/** This host's temporary S3 credentials, renewed before they expire. */
 export class HostKeys {
   private keys: EndingKeys | null = null;
   private renewAt = 0;
@@ -101,7 +107,7 @@ export class HostKeys {
     return this.asking;
   }
 
-  /** Drops keys that the store has refused as expired. */
+  /** Drops credentials that the store has rejected as expired. */
   forget(refused: EndingKeys): void {
     if (this.keys === refused) this.keys = null;
   }
@@ -134,16 +140,19 @@ function noSource(): DbError {
   );
 }
 
-/** Temporary keys. */
+/** Temporary credentials. */
 export interface EndingKeys {
   readonly accessKeyId: string;
   readonly secretAccessKey: string;
   readonly sessionToken: string | null;
-  /** Milliseconds since 1970; Infinity: not known to end. */
+  /** Milliseconds since 1970; Infinity: no known expiry. */
   readonly endsAt: number;
 }
 
-/** Gets keys now. Throws BACKUP_NO_CREDENTIALS, with the reaction `retry` when the source did not answer. */
+/**
+ * Fetches credentials. Throws BACKUP_NO_CREDENTIALS, with the reaction `retry` when the source did not
+ * answer.
+ */
 export type KeySource = () => Promise<EndingKeys>;
 
 const ANSWER_MS = 10_000;
@@ -152,7 +161,8 @@ const TOKEN_SECONDS = '21600';
 const ROLE_PATH = '/latest/meta-data/iam/security-credentials/';
 
 /**
- * Finds the first source that is named, in the order of AWS's tools, without asking it. Throws BACKUP_NO_CREDENTIALS.
+ * Finds the first configured source, in the order that AWS's tools use, without contacting it. Throws
+ * BACKUP_NO_CREDENTIALS.
  */
 function keySource(env: Environment): KeySource | null {
   const profile = readProfile(env);
@@ -203,7 +213,7 @@ function webIdentity(env: Environment, profile: Profile): KeySource | null {
   };
 }
 
-/** Runs a credential_process: a shell command line that prints keys in AWS's format. */
+/** Runs a credential_process: a shell command line that prints credentials in AWS's format. */
 async function fromProgram(program: string, env: Environment): Promise<EndingKeys> {
   const what = 'the credential_process of the profile';
   let stdout: string;
@@ -219,7 +229,7 @@ async function fromProgram(program: string, env: Environment): Promise<EndingKey
   return keysIn(stdout, what);
 }
 
-/** Gets keys by IMDSv2 only: a token, then the name of the role, then its keys. */
+/** Fetches credentials through IMDSv2 only: first a token, then the role's name, then its credentials. */
 async function fromInstance(base: string): Promise<EndingKeys> {
   const token = await ask(`${base}/latest/api/token`, {
     method: 'PUT',
@@ -254,7 +264,10 @@ function address(variable: string, text: string): string {
   });
 }
 
-/** Sends a request to a source of keys. Redirects are refused. The answer may be secret, so no message quotes it. */
+/**
+ * Sends a request to a source of credentials. Redirects are refused. The answer may be secret, so no message
+ * quotes it.
+ */
 async function ask(url: string, request: Omit<HttpRequest, 'timeoutMs'>): Promise<string> {
   let status: number;
   let text: string;
@@ -309,7 +322,7 @@ function missing(what: string, more: ConstructorParameters<typeof DbError>[2] = 
 }
 
 export type Environment = Readonly<Record<string, string | undefined>>;
-/** A section of AWS's shared files: keys, a region, or a source of keys. */
+/** A section of AWS's shared files: credentials, a region, or a source of credentials. */
 export type Profile = Readonly<Record<string, string>>;
 
 function profileName(env: Environment): string {
@@ -349,7 +362,10 @@ function readAuthorities(env: Environment, profile: Profile): string | undefined
   return certificates.join('\n');
 }
 
-/** Reads `[name]` and `key = value`. Lines indented below a key without a value are one service's, and left out. */
+/**
+ * Reads `[name]` and `key = value`. Lines indented below a key without a value belong to a single service,
+ * and are ignored.
+ */
 function sections(file: string): Map<string, Record<string, string>> {
   const found = new Map<string, Record<string, string>>();
   let text: string;

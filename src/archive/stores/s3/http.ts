@@ -1,6 +1,6 @@
 /**
- * HTTP requests to S3 and to services that give keys for it. Node's fetch() does not serve here: it takes no certificate
- * authority, follows redirections, and unpacks answers.
+ * HTTP requests to S3 and to credential services. Node's fetch() is unsuitable: it accepts no CA, follows
+ * redirects, and decompresses responses.
  */
 import http from 'node:http';
 import https from 'node:https';
@@ -13,7 +13,9 @@ export interface HttpRequest {
   /** The result of agentTrusting(). */
   readonly agent?: https.Agent | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** Time for the request, and again for the answer, beside what their bytes take on a slow line. */
+  /**
+   * Timeout for the request, and again for the response, in addition to their transfer time on a slow link.
+   */
   readonly timeoutMs: number;
 }
 
@@ -23,29 +25,36 @@ export interface HttpAnswer {
   readonly body: Buffer;
 }
 
-/** The slowest line that is waited for. */
+/** The slowest transfer rate that we wait for. */
 const BYTES_PER_MS = 128;
-/** Servers close idle connections; it is better to do so before them. */
+/** Servers close idle connections; it is better to close them first. */
 const IDLE_MS = 4000;
 
-/** Makes an agent that trusts these certificates (PEM) and no others. Undefined stands for Node's own authorities. */
+/**
+ * Makes an agent that trusts these certificates (PEM) and no others. Undefined stands for Node's default CAs.
+ */
 export function agentTrusting(ca: string | undefined): https.Agent | undefined {
   if (ca === undefined) return undefined;
   return new https.Agent({ keepAlive: true, timeout: IDLE_MS, secureContext: createSecureContext({ ca }) });
 }
 
-/** Checks whether a request failed because no trusted authority has signed the server's certificate. */
+/** Checks whether a request failed because no trusted CA has signed the server's certificate. */
 export function isUntrusted(err: unknown): boolean {
   return /SELF_SIGNED|UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)/.test(String((err as NodeJS.ErrnoException).code));
 }
 
-/** Says why a request failed. Node has only a code when each of a name's addresses refuses. */
+/**
+ * Describes why a request failed. Node provides only a code when all addresses of a host name refuse the
+ * connection.
+ */
 export function failureOf(err: unknown): string {
   const { message, code } = err as NodeJS.ErrnoException;
   return message || String(code);
 }
 
-/** Sends one request and reads the whole answer. Throws Node's own errors, also for an answer that is cut off. */
+/**
+ * Sends one request and reads the whole answer. Throws Node's own errors, also for an answer that is cut off.
+ */
 export async function exchange(url: string, request: HttpRequest): Promise<HttpAnswer> {
   const { method = 'GET', body, agent, signal, timeoutMs } = request;
   const options = { method, headers: { ...request.headers, 'accept-encoding': 'identity' }, signal };

@@ -1,6 +1,6 @@
 /**
- * S3, and the many servers that speak like it: five requests, signed by aws4fetch. Other servers are addressed by
- * path, get no headers that only Amazon's knows, and may have clocks of their own.
+ * A client for S3 and compatible servers: five kinds of request, signed by aws4fetch. Servers other than
+ * Amazon's are addressed by path, get no Amazon-specific headers, and may have skewed clocks.
  */
 import { createHash } from 'node:crypto';
 import type { Agent } from 'node:https';
@@ -18,19 +18,21 @@ export interface S3Options {
   /** Without slashes at its ends; '' for the whole bucket. */
   readonly prefix: string;
   readonly access: S3Access;
-  /** Names the source of temporary keys, when `access` has no keys. Default: this process's environment. */
+  /**
+   * Names the source of temporary credentials when `access` has none. Default: this process's environment.
+   */
   readonly env?: Environment;
   readonly signal?: AbortSignal | undefined;
   readonly retries?: RetryPolicy;
-  /** Timeout of one request, to which the time for its bytes on a slow line is added. */
+  /** Timeout of one request, in addition to its transfer time on a slow link. */
   readonly timeoutMs?: number;
 }
 
 const TIMEOUT_MS = 15_000;
-/** Clocks that differ by less are no reason for a refusal. */
+/** A smaller clock skew cannot be the reason for a refusal. */
 const SKEW_MS = 60_000;
 const HASHED_AT_ONCE = 1024 * 1024;
-/** Refusals that the same request may not meet again: a body changed on its way, two writers at once. */
+/** Errors that may not recur on a retry: a body corrupted in transit, or two concurrent writers. */
 const PASSING = new Set([
   'RequestTimeout',
   'BadDigest',
@@ -64,7 +66,7 @@ export class S3Store implements ObjectStore {
   /** False once the server has said that it does not know `If-None-Match`. */
   knowsConditions = true;
   private readonly agent: Agent | undefined;
-  /** Null: the fixed keys of `access` are used. */
+  /** Null: the fixed credentials of `access` are used. */
   private readonly renewed: HostKeys | null;
   private keys: EndingKeys | null = null;
   private readonly base: string;
@@ -80,7 +82,7 @@ export class S3Store implements ObjectStore {
   async put(name: string, body: Buffer, { ifAbsent = false } = {}): Promise<boolean> {
     const conditional = ifAbsent && this.knowsConditions;
     const headers: Record<string, string> = {
-      // With it the server refuses a body that was cut or changed on its way.
+      // This makes the server refuse a body that was truncated or corrupted in transit.
       'x-amz-content-sha256': await sha256(body),
       // Buckets with Object Lock demand a checksum beside it, and this is the one that all servers know.
       'content-md5': await md5(body),
@@ -119,7 +121,7 @@ export class S3Store implements ObjectStore {
       if (token !== '') query['continuation-token'] = token;
       else if (after !== undefined) query['start-after'] = start + after;
       const page = await this.retrying(() => this.listOnce(query));
-      // Some servers know no start-after.
+      // Some servers do not support start-after.
       yield page.objects
         .map((object) => ({ ...object, name: object.name.slice(start.length) }))
         .filter(({ name }) => after === undefined || name > after);
@@ -139,7 +141,7 @@ export class S3Store implements ObjectStore {
     throw this.away('GET list', 'the listing is truncated and has no continuation token');
   }
 
-  /** Answers with a status below 300, or one of `expected`. */
+  /** Sends a request, and returns a response whose status is below 300 or one of `expected`. */
   private ask(question: Question, expected: readonly number[]): Promise<HttpAnswer> {
     return this.retrying(() => this.askOnce(question, expected));
   }
@@ -161,7 +163,7 @@ export class S3Store implements ObjectStore {
     }
     if (answer.status < 300 || expected.includes(answer.status)) return answer;
     if (this.keys && answerCode(answer.body) === 'ExpiredToken') {
-      // The keys expired by the server's clock, or were revoked. The source may have new ones by now.
+      // The credentials expired by the server's clock, or were revoked. The source may have new ones by now.
       this.renewed!.forget(this.keys);
       throw new DbError('BACKUP_STORE_DENIED', `${this.url} reports that the credentials have expired`, {
         reaction: 'retry',
@@ -241,7 +243,7 @@ export class S3Store implements ObjectStore {
   }
 }
 
-/** Gives the URL below which a bucket's objects are. */
+/** Returns the URL below which a bucket's objects are. */
 export function bucketAddress(
   bucket: string,
   { region, endpoint }: Pick<S3Access, 'region' | 'endpoint'>,
@@ -252,7 +254,7 @@ export function bucketAddress(
   return bucket.includes('.') ? `https://${host}/${bucket}` : `https://${bucket}.${host}`;
 }
 
-/** Hashes in slices, for Node has no MD5 in another thread. */
+/** Hashes in slices, because Node cannot compute MD5 in another thread. */
 async function md5(bytes: Buffer): Promise<string> {
   const hash = createHash('md5');
   for (let at = 0; at < bytes.length; at += HASHED_AT_ONCE) {
@@ -268,9 +270,9 @@ function amzDate(ms: number): string {
 
 /** Bounded retries with backoff, which object stores expect of clients when they are busy or unreachable. */
 export interface RetryPolicy {
-  /** Tries in all. */
+  /** Total number of attempts. */
   readonly attempts: number;
-  /** Before the second try; doubled each time, with a random part. */
+  /** Pause before the second attempt. It doubles each time, with jitter. */
   readonly firstMs: number;
   readonly longestMs: number;
 }

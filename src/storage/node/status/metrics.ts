@@ -101,7 +101,7 @@ const IN_STATUS: Readonly<Record<string, Metric<Measured, number>>> = {
   pagesDamaged: gauge('pages_damaged', '1 while the page store is damaged, or is being rebuilt after damage', ({ volume }) => volume.rebuild.status?.cause ? 1 : 0),
 };
 
-/** Positions are LSNs: bytes of log since the volume's beginning. */
+/** Positions are LSNs: bytes of WAL since the volume's beginning. */
 // prettier-ignore
 const STORAGE_METRICS: Table<Measured> = { prefix: 'aurora_storage_', metrics: [
   ...Object.values(IN_STATUS),
@@ -164,7 +164,10 @@ interface MeasuredBackups {
   commitLsn(): Lsn;
 }
 
-/** A value that the node does not know gives no sample: an alert on an age must not take it for 1970. */
+/**
+ * A value that the node does not know produces no sample, so that an alert on an age does not mistake it for
+ * 1970.
+ */
 // prettier-ignore
 export const BACKUP_METRICS: Table<MeasuredBackups> = { prefix: 'aurora_backup_', metrics: [
   gauge('configured', 'Whether backups are made of this volume', ({ backup }) => Number(Boolean(backup.status?.url))),
@@ -194,7 +197,7 @@ export function metricsRegistry(measured: Measured): Registry {
   return registry;
 }
 
-/** Gives NodeStatus.metrics. */
+/** Returns NodeStatus.metrics. */
 export function statusMetrics(measured: Measured): Record<string, number> {
   return Object.fromEntries(Object.entries(IN_STATUS).map(([key, { value }]) => [key, value(measured)]));
 }
@@ -236,7 +239,7 @@ function newsAges(gossip: GossipService): Record<string, number> {
   return Object.fromEntries(others.map(({ id, newsAgeMs }) => [id, newsAgeMs! / 1000]));
 }
 
-/** Gives no sample while backups are off. */
+/** Returns no sample while backups are off. */
 function ifConfigured(
   value: (status: BackupStatus, commitLsn: Lsn) => number | null,
 ): (source: MeasuredBackups) => number | null {

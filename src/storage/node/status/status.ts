@@ -1,6 +1,7 @@
 /**
- * The status that a storage node reports for one of its volumes. A new field is declared in net/node-status.ts and
- * filled in here. If peers are to act on it, volume/members/peer-status.ts must list it too.
+ * The status that a storage node reports for one of its volumes. A new field is declared in
+ * net/node-status.ts and filled in here. If peers are to act on it, volume/members/peer-status.ts must list
+ * it too.
  */
 import { PG_MAJOR } from '../../../engine/page/constants.js';
 import { FEATURES } from '../../../net/features.js';

@@ -1,6 +1,7 @@
 /**
- * A storage node's background work on its volumes: it keeps main open, closes idle volumes, learns from its peers
- * which branches were made or dropped while it was away, and starts the repair of branches that lack pages.
+ * A storage node's background work on its volumes: it keeps main open, closes idle volumes, learns from its
+ * peers which branches were made or dropped while it was away, and starts the repair of branches that lack
+ * pages.
  */
 import type { Logger } from 'pino';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
@@ -33,7 +34,7 @@ export class BranchUpkeep {
   private stopChecks: Cancel | undefined;
   private learning: Promise<void> | null = null;
   private repairing: Promise<void> | null = null;
-  /** Peers whose branches this node has taken over since it lost its memory and votes again. */
+  /** Peers whose branches this node has adopted since it lost its memory and votes again. */
   private readonly recalledFrom = new Set<string>();
   /** BranchMemory.isForgetful(), which is a query, and never becomes true while the node runs. */
   private isForgetful: boolean;
@@ -67,8 +68,9 @@ export class BranchUpkeep {
 
   private async learn(): Promise<void> {
     const { memory, home, branches } = this.parts;
-    // Until the node votes again, a writer may still count what it answered before it lost its memory. So only a list
-    // that a peer gives after that is complete: it must be asked for now, and cannot come from gossip.
+    // Until the node votes again, a writer may still count what it answered before it lost its memory. So
+    // only a list that a peer sends after that is complete: it must be asked for now, and cannot come from
+    // gossip.
     const isRecalling = this.isForgetful && home.votes;
     const fresh = isRecalling ? await home.peers.refresh() : [];
     for (const peer of home.peers.connected) {
@@ -152,7 +154,7 @@ export class BranchUpkeep {
       );
   }
 
-  /** Runs `work`, and logs a failure unless it repeats the last one. The next check tries again. */
+  /** Runs `work`, and logs a failure unless it is the same as the last one. The next check retries. */
   private async watched(what: string, work: () => Promise<void>): Promise<boolean> {
     try {
       await work();

@@ -1,6 +1,6 @@
 /**
- * The durable list of the branches that a storage node knows. Makes and drops the node's copies of them, and keeps
- * those that are ready in the map of volumes.
+ * The durable list of the branches that a storage node knows. Creates and drops the node's copies of them,
+ * and keeps those that are ready in the map of volumes.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -22,7 +22,7 @@ import type { OpenBranch } from './open-branch.js';
 import type { Volumes, VolumeSpec } from './volumes.js';
 
 export interface BranchesParts {
-  /** The node's folder. */
+  /** The node's directory. */
   readonly dir: string;
   readonly nodeId: string;
   /** The volume that the node was made with; it has no row. */
@@ -40,22 +40,27 @@ export interface NewBranch {
 
 export interface Branch {
   row: BranchRow;
-  /** The log that this process wrote for the branch, until it is first opened. */
+  /** The WAL that this process wrote for the branch, until it is first opened. */
   made: { readonly log: Recovered; readonly atMs: number } | null;
   readonly use: DirectoryUse;
 }
 
-/** Errors of a parent that no longer has the branch point. The branch's other nodes may have got it in time. */
+/**
+ * Errors of a parent that no longer has the branch point. The branch's other nodes may have got it in time.
+ */
 const TOO_LATE = ['PAGE_GONE_BY_GC', 'LOG_GONE', 'LOG_DAMAGED', 'PAGE_STORE_DAMAGED', 'PAGE_PARENT_GONE'];
 
-/** A log that this process wrote less than this long ago is trusted without reading it again. */
+/** A WAL that this process wrote less than this long ago is trusted without reading it again. */
 const JUST_MADE_MS = 10_000;
 
 export class Branches {
   private readonly byId = new Map<string, Branch>();
   private readonly making = new Map<string, Promise<void>>();
   private readonly dropping = new Map<string, Promise<void>>();
-  /** Branches that were dropped before this node knew them: a peer's news of their creation may be on its way. */
+  /**
+   * Branches that were dropped before this node knew them: a peer's update about their creation may still
+   * arrive.
+   */
   private readonly droppedUnknown = new Set<string>();
   /** Null after a row has changed. */
   private cached: { readonly digest: string | undefined } | null = null;
@@ -76,7 +81,7 @@ export class Branches {
     this.resumed = this.resume();
   }
 
-  /** Refuses further creations and drops, and waits for those under way. */
+  /** Refuses further creations and drops, and waits for those in progress. */
   async stop(): Promise<void> {
     this.stopping = true;
     await this.resumed;
@@ -123,8 +128,8 @@ export class Branches {
   }
 
   /**
-   * Makes this node's copy of a new branch; does nothing if it exists. Throws BRANCH_EXISTS, BRANCH_DROPPED,
-   * USAGE_BRANCH, NODE_FORGOT_BRANCHES, NODE_BEHIND, and as buildBranch().
+   * Creates this node's copy of a new branch; does nothing if it exists. Throws BRANCH_EXISTS,
+   * BRANCH_DROPPED, USAGE_BRANCH, NODE_FORGOT_BRANCHES, NODE_BEHIND, and the errors of buildBranch().
    */
   async make(parentId: string, branch: NewBranch, timeoutMs: number): Promise<void> {
     const { at, configuration } = branch;
@@ -174,7 +179,7 @@ export class Branches {
     await once(this.dropping, volumeId, () => this.delete(branch));
   }
 
-  /** Takes over a peer's row: a branch that it has, or has dropped. Throws NODE_BEHIND, BRANCH_HAS_BRANCHES. */
+  /** Adopts a peer's row: a branch that it has, or has dropped. Throws NODE_BEHIND, BRANCH_HAS_BRANCHES. */
   async learn(theirs: BranchRow): Promise<void> {
     const { volumes, memory, nodeId } = this.parts;
     const { volumeId, parentId, configuration } = theirs;
@@ -194,7 +199,8 @@ export class Branches {
         this.save({ ...ours, ...theirs, state: ours?.state ?? 'elsewhere', shares: ours?.shares ?? false });
       return;
     }
-    // A founding member that never had a copy has promised nothing. Any other is rebuilt as after the loss of its disk.
+    // A founding member that never had a copy has promised nothing. Any other is rebuilt as after the loss of
+    // its disk.
     if (!ours && configuration.generation === 1 && !memory.isForgetful() && volumes.has(parentId))
       try {
         await volumes.with(parentId, (parent) => parent.ingest.waitApplied(theirs.at, 0));
@@ -207,14 +213,16 @@ export class Branches {
           `branch ${volumeId} is copied from other nodes: ${err.message}`,
         );
       }
-    // A folder that is still here counts: it has an identity.db of its own.
+    // A directory that is still here counts: it has an identity.db of its own.
     const shares = await isThere(this.directoryOf(volumeId));
     if (this.dropIfOrdered(theirs)) return;
     this.save({ ...theirs, state: 'ready', shares, inRepair: true });
     await volumes.open(volumeId); // starts the rebuild
   }
 
-  /** Ends the repair of a branch whose pages are whole, and releases the parent's pages if it shares none. */
+  /**
+   * Ends the repair of a branch whose pages are complete, and releases the parent's pages if it shares none.
+   */
   async endRepair(branch: Branch): Promise<void> {
     const { volumes } = this.parts;
     const { volumeId, parentId, shares } = branch.row;
@@ -268,8 +276,8 @@ export class Branches {
   }
 
   /**
-   * Retains the parent's pages for a branch that is rebuilt, so that it copies only the pages that differ from them.
-   * Throws PAGE_NOT_APPLIED while the parent has no pages itself.
+   * Retains the parent's pages for a branch that is rebuilt, so that it copies only the pages that differ
+   * from them. Throws PAGE_NOT_APPLIED while the parent has no pages itself.
    */
   private shareAgain(branch: Branch, parent: Volume): SharedParent {
     const { volumeId, shares, inRepair, at } = branch.row;
@@ -278,14 +286,16 @@ export class Branches {
     return pointAgain(parent.pages, volumeId, at);
   }
 
-  /** Saves a peer's branch as dropped if the order to drop it arrived before the news of it. */
+  /**
+   * Saves a peer's branch as dropped if the order to drop it arrived before the update about its creation.
+   */
   private dropIfOrdered(theirs: BranchRow): boolean {
     if (!this.droppedUnknown.delete(theirs.volumeId) || this.byId.has(theirs.volumeId)) return false;
     this.save({ ...theirs, state: 'dropped', shares: false, droppedMs: Date.now() });
     return true;
   }
 
-  /** Builds a branch, or joins the build that is under way. */
+  /** Builds a branch, or joins the build that is in progress. */
   private async finish(row: BranchRow): Promise<void> {
     if (this.stopping && !this.making.has(row.volumeId))
       throw new DbError('NODE_STOPPING', 'this node is stopping');
@@ -306,7 +316,7 @@ export class Branches {
         parent.hold(lease, at);
         try {
           await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o700 });
-          // A folder that exists is complete: the crash came after the last step.
+          // A directory that exists is complete: the crash came after the last step.
           if (!(await isThere(dir)))
             branch.made = { log: await buildBranch({ dir, nodeId, volumeId }, parent, at), atMs: begun };
         } catch (err) {
@@ -358,7 +368,7 @@ export class Branches {
   }
 }
 
-/** Starts `work`, unless `running` has work for that volume: then gives that. */
+/** Starts `work`, unless `running` already has work for that volume, in which case it returns that. */
 function once(
   running: Map<string, Promise<void>>,
   volumeId: string,

@@ -1,6 +1,6 @@
 /**
- * Builds the folder of a node's copy of a branch: pages shared with the parent, and the log that a compute continues.
- * The result is like a copy of the parent that has lost all later writes.
+ * Builds the directory of a node's copy of a branch: pages shared with the parent, and the WAL that a compute
+ * continues. The result is like a copy of the parent that has lost all later writes.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -25,14 +25,15 @@ export interface BranchBirth {
 }
 
 /**
- * Leaves a complete folder or none. From the first step on the parent retains its pages as of `at`. Gives the state
- * of the new log, for its first opening. Throws PAGE_GONE_BY_GC, LOG_GONE, USAGE_NOT_RECORD_END.
+ * Leaves a complete directory or none. From the first step on the parent retains its pages as of `at`.
+ * Returns the state of the new WAL, for its first opening. Throws PAGE_GONE_BY_GC, LOG_GONE,
+ * USAGE_NOT_RECORD_END.
  */
 export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): Promise<Recovered> {
   const { dir, nodeId, volumeId } = birth;
   const control = await parent.logReader.controlState(at);
   retainPoint(parent.pages, volumeId, at, control);
-  // A compute that starts at `at` goes on in the middle of the segment of the last record.
+  // A compute that starts at `at` continues in the middle of the segment of the last record.
   const last = Math.min(control.lastRecordLsn || at, at);
   const begin = lsn(last - (last % control.segmentSize));
   return buildDirectory(dir, async (partial) => {

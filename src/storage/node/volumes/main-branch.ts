@@ -1,6 +1,6 @@
 /**
- * Finds the volume that is main: the computes in the cluster's own folders serve it, and it has most of a storage
- * node's memory. A restore makes another branch main. Hosts agree on it in the members' document
+ * Finds the volume that is main: the computes in the cluster's own directories serve it, and it has most of a
+ * storage node's memory. A restore makes another branch main. Hosts agree on it in the members' document
  * (src/cluster/branches/hosts.ts); with a single host, its nodes get it as a setting when they start.
  */
 import { parseDocument } from '../../../engine/register/index.js';
@@ -25,7 +25,10 @@ export class MainBranch {
     return this.agreed ?? (told || volumeId);
   }
 
-  /** The main volume that the hosts have agreed on, as far as this node knows; null: no host has ever changed it. */
+  /**
+   * The main volume that the hosts have agreed on, as far as this node knows; null: no host has ever changed
+   * it.
+   */
   get agreed(): string | null {
     const text = this.parts.document();
     if (text === null) return null;

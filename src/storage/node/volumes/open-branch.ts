@@ -1,4 +1,6 @@
-/** Opens a branch as a volume, with options that follow from the node's configuration, its row and its budget. */
+/**
+ * Opens a branch as a volume, with options that follow from the node's configuration, its row and its budget.
+ */
 import type { Logger } from 'pino';
 import type { Recovered } from '../../../engine/log/index.js';
 import type { PageStore } from '../../../engine/pages/store.js';
@@ -40,8 +42,8 @@ export function branchOpener(
   nodeLogger: Logger,
 ): OpenBranch {
   const queue = new LowPriorityQueue();
-  // Dozens of volumes may be open beside main, which goes first. They get less memory and shorter slices, and one
-  // queue for ingest: together they make pages no faster than one would.
+  // Dozens of volumes may be open beside main, which goes first. They get less memory and shorter slices, and
+  // one queue for ingest: together they make pages no faster than one would.
   const budgets = {
     full: { limits: {}, turn: undefined },
     small: { limits: smallLimits(nodeConfig), turn: () => queue.next() },

@@ -1,6 +1,6 @@
 /**
- * The map of the volumes that a storage node has a copy of. A volume is opened when a session or a task needs it,
- * after its parent, and closed when it is idle. Main stays open and has the full budget.
+ * The map of the volumes that a storage node has a copy of. A volume is opened when a session or a task needs
+ * it, after its parent, and closed when it is idle. Main stays open and has the full budget.
  */
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../../engine/errors.js';
@@ -10,7 +10,7 @@ import type { Volume } from '../../volume/volume.js';
 /** A volume's share of the node's memory and time; see open-branch.ts. */
 export type Budget = 'full' | 'small';
 
-/** The instructions for opening one volume. */
+/** How to open one volume. */
 export interface VolumeSpec {
   readonly volumeId: string;
   readonly parentId: string | null;
@@ -52,7 +52,7 @@ export class Volumes {
     });
   }
 
-  /** Adds an open volume and holds it for good. The caller closes it. */
+  /** Adds an open volume and holds it permanently. The caller closes it. */
   pin(volume: Volume): void {
     this.add({ volumeId: volume.id, parentId: null, open: () => Promise.resolve(volume) });
     const slot = this.slots.get(volume.id)!;
@@ -77,7 +77,10 @@ export class Volumes {
     return this.slots.get(volumeId)?.open?.volume ?? null;
   }
 
-  /** Opens the volume if it is closed, and keeps it open while `work` runs. Throws NET_WRONG_VOLUME, NODE_STOPPING. */
+  /**
+   * Opens the volume if it is closed, and keeps it open while `work` runs. Throws NET_WRONG_VOLUME,
+   * NODE_STOPPING.
+   */
   async with<T>(volumeId: string, work: (volume: Volume) => T | Promise<T>): Promise<T> {
     const slot = this.slots.get(volumeId);
     if (!slot) throw wrongVolume(volumeId);
@@ -89,16 +92,19 @@ export class Volumes {
     }
   }
 
-  /** Opens the volume until it is idle again. Throws as with(). */
+  /** Opens the volume until it is idle again. Throws the same errors as with(). */
   open(volumeId: string): Promise<void> {
     return this.with(volumeId, () => undefined);
   }
 
-  /** Hands a session to its volume. Throws NODE_BRANCH_CLOSED, and as with() and Sessions.admit(). */
+  /**
+   * Hands a session to its volume. Throws NODE_BRANCH_CLOSED, and the errors of with() and Sessions.admit().
+   */
   async admit(session: Session): Promise<void> {
     const { volumeId, role } = session;
     if (role !== 'peer') return this.with(volumeId, (volume) => volume.sessions.admit(session));
-    // Peers do not open a volume: the nodes would keep it open for each other for ever. An unknown one may come yet.
+    // Peers do not open a volume: the nodes would keep it open for each other forever. An unknown volume may
+    // still be announced.
     const volume = this.find(volumeId);
     if (!volume) throw new DbError('NODE_BRANCH_CLOSED', `branch ${volumeId} is not open on this node`);
     volume.sessions.admit(session);
@@ -128,7 +134,7 @@ export class Volumes {
     await Promise.all(closing);
   }
 
-  /** Refuses further openings, and resolves when those under way have ended. */
+  /** Refuses further openings, and resolves when those in progress have ended. */
   async stopOpening(): Promise<void> {
     this.stopping = true;
     await Promise.all([...this.slots.values()].map(({ turn }) => turn));
@@ -182,7 +188,9 @@ export class Volumes {
     this.logger.info({ branch: volume.id }, 'branch closed');
   }
 
-  /** Closes a volume that broke an invariant. The next opening starts from the disk, as a new process would. */
+  /**
+   * Closes a volume that broke an invariant. The next opening starts from the disk, as a new process would.
+   */
   private failed(slot: Slot, volume: Volume, err: unknown): void {
     const branch = volume.id;
     this.logger.error({ err, branch }, `branch ${branch} failed, and is closed: ${errorMessage(err)}`);

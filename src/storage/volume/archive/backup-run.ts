@@ -1,4 +1,4 @@
-/** One storage node's turn at the backups: it archives the log, and makes a base when one is due. */
+/** One storage node's turn at the backups: it archives the WAL, and takes a base backup when one is due. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import { FileNotes, LogArchive } from '../../../archive/log/log-archive.js';
@@ -28,25 +28,28 @@ export interface RunParts {
   readonly log: LogStore;
   readonly pages: PageStore;
   readonly base: BaseService;
-  /** End of the log that is committed, and durable here. */
+  /** End of the WAL that is committed, and durable here. */
   committedLsn(): Lsn;
   /** The latest time of a commit up to there, in microseconds since 1970. */
   committedAt(at: Lsn): Promise<number>;
-  /** Keeps history from there on, for a while; null ends it. */
+  /** Holds history from this LSN on for a limited time; null releases it. */
   lease(at: Lsn | null): void;
   /** Time after which a lease ends unless it is renewed. */
   readonly leaseMs: number;
-  /** The secret that signs settings files in the log. */
+  /** The secret that signs settings files in the WAL. */
   fileSecret(): Buffer;
 }
 
-/** Interval at which new log is uploaded. */
+/** Interval at which new WAL is uploaded. */
 const TAIL_MS = 10_000;
-/** Pause after a base has failed. */
+/** Pause after a base backup has failed. */
 const AGAIN_MS = 60_000;
-/** Interval at which the objects that a restore needs are checked. They are also checked before and after each base. */
+/**
+ * Interval at which the objects that a restore needs are checked. They are also checked before and after each
+ * base backup.
+ */
 const REVIEW_MS = 3_600_000;
-/** How long a base waits for the archive to reach its LSN: without that log it is useless. */
+/** How long a base backup waits for the archive to reach its LSN: without that WAL it is useless. */
 const ARCHIVED_MS = 600_000;
 
 interface Opened {
@@ -59,7 +62,7 @@ interface Opened {
 }
 
 export class BackupRun {
-  /** The failure of the last review, base or removal. */
+  /** The failure of the last review, base backup or removal. */
   problem: string | null = null;
   failedBases = 0;
   private readonly holdings: Holdings;
@@ -67,10 +70,10 @@ export class BackupRun {
   private tending: Promise<void> | null = null;
   private reviewedMs: number | null = null;
   private restUntilMs = -Infinity;
-  /** Bases in a row that were written, and could not be restored even so. */
+  /** Number of consecutive base backups that were written but still could not be restored. */
   private inVain = 0;
   private isRetentionDue = false;
-  /** Whether the last round threw: volume.json may have gone. */
+  /** Whether the last round threw: volume.json may have been deleted. */
   private hasFailed = false;
   private notedLsn: Lsn = INVALID_LSN;
   private readonly archivedWaiters = new LsnWaiters();
@@ -85,7 +88,7 @@ export class BackupRun {
     this.holdings = new Holdings(opened.store, opened.volume, opened.archive, logger);
   }
 
-  /** Finds the end of the archive. Throws BACKUP_NONE, and as VolumeStore. */
+  /** Finds the end of the archive. Throws BACKUP_NONE, and the errors of VolumeStore. */
   static async begin(parts: RunParts, settings: BackupSettings, logger: Logger): Promise<BackupRun> {
     const stopping = new AbortController();
     const marker = `${parts.volumeId}/${VOLUME_OBJECT}`;
@@ -107,7 +110,7 @@ export class BackupRun {
     return this.opened.volume;
   }
 
-  /** The newest whole base, and the reason of a loss; null before the first review. */
+  /** The newest complete base backup, and the reason of a loss; null before the first review. */
   get found(): Pick<BackupStatus, 'base' | 'lost'> | null {
     if (this.reviewedMs === null) return null;
     const { whole, lost } = this.holdings;
@@ -122,10 +125,11 @@ export class BackupRun {
     return this.opened.archive.lastGap;
   }
 
-  /** The progress of the base that is being made. */
+  /** The progress of the base backup that is being made. */
   get progress(): BackupStatus['making'] {
     const { writer, holdings, parts } = this;
-    // A loss is reported together with the base that mends it, or `backup start --wait` would give up.
+    // A loss is reported together with the base backup that repairs it, or `backup start --wait` would give
+    // up.
     const isNext = holdings.lost !== null && this.problem === null;
     if (!writer) return isNext ? { lsn: parts.pages.appliedLsn, pagesDone: 0, pagesTotal: 0 } : null;
     return { lsn: writer.source.lsn, pagesDone: writer.pagesDone, pagesTotal: writer.pagesTotal };
@@ -135,14 +139,14 @@ export class BackupRun {
     return this.stopping.signal.aborted;
   }
 
-  /** Takes over newer settings if they name the same place. */
+  /** Adopts newer settings if they have the same destination. */
   follows(settings: BackupSettings): boolean {
     const isSame = isDeepStrictEqual(
       [settings.place, settings.key],
       [this.settings.place, this.settings.key],
     );
     if (isSame && settings.version !== this.settings.version) {
-      // New settings may follow a repair, so the place is reviewed at once.
+      // New settings may follow a repair, so the destination is reviewed at once.
       this.restUntilMs = -Infinity;
       if (this.reviewedMs !== null) this.reviewedMs = -Infinity;
       this.problem = null;
@@ -151,7 +155,9 @@ export class BackupRun {
     return isSame && !this.isStopped;
   }
 
-  /** Archives the new log, and begins a base when one is due. Throws as VolumeStore. */
+  /**
+   * Archives the new WAL, and begins a base backup when one is due. Throws the same errors as VolumeStore.
+   */
   async round(): Promise<void> {
     const { signal } = this.stopping;
     const { place, archive } = this.opened;
@@ -167,7 +173,10 @@ export class BackupRun {
     if (isReviewDue || this.isBaseDue()) this.tending = this.tend().finally(() => (this.tending = null));
   }
 
-  /** Notes the files applied since the last call. A file that the archive already has is noted within a second. */
+  /**
+   * Marks the files applied since the last call as genuine. A file that the archive already has is marked
+   * within a second.
+   */
   private async noteFiles(): Promise<void> {
     const { appliedLsn } = this.parts.pages;
     const { files } = this.opened;
@@ -176,7 +185,7 @@ export class BackupRun {
     this.notedLsn = appliedLsn;
   }
 
-  /** Aborts the work under way. */
+  /** Aborts the work in progress. */
   stop(): void {
     this.stopping.abort();
     this.archivedWaiters.close(new DbError('NODE_STOPPING', 'this node has stopped making backups'));
@@ -190,7 +199,7 @@ export class BackupRun {
   private isBaseDue(): boolean {
     const { settings } = this;
     const { whole, newest, isSound } = this.holdings;
-    // A node that is catching up would make bases that are older than the newest, or than the gap.
+    // A node that is catching up would make base backups that are older than the newest, or than the gap.
     if (this.parts.pages.appliedLsn < Math.max(newest?.lsn ?? 0, this.gap?.end ?? 0)) return false;
     if (!whole || !isSound) return true;
     const scheduled = settings.schedule === null ? 0 : lastDue(settings.schedule, new Date()).getTime();
@@ -198,7 +207,10 @@ export class BackupRun {
     return begun < Math.max(settings.baseAfterMs, scheduled) || whole.lsn < (this.gap?.end ?? 0);
   }
 
-  /** Reviews the place, and makes a base if one is due. A failure is reported and retried, and archiving goes on. */
+  /**
+   * Reviews the destination, and takes a base backup if one is due. A failure is reported and retried, and
+   * archiving continues.
+   */
   private async tend(): Promise<void> {
     let what = 'review of the backups';
     try {
@@ -275,7 +287,10 @@ export class BackupRun {
   }
 }
 
-/** Makes sure that the place is the one that was configured, and has the volume's volume.json. Throws BACKUP_NONE. */
+/**
+ * Makes sure that the destination is the one that was configured, and has the volume's volume.json. Throws
+ * BACKUP_NONE.
+ */
 async function requireVolume(
   place: ObjectStore,
   { volumeId, pages }: RunParts,
@@ -294,8 +309,8 @@ async function requireVolume(
 }
 
 /**
- * The first base needs the log from its last record on. A plain PostgreSQL that continues with the archived segments
- * needs it from the last checkpoint on (aurora export --for-recovery).
+ * The first base backup needs the WAL from its last record on. A plain PostgreSQL that continues with the
+ * archived segments needs it from the last checkpoint on (aurora export --for-recovery).
  */
 function firstWanted(pages: PageStore): Lsn {
   const { appliedLsn, lastRecordLsn } = pages;

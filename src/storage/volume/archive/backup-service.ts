@@ -1,6 +1,6 @@
 /**
- * A volume's backups on one storage node: keeps the settings in backup.json, learns newer ones from the peers, and
- * archives while it is this node's turn. Without settings it does nothing.
+ * A volume's backups on one storage node: keeps the settings in backup.json, learns newer ones from the
+ * peers, and archives while it is this node's turn. Without settings it does nothing.
  */
 import { closeSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, writeSync } from 'node:fs';
 import path from 'node:path';
@@ -27,7 +27,7 @@ export interface BackupParts extends RunParts {
 }
 
 const ROUND_MS = 1000;
-/** Time between two rounds while the node rests and the archive is complete. */
+/** Time between two rounds while the node is in idle mode and the archive is complete. */
 const REST_MS = 10_000;
 /** Pause after a failure, in addition to the retries of the store's client. */
 const PAUSE_MS = 5000;
@@ -38,13 +38,13 @@ export class BackupService {
   /** The reason why nothing is archived although backups are configured. */
   private problem: string | null = null;
   private run: BackupRun | null = null;
-  /** The newest base of the last run that has ended. */
+  /** The newest base backup of the last run that has ended. */
   private lastBase: BackupStatus['base'] = null;
   private archived: Lsn | null = null;
   /** When the archive last advanced, or was complete. */
   private movedMs: number;
   private learning = false;
-  /** Failures, without the failed bases of the current run, which counts those itself. */
+  /** Failures, without the failed base backups of the current run, which counts those itself. */
   private failed = 0;
   private readonly stopping = new AbortController();
   private running: Promise<void> | null = null;
@@ -76,7 +76,7 @@ export class BackupService {
     await this.running;
   }
 
-  /** Takes settings that are newer, durably. Throws USAGE_*. */
+  /** Saves the settings durably if they are newer. Throws USAGE_*. */
   configure(given: unknown): void {
     const settings = parseBackupSettings(given);
     if (settings.version <= (this.settings?.version ?? 0)) return;
@@ -107,26 +107,26 @@ export class BackupService {
       .finally(() => (this.learning = false));
   }
 
-  /** Log from here on is kept for the archive; null: none is. */
+  /** WAL from here on is kept for the archive; null: none is. */
   neededLsn(): Lsn | null {
     const { settings, parts } = this;
     if (!settings?.place) return null;
     const { durableEnd, startLsn } = parts.log;
     const { segmentSize } = settings.form;
     const needed = this.archived === null ? startLsn : this.archived - (this.archived % segmentSize);
-    // Log kept for the archive takes space from other uses, so it gets half of the space at most.
+    // WAL kept for the archive takes space from other uses, so it gets half of the space at most.
     const room = ((parts.freeBytes() ?? 0) + (durableEnd - startLsn)) / 2;
     return lsn(Math.max(needed, Math.floor(durableEnd - Math.min(settings.maxLagBytes ?? MAX_LAG, room)), 0));
   }
 
-  /** Attempts to archive, and bases, that failed since the node started. */
+  /** Attempts to archive, and base backups, that failed since the node started. */
   get failures(): number {
     return this.failed + (this.run?.failedBases ?? 0);
   }
 
   get status(): BackupStatus | null {
     const { settings } = this;
-    // A stopped run reports on another place.
+    // A stopped run reports on a previous destination.
     const run = this.run?.isStopped === false ? this.run : null;
     if (!settings && this.problem === null) return null;
     const isBehind = this.archived !== null && this.archived < this.parts.committedLsn();
@@ -190,13 +190,13 @@ export class BackupService {
     await run?.end();
   }
 
-  /** Takes over the archive's position from the peers. */
+  /** Adopts the archive's position from the peers. */
   private learnPosition(): void {
     for (const { status } of this.parts.peers().connected) {
       const { backup } = status;
       if (!backup || backup.version !== this.settings?.version) continue;
       if (status.archivedLsn) this.note(status.archivedLsn);
-      // The base that this node remembers may have gone since.
+      // The base backup that this node remembers may have been deleted since.
       if (this.lastBase && backup.lost !== undefined) this.lastBase = backup.base;
     }
   }
@@ -225,8 +225,8 @@ interface Candidate {
 const STANDSTILL_MS = 30_000;
 
 /**
- * Gives the node's place in the queue; 0 writes. Each node computes it from the statuses of all. Two nodes that write
- * at once do no harm, so they need no agreement.
+ * Returns the node's position in the queue; 0 writes. Each node computes it from the statuses of all. Two
+ * nodes that write at once do no harm, so they need no agreement.
  */
 function placeInQueue(self: Candidate, others: readonly Candidate[], needed: Lsn | null): number {
   const rank = ({ status }: Candidate): number =>
@@ -239,27 +239,30 @@ function placeInQueue(self: Candidate, others: readonly Candidate[], needed: Lsn
       difference < 0 || (difference === 0 && other.id.localeCompare(self.id, 'en', { numeric: true }) < 0)
     );
   };
-  // A node with null has not got the settings yet, and soon will. Older releases have no such field.
+  // A node with null has not received the settings yet, and soon will. Older releases have no such field.
   return others.filter((other) => other.status.backup !== undefined && isBefore(other)).length;
 }
 
-/** `stillMs`: the time for which log has been waiting and nothing was archived. */
+/** `stillMs`: the time for which WAL has been waiting and nothing was archived. */
 function isTurnOf(place: number, stillMs: number): boolean {
   return stillMs >= place * STANDSTILL_MS;
 }
 
-/** The settings file in the volume's folder. Only its owner can read it. */
+/** The settings file in the volume's directory. Only its owner can read it. */
 const FILE = 'backup.json';
 
 interface Kept {
-  /** The folder's path when the file was written: a copied node must not write to the archive of its original. */
+  /**
+   * The directory's path when the file was written: a copied node must not write to the archive of its
+   * original.
+   */
   readonly dir: string;
   readonly settings: BackupSettings;
 }
 
 /**
- * Null without backups. `moved`: from where the node's folder was copied or moved; the settings are then without a place.
- * Throws NODE_BACKUP_FILE.
+ * Null without backups. `moved`: from where the node's directory was copied or moved; the settings then have
+ * no destination. Throws NODE_BACKUP_FILE.
  */
 export function loadBackupSettings(dir: string): { settings: BackupSettings; moved: string | null } | null {
   const file = path.join(dir, FILE);

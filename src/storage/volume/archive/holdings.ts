@@ -1,4 +1,4 @@
-/** The contents of the backups' place, as the node that writes them last found them. */
+/** The contents of the backup destination, as last seen by the node that writes to it. */
 import type { Logger } from 'pino';
 import type { LogArchive } from '../../../archive/log/log-archive.js';
 import { logBegin, type BaseManifest } from '../../../archive/base/page-index.js';
@@ -8,11 +8,13 @@ import { brokenText, shortfall, surveyBackups } from '../../../archive/survey.js
 import { formatLsn } from '../../../engine/lsn.js';
 
 export class Holdings {
-  /** The newest base that is whole. */
+  /** The newest base backup that is complete. */
   whole: BaseManifest | null = null;
-  /** The newest base, whole or not: the next one keeps those of its packs that are there. */
+  /** The newest base backup, complete or not: the next one reuses those of its packs that still exist. */
   newest: BaseManifest | null = null;
-  /** The reason why the archived log cannot be restored up to its end; null also before the first base. */
+  /**
+   * The reason why the archived WAL cannot be restored up to its end; null also before the first base backup.
+   */
   lost: string | null = null;
   private hadBase = false;
 
@@ -23,12 +25,15 @@ export class Holdings {
     private readonly logger: Logger,
   ) {}
 
-  /** Whether there is a base, the newest is whole, and all log after it is there. */
+  /** Whether there is a base backup, the newest is complete, and all WAL after it is there. */
   get isSound(): boolean {
     return this.whole !== null && this.whole === this.newest && this.lost === null;
   }
 
-  /** Checks each object, and uploads missing log again as far as this node has it. Throws as VolumeStore. */
+  /**
+   * Checks each object, and uploads missing WAL again as far as this node has it. Throws the same errors as
+   * VolumeStore.
+   */
   async review(): Promise<void> {
     await this.look();
     if (this.isSound) return;

@@ -1,4 +1,4 @@
-/** Reads a volume's pages as of one LSN for a base of the backups, at a pace that leaves time for other work. */
+/** Reads a volume's pages as of one LSN for a base backup, at a pace that leaves time for other work. */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import type { BaseSource } from '../../../archive/base/base-writer.js';
 import { DbError } from '../../../engine/errors.js';
@@ -15,14 +15,16 @@ import type { BaseService } from '../pages/page-service.js';
 
 /** Pages examined before other work gets its turn. */
 const PAGES_PER_TURN = 64;
-/** A timer takes a millisecond at least, ten times the work on a small table: so those share a pause. */
+/**
+ * A timer takes at least a millisecond, ten times the work on a small table, so small tables share a pause.
+ */
 const PAUSE_MS_MIN = 2;
 
 export interface NodeStateOptions {
   readonly committedAt: number;
   readonly fileSecret: string | null;
   archived(): Promise<void>;
-  /** Called at each step. Throws if the base is no longer wanted. */
+  /** Called at each step. Throws if the base backup is no longer wanted. */
   onStep(): void;
 }
 

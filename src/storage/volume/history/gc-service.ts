@@ -1,5 +1,6 @@
 /**
- * The retention of a volume's history: the window that is kept, the horizon, and the removal of older pages and log.
+ * The retention of a volume's history: the window that is kept, the horizon, and the removal of older pages
+ * and WAL.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -25,7 +26,7 @@ export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
   readonly window: Pick<WindowSetting, 'current'>;
   /** Whether no page versions may be removed at present. */
   isHeld(): boolean;
-  /** Whether the disk runs short, so that leases on the past must go. */
+  /** Whether the disk is nearly full, so that point-in-time leases must end. */
   isShort(): boolean;
   readonly pace: Pace;
 }
@@ -33,9 +34,12 @@ export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
 type Work = 'round' | 'pass' | 'times';
 
 const DISK_USE_MS = 5000;
-/** At rest the folders are measured this many times less often. */
+/** In idle mode the directories are measured this many times less often. */
 const REST_MEASURES = 12;
-/** Intervals from one round to the next at rest, unless that is more than these shares of the times that rounds keep. */
+/**
+ * Number of intervals between rounds in idle mode, capped at these fractions of the durations that the rounds
+ * enforce.
+ */
 const IDLE_INTERVALS = 6;
 const REST_SHARE_OF_RETENTION = 1 / 20;
 const REST_SHARE_OF_LEASE = 1 / 2;
@@ -43,9 +47,9 @@ const REST_SHARE_OF_LEASE = 1 / 2;
 const HELD_MS = 50;
 
 /**
- * Moves the horizon, before which no history is kept: the lowest of the retention point, the leases and the applied
- * LSN. It never goes back. Log that is no longer needed is removed at once. Page versions are removed by passes of
- * the vacuum, which take a bounded share of the thread however long they last.
+ * Moves the horizon, before which no history is kept: the lowest of the retention point, the leases and the
+ * applied LSN. It never goes back. WAL that is no longer needed is removed at once. Page versions are removed
+ * by passes of garbage collection, which take a bounded share of the thread however long they last.
  */
 export class GcService {
   readonly leases: Leases;
@@ -64,7 +68,7 @@ export class GcService {
   private running: Promise<unknown> = Promise.resolve();
   private passing: Promise<void> | null = null;
   private updatingTimes: Promise<void> | null = null;
-  /** The pass begun last: when, and as of which horizon. */
+  /** The start time and horizon of the latest pass. */
   private begun: { readonly atMs: number; readonly horizon: Lsn } = { atMs: -Infinity, horizon: INVALID_LSN };
   private diskMeasuredMs = -Infinity;
   /** The history that computes can start in, and the horizon that it was looked up for. */
@@ -145,8 +149,8 @@ export class GcService {
   }
 
   /**
-   * The LSN before which history is not needed any more, by the rules of retention
-   * and by the leases. `withLog`: by those that need log as well as pages.
+   * The LSN before which neither the retention nor any lease needs history. `withLog`: count only what needs
+   * WAL as well as pages.
    */
   target(withLog = false): Lsn {
     const now = this.parts.now();
@@ -218,8 +222,8 @@ export class GcService {
   }
 
   /**
-   * Runs a pass to its end. If the next one is due earlier it takes over: both work off the same list, the oldest
-   * changes first.
+   * Runs a pass to its end. If the next one is due earlier it takes over: both work off the same list, the
+   * oldest changes first.
    */
   private async pass(): Promise<void> {
     const { signal } = this.stopping;
@@ -276,19 +280,19 @@ export class GcService {
   }
 }
 
-// The log that a volume still needs; older files are removed. Each need is an LSN:
+// The WAL that a volume still needs; older files are removed. Each need is an LSN:
 //
 //   starts   A compute that starts in the history gets the control state kept before its LSN, the records from
-//            there on, and the whole of the WAL segments that they lie in. Which LSN it was at a time is read
-//            there, too. Leases on the past hold pages only. Replicas and nodes that are
+//            there on, and the whole of the WAL segments that they lie in. Times are mapped to LSNs from
+//            there, too. Point-in-time leases hold pages only. Replicas and nodes that are
 //            rebuilt hold the horizon by a lease, so what they read is among this.
-//   peers    The log that a recently connected peer lacks, but no more than the retention allows.
-//   archive  The log that is not in the volume's backups yet, up to a bound (volume/archive).
-//   pages    The log whose pages are not synced yet: they are made from it again after a crash.
-//   slots    The log from which replication slots decode, unless the disk runs short: then they are lost.
+//   peers    The WAL that a recently connected peer lacks, but no more than the retention allows.
+//   archive  The WAL that is not in the volume's backups yet, up to a bound (volume/archive).
+//   pages    The WAL whose pages are not synced yet: they are made from it again after a crash.
+//   slots    The WAL from which replication slots decode, unless the disk is nearly full: then they are lost.
 //
-// Nothing else needs log. Versions of pages hold the records that they are made of, so neither
-// reads of the past nor the vacuum, however far behind it is, ever go back to the log.
+// Nothing else needs WAL. Versions of pages hold the records that they are made of, so neither point-in-time
+// reads nor garbage collection, however far behind it is, ever go back to the WAL.
 
 export interface LogRetentionParts {
   readonly log: LogStore;
@@ -316,7 +320,7 @@ export class LogRetention {
     this.begunMs = parts.now();
   }
 
-  /** Removes the log files that are no longer needed. */
+  /** Removes the WAL files that are no longer needed. */
   async drop(): Promise<void> {
     const { log, pages } = this.parts;
     this.notePeers();
@@ -345,7 +349,7 @@ export class LogRetention {
     for (const { id, client } of this.parts.peers()) if (client) this.peersSeenMs.set(id, now);
   }
 
-  /** Gives the oldest LSN that a peer lacks. Peers that have been away too long do not count. */
+  /** Returns the oldest LSN that a peer lacks. Peers that have been away too long do not count. */
   private peersNeed(): Lsn {
     const { log, peers, now } = this.parts;
     let need: number = log.durableEnd;
@@ -358,8 +362,8 @@ export class LogRetention {
 }
 
 /**
- * The start of the history that a compute can start in. A start needs log as well as pages, and log may go earlier: a
- * reader of past pages holds no log.
+ * The start of the history that a compute can start in. A start needs WAL as well as pages, and WAL may be
+ * removed earlier: a point-in-time reader holds no WAL.
  */
 export interface StartHorizonParts {
   readonly log: Pick<LogStore, 'startLsn'>;
@@ -374,7 +378,7 @@ export class StartHorizon {
 
   constructor(private readonly parts: StartHorizonParts) {}
 
-  /** No compute starts before `to` any more, so that log may go. */
+  /** No compute starts before `to` any more, so that WAL can be removed. */
   raise(to: Lsn): void {
     if (to > this.raised) this.raised = to;
   }
@@ -387,7 +391,7 @@ export class StartHorizon {
     return this.found.lsn;
   }
 
-  /** Start of the log that is needed; 0: all of it is. */
+  /** Start of the WAL that is needed; 0: all of it is. */
   get neededLog(): Lsn {
     const from = this.lsn;
     const needed = this.logOf(from);
@@ -395,7 +399,8 @@ export class StartHorizon {
   }
 
   /**
-   * Gives the first LSN at or after `from` whose log is still there: an earlier run of the node may have removed it.
+   * Returns the first LSN at or after `from` whose WAL is still there: an earlier run of the node may have
+   * removed it.
    */
   private withLog(from: Lsn): Lsn {
     const { log, pages } = this.parts;
@@ -409,7 +414,10 @@ export class StartHorizon {
     return lsn(found);
   }
 
-  /** Gives the log that a start at `at` needs: from the control state kept before it on, in whole WAL segments. */
+  /**
+   * Returns the WAL that a start at `at` needs: from the control state kept before it on, in whole WAL
+   * segments.
+   */
   private logOf(at: Lsn): Lsn {
     const snapshot = at === INVALID_LSN ? null : this.parts.pages.controlSnapshot(at);
     if (!snapshot) return INVALID_LSN;
@@ -420,14 +428,14 @@ export class StartHorizon {
 }
 
 /**
- * The history window that a command has set for all nodes of the volume. A node keeps the newest version and reports
- * it in its status, so nodes that were down or are added later get it from their peers. Until a command sets one,
- * each node goes by its own configuration.
+ * The history window that a command has set for all nodes of the volume. A node keeps the newest version and
+ * reports it in its status, so nodes that were down or are added later get it from their peers. Until a
+ * command sets one, each node relies on its own configuration.
  */
 export class WindowSetting {
   private chosen: HistoryWindow | null;
 
-  /** `retention`: the vacuum's settings, which this object changes. */
+  /** `retention`: the garbage collection's settings, which this object changes. */
   constructor(
     private readonly memory: WindowMemory,
     private readonly retention: RetentionConfig,
@@ -443,7 +451,7 @@ export class WindowSetting {
     return this.chosen ?? { version: 0, timeMs, bytes };
   }
 
-  /** Keeps the newer of the two windows, and gives it. Throws USAGE_HISTORY_WINDOW. */
+  /** Keeps the newer of the two windows, and returns it. Throws USAGE_HISTORY_WINDOW. */
   configure(window: HistoryWindow): HistoryWindow {
     checkWindow(window);
     if (isNewer(window, this.current)) {
@@ -456,7 +464,7 @@ export class WindowSetting {
     return this.current;
   }
 
-  /** Takes over a newer window from the peers. */
+  /** Adopts a newer window from the peers. */
   learn(peers: readonly Pick<ConnectedPeer, 'id' | 'status'>[]): void {
     for (const { id, status } of peers) {
       const { window } = status;
@@ -474,7 +482,7 @@ export class WindowSetting {
   }
 }
 
-/** Two commands at once may have made the same version: then all nodes go by the larger window. */
+/** Two concurrent commands may have produced the same version. All nodes then use the larger window. */
 function isNewer(a: HistoryWindow, b: HistoryWindow): boolean {
   return (a.version - b.version || a.timeMs - b.timeMs || a.bytes - b.bytes) > 0 && a.version > 0;
 }

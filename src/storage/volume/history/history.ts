@@ -1,4 +1,7 @@
-/** A volume's history on one storage node: joins the times of its log, the retention, the leases and the vacuum. */
+/**
+ * A volume's history on one storage node: combines the commit times in its WAL, the retention, the leases and
+ * garbage collection.
+ */
 import type { Logger } from 'pino';
 import { heldBySlots, SLOTS_FILE } from '../../../engine/control/slots.js';
 import type { Lsn } from '../../../engine/lsn.js';
@@ -24,7 +27,7 @@ export interface HistoryParts {
   readonly disk: Pick<Disk, 'short'>;
   readonly pace: Pace;
   peers(): Peers;
-  /** Log from here on is kept for the backups; null: none is. */
+  /** WAL from here on is kept for the backups; null: none is. */
   archiveNeeds(): Lsn | null;
 }
 

@@ -8,8 +8,8 @@ export interface Lease {
   /** The oldest LSN that its holder may read at. */
   readonly lsn: Lsn;
   /**
-   * Set for a reader of the past. It needs pages but no log, has a known end, and is ended first when the disk runs
-   * short.
+   * Set for a point-in-time reader. It needs pages but no WAL, has a known end, and is ended first when the
+   * disk is nearly full.
    */
   readonly past?: PointInTimeClaim | undefined;
 }
@@ -33,8 +33,9 @@ const LEASES_MAX = 1000;
 const NAME_LENGTH_MAX = 200;
 
 /**
- * Leases on history: the horizon does not pass the lowest. They live in memory, so after a start nothing is removed
- * until all holders have had time to renew theirs. A holder that is dead or unreachable loses its lease by expiry.
+ * Leases on history: the horizon does not pass the lowest. They live in memory, so after a start nothing is
+ * removed until all holders have had time to renew theirs. A holder that is dead or unreachable loses its
+ * lease by expiry.
  */
 export class Leases {
   private readonly held = new Map<string, Held>();
@@ -46,8 +47,8 @@ export class Leases {
   ) {}
 
   /**
-   * Takes or renews a lease. It may move either way, but history
-   * that is gone already does not come back. Throws USAGE_LEASE.
+   * Takes or renews a lease. It may move either way, but history that is gone already does not come back.
+   * Throws USAGE_LEASE.
    */
   renew({ name, lsn: at, past }: Lease, nowMs: number): void {
     this.expire(nowMs);
@@ -68,7 +69,7 @@ export class Leases {
     this.held.delete(name);
   }
 
-  /** Ends the leases on the past, and gives their names. */
+  /** Ends the point-in-time leases, and returns their names. */
   endPointInTime(): string[] {
     const ended = [...this.held.values()].filter(({ past }) => past !== null).map(({ name }) => name);
     for (const name of ended) this.held.delete(name);
@@ -76,8 +77,8 @@ export class Leases {
   }
 
   /**
-   * Gives the lowest LSN held; Infinity without leases. Gives 0 (nothing may go) until holders have had time to come
-   * back after the start. `withLog`: counts only the leases that need log too.
+   * Returns the lowest LSN held; Infinity without leases. Returns 0 (nothing can be removed) until holders
+   * have had time to come back after the start. `withLog`: counts only the leases that need WAL too.
    */
   lowest(nowMs: number, withLog = false): number {
     if (nowMs - this.begunMs < this.ttlMs) return lsn(0);

@@ -1,7 +1,7 @@
 /**
- * Maps times to LSNs and back. A moment's LSN is the one that PostgreSQL's recovery_target_time finds: the end of the
- * last record before the first commit or abort, in log order, whose time is later. Clocks differ and are set, so
- * times in the log may go back; engine/log-clock.ts says which one counts then.
+ * Maps times to LSNs and back. A moment's LSN is the one that PostgreSQL's recovery_target_time finds: the
+ * end of the last record before the first commit or abort, in WAL order, whose time is later. Clocks differ
+ * and are set, so times in the WAL may go back; engine/log-clock.ts says which one counts then.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import { endTimeOf } from '../../../engine/control/xact-record.js';
@@ -30,9 +30,9 @@ export interface MomentParts {
   readonly times: LogTimes;
   /** The start of the history that computes can start in. */
   horizon(): Lsn;
-  /** End of the newest log, from enough nodes to include every commit. */
+  /** End of the newest WAL, according to enough nodes to include every commit. */
   newestLog(): Promise<Lsn>;
-  /** End of the log that is known to be committed, and durable here. */
+  /** End of the WAL that is known to be committed, and durable here. */
   committed(): Lsn;
   /** Throws NODE_BEHIND, INGEST_STOPPED. */
   waitApplied(at: Lsn, timeoutMs: number): Promise<void>;
@@ -48,13 +48,16 @@ export interface FoundMoment {
   readonly ttlMs: number;
 }
 
-/** A client's clock may be this much ahead of the node's: a time so near in the future is waited for. */
+/**
+ * A client's clock may be this much ahead of the node's, so the node waits for a time that is so near in the
+ * future.
+ */
 const AHEAD_MS_MAX = 2000;
-/** Timeout for log to be known as committed. A writer reports its commit LSN once a second. */
+/** Timeout for WAL to be known as committed. A writer reports its commit LSN once a second. */
 const SETTLED_MS = 3000;
-/** Timeout for log to be applied. Ingest lags for a while after a burst. */
+/** Timeout for WAL to be applied. Ingest lags for a while after a burst. */
 const APPLIED_MS = 20_000;
-/** Timeout for log to be read again for its times. */
+/** Timeout for WAL to be read again for its times. */
 const READY_MS = 10_000;
 
 export class Moments {
@@ -72,7 +75,7 @@ export class Moments {
     return { lsn: place.lsn, committedAt: place.time, ttlMs };
   }
 
-  /** Gives a warning if a wrong clock affects a time that was found; else null. */
+  /** Returns a warning if a wrong clock affects a time that was found; else null. */
   clockWarning(time: number, doubtsOnly: boolean): string | null {
     return this.parts.times.warning(time, doubtsOnly);
   }
@@ -109,7 +112,7 @@ export class Moments {
   private async placeAt(micros: bigint): Promise<TimedPlace | null> {
     const { times } = this.parts;
     if (micros < 0n) return null;
-    // No clock is so far ahead that a number would not hold it.
+    // A number can hold any time that a clock could plausibly show.
     const time = micros > BigInt(Number.MAX_SAFE_INTEGER) ? Infinity : Number(micros);
     const aheadMs = (time - this.parts.clock()) / 1000;
     if (aheadMs > AHEAD_MS_MAX) throw await this.inFuture(micros);
@@ -121,7 +124,10 @@ export class Moments {
     return times.before(time);
   }
 
-  /** Waits until all of the log up to `newest` is known to be committed, and applied. Throws MOMENT_AHEAD, NODE_BEHIND. */
+  /**
+   * Waits until all of the WAL up to `newest` is known to be committed, and applied. Throws MOMENT_AHEAD,
+   * NODE_BEHIND.
+   */
   private async settled(newest: Lsn): Promise<void> {
     try {
       await this.parts.waitApplied(newest, SETTLED_MS);
@@ -140,7 +146,10 @@ export class Moments {
     }
   }
 
-  /** PostgreSQL's functions name the place where the next record will begin, perhaps after a page's header. */
+  /**
+   * PostgreSQL's functions return the position where the next record will begin, perhaps after a page's
+   * header.
+   */
   private withoutPageHeader(at: Lsn): Lsn {
     const { state } = this.parts.pages.controlSnapshot(this.parts.pages.appliedLsn)!;
     const page = Math.floor(at / XLOG_BLCKSZ) * XLOG_BLCKSZ;
@@ -178,20 +187,23 @@ export interface LogTimesParts {
   clock(): number;
 }
 
-/** The end of a record, and the latest time of a commit or abort up to there in microseconds since 1970; 0: none is known. */
+/**
+ * The end of a record, and the latest time of a commit or abort up to there in microseconds since 1970; 0:
+ * none is known.
+ */
 export interface TimedPlace {
   readonly lsn: Lsn;
   readonly time: number;
 }
 
-/** The log that is scanned in one go, and the pause after it as a multiple of the time that it took. */
+/** The WAL that is scanned in one go, and the pause after it as a multiple of the time that it took. */
 const PASS_BYTES = 4 * 1024 * 1024;
 const REST = 3;
 
 /**
- * The times of commits in a volume's log: the last LSN before a time, and the reverse. Samples narrow the search
- * (engine/pages/rows/times.ts), and the log there has the rest. Log that was ingested without samples, by an older
- * release or before a rebuild, is read again in the background.
+ * The times of commits in a volume's WAL: the last LSN before a time, and the reverse. Samples narrow the
+ * search (engine/pages/rows/times.ts), and reading the WAL from there completes it. WAL that was ingested
+ * without samples, by an older release or before a rebuild, is read again in the background.
  */
 export class LogTimes {
   private readonly past: PastTimes;
@@ -202,7 +214,7 @@ export class LogTimes {
     this.past = new PastTimes(parts.pages);
   }
 
-  /** Resolves when all applied log has samples. Throws the errors of reading the log, NODE_STOPPING. */
+  /** Resolves when all applied WAL has samples. Throws the errors of reading the WAL, NODE_STOPPING. */
   async ready(): Promise<void> {
     while (!this.past.isWhole) {
       if (this.stopping.signal.aborted) throw new DbError('NODE_STOPPING', 'this node is stopping');
@@ -210,7 +222,7 @@ export class LogTimes {
     }
   }
 
-  /** Ends after the stretch of log in progress. */
+  /** Ends after the range of WAL in progress. */
   async stop(): Promise<void> {
     this.stopping.abort();
     await this.takingUp?.catch(() => undefined); // the callers of ready() get the error
@@ -226,14 +238,15 @@ export class LogTimes {
     this.past.trim(horizon);
   }
 
-  /** The oldest log that questions about history from `horizon` on need. */
+  /** The oldest WAL that questions about history from `horizon` on need. */
   neededFrom(horizon: Lsn): Lsn {
     return this.past.neededFrom(horizon);
   }
 
   /**
-   * The end of the last record before the first end of a transaction that is later than `time`, as readTime() has
-   * it; null when that is too long ago. `isLast`: there is no such end yet, and the place is where the applied log ends.
+   * The end of the last record before the first end of a transaction that is later than `time`, as readTime()
+   * has it; null when that is too long ago. `isLast`: there is no such end yet, and the position is where the
+   * applied WAL ends.
    */
   async before(time: number): Promise<(TimedPlace & { isLast: boolean }) | null> {
     await this.ready();
@@ -243,7 +256,7 @@ export class LogTimes {
     return place && { ...place, time: this.unshifted(place) };
   }
 
-  /** Gives a warning if a wrong clock affects a time, judged by the log that has samples; else null. */
+  /** Returns a warning if a wrong clock affects a time, judged by the WAL that has samples; else null. */
   warning(time: number, doubtsOnly = false): string | null {
     const { head } = this.past.samples;
     if (!head) return null;
@@ -252,7 +265,7 @@ export class LogTimes {
     return clockWarning({ steps, latest }, time, this.parts.clock(), doubtsOnly);
   }
 
-  /** Turns the time that samples have for a place into that of its newest commit. */
+  /** Converts the time that the samples have for a position into the time of its newest commit. */
   private unshifted({ lsn, time }: TimedPlace): number {
     if (time === 0) return 0;
     const steps = this.past.samples.head?.steps ?? [];
@@ -312,7 +325,7 @@ export class LogTimes {
     return (await this.scan(sample, ({ endLsn }) => endLsn <= at)).time;
   }
 
-  /** Follows the log from a sample on, for as long as the latest time can grow before the next one. */
+  /** Follows the WAL from a sample on, for as long as the latest time can grow before the next one. */
   private async scan(
     from: TimeSample,
     goesOn: (rec: WalRecord, endOfTransaction: number) => boolean,

@@ -1,9 +1,12 @@
-/** The end of a volume's log while the log thread has it (engine/log/loan.ts), and the moments at which its news are taken. */
+/**
+ * The main thread's side of a loan (engine/log/loan.ts): decides when to collect the WAL that the log thread
+ * has written. See README.md in this directory.
+ */
 import type { Loan, LoanTerms, Written } from '../../../engine/log/loan.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import type { Standing } from '../../../net/append-channel.js';
 
-/** A lane on the log thread. */
+/** An append channel on the log thread. */
 export interface Borrower {
   readonly ring: SharedArrayBuffer;
   lend(terms: LoanTerms, standing: Standing): void;
@@ -13,12 +16,14 @@ export interface LentEndHooks {
   onWritten(written: Written): void;
   /** It is time to call collect(). */
   onTick(): void;
-  /** Whether a reader waits for more log. */
+  /** Whether a reader waits for more WAL. */
   isAwaited(): boolean;
   appliedLsn(): Lsn;
 }
 
-/** The main thread takes new log this often under a load. Requests, and readers that wait, do not wait for that. */
+/**
+ * Under load, the main thread collects new WAL this often. Requests and waiting readers trigger it sooner.
+ */
 const COLLECT_MS = 25;
 
 export class LentEnd {
@@ -36,7 +41,7 @@ export class LentEnd {
     borrower.lend(loan.terms, standing);
   }
 
-  /** Takes the log that the thread has made durable. */
+  /** Collects the WAL that the log thread has made durable. */
   collect(): void {
     const { loan, hooks } = this;
     loan.setApplied(hooks.appliedLsn());
@@ -48,7 +53,9 @@ export class LentEnd {
     hooks.onWritten(written);
   }
 
-  /** Ends the loan, and takes all log that was acknowledged under it. False: as Loan.recall(). */
+  /**
+   * Ends the loan, and collects all WAL that was acknowledged under it. Returns the result of Loan.recall().
+   */
   recall(): boolean {
     const isClean = this.loan.recall();
     this.rest();
@@ -57,7 +64,10 @@ export class LentEnd {
     return isClean;
   }
 
-  /** Goes on while log comes. After a tick without any, the thread's next write wakes this one. */
+  /**
+   * The timer runs while WAL keeps arriving. After a tick without any, the log thread's next write wakes the
+   * main thread.
+   */
   private tick(): void {
     if (!this.hadNews) this.rest();
     this.hadNews = false;

@@ -1,4 +1,7 @@
-/** Reads a volume's log: decoded, for its last record and the control state at an LSN, and as bytes for replicas. */
+/**
+ * Reads a volume's WAL: decoded, for its last record and the control state at an LSN, and as bytes for
+ * replicas.
+ */
 import { setImmediate as turn } from 'node:timers/promises';
 import { advance } from '../../../engine/control/advance.js';
 import type { ControlState } from '../../../engine/control/state.js';
@@ -22,11 +25,11 @@ export interface LogTail {
   /** Start and end of the last complete record. */
   recordStart: Lsn;
   recordEnd: Lsn;
-  /** End of the durable log, perhaps inside the next record. */
+  /** End of the durable WAL, perhaps inside the next record. */
   logEnd: Lsn;
 }
 
-/** Answers questions that need log decoded beyond, or between, the states that the page store has kept. */
+/** Answers questions that need WAL decoded beyond, or between, the states that the page store has kept. */
 export class CommittedLogReader {
   constructor(
     private readonly log: LogStore,
@@ -34,8 +37,8 @@ export class CommittedLogReader {
   ) {}
 
   /**
-   * Decodes from the applied position to the log's end. Throws
-   * WAL_* when the log holds no valid WAL there, LOG_DAMAGED.
+   * Decodes from the applied position to the WAL's end. Throws WAL_* if the bytes there are not valid WAL,
+   * LOG_DAMAGED.
    */
   async tail(): Promise<LogTail> {
     const logEnd = this.log.durableEnd;
@@ -49,9 +52,9 @@ export class CommittedLogReader {
   }
 
   /**
-   * The control state exactly at `at`: the newest one kept at or before it, and the
-   * records from there on folded over it. Throws USAGE_NOT_RECORD_END when no record
-   * ends at `at`, NODE_BEHIND beyond the log's end, LOG_GONE before its start.
+   * The control state exactly at `at`: the newest one kept at or before it, and the records from there on
+   * folded over it. Throws USAGE_NOT_RECORD_END when no record ends at `at`, NODE_BEHIND beyond the WAL's
+   * end, LOG_GONE before its start.
    */
   async controlState(at: Lsn): Promise<ControlState> {
     if (at > this.log.durableEnd)
@@ -77,8 +80,8 @@ export class CommittedLogReader {
   }
 
   /**
-   * Decodes the records that begin at `from`, after the one that began at `lastRecordLsn`, and end at or before
-   * `to`. `visit` may end it by false.
+   * Decodes the records that begin at `from`, after the one that began at `lastRecordLsn`, and end at or
+   * before `to`. `visit` can stop it by returning false.
    */
   async records(
     from: Lsn,
@@ -111,9 +114,9 @@ export class CommittedLogReader {
 }
 
 /**
- * A cheap check that bytes are WAL of the right place: every page header that lies
- * whole in [begin, begin + bytes.length) says its own address. Headers of zeros are
- * the unused rest of a switched segment. Throws WAL_BAD_PAGE, WAL_WRONG_SYSTEM.
+ * A cheap check that the bytes are WAL for this position: every page header that lies entirely in [begin,
+ * begin + bytes.length) must contain its own address. Headers of zeros belong to the unused rest of a
+ * switched segment. Throws WAL_BAD_PAGE, WAL_WRONG_SYSTEM.
  */
 export function checkWalPages(bytes: Buffer, begin: Lsn, segmentSize: number | null): void {
   if (segmentSize === null) return;
@@ -127,9 +130,9 @@ export function checkWalPages(bytes: Buffer, begin: Lsn, segmentSize: number | n
   }
 }
 
-/** Log bytes of one answer: a standby wants them soon rather than many at once. */
+/** Maximum WAL in one answer. For a standby, latency matters more than batch size. */
 const BYTES_MAX = 1024 * 1024;
-/** Longest wait of a reader, so that it notices when another node has more log. */
+/** Longest wait of a reader, so that it notices when another node has more WAL. */
 const WAIT_MS_MAX = 10_000;
 
 export interface CommittedPiece {
@@ -139,13 +142,15 @@ export interface CommittedPiece {
   bytes: Buffer;
 }
 
-/** Gives replicas the log as soon as it is known here to be committed. A request waits until there is more. */
+/**
+ * Serves WAL to replicas as soon as this node knows it to be committed. A request waits until there is more.
+ */
 export class CommittedLog {
   private readonly waiters = new LsnWaiters();
 
   constructor(
     private readonly log: LogStore,
-    /** End of the log that is committed, and durable here. */
+    /** End of the WAL that is committed, and durable here. */
     private readonly readable: () => Lsn,
   ) {}
 
@@ -170,20 +175,20 @@ export class CommittedLog {
       await this.waiters
         .wait(lsn(begin + 1), Math.min(waitMs, WAIT_MS_MAX), this.readable)
         .catch((err: unknown) => {
-          if (!isDbError(err, 'NODE_BEHIND')) throw err; // nothing came, which is an answer too
+          if (!isDbError(err, 'NODE_BEHIND')) throw err; // an empty answer is valid too
         });
     const commitLsn = this.readable();
     const end = pieceEnd(begin, commitLsn, begin + Math.min(maxBytes, BYTES_MAX));
-    // Committed log is never cut, so no epoch that begins meanwhile can change these bytes.
+    // Committed WAL is never truncated, so no epoch that begins meanwhile can change these bytes.
     const bytes = end > begin ? await this.log.readAsync(begin, end) : Buffer.alloc(0);
     return { begin, commitLsn, history: historyUpTo(this.log.history, commitLsn), bytes };
   }
 }
 
 /**
- * Ends a piece with the readable log or with a page, so that a replica seldom has to hold bytes back. The readable log
- * of a node that is behind may end inside a record. A reader of less than a page gets what it asked for, up to the
- * page's end at most: to get a whole record it must ask for one page more.
+ * Ends a piece with the readable WAL or with a page, so that a replica seldom has to hold bytes back. The
+ * readable WAL of a node that is behind may end inside a record. A reader of less than a page gets what it
+ * asked for, up to the page's end at most: to get a whole record it must ask for one page more.
  */
 function pieceEnd(begin: Lsn, commitLsn: Lsn, limit: number): Lsn {
   if (limit >= commitLsn) return lsn(Math.max(begin, commitLsn));

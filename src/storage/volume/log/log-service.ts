@@ -1,4 +1,7 @@
-/** A volume's log as writers and peers use it: promises, epochs, appends, and their syncs to disk. */
+/**
+ * A volume's WAL as writers and peers use it: promises, epochs, appends, and their syncs to disk. README.md
+ * in this directory is an introduction.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../../engine/errors.js';
@@ -30,21 +33,21 @@ export interface AppendSink {
 }
 
 export interface LogServiceHooks {
-  /** The log may be read further: its durable end or the commit LSN moved. */
+  /** More WAL can be read: the durable end or the commit LSN has moved. */
   onReadable(): void;
-  /** The log was cut at `cutAt` by a new epoch. */
+  /** A new epoch has truncated the WAL at `cutAt`. */
   onCut(cutAt: Lsn): void;
-  /** A writer sent bytes that do not connect: fetch what is missing from a peer. */
+  /** A writer's append left a gap: fetch the missing WAL from a peer. */
   onGap(): void;
-  /** Whether the disk is full, so that the log takes nothing. */
+  /** Whether the disk is full, so that nothing can be appended. */
   isFull(): boolean;
   /** Called before bytes are written. */
   onWrite(bytes: number): void;
-  /** The log cannot be written. */
+  /** The WAL cannot be written. */
   onWriteFailed(err: unknown): void;
   /** The volume's configuration has changed, or is now known to be settled. */
   onConfiguration(): void;
-  /** Whether a reader waits for more log. */
+  /** Whether a reader waits for more WAL. */
   isAwaited(): boolean;
   appliedLsn(): Lsn;
   /** A broken invariant: the volume must be opened again from disk. */
@@ -53,26 +56,27 @@ export interface LogServiceHooks {
 
 const RETRY_MS = 1000;
 /**
- * While the disk refuses, appends beyond this are dropped
- * unanswered; the writer sends them again after the gap answer.
+ * While writes fail, appends beyond this much unsynced WAL are dropped without an answer. The writer resends
+ * them after the gap answer.
  */
 const UNSYNCED_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
- * Carries out the Acceptor's decisions: writes to the log, syncs, the identity, and the answers, in the order that it
- * demands. One sync serves every append that came before it (group commit); each connection then gets one answer for
- * all of its own.
+ * Carries out the Acceptor's decisions in the order that it requires: WAL writes, syncs, saves of the
+ * identity, and answers. One sync covers every append that arrived before it (group commit), and each
+ * connection then gets one answer for all of its appends.
  *
- * While a writer's appends come by a lane and nothing else happens, the log's end is lent to the log thread. The loan is
- * recalled before the Acceptor decides anything that changes an acknowledgement.
+ * While a writer's appends arrive on an append channel and nothing else happens, the end of the WAL is lent
+ * to the log thread. The loan is recalled before the Acceptor decides anything that changes an
+ * acknowledgement.
  */
 export class LogService {
   syncs = 0;
-  /** The part of them that the log thread has made. */
+  /** How many of those syncs the log thread made. */
   threadSyncs = 0;
   readonly pace = new SyncPace();
   appendedBytes = 0;
-  /** The reason why the log cannot be made durable at present. Nothing is acknowledged meanwhile. */
+  /** The reason why the WAL cannot be made durable at present. Nothing is acknowledged meanwhile. */
   writeError: string | null = null;
   private waiting = new Map<AppendSink, number>();
   private callers: { resolve(): void; reject(err: unknown): void }[] = [];
@@ -81,7 +85,7 @@ export class LogService {
   private again = false;
   private knownConfiguration: string;
   private lent: LentEnd | null = null;
-  /** The lane that the last append came by: it gets the log's end once that append is durable. */
+  /** The channel on which the last append arrived. It gets the loan once that append is durable. */
   private candidate: { readonly borrower: Borrower; readonly epoch: number } | null = null;
   private isDraining = false;
 
@@ -141,7 +145,10 @@ export class LogService {
     return this.acceptor.startEpochAnswer(message);
   }
 
-  /** Takes in a configuration from a tool, a writer or a peer's status. Throws as Acceptor.configure. */
+  /**
+   * Processes a configuration from a tool, a writer or a peer's status. Throws the same errors as
+   * Acceptor.configure.
+   */
   configure(configuration: Configuration | null, settled: number): void {
     const record = this.acceptor.configure(configuration ?? undefined, settled);
     if (record) this.save(record);
@@ -160,14 +167,16 @@ export class LogService {
     return answer;
   }
 
-  /** Gives the request for all peers while this node has lost its memory and is not registered; else null. */
+  /**
+   * Returns the request for all peers while this node has lost its memory and is not registered; else null.
+   */
   registration(nodeId: string, token: string): RegisterRequest | null {
     const asked = this.acceptor.registration(nodeId, token);
     if (asked?.persist) this.save(asked.persist);
     return asked?.request ?? null;
   }
 
-  /** Takes in a peer's answer to the registration. */
+  /** Processes a peer's answer to the registration. */
   registered(from: string, answer: RegisterAnswer, needed: number): void {
     const record = this.acceptor.registered(from, answer, needed);
     if (record) this.save(record);
@@ -180,19 +189,23 @@ export class LogService {
     return record !== null;
   }
 
-  /** Makes this node a learner that has lost its log, to be rebuilt: it lags behind the log that its peers keep. */
+  /**
+   * Makes this node a learner that has lost its WAL, to be rebuilt: it needs WAL that its peers no longer
+   * keep.
+   */
   giveUp(): void {
     this.save(this.acceptor.giveUp());
   }
 
-  /** Makes this node a learner until its damaged log is healed. */
+  /** Makes this node a learner until its damaged WAL is repaired. */
   damaged(): void {
     this.recall();
     this.acceptor.setDamaged(true);
   }
 
   /**
-   * The log of a learner begins anew, and empty, at `at`; see Acceptor.rebase(). Durable when it resolves.
+   * Resets a learner's WAL, so that it is empty and starts at `at`; see Acceptor.rebase(). Durable when it
+   * resolves.
    */
   async rebase(at: Lsn, history: EpochHistory): Promise<void> {
     const record = this.acceptor.rebase(at, history);
@@ -208,7 +221,10 @@ export class LogService {
     await this.sync();
   }
 
-  /** Takes an append from a writer; `lane`: the one that it came by. `bytes` are kept until they are synced. */
+  /**
+   * Accepts an append from a writer. `channel`: the one that it arrived on, if any. `bytes` are kept until
+   * they are synced.
+   */
   acceptLog(
     sink: AppendSink,
     message: { epoch: number; begin: Lsn; commitLsn: Lsn; bytes: Buffer },
@@ -241,13 +257,13 @@ export class LogService {
     this.wantSync();
   }
 
-  /** Takes in the log that the log thread has made durable. Cheap when there is none. */
+  /** Collects the WAL that the log thread has made durable. Cheap when there is none. */
   collect(): void {
     this.lent?.collect();
     if (this.hooks.isFull()) this.recall();
   }
 
-  /** Takes the log's end back from a lane that has ended. */
+  /** Recalls the loan from an append channel that has closed. */
   forgetChannel(lane: Borrower): void {
     if (this.lent?.borrower === lane) this.recall();
     if (this.candidate?.borrower === lane) this.candidate = null;
@@ -259,9 +275,9 @@ export class LogService {
   }
 
   /**
-   * Appends log fetched from a peer, whose history `theirs` was read along with the bytes. Resolves
-   * with how much of it was new, once durable. Throws CATCHUP_MISMATCH unless both histories agree
-   * on every byte of it, CATCHUP_NOT_NOW when the log cannot grow in its present epoch.
+   * Appends WAL fetched from a peer, whose history `theirs` was read along with the bytes. Resolves with how
+   * much of it was new, once durable. Throws CATCHUP_MISMATCH unless both histories agree on every byte of
+   * it, CATCHUP_NOT_NOW when the WAL cannot grow in its present epoch.
    */
   async acceptPeerLog(begin: Lsn, bytes: Buffer, theirs: EpochHistory): Promise<number> {
     this.recall();
@@ -285,8 +301,8 @@ export class LogService {
   }
 
   /**
-   * Throws EPOCH_STALE when a writer of `epoch` may not take
-   * this log for its donor's. 0: not a writer, nothing to check.
+   * Throws EPOCH_STALE when a writer of `epoch` may not use this node as its donor. 0: not a writer, nothing
+   * to check.
    */
   assertServesTail(epoch: number): void {
     if (epoch === 0 || this.acceptor.servesTail(epoch)) return;
@@ -297,14 +313,14 @@ export class LogService {
     );
   }
 
-  /** Takes in a commit LSN that a peer passes on. */
+  /** Processes a commit LSN that a peer passes on. */
   commitNotice(notice: CommitNotice): void {
     const readable = this.acceptor.readableLsn;
     this.acceptor.commitNotice(notice);
     if (this.acceptor.readableLsn > readable) this.hooks.onReadable();
   }
 
-  /** Resolves when all log accepted before the call is durable. */
+  /** Resolves when all WAL accepted before the call is durable. */
   sync(): Promise<void> {
     return new Promise((resolve, reject) => {
       this.callers.push({ resolve, reject });
@@ -312,7 +328,7 @@ export class LogService {
     });
   }
 
-  /** Syncs the accepted log a last time, then stops retrying. */
+  /** Syncs the accepted WAL a last time, then stops retrying. */
   async drain(): Promise<void> {
     this.isDraining = true;
     this.recall();
@@ -328,8 +344,8 @@ export class LogService {
   }
 
   /**
-   * The Acceptor counts on its record being durable: after a failed write it would repeat from memory what the disk
-   * does not have. So a failure is fatal, and the next start goes by the disk.
+   * The Acceptor relies on its record being durable: after a failed write it would answer from memory with a
+   * state that the disk does not have. So a failure is fatal, and the next start reads the disk.
    */
   private save(record: IdentityRecord): void {
     this.recall();
@@ -411,7 +427,7 @@ export class LogService {
         if (this.writeError !== null) this.logger.info('the WAL can be written again');
         this.writeError = null;
       } catch (err) {
-        // Nothing is lost: the log keeps the bytes and writes them again with the next sync.
+        // Nothing is lost: the LogStore keeps the bytes and writes them again with the next sync.
         for (const caller of callers) caller.reject(err);
         for (const [sink, epoch] of due) if (!this.waiting.has(sink)) this.waiting.set(sink, epoch);
         const words = errorMessage(err);
@@ -425,7 +441,7 @@ export class LogService {
       }
       this.syncs += 1;
       this.acceptor.durable(this.log.durableEnd, this.log.durableHistory.at(-1)?.epoch ?? -1);
-      if (!this.again) this.lend(); // before the answer, which brings the next append
+      if (!this.again) this.lend(); // before the answer, which triggers the next append
       this.flushAnswers(due);
       for (const caller of callers) caller.resolve();
       this.hooks.onReadable();
@@ -439,7 +455,7 @@ export class LogService {
     return due;
   }
 
-  /** Answers are made when they are sent, so that a promise given meanwhile is in them. */
+  /** Answers are built when they are sent, so that they reflect any promise made meanwhile. */
   private flushAnswers(due: Map<AppendSink, number>): void {
     for (const [sink, epoch] of due) {
       const answer = this.acceptor.appendAnswer(epoch);
@@ -450,13 +466,13 @@ export class LogService {
   }
 }
 
-/** The syncs that count: the last few, and none that is older than this. */
+/** Only the last few syncs count, and none that is older than LATE_MS. */
 const SYNCS = 8;
 const LATE_MS = 10_000;
 /** Fewer syncs than this show a busy moment, not a slow disk. */
 const SYNCS_MIN = 4;
 
-/** Measures how long the disk has recently taken to make log durable. */
+/** Measures how long the disk has recently taken to make WAL durable. */
 export class SyncPace {
   private readonly ended: { readonly atMs: number; readonly tookMs: number }[] = [];
   private begunMs: number | null = null;
@@ -478,7 +494,10 @@ export class SyncPace {
     if (this.ended.length > SYNCS) this.ended.shift();
   }
 
-  /** The median time of recent syncs in seconds; 0 if there are too few. For a sync that hangs, its time so far. */
+  /**
+   * The median time of recent syncs in seconds; 0 if there are too few. For a sync that hangs, its time so
+   * far.
+   */
   get seconds(): number {
     const now = this.now();
     const took = this.ended.filter(({ atMs }) => now - atMs < LATE_MS).map(({ tookMs }) => tookMs);

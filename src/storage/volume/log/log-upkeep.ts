@@ -1,4 +1,4 @@
-/** Periodic work on a volume's log: notes for the next start, and checks of the files on disk. */
+/** Periodic work on a volume's WAL: saves positions for the next start, and checks the files on disk. */
 import type { Logger } from 'pino';
 import type { LogStore } from '../../../engine/log/index.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
@@ -34,12 +34,12 @@ export class LogUpkeep {
     private readonly logger: Logger,
   ) {}
 
-  /** Resolves after `stop`. Rejects when the notes cannot be written. */
+  /** Resolves after `stop`. Rejects when the positions cannot be saved. */
   async run(stop: AbortSignal): Promise<void> {
     await Promise.all([this.saveLoop(stop), this.scrubLoop(stop)]);
   }
 
-  /** Saves the commit LSN, and how much of that log the other voters have too. */
+  /** Saves the commit LSN, and how much of that WAL the other voters have too. */
   save(): void {
     const { nodeId, acceptor, identity } = this.parts;
     const own = { history: acceptor.state.history, end: acceptor.readableLsn };
@@ -71,10 +71,10 @@ export interface KnownPeer {
 }
 
 /**
- * Gives the LSN up to which all other voters have had this log, undamaged. Log below it is in every quorum even if it
- * has rotted here, so a node may vote before it has checked that part. Gives INVALID_LSN if a voter's status is
- * unknown or shows a loss, if there is no other voter, and with fixed voters. `own`: committed log, which is never
- * cut.
+ * Returns the LSN up to which all other voters have had this WAL, undamaged. WAL below it is in every quorum
+ * even if it is corrupted here, so a node may vote before it has checked that part. Returns INVALID_LSN if a
+ * voter's status is unknown or shows a loss, if there is no other voter, and with fixed voters. `own`:
+ * committed WAL, which is never truncated.
  */
 export function heldByOthers(
   nodeId: string,

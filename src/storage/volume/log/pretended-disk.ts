@@ -1,11 +1,13 @@
-/** The disk of a storage node's log, as the laboratory's switches want it (engine/lab/switches.ts). */
+/**
+ * The disk under a storage node's WAL, simulated according to the lab's switches (engine/lab/switches.ts).
+ */
 import { nodeFs, type LogFs } from '../../../engine/log/index.js';
 import type { StorageSwitches } from '../../../engine/lab/switches.js';
 import { DelayLine } from '../../../net/time/delay-line.js';
 
 const ZEROS = Buffer.alloc(1024 * 1024);
 
-/** `fileBytes`: how long a file of the log becomes. */
+/** `fileBytes`: the size that a WAL file grows to. */
 export function logDisk({ syncUs, logInPlace }: StorageSwitches, fileBytes: number): LogFs {
   const disk = { ...nodeFs };
   if (syncUs !== null) {
@@ -22,7 +24,7 @@ export function logDisk({ syncUs, logInPlace }: StorageSwitches, fileBytes: numb
   return disk;
 }
 
-/** Recovery takes zeros after the last write for a tail that nothing was written to. */
+/** Recovery treats zeros after the last write as an unused tail. */
 async function fill(fd: number, bytes: number): Promise<void> {
   for (let at = 0; at < bytes; at += ZEROS.length) {
     const part = ZEROS.subarray(0, Math.min(ZEROS.length, bytes - at));

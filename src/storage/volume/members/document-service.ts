@@ -15,8 +15,8 @@ import { DOCUMENT_FEATURE, lacking } from '../../../net/features.js';
 import type { Peers } from './peers.js';
 
 /**
- * Answers hosts that read or change the document. A node that lost its memory has no vote until its peers have sent
- * it the state that it must hold. Commits do not depend on the document.
+ * Answers hosts that read or change the document. A node that lost its memory has no vote until its peers
+ * have sent it the state that it must hold. Commits do not depend on the document.
  */
 export class DocumentService {
   private readonly register: RegisterAcceptor;
@@ -62,12 +62,12 @@ export class DocumentService {
     try {
       this.register.reconsider();
     } catch (err) {
-      this.onFatal(err); // it would vote again without a note of what it has forgotten
+      this.onFatal(err); // it would vote again without a record of what it has forgotten
       throw err;
     }
   }
 
-  /** Called whenever there is news of the peers. */
+  /** Called whenever there is an update from the peers. */
   wake(): void {
     const { amnesia, configuration } = this.standing;
     if (this.refilling || this.register.votes || amnesia || configuration === null) return;
@@ -96,7 +96,7 @@ export class DocumentService {
     const able = this.peers().connected.filter((peer) => lacking(DOCUMENT_FEATURE, [peer]).length === 0);
     const states = new Map<string, RegisterState>();
     const asked = able.map(async ({ id, client }) => {
-      // First the life, then the question: acceptor.ts says why.
+      // Register the disk generation before asking; acceptor.ts explains why.
       await client.register({ nodeId, life: standing.life, token: '' });
       states.set(id, await client.document());
     });

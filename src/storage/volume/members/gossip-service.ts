@@ -1,6 +1,6 @@
 /**
- * Runs a volume's gossip: the clock and the connections for the rules in engine/gossip. Rounds are rare while the node
- * rests. Any news, a doubt about a member and a late answer stir the node's pace.
+ * Runs a volume's gossip: provides the clock and the connections for the rules in engine/gossip. Rounds are
+ * rare in idle mode. Any update, a suspicion about a member, or a late answer marks the node active.
  */
 import { performance } from 'node:perf_hooks';
 import type { Logger } from 'pino';
@@ -27,9 +27,12 @@ import { AWAKE_MS, type Pace } from '../../../net/time/pace.js';
 import type { Peers } from './peers.js';
 
 const TICKS_PER_ROUND = 5;
-/** The first ticks after a rest each begin a round. Three probes reach both other nodes of three, in any order. */
+/**
+ * The first ticks after idle mode each begin a round. Three probes reach both other nodes of three, in any
+ * order.
+ */
 const HURRIED_TICKS = 3;
-/** A link with more than this unsent gets no gossip: later news say the same and more. */
+/** A link with more than this unsent gets no gossip: later updates supersede it. */
 const UNSENT_BYTES_MAX = 1024 * 1024;
 /** Pause between two log lines about malformed gossip. */
 const COMPLAINT_MS = 60_000;
@@ -46,7 +49,7 @@ export interface GossipServiceOptions {
   /** Starts of this node, counted durably from 1. */
   generation: number;
   intervalMs: number;
-  /** Time between two rounds at rest. */
+  /** Time between two rounds in idle mode. */
   restMs: number;
   pace: Pace;
   /** Uniform in [0, 1). */
@@ -68,8 +71,8 @@ export interface GossipTotals extends GossipCounters {
 }
 
 /**
- * Gives the protocol the time, the node's state and the peers' messages, sends its output, and keeps Peers up to
- * date.
+ * Feeds the protocol with the time, the node's state and the peers' messages, sends its output, and keeps
+ * Peers up to date.
  */
 export class GossipService {
   private readonly traffic = {
@@ -81,13 +84,13 @@ export class GossipService {
   };
   private gossip: Gossip | null = null;
   private stopTicks: Cancel | undefined;
-  /** Set while the probe of a round at rest is unanswered. */
+  /** Set while the probe of a round in idle mode is unanswered. */
   private stopWaiting: Cancel | null = null;
-  /** Whether the node was at rest after the last tick. */
+  /** Whether the node was in idle mode after the last tick. */
   private hasRested = false;
   private hurriedTicks = 0;
   private renewedMs = -Infinity;
-  /** Gossip.changes when the pace was last stirred for them. */
+  /** The value of Gossip.changes when it last marked the pace active. */
   private changes = 0;
   private utilization = performance.eventLoopUtilization();
   /** True from the beginning of a round until the next tick. */
@@ -123,7 +126,7 @@ export class GossipService {
     this.stopTicks = pace.every(intervalMs / TICKS_PER_ROUND, restMs, () => this.tick());
   }
 
-  /** Announces that this node leaves. Connections must still be open. Safe to repeat. */
+  /** Announces that this node leaves. Connections must still be open. Idempotent. */
   stop(): void {
     this.stopTicks?.();
     this.stopWaiting?.();
@@ -142,7 +145,7 @@ export class GossipService {
   receive(from: string, message: GossipMessage, inbound?: GossipLink): void {
     const { gossip } = this;
     if (!gossip) return;
-    // The peer may be awake, and takes a vector that stands still for a lack of news.
+    // The peer may be active, and would mistake an unchanged vector for missing updates.
     if (this.hasRested && message.kind === 'ping' && this.now - this.renewedMs >= this.options.intervalMs)
       this.send(gossip.renew(this.ownState()));
     if (inbound && message.news.some(({ vector }) => vector.details)) this.detailed.add(inbound);
@@ -203,7 +206,8 @@ export class GossipService {
     const { pace, intervalMs, isBusy } = this.options;
     if (!gossip.isCalm || isBusy()) this.markActive();
     this.hurriedTicks = this.hasRested ? HURRIED_TICKS : Math.max(0, this.hurriedTicks - 1);
-    // One tick after the probe its answer has normally arrived, with the newest vectors. Hurried rounds count as one.
+    // One tick after the probe its answer has normally arrived, with the newest vectors. Hurried rounds count
+    // as one.
     if (isProbing && (this.hasRested || this.hurriedTicks === 0)) this.endRound();
     if (this.hurriedTicks > 0) gossip.skipAhead();
     const { rounds } = gossip.counters;
@@ -211,7 +215,7 @@ export class GossipService {
     this.isProbing = gossip.counters.rounds > rounds;
     this.passOn();
     this.hasRested = pace.isIdleMode;
-    // At rest the next tick is far away: the answer ends the round, or its absence ends the rest.
+    // In idle mode the next tick is far off: the answer ends the round, or its absence ends idle mode.
     if (this.hasRested && !gossip.isCalm)
       this.stopWaiting = pace.markActiveAfter(intervalMs / TICKS_PER_ROUND);
   }
@@ -223,7 +227,7 @@ export class GossipService {
     this.peers.endRound();
   }
 
-  /** Keeps the node awake for as many rounds as news needs to reach all members. */
+  /** Keeps the node active for as many rounds as an update needs to reach all members. */
   private markActive(): void {
     const { pace, intervalMs } = this.options;
     pace.markActive(Math.max(AWAKE_MS, suspicionRounds(this.peers.all.length + 1) * intervalMs));
@@ -257,7 +261,7 @@ export class GossipService {
     }
   }
 
-  /** Hands the latest news to the peers' list, and logs the changes of state. */
+  /** Passes the latest updates to the list of peers, and logs changes of state. */
   private passOn(): void {
     const changes = this.gossip?.changes ?? 0;
     if (changes !== this.changes) this.markActive();

@@ -33,8 +33,8 @@ export interface MembershipOptions {
 }
 
 /**
- * Keeps the connections in line with the configuration, and learns newer configurations from the peers. A node
- * without one asks the members in `join`.
+ * Keeps the connections in line with the configuration, and learns newer configurations from the peers. A
+ * node without one asks the members in `join`.
  */
 export class MembershipService {
   private readonly stopping = new AbortController();
@@ -92,7 +92,7 @@ export class MembershipService {
     this.peers().set(this.others);
   }
 
-  /** Takes over a newer configuration from the peers. */
+  /** Adopts a newer configuration from the peers. */
   learn(): void {
     for (const { id, status } of this.peers().connected) {
       const { configuration, settled } = status.membership;

@@ -1,5 +1,6 @@
 /**
- * Questions about a volume's log that only the other nodes can answer: its newest end, and the times of old commits.
+ * Questions about a volume's WAL that only the other nodes can answer: its newest end, and the times of old
+ * commits.
  */
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import { lsn, type Lsn } from '../../../engine/lsn.js';
@@ -10,7 +11,7 @@ const ANSWER_MS = 2000;
 
 export interface VolumeNodes {
   readonly nodeId: string;
-  /** End of the durable log of this node. */
+  /** End of the durable WAL of this node. */
   readonly durableEnd: Lsn;
   readonly voters: readonly string[];
   readonly writeQuorum: number;
@@ -18,8 +19,8 @@ export interface VolumeNodes {
 }
 
 /**
- * Gives the end of the newest log. Every acknowledged commit lies before it, because at least one node of each write
- * quorum has answered. Gossip would be too old for that. Throws NODE_BEHIND if too few answer.
+ * Returns the end of the newest WAL. Every acknowledged commit lies before it, because at least one node of
+ * each write quorum has answered. Gossip would be too old for that. Throws NODE_BEHIND if too few answer.
  */
 export async function newestLog(nodes: VolumeNodes): Promise<Lsn> {
   const { nodeId, durableEnd, voters, writeQuorum, peers } = nodes;

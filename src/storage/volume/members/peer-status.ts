@@ -59,7 +59,10 @@ export function peerStatusOf(status: NodeStatus): PeerStatus {
   return { ...factsOf(status), scl, commitLsn, appliedLsn, logStart, gcLsn, archivedLsn };
 }
 
-/** Both sides compute it. If a later release lists other facts, the hashes differ and the nodes ask each round. */
+/**
+ * Both sides compute it. If a later release lists other facts, the hashes differ and the nodes ask each
+ * round.
+ */
 export function factsHash(status: NodeStatus): string {
   return createHash('sha256')
     .update(JSON.stringify(factsOf(status)))
@@ -67,7 +70,7 @@ export function factsHash(status: NodeStatus): string {
     .slice(0, HASH_LENGTH);
 }
 
-/** Gives this node's own vector. */
+/** Returns this node's own vector. */
 export function gossipStateOf(status: NodeStatus, load: number): LocalState {
   const { scl, commitLsn, appliedLsn, logStart, gcLsn, archivedLsn } = peerStatusOf(status);
   return {

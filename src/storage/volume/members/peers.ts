@@ -48,7 +48,7 @@ export interface PeersOptions {
 }
 
 interface PeersEvents {
-  /** A status has changed, or a round has ended: the time to act on statuses, and to retry. */
+  /** A status has changed, or a round has ended: listeners should act on the statuses, and retry. */
   news: [];
   /** A round of gossip has ended. */
   round: [];
@@ -61,16 +61,22 @@ interface PeersEvents {
 interface Tracked extends Peer {
   readonly config: PeerConfig;
   readonly keeper: ConnectionKeeper;
-  /** Whether the peer has reported GOSSIP_DETAILS_FEATURE on this connection: it may restart as another release. */
+  /**
+   * Whether the peer has reported GOSSIP_DETAILS_FEATURE on this connection: it may restart as another
+   * release.
+   */
   hasDetails: boolean;
-  /** The hash of the facts in `status`, and the version of the peer's vector that `status` is at least as new as. */
+  /**
+   * The hash of the facts in `status`, and the version of the peer's vector that `status` is at least as new
+   * as.
+   */
   hash: string;
   version: number;
   /** The vector that absorb() saw last. */
   vector: StateVector | null;
   /** Rounds since `status` was last confirmed. */
   quietRounds: number;
-  /** Status requests under way. */
+  /** Status requests in progress. */
   asking: number;
   pollTimer: NodeJS.Timeout | undefined;
 }
@@ -119,7 +125,7 @@ export class Peers extends EventEmitter<PeersEvents> {
     this.emit('members');
   }
 
-  /** Takes in the latest gossip about each peer. */
+  /** Processes the latest gossip about each peer. */
   absorb(updateOf: (id: string) => MemberUpdate | undefined): void {
     for (const peer of this.peers) {
       const news = updateOf(peer.id);
@@ -147,7 +153,7 @@ export class Peers extends EventEmitter<PeersEvents> {
     this.emit('news');
   }
 
-  /** Asks all connected peers for their status now. Gives those that answered. */
+  /** Asks all connected peers for their status now. Returns those that answered. */
   async refresh(): Promise<Peer[]> {
     const asked = this.peers.map(async (peer) => ((await this.ask(peer)) ? [peer] : []));
     return (await Promise.all(asked)).flat();

@@ -1,4 +1,7 @@
-/** The loop that gives a volume's committed log to the ingester, a slice at a time, and the waits for its progress. */
+/**
+ * The loop that feeds a volume's committed WAL to the ingester, a slice at a time, and the waits for its
+ * progress.
+ */
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
@@ -17,43 +20,46 @@ import type { StorageConfig } from '../../config.js';
 export interface IngestOptions {
   sliceMs: number;
   readBytes: number;
-  /** How long an idle loop lets small commits gather before it starts, if no read waits for them; see LINGERS_MAX. */
+  /**
+   * How long an idle loop lets small commits gather before it starts, if no read waits for them; see
+   * LINGERS_MAX.
+   */
   lingerMs: number;
-  /** End of the log that is committed and durable: nothing beyond may be ingested. */
+  /** End of the WAL that is committed and durable: nothing beyond may be ingested. */
   readable(): Lsn;
   /** Whether the disk is too full for images that can wait. */
   isFull?: () => boolean;
   /** Resolves when the next slice may begin. Default: the next turn of the event loop. */
   turn?: (() => Promise<void>) | undefined;
-  /** The log is damaged in the way of ingest: heal it, then call kick(). */
+  /** Ingest has reached damaged WAL: repair it, then call kick(). */
   onDamage(err: DbError): void;
 }
 
 /**
- * The loop lingers again while the log keeps growing, this many times in all. A batch has a fixed cost, in rows and in
- * cold caches, that a hundred small transactions do not outweigh.
+ * The loop lingers again while the WAL keeps growing, this many times in all. A batch has a fixed cost, in
+ * rows and in cold caches, that exceeds the work of a hundred small transactions.
  */
 const LINGERS_MAX = 10;
 const SLICE_RECORDS_MIN = 64;
 const SLICE_RECORDS_MAX = 4096;
 /**
- * While more log is to come and no read waits, slices gather in one batch up to this time or size: deltas of one page
- * in one batch are one row, and rows are ingest's main cost. The size keeps the batch's single write to some ten
- * milliseconds.
+ * While more WAL is to come and no read waits, slices gather in one batch up to this time or size: deltas of
+ * one page in one batch are one row, and rows are ingest's main cost. The size keeps the batch's single write
+ * to about ten milliseconds.
  */
 const HOLD_MS = 100;
 const HOLD_BYTES = 4 * 1024 * 1024;
 /**
- * Length and number of the pauses while RocksDB lags behind the copy of a database. After them the next write reports
- * the error.
+ * Length and number of the pauses while RocksDB lags behind the copy of a database. After them the next write
+ * reports the error.
  */
 const COPY_WAIT_MS = 20;
 const COPY_WAITS_MAX = 250;
 /** Images written at a time: two milliseconds, when their pages are not kept. */
 const IMAGES_AT_ONCE = 4;
 /**
- * Share of the time, in percent, for images that can wait. Commits that come meanwhile are no backlog, but they and
- * the machine's other processes need the processor too.
+ * Share of the time, in percent, for images that can wait. Commits that come meanwhile are no backlog, but
+ * they and the machine's other processes need the processor too.
  */
 const IMAGES_DUTY = 10;
 const IMAGES_REST_MS_MIN = 5;
@@ -66,9 +72,9 @@ const STORE_FAULTS: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Turns committed log into page versions, in slices short enough that an append
- * waiting for its turn does not notice. At a record that cannot be replayed it stops
- * for good (until a restart with a release that can): nothing is ever skipped.
+ * Turns committed WAL into page versions, in slices short enough not to delay an append noticeably. At a
+ * record that cannot be replayed it stops permanently (until a restart with a release that can): nothing is
+ * ever skipped.
  */
 export class IngestLoop {
   readonly waiters = new LsnWaiters();
@@ -76,7 +82,7 @@ export class IngestLoop {
   busyMs = 0;
   error: NodeStatus['ingestError'] = null;
   private decoder: WalStreamDecoder | null = null;
-  /** Log that is read from the disk while what precedes it is ingested. */
+  /** WAL that is read from the disk while what precedes it is ingested. */
   private ahead: { readonly begin: Lsn; readonly pieces: Promise<Buffer[]> } | null = null;
   private running: Promise<void> | null = null;
   private linger: NodeJS.Timeout | undefined;
@@ -101,7 +107,7 @@ export class IngestLoop {
     };
   }
 
-  /** Starts the loop if there is log to ingest. */
+  /** Starts the loop if there is WAL to ingest. */
   kick(): void {
     if (this.running || this.stopping || this.suspended || this.error) return;
     const behind = this.options.readable() - this.position;
@@ -128,11 +134,11 @@ export class IngestLoop {
       .catch((err: unknown) => this.failed(err, this.pages.appliedLsn))
       .finally(() => {
         this.running = null;
-        this.kick(); // for log that became readable meanwhile
+        this.kick(); // for WAL that became readable meanwhile
       });
   }
 
-  /** Discards the bytes read beyond `at`, where the log was cut. */
+  /** Discards the bytes read beyond `at`, where the WAL was truncated. */
   cut(at: Lsn): void {
     if (this.decoder && this.decoder.pushedLsn > at) this.decoder = null;
     this.ahead = null;
@@ -145,8 +151,8 @@ export class IngestLoop {
   }
 
   /**
-   * Restarts from the page store's present state, after it was filled or emptied by other means, or is writable
-   * again.
+   * Restarts from the page store's present state, after it was filled or emptied by other means, or is
+   * writable again.
    */
   reset(): void {
     this.suspended = false;
@@ -186,7 +192,7 @@ export class IngestLoop {
   private async run(): Promise<void> {
     while (this.active) {
       const target = this.options.readable();
-      if (target === 0) return; // no pages to apply log to: they are being rebuilt
+      if (target === 0) return; // no pages to apply WAL to: they are being rebuilt
       const decoder = (this.decoder ??= this.newDecoder());
       if (decoder.pushedLsn >= target) {
         this.write();
@@ -204,7 +210,7 @@ export class IngestLoop {
         this.options.onDamage(err);
         return;
       }
-      if (this.decoder !== decoder) continue; // cut meanwhile
+      if (this.decoder !== decoder) continue; // truncated meanwhile
       for (const piece of pieces) decoder.push(piece);
       for (let more = true; more && this.active && this.decoder === decoder;) {
         more = this.slice(decoder);
@@ -219,7 +225,9 @@ export class IngestLoop {
     }
   }
 
-  /** Writes some of the images that are due while there is no log to ingest, and the next ones after a pause. */
+  /**
+   * Writes some of the images that are due while there is no WAL to ingest, and the next ones after a pause.
+   */
   private writeImages(): void {
     if (this.options.isFull?.()) return;
     const due = this.ingester.coalesce(0);
@@ -231,15 +239,18 @@ export class IngestLoop {
     this.imagesRest = setTimeout(() => this.start(), Math.max(IMAGES_REST_MS_MIN, restMs));
   }
 
-  /** Whether pages or forks are being written ahead of their record. A vacuum would take them for leftovers. */
+  /**
+   * Whether pages or forks are being written ahead of their record. Garbage collection would mistake them for
+   * leftovers.
+   */
   get isCopying(): boolean {
     return this.copying !== null;
   }
 
   /**
-   * Ingests a record that may have the work of a bulk load, such as the copy of a database: that is
-   * done in slices before it. The log, reads and all else go on meanwhile. When the store
-   * is changed by others in between, the record comes again, and all of it is done again.
+   * Ingests a record that may be as much work as a bulk load, such as the copy of a database. That work is
+   * done in slices before the record, while appends, reads and everything else continue. If something else
+   * changes the store in between, the record is read again and the work is repeated.
    */
   private async copyDatabase(rec: WalRecord, decoder: WalStreamDecoder): Promise<void> {
     const isCurrent = (): boolean => this.active && this.decoder === decoder;
@@ -279,7 +290,7 @@ export class IngestLoop {
     return pieces;
   }
 
-  /** Recent log is in memory; only for the older there is a disk to wait for. */
+  /** Recent WAL is in memory; only older WAL has to wait for the disk. */
   private readFrom(begin: Lsn, target: Lsn): Buffer[] | Promise<Buffer[]> {
     const end = lsn(Math.min(target, begin + this.options.readBytes));
     return begin >= this.log.cachedFrom ? [this.log.read(begin, end)] : this.log.readPieces(begin, end);
@@ -307,8 +318,8 @@ export class IngestLoop {
     const tookMs = performance.now() - begun;
     this.busyMs += tookMs;
     if (!more && tookMs < this.options.sliceMs) return false; // too short to tell
-    // Records differ a hundredfold in cost and machines in
-    // speed: the next slice is sized by what this one took.
+    // Records differ a hundredfold in cost and machines in speed: the duration of this slice determines the
+    // size of the next.
     const fitting = Math.floor((put.count * this.options.sliceMs) / Math.max(tookMs, 0.01));
     this.sliceRecords = Math.min(
       SLICE_RECORDS_MAX,
@@ -480,7 +491,7 @@ function verifierOf(pages: PageStore, logger: Logger): LiveVerifier {
   logger.warn('redo_verify is on: every record is replayed and compared as it arrives');
   return new LiveVerifier(pages, {
     redo: pages.redoContext,
-    // One log entry a line: an entry's text is escaped, and this report must be readable.
+    // One log entry per line: an entry's text is escaped, and this report must be readable.
     onMismatch: (lines) => lines.forEach((line) => logger.error(line)),
   });
 }

@@ -1,6 +1,6 @@
 /**
- * Serves a volume's pages, relation sizes and manifests as of an LSN: to computes and tools, and to peers that are
- * rebuilt.
+ * Serves a volume's pages, relation sizes and manifests as of an LSN: to computes and tools, and to peers
+ * that are rebuilt.
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import { DbError } from '../../../engine/errors.js';
@@ -27,7 +27,9 @@ import type { IngestLoop } from './ingest-loop.js';
 
 /** Pages built before other work gets its turn. */
 const PAGES_PER_TURN = 32;
-/** Pages built between two looks at the clock: one with a long chain costs as much as twenty with an image. */
+/**
+ * Pages built between two checks of the clock: one with a long chain costs as much as twenty with an image.
+ */
 const PAGES_AT_ONCE = 8;
 /** Time spent building pages or counting versions before other work gets its turn. */
 const TURN_MS = 2;
@@ -41,8 +43,8 @@ interface ForkAt {
 }
 
 /**
- * Pages and metadata at an LSN. Every call waits, for a bounded time, until the node has
- * applied that far. Throws NODE_BEHIND, INGEST_STOPPED, and what the page store throws.
+ * Pages and metadata at an LSN. Every call waits, for a bounded time, until the node has applied that far.
+ * Throws NODE_BEHIND, INGEST_STOPPED, and what the page store throws.
  */
 export class PageService {
   pagesServed = 0;
@@ -55,8 +57,8 @@ export class PageService {
   ) {}
 
   /**
-   * `makesImages`: the reader may come again, so long chains are to get images. `use` gets the pages, and must copy
-   * any bytes that it needs after it returns.
+   * `makesImages`: the pages may be read again, so long chains should get images. `use` gets the pages, and
+   * must copy any bytes that it needs after it returns.
    */
   async getPages(
     run: ForkAt & { blkno: number; count: number },
@@ -142,12 +144,17 @@ export class PageService {
     return countVersions(source, run, { first: run.first, count: run.count, at: run.lsn });
   }
 
-  /** A buffer for answers that are made and sent in one turn: new memory for each would cost more than the pages do. */
+  /**
+   * A buffer for answers that are made and sent in one turn: new memory for each would cost more than the
+   * pages do.
+   */
   private get scratch(): Buffer {
     return (this.pagesOfOneTurn ??= Buffer.allocUnsafeSlow(PAGES_PER_TURN * BLCKSZ));
   }
 
-  /** `build` makes `count` pages from the `done`th on. A short run is one buffer, made in one go. */
+  /**
+   * `build` produces `count` pages, starting at index `done`. A short run is built at once, in one buffer.
+   */
   private async inTurns(total: number, build: (done: number, count: number) => Buffer): Promise<Buffer> {
     this.pagesServed += total;
     if (total <= PAGES_PER_TURN) return build(0, total);
@@ -180,8 +187,8 @@ interface Run {
 }
 
 /**
- * Serves the state that a peer is rebuilt from. Every call waits, for a bounded time, until the node has applied that
- * far. Throws NODE_BEHIND, INGEST_STOPPED, PAGE_GONE_BY_GC.
+ * Serves the state that a peer is rebuilt from. Every call waits, for a bounded time, until the node has
+ * applied that far. Throws NODE_BEHIND, INGEST_STOPPED, PAGE_GONE_BY_GC.
  */
 export class BaseService {
   constructor(
@@ -195,7 +202,7 @@ export class BaseService {
     return takeSteps(baseRowsInSteps(this.pages, at));
   }
 
-  /** `known`: versions of the run's pages that need not be given; see basePages(). */
+  /** `known`: versions of the run's pages that need not be sent; see basePages(). */
   relation(
     run: Run & { spcOid: number; dbOid: number; relNumber: number; fork: number },
     known: readonly Lsn[] = [],

@@ -20,7 +20,7 @@ export interface StoreTroubleParts {
 export class StoreTrouble {
   /** The reason why the store cannot use its files; null when it can. */
   refusal: string | null = null;
-  /** Resolves when no attempt to open the store anew is under way. */
+  /** Resolves when no attempt to open the store again is in progress. */
   reopened: Promise<void> = Promise.resolve();
   private isStuck = false;
 
@@ -41,8 +41,8 @@ export class StoreTrouble {
   }
 
   /**
-   * Reopens the store until the system allows it: RocksDB repeats an error until it is reopened, and no event signals
-   * that the cause is gone.
+   * Reopens the store until the system allows it: RocksDB repeats an error until it is reopened, and no event
+   * signals that the cause is gone.
    */
   private async reopen(): Promise<void> {
     const { pages, ingest, stop, logger } = this.parts;
@@ -61,7 +61,10 @@ export class StoreTrouble {
     }
   }
 
-  /** Called when the disk has space again. After a write that failed for lack of space RocksDB must be reopened. */
+  /**
+   * Called when the disk has space again. After a write that failed for lack of space RocksDB must be
+   * reopened.
+   */
   async hasSpace(): Promise<void> {
     if (!this.isStuck) return;
     const { pages, ingest, disk } = this.parts;
@@ -70,7 +73,7 @@ export class StoreTrouble {
       pages.sync();
     } catch {
       ingest.suspend();
-      if (disk.full || this.refusal !== null) return; // refused again: the next time
+      if (disk.full || this.refusal !== null) return; // refused again: retry next time
       await pages.openAgain();
     }
     ingest.reset();

@@ -1,4 +1,7 @@
-/** Catch-up: fetches missing or damaged log from the peers. Also the registration of a node that lost its memory. */
+/**
+ * Catch-up: fetches missing or damaged WAL from the peers. Also the registration of a node that lost its
+ * memory.
+ */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -16,22 +19,23 @@ import type { Peer, Peers } from '../members/peers.js';
 const FETCH_BYTES = 4 * 1024 * 1024;
 const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 5000;
-/** Below this lag a log that still grows is left to the writer, whose stream is on its way. */
+/** Below this lag, a WAL that is still growing is left to the writer, whose appends will fill it. */
 const STREAM_LAG_BYTES = 16 * 1024 * 1024;
 
 export interface CatchUpOptions {
   segmentSize(): number | null;
   /** Whether the disk is full. */
   isFull(): boolean;
-  /** Called when all damaged ranges are healed. */
+  /** Called when all damaged ranges are repaired. */
   onHealed(): void;
   random?: () => number;
 }
 
 /**
- * Brings a lagging node up to its peers, without a writer: epochs and commit LSN come from their status, missing log
- * and damaged ranges from their log. Bytes are taken only where both epoch histories agree, because there all logs
- * are the same. It runs beside the writer's own stream; the Acceptor drops the duplicates.
+ * Brings a lagging node up to date from its peers, without a writer. Epochs and the commit LSN come from
+ * their status; missing and damaged ranges come from their WAL. Bytes are accepted only where both epoch
+ * histories agree, because there the WAL is identical on all nodes. It runs concurrently with the writer's
+ * stream, and the Acceptor drops duplicates.
  */
 export class CatchUp {
   readonly status: CatchUpStatus = {
@@ -57,13 +61,13 @@ export class CatchUp {
     private readonly logger: Logger,
   ) {}
 
-  /** Called when a writer's append did not connect to this log. */
+  /** Called when a writer's append left a gap in this WAL. */
   gap(): void {
     this.gapSeen = true;
     this.wake();
   }
 
-  /** Checks for missing or damaged log. Called whenever there is news of the peers. */
+  /** Checks for missing or damaged WAL. Called whenever there is an update from the peers. */
   wake(): void {
     if (this.running || this.stopping.signal.aborted) return;
     this.running = this.run()
@@ -93,7 +97,8 @@ export class CatchUp {
         failures = 0;
         this.status.lastError = null;
       } catch (err) {
-        // Failures here come from a peer or the network, or are transient. The next attempt uses newer statuses.
+        // Failures here come from a peer or the network, or are transient. The next attempt uses newer
+        // statuses.
         failures += 1;
         this.status.attempts = failures;
         this.status.lastError = errorMessage(err);
@@ -109,15 +114,15 @@ export class CatchUp {
     this.status.attempts = 0;
   }
 
-  /** Takes over epochs and the commit LSN that peers know and we do not. */
+  /** Adopts epochs and the commit LSN that peers know and we do not. */
   private async learn(): Promise<void> {
     for (const { id, status } of this.peers().connected) {
       const ours = this.acceptor.state;
       const newest = status.history.at(-1);
       if (!newest || ours.history.length === 0) continue; // nothing to build on: that is a rebuild
       if (newest.epoch > (ours.history.at(-1)?.epoch ?? -1) && newest.epoch >= ours.promisedEpoch) {
-        // Exactly what the elected writer of that epoch sent to
-        // the peer, and would send to us: one history per epoch.
+        // Exactly what the elected writer of that epoch sent to the peer, and would send to us: one history
+        // per epoch.
         const writerId = status.promisedEpoch === newest.epoch ? status.promisedWriter : `relayed by ${id}`;
         await this.logService.startEpoch({
           epoch: newest.epoch,
@@ -131,7 +136,7 @@ export class CatchUp {
     }
   }
 
-  /** Fetches the next piece of missing log. False when no peer has more. */
+  /** Fetches the next piece of missing WAL. False when no peer has more. */
   private async fetchSome(): Promise<boolean> {
     const { history, logEnd, promisedEpoch } = this.acceptor.state;
     if (this.options.isFull()) return false;
@@ -162,7 +167,10 @@ export class CatchUp {
     return true;
   }
 
-  /** The peer with the most log that is ours too. A suspected one comes last: a request to it may hang until it times out. */
+  /**
+   * The peer with the most WAL that is ours too. A suspected one comes last: a request to it may hang until
+   * it times out.
+   */
   private bestSource(history: EpochHistory, logEnd: Lsn): { peer: Peer; end: Lsn } | null {
     const sources = this.peers().connected.flatMap((peer) => {
       const common = commonPoint(history, lsn(Number.MAX_SAFE_INTEGER), peer.status.history);
@@ -176,7 +184,7 @@ export class CatchUp {
 
   /** Replaces one damaged range by a peer's bytes. False when there is none, or no peer that could help. */
   private async healSome(): Promise<boolean> {
-    // A damage without a length is an unreadable end of the log: the fetch brings those bytes as new log.
+    // Damage without a length is an unreadable end of the WAL: the fetch brings those bytes as new WAL.
     const range = this.log.damages.find((damage) => damage.begin < damage.end);
     if (!range) {
       if (this.log.damages.length === 0 && this.acceptor.learner === 'damaged-log') this.healed();
@@ -225,7 +233,7 @@ export class CatchUp {
   }
 }
 
-/** Gives the epoch of the byte before `at`. Every node that has this epoch shares the log up to there. */
+/** Returns the epoch of the byte before `at`. Every node that has this epoch shares the WAL up to there. */
 function epochAt(history: EpochHistory, at: Lsn): number | null {
   const below = history.filter((entry) => entry.startLsn < at);
   return below.at(-1)?.epoch ?? null;
@@ -238,8 +246,8 @@ export interface RegistrationParts {
 }
 
 /**
- * Registers the new life of a node that lost its memory with the voters, until enough of them know it
- * (engine/quorum/lives.ts). It is a step on the way to voting again.
+ * Registers the new disk generation of a node that lost its memory with the voters, until enough of them know
+ * it (engine/quorum/lives.ts). It is a step on the way to voting again.
  */
 export class Registration {
   private running = false;
@@ -250,7 +258,7 @@ export class Registration {
     private readonly logger: Logger,
   ) {}
 
-  /** Called whenever there is news of the peers. */
+  /** Called whenever there is an update from the peers. */
   wake(): void {
     if (this.running) return;
     this.running = true;

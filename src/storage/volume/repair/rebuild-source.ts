@@ -1,4 +1,4 @@
-/** The choice of peers that a storage node without whole pages copies them from. */
+/** Chooses the peers from which a storage node copies pages when its own are missing or damaged. */
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import type { ControlState } from '../../../engine/control/index.js';
@@ -16,9 +16,9 @@ export interface RebuildSourceOptions {
 const FETCH_TIMEOUT_MS = 60_000;
 
 /**
- * The peers that a node is rebuilt from: one at a time, and another that serves the same LSN if it fails. All of them
- * hold a lease on that LSN meanwhile, so that any can take over. If no peer is healthy, peers with damaged pages may
- * serve: each reports the pages that it cannot read, and another may have them.
+ * The peers that a node is rebuilt from: one at a time, and another that serves the same LSN if it fails. All
+ * of them hold a lease on that LSN meanwhile, so that any can take over. If no peer is healthy, peers with
+ * damaged pages may serve: each reports the pages that it cannot read, and another may have them.
  */
 export class RebuildSource {
   private peer = '';
@@ -40,7 +40,7 @@ export class RebuildSource {
   }
 
   /**
-   * Gives the healthy peers: the one in use first, then the most advanced. Without any, the damaged ones if
+   * Returns the healthy peers: the one in use first, then the most advanced. Without any, the damaged ones if
    * isInNeed().
    */
   candidates(): ConnectedPeer[] {
@@ -55,8 +55,9 @@ export class RebuildSource {
   }
 
   /**
-   * Damaged peers will do when there is nothing here to lose; or when the pages of all nodes are damaged,
-   * so that none would ever be healed: then the first node goes first, and the others copy from it.
+   * Whether to accept damaged peers. They will do if this node has nothing to lose. They will also do if the
+   * pages of all nodes are damaged, since none would ever be repaired otherwise: the first node then rebuilds
+   * first, and the others copy from it.
    */
   private isInNeed(limping: number): boolean {
     const { nodeId, nothingToLose } = this.options;
@@ -65,10 +66,10 @@ export class RebuildSource {
   }
 
   /**
-   * Whether the damaged pages that were set aside are needed again. Either all nodes are connected and none has
-   * pages, because each took another for whole; or a page can be read nowhere, and a peer has no pages either or no
-   * peer is whole. The nodes together may have a good copy of each page, which a damaged peer that lags cannot give
-   * to a rebuild at a later LSN.
+   * Whether the damaged pages that were set aside are needed again. There are two cases. Either all nodes are
+   * connected and none has pages, because each believed another to be intact. Or some page cannot be read
+   * anywhere, and a peer has no pages either or no peer is intact. Together the nodes may have a good copy of
+   * each page, but a damaged peer that lags cannot serve a rebuild at a later LSN.
    */
   needsWhatIsAside(pageUnreadable: boolean): boolean {
     const { all, connected } = this.peers();
@@ -89,18 +90,20 @@ export class RebuildSource {
       });
   }
 
-  /** A healthy peer whose log leads on from `at`, and is committed there; null if there is none. */
+  /** A healthy peer whose WAL continues from `at`, and is committed there; null if there is none. */
   withLog(at: Lsn): ConnectedPeer | null {
     const able = ({ status }: ConnectedPeer): boolean => status.appliedLsn >= at && status.logStart <= at;
     return this.candidates().find(able) ?? null;
   }
 
-  /** Whether a healthy peer has applied `at`. A peer that has not may still get the missing log later. */
+  /** Whether a healthy peer has applied `at`. A peer that has not may still get the missing WAL later. */
   hasReached(at: Lsn): boolean {
     return this.candidates().some(({ status }) => status.appliedLsn >= at);
   }
 
-  /** Fetches everything but pages from the first peer that can give it. Throws if none can at present. */
+  /**
+   * Fetches everything except pages from the first peer that can provide it. Throws if none can at present.
+   */
   async begin(): Promise<{ peer: string; at: Lsn; rows: BaseRow[]; control: ControlState }> {
     const candidates = this.candidates();
     // Damaged peers may not get any further. At an LSN that all have applied, each can fill in for another.

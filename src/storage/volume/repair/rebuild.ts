@@ -1,24 +1,25 @@
 /**
- * Rebuilds a node that lost its disk, or a part of it, or
- * that lags behind what its peers keep, from its peers:
+ * Rebuilds a node from its peers, after it has lost all or part of its disk, or needs WAL that they no longer
+ * keep:
  *
- *   1. It registers a new life with enough voters
- *      (engine/quorum/lives.ts), and remains a learner until it may vote.
- *   2. Pages: everything as of one LSN R, a peer's applied LSN
- *      (engine/pages/upkeep/rebuild.ts). Invisible to readers until all of it is there.
- *      A branch gets only what differs from its parent's pages on this node.
- *   3. Log: begins anew at the start of R's WAL segment, in the peer's epoch
- *      history; the ordinary catch-up (catch-up.ts) takes it from there, beside
- *      2, so that what is copied for hours does not fall behind what peers keep.
- *   4. Ingest goes on from R; the node votes again once its log reaches what it may once have acknowledged.
+ * 1. It registers a new disk generation with enough voters (engine/quorum/disk-generations.ts), and remains a
+ *    learner until it may vote.
+ * 2. It copies all pages as of one LSN R, a peer's applied LSN (engine/pages/upkeep/rebuild.ts). Readers see
+ *    none of them until the copy is complete. A branch copies only what differs from its parent's pages on
+ *    this node.
+ * 3. Its WAL restarts at the beginning of R's WAL segment, with the peer's epoch history. Ordinary catch-up
+ *    (catch-up.ts) fills it concurrently with step 2, so that a copy that takes hours does not fall behind
+ *    the WAL that the peers keep.
+ * 4. Ingest continues from R. The node votes again once its WAL covers all that it may ever have
+ *    acknowledged.
  *
- * Pages that are found damaged (a checksum of RocksDB, a file that is gone) are made anew in the same way by
- * step 2 alone. The node stays a voter: its log and its promises are whole. The damaged ones go on serving
- * what they can until a peer is there to copy from, and are kept aside until the new ones are whole.
+ * Damaged pages (a RocksDB checksum failure, a missing file) are rebuilt by step 2 alone. The node stays a
+ * voter, because its WAL and its promises are intact. The damaged store serves what it can until there is a
+ * peer to copy from, and is then kept aside until the new one is complete.
  *
- * A part that is still good is kept: pages without log, log without pages, or both without
- * the identity. Each step is durable before the next one counts on it, so a node that is
- * killed goes on where it was, with the same R as long as any peer still serves it.
+ * Any part that is still good is kept: pages without WAL, WAL without pages, or both without the identity.
+ * Each step is durable before the next one relies on it, so a node that is killed resumes where it was, with
+ * the same R as long as any peer still serves it.
  */
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -47,7 +48,7 @@ export interface RebuildOptions {
   volumeId: string;
   /** QuorumConfig.rejoinQuorum, as of now. */
   rejoinQuorum: () => number;
-  /** Page images taken from peers; 0 = as fast as they come. */
+  /** Maximum rate of copying page images from peers; 0 = no limit. */
   bytesPerSecond: number;
   batchPages: number;
 }
@@ -59,13 +60,16 @@ export interface RebuildParts {
   logService: LogService;
   ingest: () => IngestLoop;
   peers: () => Peers;
-  /** The log may be fetched from peers now. */
+  /** The WAL may be fetched from peers now. */
   onLogReady(): void;
-  /** Notes that the pages were given up as damaged, so that their absence is no sign of amnesia. Durable on return. */
+  /**
+   * Records that the pages were discarded as damaged, so that their absence is no sign of amnesia. Durable on
+   * return.
+   */
   notePagesGivenUp(givenUp: boolean): void;
   /** The parent's pages to share; null: all pages are copied. Throws while the parent has none itself. */
   sharedParent(): SharedParent | null;
-  /** The folder that keeps damaged pages during the rebuild. */
+  /** The directory that keeps damaged pages during the rebuild. */
   asideDirectory: string;
   isFull(): boolean;
 }
@@ -73,7 +77,7 @@ export interface RebuildParts {
 const BACKOFF_MS_MIN = 200;
 const BACKOFF_MS_MAX = 5000;
 const PROGRESS_MS = 10_000;
-/** Fetches under way at a time; the images of as many batches are in memory. */
+/** Fetches in progress at a time; the images of as many batches are in memory. */
 const FETCHES_AHEAD = 8;
 /** A node gives up after it was left behind for this many rounds of gossip in a row. */
 const BEHIND_ROUNDS = 5;
@@ -91,7 +95,7 @@ export class Rebuild {
   private lastError: string | null = null;
   private behindRounds = 0;
   private behindAt = INVALID_LSN;
-  /** Pages were lost, or given up, and are not there yet: ingest must wait. */
+  /** Pages were lost, or discarded, and have not been rebuilt yet: ingest must wait. */
   private pagesMissing: boolean;
   /** The reason why the pages must be rebuilt. */
   private damage: string | null = null;
@@ -111,7 +115,7 @@ export class Rebuild {
     this.pagesMissing = parts.pages.appliedLsn === 0;
   }
 
-  /** Whether committed log may become pages. */
+  /** Whether committed WAL may become pages. */
   get pagesReady(): boolean {
     return !this.pagesMissing;
   }
@@ -145,12 +149,15 @@ export class Rebuild {
     return this.copiedBytes;
   }
 
-  /** Called once in each round of gossip. Gives up this node's state if it stays behind the log that its peers keep. */
+  /**
+   * Called once in each round of gossip. Discards this node's state if it stays behind the WAL that its peers
+   * keep.
+   */
   checkLag(): void {
     const isStuck = (): boolean =>
       !this.stopping.signal.aborted && this.parts.acceptor.learner === null && this.staysBehind();
     if (this.confirming || !isStuck()) return;
-    // To give up costs the volume a voter, so gossip alone does not decide it.
+    // Discarding the state costs the volume a voter, so gossip alone does not decide it.
     this.confirming = this.parts
       .peers()
       .refresh()
@@ -163,7 +170,7 @@ export class Rebuild {
       .finally(() => (this.confirming = null));
   }
 
-  /** Starts the work that is due. Called whenever there is news of the peers. */
+  /** Starts the work that is due. Called whenever there is an update from the peers. */
   wake(): void {
     if (this.stopping.signal.aborted) return;
     if (this.hasLostMemory) {
@@ -176,7 +183,7 @@ export class Rebuild {
     });
   }
 
-  /** Rejoins the voters if nothing is missing any more. Called when log has become durable. */
+  /** Rejoins the voters if nothing is missing any more. Called when WAL has become durable. */
   tryRejoin(): void {
     const { acceptor, logService, log, pages } = this.parts;
     if (acceptor.learner !== 'amnesia' || !this.isWhole || log.durableEnd < pages.appliedLsn) return;
@@ -202,18 +209,18 @@ export class Rebuild {
     return this.damage !== null || this.pagesMissing || (this.hasLostMemory && !this.isWhole);
   }
 
-  /** Whether there are pages, and a log that connects to them and can be continued. */
+  /** Whether there are pages, and a WAL that connects to them and can be continued. */
   private get isWhole(): boolean {
     return !this.pagesMissing && this.logServes(this.parts.pages.appliedLsn);
   }
 
-  /** Whether the log, as it is or with what peers keep, leads on from `at`. */
+  /** Whether the WAL, as it is or with what peers keep, continues from `at`. */
   private logServes(at: Lsn): boolean {
     const { log } = this.parts;
     return log.history.length > 0 && log.startLsn <= at && !this.isLeftBehind();
   }
 
-  /** Whether some peer has more log, and none of those still keeps the bytes that come next here. */
+  /** Whether some peer has more WAL, and none of those still keeps the bytes that come next here. */
   private isLeftBehind(): boolean {
     const { log } = this.parts;
     const { connected } = this.parts.peers();
@@ -223,7 +230,8 @@ export class Rebuild {
   }
 
   /**
-   * Counts a round. True after several in which this node was left behind and no writer sent the missing log either.
+   * Counts a round. True after several in which this node was left behind and no writer sent the missing WAL
+   * either.
    */
   private staysBehind(): boolean {
     const { endLsn } = this.parts.log;
@@ -250,7 +258,7 @@ export class Rebuild {
           throw new DbError('NODE_DISK_FULL', 'there is not enough free disk space to rebuild this node', {
             reaction: 'retry',
           });
-        // Each step gives up pages or log because of what the peers have, so it goes by first-hand answers.
+        // Each step discards pages or WAL because of what the peers have, so it relies on direct answers.
         await this.parts.peers().refresh();
         if (signal.aborted || !this.hasWork) break;
         if (this.damage !== null && !this.pagesMissing) await this.setPagesAside();
@@ -275,7 +283,7 @@ export class Rebuild {
     await this.source.release();
   }
 
-  /** Gives the damaged pages up, once there is a peer to copy from; see RebuildSource. */
+  /** Sets the damaged pages aside once there is a peer to copy from; see RebuildSource. */
   private async setPagesAside(): Promise<void> {
     const { pages, ingest, notePagesGivenUp, asideDirectory } = this.parts;
     const peer = this.source.candidates()[0];
@@ -295,7 +303,7 @@ export class Rebuild {
     ingest().reset();
   }
 
-  /** Puts the damaged pages back into service until a peer is whole, if they can still be opened. */
+  /** Puts the damaged pages back into service until a peer is intact, if they can still be opened. */
   private async takeBack(why: string): Promise<void> {
     const { pages, ingest, notePagesGivenUp, asideDirectory } = this.parts;
     if (!this.pagesMissing || this.asideIsLost || !existsSync(asideDirectory)) return;
@@ -317,7 +325,7 @@ export class Rebuild {
     );
   }
 
-  /** Restarts a lost log at the applied LSN. If no peer keeps that log, the pages are given up too. */
+  /** Restarts a lost WAL at the applied LSN. If no peer keeps that WAL, the pages are discarded too. */
   private async renewLog(): Promise<void> {
     const { pages, ingest } = this.parts;
     const at = pages.appliedLsn;
@@ -338,8 +346,8 @@ export class Rebuild {
   }
 
   /**
-   * The log begins where the WAL segment of the last record before `at`
-   * does: a compute that starts at `at` goes on in the middle of it.
+   * The WAL begins where the WAL segment of the last record before `at` does: a compute that starts at `at`
+   * continues in the middle of it.
    */
   private async rebaseLog(
     peer: ConnectedPeer,
@@ -348,7 +356,7 @@ export class Rebuild {
   ): Promise<void> {
     const segment = Math.floor((lastRecordLsn || at) / segmentSize) * segmentSize;
     const { logStart } = peer.status;
-    // Replication slots would lose their log with the last node that is replaced.
+    // Replication slots would lose their WAL with the last node that is replaced.
     const held =
       heldBySlots(this.parts.pages.newestFile(SLOTS_FILE), this.options.volumeId, logStart) ?? segment;
     const begin = lsn(Math.max(Math.min(segment, held), logStart));
@@ -411,7 +419,7 @@ export class Rebuild {
     return begun;
   }
 
-  /** False when no peer serves that LSN any more, so that all must begin anew. */
+  /** False when no peer serves that LSN any more, so that all must begin again. */
   private async copyPages(current: PageRebuild): Promise<boolean> {
     const { signal } = this.stopping;
     const begun = performance.now();

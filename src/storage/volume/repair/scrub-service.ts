@@ -27,7 +27,7 @@ export interface ScrubParts {
   peers: () => Peers;
   /** Copies of the volume. */
   voters: number;
-  /** Whether the pages are whole and may be read. */
+  /** Whether the pages are intact and may be read. */
   ready(): boolean;
   /** Takes a lease of our own on history. */
   hold(name: string, at: Lsn, release: boolean): void;
@@ -47,7 +47,7 @@ const VERIFY_FROM = Buffer.from([0]);
 const VERIFY_TO = Buffer.from([0xff]);
 const FINDINGS_MAX = 20;
 /**
- * Most runs that are compared at once: fewer than the requests that a node takes at once from one connection.
+ * Maximum number of runs compared at once. It is below a node's limit of concurrent requests per connection.
  */
 const GROUP_RUNS_MAX = 64;
 const ASK_MS = 30_000;
@@ -58,10 +58,10 @@ const RETRY_MS = 500;
 const LEASE_MS = 1000;
 
 /**
- * The page scrub of one node. A pass first reads the whole store, which checks every block and file of RocksDB. Then
- * it compares each page with the peers', all as of one LSN, which catches wrong pages that have a right checksum. A
- * page that differs from the majority of the volume's nodes is replaced; each node repairs only its own. Without a
- * majority nothing is changed, and the dispute is reported.
+ * The page scrub of one node. A pass first reads the whole store, which checks every block and file of
+ * RocksDB. Then it compares each page with the peers', all as of one LSN, which catches wrong pages that have
+ * a valid checksum. A page that differs from the majority of the volume's nodes is replaced; each node
+ * repairs only its own. Without a majority nothing is changed, and the dispute is reported.
  */
 export class ScrubService {
   readonly status: ScrubStatus = {
@@ -136,7 +136,8 @@ export class ScrubService {
         this.status.lastError = null;
       } catch (err) {
         if (signal.aborted) return;
-        // The cause is a peer, a transient state, or damage that is being repaired. The next pass starts over.
+        // The cause is a peer, a transient state, or damage that is being repaired. The next pass starts
+        // over.
         this.status.lastError = errorMessage(err);
         this.logger.warn({ err }, `scrub: ${this.status.lastError}`);
       } finally {
@@ -165,7 +166,7 @@ export class ScrubService {
       await Promise.all(runs.map((run) => this.compare(run, now)));
       await this.rest(this.busyMs - busyBefore);
     }
-    // A disputed page that this pass did not meet no longer exists.
+    // A disputed page that this pass did not find no longer exists.
     this.status.disputed = this.status.disputed.filter((finding) => finding.at >= passBegun);
     this.logger.info(
       {
@@ -196,8 +197,8 @@ export class ScrubService {
   }
 
   /**
-   * Peers to compare with, and the newest LSN that all of them and we
-   * have applied and none has given up. Waits for them for a while.
+   * Returns the peers to compare with, and the newest LSN that they and this node have all applied and still
+   * keep. Waits a while for them.
    */
   private async common(): Promise<{ at: Lsn; peers: ReadyPeer[] }> {
     const deadline = performance.now() + PEERS_TIMEOUT_MS;
@@ -236,7 +237,7 @@ export class ScrubService {
     const judge = () => judgePages([own.crc, ...theirs.map(({ value }) => value.crc)], this.majority);
     this.settle('relations and facts');
     if (judge().kind === 'equal') return;
-    // A dropped relation leaves a row until the vacuum removes it, at a different time on each node.
+    // A dropped relation leaves a row until garbage collection removes it, at a different time on each node.
     theirs = await answers(peers, async ({ client }) =>
       takeSteps(digestOfExistingInSteps(await client.baseRows({ lsn: at }, ASK_MS))),
     );
@@ -309,8 +310,8 @@ export class ScrubService {
   }
 
   /**
-   * Replaces the page by that of a peer in the majority. Throws if it does not match that peer's checksum, before or
-   * after it is stored.
+   * Replaces the page by that of a peer in the majority. Throws if it does not match that peer's checksum,
+   * before or after it is stored.
    */
   private async repair(run: ScrubRun, blkno: number, at: Lsn, peer: ReadyPeer, crc: number): Promise<void> {
     const one: ScrubRun = { ...run, first: blkno, count: 1 };
@@ -383,8 +384,8 @@ export class ScrubService {
 }
 
 /**
- * Groups runs of about `pagesMax` pages to be compared together: most relations are small, and each request is a
- * round trip.
+ * Groups runs of about `pagesMax` pages to be compared together: most relations are small, and each request
+ * is a round trip.
  */
 function* groups(runs: readonly ScrubRun[], pagesMax: number): Generator<ScrubRun[]> {
   let group: ScrubRun[] = [];
@@ -401,7 +402,7 @@ function* groups(runs: readonly ScrubRun[], pagesMax: number): Generator<ScrubRu
   if (group.length > 0) yield group;
 }
 
-/** The answers of those peers that gave one. */
+/** Collects the answers of the peers that respond. */
 async function answers<T>(
   peers: readonly ReadyPeer[],
   ask: (peer: ReadyPeer) => Promise<T>,

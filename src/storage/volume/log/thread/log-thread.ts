@@ -1,4 +1,7 @@
-/** A storage node's log thread as the main thread sees it: gives out tickets for lanes, and hands their sockets over. */
+/**
+ * The main thread's interface to the log thread: starts it, issues tickets for append channels, and hands
+ * their sockets over. storage/volume/log/README.md explains the design.
+ */
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -20,20 +23,20 @@ import type { AppendRequest } from '../../../../net/request-client.js';
 import { DetachedSocket } from '../../../../net/socket-handle.js';
 import type { Order, Report } from './orders.js';
 
-/** The session that a lane belongs to. */
+/** The session that an append channel belongs to. */
 export interface ChannelOwner {
-  /** The thread passes on an append that it could not make. */
+  /** The log thread passes on an append that it could not write itself. */
   onAppend(append: AppendRequest): void;
-  /** The thread has written log, and the main thread is to take it. */
+  /** The log thread has written WAL for the main thread to collect. */
   onWritten(): void;
-  /** The lane has ended by itself. */
+  /** The channel has closed, other than through close(). */
   onClosed(): void;
 }
 
 export interface OpenedChannel {
   readonly ticket: ChannelTicket;
   lend(terms: LoanTerms, standing: Standing): void;
-  /** Ends the lane, or its ticket. The owner is not called any more. Safe to repeat. */
+  /** Closes the channel, or cancels its ticket. The owner gets no further calls. Idempotent. */
   close(): void;
 }
 
@@ -45,13 +48,13 @@ interface Entry {
 }
 
 export class LogThread {
-  /** Read now: an upgrade replaces the files under a running node. */
+  /** Read at startup, because an upgrade replaces the files under a running node. */
   private readonly source = threadSource();
-  /** Started with the first lane, which only a busy writer asks for. */
+  /** Started with the first channel, which only a busy writer asks for. */
   private worker: Worker | null = null;
   private readonly invited = new Map<string, Entry>();
   private readonly served = new Map<number, Entry>();
-  /** Handles whose descriptors the thread has closed. */
+  /** Sockets whose descriptors the log thread has closed, but whose handles could not be freed yet. */
   private unreleased: DetachedSocket[] = [];
   private lastNumber = 0;
 
@@ -60,7 +63,7 @@ export class LogThread {
     private readonly logger: Logger,
   ) {}
 
-  /** Makes the ticket for a lane. */
+  /** Issues the ticket for an append channel. */
   invite(owner: ChannelOwner): OpenedChannel {
     const key = randomBytes(this.options.hasTls ? TICKET_KEY_BYTES : 0);
     const ticket = { id: randomBytes(TICKET_ID_BYTES), key };
@@ -77,7 +80,10 @@ export class LogThread {
     };
   }
 
-  /** Takes over a connection that has named a ticket. False: there is no such ticket, and the socket is untouched. */
+  /**
+   * Takes over a connection that has presented a ticket. Returns false, leaving the socket untouched, if the
+   * ticket is unknown.
+   */
   admit(id: Buffer, socket: Socket): boolean {
     const entry = this.invited.get(id.toString('hex'));
     if (!entry) return false;
@@ -90,7 +96,7 @@ export class LogThread {
     return true;
   }
 
-  /** Ends the thread, and with it all lanes. */
+  /** Ends the thread, and with it all channels. */
   async stop(): Promise<void> {
     this.invited.clear();
     await this.worker?.terminate();
@@ -137,7 +143,10 @@ export class LogThread {
   }
 }
 
-/** Gives the thread's program: its bundle (bin/bundle.js), or its sources where the daemons run from theirs. */
+/**
+ * Returns the thread's program: its bundle (bin/bundle.js), or a loader for its sources if the daemons run
+ * from source.
+ */
 function threadSource(): string {
   const quoted = (text: string): string => JSON.stringify(text);
   if (import.meta.url.endsWith('.ts') && process.env['AURORA_COMPILED_DAEMONS'] !== '1') {

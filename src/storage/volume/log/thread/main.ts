@@ -1,7 +1,10 @@
 /**
- * The log thread of a storage node: reads appends from lanes (net/lane.ts), writes, syncs and acknowledges them. It syncs
- * synchronously, because nothing else waits here. It has no rules of its own: it continues a log that is lent to it
- * (engine/log/loan.ts), and passes every other append on to the main thread.
+ * The log thread of a storage node: reads appends from append channels (net/append-channel.ts), then writes,
+ * syncs and acknowledges them. It uses blocking calls, because it has nothing else to do. It makes no
+ * protocol decisions: it extends a WAL that is lent to it (engine/log/loan.ts), and passes every other append
+ * to the main thread.
+ *
+ * storage/volume/log/README.md explains the design.
  */
 import { closeSync, fdatasyncSync, openSync, writevSync } from 'node:fs';
 import { Socket, type OnReadOpts, type SocketConstructorOpts } from 'node:net';
@@ -22,11 +25,14 @@ import {
 import { writeNow } from '../../../../net/write-now.js';
 import type { Order, Report } from './orders.js';
 
-/** The most log that one sync serves. */
+/** Maximum WAL covered by one sync. */
 const GATHERED_BYTES = 2 * 1024 * 1024;
-/** A shorter read is all that has come. After a longer one more may be there, to share the sync: TLS gives 16 KiB at a time. */
+/**
+ * After a shorter read, nothing more has arrived. After a longer one, more may be waiting and can share the
+ * sync: TLS delivers 16 KiB at a time.
+ */
 const WHOLE_READ_BYTES = 16 * 1024;
-/** All lanes read into it: each read is copied at once. */
+/** All channels share this read buffer, because each read is copied immediately. */
 const inbox = Buffer.allocUnsafeSlow(256 * 1024);
 
 const port = parentPort!;
@@ -38,7 +44,7 @@ class ServedChannel implements LoanDisk {
   private loan: { readonly end: BorrowedEnd; readonly epoch: number; readonly ack: Buffer } | null = null;
   /** This thread opens the file itself: the main thread may close its own descriptor at any time. */
   private file: { readonly name: string; fd: number | null } | null = null;
-  /** Appends that follow each other, and came in this turn of the event loop. */
+  /** Consecutive appends that arrived in this turn of the event loop. */
   private readonly gathered = Buffer.allocUnsafeSlow(GATHERED_BYTES);
   private length = 0;
   private epoch = 0;
@@ -146,7 +152,7 @@ class ServedChannel implements LoanDisk {
   }
 }
 
-/** The system wakes a thread this much too late, so the end of a pause is spun. */
+/** The kernel wakes a thread about this much too late, so the end of a pause is a busy wait. */
 const LATE_MS = 0.1;
 const never = new Int32Array(new SharedArrayBuffer(4));
 

@@ -1,4 +1,7 @@
-/** The messages between a storage node's main thread and its log thread. Each names its lane by a number. */
+/**
+ * The messages between a storage node's main thread and its log thread. Each identifies its append channel by
+ * a number. See storage/volume/log/README.md.
+ */
 import type { LoanTerms } from '../../../../engine/log/loan.js';
 import type { AppendHead, Standing } from '../../../../net/append-channel.js';
 
@@ -8,7 +11,7 @@ export type Order = { readonly lane: number } & (
       readonly kind: 'serve';
       readonly fd: number;
       readonly key: Uint8Array;
-      /** The time of a sync on a pretended disk (engine/lab/switches.ts); null: the real one. */
+      /** The duration of a sync on a simulated disk (engine/lab/switches.ts); null for the real disk. */
       readonly syncUs: number | null;
     }
   | { readonly kind: 'lend'; readonly terms: LoanTerms; readonly standing: Standing }
@@ -17,7 +20,7 @@ export type Order = { readonly lane: number } & (
 
 export type Report = { readonly lane: number } & (
   | ({
-      /** An append that the thread could not make. `failure`: the disk's error, if that is why. */
+      /** An append that the log thread could not write. `failure`: the disk error, if that was the reason. */
       readonly kind: 'append';
       readonly bytes: Uint8Array;
       readonly failure: string | null;
