@@ -13,11 +13,11 @@ export async function volumesIn(store: ObjectStore): Promise<string[]> {
   const found: string[] = [];
   for (let first = await firstObject(store, ''); first;) {
     const [directory = '', inside] = first.name.split('/');
-    const isFolder = inside !== undefined;
-    if (isFolder && isName(directory) && (await store.head(`${directory}/${VOLUME_OBJECT}`)))
+    const isSubdirectory = inside !== undefined;
+    if (isSubdirectory && isName(directory) && (await store.head(`${directory}/${VOLUME_OBJECT}`)))
       found.push(directory);
     // "0" sorts right after "/", so this skips the rest of the volume.
-    first = await firstObject(store, '', isFolder ? `${directory}0` : directory);
+    first = await firstObject(store, '', isSubdirectory ? `${directory}0` : directory);
   }
   return found;
 }

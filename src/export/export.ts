@@ -17,7 +17,7 @@ import { shortBytes } from '../terminal/units.js';
 import { ExportDirectory, sync } from './directory.js';
 import { copyPages, pageFiles, runsAtOnce } from './pages.js';
 import { recoveringPoint, stoppedPoint } from './point.js';
-import { plainFiles, settingsForRoom, writeBundles } from './settings.js';
+import { plainFiles, settingsForLimits, writeBundles } from './settings.js';
 import { ExportSource } from './source.js';
 
 /** Disk space left free, so that PostgreSQL can start. */
@@ -121,7 +121,7 @@ async function fill(
   const noWorkers = mayEnable ? 'max_logical_replication_workers = 0\n' : '';
   await fs.appendFile(
     path.join(dir, ALTERED_FILE),
-    inPlace + noWorkers + (await settingsForRoom(install, dir, room)),
+    inPlace + noWorkers + (await settingsForLimits(install, dir, room)),
   );
   await sync(dir, true);
 

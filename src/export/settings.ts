@@ -106,7 +106,7 @@ export async function writeBundles(
  * Returns lines for the settings that would be too low for PostgreSQL to start, such as
  * max_prepared_transactions. The cluster's computes got these on their command line.
  */
-export async function settingsForRoom(
+export async function settingsForLimits(
   install: PgInstall,
   dataDir: string,
   needed: Readonly<Record<string, number>>,

@@ -31,7 +31,7 @@ export class Client {
    */
   async opening(timeoutMs: number): Promise<Opening | null> {
     return new Promise((resolve) => {
-      const look = (): void => {
+      const check = (): void => {
         const opening = parseOpening(this.received);
         if (opening === null && !this.left.aborted) return;
         clearTimeout(timer);
@@ -42,8 +42,8 @@ export class Client {
         this.onUpdate = () => undefined;
         resolve(null);
       }, timeoutMs);
-      this.onUpdate = look;
-      look();
+      this.onUpdate = check;
+      check();
     });
   }
 

@@ -303,12 +303,12 @@ export class Gateway extends EventEmitter<GatewayEvents> {
       },
     };
     const finder = new KeyFinder();
-    const look = (chunk: Buffer): void => {
+    const findKey = (chunk: Buffer): void => {
       if (!finder.push(chunk)) return;
-      socket.off('data', look);
+      socket.off('data', findKey);
       if (finder.key !== null) this.keys.set(finder.key, server);
     };
-    socket.on('data', look);
+    socket.on('data', findKey);
     this.sessions.add(session);
     try {
       const passing = passOn(client.socket, socket, client.handOn());

@@ -51,17 +51,17 @@ export class GatewayNote {
 
 /** Lists the gateways that run with this directory. */
 export function runningGateways(runDir: string): GatewayReport[] {
-  return notesIn(runDir)
+  return filesIn(runDir)
     .flatMap((name) => read(path.join(runDir, name)) ?? [])
     .filter(({ pid }) => runsWith(pid, (word) => word === 'gateway'));
 }
 
 /** Moves all gateway files to the new directory of a branch. */
 export function moveGatewayNotes(from: string, to: string): void {
-  for (const name of notesIn(from)) renameSync(path.join(from, name), path.join(to, name));
+  for (const name of filesIn(from)) renameSync(path.join(from, name), path.join(to, name));
 }
 
-function notesIn(runDir: string): string[] {
+function filesIn(runDir: string): string[] {
   return (existsSync(runDir) ? readdirSync(runDir) : []).filter((name) => /^gateway-.*\.json$/.test(name));
 }
 

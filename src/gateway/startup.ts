@@ -48,7 +48,7 @@ export function errorResponse(sqlstate: string, message: string): Buffer {
 }
 
 /** Limit of the search for a session's key: the messages before it are few and short. */
-const LOOK_BYTES_MAX = 256 * 1024;
+const SEARCH_BYTES_MAX = 256 * 1024;
 const [KEY_DATA, READY, NO, TLS, GSS] = [...Buffer.from('KZNSG')];
 
 /**
@@ -65,7 +65,7 @@ export class KeyFinder {
   /** Scans the server's bytes as they arrive. Returns true when the search is over. */
   push(chunk: Buffer): boolean {
     this.seen += chunk.length;
-    if (this.seen > LOOK_BYTES_MAX) return true;
+    if (this.seen > SEARCH_BYTES_MAX) return true;
     this.rest = Buffer.concat([this.rest, chunk]);
     // Answers to requests for encryption are single bytes, before any message.
     while (!this.begun && this.rest.length > 0) {
@@ -76,7 +76,7 @@ export class KeyFinder {
     }
     while (this.rest.length >= 5) {
       const length = this.rest.readUInt32BE(1) + 1;
-      if (length < 5 || length > LOOK_BYTES_MAX) return true;
+      if (length < 5 || length > SEARCH_BYTES_MAX) return true;
       if (this.rest.length < length) return false;
       const [type] = this.rest;
       if (type === KEY_DATA) this.key = this.rest.toString('hex', 5, length);

@@ -139,29 +139,32 @@ export class AppendChannel {
   private readonly ack = Buffer.alloc(ACK_BYTES);
   private ackBytes = 0;
 
-  private constructor(private readonly way: DelayLine | null) {}
+  private constructor(private readonly delay: DelayLine | null) {}
 
   /** `delay`: see DialOptions. Throws NET_CONNECT. */
   static async open(
     { host, port }: { host: string; port: number },
     ticket: ChannelTicket,
     handlers: ChannelHandlers,
-    way: DelayLine | null = null,
+    delay: DelayLine | null = null,
   ): Promise<AppendChannel> {
-    const lane = new AppendChannel(way);
+    const channel = new AppendChannel(delay);
     let proceed = (): void => undefined;
     const callback = (length: number, chunk: Uint8Array): boolean => {
-      if (lane.handlers) lane.receive(chunk, length);
+      if (channel.handlers) channel.receive(chunk, length);
       else proceed();
       return true;
     };
     const onread = { buffer: Buffer.allocUnsafe(64 * ACK_BYTES), callback };
-    const plain = (lane.socket = connect({ host, port, noDelay: true, onread }));
-    const late = setTimeout(() => lane.socket.destroy(new Error(`no answer within ${OPEN_MS} ms`)), OPEN_MS);
+    const plain = (channel.socket = connect({ host, port, noDelay: true, onread }));
+    const late = setTimeout(
+      () => channel.socket.destroy(new Error(`no answer within ${OPEN_MS} ms`)),
+      OPEN_MS,
+    );
     const step = (): Promise<void> =>
       new Promise((resolve, reject) => {
         proceed = resolve;
-        lane.socket.on('error', reject).on('close', () => reject(new Error('the node closed it')));
+        channel.socket.on('error', reject).on('close', () => reject(new Error('the node closed it')));
       });
     try {
       plain.write(Buffer.concat([CHANNEL_MAGIC, ticket.id]));
@@ -169,14 +172,14 @@ export class AppendChannel {
       if (ticket.key.length > 0) {
         const pskCallback = (): { psk: Buffer; identity: string } => ({ psk: ticket.key, identity: 'lane' });
         const secure = connectTls({ ...CHANNEL_TLS, socket: plain, pskCallback }, () => proceed());
-        lane.socket = secure.on('data', (chunk: Buffer) => lane.receive(chunk, chunk.length));
+        channel.socket = secure.on('data', (chunk: Buffer) => channel.receive(chunk, chunk.length));
         await step();
         // A "reused" session was authenticated by the key. Any other relies on a certificate, which proves
         // nothing here.
         if (!secure.isSessionReused()) throw new Error('the other side does not have the key');
       }
     } catch (cause) {
-      lane.close();
+      channel.close();
       throw new DbError(
         'NET_CONNECT',
         `could not open an append channel to ${host}:${port}: ${(cause as Error).message}`,
@@ -185,16 +188,16 @@ export class AppendChannel {
     } finally {
       clearTimeout(late);
     }
-    lane.handlers = handlers;
-    lane.socket.on('close', () =>
-      lane.fail(new DbError('NET_CLOSED', `the append channel to ${host}:${port} ended`)),
+    channel.handlers = handlers;
+    channel.socket.on('close', () =>
+      channel.fail(new DbError('NET_CLOSED', `the append channel to ${host}:${port} ended`)),
     );
-    return lane;
+    return channel;
   }
 
   /** Sends a frame of encodeChannelAppend; the same one can go to several nodes. */
   send(frame: Buffer): void {
-    if (this.way) this.way.after(() => this.socket.write(frame));
+    if (this.delay) this.delay.after(() => this.socket.write(frame));
     else writeNow(this.socket, frame);
   }
 
@@ -226,7 +229,7 @@ export class AppendChannel {
           new DbError('NET_PROTOCOL', 'an invalid acknowledgement on an append channel', { cause }),
         );
       }
-      if (this.way) this.way.after(() => this.handlers?.onAck(answer));
+      if (this.delay) this.delay.after(() => this.handlers?.onAck(answer));
       else this.handlers?.onAck(answer);
     }
   }

@@ -19,7 +19,7 @@ const DRAIN_POLL_MS = 5;
 /**
  * Interval between the checks of a paced connection in idle mode. Its pings keep routers from dropping it.
  */
-const REST_MS = 30_000;
+const IDLE_MODE_MS = 30_000;
 
 export interface KeepAlive {
   /** A ping is sent after this much silence. */
@@ -36,8 +36,8 @@ export class Connection extends EventEmitter<ConnectionEvents> {
   private closedWith: DbError | null | undefined;
   /** Monotonic time: a jump of the wall clock says nothing about the peer. */
   private lastHeardMs = performance.now();
-  private lastLookMs = this.lastHeardMs;
-  private stopLooking: Cancel | undefined;
+  private lastCheckMs = this.lastHeardMs;
+  private stopChecking: Cancel | undefined;
 
   constructor(
     private readonly ws: WebSocket,
@@ -54,7 +54,7 @@ export class Connection extends EventEmitter<ConnectionEvents> {
         new DbError('NET_CLOSED', `${this.peerName} closed the connection (${code} ${reason.toString()})`),
       ),
     );
-    if (keepAlive) this.stopLooking = everyTick(keepAlive.pingMs, () => this.look(keepAlive));
+    if (keepAlive) this.stopChecking = everyTick(keepAlive.pingMs, () => this.checkAlive(keepAlive));
   }
 
   get isOpen(): boolean {
@@ -75,11 +75,11 @@ export class Connection extends EventEmitter<ConnectionEvents> {
    * Slows the keep-alive down while `pace` is in idle mode. The caller must have another way to notice a
    * silent peer, and then marks the pace active.
    */
-  restWith(pace: Pace): void {
+  slowDownWith(pace: Pace): void {
     const { keepAlive } = this;
     if (!keepAlive || this.closedWith !== undefined) return;
-    this.stopLooking?.();
-    this.stopLooking = pace.every(keepAlive.pingMs, REST_MS, () => this.look(keepAlive));
+    this.stopChecking?.();
+    this.stopChecking = pace.every(keepAlive.pingMs, IDLE_MODE_MS, () => this.checkAlive(keepAlive));
   }
 
   send<S extends Shape>(message: Message<S>, body: Of<S>, requestId = 0): void {
@@ -147,18 +147,18 @@ export class Connection extends EventEmitter<ConnectionEvents> {
   private finish(reason: DbError | null): void {
     if (this.closedWith !== undefined) return;
     this.closedWith = reason;
-    this.stopLooking?.();
+    this.stopChecking?.();
     this.emit('close', reason);
   }
 
-  private look({ pingMs, deadMs }: KeepAlive): void {
+  private checkAlive({ pingMs, deadMs }: KeepAlive): void {
     const now = performance.now();
     const isPingDue = now - this.lastHeardMs >= pingMs;
     // If this process was paused or in idle mode, the peer was not silent: its messages may be waiting to be
     // read.
-    const missedMs = now - this.lastLookMs - pingMs;
+    const missedMs = now - this.lastCheckMs - pingMs;
     if (missedMs > pingMs) this.lastHeardMs = Math.min(now, this.lastHeardMs + missedMs);
-    this.lastLookMs = now;
+    this.lastCheckMs = now;
     const silentMs = now - this.lastHeardMs;
     if (silentMs > deadMs)
       this.destroy(

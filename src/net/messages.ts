@@ -258,7 +258,7 @@ const digestEntry = struct('DigestEntry', {
   status: oneOf(STATUSES),
   version: u64,
 });
-const newsFields = {
+const updateFields = {
   id: str,
   incarnation: u64,
   status: oneOf(STATUSES),
@@ -284,12 +284,12 @@ const gossipFields = <News>(news: News) => ({
 export const Gossip = message(
   157,
   'Gossip',
-  gossipFields(list(struct('MemberNews', newsFields))),
+  gossipFields(list(struct('MemberUpdate', updateFields))),
   GOSSIP_BYTES_MAX,
 );
 /** An empty `factsHash` means that the vector has no details. */
-const detailedNews = struct('DetailedNews', {
-  ...newsFields,
+const detailedUpdate = struct('DetailedUpdate', {
+  ...updateFields,
   logStart: lsn,
   archivedLsn: lsn,
   freeBytes: u64,
@@ -299,7 +299,7 @@ const detailedNews = struct('DetailedNews', {
 export const DetailedGossip = message(
   158,
   'DetailedGossip',
-  gossipFields(list(detailedNews)),
+  gossipFields(list(detailedUpdate)),
   GOSSIP_BYTES_MAX,
 );
 /** A node's view of all members, for tools. */

@@ -55,9 +55,9 @@ export class RequestClient extends EventEmitter<StorageClientEvents> {
     return this.connection.bufferedAmount;
   }
 
-  /** See Connection.restWith(). */
-  restWith(pace: Pace): void {
-    this.connection.restWith(pace);
+  /** See Connection.slowDownWith(). */
+  slowDownWith(pace: Pace): void {
+    this.connection.slowDownWith(pace);
   }
 
   /** Closes the connection gracefully; outstanding requests reject with NET_CLOSED. */

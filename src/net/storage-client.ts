@@ -406,7 +406,7 @@ export class StorageClient extends RequestClient {
   }
 
   /** A peer's list of branches. As the next one, for storage nodes. */
-  async branchNews(timeoutMs?: number): Promise<unknown> {
+  async branchUpdate(timeoutMs?: number): Promise<unknown> {
     return (await this.request(m.GetBranchUpdate, {}, m.BranchUpdate, timeoutMs)).branches;
   }
 

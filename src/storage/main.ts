@@ -24,7 +24,7 @@ import { isRestartOn } from '../net/restart-policy.js';
 import { IDENTITY_FILE } from './identity.js';
 import { ExpiryAlarm } from './node/expiry-alarm.js';
 import { countStart } from './node/restart-count.js';
-import { deathsBefore, Successor, takeOver } from './node/successor.js';
+import { deathsBefore, Watchdog, takeOver } from './node/watchdog.js';
 
 /** Runs the node until it is stopped or fails; returns the exit status. */
 export async function run(args: readonly string[]): Promise<number> {
@@ -38,7 +38,7 @@ export async function run(args: readonly string[]): Promise<number> {
   process.umask(0o077); // the volume's bytes are for this account only
   let node: StorageNode;
   let logger: Logger | undefined;
-  let successor: Successor | undefined;
+  let watchdog: Watchdog | undefined;
   const pidFile = process.env[PID_FILE_VARIABLE];
   const isRestart = pidFile !== undefined && deathsBefore() > 0;
   try {
@@ -54,12 +54,12 @@ export async function run(args: readonly string[]): Promise<number> {
       throw new DbError('USAGE_DIR', `the node is not restarted: its data in ${config.dir} is gone`, {
         hint: `Restore the directory and start the node, or run: aurora storage replace ${config.nodeId}`,
       });
-    if (pidFile !== undefined && isRestartOn()) successor = new Successor(pidFile, logger);
+    if (pidFile !== undefined && isRestartOn()) watchdog = new Watchdog(pidFile, logger);
     // Under systemd, a crash is detected by the file that a clean shutdown removes.
     const followsDeath = pidFile === undefined ? existsSync(path.join(config.dir, 'node.pid')) : isRestart;
     node = await StorageNode.start(config, logger);
     countStart(config.dir, followsDeath, logger);
-    successor?.serving();
+    watchdog?.serving();
     await notifyReady(config.readyFile, node.port);
   } catch (err) {
     logger?.fatal({ err }, `cannot start: ${errorMessage(err)}`);
@@ -67,7 +67,7 @@ export async function run(args: readonly string[]): Promise<number> {
       `storage node: ${errorMessage(err)}${isDbError(err) && err.hint ? `. ${err.hint}` : ''}\n`,
     );
     const code = isDbError(err) ? err.code : 'INTERNAL';
-    if (!isRestart || isStopped || code.startsWith('USAGE_')) await successor?.dismiss();
+    if (!isRestart || isStopped || code.startsWith('USAGE_')) await watchdog?.dismiss();
     await sendToParent({
       type: 'failed',
       code,
@@ -79,7 +79,7 @@ export async function run(args: readonly string[]): Promise<number> {
   const alarm = pidFile === undefined ? null : new ExpiryAlarm(path.dirname(pidFile), logger);
   try {
     logger.info(`stopping on ${await Promise.race([signal, node.failure]).finally(() => alarm?.stop())}`);
-    await successor?.dismiss();
+    await watchdog?.dismiss();
     await node.stop();
     return 0;
   } catch (err) {

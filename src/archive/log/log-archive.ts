@@ -237,18 +237,18 @@ async function beginOfArchive(
 /** Returns the last segment of an archive that has no WAL from `before` on; null if there is none. */
 async function endOfArchive(store: VolumeStore, form: SegmentForm, before: Lsn): Promise<Lsn | null> {
   let last: Lsn | null = null;
-  const note = (at: Lsn | null): void => {
+  const extend = (at: Lsn | null): void => {
     if (at !== null && at < before && at > (last ?? -1)) last = at;
   };
   for await (const page of store.list(WALS))
     for (const { name } of page) {
       const begin = walStart(name, form);
-      note(begin === null ? null : lsn(begin + form.segmentSize));
+      extend(begin === null ? null : lsn(begin + form.segmentSize));
     }
   // The first segment may be incomplete.
   for (const name of await store.names(TAIL)) {
     const begin = stretchOf(name)?.begin;
-    note(begin === undefined ? null : lsn(begin - (begin % form.segmentSize)));
+    extend(begin === undefined ? null : lsn(begin - (begin % form.segmentSize)));
   }
   return last;
 }
@@ -291,7 +291,7 @@ export class TailPieces {
  * Attempts to read a piece that is replaced right after it was listed. Each replacement takes at least a
  * second.
  */
-const LOOKS_MAX = 5;
+const ATTEMPTS_MAX = 5;
 
 /** Reads the archived WAL from an LSN up to the first gap. */
 export class ArchivedLog {
@@ -317,13 +317,13 @@ export class ArchivedLog {
    */
   async read(at: Lsn): Promise<Buffer> {
     let newer: ArchivedLog | null = null;
-    for (let looks = 1; ; looks++)
+    for (let attempts = 1; ; attempts++)
       try {
         const bytes = await (newer ?? this).readListed(at);
         return newer ? bytes.subarray(0, this.end - at) : bytes;
       } catch (err) {
         // The archive grows meanwhile: the piece may have become part of a larger one, or of a whole segment.
-        if (!isDbError(err, 'BACKUP_NO_OBJECT') || looks === LOOKS_MAX) throw err;
+        if (!isDbError(err, 'BACKUP_NO_OBJECT') || attempts === ATTEMPTS_MAX) throw err;
         newer = await ArchivedLog.open(this.store, this.form, at);
         if (newer.end <= at) throw err;
       }
@@ -359,16 +359,16 @@ const nameOf = (at: Lsn): string => FILES + stretchName({ begin: at, end: at });
  * record; only a code made with the cluster's secret proves it. Unencrypted backups lack the secret, so a
  * storage node records the LSNs of the records that it has verified.
  */
-export class FileNotes {
+export class FileMarkers {
   private constructor(
     private readonly store: VolumeStore,
     private readonly noted: Set<Lsn>,
   ) {}
 
   /** Throws the same errors as VolumeStore. */
-  static async open(store: VolumeStore): Promise<FileNotes> {
+  static async open(store: VolumeStore): Promise<FileMarkers> {
     const names = await store.names(FILES);
-    return new FileNotes(store, new Set(names.flatMap((name) => stretchOf(name)?.end ?? [])));
+    return new FileMarkers(store, new Set(names.flatMap((name) => stretchOf(name)?.end ?? [])));
   }
 
   /** Whether the record that ends at this LSN carries one of the volume's files. */

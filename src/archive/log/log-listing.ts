@@ -37,7 +37,7 @@ export class LogListing {
     // miss both; the next one has the replacement.
     for (const pages of [store.list(TAIL), store.list(TAIL), store.list(WALS, after)])
       for await (const page of pages)
-        for (const { name, bytes } of page) listing.note(name, bytes > 0 && !without?.has(name));
+        for (const { name, bytes } of page) listing.record(name, bytes > 0 && !without?.has(name));
     return listing;
   }
 
@@ -50,7 +50,7 @@ export class LogListing {
     return { wholeUpTo, pieces, end: pieces.at(-1)?.end ?? wholeUpTo };
   }
 
-  private note(name: string, isUsable: boolean): void {
+  private record(name: string, isUsable: boolean): void {
     const begin = walStart(name, this.form);
     const stretch = begin === null ? stretchOf(name) : { begin, end: lsn(begin + this.form.segmentSize) };
     if (!stretch) return;

@@ -117,10 +117,10 @@ export class DirectoryStore implements ObjectStore {
         await this.removeOld(name);
         continue;
       }
-      const isFolder = name.endsWith('/');
-      const wanted = name.startsWith(prefix) || (isFolder && prefix.startsWith(name));
-      if (!wanted || (name <= after && !(isFolder && after.startsWith(name)))) continue;
-      if (isFolder) yield* this.walk(name, prefix, after);
+      const isSubdirectory = name.endsWith('/');
+      const wanted = name.startsWith(prefix) || (isSubdirectory && prefix.startsWith(name));
+      if (!wanted || (name <= after && !(isSubdirectory && after.startsWith(name)))) continue;
+      if (isSubdirectory) yield* this.walk(name, prefix, after);
       else yield name;
     }
   }

@@ -13,8 +13,8 @@ export interface Size {
 }
 
 /** A node is highlighted when it lacks, or has not applied, more WAL than this. */
-const LAG_BYTES_NOTED = 16 * 1024 * 1024;
-const FREE_BYTES_NOTED = 1024 * 1024 * 1024;
+const LAG_BYTES_WARNING = 16 * 1024 * 1024;
+const FREE_BYTES_WARNING = 1024 * 1024 * 1024;
 /** Number of samples in a chart. */
 const HISTORY_MAX = 240;
 const BARS = '▁▂▃▄▅▆▇█';
@@ -59,7 +59,7 @@ const NODE_COLUMNS: readonly Column<TopNode>[] = [
     cell: (n) =>
       piece(
         shortBytes(n.freeBytes),
-        n.freeBytes !== null && n.freeBytes < FREE_BYTES_NOTED ? 'doubtful' : 'plain',
+        n.freeBytes !== null && n.freeBytes < FREE_BYTES_WARNING ? 'doubtful' : 'plain',
       ),
   },
 ];
@@ -144,9 +144,9 @@ export function topLines(report: TopReport, { columns, rows }: Size, history?: T
   ].filter((problem) => problem !== null);
   if (problems.length > 0)
     lines.push([], ...problems.map((text): ToneLine => [piece(fit(text, columns), 'doubtful')]));
-  const room = rows - lines.length - 1;
-  if (history && room > 0)
-    lines.push([], ...CURVES.slice(0, room).map((curve) => curveLine(curve, history, columns)));
+  const freeRows = rows - lines.length - 1;
+  if (history && freeRows > 0)
+    lines.push([], ...CURVES.slice(0, freeRows).map((curve) => curveLine(curve, history, columns)));
   return lines.slice(0, rows);
 }
 
@@ -177,7 +177,7 @@ function stateCell(state: string): ReturnType<typeof piece> {
 }
 
 function lagCell(bytes: number | null): ReturnType<typeof piece> {
-  return piece(shortBytes(bytes), bytes !== null && bytes > LAG_BYTES_NOTED ? 'doubtful' : 'plain');
+  return piece(shortBytes(bytes), bytes !== null && bytes > LAG_BYTES_WARNING ? 'doubtful' : 'plain');
 }
 
 function number(value: number | null): string {

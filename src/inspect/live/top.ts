@@ -318,8 +318,8 @@ function computeReport(
   const earlier = before?.computes.find((compute) => compute.info.name === info.name);
   const rate = rateOf(now, before);
   // The counters restart from zero with each run of PostgreSQL.
-  const sameTerm = status !== null && earlier?.status?.postgresPid === status.postgresPid;
-  const was = sameTerm ? earlier?.server : null;
+  const isSameRun = status !== null && earlier?.status?.postgresPid === status.postgresPid;
+  const was = isSameRun ? earlier?.server : null;
   const hits = server && was ? server.blocksHit - was.blocksHit : 0;
   const misses = server && was ? server.blocksRead - was.blocksRead : 0;
   return {
@@ -333,9 +333,9 @@ function computeReport(
     commitsPerSecond: rate(server?.commits, was?.commits),
     rollbacksPerSecond: rate(server?.rollbacks, was?.rollbacks),
     commitLatencyMs: server?.commitLatencyMs ?? null,
-    walBytesPerSecond: sameTerm ? rate(status?.walBytes, earlier?.status?.walBytes) : null,
+    walBytesPerSecond: isSameRun ? rate(status?.walBytes, earlier?.status?.walBytes) : null,
     cacheHitRatio: hits + misses > 0 ? hits / (hits + misses) : null,
-    blocksFetchedPerSecond: sameTerm
+    blocksFetchedPerSecond: isSameRun
       ? rate(status?.pages.blocksFetched, earlier?.status?.pages.blocksFetched)
       : null,
     sessions: server?.sessions ?? null,

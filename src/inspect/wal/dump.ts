@@ -96,7 +96,7 @@ async function show(reader: WalReader, options: DumpOptions): Promise<Shown> {
   let firstLsn = INVALID_LSN;
   let lastLsn = INVALID_LSN;
   for await (const batch of reader.batches()) {
-    if (firstLsn === INVALID_LSN) firstLsn = noteSkipped(batch[0]!, options);
+    if (firstLsn === INVALID_LSN) firstLsn = reportSkipped(batch[0]!, options);
     const lines: string[] = [];
     let failure: unknown = null;
     for (const rec of batch) {
@@ -123,7 +123,7 @@ async function show(reader: WalReader, options: DumpOptions): Promise<Shown> {
 }
 
 /** Says, as pg_waldump does, that the first record comes later than asked for. */
-function noteSkipped(first: WalRecord, { start, note }: DumpOptions): Lsn {
+function reportSkipped(first: WalRecord, { start, note }: DumpOptions): Lsn {
   if (start !== undefined && first.startLsn > start)
     note(
       `first record is after ${formatLsn(start)}, at ${formatLsn(first.startLsn)}, skipping over ${first.startLsn - start} bytes`,

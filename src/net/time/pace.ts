@@ -47,7 +47,7 @@ export class Pace {
   }
 
   /** Calls `work` once: after `ms`, or in idle mode at the next tick of `idleMs`. */
-  after(ms: number, restMs: number, work: () => void): Cancel {
+  after(ms: number, idleMs: number, work: () => void): Cancel {
     const { clock } = this;
     if (!this.isIdleMode) return clock.after(ms, work);
     const dueMs = clock.now() + ms;
@@ -55,7 +55,7 @@ export class Pace {
       cancel();
       cancel = clock.after(Math.max(0, dueMs - clock.now()), work);
     };
-    let cancel = clock.atTick(restMs, () => {
+    let cancel = clock.atTick(idleMs, () => {
       this.sleepers.delete(wake);
       work();
     });
@@ -67,12 +67,12 @@ export class Pace {
   }
 
   /** Calls `work` again and again, as after() does. */
-  every(ms: number, restMs: number, work: () => void): Cancel {
-    return repeat((turn) => this.after(ms, restMs, turn), work);
+  every(ms: number, idleMs: number, work: () => void): Cancel {
+    return repeat((turn) => this.after(ms, idleMs, turn), work);
   }
 
   /** Waits as after() does. Returns false if `signal` ended the wait. */
-  pause(ms: number, restMs: number, signal: AbortSignal): Promise<boolean> {
+  pause(ms: number, idleMs: number, signal: AbortSignal): Promise<boolean> {
     if (signal.aborted) return Promise.resolve(false);
     return new Promise((resolve) => {
       const end = (): void => {
@@ -80,7 +80,7 @@ export class Pace {
         signal.removeEventListener('abort', end);
         resolve(!signal.aborted);
       };
-      const cancel = this.after(ms, restMs, end);
+      const cancel = this.after(ms, idleMs, end);
       signal.addEventListener('abort', end);
     });
   }

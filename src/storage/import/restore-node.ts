@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
-import { ArchivedLog, FileNotes } from '../../archive/log/log-archive.js';
+import { ArchivedLog, FileMarkers } from '../../archive/log/log-archive.js';
 import { BaseReader } from '../../archive/base/base-reader.js';
 import { logBegin, type BaseManifest } from '../../archive/base/page-index.js';
 import type { Catalog, RestoreTarget } from '../../archive/catalog.js';
@@ -79,7 +79,7 @@ export function restoreNode(
     try {
       const pages = await copyPages(store, await BaseReader.open(catalog.store, base), base, onProgress);
       const log = await ArchivedLog.open(catalog.store, catalog.volume, logBegin(base));
-      const files = base.fileSecret === null ? new NotedFiles(await FileNotes.open(catalog.store)) : null;
+      const files = base.fileSecret === null ? new MarkedFiles(await FileMarkers.open(catalog.store)) : null;
       const replay = new Replay(store, base, target, files);
       await replay.run(log);
       const { appliedLsn: at, lastRecordLsn } = store;
@@ -176,7 +176,7 @@ class Replay {
     base: BaseManifest,
     private readonly target: RestoreTarget,
     /** Null: the base backup has the secret that files are signed with. */
-    private readonly files: NotedFiles | null,
+    private readonly files: MarkedFiles | null,
   ) {
     this.clock = new LogClock(base.committedAt);
     this.secret = files ? files.secret : Buffer.from(base.fileSecret!, 'hex');
@@ -299,15 +299,15 @@ const PREFIX_SIZE_AT = 8;
 const CONTENT_SIZE_AT = 16;
 const HEADER = 24;
 
-class NotedFiles {
+class MarkedFiles {
   /** A secret for this replay only: ingest accepts just the files that resign() has signed. */
   readonly secret = randomBytes(32);
 
-  constructor(private readonly notes: FileNotes) {}
+  constructor(private readonly markers: FileMarkers) {}
 
   /** Signs the record of a marked file with this secret. Any other record is returned unchanged. */
   resign(rec: WalRecord): WalRecord {
-    if (rec.rmid !== Rmgr.LogicalMessage || !this.notes.has(rec.endLsn)) return rec;
+    if (rec.rmid !== Rmgr.LogicalMessage || !this.markers.has(rec.endLsn)) return rec;
     const { mainData } = rec;
     const contentAt = HEADER + Number(mainData.readBigUInt64LE(PREFIX_SIZE_AT));
     if (mainData.toString('latin1', HEADER, contentAt) !== `${FILE_MESSAGE_PREFIX}\0`) return rec;

@@ -14,7 +14,7 @@ const COMPACTING = 'rocksdb:low';
 const THREADS = '/proc/self/task';
 const CHECK_MS = 2000;
 /** Only writes cause a compaction, so checks are rare in idle mode. */
-const REST_MS = 600_000;
+const IDLE_MODE_MS = 600_000;
 
 /** Lists the compacting threads of this process. RocksDB starts them with its first compaction. */
 async function compactingThreads(): Promise<number[]> {
@@ -38,7 +38,7 @@ export async function lowerCompaction(pace: Pace, stop: AbortSignal, logger: Log
       const threads = await compactingThreads();
       for (const thread of threads) setPriority(thread, constants.priority.PRIORITY_BELOW_NORMAL);
       if (threads.length > 0) return;
-    } while (await pace.pause(CHECK_MS, REST_MS, stop));
+    } while (await pace.pause(CHECK_MS, IDLE_MODE_MS, stop));
   } catch (err) {
     logger.warn({ err }, `compaction keeps its priority: ${errorMessage(err)}`);
   }

@@ -86,7 +86,7 @@ export class DiskGuard implements Disk {
     until.addEventListener('abort', () => this.listeners.delete(listener), { once: true });
   }
 
-  noteWrite(bytes: number): void {
+  countWrite(bytes: number): void {
     this.takenBytes += bytes;
     if (this.takenBytes < this.config.reserveBytes / 8 || this.checking) return;
     this.check().catch((err: unknown) => this.logger.error({ err }, `disk: ${errorMessage(err)}`));

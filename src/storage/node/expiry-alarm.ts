@@ -23,14 +23,14 @@ const RETRY_MS_MIN = 30_000;
 const RETRY_MS_MAX = 3_600_000;
 const COMMAND_MS = 900_000;
 
-const noteFile = (runDir: string): string => path.join(runDir, 'next-expiry');
+const expiryFile = (runDir: string): string => path.join(runDir, 'next-expiry');
 
 /**
  * `at`: ISO 8601; null: no branch expires. The file is not synced: a node runs the command once if it cannot
  * read it.
  */
 export function writeExpiryNote(runDir: string, at: string | null): void {
-  const file = noteFile(runDir);
+  const file = expiryFile(runDir);
   if (readIfThere(file) === (at ?? NEVER)) return;
   writeFileSync(`${file}.${process.pid}`, at ?? NEVER, { mode: 0o600 });
   renameSync(`${file}.${process.pid}`, file);
@@ -74,7 +74,7 @@ export class ExpiryAlarm {
   private check(): void {
     const home = path.dirname(this.runDir);
     if (this.command || !existsSync(path.join(home, 'branches'))) return;
-    const note = readIfThere(noteFile(this.runDir));
+    const note = readIfThere(expiryFile(this.runDir));
     if (note === NEVER || Date.parse(note ?? '') > Date.now()) return;
     const last = this.last?.note === note ? this.last : null;
     if (last && performance.now() - last.atMs < last.pauseMs) return;

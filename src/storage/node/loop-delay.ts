@@ -5,7 +5,7 @@ import type { Pace } from '../../net/time/pace.js';
 /** A delay is measured as the lateness of a timer, so up to one interval of it is missed. */
 const EVERY_MS = 20;
 /** Node's own monitor would wake an idle process all the time. */
-const AT_REST_MS = 1000;
+const IDLE_MODE_MS = 1000;
 const MINUTE_MS = 60_000;
 
 export class LoopDelay {
@@ -25,9 +25,9 @@ export class LoopDelay {
 
   start(): void {
     const { pace } = this;
-    const dueMs = pace.clock.now() + (pace.isIdleMode ? AT_REST_MS : EVERY_MS);
-    this.cancel = pace.after(EVERY_MS, AT_REST_MS, () => {
-      this.note(pace.clock.now(), dueMs);
+    const dueMs = pace.clock.now() + (pace.isIdleMode ? IDLE_MODE_MS : EVERY_MS);
+    this.cancel = pace.after(EVERY_MS, IDLE_MODE_MS, () => {
+      this.record(pace.clock.now(), dueMs);
       this.start();
     });
   }
@@ -36,7 +36,7 @@ export class LoopDelay {
     this.cancel?.();
   }
 
-  private note(nowMs: number, dueMs: number): void {
+  private record(nowMs: number, dueMs: number): void {
     const minute = Math.floor(nowMs / MINUTE_MS);
     if (minute !== this.minute)
       [this.minute, this.lastMinuteMs, this.thisMinuteMs] = [minute, this.thisMinuteMs, 0];

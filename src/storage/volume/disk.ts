@@ -19,7 +19,7 @@ export interface Disk {
   /** Null before the first check. */
   readonly freeBytes: number | null;
   /** Counts bytes that are about to be written: a large amount triggers an early check. */
-  noteWrite(bytes: number): void;
+  countWrite(bytes: number): void;
   /** Reports a write that the file system refused for lack of space. */
   refused(err: Error): void;
   /** Calls `listener` each time a full disk has space again, until the signal fires. */

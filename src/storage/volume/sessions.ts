@@ -161,7 +161,7 @@ export class Sessions {
     pace.markActive();
     if (role === 'peer') {
       this.parts.gossip.attach(clientId, connection);
-      connection.restWith(pace);
+      connection.slowDownWith(pace);
     }
     let inFlight = 0;
     let closeChannel: (() => void) | undefined;
@@ -223,7 +223,7 @@ export class Sessions {
   /** Answers with the ticket for an append channel. Returns the function that ends the channel. */
   private openChannel(session: Session, sink: AppendSink, requestId: number): () => void {
     const { logService, logThread, membership } = this.parts;
-    const lane = logThread.invite({
+    const channel = logThread.invite({
       onAppend: (append) => {
         // The session's next heartbeat gets the refusal.
         if (!membership.isOutside) this.receiveLog(session, sink, append, borrower);
@@ -231,10 +231,10 @@ export class Sessions {
       onWritten: () => logService.collect(),
       onClosed: () => logService.forgetChannel(borrower),
     });
-    const borrower: Borrower = { ring: newRing(), lend: (terms, standing) => lane.lend(terms, standing) };
-    session.connection.send(m.ChannelTicket, lane.ticket, requestId);
+    const borrower: Borrower = { ring: newRing(), lend: (terms, standing) => channel.lend(terms, standing) };
+    session.connection.send(m.ChannelTicket, channel.ticket, requestId);
     return () => {
-      lane.close();
+      channel.close();
       logService.forgetChannel(borrower);
     };
   }
@@ -243,14 +243,14 @@ export class Sessions {
     session: Session,
     sink: AppendSink,
     body: m.BodyOf<typeof m.Append>,
-    lane: Borrower | null = null,
+    channel: Borrower | null = null,
   ): void {
     if (body.bytes.length > m.APPEND_BYTES_MAX) {
       session.connection.close(new DbError('NET_FRAME_TOO_LONG', `append of ${body.bytes.length} bytes`));
       return;
     }
     try {
-      this.parts.logService.acceptLog(sink, body, lane);
+      this.parts.logService.acceptLog(sink, body, channel);
     } catch (err) {
       this.parts.onFatal(err); // a writer's mistakes get an answer, so this is a bug here
     }

@@ -143,7 +143,7 @@ export class Volume {
         onCut: (at) => this.ingest.cut(at),
         onGap: () => this.catchUp.gap(),
         isFull,
-        onWrite: (bytes) => disk.noteWrite(bytes),
+        onWrite: (bytes) => disk.countWrite(bytes),
         onWriteFailed: (err) => {
           if (isDiskFull(err)) disk.refused(err as Error);
         },

@@ -43,7 +43,7 @@ const DEFAULT_REGION = 'us-east-1';
  */
 export function s3Access(env: Environment = process.env): S3Access {
   const profile = readProfile(env);
-  const authorities = readAuthorities(env, profile);
+  const authorities = readCaBundle(env, profile);
   return {
     ...(authorities === undefined ? {} : { authorities }),
     ...(writtenKeys(env, profile) ?? renewedKeys(env)),
@@ -204,7 +204,7 @@ function webIdentity(env: Environment, profile: Profile): KeySource | null {
       method: 'POST',
       headers: { 'content-type': 'application/x-www-form-urlencoded' },
       body: Buffer.from(body.toString()),
-      agent: agentTrusting(readAuthorities(env, profile)),
+      agent: agentTrusting(readCaBundle(env, profile)),
     });
     const [id, secret, token, ends] = ['AccessKeyId', 'SecretAccessKey', 'SessionToken', 'Expiration'].map(
       (tag) => textOf(xml, tag) ?? undefined,
@@ -343,7 +343,7 @@ function readProfile(env: Environment): Profile {
 }
 
 /** Reads the certificates that AWS_CA_BUNDLE or the profile names, if any. Throws USAGE_BACKUP_AUTHORITY. */
-function readAuthorities(env: Environment, profile: Profile): string | undefined {
+function readCaBundle(env: Environment, profile: Profile): string | undefined {
   const file = env['AWS_CA_BUNDLE'] || profile['ca_bundle'];
   if (!file) return undefined;
   const unusable = (why: string): DbError =>

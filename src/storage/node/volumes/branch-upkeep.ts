@@ -27,7 +27,7 @@ export interface UpkeepParts {
 }
 
 const CHECK_MS_MAX = 1000;
-const REST_MS_MAX = 30_000;
+const IDLE_MODE_MS_MAX = 30_000;
 const WAKE_MS_MAX = 10_000;
 
 export class BranchUpkeep {
@@ -55,7 +55,7 @@ export class BranchUpkeep {
   start(): void {
     const { pace, idleMs } = this.parts;
     const within = (ms: number): number => Math.min(ms, idleMs / 4);
-    this.stopChecks = pace.every(within(CHECK_MS_MAX), within(REST_MS_MAX), () => this.check());
+    this.stopChecks = pace.every(within(CHECK_MS_MAX), within(IDLE_MODE_MS_MAX), () => this.check());
     this.check();
   }
 
@@ -87,7 +87,7 @@ export class BranchUpkeep {
   }
 
   private async learnFrom({ client }: ConnectedPeer): Promise<void> {
-    for (const row of inOrder(parseAnnounced(await client.branchNews()))) {
+    for (const row of inOrder(parseAnnounced(await client.branchUpdate()))) {
       if (this.stopping) return;
       await this.parts.branches.learn(row);
     }

@@ -1,7 +1,7 @@
 /** One storage node's turn at the backups: it archives the WAL, and takes a base backup when one is due. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
-import { FileNotes, LogArchive } from '../../../archive/log/log-archive.js';
+import { FileMarkers, LogArchive } from '../../../archive/log/log-archive.js';
 import { BaseWriter } from '../../../archive/base/base-writer.js';
 import type { BaseManifest } from '../../../archive/base/page-index.js';
 import { VOLUME_OBJECT } from '../../../archive/format/names.js';
@@ -58,7 +58,7 @@ interface Opened {
   readonly store: VolumeStore;
   readonly archive: LogArchive;
   /** Null for encrypted backups: they contain the secret that verifies files. */
-  readonly files: FileNotes | null;
+  readonly files: FileMarkers | null;
 }
 
 export class BackupRun {
@@ -69,13 +69,13 @@ export class BackupRun {
   private writer: BaseWriter | null = null;
   private tending: Promise<void> | null = null;
   private reviewedMs: number | null = null;
-  private restUntilMs = -Infinity;
+  private pausedUntilMs = -Infinity;
   /** Number of consecutive base backups that were written but still could not be restored. */
   private inVain = 0;
   private isRetentionDue = false;
   /** Whether the last round threw: volume.json may have been deleted. */
   private hasFailed = false;
-  private notedLsn: Lsn = INVALID_LSN;
+  private markedLsn: Lsn = INVALID_LSN;
   private readonly archivedWaiters = new LsnWaiters();
 
   private constructor(
@@ -101,7 +101,7 @@ export class BackupRun {
       end: () => parts.committedLsn(),
       read: (begin, end) => parts.log.readAsync(begin, end),
     });
-    const files = settings.key === null ? await FileNotes.open(store) : null;
+    const files = settings.key === null ? await FileMarkers.open(store) : null;
     logger.info({ archived: formatLsn(archive.archivedLsn) }, 'this node makes the backups');
     return new BackupRun(parts, settings, { place, volume, store, archive, files }, stopping, logger);
   }
@@ -147,7 +147,7 @@ export class BackupRun {
     );
     if (isSame && settings.version !== this.settings.version) {
       // New settings may follow a repair, so the destination is reviewed at once.
-      this.restUntilMs = -Infinity;
+      this.pausedUntilMs = -Infinity;
       if (this.reviewedMs !== null) this.reviewedMs = -Infinity;
       this.problem = null;
     }
@@ -163,12 +163,12 @@ export class BackupRun {
     const { place, archive } = this.opened;
     if (this.hasFailed) await requireVolume(place, this.parts, this.settings);
     this.hasFailed = true;
-    await this.noteFiles();
+    await this.markFiles();
     while (!signal.aborted && (await archive.step(performance.now(), TAIL_MS)))
       this.archivedWaiters.applied(archive.archivedLsn);
     this.hasFailed = false;
     const now = performance.now();
-    if (signal.aborted || this.tending || now < this.restUntilMs) return;
+    if (signal.aborted || this.tending || now < this.pausedUntilMs) return;
     const isReviewDue = this.problem !== null || now - (this.reviewedMs ?? -Infinity) >= REVIEW_MS;
     if (isReviewDue || this.isBaseDue()) this.tending = this.tend().finally(() => (this.tending = null));
   }
@@ -177,12 +177,12 @@ export class BackupRun {
    * Marks the files applied since the last call as genuine. A file that the archive already has is marked
    * within a second.
    */
-  private async noteFiles(): Promise<void> {
+  private async markFiles(): Promise<void> {
     const { appliedLsn } = this.parts.pages;
     const { files } = this.opened;
-    if (!files || appliedLsn === this.notedLsn) return;
-    await files.add(fileVersions(this.parts.pages, this.notedLsn));
-    this.notedLsn = appliedLsn;
+    if (!files || appliedLsn === this.markedLsn) return;
+    await files.add(fileVersions(this.parts.pages, this.markedLsn));
+    this.markedLsn = appliedLsn;
   }
 
   /** Aborts the work in progress. */
@@ -222,7 +222,7 @@ export class BackupRun {
       this.problem = null;
     } catch (err) {
       if (this.stopping.signal.aborted) return;
-      this.restUntilMs = performance.now() + Math.min(AGAIN_MS * 2 ** this.inVain, REVIEW_MS);
+      this.pausedUntilMs = performance.now() + Math.min(AGAIN_MS * 2 ** this.inVain, REVIEW_MS);
       this.failedBases++;
       this.problem = `the last ${what} failed: ${errorMessage(err)}`;
       this.logger.error({ err }, `backup: ${this.problem}`);

@@ -28,7 +28,7 @@ export interface BackupParts extends RunParts {
 
 const ROUND_MS = 1000;
 /** Time between two rounds while the node is in idle mode and the archive is complete. */
-const REST_MS = 10_000;
+const IDLE_MODE_MS = 10_000;
 /** Pause after a failure, in addition to the retries of the store's client. */
 const PAUSE_MS = 5000;
 const MAX_LAG = 4 * 1024 ** 3;
@@ -115,8 +115,10 @@ export class BackupService {
     const { segmentSize } = settings.form;
     const needed = this.archived === null ? startLsn : this.archived - (this.archived % segmentSize);
     // WAL kept for the archive takes space from other uses, so it gets half of the space at most.
-    const room = ((parts.freeBytes() ?? 0) + (durableEnd - startLsn)) / 2;
-    return lsn(Math.max(needed, Math.floor(durableEnd - Math.min(settings.maxLagBytes ?? MAX_LAG, room)), 0));
+    const spaceBytes = ((parts.freeBytes() ?? 0) + (durableEnd - startLsn)) / 2;
+    return lsn(
+      Math.max(needed, Math.floor(durableEnd - Math.min(settings.maxLagBytes ?? MAX_LAG, spaceBytes)), 0),
+    );
   }
 
   /** Attempts to archive, and base backups, that failed since the node started. */
@@ -159,7 +161,7 @@ export class BackupService {
           if (this.settings === settings && !settings.volume)
             this.keep({ ...settings, volume: this.run.volume });
           await this.run.round();
-          this.note(this.run.archivedLsn);
+          this.recordArchived(this.run.archivedLsn);
           this.problem = this.run.problem;
         }
       } catch (err) {
@@ -172,7 +174,7 @@ export class BackupService {
       }
       const { behindMs, making, problem } = this.status!;
       const isDone = behindMs === 0 && making === null && problem === null;
-      await this.parts.pace.pause(pause, isDone ? REST_MS : pause, signal);
+      await this.parts.pace.pause(pause, isDone ? IDLE_MODE_MS : pause, signal);
     }
     await this.leave();
   }
@@ -195,13 +197,13 @@ export class BackupService {
     for (const { status } of this.parts.peers().connected) {
       const { backup } = status;
       if (!backup || backup.version !== this.settings?.version) continue;
-      if (status.archivedLsn) this.note(status.archivedLsn);
+      if (status.archivedLsn) this.recordArchived(status.archivedLsn);
       // The base backup that this node remembers may have been deleted since.
       if (this.lastBase && backup.lost !== undefined) this.lastBase = backup.base;
     }
   }
 
-  private note(archived: Lsn): void {
+  private recordArchived(archived: Lsn): void {
     if (archived > (this.archived ?? -1) || archived >= this.parts.committedLsn())
       this.movedMs = performance.now();
     this.archived = lsn(Math.max(archived, this.archived ?? 0));
@@ -211,7 +213,7 @@ export class BackupService {
     const self = { id: this.parts.nodeId, status: this.parts.status() };
     const { archived, settings } = this;
     const needed = archived === null ? null : lsn(archived - (archived % settings!.form.segmentSize));
-    const place = placeInQueue(self, this.parts.peers().connected, needed);
+    const place = queuePosition(self, this.parts.peers().connected, needed);
     return place === 0 || isTurnOf(place, performance.now() - this.movedMs);
   }
 }
@@ -228,7 +230,7 @@ const STANDSTILL_MS = 30_000;
  * Returns the node's position in the queue; 0 writes. Each node computes it from the statuses of all. Two
  * nodes that write at once do no harm, so they need no agreement.
  */
-function placeInQueue(self: Candidate, others: readonly Candidate[], needed: Lsn | null): number {
+function queuePosition(self: Candidate, others: readonly Candidate[], needed: Lsn | null): number {
   const rank = ({ status }: Candidate): number =>
     (needed !== null && status.logStart > needed ? 4 : 0) +
     (status.voter ? 0 : 2) +

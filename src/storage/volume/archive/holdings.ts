@@ -35,18 +35,18 @@ export class Holdings {
    * VolumeStore.
    */
   async review(): Promise<void> {
-    await this.look();
+    await this.refresh();
     if (this.isSound) return;
     const written = await this.archive.refill(this.newest && logBegin(this.newest));
     for (const { begin, end } of written)
       this.logger.warn(
         `backup: WAL from ${formatLsn(begin)} to ${formatLsn(end)} was missing, and is archived again`,
       );
-    if (written.length > 0) await this.look();
+    if (written.length > 0) await this.refresh();
     if (this.lost !== null) this.logger.error(`backup: ${this.lost}`);
   }
 
-  private async look(): Promise<void> {
+  private async refresh(): Promise<void> {
     const { archivedLsn } = this.archive;
     const survey = await surveyBackups(this.store, this.form, { newestOnly: true });
     for (const broken of survey.broken) this.logger.warn(`backup: ${brokenText(broken)}`);

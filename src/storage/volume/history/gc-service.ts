@@ -35,14 +35,14 @@ type Work = 'round' | 'pass' | 'times';
 
 const DISK_USE_MS = 5000;
 /** In idle mode the directories are measured this many times less often. */
-const REST_MEASURES = 12;
+const IDLE_MEASURES = 12;
 /**
  * Number of intervals between rounds in idle mode, capped at these fractions of the durations that the rounds
  * enforce.
  */
 const IDLE_INTERVALS = 6;
-const REST_SHARE_OF_RETENTION = 1 / 20;
-const REST_SHARE_OF_LEASE = 1 / 2;
+const IDLE_SHARE_OF_RETENTION = 1 / 20;
+const IDLE_SHARE_OF_LEASE = 1 / 2;
 /** Pause before checking again whether page versions may be removed. */
 const HELD_MS = 50;
 
@@ -163,14 +163,14 @@ export class GcService {
     const { signal } = this.stopping;
     while (!signal.aborted) {
       await this.watched('round', () => this.round());
-      await this.parts.pace.pause(this.config.intervalMs, this.restMs, signal);
+      await this.parts.pace.pause(this.config.intervalMs, this.idleMs, signal);
     }
   }
 
-  private get restMs(): number {
+  private get idleMs(): number {
     const { intervalMs } = this.config;
     const { timeMs, leaseMs } = this.retention;
-    const limitMs = Math.min(timeMs * REST_SHARE_OF_RETENTION, leaseMs * REST_SHARE_OF_LEASE);
+    const limitMs = Math.min(timeMs * IDLE_SHARE_OF_RETENTION, leaseMs * IDLE_SHARE_OF_LEASE);
     return Math.max(intervalMs, Math.min(IDLE_INTERVALS * intervalMs, limitMs));
   }
 
@@ -272,7 +272,7 @@ export class GcService {
 
   private async measure(): Promise<void> {
     const { now, pace } = this.parts;
-    const everyMs = Math.min(DISK_USE_MS, this.config.intervalMs) * (pace.isIdleMode ? REST_MEASURES : 1);
+    const everyMs = Math.min(DISK_USE_MS, this.config.intervalMs) * (pace.isIdleMode ? IDLE_MEASURES : 1);
     if (now() - this.diskMeasuredMs < everyMs) return;
     this.diskMeasuredMs = now();
     this.disk = await this.diskUse.measure();
@@ -323,7 +323,7 @@ export class LogRetention {
   /** Removes the WAL files that are no longer needed. */
   async drop(): Promise<void> {
     const { log, pages } = this.parts;
-    this.notePeers();
+    this.recordPeers();
     const starts = this.parts.starts.neededLog || log.startLsn;
     const peers = this.peersNeed();
     const archive = this.parts.archiveNeeds?.() ?? log.durableEnd;
@@ -344,7 +344,7 @@ export class LogRetention {
     this.logger.info({ logStart: formatLsn(log.startLsn), bytes: dropped, neededBy }, 'old WAL removed');
   }
 
-  private notePeers(): void {
+  private recordPeers(): void {
     const now = this.parts.now();
     for (const { id, client } of this.parts.peers()) if (client) this.peersSeenMs.set(id, now);
   }

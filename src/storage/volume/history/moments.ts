@@ -93,7 +93,7 @@ export class Moments {
     });
   }
 
-  private async placeOf(wanted: Lsn): Promise<TimedPlace | null> {
+  private async placeOf(wanted: Lsn): Promise<TimedPosition | null> {
     const { pages } = this.parts;
     const at = this.withoutPageHeader(wanted);
     if (at > pages.appliedLsn) {
@@ -109,7 +109,7 @@ export class Moments {
     return at < this.parts.horizon() ? null : this.parts.times.upTo(at);
   }
 
-  private async placeAt(micros: bigint): Promise<TimedPlace | null> {
+  private async placeAt(micros: bigint): Promise<TimedPosition | null> {
     const { times } = this.parts;
     if (micros < 0n) return null;
     // A number can hold any time that a clock could plausibly show.
@@ -191,14 +191,14 @@ export interface LogTimesParts {
  * The end of a record, and the latest time of a commit or abort up to there in microseconds since 1970; 0:
  * none is known.
  */
-export interface TimedPlace {
+export interface TimedPosition {
   readonly lsn: Lsn;
   readonly time: number;
 }
 
 /** The WAL that is scanned in one go, and the pause after it as a multiple of the time that it took. */
 const PASS_BYTES = 4 * 1024 * 1024;
-const REST = 3;
+const PAUSE_FACTOR = 3;
 
 /**
  * The times of commits in a volume's WAL: the last LSN before a time, and the reverse. Samples narrow the
@@ -248,7 +248,7 @@ export class LogTimes {
    * has it; null when that is too long ago. `isLast`: there is no such end yet, and the position is where the
    * applied WAL ends.
    */
-  async before(time: number): Promise<(TimedPlace & { isLast: boolean }) | null> {
+  async before(time: number): Promise<(TimedPosition & { isLast: boolean }) | null> {
     await this.ready();
     const { steps } = this.past.samples.head!;
     const { passed, stamp } = readTime(steps, time, this.parts.clock());
@@ -266,14 +266,14 @@ export class LogTimes {
   }
 
   /** Converts the time that the samples have for a position into the time of its newest commit. */
-  private unshifted({ lsn, time }: TimedPlace): number {
+  private unshifted({ lsn, time }: TimedPosition): number {
     if (time === 0) return 0;
     const steps = this.past.samples.head?.steps ?? [];
     const passed = steps.filter((step) => step.lsn < lsn);
     return newestTime(passed, time - shiftAfter(steps, passed.length), this.parts.clock());
   }
 
-  private async beforeShifted(time: number): Promise<(TimedPlace & { isLast: boolean }) | null> {
+  private async beforeShifted(time: number): Promise<(TimedPosition & { isLast: boolean }) | null> {
     const { from, to } = this.past.samples.around(time);
     if (to && time >= to.before) return { lsn: to.lsn, time: to.before, isLast: false };
     if (!from) return null;
@@ -284,7 +284,7 @@ export class LogTimes {
   }
 
   /** The end of the last record at or before `at`; null when that is too long ago. */
-  async upTo(at: Lsn): Promise<TimedPlace | null> {
+  async upTo(at: Lsn): Promise<TimedPosition | null> {
     const control = this.parts.pages.controlSnapshot(at);
     if (!control) return null;
     let end = control.lsn;
@@ -298,7 +298,7 @@ export class LogTimes {
   }
 
   /** The first end of a record at or after `horizon`. */
-  async from(horizon: Lsn): Promise<TimedPlace> {
+  async from(horizon: Lsn): Promise<TimedPosition> {
     const { pages, logReader } = this.parts;
     const control = pages.controlSnapshot(horizon)!;
     let end = control.lsn;
@@ -310,7 +310,7 @@ export class LogTimes {
     return this.timed(end);
   }
 
-  private async timed(lsn: Lsn): Promise<TimedPlace> {
+  private async timed(lsn: Lsn): Promise<TimedPosition> {
     return { lsn, time: this.unshifted({ lsn, time: await this.latestShifted(lsn) }) };
   }
 
@@ -329,11 +329,11 @@ export class LogTimes {
   private async scan(
     from: TimeSample,
     goesOn: (rec: WalRecord, endOfTransaction: number) => boolean,
-  ): Promise<TimedPlace> {
+  ): Promise<TimedPosition> {
     const { pages, logReader } = this.parts;
     const { steps } = this.past.samples.head!;
     const shift = shiftAfter(steps, steps.filter(({ lsn }) => lsn <= from.lsn).length);
-    let place: TimedPlace = { lsn: from.lsn, time: from.before };
+    let place: TimedPosition = { lsn: from.lsn, time: from.before };
     await logReader.records(from.lsn, from.lastRecordLsn, pages.appliedLsn, (rec) => {
       const stamp = endTimeOf(rec);
       const time = stamp === null ? 0 : stamp + shift;
@@ -351,8 +351,8 @@ export class LogTimes {
     for (let { head } = samples; head && head.lsn !== pages.appliedLsn; { head } = samples) {
       const begun = performance.now();
       await this.takeUpSome(head);
-      const restMs = (performance.now() - begun) * REST;
-      if (!this.past.isWhole) await sleep(restMs, undefined, { signal: this.stopping.signal });
+      const pauseMs = (performance.now() - begun) * PAUSE_FACTOR;
+      if (!this.past.isWhole) await sleep(pauseMs, undefined, { signal: this.stopping.signal });
     }
     // No transaction has ended since the beginning, so any earlier one is over by now.
     if (this.past.isWhole && samples.head?.latest === 0)

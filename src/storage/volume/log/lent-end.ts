@@ -28,7 +28,7 @@ const COLLECT_MS = 25;
 
 export class LentEnd {
   private timer: NodeJS.Timeout | null = null;
-  private hadNews = false;
+  private hadWrites = false;
 
   constructor(
     readonly borrower: Borrower,
@@ -48,7 +48,7 @@ export class LentEnd {
     if (!this.timer || hooks.isAwaited()) loan.wantWake();
     const written = loan.take();
     if (!written) return;
-    this.hadNews = true;
+    this.hadWrites = true;
     this.timer ??= setInterval(() => this.tick(), COLLECT_MS);
     hooks.onWritten(written);
   }
@@ -58,7 +58,7 @@ export class LentEnd {
    */
   recall(): boolean {
     const isClean = this.loan.recall();
-    this.rest();
+    this.stopTimer();
     const written = this.loan.take();
     if (written) this.hooks.onWritten(written);
     return isClean;
@@ -69,12 +69,12 @@ export class LentEnd {
    * main thread.
    */
   private tick(): void {
-    if (!this.hadNews) this.rest();
-    this.hadNews = false;
+    if (!this.hadWrites) this.stopTimer();
+    this.hadWrites = false;
     this.hooks.onTick();
   }
 
-  private rest(): void {
+  private stopTimer(): void {
     if (this.timer) clearInterval(this.timer);
     this.timer = null;
   }

@@ -228,13 +228,13 @@ export class LogService {
   acceptLog(
     sink: AppendSink,
     message: { epoch: number; begin: Lsn; commitLsn: Lsn; bytes: Buffer },
-    lane: Borrower | null = null,
+    channel: Borrower | null = null,
   ): void {
     const { epoch, begin, commitLsn, bytes } = message;
     if (bytes.length === 0) this.collect();
     else {
       this.recall();
-      this.candidate = lane && { borrower: lane, epoch };
+      this.candidate = channel && { borrower: channel, epoch };
     }
     // No answer: the next append reveals the gap, and the writer sends these bytes again.
     if (this.hooks.isFull()) return;
@@ -264,9 +264,9 @@ export class LogService {
   }
 
   /** Recalls the loan from an append channel that has closed. */
-  forgetChannel(lane: Borrower): void {
-    if (this.lent?.borrower === lane) this.recall();
-    if (this.candidate?.borrower === lane) this.candidate = null;
+  forgetChannel(channel: Borrower): void {
+    if (this.lent?.borrower === channel) this.recall();
+    if (this.candidate?.borrower === channel) this.candidate = null;
   }
 
   /** Drops the pending answers of a closed connection. */

@@ -87,7 +87,7 @@ export class GossipService {
   /** Set while the probe of a round in idle mode is unanswered. */
   private stopWaiting: Cancel | null = null;
   /** Whether the node was in idle mode after the last tick. */
-  private hasRested = false;
+  private wasIdle = false;
   private hurriedTicks = 0;
   private renewedMs = -Infinity;
   /** The value of Gossip.changes when it last marked the pace active. */
@@ -146,7 +146,7 @@ export class GossipService {
     const { gossip } = this;
     if (!gossip) return;
     // The peer may be active, and would mistake an unchanged vector for missing updates.
-    if (this.hasRested && message.kind === 'ping' && this.now - this.renewedMs >= this.options.intervalMs)
+    if (this.wasIdle && message.kind === 'ping' && this.now - this.renewedMs >= this.options.intervalMs)
       this.send(gossip.renew(this.ownState()));
     if (inbound && message.news.some(({ vector }) => vector.details)) this.detailed.add(inbound);
     try {
@@ -205,19 +205,18 @@ export class GossipService {
     if (!gossip) return;
     const { pace, intervalMs, isBusy } = this.options;
     if (!gossip.isCalm || isBusy()) this.markActive();
-    this.hurriedTicks = this.hasRested ? HURRIED_TICKS : Math.max(0, this.hurriedTicks - 1);
+    this.hurriedTicks = this.wasIdle ? HURRIED_TICKS : Math.max(0, this.hurriedTicks - 1);
     // One tick after the probe its answer has normally arrived, with the newest vectors. Hurried rounds count
     // as one.
-    if (isProbing && (this.hasRested || this.hurriedTicks === 0)) this.endRound();
+    if (isProbing && (this.wasIdle || this.hurriedTicks === 0)) this.endRound();
     if (this.hurriedTicks > 0) gossip.skipAhead();
     const { rounds } = gossip.counters;
     this.send(gossip.tick(this.now, () => this.ownState()));
     this.isProbing = gossip.counters.rounds > rounds;
     this.passOn();
-    this.hasRested = pace.isIdleMode;
+    this.wasIdle = pace.isIdleMode;
     // In idle mode the next tick is far off: the answer ends the round, or its absence ends idle mode.
-    if (this.hasRested && !gossip.isCalm)
-      this.stopWaiting = pace.markActiveAfter(intervalMs / TICKS_PER_ROUND);
+    if (this.wasIdle && !gossip.isCalm) this.stopWaiting = pace.markActiveAfter(intervalMs / TICKS_PER_ROUND);
   }
 
   private endRound(): void {

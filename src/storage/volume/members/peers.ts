@@ -175,7 +175,7 @@ export class Peers extends EventEmitter<PeersEvents> {
         onOpen: (client) => {
           peer.client = client;
           pace.markActive();
-          client.restWith(pace);
+          client.slowDownWith(pace);
           client.on('gossip', (message) => this.emit('gossip', id, message));
           logger.info({ peer: id }, 'peer connected');
           void this.ask(peer).then(() => this.announce());

@@ -62,7 +62,7 @@ const IMAGES_AT_ONCE = 4;
  * they and the machine's other processes need the processor too.
  */
 const IMAGES_DUTY = 10;
-const IMAGES_REST_MS_MIN = 5;
+const IMAGES_PAUSE_MS_MIN = 5;
 const STORE_FAULTS: ReadonlySet<string> = new Set([
   'NODE_DISK_FULL',
   'NODE_STORE_BUSY',
@@ -86,7 +86,7 @@ export class IngestLoop {
   private ahead: { readonly begin: Lsn; readonly pieces: Promise<Buffer[]> } | null = null;
   private running: Promise<void> | null = null;
   private linger: NodeJS.Timeout | undefined;
-  private imagesRest: NodeJS.Timeout | undefined;
+  private imagesTimer: NodeJS.Timeout | undefined;
   private sliceRecords = SLICE_RECORDS_MIN;
   /** When the oldest unwritten record was put. */
   private heldSinceMs = 0;
@@ -103,7 +103,7 @@ export class IngestLoop {
     private readonly logger: Logger,
   ) {
     ingester.onImageWanted = () => {
-      if (this.active) this.imagesRest ??= setTimeout(() => this.start(), IMAGES_REST_MS_MIN);
+      if (this.active) this.imagesTimer ??= setTimeout(() => this.start(), IMAGES_PAUSE_MS_MIN);
     };
   }
 
@@ -126,8 +126,8 @@ export class IngestLoop {
 
   private start(): void {
     clearTimeout(this.linger);
-    clearTimeout(this.imagesRest);
-    this.linger = this.imagesRest = undefined;
+    clearTimeout(this.imagesTimer);
+    this.linger = this.imagesTimer = undefined;
     if (this.running || this.stopping || this.suspended || this.error) return;
     this.running = this.run()
       .then(() => this.write())
@@ -176,7 +176,7 @@ export class IngestLoop {
   async stop(): Promise<void> {
     this.stopping = true;
     clearTimeout(this.linger);
-    clearTimeout(this.imagesRest);
+    clearTimeout(this.imagesTimer);
     await this.running;
     this.waiters.close(new DbError('NODE_STOPPING', 'this node is stopping'));
   }
@@ -234,9 +234,9 @@ export class IngestLoop {
     if (due === 0) return;
     const begun = performance.now();
     if (this.ingester.coalesce(IMAGES_AT_ONCE) >= due) return;
-    const restMs = (performance.now() - begun) * (100 / IMAGES_DUTY - 1);
-    clearTimeout(this.imagesRest);
-    this.imagesRest = setTimeout(() => this.start(), Math.max(IMAGES_REST_MS_MIN, restMs));
+    const pauseMs = (performance.now() - begun) * (100 / IMAGES_DUTY - 1);
+    clearTimeout(this.imagesTimer);
+    this.imagesTimer = setTimeout(() => this.start(), Math.max(IMAGES_PAUSE_MS_MIN, pauseMs));
   }
 
   /**

@@ -280,7 +280,7 @@ export class ScrubService {
         (crc, n) => `node ${nodes[n]} ${crc === null ? 'cannot build it' : `has ${crc.toString(16)}`}`,
       );
       const page = `${runText(run, blkno)} as of ${formatLsn(at)}`;
-      const note = (wrong: readonly number[], word: ScrubFinding['verdict']): void =>
+      const addFinding = (wrong: readonly number[], word: ScrubFinding['verdict']): void =>
         this.found({ what: runText(run, blkno), lsn: at, nodes: wrong.map((n) => nodes[n]!), verdict: word });
       if (verdict.kind === 'disputed') {
         this.status.pagesDisputed += 1;
@@ -288,7 +288,7 @@ export class ScrubService {
           { page, said },
           `scrub: ${page} differs between nodes, and no majority shows which is right: ${said.join(', ')}; nothing is changed`,
         );
-        note(
+        addFinding(
           crcs.map((_, n) => n),
           'disputed',
         );
@@ -297,14 +297,14 @@ export class ScrubService {
           { page, said },
           `scrub: ${page} is wrong on node ${verdict.nodes.map((n) => nodes[n]).join(', ')}`,
         );
-        note(verdict.nodes, 'theirs');
+        addFinding(verdict.nodes, 'theirs');
       } else {
         this.logger.error(
           { page, said },
           `scrub: ${page} is wrong on this node, ${nodes[0]}: ${said.join(', ')}`,
         );
         await this.repair(run, blkno, at, theirs[verdict.right - 1]!.peer, crcs[verdict.right]!);
-        note([0], 'repaired');
+        addFinding([0], 'repaired');
       }
     }
   }

@@ -68,14 +68,14 @@ export class LogThread {
     const key = randomBytes(this.options.hasTls ? TICKET_KEY_BYTES : 0);
     const ticket = { id: randomBytes(TICKET_ID_BYTES), key };
     const entry: Entry = { number: ++this.lastNumber, ticket, owner, socket: null };
-    const lane = entry.number;
+    const channel = entry.number;
     this.invited.set(ticket.id.toString('hex'), entry);
     return {
       ticket,
-      lend: (terms, standing) => this.order({ kind: 'lend', lane, terms, standing }),
+      lend: (terms, standing) => this.order({ kind: 'lend', channel, terms, standing }),
       close: () => {
         entry.owner = null;
-        if (!this.invited.delete(ticket.id.toString('hex'))) this.order({ kind: 'close', lane });
+        if (!this.invited.delete(ticket.id.toString('hex'))) this.order({ kind: 'close', channel });
       },
     };
   }
@@ -92,7 +92,7 @@ export class LogThread {
     const { fd } = (entry.socket = new DetachedSocket(socket));
     this.served.set(entry.number, entry);
     const key = Uint8Array.from(entry.ticket.key);
-    this.order({ kind: 'serve', lane: entry.number, fd, key, syncUs: this.options.syncUs });
+    this.order({ kind: 'serve', channel: entry.number, fd, key, syncUs: this.options.syncUs });
     return true;
   }
 
@@ -103,7 +103,7 @@ export class LogThread {
   }
 
   private order(order: Order): void {
-    if (this.served.has(order.lane)) this.worker?.postMessage(order);
+    if (this.served.has(order.channel)) this.worker?.postMessage(order);
   }
 
   private start(): Worker {
@@ -123,11 +123,11 @@ export class LogThread {
   }
 
   private receive(report: Report): void {
-    const entry = this.served.get(report.lane);
+    const entry = this.served.get(report.channel);
     if (!entry) return;
     if (report.kind === 'written') entry.owner?.onWritten();
     else if (report.kind === 'closed') {
-      this.logger.debug({ lane: report.lane, reason: report.failure }, 'append channel closed');
+      this.logger.debug({ lane: report.channel, reason: report.failure }, 'append channel closed');
       this.ended(entry);
     } else {
       const { epoch, begin, commitLsn, bytes, failure } = report;

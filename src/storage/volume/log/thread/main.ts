@@ -53,7 +53,7 @@ class ServedChannel implements LoanDisk {
   private failure: string | null = null;
 
   constructor(
-    private readonly lane: number,
+    private readonly channel: number,
     fd: number,
     key: Uint8Array,
     private readonly syncUs: number | null,
@@ -74,8 +74,8 @@ class ServedChannel implements LoanDisk {
     this.socket.on('close', () => {
       this.flush();
       this.useFile(null);
-      lanes.delete(lane);
-      report({ kind: 'closed', lane, failure: this.failure });
+      channels.delete(channel);
+      report({ kind: 'closed', channel, failure: this.failure });
     });
   }
 
@@ -123,7 +123,7 @@ class ServedChannel implements LoanDisk {
 
   private readonly flush = (): void => {
     if (this.length === 0) return;
-    const { lane, loan, epoch, begin, commitLsn } = this;
+    const { channel, loan, epoch, begin, commitLsn } = this;
     const bytes = this.gathered.subarray(0, this.length);
     this.length = 0;
     let failure: string | null = null;
@@ -131,7 +131,7 @@ class ServedChannel implements LoanDisk {
       if (loan?.epoch === epoch && loan.end.append(begin, bytes, commitLsn)) {
         setChannelAck(loan.ack, loan.end.end, loan.end.appliedLsn);
         writeNow(this.socket, loan.ack);
-        if (loan.end.takeWake()) report({ kind: 'written', lane });
+        if (loan.end.takeWake()) report({ kind: 'written', channel });
         return;
       }
     } catch (err) {
@@ -139,7 +139,7 @@ class ServedChannel implements LoanDisk {
     }
     this.useFile(null);
     const copy = new Uint8Array(bytes);
-    report({ kind: 'append', lane, epoch, begin, commitLsn, bytes: copy, failure }, copy.buffer);
+    report({ kind: 'append', channel, epoch, begin, commitLsn, bytes: copy, failure }, copy.buffer);
   };
 
   /** Ends the loan, if there is one. */
@@ -162,11 +162,11 @@ function pause(us: number): void {
   while (performance.now() < untilMs);
 }
 
-const lanes = new Map<number, ServedChannel>();
+const channels = new Map<number, ServedChannel>();
 
 port.on('message', (order: Order) => {
   if (order.kind === 'serve')
-    lanes.set(order.lane, new ServedChannel(order.lane, order.fd, order.key, order.syncUs));
-  else if (order.kind === 'lend') lanes.get(order.lane)?.borrow(order.terms, order.standing);
-  else lanes.get(order.lane)?.close();
+    channels.set(order.channel, new ServedChannel(order.channel, order.fd, order.key, order.syncUs));
+  else if (order.kind === 'lend') channels.get(order.channel)?.borrow(order.terms, order.standing);
+  else channels.get(order.channel)?.close();
 });

@@ -5,7 +5,7 @@
 import type { LoanTerms } from '../../../../engine/log/loan.js';
 import type { AppendHead, Standing } from '../../../../net/append-channel.js';
 
-export type Order = { readonly lane: number } & (
+export type Order = { readonly channel: number } & (
   | {
       /** The thread takes over the socket `fd`, and closes it. `key`: see ChannelTicket. */
       readonly kind: 'serve';
@@ -18,7 +18,7 @@ export type Order = { readonly lane: number } & (
   | { readonly kind: 'close' }
 );
 
-export type Report = { readonly lane: number } & (
+export type Report = { readonly channel: number } & (
   | ({
       /** An append that the log thread could not write. `failure`: the disk error, if that was the reason. */
       readonly kind: 'append';

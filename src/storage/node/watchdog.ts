@@ -43,7 +43,7 @@ export function takeOver(pidFile: string): boolean {
   }
 }
 
-export class Successor {
+export class Watchdog {
   private readonly file: string;
   private deaths = deathsBefore();
   private shell: ChildProcess | null = null;
