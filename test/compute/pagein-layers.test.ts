@@ -92,9 +92,12 @@ describe('the C files of the page-in library', () => {
     assert.deepEqual(circles(arrows), []);
   });
 
-  it('share only the passing of sockets with the activator', () => {
+  it('share only constants and the passing of sockets with the activator', () => {
     const used = [...arrows].flatMap(([unit, others]) => (isActivator(unit) ? [...others] : []));
-    assert.deepEqual([...new Set(used.filter((unit) => !isActivator(unit)))], ['sleep/passing']);
+    assert.deepEqual([...new Set(used.filter((unit) => !isActivator(unit)))].sort(), [
+      'base/layouts',
+      'sleep/passing',
+    ]);
     assert.deepEqual([...arrows.get('sleep/passing')!], []);
   });
 

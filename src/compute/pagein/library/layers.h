@@ -27,9 +27,6 @@
 
 #include <stdint.h>
 
-#define BLOCK_SIZE 8192
-/* Blocks of a whole segment, RELSEG_SIZE. */
-#define SEGMENT_BLOCKS 131072
 /* Longest run of blocks that is handled at once; the agent refuses a longer FETCH. */
 #define RUN_MAX 128
 

@@ -11,6 +11,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "../base/layouts.h"
+
 /* A client waits for a server for this long. */
 #define WAIT_SECONDS 120
 /* Places that only the daemon's sessions get, and files that the door needs for itself. */
@@ -18,8 +20,6 @@
 #define SPARE_FILES 256
 #define MESSAGE_MAX 1024
 
-/* pqcomm.h */
-enum { CANCEL_REQUEST = 80877102, SSL_REQUEST = 80877103, GSS_REQUEST = 80877104 };
 #define CANNOT_CONNECT_NOW "57P03"
 #define TOO_MANY_CONNECTIONS "53300"
 /* Our own, in PostgreSQL's class of operator intervention. To pg_isready every error but 57P03 means a server that accepts connections. */

@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "../base/layouts.h"
 #include "../layers.h"
 
 #pragma GCC visibility push(hidden)

@@ -10,15 +10,6 @@
 #include "real.h"
 #include "server.h"
 
-/* FmgrBuiltin, fmgrtab.h */
-struct builtin {
-    uint32_t oid;
-    int16_t count;
-    bool is_strict, returns_set;
-    const char *name;
-    sql_function function;
-};
-
 /* The linker decides whether the table shares its page with code, or with variables. -1 with errno. */
 static int protection_of(uintptr_t address)
 {

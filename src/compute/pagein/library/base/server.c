@@ -52,14 +52,7 @@ bool server_waits_for(const char *event)
     return info >> 24 == WAIT_CLASS_IO && strcmp(server.pgstat_get_wait_event(info), event) == 0;
 }
 
-/* The statement is the only pointer that a utility's PlannedStmt sets. The pointers begin behind some numbers. */
-void *statement_of(void *planned)
-{
-    void **pointers = planned;
-    for (int i = 5; i < 30; i++)
-        if (pointers[i]) return pointers[i];
-    return NULL;
-}
+void *statement_of(void *planned) { return ((struct planned_statement *) planned)->utility; }
 
 bool statement_is(void *planned, const char *tag) { return strcmp(server.GetCommandTagName(server.CreateCommandTag(planned)), tag) == 0; }
 

@@ -9,103 +9,13 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#pragma GCC visibility push(hidden)
+#include "layouts.h"
 
-/* XactEvent, xact.h */
-enum { XACT_COMMIT = 0, XACT_ABORT = 2, XACT_PREPARE = 4, XACT_PRE_COMMIT = 5, XACT_PRE_PREPARE = 7 };
-/* SyncCommitLevel, xact.h */
-enum { COMMIT_OFF = 0, COMMIT_LOCAL_FLUSH = 1, COMMIT_REMOTE_FLUSH = 3 };
-/* ObjectAccessType, objectaccess.h */
-enum { ACCESS_FUNCTION_EXECUTE = 4 };
-/* BackendType, miscadmin.h */
-enum { B_INVALID = 0, B_AUTOVAC_WORKER = 4, B_CHECKPOINTER = 11, B_STARTUP = 13 };
-/* GucContext and GucSource, guc.h */
-enum { CONTEXT_POSTMASTER = 1, CONTEXT_USER = 6, SOURCE_DYNAMIC_DEFAULT = 1, SOURCE_SESSION = 13 };
-/* rmgrlist.h, pg_control.h, xlog.h */
-enum { RM_XLOG = 0, RM_LOGICALMSG = 21, XLOG_NOOP = 0x20, XLOG_MARK_UNIMPORTANT = 0x02 };
-/* wait_classes.h: the highest byte of a wait event */
-enum { WAIT_CLASS_IPC = 0x08, WAIT_CLASS_IO = 0x0A };
-/* elog.h */
-enum { LEVEL_WARNING = 19, LEVEL_ERROR = 21, LEVEL_FATAL = 22 };
-/* CommandDest, dest.h */
-enum { DEST_NONE = 0 };
-/* WalSndState, walsender_private.h */
-enum { SENDER_STOPPING = 4 };
+#pragma GCC visibility push(hidden)
 
 typedef void (*utility_hook)(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion);
 typedef void (*authentication_hook)(void *port, int status);
 typedef void (*access_hook)(int access, unsigned class_id, unsigned object_id, int sub_id, void *arg);
-
-/* WalUsage, instrument.h: the log that this process has written. */
-struct wal_usage {
-    int64_t records, images;
-    uint64_t bytes;
-};
-
-/* DefElem, parsenodes.h */
-struct option {
-    int tag;
-    char *space, *name;
-};
-
-/* List, pg_list.h, of options */
-struct list {
-    int tag, length, room;
-    struct option **elements;
-};
-
-/* CreatedbStmt, parsenodes.h */
-struct create_database {
-    int tag;
-    char *name;
-    struct list *options;
-};
-
-/* NotifyStmt, parsenodes.h */
-struct notify {
-    int tag;
-    char *channel, *payload;
-};
-
-/* ReplicationSlot, slot.h, up to the beginning of its persistent data */
-struct slot {
-    uint64_t in_memory[3];
-    char name[64];
-    uint32_t database; /* 0 in a physical slot */
-};
-
-/* The beginning of WalSnd, walsender_private.h */
-struct sender {
-    int pid, state;
-};
-
-/* The beginning of config_int and config_bool, guc_tables.h */
-struct setting {
-    uint64_t generic[18];
-    void *variable;
-    union {
-        int integer;
-        bool boolean;
-    } boot;
-};
-
-/* MemoryContextCallback, palloc.h */
-struct reset_callback {
-    void (*call)(void *arg);
-    void *arg;
-    struct reset_callback *next;
-};
-
-/* MemoryContextData, memnodes.h */
-struct memory_context {
-    int tag;
-    bool is_reset, allowed_in_critical_section;
-    size_t allocated;
-    const void *methods;
-    struct memory_context *parent, *first_child, *previous, *next;
-    const char *name, *identifier;
-    struct reset_callback *callbacks;
-};
 
 struct server {
     volatile int *QueryCancelPending, *ProcDiePending, *TransactionTimeoutPending, *InterruptPending, *ParallelApplyMessagePending;

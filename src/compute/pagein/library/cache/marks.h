@@ -9,6 +9,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "../base/layouts.h"
 #include "../layers.h"
 #include "page-rule.h"
 

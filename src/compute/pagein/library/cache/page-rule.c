@@ -9,37 +9,6 @@ _Static_assert(sizeof(struct note) == 128, "notes have their place by number");
 #define FIRST_LSN 0x1000000u
 #define SEQUENCE_MAGIC 0x1717u
 
-/* PageHeaderData, and ItemIdData: offset in 15 bits, 2 of flags, length in 15 */
-#define PD_LSN_HIGH 0
-#define PD_LSN_LOW 4
-#define PD_LOWER 12
-#define PD_UPPER 14
-#define PD_SPECIAL 16
-#define ITEMS_AT 24
-#define LP_NORMAL 1u
-
-/* HeapTupleHeaderData */
-#define T_XMIN 0
-#define T_XMAX 4
-#define T_CID 8
-#define T_CTID_OFFSET 16
-#define T_INFOMASK 20
-#define TUPLE_HEADER 23
-#define HEAP_COMBOCID 0x0020u
-#define HEAP_XMAX_LOCK_ONLY 0x0080u
-#define XMIN_ENDED 0x0300u /* committed, aborted or frozen */
-#define XMAX_ENDED 0x0c00u
-#define HEAP_XMAX_IS_MULTI 0x1000u
-#define SPECULATIVE 0xfffeu
-#define FIRST_NORMAL_XID 3u
-
-/* BTPageOpaqueData; whatever else has as large a special space ends with a number beyond MAX_BT_CYCLE_ID. */
-#define BTREE_SPECIAL 16
-#define BTPO_FLAGS (BLOCK_SIZE - 4)
-#define BTPO_CYCLEID (BLOCK_SIZE - 2)
-#define BTP_SPLIT_END 0x20u
-#define MAX_BT_CYCLE_ID 0xFF7Fu
-
 static uint16_t u16_at(const uint8_t *at)
 {
     uint16_t value;

@@ -44,6 +44,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "../base/layouts.h"
 #include "../layers.h"
 
 #pragma GCC visibility push(hidden)

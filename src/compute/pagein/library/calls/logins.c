@@ -7,47 +7,6 @@
 
 #include "../base/server.h"
 
-#define PG_DATABASE 1262
-#define ACCESS_SHARE_LOCK 1
-/* DATCONNLIMIT_INVALID_DB: its DROP was interrupted. */
-#define INVALID_DATABASE -2
-/* Offset of t_hoff in HeapTupleHeaderData */
-#define HEADER_SIZE_AT 22
-
-/* HeapTupleData, htup.h */
-struct tuple {
-    uint32_t size;
-    uint16_t place[3];
-    uint32_t table;
-    const uint8_t *header;
-};
-
-/* FormData_pg_database, pg_database.h */
-struct database {
-    uint32_t oid;
-    char name[64];
-    uint32_t owner, encoding;
-    char locale_provider;
-    bool is_template, allows_connections, has_login_trigger;
-    int32_t connection_limit;
-};
-
-/* AlterRoleStmt, parsenodes.h */
-struct alter_role {
-    int tag;
-    void *role;
-    struct list *options;
-};
-
-/* DefElem with a Boolean (value.h) */
-struct flag {
-    struct option option;
-    struct {
-        int tag;
-        bool is_on;
-    } *value;
-};
-
 static authentication_hook next_authentication;
 static utility_hook next_utility;
 static bool forks_for_client;
@@ -73,7 +32,7 @@ static void name_database(void)
     void *table = server.table_open(PG_DATABASE, ACCESS_SHARE_LOCK);
     void *scan = server.systable_beginscan(table, 0, false, NULL, 0, NULL);
     for (const struct tuple *tuple; (tuple = server.systable_getnext(scan));) {
-        const struct database *database = (const void *) (tuple->header + tuple->header[HEADER_SIZE_AT]);
+        const struct database *database = (const void *) (tuple->header + tuple->header[T_HOFF]);
         if (!database->allows_connections || database->connection_limit == INVALID_DATABASE) continue;
         server.SetConfigOption("aurora.database", database->name, CONTEXT_USER, SOURCE_SESSION);
         if (!database->is_template) break;

@@ -10,7 +10,6 @@
 #include "../base/server.h"
 
 #define NOT_SUPPORTED "0A000"
-#define PG_BACKUP_START 2172 /* pg_proc.dat */
 
 static access_hook next_access;
 

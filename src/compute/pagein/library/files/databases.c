@@ -15,8 +15,6 @@
 #include "../base/server.h"
 
 #define MAGIC 0x4450414fu /* OAPD */
-#define DEFAULT_TABLESPACE 1663u
-#define GLOBAL_TABLESPACE 1664u
 
 /* As database-folders.ts writes it, sorted; a byte for the state of each follows behind the last. */
 struct databases {

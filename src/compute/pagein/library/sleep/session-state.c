@@ -12,12 +12,6 @@
 #include "../base/real.h"
 #include "../base/server.h"
 
-/* ListenStmt, UnlistenStmt and DeclareCursorStmt (parsenodes.h) all begin so. */
-struct naming {
-    int tag;
-    const char *name;
-};
-
 struct name {
     struct name *next;
     /* As of the last commit, and if the present transaction commits. */

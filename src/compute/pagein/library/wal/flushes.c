@@ -10,10 +10,6 @@
 
 #define PAUSE_US 200
 #define PAUSE_US_MAX 10000
-/* xlog_internal.h */
-#define WAL_PAGE_SIZE 8192
-#define SHORT_HEADER_SIZE 24
-#define LONG_HEADER_SIZE 40
 
 static utility_hook next_utility;
 static sql_function flush_lsn, switch_wal, create_restore_point, log_standby_snapshot, emit_text, emit_bytea, origin_progress, session_progress;

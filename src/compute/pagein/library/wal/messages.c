@@ -10,13 +10,6 @@
 
 #define PREFIX "aurora."
 
-/* xl_logical_message, replication/message.h; prefix and content follow. */
-struct message {
-    uint32_t database;
-    uint8_t transactional, padding[3];
-    uint64_t prefix_size, content_size;
-};
-
 static utility_hook next_utility;
 
 static void log_message(const char *prefix, const char *hex)

@@ -16,13 +16,9 @@
 #include "walgate.h"
 
 #define FOLDER "pg_replslot"
-#define NAME_SIZE 64
 #define STATE_BYTES_MAX 1024
 #define IO_ERROR "58030"
 #define WARNING_STATE "01000"
-/* ControlFileData.state, and DB_IN_PRODUCTION */
-#define CONTROL_STATE_AT 16
-#define IN_PRODUCTION 6
 
 enum change { NO_CHANGE, SAVED, MADE, DROPPED, CHECKPOINTED };
 
@@ -39,7 +35,7 @@ static const char *after_name(const char *path, char *name)
     if (!rel || strncmp(rel, FOLDER "/", sizeof FOLDER) != 0) return NULL;
     rel += sizeof FOLDER;
     size_t size = strcspn(rel, "./");
-    if (size == 0 || size >= NAME_SIZE) return NULL;
+    if (size == 0 || size >= NAME_DATA_SIZE) return NULL;
     memcpy(name, rel, size);
     name[size] = '\0';
     return rel + size;
@@ -123,7 +119,7 @@ static int log_change(uint32_t action, const char *name, const char *state, uint
 
 bool slots_concern(const char *from, const char *to)
 {
-    char name[NAME_SIZE];
+    char name[NAME_DATA_SIZE];
     return is_primary() && change_of(from, to, name) != NO_CHANGE;
 }
 
@@ -143,7 +139,7 @@ static ssize_t content_of(enum change change, const char *from, char *state)
 
 int slots_rename(const char *from, const char *to)
 {
-    char name[NAME_SIZE], state[STATE_BYTES_MAX], why[512];
+    char name[NAME_DATA_SIZE], state[STATE_BYTES_MAX], why[512];
     enum change change = change_of(from, to, name);
     ssize_t size = content_of(change, from, state);
     int shutdown = is_shutdown();

@@ -1,0 +1,248 @@
+/*
+ * The constants and struct layouts that are copied from PostgreSQL 18's headers. The library is compiled
+ * without those headers, which a user's machine may not have. PostgreSQL keeps its ABI stable within a major
+ * version, so one copy serves all minor releases. Most structs stop after the last member that is used.
+ *
+ * Put every such copy here: test/compute/pagein-layouts.test.ts checks each definition in this file against
+ * the real headers, and fails for one that it does not know.
+ */
+#ifndef OPENAURORA_PAGEIN_LAYOUTS_H
+#define OPENAURORA_PAGEIN_LAYOUTS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+// ---- constants ----
+
+/* XactEvent, xact.h */
+enum { XACT_COMMIT = 0, XACT_ABORT = 2, XACT_PREPARE = 4, XACT_PRE_COMMIT = 5, XACT_PRE_PREPARE = 7 };
+/* SyncCommitLevel, xact.h */
+enum { COMMIT_OFF = 0, COMMIT_LOCAL_FLUSH = 1, COMMIT_REMOTE_FLUSH = 3 };
+/* ObjectAccessType, objectaccess.h */
+enum { ACCESS_FUNCTION_EXECUTE = 4 };
+/* BackendType, miscadmin.h */
+enum { B_INVALID = 0, B_AUTOVAC_WORKER = 4, B_CHECKPOINTER = 11, B_STARTUP = 13 };
+/* GucContext and GucSource, guc.h */
+enum { CONTEXT_POSTMASTER = 1, CONTEXT_USER = 6, SOURCE_DYNAMIC_DEFAULT = 1, SOURCE_SESSION = 13 };
+/* rmgrlist.h, pg_control.h, xlog.h */
+enum { RM_XLOG = 0, RM_LOGICALMSG = 21, XLOG_NOOP = 0x20, XLOG_MARK_UNIMPORTANT = 0x02 };
+/* wait_classes.h: the highest byte of a wait event */
+enum { WAIT_CLASS_IPC = 0x08, WAIT_CLASS_IO = 0x0A };
+/* elog.h */
+enum { LEVEL_WARNING = 19, LEVEL_ERROR = 21, LEVEL_FATAL = 22 };
+/* CommandDest, dest.h */
+enum { DEST_NONE = 0 };
+/* WalSndState, walsender_private.h */
+enum { SENDER_STOPPING = 4 };
+
+/* pg_config.h and pg_config_manual.h: BLCKSZ, RELSEG_SIZE, XLOG_BLCKSZ, NAMEDATALEN */
+#define BLOCK_SIZE 8192
+#define SEGMENT_BLOCKS 131072
+#define WAL_PAGE_SIZE 8192
+#define NAME_DATA_SIZE 64
+/* Sizes of the WAL page headers, xlog_internal.h */
+#define SHORT_HEADER_SIZE 24
+#define LONG_HEADER_SIZE 40
+/* Offset of ControlFileData.state, and DB_IN_PRODUCTION, pg_control.h */
+#define CONTROL_STATE_AT 16
+#define IN_PRODUCTION 6
+/* OIDs of a catalog, a function and two tablespaces */
+#define PG_DATABASE 1262
+#define PG_BACKUP_START 2172
+#define DEFAULT_TABLESPACE 1663u
+#define GLOBAL_TABLESPACE 1664u
+/* lockdefs.h */
+#define ACCESS_SHARE_LOCK 1
+/* The connection limit of a database whose DROP was interrupted, pg_database.h */
+#define INVALID_DATABASE -2
+/* Request codes of startup packets, pqcomm.h */
+enum { CANCEL_REQUEST = 80877102, SSL_REQUEST = 80877103, GSS_REQUEST = 80877104 };
+
+// ---- pages: offsets of fields, and their flags ----
+
+/* PageHeaderData, and ItemIdData: offset in 15 bits, 2 of flags, length in 15 */
+#define PD_LSN_HIGH 0
+#define PD_LSN_LOW 4
+#define PD_LOWER 12
+#define PD_UPPER 14
+#define PD_SPECIAL 16
+#define ITEMS_AT 24
+#define LP_NORMAL 1u
+
+/* HeapTupleHeaderData */
+#define T_XMIN 0
+#define T_XMAX 4
+#define T_CID 8
+#define T_CTID_OFFSET 16
+#define T_INFOMASK 20
+#define T_HOFF 22
+#define TUPLE_HEADER 23
+#define HEAP_COMBOCID 0x0020u
+#define HEAP_XMAX_LOCK_ONLY 0x0080u
+#define XMIN_ENDED 0x0300u /* committed, aborted or frozen */
+#define XMAX_ENDED 0x0c00u
+#define HEAP_XMAX_IS_MULTI 0x1000u
+#define SPECULATIVE 0xfffeu
+#define FIRST_NORMAL_XID 3u
+
+/* BTPageOpaqueData; whatever else has as large a special space ends with a number beyond MAX_BT_CYCLE_ID. */
+#define BTREE_SPECIAL 16
+#define BTPO_FLAGS (BLOCK_SIZE - 4)
+#define BTPO_CYCLEID (BLOCK_SIZE - 2)
+#define BTP_SPLIT_END 0x20u
+#define MAX_BT_CYCLE_ID 0xFF7Fu
+
+// ---- statements ----
+
+/* PlannedStmt, plannodes.h, up to the statement that it wraps */
+struct planned_statement {
+    uint64_t header[5];
+    void *plan[13];
+    void *utility;
+};
+
+/* DefElem, parsenodes.h */
+struct option {
+    int tag;
+    char *space, *name;
+};
+
+/* List, pg_list.h, of options */
+struct list {
+    int tag, length, capacity;
+    struct option **elements;
+};
+
+/* CreatedbStmt, parsenodes.h */
+struct create_database {
+    int tag;
+    char *name;
+    struct list *options;
+};
+
+/* NotifyStmt, parsenodes.h */
+struct notify {
+    int tag;
+    char *channel, *payload;
+};
+
+/* AlterRoleStmt, parsenodes.h */
+struct alter_role {
+    int tag;
+    void *role;
+    struct list *options;
+};
+
+/* DefElem with a Boolean (value.h) */
+struct flag {
+    struct option option;
+    struct {
+        int tag;
+        bool is_on;
+    } *value;
+};
+
+/* ListenStmt, UnlistenStmt and DeclareCursorStmt (parsenodes.h) all begin so. */
+struct naming {
+    int tag;
+    const char *name;
+};
+
+// ---- other structs ----
+
+/* WalUsage, instrument.h: the log that this process has written. */
+struct wal_usage {
+    int64_t records, images;
+    uint64_t bytes;
+};
+
+/* ReplicationSlot, slot.h, up to the beginning of its persistent data */
+struct slot {
+    uint64_t in_memory[3];
+    char name[NAME_DATA_SIZE];
+    uint32_t database; /* 0 in a physical slot */
+};
+
+/* The beginning of WalSnd, walsender_private.h */
+struct sender {
+    int pid, state;
+};
+
+/* The beginning of config_int and config_bool, guc_tables.h */
+struct setting {
+    uint64_t generic[18];
+    void *variable;
+    union {
+        int integer;
+        bool boolean;
+    } boot;
+};
+
+/* MemoryContextCallback, palloc.h */
+struct reset_callback {
+    void (*call)(void *arg);
+    void *arg;
+    struct reset_callback *next;
+};
+
+/* MemoryContextData, memnodes.h */
+struct memory_context {
+    int tag;
+    bool is_reset, allowed_in_critical_section;
+    size_t allocated;
+    const void *methods;
+    struct memory_context *parent, *first_child, *previous, *next;
+    const char *name, *identifier;
+    struct reset_callback *callbacks;
+};
+
+/* HeapTupleData, htup.h */
+struct tuple {
+    uint32_t size;
+    uint16_t tid[3];
+    uint32_t table;
+    const uint8_t *header;
+};
+
+/* FormData_pg_database, pg_database.h */
+struct database {
+    uint32_t oid;
+    char name[NAME_DATA_SIZE];
+    uint32_t owner, encoding;
+    char locale_provider;
+    bool is_template, allows_connections, has_login_trigger;
+    int32_t connection_limit;
+};
+
+/* xl_logical_message, replication/message.h; prefix and content follow. */
+struct message {
+    uint32_t database;
+    uint8_t transactional, padding[3];
+    uint64_t prefix_size, content_size;
+};
+
+/* FunctionCallInfoBaseData, fmgr.h */
+struct call {
+    void *lookup, *context, *result_info;
+    uint32_t collation;
+    bool is_null;
+    int16_t count;
+    struct {
+        uint64_t value;
+        bool is_null;
+    } arguments[];
+};
+
+typedef uint64_t (*sql_function)(struct call *call);
+
+/* FmgrBuiltin, fmgrtab.h */
+struct builtin {
+    uint32_t oid;
+    int16_t count;
+    bool is_strict, returns_set;
+    const char *name;
+    sql_function function;
+};
+
+#endif

@@ -1,0 +1,278 @@
+/**
+ * Checks what the page-in library copies from PostgreSQL's headers (library/base/layouts.h and server.h) by
+ * compiling static assertions against the real headers.
+ */
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { findPostgres } from '../../src/compute/postgres/install.js';
+
+const BASE = path.join(import.meta.dirname, '../../src/compute/pagein/library/base');
+
+const HEADERS = `postgres access/genam access/htup_details access/nbtree access/table access/xact access/xlog
+  access/xlog_internal access/xloginsert catalog/objectaccess catalog/pg_control catalog/pg_database
+  catalog/pg_tablespace catalog/storage executor/instrument libpq/auth libpq/pqcomm miscadmin nodes/makefuncs
+  nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
+  replication/walsender replication/walsender_private replication/worker_internal storage/pmsignal storage/proc
+  tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
+  utils/guc_tables utils/memutils utils/wait_event`.split(/\s+/);
+
+const BTREE_AT = 'BLCKSZ - sizeof(BTPageOpaqueData)';
+
+/** Each constant of the library, and PostgreSQL's expression for it. */
+const CONSTANTS: Record<string, string> = {
+  XACT_COMMIT: 'XACT_EVENT_COMMIT',
+  XACT_ABORT: 'XACT_EVENT_ABORT',
+  XACT_PREPARE: 'XACT_EVENT_PREPARE',
+  XACT_PRE_COMMIT: 'XACT_EVENT_PRE_COMMIT',
+  XACT_PRE_PREPARE: 'XACT_EVENT_PRE_PREPARE',
+  COMMIT_OFF: 'SYNCHRONOUS_COMMIT_OFF',
+  COMMIT_LOCAL_FLUSH: 'SYNCHRONOUS_COMMIT_LOCAL_FLUSH',
+  COMMIT_REMOTE_FLUSH: 'SYNCHRONOUS_COMMIT_REMOTE_FLUSH',
+  ACCESS_FUNCTION_EXECUTE: 'OAT_FUNCTION_EXECUTE',
+  B_INVALID: 'B_INVALID',
+  B_AUTOVAC_WORKER: 'B_AUTOVAC_WORKER',
+  B_CHECKPOINTER: 'B_CHECKPOINTER',
+  B_STARTUP: 'B_STARTUP',
+  CONTEXT_POSTMASTER: 'PGC_POSTMASTER',
+  CONTEXT_USER: 'PGC_USERSET',
+  SOURCE_DYNAMIC_DEFAULT: 'PGC_S_DYNAMIC_DEFAULT',
+  SOURCE_SESSION: 'PGC_S_SESSION',
+  RM_XLOG: 'RM_XLOG_ID',
+  RM_LOGICALMSG: 'RM_LOGICALMSG_ID',
+  XLOG_NOOP: 'XLOG_NOOP',
+  XLOG_MARK_UNIMPORTANT: 'XLOG_MARK_UNIMPORTANT',
+  WAIT_CLASS_IPC: 'PG_WAIT_IPC >> 24',
+  WAIT_CLASS_IO: 'PG_WAIT_IO >> 24',
+  LEVEL_WARNING: 'WARNING',
+  LEVEL_ERROR: 'ERROR',
+  LEVEL_FATAL: 'FATAL',
+  DEST_NONE: 'DestNone',
+  SENDER_STOPPING: 'WALSNDSTATE_STOPPING',
+  BLOCK_SIZE: 'BLCKSZ',
+  SEGMENT_BLOCKS: 'RELSEG_SIZE',
+  WAL_PAGE_SIZE: 'XLOG_BLCKSZ',
+  NAME_DATA_SIZE: 'NAMEDATALEN',
+  SHORT_HEADER_SIZE: 'SizeOfXLogShortPHD',
+  LONG_HEADER_SIZE: 'SizeOfXLogLongPHD',
+  CONTROL_STATE_AT: 'offsetof(ControlFileData, state)',
+  IN_PRODUCTION: 'DB_IN_PRODUCTION',
+  PG_DATABASE: 'DatabaseRelationId',
+  PG_BACKUP_START: 'F_PG_BACKUP_START',
+  DEFAULT_TABLESPACE: 'DEFAULTTABLESPACE_OID',
+  GLOBAL_TABLESPACE: 'GLOBALTABLESPACE_OID',
+  ACCESS_SHARE_LOCK: 'AccessShareLock',
+  INVALID_DATABASE: 'DATCONNLIMIT_INVALID_DB',
+  CANCEL_REQUEST: 'CANCEL_REQUEST_CODE',
+  SSL_REQUEST: 'NEGOTIATE_SSL_CODE',
+  GSS_REQUEST: 'NEGOTIATE_GSS_CODE',
+  PD_LSN_HIGH: 'offsetof(PageHeaderData, pd_lsn.xlogid)',
+  PD_LSN_LOW: 'offsetof(PageHeaderData, pd_lsn.xrecoff)',
+  PD_LOWER: 'offsetof(PageHeaderData, pd_lower)',
+  PD_UPPER: 'offsetof(PageHeaderData, pd_upper)',
+  PD_SPECIAL: 'offsetof(PageHeaderData, pd_special)',
+  ITEMS_AT: 'SizeOfPageHeaderData',
+  LP_NORMAL: 'LP_NORMAL',
+  T_XMIN: 'offsetof(HeapTupleHeaderData, t_choice.t_heap.t_xmin)',
+  T_XMAX: 'offsetof(HeapTupleHeaderData, t_choice.t_heap.t_xmax)',
+  T_CID: 'offsetof(HeapTupleHeaderData, t_choice.t_heap.t_field3.t_cid)',
+  T_CTID_OFFSET: 'offsetof(HeapTupleHeaderData, t_ctid.ip_posid)',
+  T_INFOMASK: 'offsetof(HeapTupleHeaderData, t_infomask)',
+  T_HOFF: 'offsetof(HeapTupleHeaderData, t_hoff)',
+  TUPLE_HEADER: 'SizeofHeapTupleHeader',
+  HEAP_COMBOCID: 'HEAP_COMBOCID',
+  HEAP_XMAX_LOCK_ONLY: 'HEAP_XMAX_LOCK_ONLY',
+  XMIN_ENDED: 'HEAP_XMIN_COMMITTED | HEAP_XMIN_INVALID',
+  XMAX_ENDED: 'HEAP_XMAX_COMMITTED | HEAP_XMAX_INVALID',
+  HEAP_XMAX_IS_MULTI: 'HEAP_XMAX_IS_MULTI',
+  SPECULATIVE: 'SpecTokenOffsetNumber',
+  FIRST_NORMAL_XID: 'FirstNormalTransactionId',
+  BTREE_SPECIAL: 'sizeof(BTPageOpaqueData)',
+  BTPO_FLAGS: `${BTREE_AT} + offsetof(BTPageOpaqueData, btpo_flags)`,
+  BTPO_CYCLEID: `${BTREE_AT} + offsetof(BTPageOpaqueData, btpo_cycleid)`,
+  BTP_SPLIT_END: 'BTP_SPLIT_END',
+  MAX_BT_CYCLE_ID: 'MAX_BT_CYCLE_ID',
+};
+
+/** A struct of the library, PostgreSQL's type, and their members as `ours:theirs`, or one name if both agree. */
+const STRUCTS: readonly (readonly [string, string, string])[] = [
+  ['struct planned_statement', 'PlannedStmt', 'utility:utilityStmt'],
+  ['struct option', 'DefElem', 'tag:type space:defnamespace name:defname'],
+  ['struct list', 'List', 'tag:type length capacity:max_length elements'],
+  ['struct create_database', 'CreatedbStmt', 'tag:type name:dbname options'],
+  ['struct notify', 'NotifyStmt', 'tag:type channel:conditionname payload'],
+  ['struct alter_role', 'AlterRoleStmt', 'tag:type role options'],
+  ['struct flag', 'DefElem', 'option.name:defname value:arg'],
+  ['__typeof__(*((struct flag *) 0)->value)', 'Boolean', 'tag:type is_on:boolval'],
+  ['struct naming', 'ListenStmt', 'tag:type name:conditionname'],
+  ['struct naming', 'UnlistenStmt', 'tag:type name:conditionname'],
+  ['struct naming', 'DeclareCursorStmt', 'tag:type name:portalname'],
+  ['struct wal_usage', 'WalUsage', 'records:wal_records images:wal_fpi bytes:wal_bytes'],
+  ['struct slot', 'ReplicationSlot', 'name:data.name database:data.database'],
+  ['struct sender', 'WalSnd', 'pid state'],
+  ['struct setting', 'struct config_int', 'variable boot.integer:boot_val'],
+  ['struct setting', 'struct config_bool', 'variable boot.boolean:boot_val'],
+  ['struct reset_callback', 'MemoryContextCallback', 'call:func arg next'],
+  [
+    'struct memory_context',
+    'MemoryContextData',
+    `tag:type is_reset:isReset allowed_in_critical_section:allowInCritSection allocated:mem_allocated methods
+     parent first_child:firstchild previous:prevchild next:nextchild name identifier:ident callbacks:reset_cbs`,
+  ],
+  ['struct tuple', 'HeapTupleData', 'size:t_len tid:t_self table:t_tableOid header:t_data'],
+  [
+    'struct database',
+    'FormData_pg_database',
+    `oid name:datname owner:datdba encoding locale_provider:datlocprovider is_template:datistemplate
+     allows_connections:datallowconn has_login_trigger:dathasloginevt connection_limit:datconnlimit`,
+  ],
+  [
+    'struct message',
+    'xl_logical_message',
+    'database:dbId transactional prefix_size content_size:message_size',
+  ],
+  [
+    'struct call',
+    'FunctionCallInfoBaseData',
+    `lookup:flinfo context result_info:resultinfo collation:fncollation is_null:isnull count:nargs
+     arguments[1].value:args[1].value arguments[1].is_null:args[1].isnull`,
+  ],
+  [
+    'struct builtin',
+    'FmgrBuiltin',
+    'oid:foid count:nargs is_strict:strict returns_set:retset name:funcName function:func',
+  ],
+];
+
+/** Members that only stand for bytes that the library skips. */
+const FILLERS = ['header', 'plan', 'in_memory', 'generic', 'padding'];
+
+const withoutComments = (file: string): string =>
+  readFileSync(path.join(BASE, file), 'utf8').replaceAll(/\/\*[^]*?\*\/|\/\/.*/g, '');
+const matches = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map((m) => m[1]!);
+const check = (condition: string): string => `_Static_assert(${condition}, "${condition}");`;
+
+/** Prefixes the library's constants and structs, since some have the same names as PostgreSQL's. */
+function prefixed(code: string): string {
+  return code
+    .replaceAll(/\b[A-Z][A-Z_]+\b/g, (name) => (name in CONSTANTS ? `OUR_${name}` : name))
+    .replaceAll(/\bstruct (?=\w)/g, 'struct our_');
+}
+
+function layoutChecks(): string[] {
+  const constants = Object.entries(CONSTANTS).map(([name, value]) => `(int) OUR_${name} == (int) (${value})`);
+  const members = STRUCTS.flatMap(([struct, type, pairs]) =>
+    pairs.split(/\s+/).flatMap((pair) => {
+      const [ours, theirs = ours] = pair.split(':');
+      const size = `sizeof(((${prefixed(struct)} *) 0)->${ours}) == sizeof(((${type} *) 0)->${theirs})`;
+      return [size, `offsetof(${prefixed(struct)}, ${ours}) == offsetof(${type}, ${theirs})`];
+    }),
+  );
+  // The library steps through arrays of the first two, and writes the third to the WAL.
+  const sizes = [
+    'sizeof(struct our_builtin) == sizeof(FmgrBuiltin)',
+    'sizeof(struct our_option *) == sizeof(ListCell)',
+    'sizeof(struct our_message) == SizeOfLogicalMessage',
+  ];
+  return [...constants, ...members, ...sizes].map(check);
+}
+
+/** Checks the size of each variable of `struct server`, and each function's arity and size of result. */
+function symbolChecks(header: string): string[] {
+  const members = /^struct server \{([^]*?)^\}/m.exec(header)![1]!.split(';').slice(0, -1);
+  return members.flatMap((member) => {
+    const [, name, parameters] = /\(\*(\w+)\)\(([^]*)\)/.exec(member) ?? [];
+    if (parameters !== undefined) {
+      const list = parameters === 'void' ? [] : parameters.replaceAll(/\([^()]*\)/g, '').split(',');
+      const zeros = list.filter((one) => one.trim() !== '...').map(() => '0');
+      return [check(`sizeof(server.${name}(${zeros.join()})) == sizeof((${name})(${zeros.join()}))`)];
+    }
+    // fmgr_builtins is an array, and the library declares only the beginning of WalUsage.
+    return matches(member, /\*(\w+)/g).map((variable) => {
+      if (variable === 'fmgr_builtins')
+        return check('sizeof(*server.fmgr_builtins) == sizeof(*fmgr_builtins)');
+      const relation = variable === 'pgWalUsage' ? '<=' : '==';
+      return check(`sizeof(*server.${variable}) ${relation} sizeof(${variable})`);
+    });
+  });
+}
+
+describe("the page-in library's copies of PostgreSQL's declarations", () => {
+  const layouts = withoutComments('layouts.h');
+  const server = withoutComments('server.h').replace('#include "layouts.h"', '');
+
+  it('are all known to this test', () => {
+    const constants = matches(layouts, /\b([A-Z][A-Z_]+)(?= =|(?<=#define \w+) \S)/g);
+    assert.deepEqual(constants.sort(), Object.keys(CONSTANTS).sort());
+    const unchecked = [...layouts.matchAll(/^(struct \w+) \{([^]*?)^\}/gm)].flatMap(([, struct, body]) => {
+      const rows = STRUCTS.filter(([ours]) => new RegExp(`${struct}\\b`).test(ours));
+      const known = [
+        ...FILLERS,
+        ...rows.flatMap(([, , pairs]) => matches(pairs.replaceAll(/:\S+/g, ''), /(\w+)/g)),
+      ];
+      const members = matches(body!, /(\w+)(?:\[\w*\])?[,;]/g);
+      return members.filter((member) => !known.includes(member)).map((member) => `${struct}.${member}`);
+    });
+    assert.deepEqual(unchecked, []);
+  });
+
+  describe('compiled with the server headers', () => {
+    let includeDir: string;
+    let stubs: string;
+
+    /** Returns the compiler's error messages. */
+    function compile(ours: string, checks: readonly string[]): string {
+      const includes = HEADERS.map((name) => `#include "${name}.h"`);
+      const { status, stderr } = spawnSync(
+        'cc',
+        [
+          '-fsyntax-only',
+          '-w',
+          '-D_GNU_SOURCE',
+          '-I',
+          includeDir,
+          '-I',
+          path.dirname(includeDir),
+          '-idirafter',
+          stubs,
+          '-xc',
+          '-',
+        ],
+        {
+          input: [...includes, prefixed(ours), ...checks].join('\n'),
+          encoding: 'utf8',
+        },
+      );
+      return status === 0 ? '' : stderr || 'the compiler did not run';
+    }
+
+    // PostgreSQL from conda-forge was built with an old glibc, and includes a header that has since been removed.
+    before(() => {
+      stubs = mkdtempSync(path.join(tmpdir(), 'aurora-layouts-'));
+      writeFileSync(path.join(stubs, 'xlocale.h'), '');
+    });
+    after(() => rmSync(stubs, { recursive: true, force: true }));
+
+    before(async function () {
+      if (process.platform !== 'linux') this.skip();
+      const pgConfig = path.join((await findPostgres()).bindir, 'pg_config');
+      // Distributions put pg_config and the headers into separate packages.
+      if (!existsSync(pgConfig)) this.skip();
+      includeDir = execFileSync(pgConfig, ['--includedir-server'], { encoding: 'utf8' }).trim();
+      if (!existsSync(path.join(includeDir, 'postgres.h'))) this.skip();
+    });
+
+    it('have the same values, offsets and sizes', () => {
+      assert.equal(compile(layouts + server, [...layoutChecks(), ...symbolChecks(server)]), '');
+    });
+
+    it('are rejected when a member has moved or a constant has changed', () => {
+      const wrong = layouts.replace('plan[13]', 'plan[12]').replace('B_STARTUP = 13', 'B_STARTUP = 12');
+      const errors = compile(wrong, layoutChecks());
+      assert.match(errors, /utilityStmt/);
+      assert.match(errors, /B_STARTUP/);
+    });
+  });
+});
