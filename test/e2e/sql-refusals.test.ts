@@ -44,7 +44,9 @@ describe('e2e: among unsupported operations,', function () {
       await assert.rejects(
         cluster.sql(`create tablespace elsewhere location '${location}'`),
         (err: pg.DatabaseError) =>
-          err.code === '0A000' && /location of its own/.test(err.message) && /in_place/.test(err.hint ?? ''),
+          err.code === '0A000' &&
+          /cannot have a location here/.test(err.message) &&
+          /in_place/.test(err.hint ?? ''),
       );
       assert.ok(!(await fs.readdir(location)).some((name) => /^PG_\d/.test(name)));
     }
@@ -60,7 +62,7 @@ describe('e2e: among unsupported operations,', function () {
 
   it('a backup by copying the files is refused, because most pages are not in them; the server still provides one', async () => {
     const refused = (err: pg.DatabaseError): boolean =>
-      err.code === '0A000' && /no backup here/.test(err.message) && /pg_basebackup/.test(err.hint ?? '');
+      err.code === '0A000' && /not a backup here/.test(err.message) && /pg_basebackup/.test(err.hint ?? '');
     const superuser = await cluster.client();
     for (const text of [
       `select pg_backup_start('copy')`,

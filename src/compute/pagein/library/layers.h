@@ -1,29 +1,34 @@
 /*
- * The page-in library: demand paging for an unmodified PostgreSQL. Preloaded into postgres, it fetches absent blocks of relation and SLRU files from
- * the compute daemon's page agent on first use. PROTOCOL.md has the formats of the maps and of the wire.
+ * The page-in library: demand paging for an unmodified PostgreSQL. It is preloaded into postgres, and fetches
+ * absent blocks of relation and SLRU files from the compute daemon's page agent on first use. PROTOCOL.md
+ * describes the formats of the maps and of the wire protocol.
  *
- * Each folder is a floor. A file includes and calls only files of its own floor and of those below, and never in a circle
- * (test/compute/pagein-layers.test.ts). Below calls/, the C library is called through `real`: a plain close() would lead back to the top.
+ * Each directory is a layer. A file includes and calls only files of its own layer or a lower one, and never
+ * in a cycle (test/compute/pagein-layers.test.ts). Below calls/, the C library is called through `real`,
+ * because a plain close() would lead back to the top. From the top, with the guarantee that each provides:
  *
- *   calls/   The C library's functions that postgres calls, and the library's start. No other floor exports a symbol.
- *            Promise: to PostgreSQL every file looks whole and local, and a failure is an errno or an SQL error, never a page of zeros.
- *   door/    The process that holds a sleeping compute's port, and the postmaster's side of it.
- *            Promise: a client that comes while PostgreSQL starts, stops for sleep or is gone waits, with its bytes unread.
- *   log/     PostgreSQL's log, commits and replication slots.
- *            Promise: no commit is answered, and no log or change leaves the server, before a write quorum has it; log that storage lacks is bounded.
- *   files/   Files, their remote maps, and the reading and writing of their blocks.
- *            Promise: a read returns the bytes last written, or else storage's page; a present block is read without a lock or a system call of ours.
- *   cache/   The marks in a map, and the sweeper, which gives blocks up.
- *            Promise: a block leaves the disk only if the same page will come back. page-rule.h is the one place that decides this.
- *   agent/   The client of the page agent's protocol.
- *            Promise: a request is retried until its deadline or the postmaster's death, and ends with a whole answer or with a reason.
- *   base/    The C library's own functions, paths, and the symbols of the running PostgreSQL.
- *            Promise: it knows nothing of blocks or storage.
+ *   calls/   The C library functions that the library intercepts, and its startup. No other layer exports
+ *            symbols. To PostgreSQL every file looks complete and local, and a failure is an errno or an SQL
+ *            error, never a page of zeros.
+ *   sleep/   The postmaster's side of the activator. A client that connects while PostgreSQL is starting,
+ *            going to sleep or asleep is kept waiting, with its bytes unread.
+ *   wal/     PostgreSQL's WAL, commits and replication slots. No commit is acknowledged, and no WAL or change
+ *            leaves the server, before a write quorum has it. The WAL that storage lacks is bounded.
+ *   files/   Files, their remote maps, and block I/O. A read returns the bytes last written, or else
+ *            storage's page. Reading a present block costs no lock and no extra system call.
+ *   cache/   The marks in a map, and the sweeper, which evicts blocks. A block leaves the disk only if the
+ *            same page will come back, and page-rule.h alone decides that.
+ *   agent/   The client of the page agent. A request is retried until its deadline or the postmaster's death,
+ *            and ends with a complete reply or with a reason.
+ *   base/    The C library's own functions, paths, and PostgreSQL's symbols and layouts. It knows nothing of
+ *            storage.
  *
- * The units below are shared by all floors.
+ * activator/ is not part of the library. It is a separate program, which holds a sleeping compute's port.
+ *
+ * The definitions below are shared by all layers.
  */
-#ifndef OPENAURORA_PAGEIN_FLOORS_H
-#define OPENAURORA_PAGEIN_FLOORS_H
+#ifndef OPENAURORA_PAGEIN_LAYERS_H
+#define OPENAURORA_PAGEIN_LAYERS_H
 
 #include <stdint.h>
 

@@ -19,14 +19,14 @@
 #include "../sleep/passing.h"
 
 #define ORDER_MAX 65536
-/* Connections to the door's own socket and to the port for metrics. A further one takes the place of the oldest. */
+/* Connections to the activator's own socket and to the metrics port. One more replaces the oldest. */
 #define CALLERS_MAX 32
-/* A daemon that dies this often in a row before it serves has failed. */
+/* The start has failed if the daemon dies this many times in a row before it serves clients. */
 #define DEATHS_MAX 3
-/* Time for a refused client to send its packet; less when the door is about to end. */
+/* How long a refused client has to send its startup packet; shorter when the activator is about to exit. */
 #define REFUSED_MS 60000
 #define GOODBYE_MS 500
-/* Pause between a failed start and the next one that a health check causes. */
+/* Minimum time between a failed start and a retry that a health check triggers. */
 #define RETRY_MS 10000
 
 static char **command;
@@ -43,7 +43,7 @@ static int next_caller;
 static struct {
     pid_t pid; /* 0: there is none */
     int link;
-    enum { LIVES, SLEEPS, FAILS } verdict;
+    enum { RUNS, SLEEPS, FAILS } verdict;
     bool has_served;
     size_t held;
     char orders[ORDER_MAX];
@@ -52,11 +52,11 @@ static int deaths;
 static long long asleep_since_ms;
 
 static pid_t postmaster;
-/* The daemon's wish, and whether the postmaster accepts clients at present. */
+/* The state that the daemon has requested, and whether the postmaster accepts clients right now. */
 static bool is_to_open = true, is_open = true;
-/* The number of the order that waits for the postmaster; 0: none. */
+/* The number of the order that is waiting for the postmaster, or 0. */
 static long awaited;
-static bool is_in_use, is_rung, is_wanted, is_stopping;
+static bool is_in_use, is_signaled, is_wanted, is_stopping;
 static int exit_status;
 
 static void keep(char **place, const char *text)
@@ -65,17 +65,17 @@ static void keep(char **place, const char *text)
     *place = text ? strdup(text) : NULL;
 }
 
-static void ring(void)
+static void signal_postmaster(void)
 {
-    if (postmaster != 0 && !is_rung) kill(postmaster, BELL);
-    is_rung = true;
+    if (postmaster != 0 && !is_signaled) kill(postmaster, ACTIVATOR_SIGNAL);
+    is_signaled = true;
 }
 
-/* Shuts the door for a postmaster that is just starting, or for none. */
+/* Shuts the activator for a postmaster that is just starting; `pid` is 0 if there is none. */
 static void shut_for(pid_t pid)
 {
     postmaster = pid;
-    is_to_open = is_open = is_rung = false;
+    is_to_open = is_open = is_signaled = false;
     awaited = 0;
 }
 
@@ -115,7 +115,7 @@ static void listen_for_metrics(void)
         freeaddrinfo(found);
         if (bound == 0 && listen(metrics_socket, CALLERS_MAX) == 0) return;
     }
-    log_line("warn", "could not listen on the port for metrics");
+    log_line("warn", "could not listen on the metrics port");
     close(metrics_socket);
     metrics_socket = -1;
 }
@@ -127,18 +127,18 @@ static void fall_asleep(void)
     asleep_since_ms = now_ms();
     deaths = 0;
     unlink(control_path);
-    if (symlink(basename(own_path), control_path) < 0) log_line("warn", "could not take the place of the control socket");
+    if (symlink(basename(own_path), control_path) < 0) log_line("warn", "could not take over the control socket");
     listen_for_metrics();
 }
 
-static void become_daemon(int link, pid_t door)
+static void become_daemon(int link, pid_t activator)
 {
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     command[0] = (char *) daemon_program(&pages);
-    if (command[0] && getppid() == door && dup2(link, LINK_FD) >= 0 && fcntl(LINK_FD, F_SETFD, 0) == 0) execv(command[0], command);
+    if (command[0] && getppid() == activator && dup2(link, LINK_FD) >= 0 && fcntl(LINK_FD, F_SETFD, 0) == 0) execv(command[0], command);
     log_line("error", "could not run the daemon's program");
     _exit(1);
 }
@@ -146,11 +146,11 @@ static void become_daemon(int link, pid_t door)
 static void wake(void)
 {
     int pair[2] = {-1, -1};
-    pid_t door = getpid();
+    pid_t activator = getpid();
     if (metrics_socket >= 0) close(metrics_socket);
     metrics_socket = -1;
     pid_t pid = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0 ? -1 : fork();
-    if (pid == 0) become_daemon(pair[1], door);
+    if (pid == 0) become_daemon(pair[1], activator);
     if (pid < 0) refuse(strerror(errno));
     close(pair[1]);
     if (pid < 0) {
@@ -160,7 +160,7 @@ static void wake(void)
     }
     daemon_.pid = pid;
     daemon_.link = pair[0];
-    daemon_.verdict = LIVES;
+    daemon_.verdict = RUNS;
     daemon_.has_served = is_wanted = pages.is_asleep = false;
     daemon_.held = 0;
 }
@@ -174,11 +174,11 @@ static void obey(char *order)
         awaited = strtol(text, &text, 10);
         postmaster = atoi(text);
         is_to_open = opens;
-        is_rung = is_wanted = false;
+        is_signaled = is_wanted = false;
         is_in_use = daemon_.has_served = true;
         deaths = 0;
         keep(&pages.problem, NULL);
-        ring();
+        signal_postmaster();
     } else if (strcmp(order, "status") == 0) keep(&pages.status, text);
     else if (strcmp(order, "metrics") == 0) keep(&pages.metrics, text);
     else if (strcmp(order, "needs") == 0) keep(&pages.needs, text);
@@ -197,18 +197,21 @@ static void obey(char *order)
 static void daemon_ended(void)
 {
     close(daemon_.link);
-    /* Its files close one by one, and the next daemon needs its port for metrics. The first daemon is not our child. */
+    /*
+     * An exiting process closes its files one by one, and the next daemon needs its metrics port. The first
+     * daemon is not our child.
+     */
     waitpid(daemon_.pid, NULL, 0);
     daemon_.link = -1;
     daemon_.pid = 0;
     shut_for(0);
-    /* Without a first order the pid file may not name the door, and no command could stop it. */
+    /* Before the first order the pid file may not name the activator, so no command could stop it. */
     if (!is_in_use) {
         is_stopping = true;
         exit_status = 1;
     }
     if (is_stopping) return;
-    if (daemon_.verdict == LIVES && ++deaths < DEATHS_MAX) {
+    if (daemon_.verdict == RUNS && ++deaths < DEATHS_MAX) {
         log_line("error", "the daemon has died: starting it again");
         wake();
         return;
@@ -243,25 +246,28 @@ static void read_signal(void)
     struct signalfd_siginfo caught;
     if (read(signals, &caught, sizeof caught) != sizeof caught || caught.ssi_signo == SIGPIPE) return;
     if (caught.ssi_signo != SIGHUP) stop(caught.ssi_signo);
-    /* A daemon that is still starting would die of it, and reads the settings anyway. */
+    /* SIGHUP would kill a daemon that is still starting, and that one reads the settings anyway. */
     else if (daemon_.pid != 0 && daemon_.has_served) kill(daemon_.pid, SIGHUP);
 }
 
 // ---- callers: the postmaster, commands, health checks ----
 
-/* A load balancer sends no client while its check fails, so after a failed start the check itself has to cause the next. */
+/*
+ * A load balancer sends no clients while its health check fails, so after a failed start the check itself
+ * must trigger the next attempt.
+ */
 static void was_checked(void) { is_wanted |= pages.is_asleep && pages.problem && now_ms() - asleep_since_ms >= RETRY_MS; }
 
-static void answer_rung(int fd, struct passed *brought)
+static void answer_exchange(int fd, struct passed *brought)
 {
     struct passed clients;
     passing_close(&listeners);
     listeners = *brought;
     brought->count = 0;
-    /* The postmaster of a killed daemon may take a client at the same moment. */
+    /* The postmaster of a killed daemon may accept a client at the same moment. */
     for (int i = 0; i < listeners.count; i++) fcntl(listeners.fds[i], F_SETFL, O_NONBLOCK);
     is_open = is_to_open;
-    is_rung = false;
+    is_signaled = false;
     clients_take(is_open, &clients);
     passing_send(fd, is_open ? ANSWER_OPEN : ANSWER_SHUT, &clients);
     passing_close(&clients);
@@ -281,8 +287,8 @@ static void answer_caller(struct caller *caller)
     else if (request[0] == CALL_TAKE) {
         shut_for(peer_of(fd));
         passing_send(fd, ANSWER_SHUT, &listeners);
-    } else if (request[0] == CALL_RUNG) {
-        if (peer_of(fd) == postmaster) answer_rung(fd, &brought);
+    } else if (request[0] == CALL_EXCHANGE) {
+        if (peer_of(fd) == postmaster) answer_exchange(fd, &brought);
         else passing_send(fd, ANSWER_SHUT, &(struct passed) {0});
     } else if (is_route(request, "POST /wake")) {
         is_wanted = true;
@@ -308,11 +314,11 @@ static void accept_caller(int listener)
     next_caller = (next_caller + 1) % CALLERS_MAX;
 }
 
-// ---- the door's life ----
+// ---- the main loop ----
 
 enum { AT_SIGNALS, AT_LINK, AT_OWN, AT_METRICS, AT_CALLERS, AT_LISTENERS = AT_CALLERS + CALLERS_MAX, AT_CLIENTS = AT_LISTENERS + PASSED_MAX };
 
-/* Waits for the next events and acts on them. There is no timer without a client. */
+/* Waits for the next events and handles them. Without clients there is no timeout. */
 static void turn(void)
 {
     static struct pollfd entries[AT_CLIENTS + CLIENTS_MAX];
@@ -331,7 +337,7 @@ static void turn(void)
         if (entries[i].revents) accept_caller(fds[i]);
     if (entries[AT_SIGNALS].revents) read_signal();
     if (entries[AT_LINK].revents) read_orders();
-    if (clients_may_pass(is_open)) ring();
+    if (clients_may_pass(is_open)) signal_postmaster();
     if (daemon_.pid != 0 || is_stopping) return;
     if (clients_check()) {
         was_checked();
@@ -362,7 +368,7 @@ static bool prepare(void)
 
     own_socket = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     unlink(own_path);
-    /* PostgreSQL may run as another account. The folder keeps all others out. */
+    /* PostgreSQL may run under another account. The directory's permissions keep everybody else out. */
     mode_t mask = umask(0);
     int bound = bind(own_socket, (struct sockaddr *) &address, sizeof address);
     umask(mask);
@@ -381,7 +387,7 @@ static void leave(void)
     clients_refuse("the database system is shutting down", GOODBYE_MS);
     static struct pollfd entries[CLIENTS_MAX];
     for (int count, timeout_ms = -1; (count = clients_watch(entries, &timeout_ms)) > 0 && poll(entries, count, timeout_ms) >= 0;) clients_serve(entries);
-    /* Supervisors read from the log's last line that the end was wanted. */
+    /* Supervisors tell a clean stop from a crash by the last line of the log. */
     if (exit_status == 0) log_line("info", "stopped");
 }
 

@@ -13,20 +13,23 @@
 
 #include "../base/layouts.h"
 
-/* A client waits for a server for this long. */
+/* How long a client waits for the server. */
 #define WAIT_SECONDS 120
-/* Places that only the daemon's sessions get, and files that the door needs for itself. */
-#define OWN_PLACES 16
+/* Client slots reserved for the daemon's sessions, and descriptors reserved for the activator itself. */
+#define OWN_SLOTS 16
 #define SPARE_FILES 256
 #define MESSAGE_MAX 1024
 
 #define CANNOT_CONNECT_NOW "57P03"
 #define TOO_MANY_CONNECTIONS "53300"
-/* Our own, in PostgreSQL's class of operator intervention. To pg_isready every error but 57P03 means a server that accepts connections. */
+/*
+ * Our own SQLSTATE, in PostgreSQL's class "operator intervention". pg_isready takes every error except 57P03
+ * to mean that the server accepts connections.
+ */
 #define ASLEEP "57S01"
 
 enum kind {
-    SILENT, /* has sent nothing yet, as a check of the port never does */
+    SILENT, /* has sent nothing yet; a port check never will */
     CHECK,  /* a health check */
     WAITING,
     OWN, /* a session of the daemon */
@@ -69,7 +72,10 @@ static uint32_t code_of(const char *packet, ssize_t size)
     return ntohl(code);
 }
 
-/* Sends an ErrorResponse and closes. The client's packet is read first, or the close would be a reset that overtakes the answer. */
+/*
+ * Sends an ErrorResponse and closes the connection. The client's packet is read first: otherwise the close
+ * would send a reset that overtakes the response.
+ */
 static void answer(struct client *client, const char *sqlstate, const char *message)
 {
     char packet[16384];
@@ -82,7 +88,7 @@ static void answer(struct client *client, const char *sqlstate, const char *mess
     drop(client);
 }
 
-static int places(void)
+static int client_limit(void)
 {
     struct rlimit files;
     if (getrlimit(RLIMIT_NOFILE, &files) < 0 || files.rlim_cur >= CLIENTS_MAX + SPARE_FILES) return CLIENTS_MAX;
@@ -93,7 +99,7 @@ void clients_accept(int listener, pid_t daemon)
 {
     for (int fd, i = 0; i < CLIENTS_MAX && (fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC)) >= 0; i++) {
         struct client client = {fd, daemon != 0 && peer_of(fd) == daemon ? OWN : SILENT, now_ms() + WAIT_SECONDS * 1000};
-        if (count < places() - (client.kind == OWN ? 0 : OWN_PLACES)) clients[count++] = client;
+        if (count < client_limit() - (client.kind == OWN ? 0 : OWN_SLOTS)) clients[count++] = client;
         else answer(&client, TOO_MANY_CONNECTIONS, "sorry, too many clients already");
     }
 }
@@ -120,18 +126,18 @@ static bool is_check(const char *packet, size_t size)
     return false;
 }
 
-static void look_at(struct client *client)
+static void inspect_packet(struct client *client)
 {
     char packet[MESSAGE_MAX];
     ssize_t size = recv(client->fd, packet, sizeof packet, MSG_PEEK | MSG_DONTWAIT);
     if (size < 0 && errno == EAGAIN) return;
     uint32_t code = code_of(packet, size);
-    /* No statement runs behind a door that is shut, so there is none to cancel. */
+    /* No statement runs while the activator is shut, so there is nothing to cancel. */
     if (size <= 0 || code == CANCEL_REQUEST) drop(client);
     else if (client->kind == SILENT) client->kind = is_check(packet, size) ? CHECK : WAITING;
     else if (code != SSL_REQUEST && code != GSS_REQUEST) answer(client, CANNOT_CONNECT_NOW, refusal);
     else {
-        /* Clients show no error that comes in the place of this answer. */
+        /* Decline encryption first: clients do not display an error that comes in reply to this request. */
         recv(client->fd, packet, 8, MSG_DONTWAIT);
         send(client->fd, "N", 1, MSG_DONTWAIT | MSG_NOSIGNAL);
     }
@@ -144,7 +150,7 @@ void clients_serve(const struct pollfd *entries)
         struct client *client = &clients[i];
         bool is_late = client->deadline_ms <= now;
         if (entries[i].revents & ~POLLIN || (is_late && client->kind != WAITING)) drop(client);
-        else if (entries[i].revents) look_at(client);
+        else if (entries[i].revents) inspect_packet(client);
         else if (is_late) {
             snprintf(refusal, sizeof refusal, "the server did not wake within %d s (see \"aurora status\")", WAIT_SECONDS);
             *client = (struct client) {client->fd, REFUSED, now + WAIT_SECONDS * 1000};

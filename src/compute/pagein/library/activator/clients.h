@@ -1,4 +1,7 @@
-/* The clients that a door has accepted. Their bytes stay unread for PostgreSQL, so TLS and authentication are as without a door. */
+/*
+ * The clients that the activator has accepted. Their bytes are left unread for PostgreSQL, so TLS and
+ * authentication work as usual.
+ */
 #ifndef OPENAURORA_PAGEIN_CLIENTS_H
 #define OPENAURORA_PAGEIN_CLIENTS_H
 
@@ -13,15 +16,23 @@
 /* Milliseconds of a monotonic clock. */
 long long now_ms(void);
 
-/* Accepts all that wait at a listening socket. Sessions of `daemon` are told apart: they pass a door that is shut. */
+/*
+ * Accepts all pending connections. Sessions of `daemon` are marked: they pass even while the activator is
+ * shut.
+ */
 void clients_accept(int listener, pid_t daemon);
-/* Fills an entry for each client, and returns their number. Lowers `timeout_ms` (-1: none) to the first deadline. */
+/*
+ * Fills an entry for each client, and returns their number. Lowers `timeout_ms` (-1: none) to the first
+ * deadline.
+ */
 int clients_watch(struct pollfd *entries, int *timeout_ms);
-/* Acts on the events of these entries, and on deadlines. No client may have come or gone since clients_watch. */
+/*
+ * Handles the events in these entries, and deadlines. No client may be added or removed after clients_watch.
+ */
 void clients_serve(const struct pollfd *entries);
 /* Whether a health check waits for its answer. */
 bool clients_check(void);
-/* Answers the health checks; `problem`: why a wake would fail, or NULL. */
+/* Answers the health checks. `problem` is the reason why a wake would fail, or NULL. */
 void clients_answer_checks(const char *problem);
 /* Whether a client waits for a server. */
 bool clients_want_server(void);
@@ -29,7 +40,7 @@ bool clients_want_server(void);
 bool clients_may_pass(bool is_open);
 /* Moves as many of these as fit to `passed`, the oldest first. */
 void clients_take(bool is_open, struct passed *passed);
-/* Gives all present clients an error of PostgreSQL's with this message; each has `within_ms` to ask for it. */
+/* Refuses all current clients with this error message. Each has `within_ms` to send its startup packet. */
 void clients_refuse(const char *message, int within_ms);
 
 #endif

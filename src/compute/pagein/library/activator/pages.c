@@ -16,7 +16,7 @@
 #define TEXT_MAX 4096
 #define UP_METRIC "aurora_compute_up "
 
-/* A JSON string, or null; it holds until the next call. */
+/* Returns a JSON string or null, valid until the next call. */
 static const char *quoted(const char *text)
 {
     static char json[TEXT_MAX];
@@ -31,7 +31,7 @@ static const char *quoted(const char *text)
     return json;
 }
 
-/* A JSON string in ISO 8601; it holds until the next call. */
+/* Returns a time as a JSON string in ISO 8601, valid until the next call. */
 static const char *moment(struct timespec at)
 {
     static char json[64];
@@ -79,7 +79,7 @@ bool is_route(const char *request, const char *route)
     return strncmp(request, route, n) == 0 && (request[n] == ' ' || request[n] == '?');
 }
 
-/* An answer fits a socket's buffer, so nothing waits. */
+/* A response fits into the socket's buffer, so this never blocks. */
 static void send_page(int fd, int status, const char *type, const char *body)
 {
     char *page;
@@ -127,7 +127,7 @@ void log_line(const char *level, const char *message)
 {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
-    /* By its name, for the log may have been rotated. */
+    /* Open the log by name each time, because it may have been rotated. */
     const char *file = getenv("AURORA_LOG_FILE");
     int fd = file ? open(file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
     dprintf(fd < 0 ? 1 : fd, "{\"level\":\"%s\",\"time\":%s,\"component\":\"door\",\"pid\":%d,\"msg\":%s}\n", level, moment(now), getpid(), quoted(message));

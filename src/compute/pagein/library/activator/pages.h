@@ -1,4 +1,4 @@
-/* The door's answers by HTTP, in the place of those of the daemon (control/server.ts). */
+/* The HTTP responses that the activator serves in place of the daemon (control/server.ts). */
 #ifndef OPENAURORA_PAGEIN_PAGES_H
 #define OPENAURORA_PAGEIN_PAGES_H
 
@@ -6,20 +6,23 @@
 #include <time.h>
 
 struct pages {
-    /* From the daemon: the fields of its status that stay as they are, as a JSON object, and its metrics. */
+    /* From the daemon: the unchanging fields of its status, as a JSON object, and its metrics. */
     char *status, *metrics;
     /* The reason why the last start failed, or NULL. */
     char *problem;
-    /* The files that a wake needs, one a line, and the program that runs the daemon. */
+    /* The files that a wake needs, one per line, and the program that runs the daemon. */
     char *needs;
     const char *program;
     bool is_asleep;
     struct timespec since;
 };
 
-/* The program by which to start a daemon: the first one's, or, when that was removed, the one of its name on the PATH. NULL: there is none. */
+/*
+ * Returns the program that starts a daemon: the one that ran the first daemon or, if that was removed, one
+ * with the same name on the PATH. NULL if there is none.
+ */
 const char *daemon_program(const struct pages *pages);
-/* Why a wake would fail, as far as is known, or NULL. It holds until the next call. */
+/* Returns a known reason why a wake would fail, valid until the next call, or NULL. */
 const char *wake_problem(const struct pages *pages);
 
 /* Whether the request is for this method and path, such as "GET /status". */

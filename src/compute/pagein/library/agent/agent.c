@@ -17,7 +17,7 @@
 #include "../base/real.h"
 #include "../base/server.h"
 
-enum { OP_FETCH = 1, OP_HINT = 2, OP_PUTFILE = 3, OP_FOLDER = 4, OP_COPIED = 5, OP_SLOT = 6, OP_SEGMENT = 7 };
+enum { OP_FETCH = 1, OP_HINT = 2, OP_PUTFILE = 3, OP_DIRECTORY = 4, OP_COPIED = 5, OP_SLOT = 6, OP_SEGMENT = 7 };
 enum { FLAG_PASS = 1 };
 enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4 };
 
@@ -27,7 +27,7 @@ enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4 };
 #define REPLY_BYTES_MAX (256u << 20)
 #define BACKOFF_MS_MIN 10
 #define BACKOFF_MS_MAX 500
-/* Time in which a session reports the failure of an I/O worker. */
+/* A session reports an I/O worker's failure within this time. */
 #define REPORT_MS 5000
 
 /* Both structs are the wire format: little-endian, 16 bytes, no padding. */
@@ -50,7 +50,7 @@ _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the protocol is littl
 
 static char socket_path[sizeof(((struct sockaddr_un *) 0)->sun_path)];
 static int timeout_ms = 60000;
-/* The time when a process of this server last timed out; shared by them. */
+/* When a process of this server last timed out. Shared by all of them. */
 static int64_t *gave_up_ms;
 
 static int connection = -1;
@@ -64,10 +64,10 @@ static uint32_t reply_size;
 void agent_configure(const char *path, int operation_ms)
 {
     snprintf(socket_path, sizeof socket_path, "%s", path);
-    if (strlen(path) >= sizeof socket_path) socket_path[0] = '\0'; /* connect then says so, rather than reach a wrong socket */
+    if (strlen(path) >= sizeof socket_path) socket_path[0] = '\0'; /* fail rather than reach a wrong socket */
     if (operation_ms > 0) timeout_ms = operation_ms;
     void *shared = mmap(NULL, sizeof *gave_up_ms, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (shared != MAP_FAILED) gave_up_ms = shared; /* without it the server's log alone has the reason */
+    if (shared != MAP_FAILED) gave_up_ms = shared; /* otherwise only the server log has the reason */
 }
 
 bool agent_timed_out(void)
@@ -131,7 +131,7 @@ static int connect_agent(char *why, size_t why_size)
     connection = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (connection < 0) return fail(why, why_size, "socket");
     connection_pid = getpid();
-    /* A unix socket connects at once or not at all (EAGAIN: the listener's queue is full; the caller tries again). */
+    /* A unix socket connects at once or not at all. After EAGAIN, a full backlog, the caller retries. */
     if (connect(connection, (struct sockaddr *) &addr, sizeof addr) < 0) return fail(why, why_size, "connect");
     return 0;
 }
@@ -181,7 +181,10 @@ static int reserve_pages(size_t size, size_t kept)
     return 0;
 }
 
-/* Reads one reply; its payload goes to `pages`. Only one request is ever open, so nothing beyond the reply can be read. */
+/*
+ * Reads one reply, with its payload into `pages`. Only one request is outstanding, so this cannot read too
+ * far.
+ */
 static int receive_reply(struct reply *rep, int64_t deadline_ms)
 {
     size_t got = 0, want = sizeof *rep;
@@ -211,7 +214,7 @@ static int receive_reply(struct reply *rep, int64_t deadline_ms)
     return -1;
 }
 
-/* One attempt. 0 done, 1 worth another try, -1 final. */
+/* Makes one attempt. Returns 0 on success, 1 if it is worth retrying, and -1 on a final failure. */
 static int attempt(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why, size_t why_size)
 {
     struct reply rep;
@@ -240,8 +243,8 @@ static int attempt(struct request *req, const char *name, const char *content, i
 
 static int call(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why, size_t why_size)
 {
-    size_t room = req->op == OP_FETCH ? (size_t) req->count * BLOCK_SIZE : BLOCK_SIZE; /* at least a message */
-    if (reserve_pages(room < 16 * BLOCK_SIZE ? 16 * BLOCK_SIZE : room, 0) < 0) {
+    size_t capacity = req->op == OP_FETCH ? (size_t) req->count * BLOCK_SIZE : BLOCK_SIZE; /* at least a message */
+    if (reserve_pages(capacity < 16 * BLOCK_SIZE ? 16 * BLOCK_SIZE : capacity, 0) < 0) {
         snprintf(why, why_size, "out of memory");
         return -1;
     }
@@ -253,7 +256,10 @@ static int call(struct request *req, const char *name, const char *content, int6
             if (gave_up_ms) __atomic_store_n(gave_up_ms, agent_now_ms(), __ATOMIC_RELAXED);
             return -1;
         }
-        /* No agent will come back for this server. An error, unlike an exit, releases the locks that other sessions wait for. */
+        /*
+         * No agent will come back for this server. An error, unlike an exit, releases the locks that other
+         * sessions wait for.
+         */
         if (server_is_orphan()) return -1;
         struct timespec nap = {.tv_sec = 0, .tv_nsec = (left < pause_ms ? left : pause_ms) * 1000000L};
         nanosleep(&nap, NULL); /* a signal only shortens the pause */
@@ -278,7 +284,7 @@ void agent_hint(const char *rel, uint32_t first, uint32_t count)
     char why[8];
     struct request req = make_request(OP_HINT, rel, first, count);
     agent_lock();
-    /* A deadline in the past: a full socket drops the connection instead of making a hint wait. */
+    /* The deadline has already passed, so a full socket drops the connection instead of delaying a hint. */
     if (connect_agent(why, sizeof why) == 0 && send_request(&req, rel, NULL, 0) < 0) disconnect();
     agent_unlock();
 }
@@ -296,7 +302,7 @@ int agent_put_file(const char *name, const char *content, uint32_t size, char *w
     return ask(make_request(OP_PUTFILE, name, 0, size), name, content, why, why_size);
 }
 
-int agent_make_folder(const char *rel, char *why, size_t why_size) { return ask(make_request(OP_FOLDER, rel, 0, 0), rel, NULL, why, why_size); }
+int agent_make_directory(const char *rel, char *why, size_t why_size) { return ask(make_request(OP_DIRECTORY, rel, 0, 0), rel, NULL, why, why_size); }
 
 const char *agent_slot(uint32_t action, const char *name, const char *state, uint32_t state_size, uint32_t *size, char *why, size_t why_size)
 {

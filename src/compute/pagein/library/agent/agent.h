@@ -1,4 +1,4 @@
-/* Client side of the page agent's protocol (PROTOCOL.md). One connection per process, made on first need. */
+/* The client side of the page agent's protocol (PROTOCOL.md). Each process connects on first use. */
 #ifndef OPENAURORA_PAGEIN_AGENT_H
 #define OPENAURORA_PAGEIN_AGENT_H
 
@@ -11,13 +11,13 @@
 
 #pragma GCC visibility push(hidden)
 
-/* errno of a read whose history storage has given up (gone.c). */
+/* The errno of a read that needs history which storage no longer keeps (gone.c). */
 #define HISTORY_GONE EKEYEXPIRED
 
-/* Sets the socket path (kept, so it must outlive the process's environment) and the timeout for one operation. */
+/* Sets the socket path, which is copied, and the timeout for one operation. */
 void agent_configure(const char *socket_path, int timeout_ms);
 
-/* Whether an operation of this server has just failed because its time was up. */
+/* Whether an operation of this server has just timed out. */
 bool agent_timed_out(void);
 
 /* Monotonic clock, milliseconds. */
@@ -27,9 +27,9 @@ int64_t agent_now_ms(void);
 int64_t agent_deadline(void);
 
 /*
- * Fetches `count` (1..RUN_MAX) blocks of the file `rel` (path below the data directory). Retries until `deadline_ms`.
- * Returns `count` pages, valid until the next call, aligned for direct I/O; or NULL with the reason in `why`.
- * `keep`: whether they are worth their room on the disk. The caller holds agent_lock().
+ * Fetches `count` (1..RUN_MAX) blocks of the file `rel`, a path relative to the data directory, and retries
+ * until `deadline_ms`. Returns the pages, aligned for direct I/O and valid until the next call, or NULL with
+ * the reason in `why`. `keep` is set if they should be cached on disk. The caller holds agent_lock().
  */
 char *agent_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms, bool *keep, char *why, size_t why_size);
 
@@ -39,19 +39,25 @@ void agent_hint(const char *rel, uint32_t first, uint32_t count);
 /* Makes a file's content durable in the volume. 0, or -1 with the reason in `why`. */
 int agent_put_file(const char *name, const char *content, uint32_t size, char *why, size_t why_size);
 
-/* Makes the folder of a database that waits (databases.h). 0, or -1 with the reason in `why`. */
-int agent_make_folder(const char *rel, char *why, size_t why_size);
+/* Creates a pending database directory (databases.h). 0, or -1 with the reason in `why`. */
+int agent_make_directory(const char *rel, char *why, size_t why_size);
 
-/* Reports from which LSN on storage has the database of this file, a copy. 0, or -1 with the reason in `why`. */
+/* Reports the LSN from which storage has this file's database, a copy. 0, or -1 with the reason in `why`. */
 int agent_copied(const char *rel, uint64_t lsn, char *why, size_t why_size);
 
 /* The changes of replication slots that agent_slot() reports; PROTOCOL.md. */
 enum { SLOT_SAVE = 1, SLOT_SAVE_AT_SHUTDOWN = 2, SLOT_DROP = 3, SLOT_MAPPINGS = 4, SLOT_DROP_AT_SHUTDOWN = 5 };
 
-/* Returns `*size` bytes of log records that store the change, valid until the next request; or NULL with the reason in `why`. */
+/*
+ * Returns `*size` bytes of WAL records that store the change, valid until the next request, or NULL with the
+ * reason in `why`.
+ */
 const char *agent_slot(uint32_t action, const char *name, const char *state, uint32_t state_size, uint32_t *size, char *why, size_t why_size);
 
-/* Puts a WAL segment from storage into pg_wal. 0, or -1 with the reason in `why`; errno is HISTORY_GONE when storage has none such. */
+/*
+ * Fetches a WAL segment from storage into pg_wal. 0, or -1 with the reason in `why`; errno is HISTORY_GONE if
+ * storage does not have it.
+ */
 int agent_fetch_segment(const char *name, char *why, size_t why_size);
 
 void agent_lock(void);

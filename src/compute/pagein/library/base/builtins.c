@@ -10,7 +10,10 @@
 #include "real.h"
 #include "server.h"
 
-/* The linker decides whether the table shares its page with code, or with variables. -1 with errno. */
+/*
+ * Returns the protection of an address, or -1 with errno. The linker may put the table on a page with code or
+ * with variables.
+ */
 static int protection_of(uintptr_t address)
 {
     FILE *maps = real.fopen("/proc/self/maps", "re");
@@ -25,7 +28,7 @@ static int protection_of(uintptr_t address)
     return protection;
 }
 
-/* The table is constant. The page that is changed here is this process's own copy. */
+/* The table is read-only. The page that is modified here is this process's private copy. */
 static int store(sql_function *place, sql_function value)
 {
     uintptr_t size = (uintptr_t) sysconf(_SC_PAGESIZE);

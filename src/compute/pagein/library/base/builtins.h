@@ -1,4 +1,4 @@
-/* Puts functions of the library in the place of PostgreSQL's built-in SQL functions, which have no hook around their calls. */
+/* Replaces built-in SQL functions of PostgreSQL, which has no hook around their calls. */
 #ifndef OPENAURORA_PAGEIN_BUILTINS_H
 #define OPENAURORA_PAGEIN_BUILTINS_H
 
@@ -7,8 +7,9 @@
 #pragma GCC visibility push(hidden)
 
 /*
- * In the postmaster, before it forks: calls of the function with this C name go to `replacement`, which finds PostgreSQL's own in `*original`.
- * Expressions that JIT compiles call PostgreSQL's own by its name. 0, or -1 with errno.
+ * Redirects calls of the function with this C name to `replacement`, and stores PostgreSQL's own in
+ * `*original`. Call it in the postmaster, before it forks. JIT-compiled expressions still call the original
+ * by name. Returns 0, or -1 with errno.
  */
 int replace_builtin(const char *name, sql_function replacement, sql_function *original);
 

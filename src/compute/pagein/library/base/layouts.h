@@ -86,7 +86,7 @@ enum { CANCEL_REQUEST = 80877102, SSL_REQUEST = 80877103, GSS_REQUEST = 80877104
 #define SPECULATIVE 0xfffeu
 #define FIRST_NORMAL_XID 3u
 
-/* BTPageOpaqueData; whatever else has as large a special space ends with a number beyond MAX_BT_CYCLE_ID. */
+/* BTPageOpaqueData. Other special spaces of this size end with a number above MAX_BT_CYCLE_ID. */
 #define BTREE_SPECIAL 16
 #define BTPO_FLAGS (BLOCK_SIZE - 4)
 #define BTPO_CYCLEID (BLOCK_SIZE - 2)
@@ -143,7 +143,7 @@ struct flag {
     } *value;
 };
 
-/* ListenStmt, UnlistenStmt and DeclareCursorStmt (parsenodes.h) all begin so. */
+/* ListenStmt, UnlistenStmt and DeclareCursorStmt (parsenodes.h) all begin like this. */
 struct naming {
     int tag;
     const char *name;
@@ -151,7 +151,7 @@ struct naming {
 
 // ---- other structs ----
 
-/* WalUsage, instrument.h: the log that this process has written. */
+/* WalUsage, instrument.h: the WAL that this process has written. */
 struct wal_usage {
     int64_t records, images;
     uint64_t bytes;

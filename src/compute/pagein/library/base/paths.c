@@ -57,8 +57,8 @@ static int join_path(char *out, const char *dir, const char *rel)
 int map_path(char *out, const char *rel) { return join_path(out, maps_dir, rel); }
 int data_path(char *out, const char *rel) { return join_path(out, data_dir, rel); }
 
-/* Makes the folders of a path below the maps. */
-static int make_folders(char *path)
+/* Creates the parent directories of a path in the maps directory. */
+static int make_directories(char *path)
 {
     for (char *at = path + strlen(maps_dir) + 1; (at = strchr(at, '/')); at++) {
         *at = '\0';
@@ -72,7 +72,7 @@ static int make_folders(char *path)
 int make_sparse(char *path, off_t size)
 {
     int fd = real.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    if (fd < 0 && errno == ENOENT && make_folders(path) == 0) fd = real.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    if (fd < 0 && errno == ENOENT && make_directories(path) == 0) fd = real.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0) return -1;
     int result = real.ftruncate(fd, size), saved = errno;
     real.close(fd);

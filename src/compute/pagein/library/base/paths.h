@@ -1,4 +1,4 @@
-/* Paths in the data directory, and in the directory of maps, which mirrors it. */
+/* Paths in the data directory and in the maps directory, which mirrors it. */
 #ifndef OPENAURORA_PAGEIN_PATHS_H
 #define OPENAURORA_PAGEIN_PATHS_H
 
@@ -9,17 +9,17 @@
 
 extern bool maps_active;
 
-/* Takes copies: postgres writes process titles over its environment. -1 when a path is too long. */
+/* Copies the paths, since postgres overwrites its environment with process titles. -1 if one is too long. */
 int paths_configure(const char *maps, const char *data);
 
-/* Path below the data directory, or NULL for one outside it. */
+/* Returns the path relative to the data directory, or NULL if it is outside. */
 const char *below_data_dir(const char *path);
-/* The same for a file that may have a map, else NULL. Always NULL while there are no maps. */
+/* The same, but only for a file that may have a map. Always NULL if maps are not in use. */
 const char *mappable(const char *path);
-/* Path of a file's map into out[PATH_MAX], or that of the file. 0, or -1 with errno. */
+/* Write the path of a file's map, or of the file itself, to out[PATH_MAX]. Return 0, or -1 with errno. */
 int map_path(char *out, const char *rel);
 int data_path(char *out, const char *rel);
-/* A file of this size without content, at a path below the maps; its folders are made too. 0, or -1 with errno. */
+/* Creates a sparse file in the maps directory, with its parent directories. Returns 0, or -1 with errno. */
 int make_sparse(char *path, off_t size);
 
 #pragma GCC visibility pop

@@ -1,4 +1,4 @@
-/* The C library's own functions, which those in calls/ stand in front of. */
+/* The C library's own versions of the functions that calls/ intercepts. */
 #ifndef OPENAURORA_PAGEIN_REAL_H
 #define OPENAURORA_PAGEIN_REAL_H
 

@@ -86,5 +86,5 @@ void complain(const char *format, ...)
     va_end(args);
     n = strlen(line);
     line[n++] = '\n';
-    if (real.write(2, line, n) < 0) return; /* nowhere left to say it */
+    if (real.write(2, line, n) < 0) return; /* nowhere left to report it */
 }

@@ -1,6 +1,6 @@
 /*
- * The functions and variables that the library uses of the PostgreSQL that it is loaded into. The server exports all of its functions and variables to
- * extensions, under names and with types that stay the same within a major version. Of the layout of its structs as little is used as can be.
+ * The functions and variables of the running PostgreSQL that the library uses. The server exports them all
+ * for extensions, with names and types that are stable within a major version. layouts.h has the structs.
  */
 #ifndef OPENAURORA_PAGEIN_SERVER_H
 #define OPENAURORA_PAGEIN_SERVER_H
@@ -81,17 +81,20 @@ struct server {
     void (*errfinish)(const char *file, int line, const char *function);
 };
 
-/* All set in a postmaster and its children, once it listens; nothing is before, and in other programs. */
+/* Set in a postmaster and its children once it listens. Unset before that, and in other programs. */
 extern struct server server;
 extern bool server_joined;
 
 /* Fills `server`. Returns the name of a symbol that this PostgreSQL does not export, or NULL. */
 const char *server_find_symbols(void);
 
-/* Whether this is the postmaster, or its startup process. They go through all databases for leftovers of a crash, and an unused folder has none. */
+/*
+ * Whether this is the postmaster or its startup process. They scan all databases for leftovers of a crash,
+ * which an unused directory cannot have.
+ */
 bool server_starts(void);
 
-/* Whether this is a child of a postmaster that was killed. No signal tells it so: a wait of ours must ask. */
+/* Whether this process's postmaster has been killed. No signal reports that, so our waits must check. */
 bool server_is_orphan(void);
 
 /* Whether this process is in the file operation that has this wait event. */
@@ -101,10 +104,12 @@ bool server_waits_for(const char *event);
 void *statement_of(void *planned);
 /* Whether a planned statement has this command tag. */
 bool statement_is(void *planned, const char *tag);
-/* Puts a hook in front of utility statements, and returns the one that it must call in turn. */
+/* Installs a ProcessUtility hook, and returns the previous one, which it must call. */
 utility_hook hook_utility(utility_hook hook);
 
-/* As ereport(); `hint` may be NULL. From LEVEL_ERROR on it returns only while the server has not been joined. */
+/*
+ * Like ereport(); `hint` may be NULL. At LEVEL_ERROR and above it returns only if the server is not joined.
+ */
 void raise_error(int level, const char *sqlstate, const char *message, const char *hint);
 
 /* Writes one line to the server log. */

@@ -8,27 +8,27 @@
 
 #include "../base/real.h"
 
-bool read_notes(int map_fd, struct range r, struct note *notes)
+bool read_fixups(int map_fd, struct range r, struct fixup *fixups)
 {
-    size_t size = (r.end - r.first) * sizeof *notes;
-    memset(notes, 0, size);
-    return real.pread(map_fd, notes, size, NOTES_AT + (off_t) (r.first * sizeof *notes)) >= 0;
+    size_t size = (r.end - r.first) * sizeof *fixups;
+    memset(fixups, 0, size);
+    return real.pread(map_fd, fixups, size, FIXUPS_AT + (off_t) (r.first * sizeof *fixups)) >= 0;
 }
 
-bool write_notes(int map_fd, struct range r, const struct note *notes)
+bool write_fixups(int map_fd, struct range r, const struct fixup *fixups)
 {
     struct stat st;
     if (fstat(map_fd, &st) < 0) return false;
-    ssize_t size = (ssize_t) ((r.end - r.first) * sizeof *notes);
-    /* A map that ends sooner has no place for notes: its marks would seem to go on. */
-    return st.st_size >= NOTES_AT && real.pwrite(map_fd, notes, (size_t) size, NOTES_AT + (off_t) (r.first * sizeof *notes)) == size;
+    ssize_t size = (ssize_t) ((r.end - r.first) * sizeof *fixups);
+    /* A shorter map cannot take fixups: extending it would appear to add marks. */
+    return st.st_size >= FIXUPS_AT && real.pwrite(map_fd, fixups, (size_t) size, FIXUPS_AT + (off_t) (r.first * sizeof *fixups)) == size;
 }
 
-bool apply_notes(int map_fd, struct range r, uint8_t *pages)
+bool apply_fixups(int map_fd, struct range r, uint8_t *pages)
 {
-    struct note notes[RUN_MAX];
-    if (!read_notes(map_fd, r, notes)) return false;
-    for (uint32_t i = 0; i < r.end - r.first; i++) restore_page(&notes[i], pages + (size_t) i * BLOCK_SIZE);
+    struct fixup fixups[RUN_MAX];
+    if (!read_fixups(map_fd, r, fixups)) return false;
+    for (uint32_t i = 0; i < r.end - r.first; i++) restore_page(&fixups[i], pages + (size_t) i * BLOCK_SIZE);
     return true;
 }
 
@@ -51,5 +51,5 @@ bool sweeps_active(void) { return sweep_state != &never; }
 void count_sweep(void)
 {
     __atomic_fetch_add(&sweep_state->count, 1, __ATOMIC_SEQ_CST);
-    __atomic_thread_fence(__ATOMIC_SEQ_CST); /* the kernel's plain loads and stores of pages follow, which on arm64 could pass the addition */
+    __atomic_thread_fence(__ATOMIC_SEQ_CST); /* on arm64 the kernel's page accesses could overtake the add */
 }

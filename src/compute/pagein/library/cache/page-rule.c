@@ -3,9 +3,12 @@
 
 #include <string.h>
 
-_Static_assert(sizeof(struct note) == 128, "notes have their place by number");
+_Static_assert(sizeof(struct fixup) == 128, "fixups are addressed by block number");
 
-/* The log of every cluster begins behind this. Pages that are not logged (yet) have no LSN, or a small number instead. */
+/*
+ * Every cluster's WAL begins after this LSN. Pages that are not logged (yet) have no LSN, or a small fake
+ * one.
+ */
 #define FIRST_LSN 0x1000000u
 #define SEQUENCE_MAGIC 0x1717u
 
@@ -23,7 +26,7 @@ static uint32_t u32_at(const uint8_t *at)
     return value;
 }
 
-/* The tuple of this item, or 0 where there is none. */
+/* Returns the offset of an item's tuple, or 0 if it has none. */
 static uint32_t tuple_at(const uint8_t *page, uint32_t item)
 {
     uint32_t id = u32_at(page + ITEMS_AT + (item - 1) * 4), at = id & 0x7fff;
@@ -39,7 +42,7 @@ static uint32_t item_count(const uint8_t *page)
 /* TransactionIdFollowsOrEquals */
 static bool may_run(uint32_t xid, uint32_t oldest) { return xid >= FIRST_NORMAL_XID && (int32_t) (xid - oldest) >= 0; }
 
-/* False: the run has no place for this tuple. */
+/* Returns false if the tuple does not continue the run. */
 static bool extend_run(struct cid_run *run, uint32_t item, uint32_t cid, bool combo)
 {
     int64_t step = (int64_t) cid - run->cid - (int64_t) run->step * (run->count - 1);
@@ -50,7 +53,7 @@ static bool extend_run(struct cid_run *run, uint32_t item, uint32_t cid, bool co
     return true;
 }
 
-static bool note_cids(const uint8_t *page, uint32_t oldest_xid, struct note *note)
+static bool save_cids(const uint8_t *page, uint32_t oldest_xid, struct fixup *fixup)
 {
     for (uint32_t item = 1, items = item_count(page); item <= items; item++) {
         uint32_t at = tuple_at(page, item);
@@ -63,21 +66,21 @@ static bool note_cids(const uint8_t *page, uint32_t oldest_xid, struct note *not
         if (inserts && u16_at(tuple + T_CTID_OFFSET) == SPECULATIVE) return false;
         if (!(inserts || changes) || (cid == 0 && !(mask & HEAP_COMBOCID))) continue;
         bool combo = mask & HEAP_COMBOCID;
-        if (note->runs > 0 && extend_run(&note->run[note->runs - 1], item, cid, combo)) continue;
-        if (note->runs == CID_RUNS) return false;
-        note->run[note->runs++] = (struct cid_run) {(uint16_t) item, 1, cid, 0, combo};
+        if (fixup->runs > 0 && extend_run(&fixup->run[fixup->runs - 1], item, cid, combo)) continue;
+        if (fixup->runs == CID_RUNS) return false;
+        fixup->run[fixup->runs++] = (struct cid_run) {(uint16_t) item, 1, cid, 0, combo};
     }
     return true;
 }
 
-/* Fills `note`, which is empty. False: the page has more than can be noted. */
-static bool note_page(const uint8_t *page, uint32_t oldest_xid, struct note *note)
+/* Fills `fixup`, which is empty. Returns false if the page needs more than a fixup can hold. */
+static bool save_fields(const uint8_t *page, uint32_t oldest_xid, struct fixup *fixup)
 {
     uint32_t special = u16_at(page + PD_SPECIAL), cycle = u16_at(page + BTPO_CYCLEID);
-    if (special == BLOCK_SIZE) return oldest_xid == 0 || note_cids(page, oldest_xid, note);
+    if (special == BLOCK_SIZE) return oldest_xid == 0 || save_cids(page, oldest_xid, fixup);
     if (special == BLOCK_SIZE - BTREE_SPECIAL && cycle != 0 && cycle <= MAX_BT_CYCLE_ID) {
-        note->cycle_id = (uint16_t) cycle;
-        note->split_end = u16_at(page + BTPO_FLAGS) & BTP_SPLIT_END;
+        fixup->cycle_id = (uint16_t) cycle;
+        fixup->split_end = u16_at(page + BTPO_FLAGS) & BTP_SPLIT_END;
     }
     return true;
 }
@@ -94,14 +97,14 @@ bool file_may_leave(const char *rel)
 
 bool page_is_sequence(const uint8_t *page) { return u16_at(page + PD_SPECIAL) == BLOCK_SIZE - 8 && u32_at(page + BLOCK_SIZE - 8) == SEQUENCE_MAGIC; }
 
-bool page_may_leave(const uint8_t *page, uint32_t file_blocks, struct moment then, struct note *note)
+bool page_may_leave(const uint8_t *page, uint32_t file_blocks, struct moment then, struct fixup *fixup)
 {
     uint64_t page_lsn = (uint64_t) u32_at(page + PD_LSN_HIGH) << 32 | u32_at(page + PD_LSN_LOW);
-    memset(note, 0, sizeof *note);
+    memset(fixup, 0, sizeof *fixup);
     if (u16_at(page + PD_UPPER) == 0) return page_lsn == 0; /* a new page, all zeros */
     if (page_lsn < FIRST_LSN || page_lsn > then.lsn) return false;
     if (file_blocks == 1 && page_is_sequence(page)) return false;
-    return note_page(page, then.oldest_xid, note);
+    return save_fields(page, then.oldest_xid, fixup);
 }
 
 static void put_bits(uint8_t *at, uint32_t mask, uint32_t bits)
@@ -110,14 +113,17 @@ static void put_bits(uint8_t *at, uint32_t mask, uint32_t bits)
     memcpy(at, &value, sizeof value);
 }
 
-/* A base backup reads past the buffers, and may get a page that is newer than its note: items may be gone, and no other field is touched. */
-void restore_page(const struct note *note, uint8_t *page)
+/*
+ * A base backup bypasses shared buffers and may get a page that is newer than its fixup. Items may be gone
+ * then, and no other field is touched.
+ */
+void restore_page(const struct fixup *fixup, uint8_t *page)
 {
-    if (note->cycle_id != 0) {
-        put_bits(page + BTPO_CYCLEID, UINT16_MAX, note->cycle_id);
-        put_bits(page + BTPO_FLAGS, BTP_SPLIT_END, note->split_end);
+    if (fixup->cycle_id != 0) {
+        put_bits(page + BTPO_CYCLEID, UINT16_MAX, fixup->cycle_id);
+        put_bits(page + BTPO_FLAGS, BTP_SPLIT_END, fixup->split_end);
     }
-    for (const struct cid_run *run = note->run; run < note->run + note->runs; run++)
+    for (const struct cid_run *run = fixup->run; run < fixup->run + fixup->runs; run++)
         for (uint32_t i = 0; i < run->count && run->first + i <= item_count(page); i++) {
             uint32_t at = tuple_at(page, run->first + i), cid = run->cid + (uint32_t) (run->step * (int32_t) i);
             if (at == 0) continue;

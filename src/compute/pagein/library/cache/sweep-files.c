@@ -16,9 +16,9 @@
 #include "../base/real.h"
 #include "page-rule.h"
 
-/* Main forks that take room, in the order of the folders. */
+/* The main forks that use disk space, in directory order. */
 static char **names;
-static size_t count, room;
+static size_t count, capacity;
 static struct {
     size_t file;
     uint32_t block;
@@ -26,18 +26,18 @@ static struct {
 
 static void add_name(const char *rel)
 {
-    if (count == room) {
-        size_t more = room ? room * 2 : 1024;
+    if (count == capacity) {
+        size_t more = capacity ? capacity * 2 : 1024;
         char **grown = realloc(names, more * sizeof *names);
-        if (!grown) return; /* some are left out this time */
+        if (!grown) return; /* some files are skipped this time */
         names = grown;
-        room = more;
+        capacity = more;
     }
     char *copy = strdup(rel);
     if (copy) names[count++] = copy;
 }
 
-/* The folder's next entry: its path into inner[PATH_MAX], and what it is. False: there is no other. */
+/* Reads the directory's next entry: its path, into inner[PATH_MAX], and its type. False at the end. */
 static bool next_entry(DIR *dir, const char *rel, char *inner, struct stat *st)
 {
     for (struct dirent *entry; (entry = real.readdir(dir));) {
@@ -48,8 +48,8 @@ static bool next_entry(DIR *dir, const char *rel, char *inner, struct stat *st)
     return false;
 }
 
-/* Files that are made late take no room before that, so the folder as it is will do. */
-static uint64_t list_folder(const char *rel)
+/* Lazily created files use no space until they exist, so the directory on disk is enough. */
+static uint64_t list_directory(const char *rel)
 {
     char path[PATH_MAX], inner[PATH_MAX];
     struct stat st;
@@ -57,7 +57,7 @@ static uint64_t list_folder(const char *rel)
     DIR *dir = data_path(path, rel) == 0 ? real.opendir(path) : NULL;
     if (!dir) return 0;
     while (next_entry(dir, rel, inner, &st)) {
-        if (S_ISDIR(st.st_mode)) used += list_folder(inner);
+        if (S_ISDIR(st.st_mode)) used += list_directory(inner);
         if (!S_ISREG(st.st_mode)) continue;
         used += (uint64_t) st.st_blocks * 512;
         if (st.st_blocks > 0 && file_may_leave(inner)) add_name(inner);
@@ -66,14 +66,14 @@ static uint64_t list_folder(const char *rel)
     return used;
 }
 
-/* Finds the hand's file in the new list. */
+/* Finds the clock hand's file in the new list. */
 static void find_hand(char **old, size_t old_count)
 {
     char *at_hand = hand.file < old_count ? old[hand.file] : NULL;
     size_t found = 0;
     while (at_hand && found < count && strcmp(names[found], at_hand) != 0) found++;
     if (found < count) hand.file = found;
-    else hand.block = 0; /* that file is gone: on with the one that took its place */
+    else hand.block = 0; /* that file is gone: continue with the one in its position */
 }
 
 uint64_t list_files(void)
@@ -81,10 +81,10 @@ uint64_t list_files(void)
     char **old = names;
     size_t old_count = count;
     names = NULL;
-    count = room = 0;
+    count = capacity = 0;
     uint64_t used = 0;
-    static const char *const folders[] = {"base", "global", "pg_tblspc"};
-    for (int i = 0; i < 3; i++) used += list_folder(folders[i]);
+    static const char *const directories[] = {"base", "global", "pg_tblspc"};
+    for (int i = 0; i < 3; i++) used += list_directory(directories[i]);
     find_hand(old, old_count);
     for (size_t i = 0; i < old_count; i++) free(old[i]);
     free(old);
@@ -98,7 +98,9 @@ bool open_named(struct opened *file, const char *rel)
     char path[PATH_MAX];
     struct stat st, map;
     *file = (struct opened) {.rel = rel, .fd = -1, .map_fd = -1};
-    /* The file first: if another one of this name is made meanwhile, its map has nothing PRESENT yet. */
+    /*
+     * Open the file before its map: if the file is replaced in between, the new map has nothing PRESENT yet.
+     */
     if (data_path(path, rel) == 0) file->fd = real.open(path, O_RDWR | O_CLOEXEC);
     if (file->fd >= 0 && map_path(path, rel) == 0) file->map_fd = real.open(path, O_RDWR | O_CLOEXEC);
     if (file->map_fd >= 0 && fstat(file->fd, &st) == 0 && fstat(file->map_fd, &map) == 0) {
@@ -106,7 +108,7 @@ bool open_named(struct opened *file, const char *rel)
         file->nblocks = (uint32_t) (blocks < map.st_size ? blocks : map.st_size);
         if (file->nblocks > 0) file->map = malloc(file->nblocks);
     }
-    /* A copy, because on a full tmpfs a hole in a mapping is a SIGBUS. */
+    /* Read a copy, because touching a hole in a mapping raises SIGBUS on a full tmpfs. */
     if (!file->map || real.pread(file->map_fd, file->map, file->nblocks, 0) != (ssize_t) file->nblocks) {
         close_opened(file);
         return false;
@@ -139,7 +141,7 @@ void close_opened(struct opened *file)
     if (file->map_fd >= 0) real.close(file->map_fd);
 }
 
-/* Pages in memory were in use lately: the kernel keeps that order anyway, and no reader has to note anything. */
+/* Pages in the kernel's cache were used recently. The kernel tracks that anyway, so readers need not. */
 void find_in_memory(const struct opened *file, uint32_t first, uint32_t blocks, uint8_t *in_memory)
 {
     unsigned char pages[RUN_MAX * 2]; /* a page has 4 KiB or more */

@@ -15,7 +15,7 @@
 #include "page-rule.h"
 #include "sweep-files.h"
 
-/* Number of files that are searched for cold blocks alone. */
+/* The number of files that are searched for cold blocks only. */
 #define COLD_FILES 32
 
 /* ---- marks of one stretch of a file, under their lock ---- */
@@ -26,7 +26,10 @@ struct stretch {
     uint8_t marks[RUN_MAX];
 };
 
-/* Locks a stretch. False when another process holds it: to wait would be to wait for storage, and a later sweep will do. */
+/*
+ * Locks a stretch. Returns false if another process holds it: waiting would mean waiting for storage, and a
+ * later sweep will do.
+ */
 static bool lock_stretch(struct stretch *s, const struct opened *file, struct range r)
 {
     struct stat st;
@@ -54,14 +57,15 @@ static void unlock_stretch(const struct stretch *s)
     fcntl(s->file->map_fd, F_OFD_SETLK, &lock);
 }
 
-/* ---- giving up ---- */
+/* ---- eviction ---- */
 
 /*
- * Gives up the PRESENT blocks of a range, and returns how many. A reader without the lock may be at them just now: so they are marked first, then that is
- * counted, and only then do their pages go from the file. If this process dies in between, their space stays taken until they are fetched again. -1 with
- * errno: the file system cannot do it.
+ * Evicts the PRESENT blocks of a range and returns their number, or -1 with errno if the file system cannot
+ * punch holes. A reader may be using them without the lock. So they are marked first, then the sweep is
+ * counted, and only then are the pages removed from the file. If this process dies in between, their space
+ * stays in use until they are fetched again.
  */
-static int give_up(const struct opened *file, struct range r, bool cold_only)
+static int evict(const struct opened *file, struct range r, bool cold_only)
 {
     struct stretch s;
     uint8_t goes[RUN_MAX], leave[RUN_MAX] = {0};
@@ -87,10 +91,10 @@ static int give_up(const struct opened *file, struct range r, bool cold_only)
 }
 
 /*
- * Goes on where it stopped the last time, like the hand of a clock. Adds the blocks won to `*won`. False, after printing the reason, when it cannot be
- * done.
+ * Continues where the last sweep stopped, like the hand of a clock, and adds the blocks freed to `*won`. On
+ * failure prints the reason and returns false.
  */
-static bool go_round(uint64_t wanted, bool cold_only, uint64_t *won)
+static bool advance_clock(uint64_t wanted, bool cold_only, uint64_t *won)
 {
     size_t left = files_count() + 1;
     if (cold_only && left > COLD_FILES) left = COLD_FILES;
@@ -101,7 +105,7 @@ static bool go_round(uint64_t wanted, bool cold_only, uint64_t *won)
         if (!open_at_hand(&file, &block)) continue;
         for (; block < file.nblocks && *won < wanted && given >= 0; block += RUN_MAX) {
             uint32_t end = block + RUN_MAX < file.nblocks ? block + RUN_MAX : file.nblocks;
-            given = give_up(&file, (struct range) {block, end}, cold_only);
+            given = evict(&file, (struct range) {block, end}, cold_only);
             if (given > 0) *won += (uint64_t) given;
         }
         stop_hand(&file, block);
@@ -112,11 +116,11 @@ static bool go_round(uint64_t wanted, bool cold_only, uint64_t *won)
     return true;
 }
 
-/* Frees blocks that are not in memory either, and when there are few of them, any. */
+/* Evicts blocks that are not in the kernel's cache, and then any others if those are too few. */
 static void free_blocks(uint64_t wanted)
 {
     uint64_t won = 0;
-    if (go_round(wanted, true, &won) && go_round(wanted, false, &won)) printf("freed %llu\n", (unsigned long long) won);
+    if (advance_clock(wanted, true, &won) && advance_clock(wanted, false, &won)) printf("freed %llu\n", (unsigned long long) won);
 }
 
 /* ---- changed blocks ---- */
@@ -149,13 +153,16 @@ static void settle(void)
     printf("settled\n");
 }
 
-static bool block_may_leave(const struct opened *file, uint32_t block, struct moment then, struct note *note)
+static bool block_may_leave(const struct opened *file, uint32_t block, struct moment then, struct fixup *fixup)
 {
     static uint8_t page[BLOCK_SIZE];
-    return real.pread(file->fd, page, sizeof page, (off_t) block * BLOCK_SIZE) == sizeof page && page_may_leave(page, file->nblocks, then, note);
+    return real.pread(file->fd, page, sizeof page, (off_t) block * BLOCK_SIZE) == sizeof page && page_may_leave(page, file->nblocks, then, fixup);
 }
 
-/* Storage has the file's first `nblocks` blocks as of then: those not written since settle() become PRESENT, if page-rule.h allows. */
+/*
+ * Storage has the file's first `nblocks` blocks as of that moment. Those not written since settle() become
+ * PRESENT, if page-rule.h allows it.
+ */
 static void keep_settled(const char *rel, uint32_t nblocks, struct moment then)
 {
     struct opened file;
@@ -164,19 +171,19 @@ static void keep_settled(const char *rel, uint32_t nblocks, struct moment then)
         uint32_t end = nblocks < file.nblocks ? nblocks : file.nblocks;
         for (uint32_t first = 0; first < end; first += RUN_MAX) {
             struct range r = {first, first + RUN_MAX < end ? first + RUN_MAX : end};
-            struct note notes[RUN_MAX], note;
+            struct fixup fixups[RUN_MAX], fixup;
             struct stretch s;
             uint32_t found = 0;
             if (!memchr(file.map + r.first, SETTLING, r.end - r.first) || !lock_stretch(&s, &file, r)) continue;
-            bool noted = read_notes(file.map_fd, r, notes), differs = false;
-            for (uint32_t b = 0; noted && b < r.end - r.first; b++)
-                if (s.marks[b] == SETTLING && block_may_leave(&file, r.first + b, then, &note)) {
+            bool pending = read_fixups(file.map_fd, r, fixups), differs = false;
+            for (uint32_t b = 0; pending && b < r.end - r.first; b++)
+                if (s.marks[b] == SETTLING && block_may_leave(&file, r.first + b, then, &fixup)) {
                     s.marks[b] = PRESENT;
-                    differs |= memcmp(&notes[b], &note, sizeof note) != 0;
-                    notes[b] = note;
+                    differs |= memcmp(&fixups[b], &fixup, sizeof fixup) != 0;
+                    fixups[b] = fixup;
                     found++;
                 }
-            if (found > 0 && (!differs || write_notes(file.map_fd, r, notes)) && write_marks(&s)) present += found;
+            if (found > 0 && (!differs || write_fixups(file.map_fd, r, fixups)) && write_marks(&s)) present += found;
             unlock_stretch(&s);
         }
         close_opened(&file);

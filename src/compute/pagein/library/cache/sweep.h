@@ -1,6 +1,6 @@
 /*
- * The sweeper: a process of its own that gives blocks up, to keep the compute's disk within its limit. The daemon commands it (disk-cache.ts); PROTOCOL.md
- * has the commands, and page-rule.h decides which blocks may go.
+ * The sweeper: a separate process that evicts blocks to keep the compute's disk within its limit. The daemon
+ * controls it (disk-cache.ts). PROTOCOL.md lists the commands, and page-rule.h decides which blocks may go.
  */
 #ifndef OPENAURORA_PAGEIN_SWEEP_H
 #define OPENAURORA_PAGEIN_SWEEP_H

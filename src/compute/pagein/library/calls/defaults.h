@@ -1,4 +1,4 @@
-/* The settings whose defaults are not PostgreSQL's. A settings file or a session overrides them. */
+/* The settings whose defaults differ from PostgreSQL's. A settings file or a session can override them. */
 #ifndef OPENAURORA_PAGEIN_DEFAULTS_H
 #define OPENAURORA_PAGEIN_DEFAULTS_H
 

@@ -1,7 +1,8 @@
 /*
- * Reading a block whose history storage has given up fails with an error number that no file system gives here, and with words of ours in the
- * place of its own: PostgreSQL shows them to the session ("could not read blocks 0..0 in file ...: ..."). Silent storage stays EIO, for its SQLSTATE,
- * but is not to read like a broken disk.
+ * Better messages for failed reads, which PostgreSQL shows to the session ("could not read blocks 0..0 in
+ * file ...: ..."). A read that needs history which storage no longer keeps fails with an errno that no file
+ * system returns here, and with our own text. A storage timeout remains EIO, for its SQLSTATE, but should not
+ * read like a broken disk.
  */
 #define _GNU_SOURCE
 #include <errno.h>

@@ -1,4 +1,7 @@
-/* The calls that open, read, write, resize and remove files. Those on a file without a map go straight to the C library. */
+/*
+ * The calls that open, read, write, resize and remove files. Those on a file without a map go straight to the
+ * C library.
+ */
 #define _GNU_SOURCE
 #undef _FILE_OFFSET_BITS /* the 64-bit names are defined here as functions of their own */
 #undef _FORTIFY_SOURCE
@@ -51,8 +54,8 @@ static int open_file(int dir_fd, const char *path, int flags, mode_t mode)
         return fd;
     }
     /*
-     * A file born now has no blocks elsewhere, even if an older one of this name had. Its map is there before it: every process that opens it finds the
-     * map.
+     * A new file has no blocks in storage, even if an older file of this name had. Its map is created first,
+     * so every process that opens the file finds the map.
      */
     bool is_new = (flags & O_CREAT) && is_missing(path);
     if (is_new) {
@@ -102,7 +105,7 @@ int creat(const char *path, mode_t mode) { return open_file(AT_FDCWD, path, O_CR
 int close(int fd)
 {
     ready();
-    forget(fd); /* before: afterwards the number may already be another file's */
+    forget(fd); /* first: afterwards the number may belong to another file */
     walgate_closed(fd);
     written_closed(fd);
     return real.close(fd);
@@ -128,7 +131,7 @@ int dup2(int from, int to)
     return duplicated(from, real.dup2(from, to));
 }
 
-/* PostgreSQL reads and writes mapped files at offsets, so the simple way will do for those that go by the descriptor's position. */
+/* PostgreSQL uses explicit offsets on mapped files, so the calls that use the file position can be simple. */
 static ssize_t advance(int fd, off_t from, ssize_t done)
 {
     return done > 0 && lseek(fd, from + done, SEEK_SET) < 0 ? -1 : done;
@@ -144,9 +147,9 @@ ssize_t read(int fd, void *buf, size_t size)
     return advance(fd, from, pread(fd, buf, (size_t) wanted, from));
 }
 
-ssize_t __read_chk(int fd, void *buf, size_t size, size_t room)
+ssize_t __read_chk(int fd, void *buf, size_t size, size_t capacity)
 {
-    if (size > room) abort();
+    if (size > capacity) abort();
     return read(fd, buf, size);
 }
 
@@ -169,15 +172,15 @@ ssize_t pread(int fd, void *buf, size_t size, off_t offset)
 
 ssize_t pread64(int fd, void *buf, size_t size, off64_t offset) { return pread(fd, buf, size, offset); }
 
-ssize_t __pread_chk(int fd, void *buf, size_t size, off_t offset, size_t room)
+ssize_t __pread_chk(int fd, void *buf, size_t size, off_t offset, size_t capacity)
 {
-    if (size > room) abort();
+    if (size > capacity) abort();
     return pread(fd, buf, size, offset);
 }
 
-ssize_t __pread64_chk(int fd, void *buf, size_t size, off64_t offset, size_t room)
+ssize_t __pread64_chk(int fd, void *buf, size_t size, off64_t offset, size_t capacity)
 {
-    return __pread_chk(fd, buf, size, offset, room);
+    return __pread_chk(fd, buf, size, offset, capacity);
 }
 
 ssize_t preadv(int fd, const struct iovec *iov, int count, off_t offset)
@@ -208,7 +211,7 @@ static ssize_t write_blocks(struct tracked *t, int fd, const struct iovec *iov, 
     uint64_t before = sweeps();
     if (all_changed(t, blocks_of(t, offset, total_size(iov, count)))) {
         ssize_t n = real.pwritev(fd, iov, count, offset);
-        /* Else the sweeper may take the old page for one that storage has. */
+        /* Otherwise the sweeper could mistake the old page for one that storage has. */
         if (n < 0 || !swept_since(before)) return n;
     }
     return write_locked(t, fd, iov, count, offset);
@@ -261,7 +264,10 @@ int truncate(const char *path, off_t size)
 
 int truncate64(const char *path, off64_t size) { return truncate(path, size); }
 
-/* Copies through memory where one of the files has a map, so that absent blocks are fetched, and written ones count as changed. */
+/*
+ * Copies through memory if either file has a map, so that absent blocks are fetched and written ones are
+ * marked as changed.
+ */
 ssize_t copy_file_range(int in, off64_t *in_offset, int out, off64_t *out_offset, size_t size, unsigned flags)
 {
     ready();
@@ -316,7 +322,7 @@ int unlink(const char *path)
     if (late < 0) return -1;
     int result = real.unlink(path);
     if (late > 0 && result < 0 && errno == ENOENT) return 0;
-    /* The file first: one without its map would read as zeros. */
+    /* Remove the file first: without its map it would read as zeros. */
     if (rel && result == 0) remove_map(rel);
     return result;
 }

@@ -1,7 +1,10 @@
 /*
- * Listings of folders include the files and folders that are made late: PostgreSQL copies, measures and removes a database by its folder (late.c), and
- * measures a tablespace by the folders in it (databases.c). The waiting entries are noted before the folder is opened. So an entry that is made while it
- * is read is listed once: those noted come at the end, and are left out where the folder itself has them.
+ * Makes directory listings include the files and directories that are created lazily. PostgreSQL lists a
+ * database's directory to copy, measure or remove it (late.c), and a tablespace's to measure it
+ * (databases.c).
+ *
+ * The pending entries are recorded before the directory is opened, returned at the end, and skipped where the
+ * real directory has them. So an entry that is created during the listing appears exactly once.
  */
 #define _GNU_SOURCE
 #undef _FILE_OFFSET_BITS
@@ -21,10 +24,10 @@
 struct listing {
     struct listing *next;
     DIR *dir;
-    const struct late_list *files; /* NULL: of folders */
-    struct places folders;
+    const struct late_list *files; /* NULL in a listing of directories */
+    struct places directories;
     size_t at, count;
-    bool ended; /* the folder itself: to ask again costs a system call for each file on the list */
+    bool ended; /* the real directory; asking again would cost a system call for each pending file */
     struct dirent entry;
     bool waited[];
 };
@@ -32,22 +35,22 @@ struct listing {
 static struct listing *listings;
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 
-/* `noted` stays NULL for a folder without such files or folders. 0, or -1 with errno. */
-static int note_waiting(const char *path, struct listing **noted)
+/* Leaves `pending` NULL if the directory has no pending entries. Returns 0, or -1 with errno. */
+static int record_pending(const char *path, struct listing **pending)
 {
     const char *rel = maps_active ? below_data_dir(path) : NULL;
     const struct late_list *files = NULL;
-    if (!rel || late_folder(rel, &files) < 0) return rel ? -1 : 0;
-    struct places folders = files ? (struct places) {0, 0} : databases_below(rel);
-    size_t count = files ? late_count(files) : folders.end - folders.first;
+    if (!rel || late_directory(rel, &files) < 0) return rel ? -1 : 0;
+    struct places directories = files ? (struct places) {0, 0} : databases_below(rel);
+    size_t count = files ? late_count(files) : directories.end - directories.first;
     if (count == 0) return 0;
     struct listing *found = calloc(1, sizeof *found + count * sizeof found->waited[0]);
     if (!found) return -1;
     found->files = files;
-    found->folders = folders;
+    found->directories = directories;
     found->count = count;
-    for (size_t i = 0; i < count; i++) found->waited[i] = files ? late_waits(files, i) : database_waits(folders.first + i);
-    *noted = found;
+    for (size_t i = 0; i < count; i++) found->waited[i] = files ? late_waits(files, i) : database_waits(directories.first + i);
+    *pending = found;
     return 0;
 }
 
@@ -55,7 +58,7 @@ DIR *opendir(const char *path)
 {
     ready();
     struct listing *found = NULL;
-    if (note_waiting(path, &found) < 0) return NULL;
+    if (record_pending(path, &found) < 0) return NULL;
     DIR *dir = real.opendir(path);
     if (!found) return dir;
     if (!dir) {
@@ -72,7 +75,7 @@ DIR *opendir(const char *path)
     return dir;
 }
 
-/* Where the pointer to the folder's listing is; NULL at the end. The mutex is held. */
+/* Returns the link to a directory's listing, which is NULL if it has none. The caller holds the mutex. */
 static struct listing **listing_at(DIR *dir)
 {
     struct listing **at = &listings;
@@ -91,9 +94,9 @@ static struct listing *listing_of(DIR *dir)
 
 static bool waited(const struct listing *listing, const char *name)
 {
-    size_t i = listing->files ? late_named(listing->files, name) : database_named(listing->folders, name);
+    size_t i = listing->files ? late_named(listing->files, name) : database_named(listing->directories, name);
     if (i == SIZE_MAX) return false;
-    return listing->waited[listing->files ? i : i - listing->folders.first];
+    return listing->waited[listing->files ? i : i - listing->directories.first];
 }
 
 static struct dirent *next_waiting(struct listing *listing)
@@ -103,8 +106,8 @@ static struct dirent *next_waiting(struct listing *listing)
     struct dirent *entry = &listing->entry;
     size_t i = listing->at++;
     if (listing->files) late_name(listing->files, i, entry->d_name, sizeof entry->d_name);
-    else database_name(listing->folders.first + i, entry->d_name, sizeof entry->d_name);
-    entry->d_ino = 1; /* 0 would mean a free place */
+    else database_name(listing->directories.first + i, entry->d_name, sizeof entry->d_name);
+    entry->d_ino = 1; /* 0 would mean an unused entry */
     entry->d_type = listing->files ? DT_REG : DT_DIR;
     entry->d_reclen = sizeof *entry;
     return entry;

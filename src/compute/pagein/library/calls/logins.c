@@ -16,7 +16,10 @@ void logins_accepted(void) { forks_for_client = true; }
 
 static void after_fork(void) { forks_for_client = false; }
 
-/* A login is a transaction that begins before the client's options are read, so these cannot lift a timeout that is too short for it. */
+/*
+ * A login is a transaction that begins before the client's options are read, so the client could not override
+ * a timeout that is too short for logging in.
+ */
 static void suspend_timeout(void)
 {
     if (forks_for_client) {
@@ -26,7 +29,10 @@ static void suspend_timeout(void)
     after_fork();
 }
 
-/* Sets aurora.database to a database that accepts connections, if possible no template. Only a physical WAL sender needs none itself. */
+/*
+ * Sets aurora.database to a database that accepts connections, preferably not a template. Only a physical WAL
+ * sender can log in without knowing one.
+ */
 static void name_database(void)
 {
     void *table = server.table_open(PG_DATABASE, ACCESS_SHARE_LOCK);
@@ -59,7 +65,10 @@ static bool locks_out(const struct alter_role *alter)
     return false;
 }
 
-/* ALTER ROLE ... SET and RENAME have the same command tag, but other structs. A node's text begins with its type. */
+/*
+ * ALTER ROLE ... SET and RENAME have the same command tag, but other structs. A node's text begins with its
+ * type.
+ */
 static const struct alter_role *as_alter_role(void *statement)
 {
     static const char type[] = "{ALTERROLESTMT ";

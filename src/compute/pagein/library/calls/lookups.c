@@ -1,6 +1,6 @@
 /*
- * The calls that ask about a file by its name: whether it is there, and how long it is. Files that are made late (late.c) are there, and the file that
- * would promote a standby (promote.c) never is.
+ * The calls that look up a file by name, for its existence or size. Lazily created files (late.c) always
+ * appear to exist, and the file that would promote a standby (promote.c) never does.
  */
 #define _GNU_SOURCE
 #undef _FILE_OFFSET_BITS
@@ -50,7 +50,10 @@ int access(const char *path, int mode)
 int stat(const char *path, struct stat *st) { return stat_file(path, st); }
 int lstat(const char *path, struct stat *st) { return lstat_file(path, st); }
 #if defined(__GLIBC__) && defined(__LP64__)
-/* The names that programs built for 64-bit offsets, or before glibc 2.33, call; struct stat64 is struct stat here. */
+/*
+ * The names that programs built for 64-bit offsets, or before glibc 2.33, call; struct stat64 is struct stat
+ * here.
+ */
 int stat64(const char *path, struct stat64 *st) { return stat_file(path, (struct stat *) st); }
 int lstat64(const char *path, struct stat64 *st) { return lstat_file(path, (struct stat *) st); }
 int __xstat(int version, const char *path, struct stat *st) { return (void) version, stat_file(path, st); }

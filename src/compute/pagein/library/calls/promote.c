@@ -1,7 +1,7 @@
 /*
- * A standby that PostgreSQL promotes on its own (pg_promote(), pg_ctl promote) would take writes that never reach the volume.
- * Both make a file "promote" and wake the postmaster, which looks for it with stat(): so the file cannot be made from within,
- * and one that was made from outside is taken away unseen.
+ * A standby promoted by PostgreSQL itself (pg_promote(), pg_ctl promote) would accept writes that never reach
+ * the volume. Both methods create a file named "promote" and signal the postmaster, which looks for it with
+ * stat(). So the server cannot create that file, and one created from outside is removed before it is seen.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -21,7 +21,7 @@ static bool is_promotion(const char *path)
 
 static void say_how(void)
 {
-    complain("this standby cannot be promoted by PostgreSQL, the volume would know nothing of it; use: aurora promote NAME");
+    complain("this standby cannot be promoted by PostgreSQL, because the volume would not know of it; use: aurora promote NAME");
 }
 
 bool refuses_promotion(const char *path)

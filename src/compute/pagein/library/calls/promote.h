@@ -1,4 +1,4 @@
-/* Keeps a standby from becoming a primary by PostgreSQL's own means. */
+/* Prevents a standby from being promoted by PostgreSQL's own means. */
 #ifndef OPENAURORA_PAGEIN_PROMOTE_H
 #define OPENAURORA_PAGEIN_PROMOTE_H
 
@@ -6,9 +6,12 @@
 
 #pragma GCC visibility push(hidden)
 
-/* Whether this is the file whose presence promotes a standby (PROMOTE_SIGNAL_FILE, xlogrecovery.c); errno is EPERM then, and the log says what to do. */
+/*
+ * Whether this is the file that promotes a standby (PROMOTE_SIGNAL_FILE, xlogrecovery.c). If so, sets errno
+ * to EPERM and logs what to do instead.
+ */
 bool refuses_promotion(const char *path);
-/* Whether this is that file, which stat() must not find. One that was made from outside is removed. */
+/* Whether this is that file, which stat() must not find. Removes it if it was created from outside. */
 bool takes_promotion(const char *path);
 
 #pragma GCC visibility pop

@@ -14,14 +14,14 @@
 static access_hook next_access;
 
 /*
- * A backup by pg_backup_start(), copying the files, and pg_backup_stop(): a program that copies them from outside finds zeros where a block is still in
- * storage. pg_basebackup asks the server for the files, which reads them like any other, and does not come here.
+ * Refuses pg_backup_start(): an outside program that copies the files would find zeros wherever a block is
+ * still in storage. pg_basebackup is not affected, because the server reads the files for it.
  */
 static void on_access(int access, unsigned class_id, unsigned object_id, int sub_id, void *arg)
 {
     if (next_access) next_access(access, class_id, object_id, sub_id, arg);
     if (access != ACCESS_FUNCTION_EXECUTE || object_id != PG_BACKUP_START) return;
-    raise_error(LEVEL_ERROR, NOT_SUPPORTED, "a copy of the data directory is no backup here: most of the pages are in storage, and zeros in the files",
+    raise_error(LEVEL_ERROR, NOT_SUPPORTED, "a copy of the data directory is not a backup here: most pages are in storage and read as zeros in the files",
                 "Use pg_basebackup -X stream, which reads them through the server, or pg_dump.");
 }
 
@@ -32,9 +32,10 @@ void refusals_join(void)
 }
 
 /*
- * CREATE TABLESPACE with a location makes LOCATION/PG_18_<catalog version>, before its link and before anything is logged (create_tablespace_directories,
- * tablespace.c), so to fail here is an ordinary error. Storage could not replay the record, and a new data directory would not have the link. Folders that
- * are made within the data directory for other reasons have a relative name.
+ * CREATE TABLESPACE with a location creates LOCATION/PG_18_<catalog version> before its link and before
+ * anything is logged (create_tablespace_directories, tablespace.c), so a failure here is an ordinary error.
+ * Storage could not replay the record, and a new data directory would not have the link. Other directories
+ * that PostgreSQL creates have relative paths.
  */
 static bool is_tablespace_elsewhere(const char *path)
 {
@@ -46,7 +47,7 @@ int mkdir(const char *path, mode_t mode)
 {
     ready();
     if (!is_tablespace_elsewhere(path)) return real.mkdir(path, mode);
-    static const char what[] = "a tablespace has no location of its own here, its files are in storage";
+    static const char what[] = "tablespaces cannot have a location here, because their files are in storage";
     static const char how[] = "SET allow_in_place_tablespaces = on; CREATE TABLESPACE name LOCATION ''";
     raise_error(LEVEL_ERROR, NOT_SUPPORTED, what, how);
     complain("%s: %s; use: %s", path, what, how);

@@ -1,4 +1,4 @@
-/* Refusals of statements that would succeed here and be worthless, or that storage could not replay. */
+/* Refuses statements that would succeed but be useless here, or that storage could not replay. */
 #ifndef OPENAURORA_PAGEIN_REFUSALS_H
 #define OPENAURORA_PAGEIN_REFUSALS_H
 

@@ -1,4 +1,7 @@
-/* Renaming: of postgresql.auto.conf and of replication slots, which the volume gets first, and of files that have a map. */
+/*
+ * Intercepts renames: of postgresql.auto.conf and replication slots, which are stored in the volume first,
+ * and of files that have a map.
+ */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -19,7 +22,7 @@
 #define PUT_FILE_MAX (16u << 20)
 #define IO_ERROR "58030"
 
-/* ALTER SYSTEM: the volume has the new settings before the file does. */
+/* For ALTER SYSTEM: stores the new settings in the volume before the file is replaced. */
 static int put_file(const char *path, const char *name)
 {
     char why[512] = "too large", message[600];
@@ -35,7 +38,7 @@ static int put_file(const char *path, const char *name)
         else snprintf(why, sizeof why, "could not read %s", path);
     }
     if (result < 0) {
-        int reason = errno == EROFS ? EROFS : EIO; /* a replica's */
+        int reason = errno == EROFS ? EROFS : EIO; /* EROFS on a replica */
         snprintf(message, sizeof message, "%s: not stored in the volume: %s", name, why);
         complain("%s", message);
         refused = reason != EROFS;
@@ -45,14 +48,15 @@ out:;
     int saved = errno;
     free(content);
     real.close(fd);
-    if (refused) raise_error(LEVEL_ERROR, IO_ERROR, message, NULL); /* PostgreSQL would only say that it could not rename a file */
+    if (refused) raise_error(LEVEL_ERROR, IO_ERROR, message, NULL); /* PostgreSQL would only report that it could not rename a file */
     errno = saved;
     return result;
 }
 
 /*
- * Storage knows a file's blocks by its name alone, so all of them come here before it changes, and stay. PostgreSQL renames no such file.
- * Returns a descriptor that holds them, -1 when there is nothing to hold, or -2 with errno.
+ * Storage knows a file's blocks only by its name, so all of them are fetched and pinned before a rename.
+ * PostgreSQL itself never renames such a file. Returns a descriptor that pins them, -1 if there is nothing to
+ * pin, or -2 with errno.
  */
 static int settle(const char *path, const char *rel)
 {
@@ -61,7 +65,7 @@ static int settle(const char *path, const char *rel)
     if (map_path(map, rel) < 0) return -2;
     if (stat(map, &st) < 0) return errno == ENOENT || errno == ENOTDIR ? -1 : -2;
     if (S_ISDIR(st.st_mode)) {
-        complain("%s: a folder with blocks in storage cannot be renamed", rel);
+        complain("%s: a directory with blocks in storage cannot be renamed", rel);
         errno = EXDEV;
         return -2;
     }

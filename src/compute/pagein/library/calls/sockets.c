@@ -1,4 +1,7 @@
-/* The calls by which PostgreSQL sends, receives and waits: here the floor log/ holds back log and cancels, and door/ clients. */
+/*
+ * The calls with which PostgreSQL sends, receives and waits. Here wal/ holds back WAL and cancel requests,
+ * and sleep/ holds back clients.
+ */
 #define _GNU_SOURCE
 #undef _FORTIFY_SOURCE
 #define _FORTIFY_SOURCE 0

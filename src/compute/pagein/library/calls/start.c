@@ -1,4 +1,7 @@
-/* The library's start, in two steps: it reads its environment when it is loaded, and joins the server when the postmaster begins to listen. */
+/*
+ * The library starts in two steps: it reads its environment when it is loaded, and joins the server when the
+ * postmaster begins to listen.
+ */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <signal.h>
@@ -28,14 +31,20 @@
 #include "logins.h"
 #include "refusals.h"
 
-/* Asks the kernel to end this process with the daemon that started it. Cleared on fork, so backends are the postmaster's. */
+/*
+ * Asks the kernel to stop this process when the daemon dies. A fork clears this, so backends are left to the
+ * postmaster.
+ */
 static void follow_parent(void)
 {
     const char *on = getenv("AURORA_PDEATHSIG"), *pid = getenv("AURORA_PARENT_PID");
     if (!on || strcmp(on, "1") != 0 || !pid) return;
     pid_t parent = (pid_t) atol(pid);
     if (getppid() == parent) prctl(PR_SET_PDEATHSIG, SIGQUIT);
-    /* It may have died before prctl. Our own children (archive commands) come here too, with a living grandparent. */
+    /*
+     * The daemon may have died before prctl. Our own children (archive commands) get here too, with a living
+     * grandparent.
+     */
     if (getppid() != parent && kill(parent, 0) < 0 && errno == ESRCH) _exit(1);
 }
 
@@ -52,7 +61,7 @@ __attribute__((constructor)) static void start(void)
     if (!maps || !data || !agent) return;
     if (paths_configure(maps, data) < 0) {
         complain("AURORA_PAGEIN_MAPS or AURORA_PAGEIN_DATA is too long");
-        _exit(1); /* to go on without maps would be to read zeros */
+        _exit(1); /* without maps, absent blocks would read as zeros */
     }
     if (databases_configure(maps) < 0) {
         complain("%s/databases: cannot be used: %s", maps, strerror(errno));
@@ -70,22 +79,23 @@ __attribute__((constructor)) static void start(void)
         complain("%s: cannot be used: %s", gate, strerror(errno));
         _exit(1);
     }
-    const char *door = getenv("AURORA_PAGEIN_DOOR");
-    if (door && keeper && !postmaster_configure(door, (pid_t) atol(keeper))) {
+    const char *activator = getenv("AURORA_PAGEIN_DOOR");
+    if (activator && keeper && !postmaster_configure(activator, (pid_t) atol(keeper))) {
         complain("AURORA_PAGEIN_DOOR is too long");
         _exit(1);
     }
 }
 
 /*
- * Joins the server as a library of shared_preload_libraries would, without a place in that setting, which is the user's: when the postmaster begins to
- * listen those libraries are loaded, and no other process has been forked yet, so that all inherit these hooks.
+ * Hooks into the server as a library in shared_preload_libraries would, but leaves that setting to the user.
+ * When the postmaster begins to listen, those libraries are loaded and nothing has been forked yet, so every
+ * process inherits the hooks.
  */
 static void join(void)
 {
     const char *missing = server_find_symbols();
     if (missing) {
-        /* To go on would be to acknowledge commits that no quorum has. */
+        /* Continuing would acknowledge commits that no quorum has. */
         complain("could not start: this PostgreSQL does not export \"%s\"", missing);
         _exit(1);
     }

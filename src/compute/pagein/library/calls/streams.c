@@ -1,4 +1,7 @@
-/* Streams of files that have a map: stdio would read them without calling our read(). pg_read_binary_file() is the one user. */
+/*
+ * Streams on files that have a map, which stdio would read without calling our read(). Only
+ * pg_read_binary_file() needs this.
+ */
 #define _GNU_SOURCE
 #undef _FILE_OFFSET_BITS /* fopen64 is defined here as a function of its own */
 #include <errno.h>
@@ -26,7 +29,7 @@ static int seek_to(void *cookie, off64_t *offset, int whence)
 
 static int end(void *cookie) { return close((int) (intptr_t) cookie); }
 
-/* Makes a stream for reading, which owns the descriptor. NULL with errno; then the descriptor is closed. */
+/* Creates a read-only stream that owns the descriptor. On failure closes it, and returns NULL with errno. */
 static FILE *stream_of(int fd)
 {
     FILE *stream = fopencookie((void *) (intptr_t) fd, "r", (cookie_io_functions_t) {.read = read_on, .seek = seek_to, .close = end});

@@ -14,7 +14,10 @@
 #include "../base/server.h"
 #include "../cache/marks.h"
 
-/* A file that grows gets marks up to the next multiple: they take no more room in the map, and the next blocks are written without the lock. */
+/*
+ * A growing file is marked ahead, up to the next multiple of this. That needs no more space in the map, and
+ * the next blocks can be written without the lock.
+ */
 #define MARKS_AHEAD 4096
 
 static int io_error(void)
@@ -58,7 +61,10 @@ static uint32_t length_of(const struct tracked *t, int fd)
 
 enum { LOCK_DROPPED = -2 };
 
-/* Locks the map bytes of `r`, which is not empty. Returns the descriptor that holds the lock, LOCK_DROPPED when the file is gone, or -1. */
+/*
+ * Locks the map bytes of `r`, which is not empty. Returns the descriptor that holds the lock, LOCK_DROPPED
+ * when the file is gone, or -1.
+ */
 static int lock_blocks(const struct tracked *t, int fd, struct range r)
 {
     char path[PATH_MAX];
@@ -83,7 +89,7 @@ static int lock_blocks(const struct tracked *t, int fd, struct range r)
     return lock_fd;
 }
 
-/* Returns `result`, with errno as it is. */
+/* Returns `result` and preserves errno. */
 static ssize_t unlock(int lock_fd, ssize_t result)
 {
     int saved = errno;
@@ -106,7 +112,10 @@ static int write_fully(int fd, const char *from, size_t size, off_t offset)
     return 0;
 }
 
-/* Through the descriptor, not the mapping: a full disk is then an error, not a SIGBUS. The lock's holder only. */
+/*
+ * Writes through the descriptor and not the mapping, so that a full disk is an error instead of a SIGBUS. The
+ * caller holds the lock.
+ */
 static int mark(const struct tracked *t, int lock_fd, struct range r, int state)
 {
     char marks[MARKS_AHEAD];
@@ -126,7 +135,7 @@ static int mark(const struct tracked *t, int lock_fd, struct range r, int state)
 
 /* ---- filling ---- */
 
-/* Writes fetched pages to the file. A descriptor opened for reading only is opened again for this. */
+/* Writes fetched pages to the file. A read-only descriptor is reopened for this. */
 static int store(const struct tracked *t, int fd, const char *pages, struct range r)
 {
     int to = fd;
@@ -143,20 +152,26 @@ static int store(const struct tracked *t, int fd, const char *pages, struct rang
     return result;
 }
 
-/* Fetches one run of REMOTE blocks. The caller holds agent_lock() and the lock on them. NULL with errno, after a line in the log. */
+/*
+ * Fetches one run of REMOTE blocks. The caller holds agent_lock() and the lock on the blocks. On failure logs
+ * a line, and returns NULL with errno.
+ */
 static const char *fetch(const struct tracked *t, int lock_fd, struct range run, int64_t deadline_ms, bool *keep)
 {
     char why[512];
     char *pages = agent_fetch(t->rel, run.first, run.end - run.first, deadline_ms, keep, why, sizeof why);
-    if (pages && apply_notes(lock_fd, run, (uint8_t *) pages)) return pages;
-    if (pages) snprintf(why, sizeof why, "could not read the notes in their map: %s", strerror(errno));
+    if (pages && apply_fixups(lock_fd, run, (uint8_t *) pages)) return pages;
+    if (pages) snprintf(why, sizeof why, "could not read the fixups in their map: %s", strerror(errno));
     int err = !pages && errno == HISTORY_GONE ? HISTORY_GONE : EIO;
     complain("%s: blocks %u..%u: %s", t->rel, run.first, run.end - 1, why);
     errno = err;
     return NULL;
 }
 
-/* Writes pages that are absent to the file. The caller holds the lock on them. -1 with errno, after a line in the log. */
+/*
+ * Writes absent pages to the file. The caller holds their lock. On failure logs a line, and returns -1 with
+ * errno.
+ */
 static int put(const struct tracked *t, int fd, int lock_fd, const char *pages, struct range run)
 {
     if (store(t, fd, pages, run) == 0) return mark(t, lock_fd, run, PRESENT);
@@ -166,7 +181,10 @@ static int put(const struct tracked *t, int fd, int lock_fd, const char *pages, 
     return -1;
 }
 
-/* Makes every block of `r` that the file has PRESENT. The caller holds the lock on it. ENOSPC: PostgreSQL says "disk full" to that statement. */
+/*
+ * Makes every existing block of `r` PRESENT. The caller holds the lock. On ENOSPC PostgreSQL fails the
+ * statement with "disk full".
+ */
 static int fill(const struct tracked *t, int fd, int lock_fd, struct range r, int64_t deadline_ms)
 {
     if (all_present(t, r)) return 0;
@@ -188,19 +206,22 @@ static int fill(const struct tracked *t, int fd, int lock_fd, struct range r, in
 /* ---- reading ---- */
 
 /* A reader's request: `size` bytes from `offset` on, into `iov`. */
-struct wish {
+struct read_request {
     const struct iovec *iov;
     off_t offset;
     size_t size;
 };
 
-/* Gives the reader its bytes of the blocks `run`: from `pages`, which begin with the first of them, or from the file. */
-static int deliver(const struct wish *wish, struct range run, const char *pages, int fd)
+/*
+ * Copies the reader's part of the blocks `run`, either from `pages`, which start at the first of them, or
+ * from the file.
+ */
+static int deliver(const struct read_request *read_request, struct range run, const char *pages, int fd)
 {
-    off_t first = (off_t) run.first * BLOCK_SIZE, end = (off_t) run.end * BLOCK_SIZE, wish_end = wish->offset + (off_t) wish->size;
-    off_t from = first > wish->offset ? first : wish->offset, to = end < wish_end ? end : wish_end;
-    const struct iovec *part = wish->iov;
-    for (off_t part_at = wish->offset; part_at < to; part_at += (off_t) part++->iov_len) {
+    off_t first = (off_t) run.first * BLOCK_SIZE, end = (off_t) run.end * BLOCK_SIZE, wish_end = read_request->offset + (off_t) read_request->size;
+    off_t from = first > read_request->offset ? first : read_request->offset, to = end < wish_end ? end : wish_end;
+    const struct iovec *part = read_request->iov;
+    for (off_t part_at = read_request->offset; part_at < to; part_at += (off_t) part++->iov_len) {
         off_t part_end = part_at + (off_t) part->iov_len;
         off_t a = part_at > from ? part_at : from, b = part_end < to ? part_end : to;
         if (a >= b) continue;
@@ -213,15 +234,15 @@ static int deliver(const struct wish *wish, struct range run, const char *pages,
 }
 
 /*
- * Blocks that are not worth their room on the disk go to the reader alone, and stay REMOTE: no process has changed them in the file. So do all when the
- * disk is full.
+ * Blocks that are not worth caching go only to the reader and stay REMOTE, which is safe because no process
+ * has changed them in the file. When the disk is full, all blocks are treated that way.
  */
-static int read_run(const struct tracked *t, int fd, int lock_fd, const struct wish *wish, struct range run, int64_t deadline_ms)
+static int read_run(const struct tracked *t, int fd, int lock_fd, const struct read_request *read_request, struct range run, int64_t deadline_ms)
 {
     bool keep;
     agent_lock();
     const char *pages = fetch(t, lock_fd, run, deadline_ms, &keep);
-    int result = pages ? deliver(wish, run, pages, -1) : -1, err = errno;
+    int result = pages ? deliver(read_request, run, pages, -1) : -1, err = errno;
     if (pages && keep && store(t, fd, pages, run) < 0) {
         keep = false;
         if (errno != ENOSPC && errno != EDQUOT)
@@ -235,30 +256,30 @@ static int read_run(const struct tracked *t, int fd, int lock_fd, const struct w
 }
 
 /* Reads blocks in all states. The caller holds the lock on them. */
-static ssize_t read_mixed(const struct tracked *t, int fd, int lock_fd, struct wish wish, int64_t deadline_ms)
+static ssize_t read_mixed(const struct tracked *t, int fd, int lock_fd, struct read_request read_request, int64_t deadline_ms)
 {
     struct stat st;
     if (fstat(fd, &st) < 0) return -1;
-    if (wish.offset >= st.st_size) return 0;
-    if (wish.size > (size_t) (st.st_size - wish.offset)) wish.size = (size_t) (st.st_size - wish.offset);
-    struct range r = blocks_of(t, wish.offset, wish.size);
+    if (read_request.offset >= st.st_size) return 0;
+    if (read_request.size > (size_t) (st.st_size - read_request.offset)) read_request.size = (size_t) (st.st_size - read_request.offset);
+    struct range r = blocks_of(t, read_request.offset, read_request.size);
     for (struct range run = remote_run(t, r); run.first < run.end; run = remote_run(t, r)) {
-        if (deliver(&wish, (struct range) {r.first, run.first}, NULL, fd) < 0 || read_run(t, fd, lock_fd, &wish, run, deadline_ms) < 0) return -1;
+        if (deliver(&read_request, (struct range) {r.first, run.first}, NULL, fd) < 0 || read_run(t, fd, lock_fd, &read_request, run, deadline_ms) < 0) return -1;
         r.first = run.end;
     }
-    /* Behind the mapped part everything is in the file. */
-    return deliver(&wish, (struct range) {r.first, UINT32_MAX}, NULL, fd) < 0 ? -1 : (ssize_t) wish.size;
+    /* Past the mapped part, everything is in the file. */
+    return deliver(&read_request, (struct range) {r.first, UINT32_MAX}, NULL, fd) < 0 ? -1 : (ssize_t) read_request.size;
 }
 
 ssize_t read_absent(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
 {
-    struct wish wish = {iov, offset, total_size(iov, count)};
-    struct range r = blocks_of(t, offset, wish.size);
+    struct read_request read_request = {iov, offset, total_size(iov, count)};
+    struct range r = blocks_of(t, offset, read_request.size);
     int64_t deadline_ms = agent_deadline();
     int lock_fd = r.first < r.end ? lock_blocks(t, fd, r) : LOCK_DROPPED;
     if (lock_fd == LOCK_DROPPED) return real.preadv(fd, iov, count, offset);
     if (lock_fd < 0) return -1;
-    return unlock(lock_fd, all_present(t, r) ? real.preadv(fd, iov, count, offset) : read_mixed(t, fd, lock_fd, wish, deadline_ms));
+    return unlock(lock_fd, all_present(t, r) ? real.preadv(fd, iov, count, offset) : read_mixed(t, fd, lock_fd, read_request, deadline_ms));
 }
 
 int hold_whole(const struct tracked *t, int fd)
@@ -276,7 +297,7 @@ int hold_whole(const struct tracked *t, int fd)
 
 /* ---- changing ---- */
 
-/* `r`, and behind the end of a file that grows to there some more. */
+/* Returns `r`, extended by some more blocks if the file grows to its end. */
 static struct range with_marks_ahead(const struct tracked *t, struct range r, uint32_t length)
 {
     if (r.end <= length) return r;
@@ -297,7 +318,7 @@ ssize_t write_locked(const struct tracked *t, int fd, const struct iovec *iov, i
     struct range r = blocks_of(t, offset, size);
     if (r.first == r.end) return real.pwritev(fd, iov, count, offset);
     int64_t deadline_ms = agent_deadline();
-    /* No other process adds to the file meanwhile: PostgreSQL has a lock for that. */
+    /* No other process extends the file meanwhile, because PostgreSQL has a lock for that. */
     struct range changed = with_marks_ahead(t, r, length_of(t, fd));
     int lock_fd = lock_blocks(t, fd, changed);
     if (lock_fd == LOCK_DROPPED) return real.pwritev(fd, iov, count, offset);
@@ -314,7 +335,7 @@ int truncate_locked(const struct tracked *t, int fd, off_t size)
 {
     uint32_t length = length_of(t, fd), cut = (uint32_t) (size / BLOCK_SIZE);
     uint32_t end = (uint32_t) ((size + BLOCK_SIZE - 1) / BLOCK_SIZE);
-    /* The last block that stays may be cut through. */
+    /* The cut may fall inside the last remaining block. */
     struct range behind = {cut < length ? cut : length, t->nblocks};
     int64_t deadline_ms = agent_deadline();
     int lock_fd = behind.first < behind.end ? lock_blocks(t, fd, behind) : LOCK_DROPPED;
@@ -342,7 +363,7 @@ int allocate(const struct tracked *t, int fd, off_t offset, off_t size)
 
 int append_remote(const struct tracked *t, int fd, struct range r)
 {
-    /* The map of a new file says so already; one that was written to has marks ahead. */
+    /* A new file's map already has these marks, and a file that was written to is marked ahead. */
     if (r.first > 0) {
         int lock_fd = lock_blocks(t, fd, r);
         if (lock_fd < 0 || unlock(lock_fd, mark(t, lock_fd, r, REMOTE)) < 0) return -1;

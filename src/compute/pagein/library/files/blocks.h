@@ -1,11 +1,12 @@
 /*
- * How blocks of tracked files are read, written, cut off and added. The rules that keep it right:
+ * Reading, writing, truncating and extending tracked files. These rules keep it correct:
  *
- *   - Filling, overwriting, cutting off and giving up all happen under the lock on the map's bytes, so a late fill cannot land on a newer page.
- *   - It is an open-file-description lock: the kernel drops it when its holder dies, so no process waits for a dead one, and a
- *     block that a dead process left half filled is still REMOTE.
- *   - Without the lock only present blocks are read, and only CHANGED blocks are written; and when the sweeper was at work
- *     meanwhile, it is done once more with the lock.
+ *  - Filling, overwriting, truncating and evicting all happen under the lock on the map's bytes, so a late
+ *    fill cannot overwrite a newer page.
+ *  - It is an open file description lock, which the kernel releases when its holder dies. So no process
+ *    waits for a dead one, and a block that a dead process left half filled is still REMOTE.
+ *  - Without the lock, only present blocks are read and only CHANGED blocks are written. If the sweeper
+ *    was active meanwhile, the operation is repeated with the lock.
  */
 #ifndef OPENAURORA_PAGEIN_BLOCKS_H
 #define OPENAURORA_PAGEIN_BLOCKS_H
@@ -42,21 +43,23 @@ size_t total_size(const struct iovec *iov, int count);
 ssize_t read_absent(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset);
 
 /*
- * Writes under the lock: whole blocks need not be fetched first, those at the edges may. All or nothing for the caller: after
- * a failed write REMOTE blocks are still that, so whatever reached the file is overwritten by their fill.
+ * Writes under the lock. Whole blocks need not be fetched first, but partly covered ones may. After a failed
+ * write REMOTE blocks stay REMOTE, so their next fill overwrites whatever reached the file.
  */
 ssize_t write_locked(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset);
 
-/* Cuts off, or adds zeros: in both cases blocks behind the shorter end are new from then on. */
+/* Shortens the file or extends it with zeros. Either way, blocks past the shorter end count as new. */
 int truncate_locked(const struct tracked *t, int fd, off_t size);
 
-/* As posix_fallocate, whose result is an error number. */
+/* Like posix_fallocate, returns an error number. */
 int allocate(const struct tracked *t, int fd, off_t offset, off_t size);
 
-/* Adds blocks at the end of a file that are in storage only. -1 with errno. */
+/* Appends blocks that exist only in storage. Returns -1 with errno on failure. */
 int append_remote(const struct tracked *t, int fd, struct range r);
 
-/* Fetches all of a file, which stays whole for as long as the descriptor returned is open. -1 with errno. */
+/*
+ * Fetches a whole file, and pins it while the returned descriptor is open. Returns -1 with errno on failure.
+ */
 int hold_whole(const struct tracked *t, int fd);
 
 #pragma GCC visibility pop

@@ -1,10 +1,12 @@
 /*
- * CREATE DATABASE copies files here, unless it is told which strategy to use. PostgreSQL's own default writes all pages of the template into the log, some
- * megabytes, which three storage nodes would keep and replay. Told to copy files, it logs that alone, and storage copies its own pages. Its usual price,
- * two checkpoints, is little where nothing is synced to the disk and no full pages are logged.
+ * Makes CREATE DATABASE copy files unless the statement names a strategy. PostgreSQL's default writes every
+ * page of the template to the WAL: several megabytes that three storage nodes would store and replay. With
+ * file_copy it logs only the fact, and storage copies its own pages. The usual cost, two checkpoints, is
+ * small when nothing is synced to disk and no full pages are logged.
  *
- * A compute whose disk is too small leaves blocks that storage has out of the copy: they are REMOTE in the new files, and are read as of the record of the
- * copy, or later. A compute with room copies all, so that the first session need not wait until storage has made its own copy.
+ * If the compute's disk is too small, blocks that storage has are left out of the copy. They are REMOTE in
+ * the new files, and are read as of the copy's record or later. A compute with enough free space copies
+ * everything, so that the first session need not wait for storage to make its own copy.
  */
 #define _GNU_SOURCE
 #include "copies.h"
@@ -20,7 +22,7 @@
 #include "../cache/marks.h"
 #include "blocks.h"
 
-/* LSNs that tell the agent of a copy without a record: it has begun, or failed. */
+/* Special LSNs that tell the agent that a copy has begun or failed, and so has no record. */
 enum { COPY_BEGUN = 0, COPY_FAILED = 1 };
 
 static utility_hook next_utility;
@@ -65,7 +67,7 @@ ssize_t copy_skip(int fd, size_t size)
     return (ssize_t) size;
 }
 
-/* Tells the agent how the copy has ended, before any session can use the new database. */
+/* Tells the agent the outcome of the copy, before any session can use the new database. */
 static void on_transaction(int event, void *arg)
 {
     (void) arg;
@@ -91,7 +93,7 @@ static bool has_strategy(const struct list *options)
     return false;
 }
 
-/* The statement may be a prepared one, to be used again: it stays as it is. */
+/* A prepared statement may be executed again, so a copy of it is modified. */
 static void *with_strategy(void *planned)
 {
     void *copy = server.copyObjectImpl(planned);

@@ -9,11 +9,11 @@
 /* To be called when the server is joined. */
 void copies_join(void);
 
-/* Notes a file that PostgreSQL has just created: it may be the target of a copy. */
+/* Reports a file that PostgreSQL has just created, which may be the target of a copy. */
 void copy_created(int fd);
 /*
- * Passes over the next blocks of a tracked file that CREATE DATABASE copies, in the target as well, as far as storage has them. Returns how many of
- * `size` bytes are to be read then: all, for any other read. -1 with errno.
+ * While CREATE DATABASE copies a tracked file, skips the next blocks that storage has, in source and target.
+ * Returns how many of `size` bytes remain to be read (all, for any other read), or -1 with errno.
  */
 ssize_t copy_skip(int fd, size_t size);
 

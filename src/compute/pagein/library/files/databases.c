@@ -16,7 +16,7 @@
 
 #define MAGIC 0x4450414fu /* OAPD */
 
-/* As database-folders.ts writes it, sorted; a byte for the state of each follows behind the last. */
+/* The sorted list that database-directories.ts writes. It is followed by one state byte per entry. */
 struct databases {
     uint32_t magic, count;
     struct place at[];
@@ -65,7 +65,7 @@ size_t place_of(const char *rel, struct place *place)
     return rel[end] == '/' || rel[end] == '\0' ? (size_t) end : 0;
 }
 
-/* The first place that is not before this one. */
+/* Returns the index of the first entry that is not less than `place`. */
 static size_t lower_bound(struct place place)
 {
     size_t low = 0, high = list->count;
@@ -87,9 +87,9 @@ int database_ready(const char *rel, size_t length, struct place place)
     if (!list || i == list->count || list->at[i].spc != place.spc || list->at[i].db != place.db) return 0;
     if (!database_waits(i)) return 1;
     snprintf(name, sizeof name, "%.*s", (int) length, rel);
-    if (agent_make_folder(name, why, sizeof why) == 0) return 1;
-    int reason = errno == HISTORY_GONE ? HISTORY_GONE : EIO; /* "not found" would be believed */
-    complain("%s: could not make this folder, whose files are in storage: %s", name, why);
+    if (agent_make_directory(name, why, sizeof why) == 0) return 1;
+    int reason = errno == HISTORY_GONE ? HISTORY_GONE : EIO; /* never "not found", which PostgreSQL would believe */
+    complain("%s: could not create this directory, whose files are in storage: %s", name, why);
     errno = reason;
     return -1;
 }

@@ -19,7 +19,7 @@
 
 #define MAGIC 0x5050414fu /* OAPP */
 
-/* As storage sends them (packed-forks.ts), sorted; a byte for the state of each follows behind the last. */
+/* The sorted list as storage sends it (packed-forks.ts). It is followed by one state byte per entry. */
 struct late_file {
     uint32_t spc, db, rel;
     uint8_t fork;
@@ -30,7 +30,10 @@ struct contents {
     struct late_file files[];
 };
 
-/* WAITING: on the list only. From DONE on the list says nothing: the file is there like any other, or removed. */
+/*
+ * A WAITING file exists only in the list. Once it is DONE the list is irrelevant: the file exists like any
+ * other, or has been removed.
+ */
 enum { WAITING = 0, DONE = 1 };
 
 struct late_list {
@@ -42,7 +45,7 @@ struct late_list {
     char path[];
 };
 
-/* Lists that this process has used. None is ever taken away, so they are read without the mutex. */
+/* The lists that this process has used. None is ever removed, so they can be read without the mutex. */
 static struct late_list *lists;
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 
@@ -103,8 +106,9 @@ static struct late_list *load(const char *rel, size_t length, struct place place
 }
 
 /*
- * The list of the folder in which a path is. 2: this process has just seen to it that the folder is there; 1: it knew that; 0: the folder has no list; -1
- * with errno. `name`: the path behind the folder, without the slash.
+ * Finds the list of the directory that contains a path, and sets `name` to the rest of the path. Returns 2 if
+ * this process has just ensured that the directory exists, 1 if it knew that already, 0 if the directory has
+ * no list, and -1 with errno.
  */
 static int find_list(const char *rel, struct late_list **list, const char **name)
 {
@@ -118,7 +122,7 @@ static int find_list(const char *rel, struct late_list **list, const char **name
     return (*list = load(rel, length, place)) ? 2 : -1;
 }
 
-int late_folder(const char *rel, const struct late_list **list)
+int late_directory(const char *rel, const struct late_list **list)
 {
     const char *name;
     struct late_list *found = NULL;
@@ -166,7 +170,7 @@ static off_t state_at(const struct late_list *list, size_t i)
     return (const char *) list->states - (const char *) list->contents + (off_t) i;
 }
 
-/* The kernel drops the lock with its holder. Returns the descriptor that has it, or -1 with errno. */
+/* Returns the descriptor that holds the lock, or -1 with errno. The kernel releases it if we die. */
 static int lock_state(const struct late_list *list, size_t i)
 {
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = state_at(list, i), .l_len = 1};
@@ -188,7 +192,10 @@ static int set_done(int lock_fd, const struct late_list *list, size_t i)
     return real.pwrite(lock_fd, &done, 1, state_at(list, i)) == 1 ? 0 : -1;
 }
 
-/* The map is there before the file, and the file has its length before it has its name: no process ever sees less than all of it. */
+/*
+ * The map is created before the file, and the file gets its length before its name, so no process ever sees
+ * it incomplete.
+ */
 static int make_file(const struct late_file *file, const char *rel)
 {
     char data[PATH_MAX], map[PATH_MAX], fresh[PATH_MAX];
@@ -198,7 +205,7 @@ static int make_file(const struct late_file *file, const char *rel)
         errno = ENAMETOOLONG;
         return -1;
     }
-    /* A process made it, but could not mark it as done, on a full disk. */
+    /* Another process created it, but could not mark it as done because the disk was full. */
     if (faccessat(AT_FDCWD, data, F_OK, 0) == 0) return 0;
     if (marks > 0 && make_sparse(map, marks) < 0) return -1;
     if (make_sparse(fresh, (off_t) file->nblocks * BLOCK_SIZE) < 0) return -1;
@@ -214,15 +221,15 @@ int late_make(const char *rel)
     size_t i = found > 0 ? late_named(list, name) : SIZE_MAX;
     if (i == SIZE_MAX) {
         errno = saved;
-        return found == 2; /* the folder was not there when the path was looked for */
+        return found == 2; /* the directory did not exist when the path was looked up */
     }
     if (!late_waits(list, i)) return 1;
     int lock_fd = lock_state(list, i);
     int result = lock_fd < 0 || (late_waits(list, i) && (make_file(&list->contents->files[i], rel) < 0 || set_done(lock_fd, list, i) < 0)) ? -1 : 1;
     saved = errno;
-    if (result < 0) complain("%s: could not make this file, whose blocks are in storage: %s", rel, strerror(saved));
+    if (result < 0) complain("%s: could not create this file, whose blocks are in storage: %s", rel, strerror(saved));
     if (lock_fd >= 0) real.close(lock_fd);
-    /* "Not found" would be believed. */
+    /* PostgreSQL would believe "not found". */
     errno = saved == ENOENT ? EIO : saved;
     return result;
 }

@@ -1,6 +1,7 @@
 /*
- * Files of relations that are made when they are first used: the folder of a database begins with a list of them (files.ts), and a process that asks for
- * one finds it as if it had been there. Only the first segments of forks that have no other. The folder itself is made late, too (databases.h).
+ * Relation files that are created on first use. A database's directory starts with only a list of them
+ * (files.ts), and a process that asks for one finds it as if it had always existed. Only forks with a single
+ * segment are listed. The directory itself is created lazily too (databases.h).
  */
 #ifndef OPENAURORA_PAGEIN_LATE_H
 #define OPENAURORA_PAGEIN_LATE_H
@@ -12,23 +13,32 @@
 
 #pragma GCC visibility push(hidden)
 
-/* For a path that was not found. 1: it may be there now, so look again; 0: it is not, errno is as it was; -1 with errno. */
+/*
+ * Call this for a path that was not found. Returns 1 if it may exist now and should be looked up again, 0 if
+ * it does not (errno is preserved), and -1 with errno.
+ */
 int late_make(const char *rel);
 
-/* For a file that is about to be removed. 1: it was on the list only, and is not any more; 0: it was not; -1 with errno. */
+/*
+ * Call this before removing a file. Returns 1 if it existed only in the list and is now gone, 0 if not, and
+ * -1 with errno.
+ */
 int late_drop(const char *rel);
 
-/* For a path that was not found. As late_make, but makes no file: after 1 `st` is that of the file, after 2 look again. */
+/* Like late_make, but creates no file. After 1, `st` describes the file; after 2, look it up again. */
 int late_stat(const char *rel, struct stat *st);
 
-/* The list of one folder. It stays where it is. */
+/* The list of one directory. It is never moved or freed. */
 struct late_list;
-/* Finds the list of the folder with this path below the data directory, which is there afterwards. `list` is NULL if it has none. 0, or -1 with errno. */
-int late_folder(const char *rel, const struct late_list **list);
+/*
+ * Ensures that the directory with this relative path exists, and finds its list (NULL if it has none).
+ * Returns 0, or -1 with errno.
+ */
+int late_directory(const char *rel, const struct late_list **list);
 size_t late_count(const struct late_list *list);
-/* Whether the file has not been made, nor removed. */
+/* Whether the file has been neither created nor removed. */
 bool late_waits(const struct late_list *list, size_t i);
-/* The number of the file of this name; SIZE_MAX when it is not there. */
+/* Returns the index of the file with this name, or SIZE_MAX. */
 size_t late_named(const struct late_list *list, const char *name);
 void late_name(const struct late_list *list, size_t i, char *out, size_t size);
 

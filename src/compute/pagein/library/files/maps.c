@@ -90,7 +90,7 @@ int track(int fd, const char *rel, int flags)
         errno = EMFILE;
         goto out;
     }
-    marks = st.st_size < SEGMENT_BLOCKS ? (size_t) st.st_size : SEGMENT_BLOCKS; /* notes lie behind them */
+    marks = st.st_size < SEGMENT_BLOCKS ? (size_t) st.st_size : SEGMENT_BLOCKS; /* the fixups follow */
     map = mmap(NULL, marks, PROT_READ, MAP_SHARED, map_fd, 0);
     if (map == MAP_FAILED || !(t = malloc(sizeof *t + strlen(rel) + 1))) goto out;
     *t = (struct tracked) {map, (uint32_t) marks, 1, (flags & O_ACCMODE) == O_RDWR, st.st_dev, st.st_ino, 0};
@@ -122,18 +122,21 @@ int track_duplicate(int from, int to)
 
 /* ---- marks ---- */
 
-/* Has the kernel read a word, which fails where our own load would be a SIGBUS. No four marks have this value, so nothing waits. */
+/*
+ * Lets the kernel read a word, which fails where our own load would raise SIGBUS. No four marks have this
+ * value, so the call never blocks.
+ */
 static bool is_readable(const uint8_t *word)
 {
     return syscall(SYS_futex, word, FUTEX_WAIT_PRIVATE, UINT32_MAX, &(struct timespec) {0}, NULL, 0) == 0 || errno != EFAULT;
 }
 
-/* Through a descriptor a hole is read without free space. -1 when the mark cannot be read. */
+/* Reading a hole through a descriptor needs no free space. Returns -1 if the mark cannot be read. */
 static int read_mark(const struct tracked *t, uint32_t block)
 {
     char path[PATH_MAX];
     struct stat st;
-    uint8_t mark = REMOTE; /* if the file was dropped, which the lock finds out */
+    uint8_t mark = REMOTE; /* if the file was dropped, which taking the lock detects */
     int fd = map_path(path, t->rel) == 0 ? real.open(path, O_RDONLY | O_CLOEXEC) : -1;
     if (fd < 0) return errno == ENOENT ? mark : -1;
     bool is_read = fstat(fd, &st) == 0 && (st.st_dev != t->map_dev || st.st_ino != t->map_ino || real.pread(fd, &mark, 1, block) == 1);
@@ -141,7 +144,10 @@ static int read_mark(const struct tracked *t, uint32_t block)
     return is_read ? mark : -1;
 }
 
-/* A map is sparse, and tmpfs allocates a page even to read a hole through a mapping: when it is full, that is a SIGBUS. */
+/*
+ * A map is sparse, and tmpfs allocates a page even to read a hole through a mapping. If it is full, that
+ * raises SIGBUS.
+ */
 int first_state_of(const struct tracked *t, uint32_t block)
 {
     int saved = errno, mark = -1;

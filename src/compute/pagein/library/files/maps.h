@@ -1,6 +1,6 @@
 /*
- * Remote maps: which blocks of a file are in storage only. A map is read without a lock (mapped read-only), and only ever
- * changed by a holder of the map's file lock on that block's byte (blocks.c, sweep.c).
+ * Remote maps, which show the blocks of a file that exist only in storage. A map is mapped read-only and read
+ * without a lock. Only the holder of the file lock on a block's byte changes it (blocks.c, sweep.c).
  */
 #ifndef OPENAURORA_PAGEIN_MAPS_H
 #define OPENAURORA_PAGEIN_MAPS_H
@@ -14,7 +14,7 @@
 
 #pragma GCC visibility push(hidden)
 
-/* Marks in the smallest page of memory. */
+/* The number of marks in the smallest memory page. */
 #define PIECE_MARKS 4096
 
 /* The state of an open file that has a map. Shared by duplicates of the descriptor. */
@@ -29,13 +29,18 @@ struct tracked {
     char rel[]; /* path below the data directory */
 };
 
-/* The map of a file about to be created whose blocks may be given up; no other gets one. 0, or -1 with errno. */
+/*
+ * Creates the map for a file that is about to be created, if its blocks can be evicted. 0, or -1 with errno.
+ */
 int create_map(const char *rel);
 void remove_map(const char *rel);
 
 /* The state of a descriptor, or NULL for a local file. */
 struct tracked *tracked(int fd);
-/* Finds the map of a file just opened. 0 with or without one; -1 with errno: then the file must not be used. */
+/*
+ * Finds the map of a file that was just opened. Returns 0 whether or not it has one. After -1, with errno,
+ * the file must not be used.
+ */
 int track(int fd, const char *rel, int flags);
 /* Lets `to` stand for the same file as `from`. -1 with errno when it cannot. */
 int track_duplicate(int from, int to);

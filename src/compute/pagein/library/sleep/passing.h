@@ -1,4 +1,4 @@
-/* The messages between a postmaster and its door: one letter each, with sockets attached. */
+/* The messages between a postmaster and its activator: one letter each, with sockets attached. */
 #ifndef OPENAURORA_PAGEIN_PASSING_H
 #define OPENAURORA_PAGEIN_PASSING_H
 
@@ -10,17 +10,20 @@
 
 #pragma GCC visibility push(hidden)
 
-/* The door's signal that a postmaster is to send CALL_RUNG. PostgreSQL has no use for it, and other programs ignore it. */
-#define BELL SIGWINCH
-/* Most sockets in one message; PostgreSQL's MAXLISTEN. */
+/*
+ * The activator sends this signal to make the postmaster send CALL_EXCHANGE. PostgreSQL does not use it, and
+ * other programs ignore it.
+ */
+#define ACTIVATOR_SIGNAL SIGWINCH
+/* Maximum number of sockets in a message; PostgreSQL's MAXLISTEN. */
 #define PASSED_MAX 64
 
-/* The letters are small ones, because HTTP comes to the same socket. */
+/* The letters are in lower case, because HTTP requests arrive at the same socket. */
 enum {
-    CALL_TAKE = 't',   /* a starting postmaster asks for the listening sockets, and gets them with ANSWER_SHUT */
-    CALL_RUNG = 'r',   /* a running one brings its listening sockets, and gets clients that the door has accepted for it, with: */
+    CALL_TAKE = 't',   /* a starting postmaster asks for the listening sockets; they come with ANSWER_SHUT */
+    CALL_EXCHANGE = 'r',   /* a running one sends its listening sockets, and gets the waiting clients with: */
     ANSWER_OPEN = 'o', /* accept clients */
-    ANSWER_SHUT = 's', /* leave them to the door */
+    ANSWER_SHUT = 's', /* leave them to the activator */
 };
 
 struct passed {
@@ -29,11 +32,11 @@ struct passed {
 };
 
 bool passing_send(int fd, char letter, const struct passed *sockets);
-/* As recv(). The sockets are closed at an exec. */
+/* Like recv(). The received sockets are close-on-exec. */
 ssize_t passing_receive(int fd, void *bytes, size_t size, struct passed *sockets);
 void passing_close(struct passed *sockets);
 
-/* False: the path is too long. */
+/* Returns false if the path is too long. */
 bool unix_address(struct sockaddr_un *address, const char *path);
 /* Whether the socket is a unix socket; then `address` has its path. */
 bool unix_address_of(int fd, struct sockaddr_un *address);

@@ -15,22 +15,22 @@
 
 /* False in the postmaster's children, and in other programs. */
 static bool is_postmaster;
-static struct sockaddr_un door, shared_file;
+static struct sockaddr_un activator, shared_file;
 static bool is_shared, is_shut;
-static volatile sig_atomic_t is_rung, is_quitting;
+static volatile sig_atomic_t is_signaled, is_quitting;
 static struct sigaction own_quit;
 
 static struct passed listeners;
-/* The wait for clients, and the event by which PostgreSQL knows each listener in it. */
+/* The postmaster's epoll instance, and the event that PostgreSQL registered for each listening socket. */
 static int wait_set = -1;
 static struct epoll_event wanted[PASSED_MAX];
-/* Clients from the door, for the next calls of accept(). */
+/* Clients from the activator, for the next calls of accept(). */
 static struct passed clients;
 
-static void on_bell(int number)
+static void on_activator_signal(int number)
 {
     (void) number;
-    is_rung = 1;
+    is_signaled = 1;
 }
 
 static void on_quit(int number)
@@ -39,7 +39,10 @@ static void on_quit(int number)
     own_quit.sa_handler(number);
 }
 
-/* SIGQUIT comes when the daemon is killed, or gives this server up. Clients are then left to the next one. */
+/*
+ * SIGQUIT arrives when the daemon is killed or abandons this server. Clients are then left for the next
+ * server.
+ */
 static void notice_quit(void)
 {
     if (own_quit.sa_handler) return;
@@ -59,12 +62,12 @@ bool postmaster_configure(const char *path, pid_t daemon)
 {
     if (getppid() != daemon) return true;
     is_postmaster = true;
-    sigaction(BELL, &(struct sigaction) {.sa_handler = on_bell, .sa_flags = SA_RESTART}, NULL);
+    sigaction(ACTIVATOR_SIGNAL, &(struct sigaction) {.sa_handler = on_activator_signal, .sa_flags = SA_RESTART}, NULL);
     pthread_atfork(NULL, NULL, on_fork);
-    return unix_address(&door, path);
+    return unix_address(&activator, path);
 }
 
-/* Returns the door's answer; 0 without a door. */
+/* Returns the activator's answer, or 0 if there is no activator. */
 static char call(char letter, const struct passed *brought, struct passed *got)
 {
     char answer = 0;
@@ -73,8 +76,8 @@ static char call(char letter, const struct passed *brought, struct passed *got)
     if (fd < 0) return 0;
     struct timeval patience = {.tv_sec = ANSWER_SECONDS};
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-    if (connect(fd, (struct sockaddr *) &door, sizeof door) == 0 && (!passing_send(fd, letter, brought) || passing_receive(fd, &answer, 1, got) != 1))
-        complain("the door at %s does not answer", door.sun_path);
+    if (connect(fd, (struct sockaddr *) &activator, sizeof activator) == 0 && (!passing_send(fd, letter, brought) || passing_receive(fd, &answer, 1, got) != 1))
+        complain("the activator at %s does not answer", activator.sun_path);
     real.close(fd);
     return answer;
 }
@@ -85,7 +88,7 @@ static void share(const struct passed *sockets)
     is_shared = true;
     for (int i = 0; i < sockets->count; i++) {
         if (unix_address_of(sockets->fds[i], &address)) shared_file = address;
-        /* The queue has to hold all who come while the door changes hands. */
+        /* The backlog must hold every client that connects during a handover. */
         real.listen(sockets->fds[i], SOMAXCONN);
     }
 }
@@ -142,7 +145,7 @@ int postmaster_epoll_ctl(int epoll, int operation, int fd, struct epoll_event *e
     return real.epoll_ctl(epoll, operation, fd, event);
 }
 
-/* False: the listeners are in the wait no more, for PostgreSQL is at the end of its stop. */
+/* Returns false if the sockets have left the epoll set, which means that PostgreSQL has almost shut down. */
 static bool set_shut(bool shut)
 {
     is_shut = shut;
@@ -151,11 +154,11 @@ static bool set_shut(bool shut)
     return are_watched;
 }
 
-static void answer_bell(void)
+static void exchange_with_activator(void)
 {
-    is_rung = 0;
+    is_signaled = 0;
     if (!set_shut(is_shut)) return;
-    char answer = call(CALL_RUNG, &listeners, &clients);
+    char answer = call(CALL_EXCHANGE, &listeners, &clients);
     if (!answer) return;
     if (!is_shared) share(&listeners);
     set_shut(answer == ANSWER_SHUT);
@@ -163,14 +166,17 @@ static void answer_bell(void)
 
 bool postmaster_waits_on(int epoll) { return is_postmaster && epoll == wait_set; }
 
-/* The bell is answered here and not in its handler: every client that was accepted before has its process by now, where the daemon finds it. */
+/*
+ * The activator's signal is handled here and not in the signal handler. By this point every client accepted
+ * earlier has a backend, where the daemon will find it.
+ */
 int postmaster_epoll_wait(int epoll, struct epoll_event *events, int max, int timeout)
 {
-    sigset_t bell, before;
-    sigemptyset(&bell);
-    sigaddset(&bell, BELL);
-    sigprocmask(SIG_BLOCK, &bell, &before);
-    if (is_rung && clients.count == 0 && !is_quitting) answer_bell();
+    sigset_t blocked, before;
+    sigemptyset(&blocked);
+    sigaddset(&blocked, ACTIVATOR_SIGNAL);
+    sigprocmask(SIG_BLOCK, &blocked, &before);
+    if (is_signaled && clients.count == 0 && !is_quitting) exchange_with_activator();
     if (is_shared) notice_quit();
     int n = 1;
     if (clients.count > 0) events[0] = (struct epoll_event) {.events = EPOLLIN, .data = wanted[0].data};
@@ -188,7 +194,7 @@ int postmaster_epoll_wait(int epoll, struct epoll_event *events, int max, int ti
 
 int postmaster_accept(int fd, struct sockaddr *address, socklen_t *size)
 {
-    /* The signal has come since the wait, and PostgreSQL would refuse the client. */
+    /* SIGQUIT has arrived since the wait, and PostgreSQL would refuse the client. */
     if (is_postmaster && is_quitting) {
         errno = EAGAIN;
         return -1;
@@ -196,10 +202,10 @@ int postmaster_accept(int fd, struct sockaddr *address, socklen_t *size)
     if (clients.count == 0) return real.accept(fd, address, size);
     int client = clients.fds[0];
     memmove(clients.fds, clients.fds + 1, --clients.count * sizeof(int));
-    /* A client that has gone has no address any more; its process ends at its first read. */
-    socklen_t room = *size;
+    /* A client that has disconnected has no address. Its backend exits at the first read. */
+    socklen_t capacity = *size;
     if (getpeername(client, address, size) < 0) {
-        *size = room;
+        *size = capacity;
         getsockname(client, address, size);
     }
     return client;

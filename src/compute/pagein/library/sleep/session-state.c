@@ -14,7 +14,7 @@
 
 struct name {
     struct name *next;
-    /* As of the last commit, and if the present transaction commits. */
+    /* Whether it exists as of the last commit, and whether it will if the current transaction commits. */
     bool exists, will_exist;
     char text[];
 };
@@ -58,7 +58,7 @@ static void add(struct names *names, const char *text)
     name->will_exist = true;
 }
 
-/* NULL: all channels. A savepoint may yet be rolled back, and to stay awake is the safe error. */
+/* NULL means all channels. A savepoint may still be rolled back, and it is safer to stay awake. */
 static void unlisten(const char *text)
 {
     if (server.IsSubTransaction()) return;

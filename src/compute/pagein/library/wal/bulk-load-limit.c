@@ -16,38 +16,55 @@
 #include "walgate.h"
 
 #define SECOND 1000000000ull
-/* Log that a process may write whatever the rate is: bytes a second, and bytes at once. A busy session's small transactions are less. */
+/*
+ * The WAL that a process may write regardless of the rate limit: bytes per second, and in one burst. The
+ * small transactions of a busy session stay below this.
+ */
 #define FREE_RATE (1u << 20)
 #define FREE_BYTES (1u << 20)
-/* A load hands its log on in steps, several to a window, so that the quorum has work while it writes the next. A small transaction is less than a step. */
+/*
+ * A load flushes its WAL in steps, several per window, so that the quorum has work while the next step is
+ * written. A small transaction is less than one step.
+ */
 #define STEPS_OF_WINDOW 4
 #define STEP_BYTES_MIN (32u << 10)
 /* The kernel rounds this up to its tick. */
 #define TIMER_US 1000
-/* A load that is ahead of the quorum may write many windows in one tick: behind a wait it is looked at sooner, at doubling intervals. */
+/*
+ * A load that is ahead of the quorum may write many windows in one tick. So after a wait it is checked
+ * sooner, at doubling intervals.
+ */
 #define RECHECK_US_MIN 100
 #define RECHECK_US_MAX 3200
-/* So is the build of an index, while the window is narrow: the quorum is slow then, or its rate unknown. */
+/*
+ * So is an index build while the window is narrow, which means that the quorum is slow or its rate unknown.
+ */
 #define RECHECK_US_INDEX 200
 #define NARROW_BYTES (512u << 10)
-/* So is all work while the quorum is known to take under 1 MB/s: the log of one tick would keep it busy for a second. */
+/*
+ * So is all work while the quorum is known to accept less than 1 MB/s: one tick's WAL would keep it busy for
+ * a second.
+ */
 #define RECHECK_US_SLOW 400
 #define SLOW_BYTES (256u << 10)
-/* A wait looks again after an eighth of the time that it has taken, within these bounds. */
+/* A wait checks again after an eighth of its duration so far, within these bounds. */
 #define PAUSE_NS_MIN (SECOND / 4000)
 #define PAUSE_NS_MAX (SECOND / 100)
-/* A wait for the rate takes no longer at a time: the daemon works out a new rate only when log comes. */
+/* The longest single wait for the rate limit. The daemon computes a new rate only when WAL arrives. */
 #define TURN_NS_MAX SECOND
-/* A booking may begin this long ago: the time in which the log was made counts towards its turn. */
+/* A reservation may start this far in the past, so the time spent producing the WAL counts towards it. */
 #define SLACK_NS (SECOND / 50)
-/* A quorum that takes nothing for this long is away. */
+/* A quorum that accepts nothing for this long is considered unavailable. */
 #define AWAY_NS (2 * SECOND)
 
-/* When the log that all processes together were allowed to write will have been written at the daemon's rate; shared by them. */
+/*
+ * Shared by all processes: the time at which all WAL reserved so far will have been written at the daemon's
+ * rate.
+ */
 static uint64_t *booked_until;
-/* This process's count of log bytes, as of the last time that it kept to the window, and to the rate. */
+/* This process's WAL byte count when it was last checked against the window, and against the rate. */
 static volatile uint64_t in_window, in_rate;
-/* Only processes that run transactions are limited, and they have the timer. */
+/* Only processes that run transactions are limited, and only they have the timer. */
 static volatile sig_atomic_t has_timer, has_recheck, is_visiting, recheck_us = RECHECK_US_MAX;
 static timer_t recheck;
 
@@ -68,13 +85,16 @@ static bool has_step_for_window(void)
 
 static bool has_step_for_rate(void) { return walgate_rate() != 0 && logged_bytes() - in_rate >= STEP_BYTES_MIN; }
 
-/* Sleeps for a moment of a wait that began at `since`. False: the wait must end, for PostgreSQL has a cancel or the like to handle. */
+/*
+ * Sleeps briefly within a wait that began at `since`. Returns false if the wait must end because PostgreSQL
+ * has an interrupt to handle.
+ */
 static bool pause_in_wait(uint64_t since)
 {
     static uint32_t event;
     if (*server.InterruptPending) return false;
     uint64_t ns = (now_ns() - since) / 8;
-    if (ns >= PAUSE_NS_MAX && server_is_orphan()) _exit(1); /* the log will never be durable */
+    if (ns >= PAUSE_NS_MAX && server_is_orphan()) _exit(1); /* the WAL will never be durable */
     struct timespec pause = {0, (long) (ns < PAUSE_NS_MIN ? PAUSE_NS_MIN : ns < PAUSE_NS_MAX ? ns : PAUSE_NS_MAX)};
     if (event == 0) event = server.WaitEventExtensionNew("AuroraBulkLoad");
     **server.my_wait_event_info = event;
@@ -82,25 +102,27 @@ static bool pause_in_wait(uint64_t since)
     return true;
 }
 
-/* Waits until the window has room for another step like the last one. Returns whether it had to. */
+/* Waits until another step like the last one fits into the window. Returns whether it had to wait. */
 static bool keep_to_window(void)
 {
-    /* The durable LSN at which this process waits, and since when; 0 once it has room again. */
+    /* The durable LSN at which this process is waiting, and since when; 0 once it can continue. */
     static uint64_t stuck_at, stuck_since;
     uint64_t end = *server.XactLastRecEnd, step = logged_bytes() - in_window, since = now_ns();
-    /* PostgreSQL by itself lets up to a segment gather, which the next commit would have to wait for. */
+    /*
+     * On its own, PostgreSQL lets up to a segment accumulate, which the next commit would have to wait for.
+     */
     server.XLogFlush(end);
     bool has_waited = false;
     for (;; has_waited = true) {
         uint64_t window = walgate_window(), durable = walgate_durable();
         /* A step may be one record. */
-        uint64_t on_the_way = end - durable > step ? end - durable : step;
-        if (window == 0 || end <= durable || on_the_way + step <= window) {
+        uint64_t in_flight = end - durable > step ? end - durable : step;
+        if (window == 0 || end <= durable || in_flight + step <= window) {
             stuck_since = 0;
             break;
         }
         if (stuck_since == 0 || durable != stuck_at) stuck_at = durable, stuck_since = now_ns();
-        /* A query that only prunes pages must go on without a quorum. */
+        /* A query that only prunes pages must be able to continue without a quorum. */
         if (now_ns() - stuck_since >= AWAY_NS && server.GetTopTransactionIdIfAny() == 0) break;
         if (!pause_in_wait(since)) return true;
     }
@@ -108,7 +130,7 @@ static bool keep_to_window(void)
     return has_waited;
 }
 
-/* Log that this process has written since the last call, beyond its free allowance. */
+/* WAL that this process has written since the last call, beyond its free allowance. */
 static uint64_t beyond_free(uint64_t now)
 {
     static uint64_t looked_at;
@@ -125,7 +147,7 @@ static uint64_t beyond_free(uint64_t now)
     return beyond;
 }
 
-/* Books the time that these bytes take, behind the bookings of other processes. Returns when it ends. */
+/* Reserves the time that these bytes take, after the reservations of other processes. Returns its end. */
 static uint64_t book(uint64_t bytes, uint64_t rate, uint64_t now)
 {
     uint64_t takes = (uint64_t) ((double) bytes / (double) rate * SECOND);
@@ -144,7 +166,7 @@ static void keep_to_rate(void)
     while (walgate_rate() != 0 && now_ns() < until && pause_in_wait(since)) continue;
 }
 
-/* Zero cancels it. Safe in a signal handler, and leaves errno as it is. */
+/* Zero cancels it. Safe in a signal handler, and preserves errno. */
 static void set_recheck(int us)
 {
     int saved = errno;
@@ -160,7 +182,10 @@ static bool is_quorum_slow(void)
     return has_timer && walgate_window() != 0 && walgate_window() < SLOW_BYTES && *server.MyBackendType != B_AUTOVAC_WORKER;
 }
 
-/* A process that waits for others needs no recheck. An index build can log two records of 256 KiB within RECHECK_US_SLOW. */
+/*
+ * A process that waits for others needs no recheck. An index build can WAL two records of 256 KiB within
+ * RECHECK_US_SLOW.
+ */
 static void plan_recheck(void)
 {
     uint32_t event = **server.my_wait_event_info;
@@ -174,13 +199,16 @@ static void visit(void *unused)
     (void) unused;
     int saved = errno;
     bool has_waited = false;
-    /* Not behind a commit, whose answer is due; nor while it reads from its client, where a cancel could not end the wait. */
+    /*
+     * Do not wait after a commit, whose reply is due, or while reading from the client, where a cancel could
+     * not end the wait.
+     */
     if (*server.XactLastRecEnd != 0 && *server.QueryCancelHoldoffCount == 0) {
         uint32_t event = **server.my_wait_event_info;
         is_visiting = true;
         has_waited = has_step_for_window() && keep_to_window();
         if (has_step_for_rate()) keep_to_rate();
-        else if (walgate_rate() == 0) __atomic_store_n(booked_until, 0, __ATOMIC_RELAXED); /* turns of an earlier rate */
+        else if (walgate_rate() == 0) __atomic_store_n(booked_until, 0, __ATOMIC_RELAXED); /* drop reservations at an earlier rate */
         is_visiting = false;
         **server.my_wait_event_info = event;
     }
@@ -203,7 +231,10 @@ static void on_timer(int signal)
     plan_recheck();
 }
 
-/* GIN, GiST and SP-GiST make a whole index without log, and then log its pages as fast as memory is copied, with no call in between. */
+/*
+ * GIN, GiST and SP-GiST build a whole index without WAL, and then log its pages at memory speed with no
+ * system call in between.
+ */
 static bool may_log_in_a_burst(void)
 {
     uint64_t window = walgate_window();
@@ -223,7 +254,10 @@ void bulk_load_limit_waits(bool begins)
     if (is_quorum_slow()) set_recheck(begins ? 0 : RECHECK_US_SLOW);
 }
 
-/* The first timer counts time in user mode alone: it wakes no process, and interrupts no system call. A fork inherits neither. */
+/*
+ * The first timer counts only time in user mode, so it wakes no process and interrupts no system call. A fork
+ * inherits neither timer.
+ */
 static void start_timer(void)
 {
     static const struct itimerval every = {{0, TIMER_US}, {0, TIMER_US}};
@@ -231,17 +265,20 @@ static void start_timer(void)
     has_recheck = setitimer(ITIMER_VIRTUAL, &every, NULL) == 0 && timer_create(CLOCK_MONOTONIC, &by_signal, &recheck) == 0;
     if (!has_recheck) complain("could not start the timers that slow bulk loads: %s", strerror(errno));
     has_timer = true;
-    plan_recheck(); /* the first statement may be there without a wait */
+    plan_recheck(); /* the first statement may arrive without a wait */
 }
 
-/* A commit that has waited for the quorum leaves no log on the way. Transactions that have not waited add up, beyond the free rate. */
+/*
+ * A commit that has waited for the quorum leaves no WAL in flight. The WAL of transactions that have not
+ * waited accumulates, beyond the free rate.
+ */
 static void on_transaction(int event, void *arg)
 {
     static uint64_t ended_at;
     (void) arg;
     if (event != XACT_COMMIT && event != XACT_PREPARE && event != XACT_ABORT) return;
     if (!has_timer) start_timer(); /* every process that can write has a transaction while it starts */
-    /* An error may have ended a visit. */
+    /* An error may have interrupted a visit. */
     is_visiting = false;
     recheck_us = RECHECK_US_MAX;
     uint64_t forgiven = logged_bytes() - in_window;

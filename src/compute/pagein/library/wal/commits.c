@@ -1,12 +1,17 @@
 /*
- * An answer means durable, and so does a row that others see. A session that waits for its synchronous standby, here the write quorum, ends the wait when
- * it is cancelled or terminated (SyncRepWaitForLSN, syncrep.c), and its transaction is committed for all to see: but the only copy would be on a disk that
- * is a cache. So neither comes through from the moment when a transaction begins to commit to the one when it is durable. Every cancel is a SIGINT, timeouts
- * included, and every termination a SIGTERM: both are blocked, and the kernel keeps them. One that came before is handled first, for the transaction can
- * still fail. An immediate shutdown ends the session at once, and makes nothing visible.
+ * A commit is acknowledged, and its rows become visible, only once it is durable.
  *
- * A commit waits for the quorum wherever PostgreSQL would flush it to the local disk: with synchronous_commit = local, and where it overrides "off". So does
- * a subscription, whatever it is set to: it tells the publisher that all is safe which is flushed here, and the publisher forgets it then.
+ * PostgreSQL stops waiting for its synchronous standby, here the write quorum, when the session is cancelled
+ * or terminated (SyncRepWaitForLSN, syncrep.c). The transaction then becomes visible, although its only copy
+ * is on a disk that is just a cache. So both are held back from the start of a commit until it is durable.
+ * Every cancel, including a timeout, is a SIGINT, and every termination is a SIGTERM: both are blocked, and
+ * the kernel keeps them pending. A signal that arrived earlier is handled first, while the transaction can
+ * still abort. An immediate shutdown ends the session at once and makes nothing visible.
+ *
+ * A commit waits for the quorum wherever PostgreSQL would flush it to the local disk: also with
+ * synchronous_commit = local, and where PostgreSQL overrides "off". A subscription waits whatever its setting
+ * is, because it tells the publisher that everything flushed here is safe, and the publisher then discards
+ * it.
  */
 #define _GNU_SOURCE
 #include "commits.h"
@@ -24,7 +29,7 @@
 #define ADMIN_SHUTDOWN "57P01"
 
 static bool held;
-/* The statement that runs is always committed synchronously. */
+/* Whether the current statement always commits synchronously. */
 static bool is_forced;
 /* The session's own synchronous_commit, while it commits under another one. */
 static int asked = NOTHING_ASKED;
@@ -53,14 +58,19 @@ static bool drops_files(void)
     return server.smgrGetPendingDeletes(true, &files) > 0;
 }
 
-/* Vacuum chooses "local" for itself, to go on when there is no quorum: no client is answered by its commit. */
+/*
+ * Vacuum chooses "local" for itself so that it can continue without a quorum. No client waits for its commit.
+ */
 static bool needs_quorum(int level)
 {
     if (level == COMMIT_LOCAL_FLUSH) return *server.MyBackendType != B_AUTOVAC_WORKER;
     return level == COMMIT_OFF && (is_forced || *server.MyLogicalRepWorker != NULL || drops_files());
 }
 
-/* A signal that was noted but not handled, because interrupts are held already, comes again when the signals are let through. */
+/*
+ * A signal that is pending in PostgreSQL, because interrupts were already held, is raised again when signals
+ * are unblocked.
+ */
 static void defer(volatile int *pending, int signal)
 {
     if (!*pending) return;
@@ -83,14 +93,18 @@ static void begin_commit(void)
     hold_signals();
     int level = *server.synchronous_commit;
     if (!needs_quorum(level)) return;
-    /* A subscription's worker keeps the level: it ends prepared transactions without a statement, where no hook could raise it. */
+    /*
+     * A subscription worker keeps the raised level: it finishes prepared transactions without a statement,
+     * where no hook could raise it.
+     */
     if (!*server.MyLogicalRepWorker) asked = level;
     commit_with(COMMIT_REMOTE_FLUSH);
 }
 
 /*
- * An error would tell the client that its transaction has failed. So a cancel or a timeout that came during the commit is dropped, and a session that
- * was terminated ends without an answer, as when PostgreSQL's own wait is cut short.
+ * An error would tell the client that its transaction has failed. So a cancel or timeout that arrived during
+ * the commit is dropped, and a terminated session ends without a reply, as it does when PostgreSQL's own wait
+ * is interrupted.
  */
 static void prevent_late_error(void)
 {
@@ -101,10 +115,13 @@ static void prevent_late_error(void)
     *server.whereToSendOutput = DEST_NONE;
 }
 
-/* PostgreSQL holds interrupts here, so the signals that are let through only set their flags. */
+/* PostgreSQL holds interrupts here, so the unblocked signals only set their flags. */
 static void end_commit(bool has_failed)
 {
-    /* A procedure or VACUUM commits within its statement, which can still be cancelled. So can the work of a process without a client. */
+    /*
+     * A procedure or VACUUM commits within its statement, which can still be cancelled. So can the work of a
+     * process without a client.
+     */
     bool ends_statement = *server.ActivePortal == NULL;
     bool has_changed = is_forced || server.GetTopTransactionIdIfAny() != 0;
     if (ends_statement || has_failed) is_forced = false;
@@ -117,8 +134,9 @@ static void end_commit(bool has_failed)
 }
 
 /*
- * Waits for the quorum where a subscription's worker would confirm log that no commit of its own has waited for: the end of a prepared transaction,
- * which it logs without a statement, and the last commit of the worker before it, which may have been terminated while it waited.
+ * Waits for the quorum where a subscription worker would confirm WAL that none of its commits has waited for.
+ * That is the end of a prepared transaction, which it logs without a statement, and the last commit of the
+ * previous worker, which may have been terminated while waiting.
  */
 static void secure_subscription(void)
 {
@@ -146,7 +164,7 @@ static void on_transaction(int event, void *arg)
     if (event == XACT_PRE_COMMIT && *server.MyLogicalRepWorker) secure_subscription();
 }
 
-/* Both end another transaction than their own, and wait for that before theirs commits, which follows at once. */
+/* Both statements finish another transaction and wait for it. Their own commit follows immediately. */
 static bool ends_prepared(const char *tag) { return strcmp(tag, "COMMIT PREPARED") == 0 || strcmp(tag, "ROLLBACK PREPARED") == 0; }
 
 /* The statements that call ForceSyncCommit(), whose flag PostgreSQL does not export. */
@@ -161,7 +179,10 @@ static bool forces_flush(const char *tag)
 static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion)
 {
     const char *tag = server.GetCommandTagName(server.CreateCommandTag(statement));
-    /* A subtransaction refuses the statement, and its transaction goes on: nothing would let cancels through again. */
+    /*
+     * In a subtransaction the statement is refused and the transaction continues, so nothing would unblock
+     * cancels again.
+     */
     bool commits_now = ends_prepared(tag) && !server.IsSubTransaction();
     if (commits_now || forces_flush(tag)) is_forced = true;
     if (commits_now) begin_commit();
@@ -175,17 +196,21 @@ static bool waits_for_quorum(void)
 }
 
 /*
- * PostgreSQL waits by epoll_wait. A session that waits with interrupts allowed has not committed yet, and checks for them afterwards: it may wait for the
- * lock that NOTIFY takes while it commits, or for another server's commit. There a cancel is welcome.
+ * PostgreSQL waits with epoll_wait. A session that waits with interrupts enabled has not committed yet, and
+ * checks for them afterwards. It may be waiting for the lock that NOTIFY takes at commit, or for another
+ * server's commit. A cancel is safe there.
  */
 int commits_epoll_wait(int epoll, struct epoll_event *events, int max, int timeout)
 {
     bool is_commit = server_joined && waits_for_quorum(), is_cancellable = held && *server.InterruptHoldoffCount == 0;
-    if (is_commit) hold_signals(); /* news only to a subscription's worker that ends a prepared transaction */
+    if (is_commit) hold_signals(); /* matters only to a subscription worker ending a prepared transaction */
     if (is_cancellable) mask(SIG_UNBLOCK);
     int n = real.epoll_wait(epoll, events, max, timeout);
     if (is_cancellable) mask(SIG_BLOCK);
-    /* The postmaster's pipe has closed. PostgreSQL would end the wait, and show the commit to the sessions that still run. */
+    /*
+     * The postmaster's pipe has closed. PostgreSQL would end the wait and make the commit visible to the
+     * remaining sessions.
+     */
     if (is_commit && n > 0 && (events[0].events & EPOLLHUP)) _exit(1);
     return n;
 }

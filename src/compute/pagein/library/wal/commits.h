@@ -1,4 +1,4 @@
-/* Keeps a commit that waits for storage from being answered or seen because its session was cancelled or terminated. */
+/* Prevents a cancel or termination from acknowledging or exposing a commit that still waits for storage. */
 #ifndef OPENAURORA_PAGEIN_COMMITS_H
 #define OPENAURORA_PAGEIN_COMMITS_H
 

@@ -14,7 +14,10 @@
 static utility_hook next_utility;
 static sql_function flush_lsn, switch_wal, create_restore_point, log_standby_snapshot, emit_text, emit_bytea, origin_progress, session_progress;
 
-/* The insert position is where the next record begins, which may be behind a page header that is not written yet. */
+/*
+ * The insert position is the start of the next record, which may follow a page header that is not written
+ * yet.
+ */
 static uint64_t end_of_last_record(void)
 {
     uint64_t next = server.GetXLogInsertRecPtr();
@@ -24,7 +27,10 @@ static uint64_t end_of_last_record(void)
 
 void flushes_complete_record(uint64_t flushed)
 {
-    /* A flush ends at the end of a record or of a page. A process that holds interrupts may hold a lock that writers of WAL need. */
+    /*
+     * A flush ends at the end of a record or of a page. A process that holds interrupts may hold a lock that
+     * writers of WAL need.
+     */
     if (flushed % WAL_PAGE_SIZE == 0 && *server.InterruptHoldoffCount == 0) server.XLogFlush(end_of_last_record());
 }
 
@@ -42,7 +48,7 @@ void flushes_wait(uint64_t end)
     }
 }
 
-/* Waits for all that is flushed and for this transaction's records, and returns `result`. */
+/* Waits until all flushed WAL and this transaction's records are durable, and returns `result`. */
 static uint64_t when_durable(uint64_t result)
 {
     static uint32_t event;
@@ -67,7 +73,10 @@ static uint64_t durable_switch_wal(struct call *call) { return when_durable(swit
 static uint64_t durable_restore_point(struct call *call) { return when_durable(create_restore_point(call)); }
 static uint64_t durable_standby_snapshot(struct call *call) { return when_durable(log_standby_snapshot(call)); }
 
-/* pg_logical_emit_message(transactional, prefix, content, flush): a transactional message is flushed by its commit. */
+/*
+ * pg_logical_emit_message(transactional, prefix, content, flush): a transactional message is flushed by its
+ * commit.
+ */
 static uint64_t emit(sql_function original, struct call *call)
 {
     return !is_true(call, 0) && is_true(call, 3) ? when_durable(original(call)) : original(call);
@@ -85,7 +94,10 @@ static uint64_t progress(sql_function original, struct call *call)
 static uint64_t durable_origin_progress(struct call *call) { return progress(origin_progress, call); }
 static uint64_t durable_session_progress(struct call *call) { return progress(session_progress, call); }
 
-/* CHECKPOINT makes asynchronous commits safe, and the positions of slots, whose records the checkpointer has flushed. */
+/*
+ * CHECKPOINT makes asynchronous commits durable, and also the slot positions whose records the checkpointer
+ * has flushed.
+ */
 static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion)
 {
     bool is_checkpoint = statement_is(statement, "CHECKPOINT");

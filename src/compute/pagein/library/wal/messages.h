@@ -1,10 +1,12 @@
 /*
- * The daemon's messages for storage: settings files, unlogged blocks, marks of progress. pg_logical_emit_message() would name the session's database
- * in the record, and the consumers of that database's slots would get it. So a session of the daemon says
+ * The daemon's messages to storage: settings files, unlogged blocks and progress markers.
+ * pg_logical_emit_message() would put the session's database into the record, and the consumers of that
+ * database's slots would receive it. So the daemon's session runs
  *
  *     NOTIFY "aurora.PREFIX", 'CONTENT IN HEX'
  *
- * which logs a message of no database, is answered when a write quorum has it, and leaves the record's end in the setting aurora.logged.
+ * which logs a message without a database, returns once a write quorum has it, and leaves the end of the
+ * record in the setting aurora.logged.
  */
 #ifndef OPENAURORA_PAGEIN_MESSAGES_H
 #define OPENAURORA_PAGEIN_MESSAGES_H

@@ -1,6 +1,7 @@
 /*
- * ProcessInterrupts() has no hook. But on a flag it looks for messages of parallel apply workers, which does nothing where there are none, and for that it
- * resets a memory context of its own (ProcessParallelApplyMessages, applyparallelworker.c). A reset calls the context's callbacks.
+ * ProcessInterrupts() has no hook. But when a certain flag is set, it checks for messages from parallel apply
+ * workers, which is harmless if there are none, and resets a private memory context for that
+ * (ProcessParallelApplyMessages, applyparallelworker.c). A reset runs the context's callbacks.
  */
 #include "safe-point.h"
 
@@ -13,7 +14,8 @@ static struct reset_callback callback;
 
 bool safe_point_join(void (*visit)(void *unused))
 {
-    server.ProcessParallelApplyMessages(); /* the first call makes the context, as the newest child of the top one */
+    /* The first call creates the context, as the newest child of the top one. */
+    server.ProcessParallelApplyMessages();
     context = (*server.TopMemoryContext)->first_child;
     callback.call = visit;
     return context && strcmp(context->name, "ProcessParallelApplyMessages") == 0;
@@ -21,7 +23,10 @@ bool safe_point_join(void (*visit)(void *unused))
 
 void safe_point_request(void)
 {
-    /* Not by MemoryContextRegisterResetCallback(): a second request before the visit would link the callback to itself. */
+    /*
+     * Not by MemoryContextRegisterResetCallback(): a second request before the visit would link the callback
+     * to itself.
+     */
     context->callbacks = &callback;
     context->is_reset = false;
     *server.ParallelApplyMessagePending = 1;

@@ -41,7 +41,10 @@ static bool serves_other(int fd)
     return server_joined && *server.am_walsender && walgate_active() && !is_shipper(fd);
 }
 
-/* The same bytes are offered again after EAGAIN, perhaps with more behind them; others have to wait for the log that is flushed by now. */
+/*
+ * After EAGAIN the same bytes are offered again, perhaps followed by more. Those must wait for all WAL that
+ * is flushed by now.
+ */
 static bool may_send(size_t size)
 {
     static uint64_t target;
@@ -65,8 +68,9 @@ ssize_t senders_send(int fd, const void *bytes, size_t size, int flags)
 }
 
 /*
- * A standby under the name of the write quorum would have PostgreSQL answer commits that only it has. It gets the error in answer to its first request:
- * unread bytes at the end of a connection would discard the error.
+ * A standby with the write quorum's name would make PostgreSQL acknowledge commits that only this standby
+ * has. The error is sent in reply to its first request, because closing a connection with unread bytes would
+ * discard it.
  */
 ssize_t senders_recv(int fd, void *bytes, size_t size, int flags)
 {

@@ -15,7 +15,7 @@
 #include "senders.h"
 #include "walgate.h"
 
-#define FOLDER "pg_replslot"
+#define DIRECTORY "pg_replslot"
 #define STATE_BYTES_MAX 1024
 #define IO_ERROR "58030"
 #define WARNING_STATE "01000"
@@ -25,15 +25,17 @@ enum change { NO_CHANGE, SAVED, MADE, DROPPED, CHECKPOINTED };
 static bool has_new_mappings;
 static sql_function drop_slot;
 
-/* Only a primary has a gate. Slots of replicas and of computes of the past end with their data directory. */
+/*
+ * Only a primary has a gate. The slots of replicas and point-in-time computes end with their data directory.
+ */
 static bool is_primary(void) { return walgate_active() && !server_starts(); }
 
 /* The rest of "pg_replslot/NAME...", whose name goes to `name`; NULL for other paths. */
 static const char *after_name(const char *path, char *name)
 {
     const char *rel = below_data_dir(path);
-    if (!rel || strncmp(rel, FOLDER "/", sizeof FOLDER) != 0) return NULL;
-    rel += sizeof FOLDER;
+    if (!rel || strncmp(rel, DIRECTORY "/", sizeof DIRECTORY) != 0) return NULL;
+    rel += sizeof DIRECTORY;
     size_t size = strcspn(rel, "./");
     if (size == 0 || size >= NAME_DATA_SIZE) return NULL;
     memcpy(name, rel, size);
@@ -41,13 +43,16 @@ static const char *after_name(const char *path, char *name)
     return rel + size;
 }
 
-/* slot.c saves to NAME/state.tmp first, makes a slot in NAME.tmp, and moves it there to drop it. */
+/* slot.c saves to NAME/state.tmp first, creates a slot in NAME.tmp, and moves it there to drop it. */
 static enum change change_of(const char *from, const char *to, char *name)
 {
     const char *source = after_name(from, name), *target = source ? after_name(to, name) : NULL;
     if (!target) return NO_CHANGE;
     bool is_saved = strcmp(target, "/state") == 0;
-    /* The shipper's slot is not stored. But each checkpoint behind new WAL saves it, and that is when wal_keep_size moves on. */
+    /*
+     * The shipper's slot is not stored. But every checkpoint after new WAL saves it, which is when
+     * wal_keep_size advances.
+     */
     if (strcmp(name, SHIPPER_NAME) == 0) return is_saved && *server.MyBackendType == B_CHECKPOINTER ? CHECKPOINTED : NO_CHANGE;
     if (is_saved) return SAVED;
     if (strcmp(source, ".tmp") == 0 && *target == '\0') return MADE;
@@ -66,8 +71,9 @@ static ssize_t read_part(const char *path, void *bytes, size_t size, off_t offse
 }
 
 /*
- * A record within the shutdown checkpoint would be a PANIC: the daemon appends these changes behind it. That checkpoint begins when each WAL sender
- * has ended or says that it is stopping, and such a one still drops its temporary slots. -1 with errno.
+ * Writing a record during the shutdown checkpoint would be a PANIC, so the daemon appends these changes after
+ * it. That checkpoint begins once every WAL sender has exited or is stopping, and a stopping one still drops
+ * its temporary slots. Returns -1 with errno on failure.
  */
 static int is_shutdown(void)
 {
@@ -77,10 +83,13 @@ static int is_shutdown(void)
     return read_part("global/pg_control", &state, sizeof state, CONTROL_STATE_AT) < 0 ? -1 : state != IN_PRODUCTION;
 }
 
-/* Each record holds all slots, so records must enter the log in the order in which the agent made them. A descriptor that holds the lock, or -1. */
+/*
+ * Each record holds all slots, so records must enter the WAL in the order in which the agent built them.
+ * Returns a descriptor that holds the lock, or -1.
+ */
 static int lock_slots(void)
 {
-    int fd = real.open(FOLDER, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = real.open(DIRECTORY, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     while (fd >= 0 && flock(fd, LOCK_EX) < 0) {
         if (errno == EINTR) continue;
         real.close(fd);
@@ -89,14 +98,14 @@ static int lock_slots(void)
     return fd;
 }
 
-/* Tells the agent, and logs the records of its answer. 0, or -1 with the reason in `why`. */
+/* Reports a change to the agent and logs the records that it returns. 0, or -1 with the reason in `why`. */
 static int log_change(uint32_t action, const char *name, const char *state, uint32_t state_size, char *why, size_t why_size)
 {
     uint64_t end = 0;
     uint32_t left, size;
     int lock = lock_slots();
     if (lock < 0) {
-        snprintf(why, why_size, "could not lock " FOLDER ": %s", strerror(errno));
+        snprintf(why, why_size, "could not lock " DIRECTORY ": %s", strerror(errno));
         return -1;
     }
     const char *records = agent_slot(action, name, state, state_size, &left, why, why_size);
@@ -105,7 +114,7 @@ static int log_change(uint32_t action, const char *name, const char *state, uint
         at += sizeof size, left -= sizeof size;
         server.XLogBeginInsert();
         server.XLogRegisterData(at, size);
-        server.XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT); /* or each save would cause the next in an idle server */
+        server.XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT); /* or, on an idle server, each save would cause the next */
         end = server.XLogInsert(RM_LOGICALMSG, 0);
     }
     real.close(lock);
@@ -123,7 +132,7 @@ bool slots_concern(const char *from, const char *to)
     return is_primary() && change_of(from, to, name) != NO_CHANGE;
 }
 
-/* Fills state[STATE_BYTES_MAX] with what the agent gets of a change. Its size, or -1 with errno. */
+/* Fills state[STATE_BYTES_MAX] with the content to send to the agent. Returns its size, or -1 with errno. */
 static ssize_t content_of(enum change change, const char *from, char *state)
 {
     char path[PATH_MAX];
@@ -153,8 +162,8 @@ int slots_rename(const char *from, const char *to)
 
 void slots_created(const char *path)
 {
-    static const char folder[] = "pg_logical/mappings/";
-    if (strncmp(path, folder, sizeof folder - 1) == 0 && is_primary()) has_new_mappings = true;
+    static const char directory[] = "pg_logical/mappings/";
+    if (strncmp(path, directory, sizeof directory - 1) == 0 && is_primary()) has_new_mappings = true;
 }
 
 bool slots_fetch_segment(const char *path)

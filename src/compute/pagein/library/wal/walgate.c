@@ -19,12 +19,12 @@
 #define WAIT_US_MAX 10000
 #define NAME_SIZE 24 /* timeline, and twice eight digits for the segment */
 
-/* Little-endian; the daemon writes all but `segment_size` as it goes. */
+/* Little-endian. The daemon keeps updating every field except `segment_size`. */
 struct gate {
-    uint64_t limit; /* nothing beyond this LSN may be written; 0: anything may */
+    uint64_t limit; /* nothing beyond this LSN may be written; 0: no limit */
     uint64_t segment_size;
-    uint64_t rate; /* bytes of log a second that bulk loads may write together; 0: any */
-    uint64_t window; /* bytes by which a bulk load's log may be ahead of `durable`; 0: any */
+    uint64_t rate; /* WAL bytes per second for all bulk loads together; 0: no limit */
+    uint64_t window; /* bytes by which a bulk load may be ahead of `durable`; 0: no limit */
     uint64_t durable[2]; /* a write quorum has all records that end up to here */
 };
 
@@ -54,7 +54,10 @@ uint64_t walgate_rate(void) { return gate->rate; }
 
 uint64_t walgate_window(void) { return gate->window; }
 
-/* The kernel may copy the daemon's write a byte at a time, and a mix of two LSNs can be beyond both. So it is written twice. */
+/*
+ * The kernel may copy the daemon's write one byte at a time, and a mix of two LSNs can exceed both. So the
+ * value is written twice.
+ */
 uint64_t walgate_durable(void)
 {
     for (;; sched_yield()) {
@@ -67,10 +70,10 @@ bool walgate_is_durable(uint64_t lsn) { return lsn <= walgate_durable(); }
 
 const char *walgate_segment_name(const char *path)
 {
-    static const char folder[] = "pg_wal/";
+    static const char directory[] = "pg_wal/";
     const char *rel = gate ? below_data_dir(path) : NULL;
-    if (!rel || strncmp(rel, folder, sizeof folder - 1) != 0) return NULL;
-    const char *name = rel + sizeof folder - 1;
+    if (!rel || strncmp(rel, directory, sizeof directory - 1) != 0) return NULL;
+    const char *name = rel + sizeof directory - 1;
     return strlen(name) == NAME_SIZE && strspn(name, "0123456789ABCDEF") == NAME_SIZE ? name : NULL;
 }
 
@@ -85,10 +88,13 @@ void walgate_opened(int fd, const char *path)
 }
 
 /*
- * A process that waits here may hold WALWriteLock, and then all writers of WAL wait with it. The daemon does not: it receives flushed WAL, which reaches
- * at least to the beginning of the segment being written, and lets PostgreSQL be more than a segment ahead. A signal that is to end the process at once
- * (SIGQUIT, SIGKILL) does so here too; and when the daemon has died, the written log would never be received. Without a postmaster the write passes:
- * after an exit no process would end those that wait for the lock, and a commit's wait for the quorum ends its session without an answer.
+ * A process that waits here may hold WALWriteLock, which blocks all other WAL writers. It does not block the
+ * daemon, which receives flushed WAL. That reaches at least the start of the segment being written, and the
+ * limit is more than a segment ahead.
+ *
+ * SIGQUIT and SIGKILL still end the process at once. So does the daemon's death, since the WAL would never be
+ * received. If the postmaster is gone the write is allowed: after an exit nothing would stop the processes
+ * that wait for the lock, and a commit that waits for the quorum ends its session without a reply.
  */
 void walgate_wait(uint64_t end)
 {

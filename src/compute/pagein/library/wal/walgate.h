@@ -1,6 +1,7 @@
 /*
- * The WAL gate: how far PostgreSQL may write ahead of the log that the daemon has received from it. Commits wait for storage by themselves; log that is
- * written without a commit (a bulk load) would otherwise fill the local disk while storage is slow or away.
+ * The WAL gate limits how far PostgreSQL may write ahead of the WAL that the daemon has received. Commits
+ * wait for storage anyway, but WAL written without a commit, as in a bulk load, would otherwise fill the
+ * local disk while storage is slow or unavailable.
  */
 #ifndef OPENAURORA_PAGEIN_WALGATE_H
 #define OPENAURORA_PAGEIN_WALGATE_H
@@ -12,11 +13,13 @@
 
 #pragma GCC visibility push(hidden)
 
-/* Bytes of WAL segments before a descriptor's file, plus one; 0 for any other file. */
+/* By descriptor: the LSN at which its WAL segment begins, plus one; 0 for any other file. */
 extern uint64_t wal_begin[];
 #define WAL_FD_MAX 65536
 
-/* `keeper`: the daemon that writes the file, 0 if unknown. 0, or -1 with errno when the file cannot be used. */
+/*
+ * `keeper`: the daemon that writes the file, 0 if unknown. 0, or -1 with errno when the file cannot be used.
+ */
 int walgate_configure(const char *path, pid_t keeper);
 /* The name of the WAL segment that this path leads to; NULL for other files, and without a gate. */
 const char *walgate_segment_name(const char *path);
@@ -27,13 +30,13 @@ bool walgate_active(void);
 uint64_t walgate_segment_size(void);
 /* The daemon's process id, or 0. */
 pid_t walgate_keeper(void);
-/* Bytes of log a second that bulk loads may write together; 0: as much as they like. See bulk-load-limit.h. */
+/* WAL bytes per second for all bulk loads together; 0 means no limit. See bulk-load-limit.h. */
 uint64_t walgate_rate(void);
-/* Bytes by which the log of a bulk load may be ahead of the durable LSN; 0: any. */
+/* Bytes by which a bulk load's WAL may be ahead of the durable LSN; 0 means no limit. */
 uint64_t walgate_window(void);
-/* The LSN up to which a write quorum of storage nodes has the log: always the end of a record. */
+/* The LSN up to which a write quorum of storage nodes has the WAL: always the end of a record. */
 uint64_t walgate_durable(void);
-/* Whether a write quorum of storage nodes has the log up to here. */
+/* Whether a write quorum of storage nodes has the WAL up to here. */
 bool walgate_is_durable(uint64_t lsn);
 
 static inline void walgate_closed(int fd)
