@@ -1,12 +1,12 @@
 /*
  * Preloaded into an unmodified PostgreSQL: its data directory is on a remote disk (server.c). The local
  * files stand for the kernel's page cache on the database's host. So a write stays here until a sync; a
- * sync sends every 4 KiB page that was changed since, and waits until the disk has them; and a page that was not read
- * or written since the server's start comes over the network first.
+ * sync sends every 4 KiB page that was changed since, and waits until the disk has them; and a page that was
+ * not read or written since the server's start comes over the network first.
  *
  * One process at a time syncs a file: PostgreSQL holds WALWriteLock for the WAL, and leaves all else to its
- * checkpointer. So pages that are on their way need no lock. Files that are only read as text are not followed, nor is
- * a file system's metadata.
+ * checkpointer. So pages that are on their way need no lock. Files that are only read as text are not
+ * followed, nor is a file system's metadata.
  */
 #define _GNU_SOURCE
 #include "protocol.h"
@@ -95,7 +95,9 @@ static int disk(void)
     static pid_t owner;
     if (fd >= 0 && owner == getpid()) return fd;
     if (fd >= 0) real.close(fd);
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t) disk_port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in address = {.sin_family = AF_INET,
+                                  .sin_port = htons((uint16_t) disk_port),
+                                  .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int on = 1;
     fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0 || connect(fd, (struct sockaddr *) &address, sizeof address) < 0) die("connect");
@@ -108,7 +110,8 @@ static int disk(void)
 static void tell(enum disk_op op, const char *path, uint64_t offset, const void *bytes, uint64_t length)
 {
     struct disk_header header = {op, (uint32_t) strlen(path), offset, length};
-    struct iovec parts[] = {{&header, sizeof header}, {(void *) path, header.path_length}, {(void *) bytes, bytes ? length : 0}};
+    struct iovec parts[] = {
+        {&header, sizeof header}, {(void *) path, header.path_length}, {(void *) bytes, bytes ? length : 0}};
     struct msghdr message = {.msg_iov = parts, .msg_iovlen = 3};
     while (message.msg_iovlen > 0) {
         ssize_t sent = sendmsg(disk(), &message, MSG_NOSIGNAL);
@@ -137,16 +140,19 @@ static void hear(char *into, size_t length)
 
 /* ---- files that are followed ---- */
 
-/* The path within the data directory, which is the working directory of the postmaster and its children; NULL: not followed. */
+/* The path within the data directory, which is the working directory of the postmaster and its children;
+ * NULL: not followed. */
 static const char *followed(const char *path)
 {
-    static const char *const directories[] = {"base/", "global/", "pg_wal/", "pg_xact/", "pg_multixact/", "pg_commit_ts/", "pg_twophase/", NULL};
+    static const char *const directories[] = {"base/",         "global/",       "pg_wal/",      "pg_xact/",
+                                              "pg_multixact/", "pg_commit_ts/", "pg_twophase/", NULL};
     if (!disk_port) return NULL;
     size_t length = strlen(data_dir);
     if (strncmp(path, data_dir, length) == 0 && path[length] == '/') path += length + 1;
     if (strncmp(path, "./", 2) == 0) path += 2;
     for (const char *const *directory = directories; *directory; directory++)
-        if (strncmp(path, *directory, strlen(*directory)) == 0) return strstr(path, "archive_status") ? NULL : path;
+        if (strncmp(path, *directory, strlen(*directory)) == 0)
+            return strstr(path, "archive_status") ? NULL : path;
     return NULL;
 }
 
@@ -183,7 +189,8 @@ static void written(int fd, off_t offset, ssize_t length)
     memset(file->state->is_changed + first, 1, last - first + 1);
 }
 
-/* Fetches the pages that are not cached. The bytes are those of the local file, which stands for the page cache. */
+/* Fetches the pages that are not cached. The bytes are those of the local file, which stands for the page
+ * cache. */
 static void wanted(int fd, off_t offset, size_t length)
 {
     struct tracked *file = tracked(fd);

@@ -1,6 +1,7 @@
 /*
- * The protocol between the preloaded library (client.c) and the disk's server (server.c): first the secret that both
- * have from their environment, since other accounts of this machine reach the port, too; then a header, a path, bytes.
+ * The protocol between the preloaded library (client.c) and the disk's server (server.c): first the secret
+ * that both have from their environment, since other accounts of this machine reach the port, too; then a
+ * header, a path, bytes.
  */
 #ifndef OPENAURORA_LAB_DISK_H
 #define OPENAURORA_LAB_DISK_H

@@ -1,7 +1,8 @@
 /*
  * A remote disk: files in the current directory, which others write, sync and read through sockets.
- * It prints its port on standard output, and ends with its standard input, so with the process that started it.
- * The real thing does this in a kernel and for blocks; what counts here is what goes over the network, and the sync.
+ * It prints its port on standard output, and ends with its standard input, so with the process that started
+ * it. The real thing does this in a kernel and for blocks; what counts here is what goes over the network,
+ * and the sync.
  */
 #define _GNU_SOURCE
 #include "protocol.h"
@@ -155,15 +156,12 @@ static bool serve_one(struct connection *c)
     if (asked.op != DISK_READ && asked.op != DISK_COUNTS)
         atomic_fetch_add(strncmp(path, "pg_wal/", 7) == 0 ? &log_bytes : &page_bytes, came);
     switch (asked.op) {
-    case DISK_WRITE:
-        write_all(file_at(c, path), c->buffer, asked.length, (off_t) asked.offset);
-        return true;
+    case DISK_WRITE: write_all(file_at(c, path), c->buffer, asked.length, (off_t) asked.offset); return true;
     case DISK_SYNC:
         if (fdatasync(file_at(c, path)) < 0) die("fdatasync");
         atomic_fetch_add(&syncs, 1);
         return answer(c->socket, "", 1);
-    case DISK_READ:
-        return give(c, file_at(c, path), &asked);
+    case DISK_READ: return give(c, file_at(c, path), &asked);
     case DISK_TRUNCATE:
         if (ftruncate(file_at(c, path), (off_t) asked.offset) < 0) die("ftruncate");
         return true;
@@ -181,8 +179,7 @@ static bool serve_one(struct connection *c)
         struct disk_counts counts = {log_bytes, page_bytes, read_bytes, syncs};
         return answer(c->socket, &counts, sizeof counts);
     }
-    default:
-        return false;
+    default: return false;
     }
 }
 
@@ -203,7 +200,8 @@ static void *serve(void *given)
     c->socket = (int) (intptr_t) given;
     for (unsigned i = 0; i < KEPT; i++) c->files[i].fd = -1;
     if (is_known(c->socket))
-        while (serve_one(c)) {}
+        while (serve_one(c)) {
+        }
     forget_files(c);
     close(c->socket);
     free(c->buffer);
@@ -236,12 +234,14 @@ int main(void)
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t length = sizeof address;
     int listener = socket(AF_INET, SOCK_STREAM, 0);
-    if (listener < 0 || bind(listener, (struct sockaddr *) &address, length) < 0 || listen(listener, 128) < 0) die("listen");
+    if (listener < 0 || bind(listener, (struct sockaddr *) &address, length) < 0 || listen(listener, 128) < 0)
+        die("listen");
     if (getsockname(listener, (struct sockaddr *) &address, &length) < 0) die("getsockname");
     printf("%d\n", ntohs(address.sin_port));
     fflush(stdout);
     pthread_t thread;
-    if (pthread_create(&thread, NULL, take_connections, (void *) (intptr_t) listener) != 0) die("pthread_create");
+    if (pthread_create(&thread, NULL, take_connections, (void *) (intptr_t) listener) != 0)
+        die("pthread_create");
     for (char byte; read(0, &byte, 1) > 0 || errno == EINTR;) errno = 0;
     return 0;
 }

@@ -1,9 +1,11 @@
 /*
- * Reads, writes, adds and cuts off blocks of one file at random, in threads, while blocks are given up and fetched again behind its back, and checks every
- * page that it reads. Locks give the guarantees of PostgreSQL: a block is written by one process at a time, and no other reads it from the file meanwhile;
+ * Reads, writes, adds and cuts off blocks of one file at random, in threads, while blocks are given up and
+ * fetched again behind its back, and checks every page that it reads. Locks give the guarantees of
+ * PostgreSQL: a block is written by one process at a time, and no other reads it from the file meanwhile;
  * each change is in the log before it is in the file.
  *
- * FILE MODEL SEED THREADS MILLISECONDS; MODEL is shared by all processes, and made by the test (pagein-cache.test.ts).
+ * FILE MODEL SEED THREADS MILLISECONDS; MODEL is shared by all processes, and made by the test
+ * (pagein-cache.test.ts).
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -84,8 +86,8 @@ static void check(const uint64_t *page, uint32_t block)
     for (int i = 3; i < BLOCK / 8; i++) {
         uint64_t found = page[i];
         if (found == expected) continue;
-        fprintf(stderr, "block %u: version %u of block %d expected, word %d is version %u of block %d\n", block, version, version ? (int) block : -1, i,
-                (uint32_t) found, (int) (found >> 32) - 1);
+        fprintf(stderr, "block %u: version %u of block %d expected, word %d is version %u of block %d\n",
+                block, version, version ? (int) block : -1, i, (uint32_t) found, (int) (found >> 32) - 1);
         exit(2);
     }
 }
@@ -95,7 +97,9 @@ static void read_some(int fd, uint32_t first, uint32_t count)
     static _Thread_local uint64_t pages[RUN][BLOCK / 8];
     uint32_t locked = 0;
     while (locked < count && first + locked < BLOCKS_MAX) pthread_mutex_lock(&model->locks[first + locked++]);
-    uint32_t there = first >= model->length ? 0 : model->length - first < locked ? model->length - first : locked;
+    uint32_t there = first >= model->length           ? 0
+                     : model->length - first < locked ? model->length - first
+                                                      : locked;
     if (there == 1) need(pread(fd, pages[0], BLOCK, (off_t) first * BLOCK) == BLOCK, "pread");
     if (there > 1) {
         struct iovec iov[2] = {{pages[0], BLOCK}, {pages[1], (there - 1) * BLOCK}};
@@ -111,11 +115,14 @@ static void write_one(int fd, uint32_t block, unsigned how)
     pthread_mutex_lock(&model->locks[block]);
     if (block < model->length) {
         uint32_t version = ++model->versions[block];
-        /* Some changes are not logged, as long as an index is in the making; some are, but leave the page's LSN as it was. */
+        /* Some changes are not logged, as long as an index is in the making; some are, but leave the page's
+         * LSN as it was. */
         uint64_t lsn = how % 16 == 0 ? 0 : log_change(block, version);
         make_page(page, block, version, lsn != 0 && how % 3 == 0 ? FIRST_LSN : lsn);
         struct iovec iov = {page, BLOCK};
-        need((how % 2 ? pwrite(fd, page, BLOCK, (off_t) block * BLOCK) : pwritev(fd, &iov, 1, (off_t) block * BLOCK)) == BLOCK, "write");
+        need((how % 2 ? pwrite(fd, page, BLOCK, (off_t) block * BLOCK)
+                      : pwritev(fd, &iov, 1, (off_t) block * BLOCK)) == BLOCK,
+             "write");
     }
     pthread_mutex_unlock(&model->locks[block]);
 }
@@ -196,7 +203,9 @@ int main(int argc, char **argv)
         return 0;
     }
     until_ms = now_ms() + atoi(argv[5]);
-    for (unsigned i = 0; i < count; i++) need(pthread_create(&threads[i], NULL, work, (void *) (uintptr_t) (seed * 100 + i)) == 0, "pthread_create");
+    for (unsigned i = 0; i < count; i++)
+        need(pthread_create(&threads[i], NULL, work, (void *) (uintptr_t) (seed * 100 + i)) == 0,
+             "pthread_create");
     for (unsigned i = 0; i < count; i++) {
         void *done;
         pthread_join(threads[i], &done);

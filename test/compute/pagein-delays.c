@@ -1,4 +1,5 @@
-/* Preloaded behind the page-in library: some reads and writes take their time before or after they are done, so that others come in between. */
+/* Preloaded behind the page-in library: some reads and writes take their time before or after they are done,
+ * so that others come in between. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdlib.h>
@@ -16,26 +17,26 @@ static void dawdle(void)
     nanosleep(&pause, NULL);
 }
 
-#define SLOWLY(name, buffer)                                        \
-    ssize_t name(int fd, buffer, size_t size, off_t offset)         \
-    {                                                               \
-        static ssize_t (*real)(int, const void *, size_t, off_t);   \
-        if (!real) *(void **) &real = dlsym(RTLD_NEXT, #name);      \
-        dawdle();                                                   \
-        ssize_t n = real(fd, data, size, offset);                   \
-        dawdle();                                                   \
-        return n;                                                   \
+#define SLOWLY(name, buffer)                                                                                 \
+    ssize_t name(int fd, buffer, size_t size, off_t offset)                                                  \
+    {                                                                                                        \
+        static ssize_t (*real)(int, const void *, size_t, off_t);                                            \
+        if (!real) *(void **) &real = dlsym(RTLD_NEXT, #name);                                               \
+        dawdle();                                                                                            \
+        ssize_t n = real(fd, data, size, offset);                                                            \
+        dawdle();                                                                                            \
+        return n;                                                                                            \
     }
 
-#define SLOWLY_ALL(name)                                                \
-    ssize_t name(int fd, const struct iovec *iov, int count, off_t offset) \
-    {                                                                   \
-        static ssize_t (*real)(int, const struct iovec *, int, off_t);  \
-        if (!real) *(void **) &real = dlsym(RTLD_NEXT, #name);          \
-        dawdle();                                                       \
-        ssize_t n = real(fd, iov, count, offset);                       \
-        dawdle();                                                       \
-        return n;                                                       \
+#define SLOWLY_ALL(name)                                                                                     \
+    ssize_t name(int fd, const struct iovec *iov, int count, off_t offset)                                   \
+    {                                                                                                        \
+        static ssize_t (*real)(int, const struct iovec *, int, off_t);                                       \
+        if (!real) *(void **) &real = dlsym(RTLD_NEXT, #name);                                               \
+        dawdle();                                                                                            \
+        ssize_t n = real(fd, iov, count, offset);                                                            \
+        dawdle();                                                                                            \
+        return n;                                                                                            \
     }
 
 SLOWLY(pread, void *data)

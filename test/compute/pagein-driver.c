@@ -1,6 +1,7 @@
 /*
- * Makes the calls that PostgreSQL makes, one per line of standard input, and prints one line each: the number returned and
- * what was read, as runs of equal bytes ("65x8192"), or "-1 ERRNO". Files stay open by number, as `open` printed it.
+ * Makes the calls that PostgreSQL makes, one per line of standard input, and prints one line each: the number
+ * returned and what was read, as runs of equal bytes ("65x8192"), or "-1 ERRNO". Files stay open by number,
+ * as `open` printed it.
  */
 #define _GNU_SOURCE
 #include <dirent.h>
@@ -21,7 +22,8 @@ static void print(ssize_t n, const unsigned char *bytes)
     if (n < 0) printf("-1 %s", errno == EIO ? "EIO" : strerror(errno));
     else printf("%zd", n);
     for (ssize_t i = 0, j; bytes && i < n; i = j) {
-        for (j = i; j < n && bytes[j] == bytes[i]; j++) {}
+        for (j = i; j < n && bytes[j] == bytes[i]; j++) {
+        }
         printf(" %dx%zd", bytes[i], j - i);
     }
     printf("\n");
@@ -66,7 +68,8 @@ static void perform(const char *line)
     /* FD SIZE OFFSET [VALUE] */
     else if (IS("pread")) print(pread(fd, buf, (size_t) n[1], n[2]), buf);
     else if (IS("preadv")) print(preadv(fd, iov, 2, n[2]), buf);
-    else if (IS("pwrite")) print(pwrite(fd, memset(buf, (int) n[3], (size_t) n[1]), (size_t) n[1], n[2]), NULL);
+    else if (IS("pwrite"))
+        print(pwrite(fd, memset(buf, (int) n[3], (size_t) n[1]), (size_t) n[1], n[2]), NULL);
     else if (IS("pwritev")) {
         memset(buf, (int) n[3], (size_t) n[1]);
         print(pwritev(fd, iov, 2, n[2]), NULL);

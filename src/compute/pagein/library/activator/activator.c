@@ -108,9 +108,9 @@ static void listen_for_metrics(void)
     const char *host = getenv("AURORA_DOOR_METRICS_HOST"), *port = getenv("AURORA_DOOR_METRICS_PORT");
     struct addrinfo *found;
     if (!host || !port) return;
-    if (getaddrinfo(host, port, &(struct addrinfo) {.ai_socktype = SOCK_STREAM}, &found) == 0) {
+    if (getaddrinfo(host, port, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found) == 0) {
         metrics_socket = socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-        setsockopt(metrics_socket, SOL_SOCKET, SO_REUSEADDR, &(int) {1}, sizeof(int));
+        setsockopt(metrics_socket, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
         int bound = bind(metrics_socket, found->ai_addr, found->ai_addrlen);
         freeaddrinfo(found);
         if (bound == 0 && listen(metrics_socket, CALLERS_MAX) == 0) return;
@@ -127,7 +127,8 @@ static void fall_asleep(void)
     asleep_since_ms = now_ms();
     deaths = 0;
     unlink(control_path);
-    if (symlink(basename(own_path), control_path) < 0) log_line("warn", "could not take over the control socket");
+    if (symlink(basename(own_path), control_path) < 0)
+        log_line("warn", "could not take over the control socket");
     listen_for_metrics();
 }
 
@@ -138,7 +139,8 @@ static void become_daemon(int link, pid_t activator)
     sigprocmask(SIG_SETMASK, &none, NULL);
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     command[0] = (char *) daemon_program(&pages);
-    if (command[0] && getppid() == activator && dup2(link, LINK_FD) >= 0 && fcntl(LINK_FD, F_SETFD, 0) == 0) execv(command[0], command);
+    if (command[0] && getppid() == activator && dup2(link, LINK_FD) >= 0 && fcntl(LINK_FD, F_SETFD, 0) == 0)
+        execv(command[0], command);
     log_line("error", "could not run the daemon's program");
     _exit(1);
 }
@@ -220,7 +222,8 @@ static void daemon_ended(void)
         char reason[1024];
         if (daemon_.verdict != FAILS) keep(&pages.problem, NULL);
         const char *known = pages.problem ? pages.problem : wake_problem(&pages);
-        snprintf(reason, sizeof reason, "%s", known ? known : "its daemon dies at each start (see \"aurora logs\")");
+        snprintf(reason, sizeof reason, "%s",
+                 known ? known : "its daemon dies at each start (see \"aurora logs\")");
         refuse(reason);
     }
     fall_asleep();
@@ -256,7 +259,10 @@ static void read_signal(void)
  * A load balancer sends no clients while its health check fails, so after a failed start the check itself
  * must trigger the next attempt.
  */
-static void was_checked(void) { is_wanted |= pages.is_asleep && pages.problem && now_ms() - asleep_since_ms >= RETRY_MS; }
+static void was_checked(void)
+{
+    is_wanted |= pages.is_asleep && pages.problem && now_ms() - asleep_since_ms >= RETRY_MS;
+}
 
 static void answer_exchange(int fd, struct passed *brought)
 {
@@ -289,7 +295,7 @@ static void answer_caller(struct caller *caller)
         passing_send(fd, ANSWER_SHUT, &listeners);
     } else if (request[0] == CALL_EXCHANGE) {
         if (peer_of(fd) == postmaster) answer_exchange(fd, &brought);
-        else passing_send(fd, ANSWER_SHUT, &(struct passed) {0});
+        else passing_send(fd, ANSWER_SHUT, &(struct passed){0});
     } else if (is_route(request, "POST /wake")) {
         is_wanted = true;
         if (pages.is_asleep) keep(&pages.problem, NULL);
@@ -308,15 +314,24 @@ static void accept_caller(int listener)
 {
     int fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0) return;
-    for (int i = 0; i < CALLERS_MAX && callers[next_caller].fd >= 0; i++) next_caller = (next_caller + 1) % CALLERS_MAX;
+    for (int i = 0; i < CALLERS_MAX && callers[next_caller].fd >= 0; i++)
+        next_caller = (next_caller + 1) % CALLERS_MAX;
     if (callers[next_caller].fd >= 0) close(callers[next_caller].fd);
-    callers[next_caller] = (struct caller) {fd, listener == own_socket};
+    callers[next_caller] = (struct caller){fd, listener == own_socket};
     next_caller = (next_caller + 1) % CALLERS_MAX;
 }
 
 // ---- the main loop ----
 
-enum { AT_SIGNALS, AT_LINK, AT_OWN, AT_METRICS, AT_CALLERS, AT_LISTENERS = AT_CALLERS + CALLERS_MAX, AT_CLIENTS = AT_LISTENERS + PASSED_MAX };
+enum {
+    AT_SIGNALS,
+    AT_LINK,
+    AT_OWN,
+    AT_METRICS,
+    AT_CALLERS,
+    AT_LISTENERS = AT_CALLERS + CALLERS_MAX,
+    AT_CLIENTS = AT_LISTENERS + PASSED_MAX
+};
 
 /* Waits for the next events and handles them. Without clients there is no timeout. */
 static void turn(void)
@@ -324,8 +339,9 @@ static void turn(void)
     static struct pollfd entries[AT_CLIENTS + CLIENTS_MAX];
     int timeout_ms = -1, fds[AT_CLIENTS] = {signals, daemon_.link, own_socket, metrics_socket};
     for (int i = 0; i < CALLERS_MAX; i++) fds[AT_CALLERS + i] = callers[i].fd;
-    for (int i = 0; i < PASSED_MAX; i++) fds[AT_LISTENERS + i] = !is_open && i < listeners.count ? listeners.fds[i] : -1;
-    for (int i = 0; i < AT_CLIENTS; i++) entries[i] = (struct pollfd) {fds[i], POLLIN, 0};
+    for (int i = 0; i < PASSED_MAX; i++)
+        fds[AT_LISTENERS + i] = !is_open && i < listeners.count ? listeners.fds[i] : -1;
+    for (int i = 0; i < AT_CLIENTS; i++) entries[i] = (struct pollfd){fds[i], POLLIN, 0};
     int count = clients_watch(entries + AT_CLIENTS, &timeout_ms);
     if (poll(entries, AT_CLIENTS + count, timeout_ms) < 0) return;
     clients_serve(entries + AT_CLIENTS);
@@ -353,7 +369,9 @@ static bool prepare(void)
     struct sockaddr_un address;
     own_path = getenv("AURORA_DOOR_SOCKET");
     control_path = getenv("AURORA_DOOR_CONTROL");
-    if (!own_path || !control_path || !unix_address(&address, own_path) || fcntl(LINK_FD, F_SETFD, FD_CLOEXEC) < 0) return false;
+    if (!own_path || !control_path || !unix_address(&address, own_path) ||
+        fcntl(LINK_FD, F_SETFD, FD_CLOEXEC) < 0)
+        return false;
     daemon_.link = LINK_FD;
     daemon_.pid = getppid();
     prctl(PR_SET_NAME, "aurora-door");
@@ -386,7 +404,9 @@ static void leave(void)
     passing_close(&listeners);
     clients_refuse("the database system is shutting down", GOODBYE_MS);
     static struct pollfd entries[CLIENTS_MAX];
-    for (int count, timeout_ms = -1; (count = clients_watch(entries, &timeout_ms)) > 0 && poll(entries, count, timeout_ms) >= 0;) clients_serve(entries);
+    for (int count, timeout_ms = -1;
+         (count = clients_watch(entries, &timeout_ms)) > 0 && poll(entries, count, timeout_ms) >= 0;)
+        clients_serve(entries);
     /* Supervisors tell a clean stop from a crash by the last line of the log. */
     if (exit_status == 0) log_line("info", "stopped");
 }
@@ -394,7 +414,8 @@ static void leave(void)
 int main(int argc, char **argv)
 {
     if (argc < 2) {
-        fputs("The activator holds the port of a sleeping compute. Only a compute daemon can start it.\n", stderr);
+        fputs("The activator holds the port of a sleeping compute. Only a compute daemon can start it.\n",
+              stderr);
         return 2;
     }
     command = argv + 1;

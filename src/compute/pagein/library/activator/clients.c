@@ -80,7 +80,10 @@ static void answer(struct client *client, const char *sqlstate, const char *mess
 {
     char packet[16384];
     recv(client->fd, packet, sizeof packet, MSG_DONTWAIT);
-    int size = 5 + snprintf(packet + 5, sizeof packet - 5, "SFATAL%cVFATAL%cC%s%cM%s%c", 0, 0, sqlstate, 0, message, 0) + 1;
+    int size =
+        5 +
+        snprintf(packet + 5, sizeof packet - 5, "SFATAL%cVFATAL%cC%s%cM%s%c", 0, 0, sqlstate, 0, message, 0) +
+        1;
     uint32_t length = htonl(size - 1);
     packet[0] = 'E';
     memcpy(packet + 1, &length, 4);
@@ -91,14 +94,16 @@ static void answer(struct client *client, const char *sqlstate, const char *mess
 static int client_limit(void)
 {
     struct rlimit files;
-    if (getrlimit(RLIMIT_NOFILE, &files) < 0 || files.rlim_cur >= CLIENTS_MAX + SPARE_FILES) return CLIENTS_MAX;
+    if (getrlimit(RLIMIT_NOFILE, &files) < 0 || files.rlim_cur >= CLIENTS_MAX + SPARE_FILES)
+        return CLIENTS_MAX;
     return files.rlim_cur > 2 * SPARE_FILES ? files.rlim_cur - SPARE_FILES : files.rlim_cur / 2;
 }
 
 void clients_accept(int listener, pid_t daemon)
 {
     for (int fd, i = 0; i < CLIENTS_MAX && (fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC)) >= 0; i++) {
-        struct client client = {fd, daemon != 0 && peer_of(fd) == daemon ? OWN : SILENT, now_ms() + WAIT_SECONDS * 1000};
+        struct client client = {fd, daemon != 0 && peer_of(fd) == daemon ? OWN : SILENT,
+                                now_ms() + WAIT_SECONDS * 1000};
         if (count < client_limit() - (client.kind == OWN ? 0 : OWN_SLOTS)) clients[count++] = client;
         else answer(&client, TOO_MANY_CONNECTIONS, "sorry, too many clients already");
     }
@@ -109,7 +114,7 @@ int clients_watch(struct pollfd *entries, int *timeout_ms)
     long long now = now_ms();
     for (int i = 0; i < count; i++) {
         bool is_read = clients[i].kind == SILENT || clients[i].kind == REFUSED;
-        entries[i] = (struct pollfd) {clients[i].fd, POLLRDHUP | (is_read ? POLLIN : 0), 0};
+        entries[i] = (struct pollfd){clients[i].fd, POLLRDHUP | (is_read ? POLLIN : 0), 0};
         int left = clients[i].deadline_ms > now ? clients[i].deadline_ms - now : 0;
         if (*timeout_ms < 0 || left < *timeout_ms) *timeout_ms = left;
     }
@@ -118,7 +123,8 @@ int clients_watch(struct pollfd *entries, int *timeout_ms)
 
 static bool is_check(const char *packet, size_t size)
 {
-    static const char key[] = "\0application_name", *const programs[] = {"pg_isready", "aurora isready", "aurora status", "aurora top"};
+    static const char key[] = "\0application_name", *const programs[] = {"pg_isready", "aurora isready",
+                                                                         "aurora status", "aurora top"};
     const char *found = memmem(packet, size, key, sizeof key), *name = found ? found + sizeof key : NULL;
     if (!name || !memchr(name, '\0', packet + size - name)) return false;
     for (size_t i = 0; i < sizeof programs / sizeof *programs; i++)
@@ -152,8 +158,9 @@ void clients_serve(const struct pollfd *entries)
         if (entries[i].revents & ~POLLIN || (is_late && client->kind != WAITING)) drop(client);
         else if (entries[i].revents) inspect_packet(client);
         else if (is_late) {
-            snprintf(refusal, sizeof refusal, "the server did not wake within %d s (see \"aurora status\")", WAIT_SECONDS);
-            *client = (struct client) {client->fd, REFUSED, now + WAIT_SECONDS * 1000};
+            snprintf(refusal, sizeof refusal, "the server did not wake within %d s (see \"aurora status\")",
+                     WAIT_SECONDS);
+            *client = (struct client){client->fd, REFUSED, now + WAIT_SECONDS * 1000};
         }
     }
     close_gaps();
@@ -179,7 +186,10 @@ void clients_answer_checks(const char *problem)
 
 bool clients_want_server(void) { return has(WAITING); }
 
-static bool may_pass(const struct client *client, bool is_open) { return client->kind == OWN || (is_open && client->kind != REFUSED); }
+static bool may_pass(const struct client *client, bool is_open)
+{
+    return client->kind == OWN || (is_open && client->kind != REFUSED);
+}
 
 bool clients_may_pass(bool is_open)
 {
@@ -202,5 +212,6 @@ void clients_take(bool is_open, struct passed *passed)
 void clients_refuse(const char *message, int within_ms)
 {
     snprintf(refusal, sizeof refusal, "%s", message);
-    for (int i = 0; i < count; i++) clients[i] = (struct client) {clients[i].fd, REFUSED, now_ms() + within_ms};
+    for (int i = 0; i < count; i++)
+        clients[i] = (struct client){clients[i].fd, REFUSED, now_ms() + within_ms};
 }

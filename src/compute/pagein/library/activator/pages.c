@@ -24,7 +24,8 @@ static const char *quoted(const char *text)
     size_t n = 0;
     json[n++] = '"';
     for (; *text && n < sizeof json - 8; text++) {
-        if ((unsigned char) *text < ' ' || *text == '"' || *text == '\\') n += sprintf(json + n, "\\u%04x", *text);
+        if ((unsigned char) *text < ' ' || *text == '"' || *text == '\\')
+            n += sprintf(json + n, "\\u%04x", *text);
         else json[n++] = *text;
     }
     strcpy(json + n, "\"");
@@ -83,8 +84,9 @@ bool is_route(const char *request, const char *route)
 static void send_page(int fd, int status, const char *type, const char *body)
 {
     char *page;
-    int size = asprintf(&page, "HTTP/1.1 %d %s\r\ncontent-type: %s\r\ncontent-length: %zu\r\nconnection: close\r\n\r\n%s", status,
-                        status == 200 ? "OK" : "Error", type, strlen(body), body);
+    int size = asprintf(
+        &page, "HTTP/1.1 %d %s\r\ncontent-type: %s\r\ncontent-length: %zu\r\nconnection: close\r\n\r\n%s",
+        status, status == 200 ? "OK" : "Error", type, strlen(body), body);
     if (size < 0) return;
     send(fd, page, size, MSG_DONTWAIT | MSG_NOSIGNAL);
     free(page);
@@ -108,17 +110,25 @@ void pages_answer(int fd, const char *request, const struct pages *pages, bool i
     bool is_asleep = pages->is_asleep;
     const char *problem = is_asleep ? wake_problem(pages) : pages->problem;
     if (is_route(request, "GET /healthz")) {
-        if (is_asleep && problem) send_json(fd, 503, "{\"status\":\"unavailable\",\"reasons\":[%s],\"state\":\"asleep\"}", quoted(problem));
-        else if (is_asleep) send_json(fd, 200, "{\"status\":\"ok\",\"reasons\":[],\"state\":\"asleep\",\"answer\":\"" ASLEEP_WORDS "\"}");
-        else send_json(fd, 503, "{\"status\":\"unavailable\",\"reasons\":[\"starting\"],\"state\":\"starting\"}");
+        if (is_asleep && problem)
+            send_json(fd, 503, "{\"status\":\"unavailable\",\"reasons\":[%s],\"state\":\"asleep\"}",
+                      quoted(problem));
+        else if (is_asleep)
+            send_json(fd, 200,
+                      "{\"status\":\"ok\",\"reasons\":[],\"state\":\"asleep\",\"answer\":\"" ASLEEP_WORDS
+                      "\"}");
+        else
+            send_json(fd, 503,
+                      "{\"status\":\"unavailable\",\"reasons\":[\"starting\"],\"state\":\"starting\"}");
     } else if (pages->metrics && is_route(request, "GET /metrics")) {
         char *up = strstr(pages->metrics, "\n" UP_METRIC);
         if (up) up[sizeof UP_METRIC] = problem ? '0' : '1';
         send_page(fd, 200, "text/plain; version=0.0.4; charset=utf-8", pages->metrics);
     } else if (!is_control) send_json(fd, 404, error, "USAGE_NO_ROUTE", "there are /metrics and /healthz");
     else if (pages->status && is_route(request, "GET /status"))
-        send_json(fd, 200, "{\"pid\":%d,\"state\":\"%s\",\"asleepSince\":%s,\"problem\":%s,%s", getpid(), is_asleep ? "asleep" : "starting",
-                  is_asleep ? moment(pages->since) : "null", quoted(problem), pages->status + 1);
+        send_json(fd, 200, "{\"pid\":%d,\"state\":\"%s\",\"asleepSince\":%s,\"problem\":%s,%s", getpid(),
+                  is_asleep ? "asleep" : "starting", is_asleep ? moment(pages->since) : "null",
+                  quoted(problem), pages->status + 1);
     else if (is_asleep) send_json(fd, 400, error, "COMPUTE_ASLEEP", "the compute is asleep");
     else send_json(fd, 500, error, "COMPUTE_NOT_READY", "the compute is waking, or going to sleep");
 }
@@ -130,6 +140,7 @@ void log_line(const char *level, const char *message)
     /* Open the log by name each time, because it may have been rotated. */
     const char *file = getenv("AURORA_LOG_FILE");
     int fd = file ? open(file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
-    dprintf(fd < 0 ? 1 : fd, "{\"level\":\"%s\",\"time\":%s,\"component\":\"door\",\"pid\":%d,\"msg\":%s}\n", level, moment(now), getpid(), quoted(message));
+    dprintf(fd < 0 ? 1 : fd, "{\"level\":\"%s\",\"time\":%s,\"component\":\"door\",\"pid\":%d,\"msg\":%s}\n",
+            level, moment(now), getpid(), quoted(message));
     if (fd >= 0) close(fd);
 }

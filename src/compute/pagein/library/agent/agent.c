@@ -17,7 +17,15 @@
 #include "../base/real.h"
 #include "../base/server.h"
 
-enum { OP_FETCH = 1, OP_HINT = 2, OP_PUTFILE = 3, OP_DIRECTORY = 4, OP_COPIED = 5, OP_SLOT = 6, OP_SEGMENT = 7 };
+enum {
+    OP_FETCH = 1,
+    OP_HINT = 2,
+    OP_PUTFILE = 3,
+    OP_DIRECTORY = 4,
+    OP_COPIED = 5,
+    OP_SLOT = 6,
+    OP_SEGMENT = 7
+};
 enum { FLAG_PASS = 1 };
 enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4 };
 
@@ -132,7 +140,8 @@ static int connect_agent(char *why, size_t why_size)
     if (connection < 0) return fail(why, why_size, "socket");
     connection_pid = getpid();
     /* A unix socket connects at once or not at all. After EAGAIN, a full backlog, the caller retries. */
-    if (connect(connection, (struct sockaddr *) &addr, sizeof addr) < 0) return fail(why, why_size, "connect");
+    if (connect(connection, (struct sockaddr *) &addr, sizeof addr) < 0)
+        return fail(why, why_size, "connect");
     return 0;
 }
 
@@ -149,7 +158,8 @@ static void skip(struct iovec *iov, size_t n)
 static int send_request(struct request *req, const char *name, const char *content, int64_t deadline_ms)
 {
     size_t left = sizeof *req + req->name_size + (content ? req->count : 0);
-    struct iovec iov[3] = {{req, sizeof *req}, {(void *) name, req->name_size}, {(void *) content, content ? req->count : 0}};
+    struct iovec iov[3] = {
+        {req, sizeof *req}, {(void *) name, req->name_size}, {(void *) content, content ? req->count : 0}};
     while (left > 0) {
         struct msghdr msg = {.msg_iov = iov, .msg_iovlen = 3};
         ssize_t n = sendmsg(connection, &msg, MSG_NOSIGNAL);
@@ -201,7 +211,8 @@ static int receive_reply(struct reply *rep, int64_t deadline_ms)
         }
         got += (size_t) n;
         if (got >= sizeof *rep) {
-            if (rep->magic != REPLY_MAGIC || rep->version != PROTOCOL_VERSION || rep->size > REPLY_BYTES_MAX) {
+            if (rep->magic != REPLY_MAGIC || rep->version != PROTOCOL_VERSION ||
+                rep->size > REPLY_BYTES_MAX) {
                 errno = EPROTO;
                 return -1;
             }
@@ -215,7 +226,8 @@ static int receive_reply(struct reply *rep, int64_t deadline_ms)
 }
 
 /* Makes one attempt. Returns 0 on success, 1 if it is worth retrying, and -1 on a final failure. */
-static int attempt(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why, size_t why_size)
+static int attempt(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why,
+                   size_t why_size)
 {
     struct reply rep;
     if (connect_agent(why, why_size) < 0) return 1;
@@ -241,14 +253,17 @@ static int attempt(struct request *req, const char *name, const char *content, i
     return rep.status == STATUS_RETRY ? 1 : -1;
 }
 
-static int call(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why, size_t why_size)
+static int call(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why,
+                size_t why_size)
 {
-    size_t capacity = req->op == OP_FETCH ? (size_t) req->count * BLOCK_SIZE : BLOCK_SIZE; /* at least a message */
+    size_t capacity =
+        req->op == OP_FETCH ? (size_t) req->count * BLOCK_SIZE : BLOCK_SIZE; /* at least a message */
     if (reserve_pages(capacity < 16 * BLOCK_SIZE ? 16 * BLOCK_SIZE : capacity, 0) < 0) {
         snprintf(why, why_size, "out of memory");
         return -1;
     }
-    for (int pause_ms = BACKOFF_MS_MIN;; pause_ms = pause_ms * 2 < BACKOFF_MS_MAX ? pause_ms * 2 : BACKOFF_MS_MAX) {
+    for (int pause_ms = BACKOFF_MS_MIN;;
+         pause_ms = pause_ms * 2 < BACKOFF_MS_MAX ? pause_ms * 2 : BACKOFF_MS_MAX) {
         int outcome = attempt(req, name, content, deadline_ms, why, why_size);
         if (outcome <= 0) return outcome;
         int64_t left = deadline_ms - agent_now_ms();
@@ -268,10 +283,11 @@ static int call(struct request *req, const char *name, const char *content, int6
 
 static struct request make_request(uint8_t op, const char *name, uint32_t first, uint32_t count)
 {
-    return (struct request) {REQUEST_MAGIC, PROTOCOL_VERSION, op, (uint16_t) strlen(name), first, count};
+    return (struct request){REQUEST_MAGIC, PROTOCOL_VERSION, op, (uint16_t) strlen(name), first, count};
 }
 
-char *agent_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms, bool *keep, char *why, size_t why_size)
+char *agent_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms, bool *keep, char *why,
+                  size_t why_size)
 {
     struct request req = make_request(OP_FETCH, rel, first, count);
     if (call(&req, rel, NULL, deadline_ms, why, why_size) < 0) return NULL;
@@ -302,18 +318,26 @@ int agent_put_file(const char *name, const char *content, uint32_t size, char *w
     return ask(make_request(OP_PUTFILE, name, 0, size), name, content, why, why_size);
 }
 
-int agent_make_directory(const char *rel, char *why, size_t why_size) { return ask(make_request(OP_DIRECTORY, rel, 0, 0), rel, NULL, why, why_size); }
+int agent_make_directory(const char *rel, char *why, size_t why_size)
+{
+    return ask(make_request(OP_DIRECTORY, rel, 0, 0), rel, NULL, why, why_size);
+}
 
-const char *agent_slot(uint32_t action, const char *name, const char *state, uint32_t state_size, uint32_t *size, char *why, size_t why_size)
+const char *agent_slot(uint32_t action, const char *name, const char *state, uint32_t state_size,
+                       uint32_t *size, char *why, size_t why_size)
 {
     if (ask(make_request(OP_SLOT, name, action, state_size), name, state, why, why_size) < 0) return NULL;
     *size = reply_size;
     return pages;
 }
 
-int agent_fetch_segment(const char *name, char *why, size_t why_size) { return ask(make_request(OP_SEGMENT, name, 0, 0), name, NULL, why, why_size); }
+int agent_fetch_segment(const char *name, char *why, size_t why_size)
+{
+    return ask(make_request(OP_SEGMENT, name, 0, 0), name, NULL, why, why_size);
+}
 
 int agent_copied(const char *rel, uint64_t lsn, char *why, size_t why_size)
 {
-    return ask(make_request(OP_COPIED, rel, (uint32_t) lsn, (uint32_t) (lsn >> 32)), rel, NULL, why, why_size);
+    return ask(make_request(OP_COPIED, rel, (uint32_t) lsn, (uint32_t) (lsn >> 32)), rel, NULL, why,
+               why_size);
 }

@@ -31,7 +31,8 @@ int64_t agent_deadline(void);
  * until `deadline_ms`. Returns the pages, aligned for direct I/O and valid until the next call, or NULL with
  * the reason in `why`. `keep` is set if they should be cached on disk. The caller holds agent_lock().
  */
-char *agent_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms, bool *keep, char *why, size_t why_size);
+char *agent_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms, bool *keep, char *why,
+                  size_t why_size);
 
 /* Announces that blocks will be wanted soon. Never waits, never fails. */
 void agent_hint(const char *rel, uint32_t first, uint32_t count);
@@ -46,13 +47,20 @@ int agent_make_directory(const char *rel, char *why, size_t why_size);
 int agent_copied(const char *rel, uint64_t lsn, char *why, size_t why_size);
 
 /* The changes of replication slots that agent_slot() reports; PROTOCOL.md. */
-enum { SLOT_SAVE = 1, SLOT_SAVE_AT_SHUTDOWN = 2, SLOT_DROP = 3, SLOT_MAPPINGS = 4, SLOT_DROP_AT_SHUTDOWN = 5 };
+enum {
+    SLOT_SAVE = 1,
+    SLOT_SAVE_AT_SHUTDOWN = 2,
+    SLOT_DROP = 3,
+    SLOT_MAPPINGS = 4,
+    SLOT_DROP_AT_SHUTDOWN = 5
+};
 
 /*
  * Returns `*size` bytes of WAL records that store the change, valid until the next request, or NULL with the
  * reason in `why`.
  */
-const char *agent_slot(uint32_t action, const char *name, const char *state, uint32_t state_size, uint32_t *size, char *why, size_t why_size);
+const char *agent_slot(uint32_t action, const char *name, const char *state, uint32_t state_size,
+                       uint32_t *size, char *why, size_t why_size);
 
 /*
  * Fetches a WAL segment from storage into pg_wal. 0, or -1 with the reason in `why`; errno is HISTORY_GONE if

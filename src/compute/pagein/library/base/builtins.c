@@ -22,7 +22,8 @@ static int protection_of(uintptr_t address)
     char mode[5];
     int protection = -1;
     while (protection < 0 && fscanf(maps, "%lx-%lx %4s%*[^\n]", &begin, &end, mode) == 3)
-        if (begin <= address && address < end) protection = PROT_READ | (mode[1] == 'w' ? PROT_WRITE : 0) | (mode[2] == 'x' ? PROT_EXEC : 0);
+        if (begin <= address && address < end)
+            protection = PROT_READ | (mode[1] == 'w' ? PROT_WRITE : 0) | (mode[2] == 'x' ? PROT_EXEC : 0);
     fclose(maps);
     if (protection < 0) errno = EFAULT;
     return protection;
@@ -41,7 +42,8 @@ static int store(sql_function *place, sql_function value)
 
 int replace_builtin(const char *name, sql_function replacement, sql_function *original)
 {
-    for (struct builtin *one = server.fmgr_builtins; one < server.fmgr_builtins + *server.fmgr_nbuiltins; one++) {
+    for (struct builtin *one = server.fmgr_builtins; one < server.fmgr_builtins + *server.fmgr_nbuiltins;
+         one++) {
         if (strcmp(one->name, name) != 0) continue;
         *original = one->function;
         return store(&one->function, replacement);

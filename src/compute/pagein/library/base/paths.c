@@ -15,7 +15,8 @@ static size_t data_dir_size;
 
 int paths_configure(const char *maps, const char *data)
 {
-    int m = snprintf(maps_dir, sizeof maps_dir, "%s", maps), d = snprintf(data_dir, sizeof data_dir, "%s", data);
+    int m = snprintf(maps_dir, sizeof maps_dir, "%s", maps),
+        d = snprintf(data_dir, sizeof data_dir, "%s", data);
     if (m >= (int) sizeof maps_dir || d >= (int) sizeof data_dir) return -1;
     while (d > 1 && data_dir[d - 1] == '/') data_dir[--d] = '\0';
     data_dir_size = (size_t) d;
@@ -38,7 +39,8 @@ const char *below_data_dir(const char *path)
 
 const char *mappable(const char *path)
 {
-    static const char *const roots[] = {"base/", "global/", "pg_tblspc/", "pg_xact/", "pg_multixact/", "pg_commit_ts/"};
+    static const char *const roots[] = {"base/",    "global/",       "pg_tblspc/",
+                                        "pg_xact/", "pg_multixact/", "pg_commit_ts/"};
     if (!maps_active) return NULL;
     const char *rel = below_data_dir(path);
     if (rel)
@@ -72,7 +74,8 @@ static int make_directories(char *path)
 int make_sparse(char *path, off_t size)
 {
     int fd = real.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    if (fd < 0 && errno == ENOENT && make_directories(path) == 0) fd = real.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    if (fd < 0 && errno == ENOENT && make_directories(path) == 0)
+        fd = real.open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0) return -1;
     int result = real.ftruncate(fd, size), saved = errno;
     real.close(fd);

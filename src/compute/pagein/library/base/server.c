@@ -23,18 +23,29 @@ static void *symbol(const char *name)
 const char *server_find_symbols(void)
 {
 #define FIND(name) *(void **) &server.name = symbol(#name)
-    FIND(QueryCancelPending), FIND(InterruptPending), FIND(InterruptHoldoffCount), FIND(am_walsender), FIND(application_name);
-    FIND(ProcessUtility_hook), FIND(object_access_hook), FIND(standard_ProcessUtility), FIND(ProcessInterrupts);
-    FIND(pgWalUsage), FIND(synchronous_commit), FIND(assign_synchronous_commit), FIND(MyBackendType), FIND(MyLogicalRepWorker);
-    FIND(RegisterXactCallback), FIND(CreateCommandTag), FIND(GetCommandTagName), FIND(GetFlushRecPtr), FIND(SetConfigOption);
+    FIND(QueryCancelPending), FIND(InterruptPending), FIND(InterruptHoldoffCount), FIND(am_walsender),
+        FIND(application_name);
+    FIND(ProcessUtility_hook), FIND(object_access_hook), FIND(standard_ProcessUtility),
+        FIND(ProcessInterrupts);
+    FIND(pgWalUsage), FIND(synchronous_commit), FIND(assign_synchronous_commit), FIND(MyBackendType),
+        FIND(MyLogicalRepWorker);
+    FIND(RegisterXactCallback), FIND(CreateCommandTag), FIND(GetCommandTagName), FIND(GetFlushRecPtr),
+        FIND(SetConfigOption);
     FIND(IsSubTransaction), FIND(GetTopTransactionIdIfAny), FIND(XactLastRecEnd), FIND(SyncRepWaitForLSN);
-    FIND(XLogBeginInsert), FIND(XLogRegisterData), FIND(XLogInsert), FIND(XLogFlush), FIND(my_wait_event_info), FIND(pgstat_get_wait_event);
-    FIND(MyReplicationSlot), FIND(XLogSetRecordFlags), FIND(palloc), FIND(hex_decode), FIND(PostmasterIsAliveInternal);
-    FIND(ParallelApplyMessagePending), FIND(ProcessParallelApplyMessages), FIND(TopMemoryContext), FIND(QueryCancelHoldoffCount), FIND(WaitEventExtensionNew);
-    FIND(InSecurityRestrictedOperation), FIND(GetXLogInsertRecPtr), FIND(fmgr_builtins), FIND(fmgr_nbuiltins), FIND(find_option), FIND(MyWalSnd);
-    FIND(ProcDiePending), FIND(TransactionTimeoutPending), FIND(whereToSendOutput), FIND(ActivePortal), FIND(smgrGetPendingDeletes);
-    FIND(GetPortalByName), FIND(TransactionTimeout), FIND(am_db_walsender), FIND(ClientAuthentication_hook), FIND(get_rolespec_name), FIND(nodeToString);
-    FIND(table_open), FIND(table_close), FIND(systable_beginscan), FIND(systable_getnext), FIND(systable_endscan);
+    FIND(XLogBeginInsert), FIND(XLogRegisterData), FIND(XLogInsert), FIND(XLogFlush),
+        FIND(my_wait_event_info), FIND(pgstat_get_wait_event);
+    FIND(MyReplicationSlot), FIND(XLogSetRecordFlags), FIND(palloc), FIND(hex_decode),
+        FIND(PostmasterIsAliveInternal);
+    FIND(ParallelApplyMessagePending), FIND(ProcessParallelApplyMessages), FIND(TopMemoryContext),
+        FIND(QueryCancelHoldoffCount), FIND(WaitEventExtensionNew);
+    FIND(InSecurityRestrictedOperation), FIND(GetXLogInsertRecPtr), FIND(fmgr_builtins), FIND(fmgr_nbuiltins),
+        FIND(find_option), FIND(MyWalSnd);
+    FIND(ProcDiePending), FIND(TransactionTimeoutPending), FIND(whereToSendOutput), FIND(ActivePortal),
+        FIND(smgrGetPendingDeletes);
+    FIND(GetPortalByName), FIND(TransactionTimeout), FIND(am_db_walsender), FIND(ClientAuthentication_hook),
+        FIND(get_rolespec_name), FIND(nodeToString);
+    FIND(table_open), FIND(table_close), FIND(systable_beginscan), FIND(systable_getnext),
+        FIND(systable_endscan);
     FIND(wal_keep_size_mb);
     FIND(copyObjectImpl), FIND(lappend), FIND(makeDefElem), FIND(makeString);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint_internal), FIND(errfinish);
@@ -42,9 +53,15 @@ const char *server_find_symbols(void)
     return missing;
 }
 
-bool server_starts(void) { return !server_joined || *server.MyBackendType == B_INVALID || *server.MyBackendType == B_STARTUP; }
+bool server_starts(void)
+{
+    return !server_joined || *server.MyBackendType == B_INVALID || *server.MyBackendType == B_STARTUP;
+}
 
-bool server_is_orphan(void) { return server_joined && *server.MyBackendType != B_INVALID && !server.PostmasterIsAliveInternal(); }
+bool server_is_orphan(void)
+{
+    return server_joined && *server.MyBackendType != B_INVALID && !server.PostmasterIsAliveInternal();
+}
 
 bool server_waits_for(const char *event)
 {
@@ -54,11 +71,15 @@ bool server_waits_for(const char *event)
 
 void *statement_of(void *planned) { return ((struct planned_statement *) planned)->utility; }
 
-bool statement_is(void *planned, const char *tag) { return strcmp(server.GetCommandTagName(server.CreateCommandTag(planned)), tag) == 0; }
+bool statement_is(void *planned, const char *tag)
+{
+    return strcmp(server.GetCommandTagName(server.CreateCommandTag(planned)), tag) == 0;
+}
 
 utility_hook hook_utility(utility_hook hook)
 {
-    utility_hook next = *server.ProcessUtility_hook ? *server.ProcessUtility_hook : server.standard_ProcessUtility;
+    utility_hook next =
+        *server.ProcessUtility_hook ? *server.ProcessUtility_hook : server.standard_ProcessUtility;
     *server.ProcessUtility_hook = hook;
     return next;
 }

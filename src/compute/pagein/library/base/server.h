@@ -13,12 +13,14 @@
 
 #pragma GCC visibility push(hidden)
 
-typedef void (*utility_hook)(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion);
+typedef void (*utility_hook)(void *statement, const char *query, bool read_only, int context, void *params,
+                             void *env, void *dest, void *completion);
 typedef void (*authentication_hook)(void *port, int status);
 typedef void (*access_hook)(int access, unsigned class_id, unsigned object_id, int sub_id, void *arg);
 
 struct server {
-    volatile int *QueryCancelPending, *ProcDiePending, *TransactionTimeoutPending, *InterruptPending, *ParallelApplyMessagePending;
+    volatile int *QueryCancelPending, *ProcDiePending, *TransactionTimeoutPending, *InterruptPending,
+        *ParallelApplyMessagePending;
     volatile uint32_t *InterruptHoldoffCount, *QueryCancelHoldoffCount;
     struct memory_context **TopMemoryContext;
     const volatile struct wal_usage *pgWalUsage;
@@ -71,7 +73,8 @@ struct server {
     char *(*nodeToString)(const void *node);
     void *(*table_open)(uint32_t oid, int lock);
     void (*table_close)(void *table, int lock);
-    void *(*systable_beginscan)(void *table, uint32_t index, bool uses_index, void *snapshot, int key_count, void *keys);
+    void *(*systable_beginscan)(void *table, uint32_t index, bool uses_index, void *snapshot, int key_count,
+                                void *keys);
     void *(*systable_getnext)(void *scan);
     void (*systable_endscan)(void *scan);
     bool (*errstart)(int level, const char *domain);

@@ -21,7 +21,8 @@ bool write_fixups(int map_fd, struct range r, const struct fixup *fixups)
     if (fstat(map_fd, &st) < 0) return false;
     ssize_t size = (ssize_t) ((r.end - r.first) * sizeof *fixups);
     /* A shorter map cannot take fixups: extending it would appear to add marks. */
-    return st.st_size >= FIXUPS_AT && real.pwrite(map_fd, fixups, (size_t) size, FIXUPS_AT + (off_t) (r.first * sizeof *fixups)) == size;
+    return st.st_size >= FIXUPS_AT &&
+           real.pwrite(map_fd, fixups, (size_t) size, FIXUPS_AT + (off_t) (r.first * sizeof *fixups)) == size;
 }
 
 bool apply_fixups(int map_fd, struct range r, uint8_t *pages)
@@ -39,7 +40,8 @@ int sweeps_configure(const char *path, bool writable)
 {
     int fd = real.open(path, (writable ? O_RDWR : O_RDONLY) | O_CLOEXEC);
     if (fd < 0) return -1;
-    void *mapped = mmap(NULL, sizeof *sweep_state, writable ? PROT_READ | PROT_WRITE : PROT_READ, MAP_SHARED, fd, 0);
+    void *mapped =
+        mmap(NULL, sizeof *sweep_state, writable ? PROT_READ | PROT_WRITE : PROT_READ, MAP_SHARED, fd, 0);
     real.close(fd);
     if (mapped == MAP_FAILED) return -1;
     sweep_state = mapped;

@@ -40,7 +40,10 @@ static uint32_t item_count(const uint8_t *page)
 }
 
 /* TransactionIdFollowsOrEquals */
-static bool may_run(uint32_t xid, uint32_t oldest) { return xid >= FIRST_NORMAL_XID && (int32_t) (xid - oldest) >= 0; }
+static bool may_run(uint32_t xid, uint32_t oldest)
+{
+    return xid >= FIRST_NORMAL_XID && (int32_t) (xid - oldest) >= 0;
+}
 
 /* Returns false if the tuple does not continue the run. */
 static bool extend_run(struct cid_run *run, uint32_t item, uint32_t cid, bool combo)
@@ -62,13 +65,14 @@ static bool save_cids(const uint8_t *page, uint32_t oldest_xid, struct fixup *fi
         uint32_t mask = u16_at(tuple + T_INFOMASK), cid = u32_at(tuple + T_CID);
         bool inserts = !(mask & XMIN_ENDED) && may_run(u32_at(tuple + T_XMIN), oldest_xid);
         /* The members of a multixact are not on the page. */
-        bool changes = !(mask & (XMAX_ENDED | HEAP_XMAX_LOCK_ONLY)) && (mask & HEAP_XMAX_IS_MULTI || may_run(u32_at(tuple + T_XMAX), oldest_xid));
+        bool changes = !(mask & (XMAX_ENDED | HEAP_XMAX_LOCK_ONLY)) &&
+                       (mask & HEAP_XMAX_IS_MULTI || may_run(u32_at(tuple + T_XMAX), oldest_xid));
         if (inserts && u16_at(tuple + T_CTID_OFFSET) == SPECULATIVE) return false;
         if (!(inserts || changes) || (cid == 0 && !(mask & HEAP_COMBOCID))) continue;
         bool combo = mask & HEAP_COMBOCID;
         if (fixup->runs > 0 && extend_run(&fixup->run[fixup->runs - 1], item, cid, combo)) continue;
         if (fixup->runs == CID_RUNS) return false;
-        fixup->run[fixup->runs++] = (struct cid_run) {(uint16_t) item, 1, cid, 0, combo};
+        fixup->run[fixup->runs++] = (struct cid_run){(uint16_t) item, 1, cid, 0, combo};
     }
     return true;
 }
@@ -95,7 +99,10 @@ bool file_may_leave(const char *rel)
     return *name == '\0' || (*name == '.' && name[1 + strspn(name + 1, "0123456789")] == '\0');
 }
 
-bool page_is_sequence(const uint8_t *page) { return u16_at(page + PD_SPECIAL) == BLOCK_SIZE - 8 && u32_at(page + BLOCK_SIZE - 8) == SEQUENCE_MAGIC; }
+bool page_is_sequence(const uint8_t *page)
+{
+    return u16_at(page + PD_SPECIAL) == BLOCK_SIZE - 8 && u32_at(page + BLOCK_SIZE - 8) == SEQUENCE_MAGIC;
+}
 
 bool page_may_leave(const uint8_t *page, uint32_t file_blocks, struct moment then, struct fixup *fixup)
 {
@@ -125,7 +132,8 @@ void restore_page(const struct fixup *fixup, uint8_t *page)
     }
     for (const struct cid_run *run = fixup->run; run < fixup->run + fixup->runs; run++)
         for (uint32_t i = 0; i < run->count && run->first + i <= item_count(page); i++) {
-            uint32_t at = tuple_at(page, run->first + i), cid = run->cid + (uint32_t) (run->step * (int32_t) i);
+            uint32_t at = tuple_at(page, run->first + i),
+                     cid = run->cid + (uint32_t) (run->step * (int32_t) i);
             if (at == 0) continue;
             memcpy(page + at + T_CID, &cid, sizeof cid);
             put_bits(page + at + T_INFOMASK, HEAP_COMBOCID, run->combo ? HEAP_COMBOCID : 0);

@@ -97,7 +97,7 @@ bool open_named(struct opened *file, const char *rel)
 {
     char path[PATH_MAX];
     struct stat st, map;
-    *file = (struct opened) {.rel = rel, .fd = -1, .map_fd = -1};
+    *file = (struct opened){.rel = rel, .fd = -1, .map_fd = -1};
     /*
      * Open the file before its map: if the file is replaced in between, the new map has nothing PRESENT yet.
      */
@@ -150,6 +150,7 @@ void find_in_memory(const struct opened *file, uint32_t first, uint32_t blocks, 
     void *mapped = mmap(NULL, size, PROT_READ, MAP_SHARED, file->fd, (off_t) first * BLOCK_SIZE);
     if (mapped == MAP_FAILED) return;
     if (mincore(mapped, size, pages) == 0)
-        for (size_t i = 0; i < size; i += page < BLOCK_SIZE ? page : BLOCK_SIZE) in_memory[i / BLOCK_SIZE] |= pages[i / page] & 1;
+        for (size_t i = 0; i < size; i += page < BLOCK_SIZE ? page : BLOCK_SIZE)
+            in_memory[i / BLOCK_SIZE] |= pages[i / page] & 1;
     munmap(mapped, size);
 }

@@ -12,7 +12,7 @@ struct opened {
     const char *rel;
     int fd, map_fd;
     uint32_t nblocks; /* blocks that have a mark and existed when the file was opened */
-    uint8_t *map; /* the marks when it was opened; read them again under their lock */
+    uint8_t *map;     /* the marks when it was opened; read them again under their lock */
 };
 
 /* Lists the files of all databases, and returns the bytes that they use on disk. */

@@ -33,13 +33,16 @@ struct stretch {
 static bool lock_stretch(struct stretch *s, const struct opened *file, struct range r)
 {
     struct stat st;
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = r.first, .l_len = r.end - r.first};
+    struct flock lock = {
+        .l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = r.first, .l_len = r.end - r.first};
     if (fcntl(file->map_fd, F_OFD_SETLK, &lock) < 0) return false;
     s->file = file;
     s->r = r;
     ssize_t size = r.end - r.first;
     /* The map has been removed if the file is gone or was renamed. */
-    if (fstat(file->map_fd, &st) == 0 && st.st_nlink > 0 && real.pread(file->map_fd, s->marks, (size_t) size, r.first) == size) return true;
+    if (fstat(file->map_fd, &st) == 0 && st.st_nlink > 0 &&
+        real.pread(file->map_fd, s->marks, (size_t) size, r.first) == size)
+        return true;
     lock.l_type = F_UNLCK;
     fcntl(file->map_fd, F_OFD_SETLK, &lock);
     return false;
@@ -53,7 +56,8 @@ static bool write_marks(const struct stretch *s)
 
 static void unlock_stretch(const struct stretch *s)
 {
-    struct flock lock = {.l_type = F_UNLCK, .l_whence = SEEK_SET, .l_start = s->r.first, .l_len = s->r.end - s->r.first};
+    struct flock lock = {
+        .l_type = F_UNLCK, .l_whence = SEEK_SET, .l_start = s->r.first, .l_len = s->r.end - s->r.first};
     fcntl(s->file->map_fd, F_OFD_SETLK, &lock);
 }
 
@@ -81,9 +85,11 @@ static int evict(const struct opened *file, struct range r, bool cold_only)
     if (given > 0 && write_marks(&s)) count_sweep();
     else given = 0;
     for (uint32_t i = 0, end; given > 0 && i < size; i = end) {
-        for (end = i + 1; end < size && goes[end] == goes[i]; end++) {}
+        for (end = i + 1; end < size && goes[end] == goes[i]; end++) {
+        }
         off_t from = (off_t) (r.first + i) * BLOCK_SIZE, length = (off_t) (end - i) * BLOCK_SIZE;
-        if (goes[i] && fallocate(file->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, from, length) < 0) err = errno;
+        if (goes[i] && fallocate(file->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, from, length) < 0)
+            err = errno;
     }
     unlock_stretch(&s);
     errno = err;
@@ -105,7 +111,7 @@ static bool advance_clock(uint64_t wanted, bool cold_only, uint64_t *won)
         if (!open_at_hand(&file, &block)) continue;
         for (; block < file.nblocks && *won < wanted && given >= 0; block += RUN_MAX) {
             uint32_t end = block + RUN_MAX < file.nblocks ? block + RUN_MAX : file.nblocks;
-            given = evict(&file, (struct range) {block, end}, cold_only);
+            given = evict(&file, (struct range){block, end}, cold_only);
             if (given > 0) *won += (uint64_t) given;
         }
         stop_hand(&file, block);
@@ -120,7 +126,8 @@ static bool advance_clock(uint64_t wanted, bool cold_only, uint64_t *won)
 static void free_blocks(uint64_t wanted)
 {
     uint64_t won = 0;
-    if (advance_clock(wanted, true, &won) && advance_clock(wanted, false, &won)) printf("freed %llu\n", (unsigned long long) won);
+    if (advance_clock(wanted, true, &won) && advance_clock(wanted, false, &won))
+        printf("freed %llu\n", (unsigned long long) won);
 }
 
 /* ---- changed blocks ---- */
@@ -136,7 +143,8 @@ static void settle(void)
             struct range r = {first, first + RUN_MAX < file.nblocks ? first + RUN_MAX : file.nblocks};
             struct stretch s;
             uint32_t found = 0, changed = 0;
-            for (uint32_t b = r.first; b < r.end; b++) found += file.map[b] == CHANGED || file.map[b] == SETTLING;
+            for (uint32_t b = r.first; b < r.end; b++)
+                found += file.map[b] == CHANGED || file.map[b] == SETTLING;
             if (found == 0 || !lock_stretch(&s, &file, r)) continue;
             for (uint32_t b = 0; b < r.end - r.first; b++)
                 if (s.marks[b] == CHANGED) {
@@ -153,10 +161,12 @@ static void settle(void)
     printf("settled\n");
 }
 
-static bool block_may_leave(const struct opened *file, uint32_t block, struct moment then, struct fixup *fixup)
+static bool block_may_leave(const struct opened *file, uint32_t block, struct moment then,
+                            struct fixup *fixup)
 {
     static uint8_t page[BLOCK_SIZE];
-    return real.pread(file->fd, page, sizeof page, (off_t) block * BLOCK_SIZE) == sizeof page && page_may_leave(page, file->nblocks, then, fixup);
+    return real.pread(file->fd, page, sizeof page, (off_t) block * BLOCK_SIZE) == sizeof page &&
+           page_may_leave(page, file->nblocks, then, fixup);
 }
 
 /*
@@ -174,7 +184,8 @@ static void keep_settled(const char *rel, uint32_t nblocks, struct moment then)
             struct fixup fixups[RUN_MAX], fixup;
             struct stretch s;
             uint32_t found = 0;
-            if (!memchr(file.map + r.first, SETTLING, r.end - r.first) || !lock_stretch(&s, &file, r)) continue;
+            if (!memchr(file.map + r.first, SETTLING, r.end - r.first) || !lock_stretch(&s, &file, r))
+                continue;
             bool pending = read_fixups(file.map_fd, r, fixups), differs = false;
             for (uint32_t b = 0; pending && b < r.end - r.first; b++)
                 if (s.marks[b] == SETTLING && block_may_leave(&file, r.first + b, then, &fixup)) {
@@ -183,7 +194,8 @@ static void keep_settled(const char *rel, uint32_t nblocks, struct moment then)
                     fixups[b] = fixup;
                     found++;
                 }
-            if (found > 0 && (!differs || write_fixups(file.map_fd, r, fixups)) && write_marks(&s)) present += found;
+            if (found > 0 && (!differs || write_fixups(file.map_fd, r, fixups)) && write_marks(&s))
+                present += found;
             unlock_stretch(&s);
         }
         close_opened(&file);
@@ -201,7 +213,7 @@ int sweep_main(void)
         else if (sscanf(line, "free %llu", &a) == 1) free_blocks(a);
         else if (strcmp(line, "settle\n") == 0) settle();
         else if (sscanf(line, "stored %llu %llu %llu %4095s", &a, &b, &c, rel) == 4)
-            keep_settled(rel, (uint32_t) a, (struct moment) {b, (uint32_t) c});
+            keep_settled(rel, (uint32_t) a, (struct moment){b, (uint32_t) c});
         else return 2;
         if (fflush(stdout) != 0) return 1;
     }

@@ -24,7 +24,9 @@ static const struct {
     {.name = "wal_init_zero", .value = false, .is_boolean = true},
     /* For volumes whose postgresql.conf is older than these lines of templates/postgresql.conf. */
     {.name = "max_slot_wal_keep_size", .variable = "max_slot_wal_keep_size_mb", .value = 10 * 1024},
-    {.name = "idle_replication_slot_timeout", .variable = "idle_replication_slot_timeout_secs", .value = 7 * 24 * 3600},
+    {.name = "idle_replication_slot_timeout",
+     .variable = "idle_replication_slot_timeout_secs",
+     .value = 7 * 24 * 3600},
 };
 
 void defaults_join(void)

@@ -15,7 +15,8 @@
 char *strerror_r(int number, char *buffer, size_t size)
 {
     ready();
-    if (number == EIO && agent_timed_out()) return "the storage nodes did not answer in time (see \"aurora status\", and try again)";
+    if (number == EIO && agent_timed_out())
+        return "the storage nodes did not answer in time (see \"aurora status\", and try again)";
     if (number != HISTORY_GONE || !maps_active) return real.strerror_r(number, buffer, size);
     return "the storage nodes do not keep the history of this moment any more";
 }

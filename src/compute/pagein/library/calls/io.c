@@ -28,13 +28,17 @@
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
 
-static bool is_missing(const char *path) { return faccessat(AT_FDCWD, path, F_OK, AT_EACCESS) < 0 && errno == ENOENT; }
+static bool is_missing(const char *path)
+{
+    return faccessat(AT_FDCWD, path, F_OK, AT_EACCESS) < 0 && errno == ENOENT;
+}
 
 /* The daemon may remove a fetched segment again before it is opened. */
 static int open_old_segment(const char *path, int flags)
 {
     int fd = -1;
-    for (int tries = 0; fd < 0 && errno == ENOENT && tries < 5 && slots_fetch_segment(path); tries++) fd = real.open(path, flags);
+    for (int tries = 0; fd < 0 && errno == ENOENT && tries < 5 && slots_fetch_segment(path); tries++)
+        fd = real.open(path, flags);
     return fd;
 }
 
@@ -84,14 +88,14 @@ static int open_file(int dir_fd, const char *path, int flags, mode_t mode)
     return fd;
 }
 
-#define OPEN_WITH(dir_fd)                                     \
-    mode_t mode = 0;                                          \
-    if ((flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE) { \
-        va_list args;                                         \
-        va_start(args, flags);                                \
-        mode = va_arg(args, mode_t);                          \
-        va_end(args);                                         \
-    }                                                         \
+#define OPEN_WITH(dir_fd)                                                                                    \
+    mode_t mode = 0;                                                                                         \
+    if ((flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE) {                                             \
+        va_list args;                                                                                        \
+        va_start(args, flags);                                                                               \
+        mode = va_arg(args, mode_t);                                                                         \
+        va_end(args);                                                                                        \
+    }                                                                                                        \
     return open_file(dir_fd, path, flags, mode)
 
 int open(const char *path, int flags, ...) { OPEN_WITH(AT_FDCWD); }
@@ -100,7 +104,10 @@ int openat(int dir_fd, const char *path, int flags, ...) { OPEN_WITH(dir_fd); }
 int openat64(int dir_fd, const char *path, int flags, ...) { OPEN_WITH(dir_fd); }
 int __open_2(const char *path, int flags) { return open_file(AT_FDCWD, path, flags, 0); }
 int __open64_2(const char *path, int flags) { return open_file(AT_FDCWD, path, flags, 0); }
-int creat(const char *path, mode_t mode) { return open_file(AT_FDCWD, path, O_CREAT | O_WRONLY | O_TRUNC, mode); }
+int creat(const char *path, mode_t mode)
+{
+    return open_file(AT_FDCWD, path, O_CREAT | O_WRONLY | O_TRUNC, mode);
+}
 
 int close(int fd)
 {
@@ -196,7 +203,10 @@ ssize_t preadv(int fd, const struct iovec *iov, int count, off_t offset)
     return read_absent(t, fd, iov, count, offset);
 }
 
-ssize_t preadv64(int fd, const struct iovec *iov, int count, off64_t offset) { return preadv(fd, iov, count, offset); }
+ssize_t preadv64(int fd, const struct iovec *iov, int count, off64_t offset)
+{
+    return preadv(fd, iov, count, offset);
+}
 
 ssize_t write(int fd, const void *buf, size_t size)
 {
@@ -222,10 +232,14 @@ ssize_t pwritev(int fd, const struct iovec *iov, int count, off_t offset)
     ready();
     limit_bulk_load();
     struct tracked *t = tracked(fd);
-    return written(fd, count == 1 ? iov->iov_base : NULL, offset, t ? write_blocks(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset));
+    return written(fd, count == 1 ? iov->iov_base : NULL, offset,
+                   t ? write_blocks(t, fd, iov, count, offset) : real.pwritev(fd, iov, count, offset));
 }
 
-ssize_t pwritev64(int fd, const struct iovec *iov, int count, off64_t offset) { return pwritev(fd, iov, count, offset); }
+ssize_t pwritev64(int fd, const struct iovec *iov, int count, off64_t offset)
+{
+    return pwritev(fd, iov, count, offset);
+}
 
 ssize_t pwrite(int fd, const void *buf, size_t size, off_t offset)
 {
@@ -238,13 +252,17 @@ ssize_t pwrite(int fd, const void *buf, size_t size, off_t offset)
     return written(fd, buf, offset, real.pwrite(fd, buf, size, offset));
 }
 
-ssize_t pwrite64(int fd, const void *buf, size_t size, off64_t offset) { return pwrite(fd, buf, size, offset); }
+ssize_t pwrite64(int fd, const void *buf, size_t size, off64_t offset)
+{
+    return pwrite(fd, buf, size, offset);
+}
 
 int ftruncate(int fd, off_t size)
 {
     ready();
     struct tracked *t = tracked(fd);
-    return t && size >= 0 && size / BLOCK_SIZE < t->nblocks ? truncate_locked(t, fd, size) : real.ftruncate(fd, size);
+    return t && size >= 0 && size / BLOCK_SIZE < t->nblocks ? truncate_locked(t, fd, size)
+                                                            : real.ftruncate(fd, size);
 }
 
 int ftruncate64(int fd, off64_t size) { return ftruncate(fd, size); }
@@ -271,14 +289,16 @@ int truncate64(const char *path, off64_t size) { return truncate(path, size); }
 ssize_t copy_file_range(int in, off64_t *in_offset, int out, off64_t *out_offset, size_t size, unsigned flags)
 {
     ready();
-    if (!tracked(in) && !tracked(out)) return real.copy_file_range(in, in_offset, out, out_offset, size, flags);
+    if (!tracked(in) && !tracked(out))
+        return real.copy_file_range(in, in_offset, out, out_offset, size, flags);
     char buffer[8 * BLOCK_SIZE];
     size_t done = 0;
     while (done < size) {
         size_t step = size - done < sizeof buffer ? size - done : sizeof buffer;
         ssize_t n = in_offset ? pread(in, buffer, step, *in_offset) : read(in, buffer, step);
         if (n <= 0) return done > 0 ? (ssize_t) done : n;
-        ssize_t written = out_offset ? pwrite(out, buffer, (size_t) n, *out_offset) : write(out, buffer, (size_t) n);
+        ssize_t written =
+            out_offset ? pwrite(out, buffer, (size_t) n, *out_offset) : write(out, buffer, (size_t) n);
         if (written != n) {
             if (written >= 0) errno = ENOSPC;
             return -1;
@@ -305,13 +325,17 @@ int posix_fadvise(int fd, off_t offset, off_t size, int advice)
     ready();
     struct tracked *t = tracked(fd);
     if (t && advice == POSIX_FADV_WILLNEED) {
-        struct range run = remote_run(t, blocks_of(t, offset, size > 0 ? (size_t) size : (size_t) RUN_MAX * BLOCK_SIZE));
+        struct range run =
+            remote_run(t, blocks_of(t, offset, size > 0 ? (size_t) size : (size_t) RUN_MAX * BLOCK_SIZE));
         if (run.first < run.end) agent_hint(t->rel, run.first, run.end - run.first);
     }
     return real.posix_fadvise(fd, offset, size, advice);
 }
 
-int posix_fadvise64(int fd, off64_t offset, off64_t size, int advice) { return posix_fadvise(fd, offset, size, advice); }
+int posix_fadvise64(int fd, off64_t offset, off64_t size, int advice)
+{
+    return posix_fadvise(fd, offset, size, advice);
+}
 
 int unlink(const char *path)
 {

@@ -41,7 +41,7 @@ static int record_pending(const char *path, struct listing **pending)
     const char *rel = maps_active ? below_data_dir(path) : NULL;
     const struct late_list *files = NULL;
     if (!rel || late_directory(rel, &files) < 0) return rel ? -1 : 0;
-    struct places directories = files ? (struct places) {0, 0} : databases_below(rel);
+    struct places directories = files ? (struct places){0, 0} : databases_below(rel);
     size_t count = files ? late_count(files) : directories.end - directories.first;
     if (count == 0) return 0;
     struct listing *found = calloc(1, sizeof *found + count * sizeof found->waited[0]);
@@ -49,7 +49,8 @@ static int record_pending(const char *path, struct listing **pending)
     found->files = files;
     found->directories = directories;
     found->count = count;
-    for (size_t i = 0; i < count; i++) found->waited[i] = files ? late_waits(files, i) : database_waits(directories.first + i);
+    for (size_t i = 0; i < count; i++)
+        found->waited[i] = files ? late_waits(files, i) : database_waits(directories.first + i);
     *pending = found;
     return 0;
 }

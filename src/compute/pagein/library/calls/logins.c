@@ -59,7 +59,8 @@ static bool locks_out(const struct alter_role *alter)
     const char *ours = getenv("AURORA_PAGEIN_SUPERUSER");
     for (int i = 0; ours && alter->options && i < alter->options->length; i++) {
         const struct flag *flag = (const struct flag *) alter->options->elements[i];
-        bool is_needed = strcmp(flag->option.name, "canlogin") == 0 || strcmp(flag->option.name, "superuser") == 0;
+        bool is_needed =
+            strcmp(flag->option.name, "canlogin") == 0 || strcmp(flag->option.name, "superuser") == 0;
         if (is_needed && !flag->value->is_on) return strcmp(server.get_rolespec_name(alter->role), ours) == 0;
     }
     return false;
@@ -77,12 +78,15 @@ static const struct alter_role *as_alter_role(void *statement)
     return strncmp(server.nodeToString(node), type, sizeof type - 1) == 0 ? node : NULL;
 }
 
-static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion)
+static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env,
+                    void *dest, void *completion)
 {
     const struct alter_role *alter = as_alter_role(statement);
     if (alter && locks_out(alter))
-        raise_error(LEVEL_ERROR, "0A000", "this role must keep LOGIN and SUPERUSER: the compute sends its WAL to storage through it",
-                    "To keep clients from using the role, remove its password or reject it in pg_hba.conf.");
+        raise_error(
+            LEVEL_ERROR, "0A000",
+            "this role must keep LOGIN and SUPERUSER: the compute sends its WAL to storage through it",
+            "To keep clients from using the role, remove its password or reject it in pg_hba.conf.");
     next_utility(statement, query, read_only, context, params, env, dest, completion);
 }
 

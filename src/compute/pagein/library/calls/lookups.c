@@ -57,7 +57,13 @@ int lstat(const char *path, struct stat *st) { return lstat_file(path, st); }
 int stat64(const char *path, struct stat64 *st) { return stat_file(path, (struct stat *) st); }
 int lstat64(const char *path, struct stat64 *st) { return lstat_file(path, (struct stat *) st); }
 int __xstat(int version, const char *path, struct stat *st) { return (void) version, stat_file(path, st); }
-int __xstat64(int version, const char *path, struct stat64 *st) { return (void) version, stat_file(path, (struct stat *) st); }
+int __xstat64(int version, const char *path, struct stat64 *st)
+{
+    return (void) version, stat_file(path, (struct stat *) st);
+}
 int __lxstat(int version, const char *path, struct stat *st) { return (void) version, lstat_file(path, st); }
-int __lxstat64(int version, const char *path, struct stat64 *st) { return (void) version, lstat_file(path, (struct stat *) st); }
+int __lxstat64(int version, const char *path, struct stat64 *st)
+{
+    return (void) version, lstat_file(path, (struct stat *) st);
+}
 #endif

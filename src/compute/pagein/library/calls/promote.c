@@ -21,7 +21,8 @@ static bool is_promotion(const char *path)
 
 static void say_how(void)
 {
-    complain("this standby cannot be promoted by PostgreSQL, because the volume would not know of it; use: aurora promote NAME");
+    complain("this standby cannot be promoted by PostgreSQL, because the volume would not know of it; use: "
+             "aurora promote NAME");
 }
 
 bool refuses_promotion(const char *path)

@@ -21,7 +21,9 @@ static void on_access(int access, unsigned class_id, unsigned object_id, int sub
 {
     if (next_access) next_access(access, class_id, object_id, sub_id, arg);
     if (access != ACCESS_FUNCTION_EXECUTE || object_id != PG_BACKUP_START) return;
-    raise_error(LEVEL_ERROR, NOT_SUPPORTED, "a copy of the data directory is not a backup here: most pages are in storage and read as zeros in the files",
+    raise_error(LEVEL_ERROR, NOT_SUPPORTED,
+                "a copy of the data directory is not a backup here: most pages are in storage and read as "
+                "zeros in the files",
                 "Use pg_basebackup -X stream, which reads them through the server, or pg_dump.");
 }
 

@@ -48,7 +48,9 @@ out:;
     int saved = errno;
     free(content);
     real.close(fd);
-    if (refused) raise_error(LEVEL_ERROR, IO_ERROR, message, NULL); /* PostgreSQL would only report that it could not rename a file */
+    if (refused)
+        raise_error(LEVEL_ERROR, IO_ERROR, message,
+                    NULL); /* PostgreSQL would only report that it could not rename a file */
     errno = saved;
     return result;
 }

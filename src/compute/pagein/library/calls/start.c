@@ -105,7 +105,8 @@ static void join(void)
         _exit(1);
     }
     if (slots_join() < 0 || flushes_join() < 0) {
-        complain("could not start: PostgreSQL's table of built-in functions cannot be changed: %s", strerror(errno));
+        complain("could not start: PostgreSQL's table of built-in functions cannot be changed: %s",
+                 strerror(errno));
         _exit(1);
     }
     server_joined = true;

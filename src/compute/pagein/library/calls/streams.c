@@ -17,7 +17,10 @@
 #include "promote.h"
 
 /* The descriptor is the cookie; read() and close() are those of io.c. */
-static ssize_t read_on(void *cookie, char *buf, size_t size) { return read((int) (intptr_t) cookie, buf, size); }
+static ssize_t read_on(void *cookie, char *buf, size_t size)
+{
+    return read((int) (intptr_t) cookie, buf, size);
+}
 
 static int seek_to(void *cookie, off64_t *offset, int whence)
 {
@@ -32,7 +35,8 @@ static int end(void *cookie) { return close((int) (intptr_t) cookie); }
 /* Creates a read-only stream that owns the descriptor. On failure closes it, and returns NULL with errno. */
 static FILE *stream_of(int fd)
 {
-    FILE *stream = fopencookie((void *) (intptr_t) fd, "r", (cookie_io_functions_t) {.read = read_on, .seek = seek_to, .close = end});
+    FILE *stream = fopencookie((void *) (intptr_t) fd, "r",
+                               (cookie_io_functions_t){.read = read_on, .seek = seek_to, .close = end});
     if (stream) return stream;
     int saved = errno;
     close(fd);

@@ -28,9 +28,9 @@ static int io_error(void)
 
 struct range blocks_of(const struct tracked *t, off_t offset, size_t size)
 {
-    if (offset < 0 || size == 0 || offset / BLOCK_SIZE >= t->nblocks) return (struct range) {0, 0};
+    if (offset < 0 || size == 0 || offset / BLOCK_SIZE >= t->nblocks) return (struct range){0, 0};
     uint64_t end = ((uint64_t) offset + size + BLOCK_SIZE - 1) / BLOCK_SIZE;
-    return (struct range) {(uint32_t) (offset / BLOCK_SIZE), end < t->nblocks ? (uint32_t) end : t->nblocks};
+    return (struct range){(uint32_t) (offset / BLOCK_SIZE), end < t->nblocks ? (uint32_t) end : t->nblocks};
 }
 
 struct range remote_run(const struct tracked *t, struct range r)
@@ -38,7 +38,7 @@ struct range remote_run(const struct tracked *t, struct range r)
     while (r.first < r.end && state_of(t, r.first) != REMOTE) r.first++;
     uint32_t end = r.first;
     while (end < r.end && end - r.first < RUN_MAX && state_of(t, end) == REMOTE) end++;
-    return (struct range) {r.first, end};
+    return (struct range){r.first, end};
 }
 
 size_t total_size(const struct iovec *iov, int count)
@@ -79,7 +79,8 @@ static int lock_blocks(const struct tracked *t, int fd, struct range r)
         complain("%s: could not lock its map: %s", t->rel, strerror(err));
         return io_error();
     }
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = r.first, .l_len = r.end - r.first};
+    struct flock lock = {
+        .l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = r.first, .l_len = r.end - r.first};
     while (fcntl(lock_fd, F_OFD_SETLKW, &lock) < 0) {
         if (errno == EINTR) continue;
         complain("%s: could not lock its map: %s", t->rel, strerror(errno));
@@ -120,7 +121,8 @@ static int mark(const struct tracked *t, int lock_fd, struct range r, int state)
 {
     char marks[MARKS_AHEAD];
     if (r.first >= r.end) return 0;
-    __atomic_thread_fence(__ATOMIC_RELEASE); /* marks are read without the lock, and must not be seen before their pages */
+    __atomic_thread_fence(
+        __ATOMIC_RELEASE); /* marks are read without the lock, and must not be seen before their pages */
     memset(marks, state, r.end - r.first < sizeof marks ? r.end - r.first : sizeof marks);
     for (uint32_t b = r.first; b < r.end; b += sizeof marks) {
         size_t n = r.end - b < sizeof marks ? r.end - b : sizeof marks;
@@ -145,7 +147,8 @@ static int store(const struct tracked *t, int fd, const char *pages, struct rang
         to = real.open(self, O_WRONLY | O_CLOEXEC);
         if (to < 0) return -1;
     }
-    int result = write_fully(to, pages, (size_t) (r.end - r.first) * BLOCK_SIZE, (off_t) r.first * BLOCK_SIZE);
+    int result =
+        write_fully(to, pages, (size_t) (r.end - r.first) * BLOCK_SIZE, (off_t) r.first * BLOCK_SIZE);
     int saved = errno;
     if (to != fd) real.close(to);
     errno = saved;
@@ -156,7 +159,8 @@ static int store(const struct tracked *t, int fd, const char *pages, struct rang
  * Fetches one run of REMOTE blocks. The caller holds agent_lock() and the lock on the blocks. On failure logs
  * a line, and returns NULL with errno.
  */
-static const char *fetch(const struct tracked *t, int lock_fd, struct range run, int64_t deadline_ms, bool *keep)
+static const char *fetch(const struct tracked *t, int lock_fd, struct range run, int64_t deadline_ms,
+                         bool *keep)
 {
     char why[512];
     char *pages = agent_fetch(t->rel, run.first, run.end - run.first, deadline_ms, keep, why, sizeof why);
@@ -218,8 +222,10 @@ struct read_request {
  */
 static int deliver(const struct read_request *read_request, struct range run, const char *pages, int fd)
 {
-    off_t first = (off_t) run.first * BLOCK_SIZE, end = (off_t) run.end * BLOCK_SIZE, wish_end = read_request->offset + (off_t) read_request->size;
-    off_t from = first > read_request->offset ? first : read_request->offset, to = end < wish_end ? end : wish_end;
+    off_t first = (off_t) run.first * BLOCK_SIZE, end = (off_t) run.end * BLOCK_SIZE,
+          wish_end = read_request->offset + (off_t) read_request->size;
+    off_t from = first > read_request->offset ? first : read_request->offset,
+          to = end < wish_end ? end : wish_end;
     const struct iovec *part = read_request->iov;
     for (off_t part_at = read_request->offset; part_at < to; part_at += (off_t) part++->iov_len) {
         off_t part_end = part_at + (off_t) part->iov_len;
@@ -237,7 +243,8 @@ static int deliver(const struct read_request *read_request, struct range run, co
  * Blocks that are not worth caching go only to the reader and stay REMOTE, which is safe because no process
  * has changed them in the file. When the disk is full, all blocks are treated that way.
  */
-static int read_run(const struct tracked *t, int fd, int lock_fd, const struct read_request *read_request, struct range run, int64_t deadline_ms)
+static int read_run(const struct tracked *t, int fd, int lock_fd, const struct read_request *read_request,
+                    struct range run, int64_t deadline_ms)
 {
     bool keep;
     agent_lock();
@@ -246,7 +253,8 @@ static int read_run(const struct tracked *t, int fd, int lock_fd, const struct r
     if (pages && keep && store(t, fd, pages, run) < 0) {
         keep = false;
         if (errno != ENOSPC && errno != EDQUOT)
-            complain("%s: blocks %u..%u: could not keep them: %s", t->rel, run.first, run.end - 1, strerror(errno));
+            complain("%s: blocks %u..%u: could not keep them: %s", t->rel, run.first, run.end - 1,
+                     strerror(errno));
     }
     agent_unlock();
     /* If marking fails, that is logged, and they will be fetched again. */
@@ -256,19 +264,25 @@ static int read_run(const struct tracked *t, int fd, int lock_fd, const struct r
 }
 
 /* Reads blocks in all states. The caller holds the lock on them. */
-static ssize_t read_mixed(const struct tracked *t, int fd, int lock_fd, struct read_request read_request, int64_t deadline_ms)
+static ssize_t read_mixed(const struct tracked *t, int fd, int lock_fd, struct read_request read_request,
+                          int64_t deadline_ms)
 {
     struct stat st;
     if (fstat(fd, &st) < 0) return -1;
     if (read_request.offset >= st.st_size) return 0;
-    if (read_request.size > (size_t) (st.st_size - read_request.offset)) read_request.size = (size_t) (st.st_size - read_request.offset);
+    if (read_request.size > (size_t) (st.st_size - read_request.offset))
+        read_request.size = (size_t) (st.st_size - read_request.offset);
     struct range r = blocks_of(t, read_request.offset, read_request.size);
     for (struct range run = remote_run(t, r); run.first < run.end; run = remote_run(t, r)) {
-        if (deliver(&read_request, (struct range) {r.first, run.first}, NULL, fd) < 0 || read_run(t, fd, lock_fd, &read_request, run, deadline_ms) < 0) return -1;
+        if (deliver(&read_request, (struct range){r.first, run.first}, NULL, fd) < 0 ||
+            read_run(t, fd, lock_fd, &read_request, run, deadline_ms) < 0)
+            return -1;
         r.first = run.end;
     }
     /* Past the mapped part, everything is in the file. */
-    return deliver(&read_request, (struct range) {r.first, UINT32_MAX}, NULL, fd) < 0 ? -1 : (ssize_t) read_request.size;
+    return deliver(&read_request, (struct range){r.first, UINT32_MAX}, NULL, fd) < 0
+               ? -1
+               : (ssize_t) read_request.size;
 }
 
 ssize_t read_absent(const struct tracked *t, int fd, const struct iovec *iov, int count, off_t offset)
@@ -279,7 +293,8 @@ ssize_t read_absent(const struct tracked *t, int fd, const struct iovec *iov, in
     int lock_fd = r.first < r.end ? lock_blocks(t, fd, r) : LOCK_DROPPED;
     if (lock_fd == LOCK_DROPPED) return real.preadv(fd, iov, count, offset);
     if (lock_fd < 0) return -1;
-    return unlock(lock_fd, all_present(t, r) ? real.preadv(fd, iov, count, offset) : read_mixed(t, fd, lock_fd, read_request, deadline_ms));
+    return unlock(lock_fd, all_present(t, r) ? real.preadv(fd, iov, count, offset)
+                                             : read_mixed(t, fd, lock_fd, read_request, deadline_ms));
 }
 
 int hold_whole(const struct tracked *t, int fd)
@@ -302,7 +317,7 @@ static struct range with_marks_ahead(const struct tracked *t, struct range r, ui
 {
     if (r.end <= length) return r;
     uint32_t end = (r.end + MARKS_AHEAD - 1) / MARKS_AHEAD * MARKS_AHEAD;
-    return (struct range) {r.first < length ? r.first : length, end < t->nblocks ? end : t->nblocks};
+    return (struct range){r.first < length ? r.first : length, end < t->nblocks ? end : t->nblocks};
 }
 
 static int write_vectors(int fd, const struct iovec *iov, int count, off_t offset)
@@ -326,8 +341,9 @@ ssize_t write_locked(const struct tracked *t, int fd, const struct iovec *iov, i
     struct range head = {r.first, offset % BLOCK_SIZE ? r.first + 1 : r.first};
     uint64_t whole_end = ((uint64_t) offset + size) / BLOCK_SIZE;
     struct range tail = {whole_end < r.end ? (uint32_t) whole_end : r.end, r.end};
-    bool done = fill(t, fd, lock_fd, head, deadline_ms) == 0 && fill(t, fd, lock_fd, tail, deadline_ms) == 0 &&
-                write_vectors(fd, iov, count, offset) == 0 && mark(t, lock_fd, changed, CHANGED) == 0;
+    bool done = fill(t, fd, lock_fd, head, deadline_ms) == 0 &&
+                fill(t, fd, lock_fd, tail, deadline_ms) == 0 && write_vectors(fd, iov, count, offset) == 0 &&
+                mark(t, lock_fd, changed, CHANGED) == 0;
     return unlock(lock_fd, done ? (ssize_t) size : -1);
 }
 
@@ -341,9 +357,10 @@ int truncate_locked(const struct tracked *t, int fd, off_t size)
     int lock_fd = behind.first < behind.end ? lock_blocks(t, fd, behind) : LOCK_DROPPED;
     if (lock_fd == LOCK_DROPPED) return real.ftruncate(fd, size);
     if (lock_fd < 0) return -1;
-    int result = cut < end ? fill(t, fd, lock_fd, (struct range) {cut, end}, deadline_ms) : 0;
+    int result = cut < end ? fill(t, fd, lock_fd, (struct range){cut, end}, deadline_ms) : 0;
     if (result == 0) result = real.ftruncate(fd, size);
-    if (result == 0) result = mark(t, lock_fd, (struct range) {behind.first, end < length ? length : end}, CHANGED);
+    if (result == 0)
+        result = mark(t, lock_fd, (struct range){behind.first, end < length ? length : end}, CHANGED);
     return (int) unlock(lock_fd, result);
 }
 

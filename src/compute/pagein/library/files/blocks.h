@@ -18,7 +18,10 @@
 #pragma GCC visibility push(hidden)
 
 /* Whether the page is in the file itself. */
-static inline bool is_present(const struct tracked *t, uint32_t block) { return state_of(t, block) != REMOTE; }
+static inline bool is_present(const struct tracked *t, uint32_t block)
+{
+    return state_of(t, block) != REMOTE;
+}
 
 static inline bool all_present(const struct tracked *t, struct range r)
 {

@@ -41,13 +41,18 @@ static bool tell(uint64_t lsn)
 
 void copy_created(int fd) { target = fd; }
 
-static bool is_stored(const struct tracked *t, uint32_t block) { return state_of(t, block) == REMOTE || state_of(t, block) == PRESENT; }
+static bool is_stored(const struct tracked *t, uint32_t block)
+{
+    return state_of(t, block) == REMOTE || state_of(t, block) == PRESENT;
+}
 
 ssize_t copy_skip(int fd, size_t size)
 {
     const struct tracked *from = tracked(fd), *to = tracked(target);
     struct stat st;
-    if (!may_skip || !to || sweeps() == 0 || !server_waits_for("CopyFileRead") || strcmp(basename(from->rel), basename(to->rel)) != 0) return (ssize_t) size;
+    if (!may_skip || !to || sweeps() == 0 || !server_waits_for("CopyFileRead") ||
+        strcmp(basename(from->rel), basename(to->rel)) != 0)
+        return (ssize_t) size;
     if (!announced[0]) {
         snprintf(announced, sizeof announced, "%s", to->rel);
         if (!(may_skip = tell(COPY_BEGUN))) return (ssize_t) size;
@@ -60,7 +65,9 @@ ssize_t copy_skip(int fd, size_t size)
     while (stored.end < rest.end && is_stored(from, stored.end)) stored.end++;
     if (stored.first < stored.end) {
         at = (off_t) stored.end * BLOCK_SIZE;
-        if (append_remote(to, target, stored) < 0 || lseek(fd, at, SEEK_SET) < 0 || lseek(target, at, SEEK_SET) < 0) return -1;
+        if (append_remote(to, target, stored) < 0 || lseek(fd, at, SEEK_SET) < 0 ||
+            lseek(target, at, SEEK_SET) < 0)
+            return -1;
     }
     for (uint32_t n = 1; stored.end + n < rest.end && (size_t) n * BLOCK_SIZE < size; n++)
         if (is_stored(from, stored.end + n)) return (ssize_t) n * BLOCK_SIZE;
@@ -76,14 +83,18 @@ static void on_transaction(int event, void *arg)
     if (!announced[0]) return;
     if (event == XACT_PRE_COMMIT && skipped) {
         server.XLogFlush(*server.XactLastRecEnd);
-        if (!tell(*server.XactLastRecEnd)) raise_error(LEVEL_ERROR, "58030", "could not copy the database: the compute's daemon does not answer", "See \"aurora status\".");
+        if (!tell(*server.XactLastRecEnd))
+            raise_error(LEVEL_ERROR, "58030",
+                        "could not copy the database: the compute's daemon does not answer",
+                        "See \"aurora status\".");
     } else tell(COPY_FAILED);
     announced[0] = '\0';
 }
 
 static bool is_create_database(void *statement)
 {
-    return statement && strcmp(server.GetCommandTagName(server.CreateCommandTag(statement)), "CREATE DATABASE") == 0;
+    return statement &&
+           strcmp(server.GetCommandTagName(server.CreateCommandTag(statement)), "CREATE DATABASE") == 0;
 }
 
 static bool has_strategy(const struct list *options)
@@ -99,11 +110,13 @@ static void *with_strategy(void *planned)
     void *copy = server.copyObjectImpl(planned);
     struct create_database *create = statement_of(copy);
     if (!is_create_database(create) || has_strategy(create->options)) return planned;
-    create->options = server.lappend(create->options, server.makeDefElem("strategy", server.makeString("file_copy"), -1));
+    create->options =
+        server.lappend(create->options, server.makeDefElem("strategy", server.makeString("file_copy"), -1));
     return copy;
 }
 
-static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion)
+static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env,
+                    void *dest, void *completion)
 {
     if (is_create_database(statement)) {
         statement = with_strategy(statement);

@@ -58,7 +58,7 @@ size_t place_of(const char *rel, struct place *place)
 {
     int end = 0;
     if (strncmp(rel, "global", 6) == 0) {
-        *place = (struct place) {GLOBAL_TABLESPACE, 0};
+        *place = (struct place){GLOBAL_TABLESPACE, 0};
         end = 6;
     } else if (sscanf(rel, "base/%u%n", &place->db, &end) == 1) place->spc = DEFAULT_TABLESPACE;
     else if (sscanf(rel, "pg_tblspc/%u/PG_%*[^/]/%u%n", &place->spc, &place->db, &end) != 2) return 0;
@@ -88,7 +88,8 @@ int database_ready(const char *rel, size_t length, struct place place)
     if (!database_waits(i)) return 1;
     snprintf(name, sizeof name, "%.*s", (int) length, rel);
     if (agent_make_directory(name, why, sizeof why) == 0) return 1;
-    int reason = errno == HISTORY_GONE ? HISTORY_GONE : EIO; /* never "not found", which PostgreSQL would believe */
+    int reason =
+        errno == HISTORY_GONE ? HISTORY_GONE : EIO; /* never "not found", which PostgreSQL would believe */
     complain("%s: could not create this directory, whose files are in storage: %s", name, why);
     errno = reason;
     return -1;
@@ -100,9 +101,11 @@ struct places databases_below(const char *rel)
     uint32_t spc = DEFAULT_TABLESPACE;
     int end = 4;
     if (!list || server_starts()) return none;
-    if (strncmp(rel, "base", 4) != 0 && (sscanf(rel, "pg_tblspc/%u/PG_%*[^/]%n", &spc, &end) != 1 || end == 4)) return none;
+    if (strncmp(rel, "base", 4) != 0 &&
+        (sscanf(rel, "pg_tblspc/%u/PG_%*[^/]%n", &spc, &end) != 1 || end == 4))
+        return none;
     if (rel[(size_t) end + strspn(rel + end, "/")] != '\0') return none;
-    return (struct places) {lower_bound((struct place) {spc, 0}), lower_bound((struct place) {spc + 1, 0})};
+    return (struct places){lower_bound((struct place){spc, 0}), lower_bound((struct place){spc + 1, 0})};
 }
 
 size_t database_named(struct places among, const char *name)
@@ -110,7 +113,7 @@ size_t database_named(struct places among, const char *name)
     char *end;
     unsigned long db = strtoul(name, &end, 10);
     if (*name < '1' || *name > '9' || *end != '\0' || among.first == among.end) return SIZE_MAX;
-    size_t i = lower_bound((struct place) {list->at[among.first].spc, (uint32_t) db});
+    size_t i = lower_bound((struct place){list->at[among.first].spc, (uint32_t) db});
     return i < among.end && list->at[i].db == db ? i : SIZE_MAX;
 }
 

@@ -63,7 +63,8 @@ static int open_list(struct late_list *list)
     int fd = real.open(list->path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) return -1;
     const struct contents *mapped = MAP_FAILED;
-    if (fstat(fd, &list->st) == 0) mapped = mmap(NULL, (size_t) list->st.st_size, PROT_READ, MAP_SHARED, fd, 0);
+    if (fstat(fd, &list->st) == 0)
+        mapped = mmap(NULL, (size_t) list->st.st_size, PROT_READ, MAP_SHARED, fd, 0);
     int saved = errno;
     real.close(fd);
     errno = saved;
@@ -161,7 +162,10 @@ void late_name(const struct late_list *list, size_t i, char *out, size_t size)
     snprintf(out, size, "%u%s", list->contents->files[i].rel, fork_names[list->contents->files[i].fork]);
 }
 
-bool late_waits(const struct late_list *list, size_t i) { return __atomic_load_n(&list->states[i], __ATOMIC_ACQUIRE) == WAITING; }
+bool late_waits(const struct late_list *list, size_t i)
+{
+    return __atomic_load_n(&list->states[i], __ATOMIC_ACQUIRE) == WAITING;
+}
 
 /* ---- states ---- */
 
@@ -225,9 +229,13 @@ int late_make(const char *rel)
     }
     if (!late_waits(list, i)) return 1;
     int lock_fd = lock_state(list, i);
-    int result = lock_fd < 0 || (late_waits(list, i) && (make_file(&list->contents->files[i], rel) < 0 || set_done(lock_fd, list, i) < 0)) ? -1 : 1;
+    int result = lock_fd < 0 || (late_waits(list, i) && (make_file(&list->contents->files[i], rel) < 0 ||
+                                                         set_done(lock_fd, list, i) < 0))
+                     ? -1
+                     : 1;
     saved = errno;
-    if (result < 0) complain("%s: could not create this file, whose blocks are in storage: %s", rel, strerror(saved));
+    if (result < 0)
+        complain("%s: could not create this file, whose blocks are in storage: %s", rel, strerror(saved));
     if (lock_fd >= 0) real.close(lock_fd);
     /* PostgreSQL would believe "not found". */
     errno = saved == ENOENT ? EIO : saved;

@@ -35,17 +35,15 @@ void remove_map(const char *rel)
 {
     char path[PATH_MAX];
     int saved = errno;
-    if (map_path(path, rel) == 0 && real.unlink(path) < 0 && errno != ENOENT && errno != ENOTDIR && errno != EISDIR && errno != EPERM)
+    if (map_path(path, rel) == 0 && real.unlink(path) < 0 && errno != ENOENT && errno != ENOTDIR &&
+        errno != EISDIR && errno != EPERM)
         complain("%s: could not remove its map: %s", rel, strerror(errno));
     errno = saved;
 }
 
 /* ---- descriptors ---- */
 
-struct tracked *tracked(int fd)
-{
-    return (unsigned) fd < FD_MAX ? files[fd] : NULL;
-}
+struct tracked *tracked(int fd) { return (unsigned) fd < FD_MAX ? files[fd] : NULL; }
 
 void forget(int fd)
 {
@@ -93,7 +91,7 @@ int track(int fd, const char *rel, int flags)
     marks = st.st_size < SEGMENT_BLOCKS ? (size_t) st.st_size : SEGMENT_BLOCKS; /* the fixups follow */
     map = mmap(NULL, marks, PROT_READ, MAP_SHARED, map_fd, 0);
     if (map == MAP_FAILED || !(t = malloc(sizeof *t + strlen(rel) + 1))) goto out;
-    *t = (struct tracked) {map, (uint32_t) marks, 1, (flags & O_ACCMODE) == O_RDWR, st.st_dev, st.st_ino, 0};
+    *t = (struct tracked){map, (uint32_t) marks, 1, (flags & O_ACCMODE) == O_RDWR, st.st_dev, st.st_ino, 0};
     memcpy(t->rel, rel, strlen(rel) + 1);
     files[fd] = t;
     result = 0;
@@ -128,7 +126,8 @@ int track_duplicate(int from, int to)
  */
 static bool is_readable(const uint8_t *word)
 {
-    return syscall(SYS_futex, word, FUTEX_WAIT_PRIVATE, UINT32_MAX, &(struct timespec) {0}, NULL, 0) == 0 || errno != EFAULT;
+    return syscall(SYS_futex, word, FUTEX_WAIT_PRIVATE, UINT32_MAX, &(struct timespec){0}, NULL, 0) == 0 ||
+           errno != EFAULT;
 }
 
 /* Reading a hole through a descriptor needs no free space. Returns -1 if the mark cannot be read. */
@@ -139,7 +138,8 @@ static int read_mark(const struct tracked *t, uint32_t block)
     uint8_t mark = REMOTE; /* if the file was dropped, which taking the lock detects */
     int fd = map_path(path, t->rel) == 0 ? real.open(path, O_RDONLY | O_CLOEXEC) : -1;
     if (fd < 0) return errno == ENOENT ? mark : -1;
-    bool is_read = fstat(fd, &st) == 0 && (st.st_dev != t->map_dev || st.st_ino != t->map_ino || real.pread(fd, &mark, 1, block) == 1);
+    bool is_read = fstat(fd, &st) == 0 && (st.st_dev != t->map_dev || st.st_ino != t->map_ino ||
+                                           real.pread(fd, &mark, 1, block) == 1);
     real.close(fd);
     return is_read ? mark : -1;
 }
@@ -152,7 +152,8 @@ int first_state_of(const struct tracked *t, uint32_t block)
 {
     int saved = errno, mark = -1;
     uint32_t piece = block / PIECE_MARKS;
-    if (is_readable(t->map + piece * PIECE_MARKS)) __atomic_fetch_or((uint32_t *) &t->backed, 1u << piece, __ATOMIC_RELAXED);
+    if (is_readable(t->map + piece * PIECE_MARKS))
+        __atomic_fetch_or((uint32_t *) &t->backed, 1u << piece, __ATOMIC_RELAXED);
     else mark = read_mark(t, block);
     errno = saved;
     if (mark < 0) return __atomic_load_n(&t->map[block], __ATOMIC_ACQUIRE);

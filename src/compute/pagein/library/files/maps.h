@@ -26,7 +26,7 @@ struct tracked {
     dev_t map_dev;
     ino_t map_ino;
     uint32_t backed; /* a bit for each PIECE_MARKS of the mapping that can be read without a SIGBUS */
-    char rel[]; /* path below the data directory */
+    char rel[];      /* path below the data directory */
 };
 
 /*

@@ -48,18 +48,23 @@ void written_forget(int fd)
  */
 void written_record(int fd, const void *bytes, off_t offset, size_t size)
 {
-    if (is_main_fork(written_names[fd]) && !(bytes && offset == 0 && size == BLOCK_SIZE && page_is_sequence(bytes))) return;
+    if (is_main_fork(written_names[fd]) &&
+        !(bytes && offset == 0 && size == BLOCK_SIZE && page_is_sequence(bytes)))
+        return;
     char path[PATH_MAX], line[PATH_MAX + 32];
     struct stat opened, now;
     int saved = errno;
     off_t first = offset / BLOCK_SIZE, end = (offset + (off_t) size + BLOCK_SIZE - 1) / BLOCK_SIZE;
-    int length = snprintf(line, sizeof line, "%s %lld %lld\n", written_names[fd], (long long) first, (long long) (end - first));
+    int length = snprintf(line, sizeof line, "%s %lld %lld\n", written_names[fd], (long long) first,
+                          (long long) (end - first));
     bool again = map_path(path, "written") == 0;
     while (again) {
         int list_fd = real.open(path, O_WRONLY | O_APPEND | O_CLOEXEC);
         if (list_fd < 0) break; /* no daemon collects the writes, as on a replica */
-        if (real.write(list_fd, line, (size_t) length) != length) complain("%s: could not record a write: %s", written_names[fd], strerror(errno));
-        again = fstat(list_fd, &opened) == 0 && fstatat(AT_FDCWD, path, &now, 0) == 0 && (opened.st_ino != now.st_ino || opened.st_dev != now.st_dev);
+        if (real.write(list_fd, line, (size_t) length) != length)
+            complain("%s: could not record a write: %s", written_names[fd], strerror(errno));
+        again = fstat(list_fd, &opened) == 0 && fstatat(AT_FDCWD, path, &now, 0) == 0 &&
+                (opened.st_ino != now.st_ino || opened.st_dev != now.st_dev);
         real.close(list_fd);
     }
     errno = saved;

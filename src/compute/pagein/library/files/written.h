@@ -32,7 +32,8 @@ static inline void written_closed(int fd)
  */
 static inline ssize_t written(int fd, const void *bytes, off_t offset, ssize_t result)
 {
-    if (result > 0 && fd >= 0 && fd < WRITTEN_FD_MAX && written_names[fd]) written_record(fd, bytes, offset, (size_t) result);
+    if (result > 0 && fd >= 0 && fd < WRITTEN_FD_MAX && written_names[fd])
+        written_record(fd, bytes, offset, (size_t) result);
     return result;
 }
 

@@ -22,7 +22,8 @@ bool passing_send(int fd, char letter, const struct passed *sockets)
         message.msg_control = attachment.bytes;
         message.msg_controllen = CMSG_SPACE(size);
         struct cmsghdr *head = CMSG_FIRSTHDR(&message);
-        *head = (struct cmsghdr) {.cmsg_len = CMSG_LEN(size), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
+        *head =
+            (struct cmsghdr){.cmsg_len = CMSG_LEN(size), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
         memcpy(CMSG_DATA(head), sockets->fds, size);
     }
     return sendmsg(fd, &message, MSG_NOSIGNAL) == 1;
@@ -32,7 +33,10 @@ ssize_t passing_receive(int fd, void *bytes, size_t size, struct passed *sockets
 {
     union attachment attachment;
     struct iovec text = {bytes, size};
-    struct msghdr message = {.msg_iov = &text, .msg_iovlen = 1, .msg_control = attachment.bytes, .msg_controllen = sizeof attachment};
+    struct msghdr message = {.msg_iov = &text,
+                             .msg_iovlen = 1,
+                             .msg_control = attachment.bytes,
+                             .msg_controllen = sizeof attachment};
     ssize_t n;
     do n = recvmsg(fd, &message, MSG_CMSG_CLOEXEC);
     while (n < 0 && errno == EINTR);
@@ -50,7 +54,7 @@ void passing_close(struct passed *sockets)
 
 bool unix_address(struct sockaddr_un *address, const char *path)
 {
-    *address = (struct sockaddr_un) {.sun_family = AF_UNIX};
+    *address = (struct sockaddr_un){.sun_family = AF_UNIX};
     if (strlen(path) >= sizeof address->sun_path) return false;
     strcpy(address->sun_path, path);
     return true;

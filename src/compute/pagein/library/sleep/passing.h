@@ -20,10 +20,10 @@
 
 /* The letters are in lower case, because HTTP requests arrive at the same socket. */
 enum {
-    CALL_TAKE = 't',   /* a starting postmaster asks for the listening sockets; they come with ANSWER_SHUT */
-    CALL_EXCHANGE = 'r',   /* a running one sends its listening sockets, and gets the waiting clients with: */
-    ANSWER_OPEN = 'o', /* accept clients */
-    ANSWER_SHUT = 's', /* leave them to the activator */
+    CALL_TAKE = 't', /* a starting postmaster asks for the listening sockets; they come with ANSWER_SHUT */
+    CALL_EXCHANGE = 'r', /* a running one sends its listening sockets, and gets the waiting clients with: */
+    ANSWER_OPEN = 'o',   /* accept clients */
+    ANSWER_SHUT = 's',   /* leave them to the activator */
 };
 
 struct passed {

@@ -62,7 +62,8 @@ bool postmaster_configure(const char *path, pid_t daemon)
 {
     if (getppid() != daemon) return true;
     is_postmaster = true;
-    sigaction(ACTIVATOR_SIGNAL, &(struct sigaction) {.sa_handler = on_activator_signal, .sa_flags = SA_RESTART}, NULL);
+    sigaction(ACTIVATOR_SIGNAL,
+              &(struct sigaction){.sa_handler = on_activator_signal, .sa_flags = SA_RESTART}, NULL);
     pthread_atfork(NULL, NULL, on_fork);
     return unix_address(&activator, path);
 }
@@ -76,7 +77,8 @@ static char call(char letter, const struct passed *brought, struct passed *got)
     if (fd < 0) return 0;
     struct timeval patience = {.tv_sec = ANSWER_SECONDS};
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-    if (connect(fd, (struct sockaddr *) &activator, sizeof activator) == 0 && (!passing_send(fd, letter, brought) || passing_receive(fd, &answer, 1, got) != 1))
+    if (connect(fd, (struct sockaddr *) &activator, sizeof activator) == 0 &&
+        (!passing_send(fd, letter, brought) || passing_receive(fd, &answer, 1, got) != 1))
         complain("the activator at %s does not answer", activator.sun_path);
     real.close(fd);
     return answer;
@@ -97,15 +99,18 @@ static bool is_bound_to(int fd, const struct sockaddr *address, socklen_t size)
 {
     struct sockaddr_storage own = {0};
     socklen_t own_size = sizeof own;
-    if (getsockname(fd, (struct sockaddr *) &own, &own_size) < 0 || own.ss_family != address->sa_family) return false;
-    if (own.ss_family == AF_UNIX) return strcmp(((struct sockaddr_un *) &own)->sun_path, ((const struct sockaddr_un *) address)->sun_path) == 0;
+    if (getsockname(fd, (struct sockaddr *) &own, &own_size) < 0 || own.ss_family != address->sa_family)
+        return false;
+    if (own.ss_family == AF_UNIX)
+        return strcmp(((struct sockaddr_un *) &own)->sun_path,
+                      ((const struct sockaddr_un *) address)->sun_path) == 0;
     return own_size == size && memcmp(&own, address, size) == 0;
 }
 
 int postmaster_bind(int fd, const struct sockaddr *address, socklen_t size)
 {
     struct passed held;
-    if (!is_postmaster || !call(CALL_TAKE, &(struct passed) {0}, &held)) return real.bind(fd, address, size);
+    if (!is_postmaster || !call(CALL_TAKE, &(struct passed){0}, &held)) return real.bind(fd, address, size);
     int found = -1;
     for (int i = 0; i < held.count; i++)
         if (is_bound_to(held.fds[i], address, size)) found = held.fds[i];
@@ -179,7 +184,7 @@ int postmaster_epoll_wait(int epoll, struct epoll_event *events, int max, int ti
     if (is_signaled && clients.count == 0 && !is_quitting) exchange_with_activator();
     if (is_shared) notice_quit();
     int n = 1;
-    if (clients.count > 0) events[0] = (struct epoll_event) {.events = EPOLLIN, .data = wanted[0].data};
+    if (clients.count > 0) events[0] = (struct epoll_event){.events = EPOLLIN, .data = wanted[0].data};
     else n = epoll_pwait(epoll, events, max, timeout, &before);
     int saved = errno;
     sigprocmask(SIG_SETMASK, &before, NULL);

@@ -32,7 +32,8 @@ static void mark(struct names *names, bool wanted)
     char name[64], path[PATH_MAX];
     if (names->is_marked == wanted) return;
     snprintf(name, sizeof name, "session.%d.%s", getpid(), names->kind);
-    if (map_path(path, name) == 0 && (wanted ? make_sparse(path, 0) : real.unlink(path)) == 0) names->is_marked = wanted;
+    if (map_path(path, name) == 0 && (wanted ? make_sparse(path, 0) : real.unlink(path)) == 0)
+        names->is_marked = wanted;
     else complain("%s: could not be %s: %s", name, wanted ? "created" : "removed", strerror(errno));
 }
 
@@ -84,12 +85,14 @@ static void on_transaction(int event, void *unused)
     (void) unused;
     if (event != XACT_COMMIT && event != XACT_ABORT) return;
     /* By the time of this event, a commit has closed all cursors but those WITH HOLD. */
-    for (struct name *name = cursors.first; name; name = name->next) name->will_exist = server.GetPortalByName(name->text) != NULL;
+    for (struct name *name = cursors.first; name; name = name->next)
+        name->will_exist = server.GetPortalByName(name->text) != NULL;
     settle(&cursors, event == XACT_COMMIT);
     settle(&channels, event == XACT_COMMIT);
 }
 
-static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion)
+static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env,
+                    void *dest, void *completion)
 {
     const struct naming *naming = statement_of(statement);
     if (statement_is(statement, "LISTEN")) add(&channels, naming->name);

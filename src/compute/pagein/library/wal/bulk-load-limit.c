@@ -83,7 +83,10 @@ static bool has_step_for_window(void)
     return window != 0 && bytes >= STEP_BYTES_MIN && bytes >= window / STEPS_OF_WINDOW;
 }
 
-static bool has_step_for_rate(void) { return walgate_rate() != 0 && logged_bytes() - in_rate >= STEP_BYTES_MIN; }
+static bool has_step_for_rate(void)
+{
+    return walgate_rate() != 0 && logged_bytes() - in_rate >= STEP_BYTES_MIN;
+}
 
 /*
  * Sleeps briefly within a wait that began at `since`. Returns false if the wait must end because PostgreSQL
@@ -95,7 +98,9 @@ static bool pause_in_wait(uint64_t since)
     if (*server.InterruptPending) return false;
     uint64_t ns = (now_ns() - since) / 8;
     if (ns >= PAUSE_NS_MAX && server_is_orphan()) _exit(1); /* the WAL will never be durable */
-    struct timespec pause = {0, (long) (ns < PAUSE_NS_MIN ? PAUSE_NS_MIN : ns < PAUSE_NS_MAX ? ns : PAUSE_NS_MAX)};
+    struct timespec pause = {0, (long) (ns < PAUSE_NS_MIN   ? PAUSE_NS_MIN
+                                        : ns < PAUSE_NS_MAX ? ns
+                                                            : PAUSE_NS_MAX)};
     if (event == 0) event = server.WaitEventExtensionNew("AuroraBulkLoad");
     **server.my_wait_event_info = event;
     nanosleep(&pause, NULL);
@@ -153,7 +158,8 @@ static uint64_t book(uint64_t bytes, uint64_t rate, uint64_t now)
     uint64_t takes = (uint64_t) ((double) bytes / (double) rate * SECOND);
     uint64_t begin, until = __atomic_load_n(booked_until, __ATOMIC_RELAXED);
     do begin = until + SLACK_NS > now ? until : now - SLACK_NS;
-    while (!__atomic_compare_exchange_n(booked_until, &until, begin + takes, false, __ATOMIC_RELAXED, __ATOMIC_RELAXED));
+    while (!__atomic_compare_exchange_n(booked_until, &until, begin + takes, false, __ATOMIC_RELAXED,
+                                        __ATOMIC_RELAXED));
     return begin + takes;
 }
 
@@ -170,7 +176,7 @@ static void keep_to_rate(void)
 static void set_recheck(int us)
 {
     int saved = errno;
-    if (has_recheck) timer_settime(recheck, 0, &(struct itimerspec) {.it_value.tv_nsec = us * 1000L}, NULL);
+    if (has_recheck) timer_settime(recheck, 0, &(struct itimerspec){.it_value.tv_nsec = us * 1000L}, NULL);
     errno = saved;
 }
 
@@ -179,7 +185,8 @@ static void recheck_in(int us) { set_recheck(recheck_us = us); }
 /* Autovacuum is left out: the signal would cut its pauses short. */
 static bool is_quorum_slow(void)
 {
-    return has_timer && walgate_window() != 0 && walgate_window() < SLOW_BYTES && *server.MyBackendType != B_AUTOVAC_WORKER;
+    return has_timer && walgate_window() != 0 && walgate_window() < SLOW_BYTES &&
+           *server.MyBackendType != B_AUTOVAC_WORKER;
 }
 
 /*
@@ -190,7 +197,8 @@ static void plan_recheck(void)
 {
     uint32_t event = **server.my_wait_event_info;
     if (event != 0 && event >> 24 != WAIT_CLASS_IO) return;
-    if (is_quorum_slow()) recheck_in(server.InSecurityRestrictedOperation() ? RECHECK_US_MIN : RECHECK_US_SLOW);
+    if (is_quorum_slow())
+        recheck_in(server.InSecurityRestrictedOperation() ? RECHECK_US_MIN : RECHECK_US_SLOW);
     else if (recheck_us < RECHECK_US_MAX) recheck_in(2 * recheck_us);
 }
 
@@ -208,7 +216,8 @@ static void visit(void *unused)
         is_visiting = true;
         has_waited = has_step_for_window() && keep_to_window();
         if (has_step_for_rate()) keep_to_rate();
-        else if (walgate_rate() == 0) __atomic_store_n(booked_until, 0, __ATOMIC_RELAXED); /* drop reservations at an earlier rate */
+        else if (walgate_rate() == 0)
+            __atomic_store_n(booked_until, 0, __ATOMIC_RELAXED); /* drop reservations at an earlier rate */
         is_visiting = false;
         **server.my_wait_event_info = event;
     }
@@ -239,7 +248,8 @@ static bool may_log_in_a_burst(void)
 {
     uint64_t window = walgate_window();
     /* PostgreSQL builds indexes with the restricted rights of their owner. */
-    return window != 0 && window <= NARROW_BYTES && server.InSecurityRestrictedOperation() && server_waits_for("DataFileExtend");
+    return window != 0 && window <= NARROW_BYTES && server.InSecurityRestrictedOperation() &&
+           server_waits_for("DataFileExtend");
 }
 
 void limit_bulk_load(void)
@@ -262,7 +272,8 @@ static void start_timer(void)
 {
     static const struct itimerval every = {{0, TIMER_US}, {0, TIMER_US}};
     struct sigevent by_signal = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGVTALRM};
-    has_recheck = setitimer(ITIMER_VIRTUAL, &every, NULL) == 0 && timer_create(CLOCK_MONOTONIC, &by_signal, &recheck) == 0;
+    has_recheck = setitimer(ITIMER_VIRTUAL, &every, NULL) == 0 &&
+                  timer_create(CLOCK_MONOTONIC, &by_signal, &recheck) == 0;
     if (!has_recheck) complain("could not start the timers that slow bulk loads: %s", strerror(errno));
     has_timer = true;
     plan_recheck(); /* the first statement may arrive without a wait */
@@ -294,7 +305,8 @@ const char *bulk_load_limit_join(void)
 {
     if (!walgate_active()) return NULL;
     if (!safe_point_join(visit)) return "this PostgreSQL handles its interrupts in an unknown way";
-    void *shared = mmap(NULL, sizeof *booked_until, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    void *shared =
+        mmap(NULL, sizeof *booked_until, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     struct sigaction action = {.sa_handler = on_timer, .sa_flags = SA_RESTART | SA_ONSTACK};
     if (shared == MAP_FAILED || sigaction(SIGVTALRM, &action, NULL) < 0) return strerror(errno);
     booked_until = shared;

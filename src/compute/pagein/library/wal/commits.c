@@ -111,7 +111,9 @@ static void prevent_late_error(void)
     *server.QueryCancelPending = 0;
     *server.TransactionTimeoutPending = 0;
     if (!*server.ProcDiePending) return;
-    raise_error(LEVEL_WARNING, ADMIN_SHUTDOWN, "terminating connection due to administrator command, after its transaction was completed", NULL);
+    raise_error(LEVEL_WARNING, ADMIN_SHUTDOWN,
+                "terminating connection due to administrator command, after its transaction was completed",
+                NULL);
     *server.whereToSendOutput = DEST_NONE;
 }
 
@@ -130,7 +132,8 @@ static void end_commit(bool has_failed)
     asked = NOTHING_ASKED;
     held = false;
     mask(SIG_UNBLOCK);
-    if (!has_failed && has_changed && ends_statement && *server.whereToSendOutput != DEST_NONE) prevent_late_error();
+    if (!has_failed && has_changed && ends_statement && *server.whereToSendOutput != DEST_NONE)
+        prevent_late_error();
 }
 
 /*
@@ -160,23 +163,29 @@ static void on_transaction(int event, void *arg)
     (void) arg;
     if (event == XACT_PRE_PREPARE) is_forced = true;
     if (event == XACT_PRE_COMMIT || event == XACT_PRE_PREPARE) begin_commit();
-    else if (event == XACT_COMMIT || event == XACT_PREPARE || event == XACT_ABORT) end_commit(event == XACT_ABORT);
+    else if (event == XACT_COMMIT || event == XACT_PREPARE || event == XACT_ABORT)
+        end_commit(event == XACT_ABORT);
     if (event == XACT_PRE_COMMIT && *server.MyLogicalRepWorker) secure_subscription();
 }
 
 /* Both statements finish another transaction and wait for it. Their own commit follows immediately. */
-static bool ends_prepared(const char *tag) { return strcmp(tag, "COMMIT PREPARED") == 0 || strcmp(tag, "ROLLBACK PREPARED") == 0; }
+static bool ends_prepared(const char *tag)
+{
+    return strcmp(tag, "COMMIT PREPARED") == 0 || strcmp(tag, "ROLLBACK PREPARED") == 0;
+}
 
 /* The statements that call ForceSyncCommit(), whose flag PostgreSQL does not export. */
 static bool forces_flush(const char *tag)
 {
-    static const char *const tags[] = {"CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE", "CREATE TABLESPACE", "DROP TABLESPACE"};
+    static const char *const tags[] = {"CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE",
+                                       "CREATE TABLESPACE", "DROP TABLESPACE"};
     for (size_t i = 0; i < sizeof tags / sizeof *tags; i++)
         if (strcmp(tag, tags[i]) == 0) return true;
     return false;
 }
 
-static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion)
+static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env,
+                    void *dest, void *completion)
 {
     const char *tag = server.GetCommandTagName(server.CreateCommandTag(statement));
     /*
@@ -202,7 +211,8 @@ static bool waits_for_quorum(void)
  */
 int commits_epoll_wait(int epoll, struct epoll_event *events, int max, int timeout)
 {
-    bool is_commit = server_joined && waits_for_quorum(), is_cancellable = held && *server.InterruptHoldoffCount == 0;
+    bool is_commit = server_joined && waits_for_quorum(),
+         is_cancellable = held && *server.InterruptHoldoffCount == 0;
     if (is_commit) hold_signals(); /* matters only to a subscription worker ending a prepared transaction */
     if (is_cancellable) mask(SIG_UNBLOCK);
     int n = real.epoll_wait(epoll, events, max, timeout);

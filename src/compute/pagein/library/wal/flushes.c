@@ -12,7 +12,8 @@
 #define PAUSE_US_MAX 10000
 
 static utility_hook next_utility;
-static sql_function flush_lsn, switch_wal, create_restore_point, log_standby_snapshot, emit_text, emit_bytea, origin_progress, session_progress;
+static sql_function flush_lsn, switch_wal, create_restore_point, log_standby_snapshot, emit_text, emit_bytea,
+    origin_progress, session_progress;
 
 /*
  * The insert position is the start of the next record, which may follow a page header that is not written
@@ -31,7 +32,8 @@ void flushes_complete_record(uint64_t flushed)
      * A flush ends at the end of a record or of a page. A process that holds interrupts may hold a lock that
      * writers of WAL need.
      */
-    if (flushed % WAL_PAGE_SIZE == 0 && *server.InterruptHoldoffCount == 0) server.XLogFlush(end_of_last_record());
+    if (flushed % WAL_PAGE_SIZE == 0 && *server.InterruptHoldoffCount == 0)
+        server.XLogFlush(end_of_last_record());
 }
 
 void flushes_wait(uint64_t end)
@@ -44,7 +46,7 @@ void flushes_wait(uint64_t end)
     for (long us = PAUSE_US; !walgate_is_durable(target); us += us < PAUSE_US_MAX ? us / 4 : 0) {
         if (*server.InterruptPending) server.ProcessInterrupts();
         if (server_is_orphan()) _exit(1); /* it will never be durable */
-        nanosleep(&(struct timespec) {0, us * 1000}, NULL);
+        nanosleep(&(struct timespec){0, us * 1000}, NULL);
     }
 }
 
@@ -71,7 +73,10 @@ static uint64_t durable_flush_lsn(struct call *call)
 
 static uint64_t durable_switch_wal(struct call *call) { return when_durable(switch_wal(call)); }
 static uint64_t durable_restore_point(struct call *call) { return when_durable(create_restore_point(call)); }
-static uint64_t durable_standby_snapshot(struct call *call) { return when_durable(log_standby_snapshot(call)); }
+static uint64_t durable_standby_snapshot(struct call *call)
+{
+    return when_durable(log_standby_snapshot(call));
+}
 
 /*
  * pg_logical_emit_message(transactional, prefix, content, flush): a transactional message is flushed by its
@@ -98,7 +103,8 @@ static uint64_t durable_session_progress(struct call *call) { return progress(se
  * CHECKPOINT makes asynchronous commits durable, and also the slot positions whose records the checkpointer
  * has flushed.
  */
-static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env, void *dest, void *completion)
+static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env,
+                    void *dest, void *completion)
 {
     bool is_checkpoint = statement_is(statement, "CHECKPOINT");
     next_utility(statement, query, read_only, context, params, env, dest, completion);
@@ -122,7 +128,8 @@ int flushes_join(void)
     };
     if (!walgate_active()) return 0;
     for (size_t i = 0; i < sizeof functions / sizeof *functions; i++)
-        if (replace_builtin(functions[i].name, functions[i].replacement, functions[i].original) < 0) return -1;
+        if (replace_builtin(functions[i].name, functions[i].replacement, functions[i].original) < 0)
+            return -1;
     next_utility = hook_utility(utility);
     return 0;
 }

@@ -14,7 +14,10 @@
 
 static uint64_t owed;
 
-static bool decodes(void) { return server_joined && *server.MyReplicationSlot && (*server.MyReplicationSlot)->database != 0; }
+static bool decodes(void)
+{
+    return server_joined && *server.MyReplicationSlot && (*server.MyReplicationSlot)->database != 0;
+}
 
 void senders_owe(uint64_t lsn) { owed = lsn; }
 
@@ -30,7 +33,8 @@ static bool is_shipper(int fd)
     if (known == fd) return answer;
     struct ucred peer = {0};
     socklen_t size = sizeof peer;
-    answer = getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 && peer.pid != 0 && peer.pid == walgate_keeper();
+    answer = getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 && peer.pid != 0 &&
+             peer.pid == walgate_keeper();
     known = fd;
     return answer;
 }
@@ -60,9 +64,10 @@ static bool may_send(size_t size)
 ssize_t senders_send(int fd, const void *bytes, size_t size, int flags)
 {
     if (owed != 0 && walgate_is_durable(owed)) owed = 0;
-    if (owed == 0 && (!serves_other(fd) || decodes() || may_send(size))) return real.send(fd, bytes, size, flags);
+    if (owed == 0 && (!serves_other(fd) || decodes() || may_send(size)))
+        return real.send(fd, bytes, size, flags);
     /* PostgreSQL tries again, and checks for signals in between. */
-    nanosleep(&(struct timespec) {0, PAUSE_US * 1000}, NULL);
+    nanosleep(&(struct timespec){0, PAUSE_US * 1000}, NULL);
     errno = EAGAIN;
     return -1;
 }
@@ -75,8 +80,10 @@ ssize_t senders_send(int fd, const void *bytes, size_t size, int flags)
 ssize_t senders_recv(int fd, void *bytes, size_t size, int flags)
 {
     ssize_t n = real.recv(fd, bytes, size, flags);
-    if (n > 0 && serves_other(fd) && *server.application_name && strcasecmp(*server.application_name, SHIPPER_NAME) == 0)
-        raise_error(LEVEL_FATAL, "42710", "the name \"" SHIPPER_NAME "\" is taken by the write quorum of this cluster",
+    if (n > 0 && serves_other(fd) && *server.application_name &&
+        strcasecmp(*server.application_name, SHIPPER_NAME) == 0)
+        raise_error(LEVEL_FATAL, "42710",
+                    "the name \"" SHIPPER_NAME "\" is taken by the write quorum of this cluster",
                     "Give the standby another application_name, or cluster_name.");
     return n;
 }

@@ -31,7 +31,8 @@ void senders_wait_to_decode(uint64_t end);
 /* Returns when `size` bytes at `offset` may be read. The wait can be cancelled. */
 static inline void senders_before_read(int fd, off_t offset, size_t size)
 {
-    if (fd >= 0 && fd < WAL_FD_MAX && wal_begin[fd]) senders_wait_to_decode(wal_begin[fd] - 1 + (uint64_t) offset + size);
+    if (fd >= 0 && fd < WAL_FD_MAX && wal_begin[fd])
+        senders_wait_to_decode(wal_begin[fd] - 1 + (uint64_t) offset + size);
 }
 
 /* As send, but fails with EAGAIN in a WAL sender whose WAL no write quorum has yet. */

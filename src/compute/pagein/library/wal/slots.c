@@ -53,7 +53,8 @@ static enum change change_of(const char *from, const char *to, char *name)
      * The shipper's slot is not stored. But every checkpoint after new WAL saves it, which is when
      * wal_keep_size advances.
      */
-    if (strcmp(name, SHIPPER_NAME) == 0) return is_saved && *server.MyBackendType == B_CHECKPOINTER ? CHECKPOINTED : NO_CHANGE;
+    if (strcmp(name, SHIPPER_NAME) == 0)
+        return is_saved && *server.MyBackendType == B_CHECKPOINTER ? CHECKPOINTED : NO_CHANGE;
     if (is_saved) return SAVED;
     if (strcmp(source, ".tmp") == 0 && *target == '\0') return MADE;
     return *source == '\0' && strcmp(target, ".tmp") == 0 ? DROPPED : NO_CHANGE;
@@ -80,7 +81,9 @@ static int is_shutdown(void)
     int state = 0;
     if (*server.MyWalSnd) return (*server.MyWalSnd)->state == SENDER_STOPPING;
     if (*server.MyBackendType != B_CHECKPOINTER) return 0;
-    return read_part("global/pg_control", &state, sizeof state, CONTROL_STATE_AT) < 0 ? -1 : state != IN_PRODUCTION;
+    return read_part("global/pg_control", &state, sizeof state, CONTROL_STATE_AT) < 0
+               ? -1
+               : state != IN_PRODUCTION;
 }
 
 /*
@@ -99,7 +102,8 @@ static int lock_slots(void)
 }
 
 /* Reports a change to the agent and logs the records that it returns. 0, or -1 with the reason in `why`. */
-static int log_change(uint32_t action, const char *name, const char *state, uint32_t state_size, char *why, size_t why_size)
+static int log_change(uint32_t action, const char *name, const char *state, uint32_t state_size, char *why,
+                      size_t why_size)
 {
     uint64_t end = 0;
     uint32_t left, size;
@@ -114,7 +118,8 @@ static int log_change(uint32_t action, const char *name, const char *state, uint
         at += sizeof size, left -= sizeof size;
         server.XLogBeginInsert();
         server.XLogRegisterData(at, size);
-        server.XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT); /* or, on an idle server, each save would cause the next */
+        server.XLogSetRecordFlags(
+            XLOG_MARK_UNIMPORTANT); /* or, on an idle server, each save would cause the next */
         end = server.XLogInsert(RM_LOGICALMSG, 0);
     }
     real.close(lock);
@@ -153,7 +158,9 @@ int slots_rename(const char *from, const char *to)
     ssize_t size = content_of(change, from, state);
     int shutdown = is_shutdown();
     if (size < 0 || shutdown < 0) return -1;
-    uint32_t action = change == DROPPED ? (shutdown ? SLOT_DROP_AT_SHUTDOWN : SLOT_DROP) : shutdown ? SLOT_SAVE_AT_SHUTDOWN : SLOT_SAVE;
+    uint32_t action = change == DROPPED ? (shutdown ? SLOT_DROP_AT_SHUTDOWN : SLOT_DROP)
+                      : shutdown        ? SLOT_SAVE_AT_SHUTDOWN
+                                        : SLOT_SAVE;
     if (log_change(action, name, state, (uint32_t) size, why, sizeof why) == 0) return real.rename(from, to);
     complain("replication slot \"%s\": not stored in the volume: %s", name, why);
     errno = EIO;
@@ -183,10 +190,12 @@ static void on_transaction(int event, void *arg)
 {
     char why[512], message[600];
     (void) arg;
-    if (!has_new_mappings || (event != XACT_PRE_COMMIT && event != XACT_PRE_PREPARE && event != XACT_ABORT)) return;
+    if (!has_new_mappings || (event != XACT_PRE_COMMIT && event != XACT_PRE_PREPARE && event != XACT_ABORT))
+        return;
     has_new_mappings = false;
     if (event == XACT_ABORT || log_change(SLOT_MAPPINGS, "", "", 0, why, sizeof why) == 0) return;
-    snprintf(message, sizeof message, "the mappings of a rewritten catalog are not stored in the volume: %s", why);
+    snprintf(message, sizeof message, "the mappings of a rewritten catalog are not stored in the volume: %s",
+             why);
     raise_error(LEVEL_ERROR, IO_ERROR, message, NULL);
 }
 
@@ -194,7 +203,10 @@ static void on_transaction(int event, void *arg)
 static uint64_t drop_unless_ours(struct call *call)
 {
     if (strcmp((const char *) call->arguments[0].value, SHIPPER_NAME) != 0) return drop_slot(call);
-    raise_error(LEVEL_WARNING, WARNING_STATE, "replication slot \"" SHIPPER_NAME "\" is not dropped: the write quorum of this cluster uses it", NULL);
+    raise_error(LEVEL_WARNING, WARNING_STATE,
+                "replication slot \"" SHIPPER_NAME
+                "\" is not dropped: the write quorum of this cluster uses it",
+                NULL);
     return 0;
 }
 

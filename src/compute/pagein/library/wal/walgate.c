@@ -23,8 +23,8 @@
 struct gate {
     uint64_t limit; /* nothing beyond this LSN may be written; 0: no limit */
     uint64_t segment_size;
-    uint64_t rate; /* WAL bytes per second for all bulk loads together; 0: no limit */
-    uint64_t window; /* bytes by which a bulk load may be ahead of `durable`; 0: no limit */
+    uint64_t rate;       /* WAL bytes per second for all bulk loads together; 0: no limit */
+    uint64_t window;     /* bytes by which a bulk load may be ahead of `durable`; 0: no limit */
     uint64_t durable[2]; /* a write quorum has all records that end up to here */
 };
 
@@ -84,7 +84,8 @@ void walgate_opened(int fd, const char *path)
     char high[9] = {0}, low[9] = {0};
     memcpy(high, name + 8, 8);
     memcpy(low, name + 16, 8);
-    wal_begin[fd] = ((uint64_t) strtoul(high, NULL, 16) << 32) + strtoul(low, NULL, 16) * gate->segment_size + 1;
+    wal_begin[fd] =
+        ((uint64_t) strtoul(high, NULL, 16) << 32) + strtoul(low, NULL, 16) * gate->segment_size + 1;
 }
 
 /*

@@ -47,7 +47,8 @@ static inline void walgate_closed(int fd)
 /* Returns when `size` bytes at `offset` may be written. */
 static inline void walgate_pass(int fd, off_t offset, size_t size)
 {
-    if (fd >= 0 && fd < WAL_FD_MAX && wal_begin[fd]) walgate_wait(wal_begin[fd] - 1 + (uint64_t) offset + size);
+    if (fd >= 0 && fd < WAL_FD_MAX && wal_begin[fd])
+        walgate_wait(wal_begin[fd] - 1 + (uint64_t) offset + size);
 }
 
 #pragma GCC visibility pop
