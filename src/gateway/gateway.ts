@@ -93,7 +93,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     super();
     setMaxListeners(0, this, this.stopping.signal); // each client that waits listens
     this.nodes = new StorageNodes(options.access);
-    this.nodes.on('news', () => {
+    this.nodes.on('update', () => {
       this.reroute();
       this.nodes
         .followBranch(this.clients.size > this.sessions.size)

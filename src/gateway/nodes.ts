@@ -58,7 +58,7 @@ interface Answer {
 
 interface NodesEvents {
   /** A node has answered, or some time has passed without an answer. */
-  news: [];
+  update: [];
   /**
    * No node has ever answered, and each refuses the gateway's credentials: the operator has to correct them.
    */
@@ -96,7 +96,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     this.follow(this.access.nodes);
     this.timer = setInterval(() => {
       for (const client of this.clients) if (!this.asked.has(client)) void this.ask(client);
-      this.emit('news');
+      this.emit('update');
     }, ASK_MS);
   }
 
@@ -257,7 +257,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         hasCaughtUp,
         commitLsn,
       });
-      this.emit('news');
+      this.emit('update');
     } catch (err) {
       // A silent node stops counting: its last answer ages, and its connection is opened again.
       if (!isDbError(err)) throw err;

@@ -352,7 +352,7 @@ describe('on a running cluster,', function () {
     it('volume shows each node, and leases the holders of history', async () => {
       const text = await ok('inspect', 'volume');
       assert.equal(text.match(/^node \d \(127\.0\.0\.1:\d+\), voter, epoch 1$/gm)!.length, 3);
-      assert.match(text, /^ {2}log {7}0\/\w+ to 0\/\w+, committed to 0\/\w+$/m);
+      assert.match(text, /^ {2}WAL {7}0\/\w+ to 0\/\w+, committed to 0\/\w+$/m);
       assert.match(text, /^ {2}00000002\.log {2}0\/\w+ +0\/\w+ /m);
       for (const line of text.split('\n')) assert.ok(line.length <= 80, line);
       const { nodes } = JSON.parse(await ok('inspect', 'volume', '--node', '2', '--json')) as VolumeReport;

@@ -31,7 +31,7 @@ describe('inspect wal', () => {
     it(`shows the records before one that it cannot describe, then the error${json ? ', as JSON too' : ''}`, async () => {
       let shown = '';
       const dump = dumpWal(
-        { source, place: { kind: 'folder', dir: '' } },
+        { source, place: { kind: 'directory', dir: '' } },
         {
           matches: () => true,
           json,

@@ -74,7 +74,7 @@ async function verify(workloads: readonly string[], fullPageWrites: 'on' | 'off'
     try {
       const begun = performance.now();
       const report = await verifyWal(
-        { source, place: { kind: 'folder', dir: source.dir } },
+        { source, place: { kind: 'directory', dir: source.dir } },
         { base, matches: () => true, signal: new AbortController().signal, note: console.error },
       );
       console.log(`\n${verifyText(report)}in ${((performance.now() - begun) / 1000).toFixed(1)} s`);

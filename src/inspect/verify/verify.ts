@@ -80,7 +80,7 @@ export function isVerified(report: VerifyReport): boolean {
 async function openBase(input: WalInput, options: VerifyOptions): Promise<VerifyBase | null> {
   if (options.base !== undefined) return openDataDirBase(options.base);
   const { place, source } = input;
-  if (place.kind === 'folder') return null;
+  if (place.kind === 'directory') return null;
   const base =
     place.kind === 'node'
       ? await openNodeBase(place.dir, source, options.start)
@@ -219,7 +219,7 @@ async function logProblem(input: WalInput, end: WalEnd): Promise<string | null> 
   if (end.kind === 'invalid' && !(await isUnused(source, end))) return `${at}: ${end.reason}`;
   const later = await laterSegment(source, end.lsn);
   if (later !== null) return `${at}: ${end.reason}; there is more at ${formatLsn(later)}`;
-  if (place.kind !== 'folder') return null;
+  if (place.kind !== 'directory') return null;
   const control = await controlFileOf(path.dirname(place.dir));
   const isTheirs = control !== null && source.systemId?.toString() === control.systemIdentifier;
   if (!isTheirs || control.checkpointLsn < end.lsn) return null;

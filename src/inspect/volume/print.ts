@@ -57,11 +57,11 @@ function nodeLines(node: VolumeNodeReport, width: number): ToneLine[] {
   const { retention, vacuum } = node;
   const lines: ToneLine[] = [
     [title, piece(` (${node.address}), ${role}, epoch ${node.epoch}`)],
-    fact('log', `${node.logStart} to ${node.scl}, committed to ${node.commit}`),
+    fact('WAL', `${node.logStart} to ${node.scl}, committed to ${node.commit}`),
     fact('epochs', node.history.map(({ epoch, startLsn }) => `${epoch} from ${startLsn}`).join(', ')),
     fact('pages', `applied to ${node.applied}, any LSN from ${node.horizon} on`),
     fact(
-      'room',
+      'disk',
       `WAL ${shortBytes(node.logBytes)}, pages ${shortBytes(node.pagesBytes)}, free ${shortBytes(node.freeBytes)}`,
     ),
   ];
@@ -72,7 +72,7 @@ function nodeLines(node: VolumeNodeReport, width: number): ToneLine[] {
   if (vacuum)
     lines.push(
       fact(
-        'vacuum',
+        'GC',
         `${vacuum.state}, ${vacuum.passes} passes${vacuum.lastError ? `; ${vacuum.lastError}` : ''}`,
       ),
     );

@@ -33,7 +33,7 @@ export interface WalInput {
 export type WalPlace =
   | { readonly kind: 'volume'; readonly volume: VolumeTool }
   | { readonly kind: 'node'; readonly dir: string }
-  | { readonly kind: 'folder'; readonly dir: string };
+  | { readonly kind: 'directory'; readonly dir: string };
 
 /**
  * `target` is a path, or else `cluster` is a cluster's directory. Throws USAGE_*, CLUSTER_MISSING,
@@ -55,7 +55,7 @@ export async function openWalInput(
 
 async function openDirectory(target: string): Promise<WalInput> {
   const source = await openWalDirectory(target);
-  return { source, place: { kind: 'folder', dir: source.dir } };
+  return { source, place: { kind: 'directory', dir: source.dir } };
 }
 
 async function openVolume(root: string): Promise<WalInput> {
@@ -94,7 +94,7 @@ async function openSegment(file: string): Promise<WalInput> {
     throw new DbError('USAGE_WAL_FILE', `"${file}" is not a segment of ${segmentSize} bytes`);
   }
   const start = (parsed.segmentNumber * segmentSize) as Lsn;
-  return { source, place: { kind: 'folder', dir }, start, end: (start + segmentSize) as Lsn };
+  return { source, place: { kind: 'directory', dir }, start, end: (start + segmentSize) as Lsn };
 }
 
 async function statOf(target: string): Promise<Stats> {

@@ -212,7 +212,7 @@ export class Volume {
       { secret, tls, volumeId, nodeId, pollMs: config.peerPollMs, pace },
       logger,
     );
-    this.peers.on('news', () => this.learnFromPeers());
+    this.peers.on('update', () => this.learnFromPeers());
     this.peers.on('round', () => this.rebuild.checkLag());
     this.gossip = new GossipService(
       {

@@ -47,7 +47,7 @@ export class BranchUpkeep {
     private readonly logger: Logger,
   ) {
     this.isForgetful = parts.memory.isForgetful();
-    parts.home.peers.on('news', () => {
+    parts.home.peers.on('update', () => {
       if (!this.stopping) this.learning ??= this.learn().finally(() => (this.learning = null));
     });
   }

@@ -49,7 +49,7 @@ export interface PeersOptions {
 
 interface PeersEvents {
   /** A status has changed, or a round has ended: listeners should act on the statuses, and retry. */
-  news: [];
+  update: [];
   /** A round of gossip has ended. */
   round: [];
   /** The list of peers was replaced. */
@@ -150,7 +150,7 @@ export class Peers extends EventEmitter<PeersEvents> {
     const quietMax = suspicionRounds(this.peers.length + 1);
     for (const peer of this.peers) if (++peer.quietRounds > quietMax) this.askInBackground(peer);
     this.emit('round');
-    this.emit('news');
+    this.emit('update');
   }
 
   /** Asks all connected peers for their status now. Returns those that answered. */
@@ -218,7 +218,7 @@ export class Peers extends EventEmitter<PeersEvents> {
   }
 
   private announce(): void {
-    if (!this.stopping) this.emit('news');
+    if (!this.stopping) this.emit('update');
   }
 
   /** Resolves with whether the peer answered. */
