@@ -3,7 +3,7 @@
  * node bin/daemon.js storage|compute CONFIG.json: a daemon, from its bundle in dist/daemons/ (made by
  * bin/bundle.js). The same as dist/src/KIND/main.js CONFIG.json, with less processor time at the start.
  */
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import Module, { SourceMap } from 'node:module';
 import path from 'node:path';
 import { cachedDataVersionTag, setFlagsFromString } from 'node:v8';
@@ -44,24 +44,6 @@ Error.prepareStackTrace = (err, frames) => {
 };
 
 /**
- * Waits, in a process that was started ahead (spare.js), for the configuration, and makes the log its standard output.
- */
-async function wanted() {
-  delete process.env.AURORA_SPARE;
-  const end = () => process.exit(0);
-  process.once('disconnect', end);
-  if (!process.connected) end();
-  const { log, pidFile } = await new Promise((resolve) => process.once('message', resolve));
-  process.off('disconnect', end);
-  process.env.AURORA_PID_FILE = pidFile;
-  process.env.AURORA_LOG_FILE = log;
-  for (const fd of [1, 2]) {
-    closeSync(fd);
-    openSync(log, 'a', 0o600); // the lowest number that is free
-  }
-}
-
-/**
  * While any option of V8 differs from its default, V8 refuses the code that comes with Node.js for its own modules, and
  * compiles them anew: an eighth of a start. So the defaults hold while code is loaded and kept. The heap is sized by now.
  */
@@ -75,11 +57,7 @@ const variant = `-${cachedDataVersionTag().toString(36)}`;
 // A daemon that stopped in order has compiled the code that the next one will need. The first one may have done little,
 // or have lived so long that V8 dropped the code of its start: one in four looks for more.
 const grows = Math.random() < 1 / 4;
-const { load, run } = requireWithCode(BUNDLE, (status) => status === 0, { variant, grows });
-if (process.env.AURORA_SPARE) {
-  await load(process.env.AURORA_SPARE === 'past');
-  await wanted();
-}
+const { run } = requireWithCode(BUNDLE, (status) => status === 0, { variant, grows });
 setFlags(RUNNING);
 const status = await run(args);
 setFlags(DEFAULTS);

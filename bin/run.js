@@ -9,7 +9,7 @@ const BUNDLE = path.join(import.meta.dirname, '..', 'dist', 'cli', 'aurora.cjs')
 // Code compiled with special options is useless to other processes, and is not kept.
 const special = process.execArgv.length > 0 || process.env.NODE_OPTIONS || process.env.NODE_V8_COVERAGE;
 
-const [, , command = '', ...args] = process.argv;
+const [, , command = ''] = process.argv;
 /**
  * Each command has compiled code of its own: that of all would take longer to load than it saves. Its first run may
  * have needed little, so one run in eight looks for more.
@@ -36,12 +36,6 @@ function loadBundle() {
   }
 }
 
-if (command === 'psql' && args.some((text) => text.startsWith('--as')))
-  (await import('./spare.js')).startForSession(process.env);
-if (command === 'branch' && args[0] === 'create')
-  (await import('./spare.js')).startForBranch(args, process.env);
-if (command === 'start' || (command === 'compute' && args[0] === 'start'))
-  (await import('./spare.js')).startForCompute(command === 'start' ? args : args.slice(1), process.env);
 // For stack traces that name the sources, Node.js has to load the bundle itself.
 if (process.env.DEBUG) process.setSourceMapsEnabled(true);
 const { runCommand } = loadBundle();

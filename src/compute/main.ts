@@ -18,11 +18,6 @@ import { Activator } from './sleep/activator.js';
 const EXIT_FAILED = 1;
 const EXIT_FENCED = 3;
 
-/** Loads the modules of a compute of the past, or of the present, ahead of run(). */
-export async function load(isPast: boolean): Promise<void> {
-  await (isPast ? import('./point-in-time-daemon.js') : import('./daemon.js'));
-}
-
 /** Runs until it is stopped; gives the exit status. */
 export async function run(args: readonly string[]): Promise<number> {
   process.umask(0o022); // PostgreSQL's account must read some of our files; no other account may write them

@@ -408,10 +408,6 @@ describe('over the lifecycle of a cluster,', function () {
   it('start --no-wait returns before the server is ready', async () => {
     assert.match(await ok('start', '-W'), /server starting/);
     await until('the server is ready', async () => (await report()).computes[0]!.state === 'running');
-    // The compute's process was started while the command was still loading.
-    const [compute] = await processesWith(path.join(root, 'run/compute'));
-    const environment = await fs.readFile(`/proc/${parseInt(compute!)}/environ`, 'utf8');
-    assert.match(environment, /(^|\0)AURORA_SPARE=today\0/);
     port = await freePort();
     const restarted = await ok('restart', '-m', 'immediate', '-o', `-p ${port} -c work_mem=7MB`);
     assert.match(restarted, new RegExp(`server stopped[\\s\\S]*server started on port ${port}`));

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import path from 'node:path';
+import { existsSync, readdirSync } from 'node:fs';
 import type { ListedBranch } from '../../src/cluster/branches/list.js';
 import { aurora } from '../commands/cli.js';
 import { readIfThere } from '../../src/net/pid-file.js';
@@ -54,13 +53,8 @@ describe('branches', function () {
     assert.equal(await sql('main', tables), 'only_main');
   });
 
-  it('have a server whose process starts with the command, and ends with it when there is no branch', async () => {
-    const { directory } = JSON.parse(await run('branch', 'create', 'soon', '--json')) as {
-      directory: string;
-    };
-    const [file] = readdirSync(path.join(directory, 'run')).filter((name) => /^compute.*pid$/.test(name));
-    const pid = Number(readFileSync(path.join(directory, 'run', file!), 'utf8'));
-    assert.match(readFileSync(`/proc/${pid}/environ`, 'utf8'), /(^|\0)AURORA_SPARE=today\0/);
+  it('have a server at once, and leave no process when their name is taken', async () => {
+    await run('branch', 'create', 'soon');
     await sql('soon', 'create table first_write ()');
     const computes = (): number =>
       readdirSync('/proc')

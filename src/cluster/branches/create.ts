@@ -7,7 +7,6 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
 import { BRANCH_FEATURE, lacking } from '../../net/features.js';
-import { spareVolume } from '../daemons/spare.js';
 import { Cluster } from '../directory/cluster.js';
 import { assertUnassigned } from '../directory/cluster-ports.js';
 import { whileChanging } from '../directory/lock.js';
@@ -76,7 +75,7 @@ export function makeBranch(home: string, options: CreateBranchOptions): Promise<
 /** `parent`: the folder of the branch whose pages it shares. */
 async function makeFrom(home: string, parent: string, options: CreateBranchOptions): Promise<CreatedBranch> {
   const { name, from, expiresAt, port, isAwaited, suspendAfterMs } = options;
-  const volumeId = spareVolume() ?? randomUUID();
+  const volumeId = randomUUID();
   return withNodes(parent, `branch ${name}`, async (nodes) => {
     await assertAble(nodes);
     const lease = `branch ${volumeId}`;

@@ -9,7 +9,6 @@ import { packageRoot } from '../../engine/package-root.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { LOG_FILE_VARIABLE, PID_FILE_VARIABLE, writePid, gone, successorFile } from '../../net/pid-file.js';
 import { serverEnvironment } from '../../net/environment.js';
-import { takeSpare } from './spare.js';
 import { pidFile, configFile, readPid, runningPid, successorPid } from '../directory/running.js';
 
 /**
@@ -122,8 +121,7 @@ export async function startDaemon(
   mkdirSync(path.dirname(spec.logFile), { recursive: true, mode: 0o700 });
   const config = configFile(spec.runDir, spec.name);
   writeFileSync(config, JSON.stringify(spec.config, null, 2), { mode: 0o600 });
-  const spare = takeSpare(config, spec.logFile, pidFile(spec.runDir, spec.name));
-  const child = spare ?? spawnDaemon(spec, config);
+  const child = spawnDaemon(spec, config);
   let timer: NodeJS.Timeout | undefined;
   let onEnough = (): void => undefined;
   let isUp = false;
@@ -134,15 +132,13 @@ export async function startDaemon(
           new DbError('CLUSTER_DAEMON_DIED', `could not start ${spec.name}: ${cause.message}`, { cause }),
         ),
       );
-      const onSpawn = (): void => {
+      child.once('spawn', () => {
         // A tied daemon removes its files when we are killed: a write of ours that is under way then would stay.
         if (!spec.isTied) writePid(pidFile(spec.runDir, spec.name), child.pid!);
         spec.onSpawned?.();
         if (until === 'spawned') resolve({ pid: child.pid! });
         else if (enough?.aborted) onEnough();
-      };
-      if (spare) onSpawn();
-      else child.once('spawn', onSpawn);
+      });
       child.once('exit', (code, signal) =>
         reject(
           new DbError(

@@ -14,7 +14,6 @@ import type { PointInTimeServer, StartPointInTime } from '../../psql/as-of.js';
 import { parseCommandLine } from '../../psql/options.js';
 import { inHistory, withFormerHint } from '../branches/former.js';
 import { endDaemon, startDaemon } from '../daemons/daemon-process.js';
-import { sparePort } from '../daemons/spare.js';
 import { computeConfig } from '../daemons/start.js';
 import { Cluster } from '../directory/cluster.js';
 import { computesDirectory } from '../directory/compute-directories.js';
@@ -136,10 +135,8 @@ function startSession(
 }
 
 async function sessionDirectory(directory: string): Promise<{ port: number; dir: string; name: string }> {
-  let spare = sparePort();
   for (let tries = SESSION_PORTS; tries > 0; tries--) {
-    const port = spare ?? randomInt(1, SESSION_PORTS);
-    spare = null;
+    const port = randomInt(1, SESSION_PORTS);
     const name = `session-${port}`;
     const dir = path.join(directory, name);
     try {
