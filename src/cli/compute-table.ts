@@ -29,49 +29,63 @@ const COLUMNS: readonly Column<ComputeReport>[] = [
     title: 'state',
     cell: ({ state, asleepSince }) => statePiece(asleepSince ? asleepText(asleepSince) : state),
   },
-  { title: 'pid', cell: ({ pid }) => orDash(pid) },
-  { title: 'postgres', cell: ({ postgresPid }) => orDash(postgresPid) },
+  { title: 'pid', rank: 3, cell: ({ pid }) => orDash(pid) },
+  { title: 'postgres', rank: 6, cell: ({ postgresPid }) => orDash(postgresPid) },
   { title: 'port', cell: ({ port }) => String(port) },
-  { title: 'epoch', cell: ({ epoch }) => orDash(epoch) },
-  { title: 'commit', cell: ({ commitLsn }) => orDash(commitLsn) },
+  { title: 'epoch', rank: 4, cell: ({ epoch }) => orDash(epoch) },
 ];
+const COMMIT_COLUMN: Column<ComputeReport> = { title: 'commit', cell: ({ commitLsn }) => orDash(commitLsn) };
 const HOST_COLUMN: Column<ComputeReport> = { title: 'host', cell: ({ host }) => host };
+const LAG_COLUMN: Column<ComputeReport> = {
+  title: 'lag',
+  cell: ({ replica }) => (replica ? `${replica.lagBytes} B, ${replica.lagMs} ms` : '-'),
+};
 const REPLICA_COLUMNS: readonly Column<ComputeReport>[] = [
+  COMMIT_COLUMN,
   { title: 'replayed', cell: ({ replica }) => orDash(replica?.replayLsn) },
-  { title: 'lag', cell: ({ replica }) => (replica ? `${replica.lagBytes} B, ${replica.lagMs} ms` : '-') },
+  LAG_COLUMN,
   { title: 'lease', cell: ({ leaseLsn }) => orDash(leaseLsn) },
+];
+const SHORT_REPLICA_COLUMNS: readonly Column<ComputeReport>[] = [
+  { title: 'LSN', cell: ({ commitLsn, replica }) => orDash(replica?.replayLsn ?? commitLsn) },
+  LAG_COLUMN,
 ];
 export const RELEASE_COLUMN: Column<{ release: string | null }> = {
   title: 'release',
+  rank: 2,
   cell: ({ release }) => orDash(release),
 };
 const CACHE_COLUMN: Column<ComputeReport> = {
   title: 'cache hit',
+  rank: 5,
   cell: ({ cacheHitRatio }) => (cacheHitRatio === null ? '-' : `${(cacheHitRatio * 100).toFixed(1)} %`),
 };
 
-/**
- * One line a compute. Replicas have the LSN that they have
- * replayed instead of the commit LSN, and how far behind that is.
- */
+/** One line per compute. A replica shows the LSN that it has replayed, and its lag, instead of a commit LSN. */
 export function computeTable(computes: readonly ComputeReport[]): string {
-  const withLag = computes.some((compute) => compute.replica !== null);
-  const withHits = computes.some((compute) => compute.cacheHitRatio !== null);
-  const hosts = computes.some((compute) => compute.elsewhere) ? [HOST_COLUMN] : [];
-  return tableText(
-    [
-      ...COLUMNS.slice(0, 1),
-      ...hosts,
-      ...COLUMNS.slice(1),
-      ...(withLag ? REPLICA_COLUMNS : []),
-      ...(withHits ? [CACHE_COLUMN] : []),
-      RELEASE_COLUMN,
-    ],
-    computes,
-  );
+  return tableText(columnsFor(computes, REPLICA_COLUMNS), computes);
 }
 
-const SLOT_COLUMNS: readonly Column<SlotStatus>[] = [
+/** The columns of `aurora status`: the primary's commit LSN and the replicas' replay LSN share one. */
+export function computeSummaryColumns(computes: readonly ComputeReport[]): Column<ComputeReport>[] {
+  return columnsFor(computes, SHORT_REPLICA_COLUMNS);
+}
+
+function columnsFor(
+  computes: readonly ComputeReport[],
+  replicaColumns: readonly Column<ComputeReport>[],
+): Column<ComputeReport>[] {
+  return [
+    ...COLUMNS.slice(0, 1),
+    ...(computes.some(({ elsewhere }) => elsewhere) ? [HOST_COLUMN] : []),
+    ...COLUMNS.slice(1),
+    ...(computes.some(({ replica }) => replica !== null) ? replicaColumns : [COMMIT_COLUMN]),
+    ...(computes.some(({ cacheHitRatio }) => cacheHitRatio !== null) ? [CACHE_COLUMN] : []),
+    RELEASE_COLUMN,
+  ];
+}
+
+export const SLOT_COLUMNS: readonly Column<SlotStatus>[] = [
   { title: 'slot', cell: ({ name }) => name },
   { title: 'type', cell: ({ type, temporary }) => (temporary ? `${type}, temporary` : type) },
   { title: 'database', cell: ({ database }) => printable(orDash(database)) },
@@ -80,8 +94,8 @@ const SLOT_COLUMNS: readonly Column<SlotStatus>[] = [
     cell: ({ active, lost }) =>
       lost !== null ? piece('lost', 'bad') : active ? piece('active', 'good') : piece('unused', 'doubtful'),
   },
-  { title: 'consumer', cell: ({ consumer }) => printable(consumer || '-') },
-  { title: 'behind', cell: ({ behindBytes }) => shortBytes(behindBytes) },
+  { title: 'consumer', rank: 2, cell: ({ consumer }) => printable(consumer || '-') },
+  { title: 'behind', rank: 3, cell: ({ behindBytes }) => shortBytes(behindBytes) },
   {
     title: 'holds',
     cell: (slot) => `${shortBytes(slot.heldBytes)} of log, ${slot.heldTransactions} transactions`,
@@ -89,11 +103,7 @@ const SLOT_COLUMNS: readonly Column<SlotStatus>[] = [
   { title: 'lost after', cell: ({ safeBytes }) => shortBytes(safeBytes) },
 ];
 
-export function slotTable(slots: readonly SlotStatus[]): string {
-  return tableText(SLOT_COLUMNS, slots);
-}
-
-const POINT_IN_TIME_COLUMNS: readonly Column<ComputeReport>[] = [
+export const POINT_IN_TIME_COLUMNS: readonly Column<ComputeReport>[] = [
   { title: 'as of a moment', cell: ({ name }) => name },
   { title: 'LSN', cell: ({ past }) => orDash(past?.lsn) },
   { title: 'writes', cell: ({ past }) => (past ? (past.scratch ? 'scratch' : 'none') : '-') },

@@ -259,7 +259,9 @@ describe('read replicas', function () {
     }
     const status = await aurora(['status'], { env });
     assert.match(status.stdout, /r1 +replica +running[^\n]* B, \d+ ms/);
-    assert.match(status.stdout, /connect to reader: postgresql:.*prefer-standby/);
+    assert.match(status.stdout, /connection strings: aurora status --dsn --to writer\|reader\|any/);
+    const reader = await aurora(['status', '--dsn', '--to', 'reader'], { env });
+    assert.match(reader.stdout, /^postgresql:.*prefer-standby/);
     const top = await aurora(['top', '--once', '--json', '-i', '0.2'], { env });
     for (const { role, lagBytes, lagMs, leaseLsn } of (JSON.parse(top.stdout) as TopReport).computes) {
       assert.deepEqual(

@@ -1,0 +1,131 @@
+/** The text of `aurora status`. Its tables leave out their least important columns to fit; --json has all. */
+import chalk from 'chalk';
+import type { ClusterReport } from '../cluster/status/status.js';
+import { formatMicros, microsOf } from '../engine/moment.js';
+import { printable } from '../engine/printable.js';
+import { stateText } from '../net/node-problems.js';
+import { restartsText } from '../net/restart-policy.js';
+import { paintLines, tableLines, type Column } from '../terminal/table.js';
+import { shortBytes } from '../terminal/units.js';
+import { backupLine } from './backup-line.js';
+import {
+  computeSummaryColumns,
+  orDash,
+  POINT_IN_TIME_COLUMNS,
+  RELEASE_COLUMN,
+  SLOT_COLUMNS,
+  statePiece,
+} from './compute-table.js';
+
+const WIDTH = 100;
+
+type Node = ClusterReport['storage'][number];
+
+const STORAGE_COLUMNS: readonly Column<Node>[] = [
+  { title: 'storage', cell: ({ id }) => id },
+  { title: 'state', cell: (node) => statePiece(nodeState(node)) },
+  { title: 'pid', rank: 3, cell: ({ pid }) => orDash(pid) },
+  { title: 'address', cell: ({ host, port }) => `${host}:${port}` },
+  { title: 'SCL', cell: ({ scl }) => orDash(scl) },
+  { title: 'applied', cell: ({ applied }) => orDash(applied) },
+  { title: 'epoch', rank: 4, cell: ({ epoch }) => orDash(epoch) },
+  { title: 'disk', rank: 2, cell: ({ disk }) => shortBytes(disk && disk.logBytes + disk.pagesBytes) },
+  RELEASE_COLUMN,
+];
+const ZONE_COLUMN: Column<Node> = { title: 'zone', cell: ({ zone }) => zone };
+
+export function statusText(report: ClusterReport): string {
+  const lines: string[] = [];
+  const trouble = (
+    member: string,
+    { state, problem, hint }: Pick<Node, 'state' | 'problem' | 'hint'>,
+  ): void => {
+    if (problem || hint) lines.push(chalk.yellow(`${member}: ${printable(problem ?? state)}`));
+    if (hint) lines.push(`  hint: ${printable(hint)}`);
+  };
+  const { volume } = report;
+  lines.push(`aurora: ${printable(headline(report))}`);
+  lines.push(
+    `\nvolume ${volume.id}  copies ${volume.copies}, write quorum ${volume.writeQuorum}, read quorum ${volume.readQuorum}`,
+  );
+  if (volume.commitLsn)
+    lines.push(`epoch ${volume.epoch}  commit ${volume.commitLsn}  applied ${volume.appliedLsn}`);
+  const history = oldestHistory(report);
+  if (history?.since) {
+    const since = formatMicros(microsOf(new Date(history.since)));
+    lines.push(`history since ${since}, ${shortBytes(history.bytes)} of log`);
+  }
+  if (!volume.settled)
+    lines.push(`members: generation ${volume.generation}, which no primary has confirmed yet`);
+  const zones = report.storage.some((node) => node.zone !== '');
+  const columns = zones ? [STORAGE_COLUMNS[0]!, ZONE_COLUMN, ...STORAGE_COLUMNS.slice(1)] : STORAGE_COLUMNS;
+  lines.push(`\n${table(columns, report.storage)}`);
+  lines.push(`\n${table(computeSummaryColumns(report.computes), report.computes)}`);
+  const slots = report.computes.flatMap(({ name, role, slots: own }) =>
+    own.map((slot) => (role === 'replica' ? { ...slot, name: `${slot.name} on ${name}` } : slot)),
+  );
+  if (slots.length > 0) lines.push(`\n${table(SLOT_COLUMNS, slots)}`);
+  if (report.past.length > 0) lines.push(`\n${table(POINT_IN_TIME_COLUMNS, report.past)}`);
+  for (const { id, redoVerify } of report.storage)
+    if (redoVerify)
+      lines.push(
+        `storage ${id}: redo_verify compared ${redoVerify.compared} pages, ${redoVerify.mismatched} mismatched`,
+      );
+  for (const { id, scrub } of report.storage)
+    if (scrub?.lastPassAt)
+      lines.push(
+        `storage ${id}: pages scrubbed at ${scrub.lastPassAt}\n  since the node started: ${scrub.pagesCompared} compared, ${scrub.pagesDiffering} differing, ${scrub.pagesRepaired} repaired`,
+      );
+  for (const { id, restarts } of report.storage)
+    if (restarts?.count) lines.push(chalk.yellow(`storage ${id}: ${printable(restartsText(restarts))}`));
+  for (const { host, port, pid, workerPid, restarts } of report.gateways) {
+    const line = `gateway ${host}:${port}: ${workerPid === null ? 'restarting' : 'running'} (PID: ${pid})`;
+    lines.push(restarts.count === 0 ? line : chalk.yellow(`${line}; ${restartsText(restarts)}`));
+  }
+  if (report.backup) {
+    lines.push(`\n${backupLine(report.backup)}`);
+    if (report.backup.problem) lines.push(chalk.red(`backup: ${printable(report.backup.problem)}`));
+  }
+  for (const node of report.storage) trouble(`storage ${node.id}`, node);
+  for (const compute of [...report.computes, ...report.past]) trouble(`compute ${compute.name}`, compute);
+  for (const clock of report.wrongClocks) trouble(`host ${clock.host}`, { state: '', ...clock });
+  for (const warning of report.certificateWarnings) lines.push(chalk.yellow(printable(warning)));
+  if (report.running) lines.push(`\n${connectLine(report)}`);
+  return lines.join('\n');
+}
+
+function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): string {
+  return paintLines(tableLines(columns, rows, WIDTH));
+}
+
+/** With replicas there are three connection strings, each several lines long, so this names the command. */
+function connectLine({ computes, endpoints }: ClusterReport): string {
+  return computes.length === 1
+    ? `connect: ${endpoints.writer}`
+    : 'connection strings: aurora status --dsn --to writer|reader|any';
+}
+
+/** Gives the history of the node that keeps the most. */
+function oldestHistory({ storage }: ClusterReport): Node['history'] {
+  const kept = storage.flatMap(({ history }) => (history?.since ? [history] : []));
+  return kept.reduce<Node['history']>((a, b) => (a?.since && a.since <= b.since! ? a : b), null);
+}
+
+function nodeState(node: Node): string {
+  return node.member === 'voter' ? stateText(node) : `${node.state}, ${node.member}`;
+}
+
+function headline({ running, computes, cannotCommit, missingCopies, volume }: ClusterReport): string {
+  if (!running) return 'no server running';
+  const [first] = computes;
+  // Without a write quorum no promotion helps, and the primary may only be out of this host's reach.
+  const hasQuorum = volume.copies - missingCopies.length >= volume.writeQuorum;
+  if (first?.state === 'stopped' && hasQuorum)
+    return 'the primary is not running, replicas are; start it with "aurora start", or make another one the primary with "aurora promote NAME"';
+  if (cannotCommit !== null) return `cannot commit: ${cannotCommit}`;
+  const missing =
+    missingCopies.length === 0
+      ? ''
+      : `, with ${volume.copies - missingCopies.length} of ${volume.copies} copies`;
+  return `cluster is running (PID: ${orDash(first?.pid)})${missing}${first?.state === 'asleep' ? '; its primary is asleep, ready to wake' : ''}`;
+}
