@@ -2,8 +2,9 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { Args, Flags } from '@oclif/core';
 import type pg from 'pg';
-import { AuroraCommand, directoryFlag } from '../src/cli/command.js';
-import { adoptCluster, type AdoptOptions, type CreatedCluster } from '../src/cluster/create/create.js';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { directoryFlag } from '../src/cli/command.js';
+import type { AdoptOptions, CreatedCluster } from '../src/cluster/create/create.js';
 import {
   surveyDirectory,
   surveyLines,
@@ -17,9 +18,9 @@ import { resolveConnection } from '../src/psql/connection/options.js';
 import { promptPassword } from '../src/terminal/progress.js';
 import { importNotice } from '../src/cluster/create/import-notice.js';
 import { shellWord } from '../src/cluster/shell-word.js';
-import { clusterOptions, createOrUndo, newClusterFlags } from '../src/cli/new-cluster-flags.js';
+import { clusterOptions, newClusterFlags } from '../src/cli/new-cluster-flags.js';
 
-export default class Import extends AuroraCommand {
+export default class Import extends ClusterCommand {
   static override summary = 'Create a cluster from the data directory of a stopped PostgreSQL 18.';
   static override description = `PGDATA must have been stopped cleanly (pg_ctl stop). It is only read, and can be
 started again as before; the two are independent from then on. The new cluster has its databases, roles, passwords and settings: postgresql.conf,
@@ -65,7 +66,7 @@ while pages are read, and are off in the new cluster: storage nodes have their o
       superuser: flags.username,
       pgdata: path.resolve(args.pgdata),
     };
-    const created = await createOrUndo(options, adoptCluster);
+    const created = await this.cluster(root).createFromDataDirectory(options);
     if (created.slots.length > 0)
       this.note(`replication slots that were left behind: ${created.slots.join(', ')}`);
     if (created.unlogged?.length) {

@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../src/cli/command.js';
-import { createCluster, type CreateOptions } from '../src/cluster/create/create.js';
-import { clusterOptions, createOrUndo, newClusterFlags } from '../src/cli/new-cluster-flags.js';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { directoryFlag } from '../src/cli/command.js';
+import type { CreatedCluster, CreateOptions } from '../src/cluster/create/create.js';
+import { clusterOptions, newClusterFlags } from '../src/cli/new-cluster-flags.js';
 import { promptPasswords } from '../src/terminal/progress.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { DbError, errnoWords } from '../src/engine/errors.js';
@@ -25,7 +26,7 @@ const PASS_THROUGH = [
   'wal-segsize',
 ] as const;
 
-export default class Initdb extends AuroraCommand {
+export default class Initdb extends ClusterCommand {
   static override summary =
     'Create a cluster: storage nodes with a new PostgreSQL database cluster in them, and a primary compute.';
   static override description =
@@ -128,7 +129,7 @@ export default class Initdb extends AuroraCommand {
   };
   static override enableJsonFlag = true;
 
-  async run(): Promise<Awaited<ReturnType<typeof createCluster>>> {
+  async run(): Promise<CreatedCluster> {
     const { args, flags } = await this.parse(Initdb);
     const root = this.requireCluster(this.directory(args.directory, flags.pgdata));
     const initdbArgs = PASS_THROUGH.flatMap((name) =>
@@ -146,7 +147,7 @@ export default class Initdb extends AuroraCommand {
       password,
       initdbArgs,
     };
-    const created = await createOrUndo(options, createCluster);
+    const created = await this.cluster(root).create(options);
     if (!flags['no-instructions'])
       this.log(
         `\nSuccess. You can now start the database server using:\n\n    aurora start -D ${shellWord(root)}\n`,

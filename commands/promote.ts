@@ -1,9 +1,9 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { clusterFlag } from '../src/cli/command.js';
 import { computeNameArg, silentFlag, timeoutFlag } from '../src/cli/flags.js';
-import { promote } from '../src/cluster/computes/promote.js';
 
-export default class Promote extends AuroraCommand {
+export default class Promote extends ClusterCommand {
   static override summary = 'Make a read replica the primary.';
   static override description = `While the primary runs, this is a switchover: it stops in order, the replica becomes the primary, and the former primary its replica. Nothing that was
 acknowledged is lost, and no checkpoint or copy is waited for. Sessions of both end; clients that connect with all endpoints (aurora status --dsn) find the new primary.
@@ -25,12 +25,8 @@ epoch is over.`;
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(Promote);
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
-    const { port, tookMs } = await promote({
-      root: this.requireCluster(flags.pgdata),
-      name: args.name,
+    const say = this.printer(flags);
+    const { port, tookMs } = await this.cluster(flags.pgdata).computes.promote(args.name, {
       force: flags.force,
       timeoutMs: flags.timeout * 1000,
       progress: say,

@@ -1,8 +1,7 @@
-import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
-import { reloadComputes } from '../src/cluster/computes/reload.js';
-import { warnOfStart } from '../src/cluster/computes/start-warning.js';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { clusterFlag } from '../src/cli/command.js';
 
-export default class Reload extends AuroraCommand {
+export default class Reload extends ClusterCommand {
   static override summary =
     'Store changed settings files in the volume and let PostgreSQL read them (SIGHUP).';
   static override description =
@@ -11,9 +10,7 @@ export default class Reload extends AuroraCommand {
 
   async run(): Promise<void> {
     const { flags } = await this.parse(Reload);
-    const root = this.requireCluster(flags.pgdata);
-    await reloadComputes(root, (line) => this.note(line));
-    await warnOfStart(root, (line) => this.note(line));
+    await this.cluster(flags.pgdata).computes.reload({ warn: this.printWarning });
     this.log('server signaled');
   }
 }

@@ -1,23 +1,23 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { clusterFlag } from '../src/cli/command.js';
 import { passphrase } from '../src/cli/backup-flags.js';
 import { timeoutFlag } from '../src/cli/flags.js';
 import { MAIN } from '../src/cluster/branches/registry.js';
-import { restoreBranchInPlace } from '../src/cli/restore-branch.js';
-import { runInPlace } from '../src/cli/restore-in-place.js';
 import type { KeptState, RestoredInPlace } from '../src/cluster/restore/in-place.js';
 import { basesJson, basesText, type BasesJson } from '../src/cli/bases-text.js';
-import { clusterOptions, createOrUndo, newClusterFlags } from '../src/cli/new-cluster-flags.js';
-import { openCatalog, type RestoreTarget } from '../src/archive/catalog.js';
-import { surveyBackups } from '../src/archive/survey.js';
-import { restoreCluster, type RestoredCluster, type RestoreOptions } from '../src/cluster/create/restore.js';
+import { clusterOptions, newClusterFlags } from '../src/cli/new-cluster-flags.js';
+import type { RestoreTarget } from '../src/archive/catalog.js';
+import type { RestoredCluster, RestoreOptions } from '../src/cluster/create/restore.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { timelineNotice } from '../src/engine/copies/timeline.js';
 import { DbError } from '../src/engine/errors.js';
 import { parseLsn } from '../src/engine/lsn.js';
 import { microsOf, parseMoment } from '../src/engine/moment.js';
+import { BackupArchive } from '../src/cluster/manager/backups.js';
+import type { ClusterManager } from '../src/cluster/manager/manager.js';
 
-export default class Restore extends AuroraCommand {
+export default class Restore extends ClusterCommand {
   static override summary = 'Set a cluster back to a moment, or create one from backups.';
   static override description = `With --to the cluster returns to its state at that moment. That takes seconds at any size. The previous state is kept as a branch, and comes back with --to NAME: a wrong restore is undone by another one. Any other branch can be put in the place of the cluster like that.
 --give-up NAME removes a state that an earlier restore has kept. Without --to and without backups the command shows these names.
@@ -83,21 +83,20 @@ Unencrypted backups lack the files that settings name, such as keys. Encrypted b
       throw new DbError('USAGE_RESTORE', '--branch is for setting a branch back, and needs --to', {
         hint: 'The previous states of branches are branches themselves: aurora branch list',
       });
-    if (flags.branch !== undefined && flags.branch !== MAIN)
-      return restoreBranchInPlace(flags.branch, {
-        root: this.requireCluster(flags.pgdata),
-        to: flags.to!,
-        timeoutMs: flags.timeout * 1000,
-        say: (line) => this.log(line),
-      });
-    if (args.url === undefined)
-      return runInPlace({
-        root: this.requireCluster(flags.pgdata),
-        to: flags.to,
-        giveUp: flags['give-up'],
-        timeoutMs: flags.timeout * 1000,
-        say: (line) => this.log(line),
-      });
+    if (args.url === undefined) {
+      const cluster = this.cluster(flags.pgdata);
+      if (flags.to === undefined) return this.keptStates(cluster, flags['give-up']);
+      const inPlace = { timeoutMs: flags.timeout * 1000, progress: (line: string) => this.log(line) };
+      const restored =
+        flags.branch === undefined || flags.branch === MAIN
+          ? await cluster.restore(flags.to, inPlace)
+          : await cluster.branches.restoreInPlace(flags.branch, flags.to, inPlace);
+      for (const line of restored.notice ?? []) this.log(line);
+      this.log(
+        `\nRestored. To go back to the previous state:\n\n    aurora restore --to ${restored.keptAs}\n`,
+      );
+      return restored;
+    }
     if (flags.to !== undefined || flags['give-up'] !== undefined)
       throw new DbError(
         'USAGE_RESTORE',
@@ -108,9 +107,9 @@ Unencrypted backups lack the files that settings name, such as keys. Encrypted b
       );
     const isNew = raw.some((token) => token.type === 'flag' && token.flag === 'pgdata');
     const target = targetOf(flags) ?? (isNew ? ({ kind: 'latest' } as const) : null);
-    const catalog = await openCatalog(args.url, passphrase());
+    const archive = await BackupArchive.open(args.url, passphrase());
     if (!target) {
-      const survey = await surveyBackups(catalog.store, catalog.volume);
+      const survey = await archive.list();
       this.log(basesText(survey));
       if (survey.whole.length > 0)
         this.log(
@@ -121,11 +120,11 @@ Unencrypted backups lack the files that settings name, such as keys. Encrypted b
     const root = this.requireCluster(flags.pgdata);
     const options: RestoreOptions = {
       ...clusterOptions(root, flags, (line) => this.log(line)),
-      catalog,
+      catalog: archive.catalog,
       target,
       base: flags.base,
     };
-    const made = await createOrUndo(options, restoreCluster);
+    const made = await this.cluster(root).createFromBackup(options);
     for (const { problem } of made.broken) this.note(`warning: ${problem}`);
     this.log(`\nThe cluster is made from base ${made.base}.`);
     const newest = made.committedAt === null ? '' : `; the newest commit is of ${made.committedAt}`;
@@ -138,6 +137,18 @@ Unencrypted backups lack the files that settings name, such as keys. Encrypted b
       `\nSuccess. You can now start the database server using:\n\n    aurora start -D ${shellWord(root)}\n`,
     );
     return made;
+  }
+
+  /** Lists the states that restores have kept, after deleting the one that --give-up names. */
+  private async keptStates(
+    cluster: ClusterManager,
+    giveUp: string | undefined,
+  ): Promise<{ kept: KeptState[] }> {
+    if (giveUp !== undefined) await cluster.deleteKeptState(giveUp);
+    const kept = await cluster.keptStates();
+    if (kept.length === 0) this.log('No restore has kept a previous state.');
+    for (const { name, keptAt } of kept) this.log(`${name}  the state of the cluster until ${keptAt}`);
+    return { kept };
   }
 }
 

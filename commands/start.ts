@@ -1,5 +1,6 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, clusterFlag, logFilePath } from '../src/cli/command.js';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { clusterFlag, logFilePath } from '../src/cli/command.js';
 import {
   waitFlags,
   logFlag,
@@ -10,13 +11,11 @@ import {
 } from '../src/cli/flags.js';
 import { networkFlags } from '../src/cli/storage-flags.js';
 import { networkOf } from '../src/cluster/network.js';
-import { startOrUndo } from '../src/cluster/daemons/interrupt.js';
 import { parseServerOptions } from '../src/cli/server-options.js';
 import { lsnFlag } from '../src/cli/inspect-flags.js';
-import { watchingStart } from '../src/cli/start-progress.js';
-import { warnOfStart } from '../src/cluster/computes/start-warning.js';
+import { terminalProgress } from '../src/terminal/progress.js';
 
-export default class Start extends AuroraCommand {
+export default class Start extends ClusterCommand {
   static override summary = 'Start a cluster: its storage nodes and its primary compute.';
   static override description = `Daemons that do not run yet are started. A server that is not up within --timeout goes on starting, and the exit status is 1, as with pg_ctl; ^C ends the daemons that this
 command started.
@@ -53,14 +52,11 @@ command started.
 
   async run(): Promise<void> {
     const { flags } = await this.parse(Start);
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
-    const root = this.requireCluster(flags.pgdata);
+    const say = this.printer(flags);
+    const cluster = this.cluster(flags.pgdata);
     const { settings, port } = parseServerOptions(flags.options);
     const waits = flags.wait && !flags['dont-wait'];
-    const options = {
-      root,
+    const started = await cluster.start({
       port: flags.port ?? port,
       network: networkOf(flags.listen, flags.advertise),
       superuser: flags.username,
@@ -71,9 +67,9 @@ command started.
       redoVerify: flags['redo-verify'],
       leaveOut: flags['leave-out'],
       progress: say,
-    };
-    const started = await watchingStart(root, say, () => startOrUndo(options));
-    if (waits) await warnOfStart(root, (line) => this.note(line));
+      warn: this.printWarning,
+      meter: terminalProgress(say),
+    });
     if (started.port === null) say('storage nodes started');
     else say(waits ? `server started on port ${started.port}` : 'server starting');
   }

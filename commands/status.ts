@@ -1,8 +1,8 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { clusterFlag } from '../src/cli/command.js';
 import { statusText } from '../src/cli/status-text.js';
-import { clusterStatus, type ClusterReport } from '../src/cluster/status/status.js';
-import { askCacheHits } from '../src/cluster/status/server-counters.js';
+import type { ClusterReport } from '../src/cluster/status/status.js';
 import { isDbError } from '../src/engine/errors.js';
 
 /** pg_ctl status: 0 running, 3 not running, 4 no accessible data directory. */
@@ -10,7 +10,7 @@ const EXIT_NOT_RUNNING = 3;
 const EXIT_NO_CLUSTER = 4;
 const EXIT_CHECK_FAILED = 1;
 
-export default class Status extends AuroraCommand {
+export default class Status extends ClusterCommand {
   static override summary = 'Show whether a cluster runs, and the state of its nodes and computes.';
   static override description =
     'Exit status: 0 running, 3 not running, 4 no cluster in that directory. With --check, 1 when it runs but a copy is missing, commits are not possible, or a page cannot be read. Tables leave out columns to fit 100 characters; "aurora compute status" and --json show all.';
@@ -39,17 +39,13 @@ export default class Status extends AuroraCommand {
     const { flags } = await this.parse(Status);
     let report: ClusterReport;
     try {
-      report = await clusterStatus(this.requireCluster(flags.pgdata));
+      report = await this.cluster(flags.pgdata).status({ cacheHits: !flags.dsn });
     } catch (err) {
       if (isDbError(err, 'CLUSTER_MISSING') || isDbError(err, 'CLUSTER_DENIED'))
         this.failureStatus = EXIT_NO_CLUSTER;
       throw err;
     }
-    if (flags.dsn) this.log(report.endpoints[flags.to]);
-    else {
-      await askCacheHits(report, report.computes);
-      this.log(statusText(report));
-    }
+    this.log(flags.dsn ? report.endpoints[flags.to] : statusText(report));
     const isWell =
       report.cannotCommit === null &&
       report.missingCopies.length === 0 &&

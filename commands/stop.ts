@@ -1,9 +1,9 @@
 import { spawn } from 'node:child_process';
-import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { clusterFlag } from '../src/cli/command.js';
 import { waitFlags, silentFlag, timeoutFlag, stopModeFlag } from '../src/cli/flags.js';
-import { stopCluster } from '../src/cluster/daemons/stop.js';
 
-export default class Stop extends AuroraCommand {
+export default class Stop extends ClusterCommand {
   static override summary = 'Stop a cluster: its compute, then its storage nodes.';
   static override examples = [
     '<%= config.bin %> stop -D ./aurora-data',
@@ -19,21 +19,22 @@ export default class Stop extends AuroraCommand {
 
   async run(): Promise<void> {
     const { flags } = await this.parse(Stop);
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
-    const root = this.requireCluster(flags.pgdata);
+    const say = this.printer(flags);
+    const cluster = this.cluster(flags.pgdata);
     const wait = flags.wait && !flags['dont-wait'];
-    await stopCluster({
-      root,
-      mode: flags.mode,
-      timeoutMs: flags.timeout * 1000,
-      wait,
-      progress: say,
-    });
+    await cluster.stop({ mode: flags.mode, timeoutMs: flags.timeout * 1000, wait, progress: say });
     if (wait) return say('server stopped');
     // The storage nodes must outlive the compute, so a detached process waits for it and then stops them.
-    const args = [process.argv[1]!, 'stop', '-D', root, '-m', flags.mode, '-t', String(flags.timeout)];
+    const args = [
+      process.argv[1]!,
+      'stop',
+      '-D',
+      cluster.root,
+      '-m',
+      flags.mode,
+      '-t',
+      String(flags.timeout),
+    ];
     spawn(process.execPath, args, { detached: true, stdio: 'ignore' }).unref();
     say('server shutting down');
   }

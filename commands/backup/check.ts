@@ -1,11 +1,11 @@
 import chalk from 'chalk';
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { backupLine } from '../../src/cli/backup-line.js';
-import { checkBackups } from '../../src/cluster/backup/check.js';
 import type { BackupReport } from '../../src/cluster/status/backup.js';
 import { printable } from '../../src/engine/printable.js';
 
-export default class BackupCheck extends AuroraCommand {
+export default class BackupCheck extends ClusterCommand {
   static override summary = 'Check that backups are made, and that their store works.';
   static override description =
     'Writes, reads, lists and deletes an object in the store, and checks that each object exists that a restore needs. If one is missing, the storage nodes are asked for a new base. Exit status: 0 when current writes could be restored, else 1, also before the first base is complete.';
@@ -15,8 +15,7 @@ export default class BackupCheck extends AuroraCommand {
 
   async run(): Promise<{ notes: readonly string[]; backup: BackupReport | null }> {
     const { flags } = await this.parse(BackupCheck);
-    const root = this.requireCluster(flags.pgdata);
-    const { url, notes, backup } = await checkBackups(root);
+    const { url, notes, backup } = await this.cluster(flags.pgdata).backups.check();
     this.log(`${url} takes, gives, lists and deletes objects`);
     for (const note of notes) this.log(`note: ${note}`);
     if (backup) this.log(backupLine(backup));

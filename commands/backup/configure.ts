@@ -1,11 +1,11 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { maxLagFlag, passphrase, PASSPHRASE_VARIABLE, retentionFlag } from '../../src/cli/backup-flags.js';
-import { configureBackup, endBackups } from '../../src/cluster/backup/configure.js';
 import { promptPasswords } from '../../src/terminal/progress.js';
 import { DbError } from '../../src/engine/errors.js';
 
-export default class BackupConfigure extends AuroraCommand {
+export default class BackupConfigure extends ClusterCommand {
   static override summary = 'Start backups of a running cluster, or change their settings.';
   static override description = `Storage nodes archive the log all the time, and copy the pages when a base is due; the computes do nothing. Credentials are read here as every S3 tool reads
 them (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE, AWS_PROFILE) and handed to the storage nodes, which keep them in files that only their owner can read: when keys
@@ -39,13 +39,13 @@ Encrypted backups (--encrypt) cannot be restored without the passphrase. Keep it
 
   async run(): Promise<{ to: string | null; notes: readonly string[] }> {
     const { flags } = await this.parse(BackupConfigure);
-    const root = this.requireCluster(flags.pgdata);
+    const { backups } = this.cluster(flags.pgdata);
     if (flags.off) {
-      await endBackups(root);
+      await backups.disable();
       this.log('no more backups are made');
       return { to: null, notes: [] };
     }
-    const { url, notes, settings } = await configureBackup(root, {
+    const { url, notes, settings } = await backups.configure({
       to: flags.to,
       schedule: flags.schedule === 'never' ? null : flags.schedule,
       retentionMs: flags.retention,

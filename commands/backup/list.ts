@@ -1,9 +1,9 @@
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
-import { catalogOf, placeArg } from '../../src/cli/backup-flags.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
+import { archiveOf, placeArg } from '../../src/cli/backup-flags.js';
 import { basesJson, basesText, type BasesJson } from '../../src/cli/bases-text.js';
-import { surveyBackups } from '../../src/archive/survey.js';
 
-export default class BackupList extends AuroraCommand {
+export default class BackupList extends ClusterCommand {
   static override summary = 'List the bases, and the moments that can be restored.';
   static override description =
     'A base restores any moment from its newest commit up to the first gap in the log after it. Each object that a base needs is checked; a base that lacks one is named below the table.';
@@ -17,8 +17,8 @@ export default class BackupList extends AuroraCommand {
 
   async run(): Promise<BasesJson> {
     const { args, flags } = await this.parse(BackupList);
-    const { store, volume } = await catalogOf(args.url, () => this.requireCluster(flags.pgdata));
-    const survey = await surveyBackups(store, volume);
+    const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata));
+    const survey = await archive.list();
     this.log(basesText(survey));
     return basesJson(survey);
   }

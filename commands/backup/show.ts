@@ -1,12 +1,11 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
-import { catalogOf, placeArg } from '../../src/cli/backup-flags.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
+import { archiveOf, placeArg } from '../../src/cli/backup-flags.js';
 import { baseJson, type BaseJson } from '../../src/cli/bases-text.js';
-import { restorable } from '../../src/archive/catalog.js';
-import { DbError } from '../../src/engine/errors.js';
 import { shortBytes } from '../../src/terminal/units.js';
 
-export default class BackupShow extends AuroraCommand {
+export default class BackupShow extends ClusterCommand {
   static override summary = 'Show one base: its contents, and the moments that can be restored from it.';
   static override examples = ['<%= config.bin %> backup show 20260201T030000Z-0_1A2B3C40'];
   static override args = {
@@ -18,14 +17,8 @@ export default class BackupShow extends AuroraCommand {
 
   async run(): Promise<BaseJson> {
     const { args, flags } = await this.parse(BackupShow);
-    const all = await restorable(await catalogOf(args.url, () => this.requireCluster(flags.pgdata)));
-    const found = all.find(({ base }) => base.id === args.id);
-    if (!found)
-      throw new DbError('BACKUP_NONE', `there is no base "${args.id}" that is whole`, {
-        reaction: 'usage',
-        hint: 'List the bases with: aurora backup list',
-      });
-    const base = baseJson(found);
+    const archive = await archiveOf(args.url, () => this.cluster(flags.pgdata));
+    const base = baseJson(await archive.get(args.id));
     this.log(`base ${base.id}`);
     this.log(`  restores from  ${base.restoresFrom} (${base.lsn})`);
     this.log(`  up to          ${base.upTo}`);

@@ -1,22 +1,17 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import { branchArg, lifetimeFlag } from '../../src/cli/branch-flags.js';
 import { newPortFlag, silentFlag, suspendAfterFlag, timeoutFlag } from '../../src/cli/flags.js';
-import { createBranch, type CreatedBranch } from '../../src/cluster/branches/create.js';
-import { parseBranchAt } from '../../src/cluster/branches/branch-directory.js';
 import { MAIN, type Branch } from '../../src/cluster/branches/registry.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
-import { copyNotice } from '../../src/cluster/branches/copy-notice.js';
-import { deleteBranch } from '../../src/cluster/branches/delete.js';
-import { startOrUndo } from '../../src/cluster/daemons/interrupt.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import { ownSession } from '../../src/cluster/point-in-time/wire-sql.js';
-import { errorMessage, isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/engine/errors.js';
 import { SERVER_VARIABLES } from '../../src/psql/as-of.js';
 import { shellWord } from '../../src/cluster/shell-word.js';
-import { parseLsn } from '../../src/engine/lsn.js';
 
-export default class BranchCreate extends AuroraCommand {
+export default class BranchCreate extends ClusterCommand {
   static override summary = 'Make a writable copy of the whole database, within a second.';
   static override description = `Nothing is copied: storage nodes share the pages of both. A branch uses disk space only for pages that changed in it or in its parent since. It has a server, history, replicas
 and backups of its own: every command takes it with --branch NAME. Passwords and settings are those of the moment that it is made from.`;
@@ -50,24 +45,19 @@ and backups of its own: every command takes it with --branch NAME. Passwords and
   async run(): Promise<Branch & { directory: string; port: number }> {
     const { args, flags } = await this.parse(BranchCreate);
     const { name } = args;
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
-    const made = await createBranch({
-      root: this.requireCluster(flags.pgdata),
-      name,
-      from: parseBranchAt(flags.parent),
-      expiresAt: flags.expires ?? null,
+    const say = this.printer(flags);
+    const made = await this.cluster(flags.pgdata).branches.create(name, {
+      parent: flags.parent,
+      expiresAt: flags.expires,
       port: flags.port,
       suspendAfterMs: flags['suspend-after']?.ms ?? undefined,
-      isAwaited: flags.compute || flags.psql,
-      progress: (line) => this.note(line),
+      start: flags.compute || flags.psql,
+      timeoutMs: flags.timeout * 1000,
+      warn: this.printWarning,
+      onDirectory: (root) => this.hintAt(root),
     });
-    const notice = copyNotice(made.root, parseLsn(made.branch.lsn));
-    await this.hintAt(made.root);
-    if (flags.compute || flags.psql) await this.startOrDelete(made, flags.timeout * 1000);
     say(`branch "${name}" made of "${flags.parent}" as of ${made.branch.lsn}`);
-    for (const line of await notice) this.note(line);
+    for (const line of made.notice) this.note(line);
     if (flags.psql) {
       for (const variable of SERVER_VARIABLES) delete process.env[variable];
       this.exit(
@@ -78,21 +68,6 @@ and backups of its own: every command takes it with --branch NAME. Passwords and
       process.env['PGDATABASE'] || defaultServer(made.root)!.user === 'postgres' ? '' : ' postgres';
     say(`connect: aurora psql --branch ${shellWord(name)}${database}, or port ${made.port}`);
     return { ...made.branch, directory: made.root, port: made.port };
-  }
-
-  /** A command that fails leaves no branch, so that it can be repeated. A server that is only late continues to start. */
-  private async startOrDelete({ root, branch: { name } }: CreatedBranch, timeoutMs: number): Promise<void> {
-    try {
-      await startOrUndo({ root, timeoutMs, wait: true, settings: {} });
-    } catch (err) {
-      // A session may have started it first.
-      if (isDbError(err, 'CLUSTER_RUNNING')) return;
-      if (!isDbError(err, 'CLUSTER_TIMEOUT'))
-        await deleteBranch({ root, name, progress: (line) => this.note(line) }).catch((left: unknown) =>
-          this.note(`warning: "aurora branch delete ${name}" removes its remains: ${errorMessage(left)}`),
-        );
-      throw err;
-    }
   }
 }
 

@@ -1,9 +1,9 @@
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import { branchArg } from '../../src/cli/branch-flags.js';
 import { silentFlag } from '../../src/cli/flags.js';
-import { deleteBranch } from '../../src/cluster/branches/delete.js';
 
-export default class BranchDelete extends AuroraCommand {
+export default class BranchDelete extends ClusterCommand {
   static override summary = 'Delete a branch with all that was written in it.';
   static override description =
     'Its sessions are ended. A branch that others were made from can be deleted only after them.';
@@ -14,11 +14,7 @@ export default class BranchDelete extends AuroraCommand {
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchDelete);
     const { name } = args;
-    await deleteBranch({
-      root: this.requireCluster(flags.pgdata),
-      name,
-      progress: (line) => this.note(line),
-    });
+    await this.cluster(flags.pgdata).branches.delete(name, { warn: this.printWarning });
     if (!flags.silent) this.log(`branch "${name}" deleted`);
   }
 }

@@ -1,8 +1,9 @@
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import { BRANCH_COLUMNS, branchArg } from '../../src/cli/branch-flags.js';
-import { showBranch, type ListedBranch } from '../../src/cluster/branches/list.js';
+import type { ListedBranch } from '../../src/cluster/branches/list.js';
 
-export default class BranchGet extends AuroraCommand {
+export default class BranchGet extends ClusterCommand {
   static override summary = 'Show one branch.';
   static override examples = ['<%= config.bin %> branch get dev -D ./aurora-data'];
   static override args = branchArg;
@@ -11,7 +12,7 @@ export default class BranchGet extends AuroraCommand {
 
   async run(): Promise<ListedBranch> {
     const { args, flags } = await this.parse(BranchGet);
-    const branch = await showBranch(this.requireCluster(flags.pgdata), args.name, (line) => this.note(line));
+    const branch = await this.cluster(flags.pgdata).branches.get(args.name, { warn: this.printWarning });
     const lines = BRANCH_COLUMNS.map(({ title, cell }) => [title, cell(branch)] as const);
     lines.push(['directory', branch.directory]);
     this.log(

@@ -1,9 +1,10 @@
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import { BRANCH_COLUMNS } from '../../src/cli/branch-flags.js';
-import { listBranches, type ListedBranch } from '../../src/cluster/branches/list.js';
+import type { ListedBranch } from '../../src/cluster/branches/list.js';
 import { tableText } from '../../src/terminal/table.js';
 
-export default class BranchList extends AuroraCommand {
+export default class BranchList extends ClusterCommand {
   static override summary = 'List the branches of a cluster, other than main.';
   static override description =
     'Own data is the disk space on a storage node that a branch does not share. Expired branches are deleted first.';
@@ -13,7 +14,7 @@ export default class BranchList extends AuroraCommand {
 
   async run(): Promise<{ branches: ListedBranch[] }> {
     const { flags } = await this.parse(BranchList);
-    const branches = await listBranches(this.requireCluster(flags.pgdata), (line) => this.note(line));
+    const branches = await this.cluster(flags.pgdata).branches.list({ warn: this.printWarning });
     this.log(branches.length === 0 ? 'There is no branch but main.' : tableText(BRANCH_COLUMNS, branches));
     return { branches };
   }

@@ -1,9 +1,9 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import { branchArg } from '../../src/cli/branch-flags.js';
-import { protectBranch } from '../../src/cluster/branches/delete.js';
 
-export default class BranchProtect extends AuroraCommand {
+export default class BranchProtect extends ClusterCommand {
   static override summary = 'Keep a branch from being deleted, reset or restored.';
   static override examples = [
     '<%= config.bin %> branch protect staging -D ./aurora-data',
@@ -14,6 +14,6 @@ export default class BranchProtect extends AuroraCommand {
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchProtect);
-    await protectBranch(this.requireCluster(flags.pgdata), args.name, !flags.off);
+    await this.cluster(flags.pgdata).branches.protect(args.name, !flags.off);
   }
 }

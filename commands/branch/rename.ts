@@ -1,9 +1,9 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import { branchArg } from '../../src/cli/branch-flags.js';
-import { renameBranch } from '../../src/cluster/branches/delete.js';
 
-export default class BranchRename extends AuroraCommand {
+export default class BranchRename extends ClusterCommand {
   static override summary = 'Give a branch another name.';
   static override description = 'It keeps its port and its sessions.';
   static override examples = ['<%= config.bin %> branch rename dev staging -D ./aurora-data'];
@@ -15,6 +15,6 @@ export default class BranchRename extends AuroraCommand {
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchRename);
-    await renameBranch(this.requireCluster(flags.pgdata), args.name, args.newname);
+    await this.cluster(flags.pgdata).branches.rename(args.name, args.newname);
   }
 }

@@ -1,7 +1,8 @@
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
-import { branchArg, setBack, setBackFlags } from '../../src/cli/branch-flags.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
+import { branchArg, setBackFlags } from '../../src/cli/branch-flags.js';
 
-export default class BranchReset extends AuroraCommand {
+export default class BranchReset extends ClusterCommand {
   static override summary = 'Reset a branch to the present state of its parent.';
   static override description =
     'Its changes are lost, unless --preserve-under-name keeps them. The branch keeps its name, ports, replicas, idle time, history window, backups, and the settings of "aurora config set"; its sessions are ended.';
@@ -14,16 +15,13 @@ export default class BranchReset extends AuroraCommand {
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchReset);
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
-    const { branch, from } = await setBack(
-      this.requireCluster(flags.pgdata),
-      args.name,
-      { name: '^parent', moment: null },
-      flags,
-      { progress: say, onDirectory: (root) => this.hintAt(root) },
-    );
+    const say = this.printer(flags);
+    const { branch, from } = await this.cluster(flags.pgdata).branches.reset(args.name, {
+      preserveAs: flags['preserve-under-name'],
+      timeoutMs: flags.timeout * 1000,
+      progress: say,
+      onDirectory: (root) => this.hintAt(root),
+    });
     say(`branch "${branch.name}" is as of ${branch.lsn} of its parent, "${from}"`);
   }
 }

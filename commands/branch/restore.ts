@@ -1,9 +1,9 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
-import { branchArg, setBack, setBackFlags } from '../../src/cli/branch-flags.js';
-import { parseBranchAt } from '../../src/cluster/branches/branch-directory.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
+import { branchArg, setBackFlags } from '../../src/cli/branch-flags.js';
 
-export default class BranchRestore extends AuroraCommand {
+export default class BranchRestore extends ClusterCommand {
   static override summary = 'Restore a branch to a moment of itself, its parent or another branch.';
   static override description = `It keeps all that a reset keeps; its sessions are ended. Its previous state is kept as a branch when it is restored to a moment of its own past, or with
 --preserve-under-name. The main branch is set back with "aurora restore --to".`;
@@ -25,16 +25,13 @@ export default class BranchRestore extends AuroraCommand {
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchRestore);
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
-    const { branch } = await setBack(
-      this.requireCluster(flags.pgdata),
-      args.name,
-      parseBranchAt(args.source),
-      flags,
-      { progress: say, onDirectory: (root) => this.hintAt(root) },
-    );
+    const say = this.printer(flags);
+    const { branch } = await this.cluster(flags.pgdata).branches.restore(args.name, args.source, {
+      preserveAs: flags['preserve-under-name'],
+      timeoutMs: flags.timeout * 1000,
+      progress: say,
+      onDirectory: (root) => this.hintAt(root),
+    });
     say(`branch "${branch.name}" is as of ${branch.lsn}`);
   }
 }

@@ -1,10 +1,10 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import { branchArg, parseLifetime } from '../../src/cli/branch-flags.js';
-import { setExpiration } from '../../src/cluster/branches/delete.js';
 import { localTime } from '../../src/cluster/point-in-time/start.js';
 
-export default class BranchSetExpiration extends AuroraCommand {
+export default class BranchSetExpiration extends ClusterCommand {
   static override summary = 'Set the time at which a branch is deleted.';
   static override description =
     'It is deleted within seconds of that time while the cluster runs, unless it is protected or other branches share its pages.';
@@ -25,7 +25,7 @@ export default class BranchSetExpiration extends AuroraCommand {
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchSetExpiration);
     const expiresAt = args.time ?? null;
-    await setExpiration(this.requireCluster(flags.pgdata), args.name, expiresAt);
+    await this.cluster(flags.pgdata).branches.setExpiration(args.name, expiresAt);
     this.log(
       expiresAt === null
         ? 'It stays until it is deleted.'

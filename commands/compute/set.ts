@@ -1,8 +1,8 @@
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { computeNameArg, silentFlag, suspendAfterFlag } from '../../src/cli/flags.js';
-import { setSuspendAfter } from '../../src/cluster/computes/sleep.js';
 
-export default class ComputeSet extends AuroraCommand {
+export default class ComputeSet extends ClusterCommand {
   static override summary = 'Set the idle time after which a compute sleeps.';
   static override description = `Asleep, PostgreSQL and its daemon are gone and the port stays open: the next client wakes it. The time holds at once, and for later starts.
 Replicas sleep with their primary; a replica's own time counts once it is the primary. It has that of the primary on its host, until it is given another.`;
@@ -20,7 +20,7 @@ Replicas sleep with their primary; a replica's own time counts once it is the pr
   async run(): Promise<void> {
     const { args, flags } = await this.parse(ComputeSet);
     const { ms, text } = flags['suspend-after'];
-    const { name, role } = await setSuspendAfter(this.requireCluster(flags.pgdata), args.name, ms);
+    const { name, role } = await this.cluster(flags.pgdata).computes.setSuspendAfter(args.name, ms);
     const when = ms === null ? 'never sleeps by itself' : `sleeps after ${text} without use`;
     if (!flags.silent)
       this.log(`compute "${name}" ${when}${role === 'replica' ? ', once it is the primary' : ''}`);

@@ -1,32 +1,21 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import {
   asOfFlag,
   computeNameArg,
-  DEFAULT_FAILOVER_PRIORITY,
   expiresFlag,
   replicaFlags,
   serverOptionsFlag,
   silentFlag,
   timeoutFlag,
 } from '../../src/cli/flags.js';
-import { endingNewDaemons } from '../../src/cluster/daemons/interrupt.js';
-import { addReplica, hasCompute, startComputeNamed } from '../../src/cluster/computes/computes.js';
-import {
-  aboutMoment,
-  DEFAULT_EXPIRES_MS,
-  localTime,
-  startNamedPointInTime,
-  warningsOf,
-} from '../../src/cluster/point-in-time/start.js';
+import { aboutMoment, localTime, warningsOf } from '../../src/cluster/point-in-time/start.js';
 import { parseServerOptions } from '../../src/cli/server-options.js';
-import { warnOfStart } from '../../src/cluster/computes/start-warning.js';
-import { watchingStart } from '../../src/cli/start-progress.js';
-import { copyNotice } from '../../src/cluster/branches/copy-notice.js';
 import { DbError } from '../../src/engine/errors.js';
-import { parseLsn } from '../../src/engine/lsn.js';
+import { terminalProgress } from '../../src/terminal/progress.js';
 
-export default class ComputeStart extends AuroraCommand {
+export default class ComputeStart extends ClusterCommand {
   static override summary =
     'Start one compute of a cluster that runs: its primary, a replica, or one as of a moment.';
   static override description = `A former primary that a replica has replaced meanwhile comes back as a replica. "aurora start" starts all daemons that do not run.
@@ -64,17 +53,16 @@ writes, which no other compute sees. It is removed, with its folder, when it is 
     const { args, flags } = await this.parse(ComputeStart);
     const { name } = args;
     const own = parseServerOptions(flags.options);
+    const { computes } = this.cluster(flags.pgdata);
+    const progress = this.printer(flags);
     const options = {
-      root: this.requireCluster(flags.pgdata),
-      name,
       timeoutMs: flags.timeout * 1000,
       settings: own.settings,
+      progress,
+      warn: this.printWarning,
     };
     const { failover, 'failover-priority': priority, 'cache-size': cacheBytes } = flags;
     const port = flags.port ?? own.port;
-    const progress = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
     const { 'as-of': asOf, scratch, expires: expiresMs } = flags;
     if (asOf !== undefined) {
       if ([flags.role, failover, priority].some((value) => value !== undefined))
@@ -82,25 +70,16 @@ writes, which no other compute sees. It is removed, with its folder, when it is 
           'USAGE_PAST',
           'a compute as of a moment is neither primary nor replica, and never becomes one',
         );
-      const wanted = {
-        ...options,
-        asOf,
-        scratch,
-        port,
-        cacheBytes,
-        expiresMs: expiresMs ?? DEFAULT_EXPIRES_MS,
-      };
-      const { past, port: taken } = await endingNewDaemons(options.root, (hooks) =>
-        startNamedPointInTime({ ...wanted, progress, hooks }),
-      );
+      const wanted = { ...options, scratch, port, cacheBytes, expiresMs };
+      const { past, port: taken, notice } = await computes.startAsOf(name, asOf, wanted);
       progress(`compute "${name}" started on port ${taken}`);
       [...aboutMoment(past), ...warningsOf(past)].forEach(progress);
-      if (scratch) for (const line of await copyNotice(options.root, parseLsn(past.lsn!))) this.note(line);
+      for (const line of notice) this.note(line);
       return progress(`It ends at ${localTime(past.expiresAt)}, or with: aurora compute stop ${name}`);
     }
     if (scratch || expiresMs !== undefined)
       throw new DbError('USAGE_PAST', '--scratch and --expires are for a compute with --as-of');
-    const isNew = flags.role === 'replica' && !(await hasCompute(options.root, name));
+    const isNew = flags.role === 'replica' && !(await computes.has(name));
     if (!isNew && [port, failover, priority, cacheBytes].some((value) => value !== undefined))
       throw new DbError(
         'USAGE_NEW_REPLICA',
@@ -112,19 +91,10 @@ writes, which no other compute sees. It is removed, with its folder, when it is 
               : 'Use --role replica to make one.',
         },
       );
-    const wishes = {
-      failover: failover ?? true,
-      priority: priority ?? DEFAULT_FAILOVER_PRIORITY,
-      cacheBytes,
-    };
-    const start = (): Promise<{ port: number }> =>
-      endingNewDaemons<{ port: number }>(options.root, (hooks) =>
-        isNew
-          ? addReplica({ ...options, ...wishes, port, start: true, progress, hooks })
-          : startComputeNamed({ ...options, role: flags.role, progress, hooks }),
-      );
-    const compute = await watchingStart(options.root, progress, start, name);
-    await warnOfStart(options.root, (line) => this.note(line), name);
-    if (!flags.silent) this.log(`${isNew ? 'replica' : 'compute'} "${name}" started on port ${compute.port}`);
+    const meter = terminalProgress(progress);
+    const compute = isNew
+      ? await computes.addReplica(name, { ...options, meter, port, failover, priority, cacheBytes })
+      : await computes.start(name, { ...options, meter, role: flags.role });
+    progress(`${isNew ? 'replica' : 'compute'} "${name}" started on port ${compute.port}`);
   }
 }

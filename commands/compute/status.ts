@@ -1,15 +1,14 @@
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { computeNameArg } from '../../src/cli/flags.js';
 import { computeTable, pointInTimeTable } from '../../src/cli/compute-table.js';
-import { askCacheHits } from '../../src/cluster/status/server-counters.js';
-import { clusterStatus, type ComputeReport } from '../../src/cluster/status/status.js';
+import type { ComputeReport } from '../../src/cluster/status/status.js';
 import { printable } from '../../src/engine/printable.js';
-import { computeNamed } from '../../src/cluster/status/all-computes.js';
 
 /** As pg_ctl status: the server does not run. */
 const EXIT_NOT_RUNNING = 3;
 
-export default class ComputeStatus extends AuroraCommand {
+export default class ComputeStatus extends ClusterCommand {
   static override summary = 'Show whether one compute runs, its role and how far behind it is.';
   static override description = 'Exit status: 0 running or asleep, 3 not running.';
   static override examples = ['<%= config.bin %> compute status reader1 -D ./aurora-data --json'];
@@ -19,9 +18,7 @@ export default class ComputeStatus extends AuroraCommand {
 
   async run(): Promise<ComputeReport> {
     const { args, flags } = await this.parse(ComputeStatus);
-    const cluster = await clusterStatus(this.requireCluster(flags.pgdata));
-    const report = computeNamed([...cluster.computes, ...cluster.past], args.name);
-    await askCacheHits(cluster, [report]);
+    const report = await this.cluster(flags.pgdata).computes.get(args.name);
     this.log(report.role === 'past' ? pointInTimeTable([report]) : computeTable([report]));
     if (report.problem) this.log(printable(report.problem));
     process.exitCode = report.pid === null && report.state !== 'asleep' ? EXIT_NOT_RUNNING : 0;

@@ -1,8 +1,8 @@
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { computeNameArg, silentFlag, timeoutFlag, stopModeFlag } from '../../src/cli/flags.js';
-import { stopComputeNamed } from '../../src/cluster/computes/computes.js';
 
-export default class ComputeStop extends AuroraCommand {
+export default class ComputeStop extends ClusterCommand {
   static override summary = 'Stop one compute of a cluster; the rest goes on.';
   static override description =
     'Stopping the primary causes no failover: start it again, or promote a replica.';
@@ -17,9 +17,7 @@ export default class ComputeStop extends AuroraCommand {
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(ComputeStop);
-    await stopComputeNamed({
-      root: this.requireCluster(flags.pgdata),
-      name: args.name,
+    await this.cluster(flags.pgdata).computes.stop(args.name, {
       mode: flags.mode,
       timeoutMs: flags.timeout * 1000,
     });

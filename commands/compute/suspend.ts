@@ -1,8 +1,8 @@
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { computeNameArg, silentFlag, timeoutFlag } from '../../src/cli/flags.js';
-import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 
-export default class ComputeSuspend extends AuroraCommand {
+export default class ComputeSuspend extends ClusterCommand {
   static override summary = 'Put a primary and its replicas to sleep now; the next client wakes them.';
   static override description =
     'Idle sessions are closed. A compute with an open transaction, a subscription, a replication connection, or anything that a restart would destroy (an advisory lock, LISTEN, rows of a temporary or unlogged table) stays awake, and the command fails.';
@@ -16,7 +16,9 @@ export default class ComputeSuspend extends AuroraCommand {
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(ComputeSuspend);
-    const name = await suspendCompute(this.requireCluster(flags.pgdata), args.name, flags.timeout * 1000);
+    const name = await this.cluster(flags.pgdata).computes.suspend(args.name, {
+      timeoutMs: flags.timeout * 1000,
+    });
     if (!flags.silent) this.log(`compute "${name}" is asleep`);
   }
 }

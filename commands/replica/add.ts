@@ -1,19 +1,17 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import {
   computeNameArg,
-  DEFAULT_FAILOVER_PRIORITY,
   replicaFlags,
   silentFlag,
   timeoutFlag,
   serverOptionsFlag,
 } from '../../src/cli/flags.js';
-import { endingNewDaemons } from '../../src/cluster/daemons/interrupt.js';
-import { addReplica } from '../../src/cluster/computes/computes.js';
 import { parseServerOptions } from '../../src/cli/server-options.js';
-import { watchingStart } from '../../src/cli/start-progress.js';
+import { terminalProgress } from '../../src/terminal/progress.js';
 
-export default class ReplicaAdd extends AuroraCommand {
+export default class ReplicaAdd extends ClusterCommand {
   static override summary = 'Add a read replica to a cluster and start it.';
   static override description = `A replica is a PostgreSQL hot standby whose pages and whose log both come from the storage nodes: nothing is copied to make one, whatever the
 size of the database, and the primary has no part in it beyond a checkpoint when the last one is old. It follows the primary within milliseconds and
@@ -39,25 +37,19 @@ When the primary is gone, the replica with the highest --failover-priority that 
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(ReplicaAdd);
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
+    const say = this.printer(flags);
     const own = parseServerOptions(flags.options);
-    const options = {
-      root: this.requireCluster(flags.pgdata),
-      name: args.name,
+    const { port, pid } = await this.cluster(flags.pgdata).computes.addReplica(args.name, {
       port: flags.port ?? own.port,
-      failover: flags.failover ?? true,
-      priority: flags['failover-priority'] ?? DEFAULT_FAILOVER_PRIORITY,
+      failover: flags.failover,
+      priority: flags['failover-priority'],
       settings: own.settings,
       cacheBytes: flags['cache-size'],
       start: flags.start,
       timeoutMs: flags.timeout * 1000,
       progress: say,
-    };
-    const add = (): ReturnType<typeof addReplica> =>
-      endingNewDaemons(options.root, (hooks) => addReplica({ ...options, hooks }));
-    const { port, pid } = await watchingStart(options.root, say, add, args.name);
+      meter: terminalProgress(say),
+    });
     say(
       pid === null
         ? `replica "${args.name}" added on port ${port}`

@@ -1,9 +1,9 @@
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { computeTable } from '../../src/cli/compute-table.js';
-import { askCacheHits } from '../../src/cluster/status/server-counters.js';
-import { clusterStatus, type ComputeReport } from '../../src/cluster/status/status.js';
+import type { ComputeReport } from '../../src/cluster/status/status.js';
 
-export default class ReplicaList extends AuroraCommand {
+export default class ReplicaList extends ClusterCommand {
   static override summary = 'List the read replicas of a cluster, and how far behind they are.';
   static override examples = [
     '<%= config.bin %> replica list -D ./aurora-data',
@@ -14,9 +14,7 @@ export default class ReplicaList extends AuroraCommand {
 
   async run(): Promise<ComputeReport[]> {
     const { flags } = await this.parse(ReplicaList);
-    const cluster = await clusterStatus(this.requireCluster(flags.pgdata));
-    const replicas = cluster.computes.filter((compute) => compute.role === 'replica');
-    await askCacheHits(cluster, replicas);
+    const replicas = await this.cluster(flags.pgdata).computes.list('replica');
     this.log(replicas.length === 0 ? 'no replicas' : computeTable(replicas));
     return replicas;
   }

@@ -1,8 +1,8 @@
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { computeNameArg, silentFlag, timeoutFlag, stopModeFlag } from '../../src/cli/flags.js';
-import { removeReplica } from '../../src/cluster/computes/computes.js';
 
-export default class ReplicaRemove extends AuroraCommand {
+export default class ReplicaRemove extends ClusterCommand {
   static override summary = 'Stop a read replica and remove it from the cluster.';
   static override description =
     'A replica whose host is lost can be removed on any other host: aurora status then no longer lists it.';
@@ -17,9 +17,7 @@ export default class ReplicaRemove extends AuroraCommand {
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(ReplicaRemove);
-    await removeReplica({
-      root: this.requireCluster(flags.pgdata),
-      name: args.name,
+    await this.cluster(flags.pgdata).computes.removeReplica(args.name, {
       mode: flags.mode,
       timeoutMs: flags.timeout * 1000,
     });

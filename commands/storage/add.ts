@@ -1,10 +1,9 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand } from '../../src/cli/command.js';
-import { withBranches } from '../../src/cluster/branches/members.js';
-import { addStorageNode, type ChangeResult } from '../../src/cluster/hosts/members/change.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import type { ChangeResult } from '../../src/cluster/hosts/members/change.js';
 import { addressOf, changeFlags, newNodeFlags } from '../../src/cli/storage-flags.js';
 
-export default class StorageAdd extends AuroraCommand {
+export default class StorageAdd extends ClusterCommand {
   static override summary = 'Add a storage node to a running cluster.';
   static override description =
     'The node is rebuilt from the others while clients work, and then gets its vote. Run it again when it was interrupted: it goes on.';
@@ -21,14 +20,13 @@ export default class StorageAdd extends AuroraCommand {
 
   async run(): Promise<ChangeResult> {
     const { args, flags } = await this.parse(StorageAdd);
-    const result = await withBranches(addStorageNode, {
-      root: this.requireCluster(flags.pgdata),
+    const result = await this.cluster(flags.pgdata).storage.add({
       id: args.id,
       zone: flags.zone,
       at: flags.address === undefined ? undefined : addressOf(flags.address),
       timeoutMs: flags.timeout * 1000,
       force: flags.force,
-      progress: flags.silent ? undefined : (line) => this.log(line),
+      progress: this.printer(flags),
     });
     if (!flags.silent) this.log(`storage node ${result.id} added: ${result.copies} copies`);
     return result;

@@ -1,10 +1,11 @@
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { historyFlags } from '../../src/cli/storage-flags.js';
-import { configureHistory, type HistorySetting } from '../../src/cluster/hosts/members/history-window.js';
+import type { HistorySetting } from '../../src/cluster/hosts/members/history-window.js';
 import { printable } from '../../src/engine/printable.js';
 import { longAge, shortBytes } from '../../src/terminal/units.js';
 
-export default class StorageConfigure extends AuroraCommand {
+export default class StorageConfigure extends ClusterCommand {
   static override summary = 'Show or set how much history all storage nodes keep.';
   static override description = `Within it, computes can start as of any moment. The window counts while a node runs; "aurora status" says since when there is history.
 
@@ -18,9 +19,9 @@ It holds for all nodes of the cluster at once, and for those that are added late
 
   async run(): Promise<HistorySetting> {
     const { flags } = await this.parse(StorageConfigure);
-    const root = this.requireCluster(flags.pgdata);
+    const cluster = this.cluster(flags.pgdata);
     const wanted = { timeMs: flags['history-window'], bytes: flags['history-bytes'] };
-    const setting = await configureHistory(root, wanted);
+    const setting = await cluster.storage.configureHistory(wanted);
     const { historyWindowMs, historyBytes, nodes } = setting;
     this.log(
       `history is kept for ${longAge(historyWindowMs)}, but no more than ${shortBytes(historyBytes)} of log`,

@@ -1,10 +1,7 @@
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { orDash } from '../../src/cli/compute-table.js';
-import {
-  listStorageNodes,
-  type StorageList as List,
-  type ListedNode,
-} from '../../src/cluster/hosts/members/nodes.js';
+import type { StorageList as List, ListedNode } from '../../src/cluster/hosts/members/nodes.js';
 import { tableText, type Column } from '../../src/terminal/table.js';
 
 const COLUMNS: readonly Column<ListedNode>[] = [
@@ -16,7 +13,7 @@ const COLUMNS: readonly Column<ListedNode>[] = [
   { title: 'folder', cell: ({ dir }) => dir || '(another host)' },
 ];
 
-export default class StorageList extends AuroraCommand {
+export default class StorageList extends ClusterCommand {
   static override summary = 'List the storage nodes of a cluster, running or not.';
   static override examples = ['<%= config.bin %> storage list -D ./aurora-data'];
   static override enableJsonFlag = true;
@@ -24,7 +21,7 @@ export default class StorageList extends AuroraCommand {
 
   async run(): Promise<List> {
     const { flags } = await this.parse(StorageList);
-    const list = listStorageNodes(this.requireCluster(flags.pgdata));
+    const list = await this.cluster(flags.pgdata).storage.list();
     this.log(tableText(COLUMNS, list.nodes));
     this.log(
       `\n${list.copies} copies, write quorum ${list.writeQuorum}, read quorum ${list.readQuorum}, generation ${list.generation}`,

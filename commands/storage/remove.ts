@@ -1,10 +1,9 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand } from '../../src/cli/command.js';
-import { withBranches } from '../../src/cluster/branches/members.js';
-import { removeStorageNode, type ChangeResult } from '../../src/cluster/hosts/members/change.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import type { ChangeResult } from '../../src/cluster/hosts/members/change.js';
 import { changeFlags, deleteDataFlag } from '../../src/cli/storage-flags.js';
 
-export default class StorageRemove extends AuroraCommand {
+export default class StorageRemove extends ClusterCommand {
   static override summary = 'Remove a storage node from a running cluster.';
   static override description =
     'The others take over its data before it is stopped. Run it again when it was interrupted: it goes on.';
@@ -15,13 +14,11 @@ export default class StorageRemove extends AuroraCommand {
 
   async run(): Promise<ChangeResult> {
     const { args, flags } = await this.parse(StorageRemove);
-    const result = await withBranches(removeStorageNode, {
-      root: this.requireCluster(flags.pgdata),
-      id: args.id,
+    const result = await this.cluster(flags.pgdata).storage.remove(args.id, {
       deleteData: flags['delete-data'],
       timeoutMs: flags.timeout * 1000,
       force: flags.force,
-      progress: flags.silent ? undefined : (line) => this.log(line),
+      progress: this.printer(flags),
     });
     if (!flags.silent) this.log(`storage node ${result.id} removed: ${result.copies} copies`);
     return result;

@@ -1,10 +1,9 @@
 import { Args } from '@oclif/core';
-import { AuroraCommand } from '../../src/cli/command.js';
-import { withBranches } from '../../src/cluster/branches/members.js';
-import { replaceStorageNode, type ChangeResult } from '../../src/cluster/hosts/members/change.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import type { ChangeResult } from '../../src/cluster/hosts/members/change.js';
 import { addressOf, changeFlags, deleteDataFlag, newNodeFlags } from '../../src/cli/storage-flags.js';
 
-export default class StorageReplace extends AuroraCommand {
+export default class StorageReplace extends ClusterCommand {
   static override summary = 'Replace a storage node, which may be dead, by a new one.';
   static override description =
     'The new node is added and rebuilt from the others, then the old one is removed. Run it again when it was interrupted: it goes on.';
@@ -21,16 +20,14 @@ export default class StorageReplace extends AuroraCommand {
 
   async run(): Promise<ChangeResult> {
     const { args, flags } = await this.parse(StorageReplace);
-    const result = await withBranches(replaceStorageNode, {
-      root: this.requireCluster(flags.pgdata),
-      old: args.id,
+    const result = await this.cluster(flags.pgdata).storage.replace(args.id, {
       id: args.newid,
       zone: flags.zone,
       at: flags.address === undefined ? undefined : addressOf(flags.address),
       deleteData: flags['delete-data'],
       timeoutMs: flags.timeout * 1000,
       force: flags.force,
-      progress: flags.silent ? undefined : (line) => this.log(line),
+      progress: this.printer(flags),
     });
     if (!flags.silent) this.log(`storage node ${args.id} replaced by ${result.id}`);
     return result;

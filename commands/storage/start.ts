@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
-import { endingNewDaemons } from '../../src/cluster/daemons/interrupt.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import {
   hasJoined,
   isLoneNode,
@@ -10,14 +10,13 @@ import {
 } from '../../src/cluster/hosts/members/standalone-node.js';
 import { givenTls } from '../../src/cli/new-cluster-flags.js';
 import { addressOf, volumeFlags } from '../../src/cli/storage-flags.js';
-import { startStorageNodes } from '../../src/cluster/hosts/members/nodes.js';
 import { DbError } from '../../src/engine/errors.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
 
 /** Members answer at once where they can be reached. */
 const JOIN_MS = 5000;
 
-export default class StorageStart extends AuroraCommand {
+export default class StorageStart extends ClusterCommand {
   static override summary = 'Start storage nodes: of a cluster, or one alone on another host.';
   static override description = `With a cluster's directory: the node ID, or all that do not run.
 
@@ -65,9 +64,7 @@ With --join: a node alone, in a folder of its own (-D). It gets the list of memb
   async run(): Promise<void> {
     const { args, flags } = await this.parse(StorageStart);
     const dir = this.requireCluster(flags.pgdata);
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
+    const say = this.printer(flags);
     if (flags.join !== undefined) {
       const needed = (name: 'listen' | 'secret-file' | 'volume' | 'node'): string => {
         const value = flags[name];
@@ -96,9 +93,10 @@ With --join: a node alone, in a folder of its own (-D). It gets the list of memb
       say(`storage node started (PID: ${pid})`);
       return;
     }
-    const started = await endingNewDaemons(dir, (hooks) =>
-      startStorageNodes(dir, args.id, flags.timeout * 1000, say, hooks),
-    );
+    const started = await this.cluster(dir).storage.start(args.id, {
+      timeoutMs: flags.timeout * 1000,
+      progress: say,
+    });
     if (started.length === 0) say('nothing to start: it runs already');
   }
 }

@@ -1,9 +1,9 @@
 import path from 'node:path';
 import { Args } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { isLoneNode, loneNodeStatus, readLoneNode } from '../../src/cluster/hosts/members/standalone-node.js';
-import { clusterStatus, type StorageNodeReport } from '../../src/cluster/status/status.js';
-import { DbError } from '../../src/engine/errors.js';
+import type { StorageNodeReport } from '../../src/cluster/status/status.js';
 import { formatLsn } from '../../src/engine/lsn.js';
 import { printable } from '../../src/engine/printable.js';
 import { problemText } from '../../src/net/node-problems.js';
@@ -13,7 +13,7 @@ import { restartsText } from '../../src/net/restart-policy.js';
 /** As pg_ctl status: 3 = not running. */
 const EXIT_NOT_RUNNING = 3;
 
-export default class StorageStatus extends AuroraCommand {
+export default class StorageStatus extends ClusterCommand {
   static override summary = 'Show the state of storage nodes: position, vote, rebuild, disk.';
   static override description =
     'Exit status: 0 all named nodes run, 3 at least one does not. -D is a cluster, or the folder of a node alone on this host.';
@@ -29,12 +29,7 @@ export default class StorageStatus extends AuroraCommand {
     const { args, flags } = await this.parse(StorageStatus);
     const dir = this.requireCluster(flags.pgdata);
     if (isLoneNode(dir)) return this.lone(path.resolve(dir));
-    const { storage } = await clusterStatus(dir);
-    const chosen = storage.filter((node) => args.id === undefined || node.id === args.id);
-    if (chosen.length === 0)
-      throw new DbError('USAGE_NO_NODE', `there is no storage node ${args.id}`, {
-        hint: `There are ${storage.map((node) => node.id).join(', ')}.`,
-      });
+    const chosen = await this.cluster(dir).storage.status(args.id);
     for (const node of chosen) {
       const zone = node.zone === '' ? '' : `, zone ${node.zone}`;
       this.log(`storage ${node.id}: ${node.state}, ${node.member}${zone}, ${node.host}:${node.port}`);

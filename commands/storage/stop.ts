@@ -1,12 +1,12 @@
 import path from 'node:path';
 import { Args } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import { isLoneNode, stopLoneNode } from '../../src/cluster/hosts/members/standalone-node.js';
-import { stopStorageNodes } from '../../src/cluster/hosts/members/nodes.js';
 import { DbError } from '../../src/engine/errors.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
 
-export default class StorageStop extends AuroraCommand {
+export default class StorageStop extends ClusterCommand {
   static override summary = 'Stop storage nodes: of a cluster, or one alone on this host.';
   static override description =
     'Commits go on as long as a write quorum of nodes runs; without an ID all of the cluster are stopped.';
@@ -24,12 +24,11 @@ export default class StorageStop extends AuroraCommand {
   async run(): Promise<void> {
     const { args, flags } = await this.parse(StorageStop);
     const dir = this.requireCluster(flags.pgdata);
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
+    const say = this.printer(flags);
     const stopped = isLoneNode(dir)
       ? await stopLoneNode(path.resolve(dir), flags.timeout * 1000)
-      : (await stopStorageNodes(dir, args.id, flags.timeout * 1000, say)).length > 0;
+      : (await this.cluster(dir).storage.stop(args.id, { timeoutMs: flags.timeout * 1000, progress: say }))
+          .length > 0;
     if (!stopped) throw new DbError('CLUSTER_NOT_RUNNING', 'no storage node to stop is running');
     say('storage node stopped');
   }

@@ -1,8 +1,8 @@
-/** Flags and arguments of the backup commands, and the catalog of backups that they name. */
+/** Flags and arguments of the backup commands, and the backups that they name. */
 import { Args, Flags } from '@oclif/core';
-import { openCatalog, type Catalog } from '../archive/catalog.js';
 import { MAX_LAG_MIN, RETENTION_MS_MIN } from '../archive/settings.js';
-import { clusterCatalog } from '../cluster/backup/configure.js';
+import { BackupArchive } from '../cluster/manager/backups.js';
+import type { ClusterManager } from '../cluster/manager/manager.js';
 import { bytesOf } from './flags.js';
 
 const UNITS_MS: Readonly<Record<string, number>> = { h: 3_600_000, d: 86_400_000, w: 604_800_000 };
@@ -44,7 +44,7 @@ export function passphrase(): string | null {
   return process.env[PASSPHRASE_VARIABLE] || null;
 }
 
-/** Opens the catalog at `url` or, without one, that of the running cluster. */
-export function catalogOf(url: string | undefined, root: () => string): Promise<Catalog> {
-  return url === undefined ? clusterCatalog(root()) : openCatalog(url, passphrase());
+/** Opens the backups at `url` or, without one, those of the running cluster. */
+export function archiveOf(url: string | undefined, cluster: () => ClusterManager): Promise<BackupArchive> {
+  return url === undefined ? cluster().backups.archive() : BackupArchive.open(url, passphrase());
 }

@@ -1,14 +1,8 @@
-/** Flags, arguments, steps and table columns that the branch commands share. */
+/** Flags, arguments and table columns that the branch commands share. */
 import { Args, Flags } from '@oclif/core';
 import { isDbError } from '../engine/errors.js';
 import { parseMoment } from '../engine/moment.js';
 import type { ListedBranch } from '../cluster/branches/list.js';
-import type { BranchAt } from '../cluster/branches/branch-directory.js';
-import {
-  restoreBranch,
-  type RestoreBranchOptions,
-  type RestoredBranch,
-} from '../cluster/branches/restore.js';
 import { asleepText } from './compute-table.js';
 import { silentFlag, timeoutFlag } from './flags.js';
 import { localTime } from '../cluster/point-in-time/start.js';
@@ -70,26 +64,6 @@ export const setBackFlags = {
   ...timeoutFlag('seconds to wait for its server'),
   ...silentFlag,
 };
-
-/** Sets a branch back, and starts its server again if it ran. */
-export function setBack(
-  root: string,
-  name: string,
-  source: BranchAt,
-  flags: { 'preserve-under-name'?: string | undefined; timeout: number },
-  { progress, onDirectory }: Pick<RestoreBranchOptions, 'progress' | 'onDirectory'>,
-): Promise<RestoredBranch> {
-  const preserveAs = flags['preserve-under-name'] ?? null;
-  return restoreBranch({
-    root,
-    name,
-    source,
-    preserveAs,
-    timeoutMs: flags.timeout * 1000,
-    progress,
-    onDirectory,
-  });
-}
 
 /** The parent id of a branch that was main before a restore: it was not made from another branch. */
 const NO_PARENT = '';

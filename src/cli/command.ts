@@ -1,9 +1,9 @@
 /** The base of all commands: -D and AURORA_HOME, errors in one line with a hint, and exit statuses. */
-import { accessSync, closeSync, constants, existsSync, openSync } from 'node:fs';
+import { accessSync, closeSync, constants, openSync } from 'node:fs';
 import path from 'node:path';
 import { Command, Errors, Flags, type Interfaces } from '@oclif/core';
-import { clusterDenied, clusterLayout } from '../cluster/directory/layout.js';
-import type { VolumeInfo } from '../cluster/directory/manifest.js';
+import { clusterDenied } from '../cluster/directory/layout.js';
+import type { ClusterManager } from '../cluster/manager/manager.js';
 import { DbError, ERRNO_WORDS, errnoWords, errorMessage } from '../engine/errors.js';
 import { jsonText, printable } from '../engine/printable.js';
 import { withBranch, withHintFields, type HintedBranch } from './branch-hints.js';
@@ -84,14 +84,8 @@ export abstract class AuroraCommand extends Command {
       const { assertNoServer } = await import('../psql/as-of.js');
       assertNoServer('--branch', { host: flags.host, dbname: flags['maintenance-db'] });
       if (dir || where === 'pgdata') flags[where] = await this.enterBranch(dir, flags.branch);
-    } else if (
-      dir !== undefined &&
-      path.basename(path.dirname(path.resolve(dir))) === 'branches' &&
-      (await volumeIn(dir))?.isBranch
-    )
-      await this.hintAt(dir);
-    else if (flags.pgdata !== undefined && (await volumeIn(flags.pgdata))?.network)
-      await (await import('../cluster/branches/hosts.js')).followMain(flags.pgdata);
+    } else if (dir !== undefined && (await (await managerOf(dir)).isBranch())) await this.hintAt(dir);
+    else if (flags.pgdata !== undefined) await (await managerOf(flags.pgdata)).followMain();
     return parsed;
   }
 
@@ -100,20 +94,15 @@ export abstract class AuroraCommand extends Command {
     const { SERVER_VARIABLES } = await import('../psql/as-of.js');
     // A command for a branch must not reach the server that the shell's environment names.
     for (const variable of SERVER_VARIABLES) delete process.env[variable];
-    const { homeOf, rootOfBranch } = await import('../cluster/branches/branch-directory.js');
-    const { followBranches } = await import('../cluster/branches/hosts.js');
-    const home = this.requireCluster(dir);
-    await followBranches(homeOf(home));
-    const root = rootOfBranch(home, name);
+    const cluster = await managerOf(this.requireCluster(dir));
+    const { root } = await cluster.forBranch(name);
     await this.hintAt(root);
     return root;
   }
 
   /** From now on, hints name the branch of this directory. */
   protected async hintAt(dir: string): Promise<void> {
-    const { homeOf, nameOfRoot } = await import('../cluster/branches/branch-directory.js');
-    const [root, home] = [path.resolve(dir), homeOf(dir)];
-    this.hinted = root === home ? null : { name: nameOfRoot(root), root, home };
+    this.hinted = await (await managerOf(dir)).branchLocation();
   }
 
   /** Adds --branch to the commands in a text, if this command is about a branch. */
@@ -221,15 +210,9 @@ function assertOurs(dir: string): string {
   return dir;
 }
 
-/** Null for a folder that is not a readable cluster: the command itself reports that, with its own exit status. */
-async function volumeIn(dir: string): Promise<VolumeInfo | null> {
-  if (!existsSync(clusterLayout(dir).manifest)) return null;
-  const { Cluster } = await import('../cluster/directory/cluster.js');
-  try {
-    return Cluster.use(dir, ({ manifest }) => manifest.volume);
-  } catch {
-    return null;
-  }
+/** Loaded on demand, because many commands need no cluster. */
+async function managerOf(dir: string): Promise<ClusterManager> {
+  return new (await import('../cluster/manager/manager.js')).ClusterManager(dir);
 }
 
 /**

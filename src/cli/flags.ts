@@ -87,8 +87,6 @@ export const silentFlag = {
   silent: Flags.boolean({ char: 's', description: 'only print errors, no informational messages' }),
 };
 
-export const DEFAULT_FAILOVER_PRIORITY = 50;
-
 /** smart, fast, immediate, or their first letters, as pg_ctl takes them. */
 export const stopModeFlag = Flags.custom<StopMode>({
   char: 'm',

@@ -1,10 +1,9 @@
-/** Flags of a new cluster, and its creation that a signal undoes. Shared by `aurora initdb` and `aurora import`. */
+/** Flags of a new cluster, shared by `aurora initdb`, `aurora import` and `aurora restore`. */
 import path from 'node:path';
 import { Flags } from '@oclif/core';
 import { DbError } from '../engine/errors.js';
 import type { TlsFiles } from '../net/tls.js';
-import type { ClusterOptions, CreatedCluster } from '../cluster/create/create.js';
-import { Interrupt } from '../cluster/daemons/interrupt.js';
+import type { ClusterOptions } from '../cluster/create/create.js';
 import { cacheSizeFlag } from './flags.js';
 import { networkFlags } from './storage-flags.js';
 import { networkOf } from '../cluster/network.js';
@@ -158,19 +157,4 @@ function zoneNames(flags: NewClusterFlagValues, storageNodes: number): string[] 
   if (names.length > storageNodes)
     throw new DbError('USAGE_ZONE', `${storageNodes} storage nodes do not fill ${names.length} zones`);
   return names;
-}
-
-/** Runs `create`. A signal undoes it at its next step or after the last one. Throws INTERRUPTED, and as `create`. */
-export async function createOrUndo<T extends ClusterOptions, Created extends CreatedCluster>(
-  options: T,
-  create: (options: T) => Promise<Created>,
-): Promise<Created> {
-  const interrupt = new Interrupt();
-  try {
-    return await create({ ...options, signal: interrupt.signal });
-  } finally {
-    interrupt.release();
-    // Reports the interruption in place of any other error: the same ^C may have made initdb fail.
-    interrupt.check();
-  }
 }

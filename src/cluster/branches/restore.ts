@@ -5,7 +5,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { DbError } from '../../engine/errors.js';
-import { startOrUndo } from '../daemons/interrupt.js';
+import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { Cluster } from '../directory/cluster.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
@@ -39,6 +39,8 @@ export interface RestoreBranchOptions {
   /** For each start of its server. */
   readonly timeoutMs: number;
   readonly progress: (line: string) => void;
+  /** Cancels the start of its server. Default: the signals of this process. */
+  readonly cancellation?: Cancellation;
   /** Gets the branch's directory when that is known, and again when it has changed. */
   readonly onDirectory?: ((root: string) => Promise<void>) | undefined;
 }
@@ -96,13 +98,16 @@ async function exchange(
   }));
   const start = async (root: string): Promise<void> => {
     if (ran)
-      await startOrUndo({
-        root,
-        timeoutMs,
-        wait: true,
-        settings: autostart?.settings ?? {},
-        progress: warnings(progress),
-      });
+      await startOrUndo(
+        {
+          root,
+          timeoutMs,
+          wait: true,
+          settings: autostart?.settings ?? {},
+          progress: warnings(progress),
+        },
+        options.cancellation,
+      );
   };
   const made = await makeBranch(home, {
     root: home,

@@ -1,12 +1,12 @@
 /**
- * ^C and its like while a command is half-way: the command
- * undoes its changes, then ends with the signal's exit status.
+ * Cancelling an operation halfway, by ^C and similar signals or by an AbortSignal. The operation undoes its
+ * changes and throws INTERRUPTED; a command then exits with the signal's status.
  */
 import { DbError } from '../../engine/errors.js';
 import { endDaemon } from './daemon-process.js';
 import { clusterLayout } from '../directory/layout.js';
 import type { StartHooks } from '../directory/lock.js';
-import { startCluster, type StartOptions } from './start.js';
+import { startCluster, type Started, type StartOptions } from './start.js';
 import { computeDaemonName, storageDaemonName, runningPid } from '../directory/running.js';
 import { Cluster } from '../directory/cluster.js';
 
@@ -14,22 +14,31 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const ROUND_MS = 50;
 const END_TIMEOUT_MS = 10_000;
 
+/** What cancels an operation: an AbortSignal, or the signals of this process. */
+export type Cancellation = AbortSignal | 'process';
+
 export class Interrupt {
-  /** The first signal caught. */
-  caught: NodeJS.Signals | null = null;
+  /** What interrupted the operation first; null while nothing has. */
+  caught: NodeJS.Signals | 'the caller' | null = null;
   private readonly stopping = new AbortController();
-  private readonly onSignal = (signal: NodeJS.Signals): void => {
+  private readonly onSignal = (cause: NodeJS.Signals | 'the caller'): void => {
     if (this.caught !== null) return;
-    this.caught = signal;
-    this.stopping.abort(new DbError('INTERRUPTED', `interrupted by ${signal}`, { reaction: 'usage' }));
+    this.record(cause);
     this.onFirst();
   };
+  private readonly onAbort = (): void => this.onSignal('the caller');
 
-  constructor(private readonly onFirst: () => void = () => undefined) {
-    for (const signal of SIGNALS) process.on(signal, this.onSignal);
+  /** `onFirst` is not called for an AbortSignal that has already fired. */
+  constructor(
+    private readonly onFirst: () => void = () => undefined,
+    private readonly source: Cancellation = 'process',
+  ) {
+    if (source === 'process') for (const signal of SIGNALS) process.on(signal, this.onSignal);
+    else if (source.aborted) this.record('the caller');
+    else source.addEventListener('abort', this.onAbort);
   }
 
-  /** For work that is to end then: fires with INTERRUPTED as its reason. */
+  /** Fires at the interruption, with INTERRUPTED as its reason. */
   get signal(): AbortSignal {
     return this.stopping.signal;
   }
@@ -45,13 +54,19 @@ export class Interrupt {
 
   /** From here on signals end the process again. */
   release(): void {
-    for (const signal of SIGNALS) process.off(signal, this.onSignal);
+    if (this.source === 'process') for (const signal of SIGNALS) process.off(signal, this.onSignal);
+    else this.source.removeEventListener('abort', this.onAbort);
+  }
+
+  private record(cause: NodeJS.Signals | 'the caller'): void {
+    this.caught = cause;
+    this.stopping.abort(new DbError('INTERRUPTED', `interrupted by ${cause}`, { reaction: 'usage' }));
   }
 }
 
 /** startCluster that a signal undoes. Throws INTERRUPTED, and as startCluster. */
-export function startOrUndo(options: StartOptions): Promise<Awaited<ReturnType<typeof startCluster>>> {
-  return endingNewDaemons(options.root, (hooks) => startCluster({ ...options, hooks }));
+export function startOrUndo(options: StartOptions, cancellation?: Cancellation): Promise<Started> {
+  return endingNewDaemons(options.root, (hooks) => startCluster({ ...options, hooks }), cancellation);
 }
 
 /**
@@ -62,8 +77,9 @@ export function startOrUndo(options: StartOptions): Promise<Awaited<ReturnType<t
 export async function endingNewDaemons<T>(
   root: string,
   start: (hooks: StartHooks) => Promise<T>,
+  cancellation?: Cancellation,
 ): Promise<T> {
-  const interrupt = new Interrupt();
+  const interrupt = new Interrupt(undefined, cancellation);
   let settled = false;
   let onSettled = (): void => undefined;
   /** Null until this command has the lock: daemons that another command starts must not be ended. */

@@ -26,7 +26,7 @@ import { VolumeRecord } from './volume-record.js';
 
 export type * from './cluster-info.js';
 
-const DEFAULT_COMPUTE: ComputeOptions = { failover: true, priority: 50, settings: {} };
+export const DEFAULT_COMPUTE: ComputeOptions = { failover: true, priority: 50, settings: {} };
 
 export class Manifest {
   readonly cluster: ClusterRecord;

@@ -22,7 +22,7 @@ import type { StorageClient } from '../../../net/storage-client.js';
 import { changeDocument, readDocument } from '../document.js';
 import { nextDocument } from '../../directory/members-document.js';
 import { endDaemon } from '../../daemons/daemon-process.js';
-import { Interrupt } from '../../daemons/interrupt.js';
+import { Interrupt, type Cancellation } from '../../daemons/interrupt.js';
 import type { ClusterLayout } from '../../directory/layout.js';
 import { whileChanging } from '../../directory/lock.js';
 import type { Manifest, StorageNodeInfo } from '../../directory/manifest.js';
@@ -51,6 +51,8 @@ export interface ChangeOptions {
   /** Spread unevenly over zones all the same. */
   force: boolean;
   progress?: ((line: string) => void) | undefined;
+  /** Default: the signals of this process. */
+  cancellation?: Cancellation;
   /**
    * Lets the branches follow the members. Called before a node is removed, with its name, and after one was added.
    * Absent when the volume that changes is itself a branch.
@@ -104,7 +106,7 @@ async function withChange(
 ): Promise<ChangeResult> {
   return Cluster.use(options.root, async ({ layout, manifest }) => {
     return await whileChanging(layout, async () => {
-      const interrupt = new Interrupt();
+      const interrupt = new Interrupt(undefined, options.cancellation);
       const change = new Change(layout, manifest, options, interrupt);
       try {
         await change.catchUp();

@@ -3,10 +3,11 @@
  * and a replica accepts readers once it knows which transactions run.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, isDbError } from '../engine/errors.js';
-import { parseLsn } from '../engine/lsn.js';
-import { terminalProgress, type Progress } from '../terminal/progress.js';
-import { clusterStatus, type ClusterReport } from '../cluster/status/status.js';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { parseLsn } from '../../engine/lsn.js';
+import { warnOfStart } from '../computes/start-warning.js';
+import { clusterStatus, type ClusterReport } from '../status/status.js';
+import type { Operation, OperationOptions } from './operation.js';
 
 const ASK_EVERY_MS = 1000;
 /** The prefix that status.ts gives to the problem of a waiting compute. */
@@ -17,19 +18,17 @@ const WAITS = /^waits for /;
  * wait for. Rejects as `start` does; a timeout names what was waited for. `name`: watch only this compute.
  */
 export async function watchingStart<T>(
-  root: string,
-  say: (line: string) => void,
+  operation: Operation,
   start: () => Promise<T>,
   name?: string,
 ): Promise<T> {
   const done = new AbortController();
-  const progress = terminalProgress(say);
-  const watched = watch(root, { progress, say, name }, done.signal);
+  const watched = watch(operation, name, done.signal);
   try {
     return await start();
   } catch (err) {
     if (!isDbError(err, 'CLUSTER_TIMEOUT')) throw err;
-    const [why] = starting(await look(root), name);
+    const [why] = starting(await statusOrNull(operation.root), name);
     if (why === undefined) throw err;
     const { code, message, hint } = err;
     throw new DbError(code, `${message}: ${WAITS.test(why.problem) ? 'it ' : ''}${why.problem}`, {
@@ -39,13 +38,18 @@ export async function watchingStart<T>(
   } finally {
     done.abort();
     await watched;
-    progress.end();
+    operation.meter.end();
   }
 }
 
+/** Passes on the warnings of computes that have just started, if the caller wants them. */
+export async function warnAfterStart(root: string, { warn }: OperationOptions, name?: string): Promise<void> {
+  if (warn) await warnOfStart(root, warn, name);
+}
+
 async function watch(
-  root: string,
-  { progress, say, name }: { progress: Progress; say(line: string): void; name: string | undefined },
+  { root, progress, meter }: Operation,
+  name: string | undefined,
   signal: AbortSignal,
 ): Promise<void> {
   let from: number | null = null;
@@ -53,7 +57,7 @@ async function watch(
   for (;;) {
     await sleep(ASK_EVERY_MS, undefined, { signal }).catch(() => undefined); // the start is over: the loop ends
     if (signal.aborted) return;
-    const report = await look(root);
+    const report = await statusOrNull(root);
     const lag = report && ingestLag(report);
     if (signal.aborted) return;
     for (const { name: who, problem } of starting(report, name)) {
@@ -61,13 +65,13 @@ async function watch(
       const line = `compute "${who}" ${problem}`;
       // Counts in it may change: one line for each thing that it waits for.
       const what = line.split(':')[0]!;
-      if (!said.has(what)) say(line);
+      if (!said.has(what)) progress(line);
       said.add(what);
     }
     if (lag === null) continue;
     from ??= lag.applied;
     if (lag.applied < lag.end)
-      progress.report({
+      meter.report({
         what: 'waiting for storage to apply the log',
         done: Math.floor((lag.applied - from) / 1024),
         total: Math.ceil((lag.end - from) / 1024),
@@ -87,7 +91,7 @@ function starting(
 }
 
 /** Gets the cluster's status; null on a DbError, which the start itself reports. */
-async function look(root: string): Promise<ClusterReport | null> {
+async function statusOrNull(root: string): Promise<ClusterReport | null> {
   try {
     return await clusterStatus(root);
   } catch (err) {

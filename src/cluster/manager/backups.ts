@@ -1,0 +1,143 @@
+/** The operations of a ClusterManager on backups, and BackupArchive, which reads backups without a cluster. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Catalog } from '../../archive/catalog.js';
+import type { BackupSettings } from '../../archive/settings.js';
+import type { StoreCheck } from '../../archive/stores/check.js';
+import type { Restorable, Survey } from '../../archive/survey.js';
+import { DbError } from '../../engine/errors.js';
+import type { BackupCheck } from '../backup/check.js';
+import type { BackupChoice } from '../backup/configure.js';
+import type { TriedRestore, Verified } from '../backup/verify.js';
+import type { BackupReport } from '../status/backup.js';
+import { assertNotCancelled, begin, type OperationOptions, type Scope } from './operation.js';
+
+const POLL_MS = 1000;
+
+export class Backups {
+  constructor(private readonly scope: Scope) {}
+
+  /** Enables backups of a running cluster, or changes their settings. */
+  async configure(choice: BackupChoice): Promise<StoreCheck & { settings: BackupSettings }> {
+    return (await import('../backup/configure.js')).configureBackup(this.scope.root, choice);
+  }
+
+  /** Stops making backups. Existing ones are kept. */
+  async disable(): Promise<void> {
+    await (await import('../backup/configure.js')).endBackups(this.scope.root);
+  }
+
+  /** Tests the destination, and checks that it has every object that a restore needs. Throws BACKUP_OFF. */
+  async check(): Promise<BackupCheck> {
+    return (await import('../backup/check.js')).checkBackups(this.scope.root);
+  }
+
+  /** Asks the storage nodes for a new base backup, and returns at once. Throws BACKUP_OFF. */
+  async start(): Promise<BackupSettings> {
+    return (await import('../backup/configure.js')).startBase(this.scope.root);
+  }
+
+  /**
+   * As start(), but waits until the base backup is complete. Cancelling, or CLUSTER_TIMEOUT, ends only the
+   * waiting. Throws BACKUP_FAILED.
+   */
+  async startAndWait(options: OperationOptions = {}): Promise<NonNullable<BackupReport['base']>> {
+    const { root, timeoutMs, meter } = begin(this.scope, options);
+    const { clusterStatus } = await import('../status/status.js');
+    const { baseAfterMs } = await this.start();
+    const deadlineMs = performance.now() + timeoutMs;
+    try {
+      for (;;) {
+        const { backup } = await clusterStatus(root);
+        const { base = null, making = null, problem = null } = backup ?? {};
+        if (base && Date.parse(base.startedAt) >= baseAfterMs) return base;
+        if (problem !== null && !making) throw new DbError('BACKUP_FAILED', problem, { reaction: 'usage' });
+        if (making)
+          meter.report({ what: 'base', done: making.pagesDone, total: making.pagesTotal, unit: 'pages' });
+        if (performance.now() > deadlineMs)
+          throw new DbError('CLUSTER_TIMEOUT', 'the base is not complete yet; it goes on by itself');
+        await sleep(POLL_MS);
+        assertNotCancelled(options.signal);
+      }
+    } finally {
+      meter.end();
+    }
+  }
+
+  /** Opens the backups of this cluster, which must be running. Throws BACKUP_OFF. */
+  async archive(): Promise<BackupArchive> {
+    return new BackupArchive(await (await import('../backup/configure.js')).clusterCatalog(this.scope.root));
+  }
+}
+
+export interface VerifyOptions extends Pick<OperationOptions, 'meter' | 'signal'> {
+  /** The id of a base backup. Default: the newest. */
+  readonly base?: string;
+  readonly all?: boolean;
+}
+
+export class BackupArchive {
+  /** `catalog` is what ClusterManager.createFromBackup() takes. */
+  constructor(readonly catalog: Catalog) {}
+
+  /** Opens the backups at s3://BUCKET/PREFIX or file:///PATH. Throws BACKUP_NONE, BACKUP_KEY. */
+  static async open(url: string, passphrase: string | null = null): Promise<BackupArchive> {
+    return new BackupArchive(await (await import('../../archive/catalog.js')).openCatalog(url, passphrase));
+  }
+
+  /** Lists the base backups, and how far each can be restored. */
+  async list(): Promise<Survey> {
+    return (await import('../../archive/survey.js')).surveyBackups(this.catalog.store, this.catalog.volume);
+  }
+
+  /** Throws BACKUP_NONE. */
+  async get(id: string): Promise<Restorable> {
+    const all = await (await import('../../archive/catalog.js')).restorable(this.catalog);
+    const found = all.find(({ base }) => base.id === id);
+    if (found) return found;
+    throw new DbError('BACKUP_NONE', `there is no base "${id}" that is whole`, {
+      reaction: 'usage',
+      hint: 'List the bases with: aurora backup list',
+    });
+  }
+
+  /**
+   * Reads base backups and their WAL as a restore would, and compares all checksums. It can be cancelled
+   * between two base backups. Throws BACKUP_NONE, BACKUP_DAMAGED, BACKUP_LOG_GONE.
+   */
+  async verify({ base, all = false, meter, signal }: VerifyOptions = {}): Promise<Verified[]> {
+    const { logGone, requireBase } = await import('../../archive/survey.js');
+    const { verifyBase } = await import('../backup/verify.js');
+    const survey = await this.list();
+    const ids = base ? [base] : survey.ids.slice(all ? 0 : -1);
+    const chosen = ids.map((id) => requireBase(survey, id));
+    const newest = chosen.at(-1);
+    if (!newest)
+      throw new DbError('BACKUP_NONE', 'there is no base yet that is whole', {
+        reaction: 'usage',
+        hint: 'List the bases with: aurora backup list',
+      });
+    if (!base && newest.end < survey.knownEnd) throw logGone(newest, survey.knownEnd);
+    const verified: Verified[] = [];
+    try {
+      for (const one of chosen) {
+        assertNotCancelled(signal);
+        verified.push(
+          await verifyBase(this.catalog, one, (done, total) =>
+            meter?.report({ what: `verifying ${one.base.id}`, done, total, unit: 'objects' }),
+          ),
+        );
+      }
+    } finally {
+      meter?.end();
+    }
+    return verified;
+  }
+
+  /** Restores into a temporary directory, starts PostgreSQL there, and checks all tables and indexes. */
+  async tryRestore(
+    options: Pick<OperationOptions, 'progress'> & { readonly runAs?: string } = {},
+  ): Promise<TriedRestore> {
+    const { runAs, progress = () => undefined } = options;
+    return (await import('../backup/verify.js')).tryRestore(this.catalog, { runAs, progress });
+  }
+}

@@ -1,0 +1,261 @@
+/**
+ * ClusterManager is the one entry point for managing a cluster on this host. Commands parse their arguments,
+ * call it, and print the result; it prints nothing itself.
+ *
+ *   const cluster = new ClusterManager('./aurora-data');
+ *   await cluster.start({ progress: console.log });
+ *   await cluster.branches.create('dev');
+ *   const dev = await cluster.forBranch('dev');
+ *   await dev.computes.addReplica('reader1');
+ *
+ * A manager holds no state and needs no closing: each operation opens the cluster's directory, takes the locks
+ * that it needs, and releases them. Failures are DbErrors, which errorKind() in errors.ts sorts into kinds.
+ *
+ * Each operation imports its implementation when it is called, so that a command loads only what it uses.
+ * This file and those that it imports must therefore import only types from the rest of src/cluster.
+ */
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import type { StopMode } from '../../compute/postgres/process.js';
+import { isDbError } from '../../engine/errors.js';
+import type { AdoptOptions, ClusterOptions, CreatedCluster, CreateOptions } from '../create/create.js';
+import type { RestoredCluster, RestoreOptions } from '../create/restore.js';
+import type { Started, StartOptions } from '../daemons/start.js';
+import type { VolumeInfo } from '../directory/manifest.js';
+import type { KeptState, RestoredInPlace } from '../restore/in-place.js';
+import type { ClusterReport } from '../status/status.js';
+import { Backups } from './backups.js';
+import { Branches } from './branches.js';
+import { Computes } from './computes.js';
+import { begin, type OperationOptions, type Scope } from './operation.js';
+import { Storage } from './storage.js';
+
+export interface ManagerOptions {
+  /**
+   * For a program that owns its process: SIGINT, SIGTERM and SIGHUP cancel an operation that was given no
+   * `signal`. The handlers are installed only during the steps that can be cancelled. Default: false.
+   */
+  readonly handleSignals?: boolean;
+}
+
+export interface StartClusterOptions
+  extends
+    OperationOptions,
+    Pick<
+      StartOptions,
+      'port' | 'network' | 'superuser' | 'logFile' | 'settings' | 'redoVerify' | 'leaveOut'
+    > {
+  /** False: return as soon as the compute's process exists. Default: true. */
+  readonly wait?: boolean;
+}
+
+export interface StopClusterOptions extends OperationOptions {
+  /** Default: fast. */
+  readonly mode?: StopMode;
+  /** False: only signal the computes. The storage nodes then run until a stop that waits. Default: true. */
+  readonly wait?: boolean;
+}
+
+export interface RestartOptions
+  extends
+    OperationOptions,
+    Pick<StartClusterOptions, 'port' | 'logFile' | 'settings' | 'wait'>,
+    Pick<StopClusterOptions, 'mode'> {
+  /** Called when the restart is cancelled, and so will be finished without waiting. */
+  readonly onCancelled?: () => void;
+}
+
+export class ClusterManager {
+  readonly branches: Branches;
+  readonly computes: Computes;
+  readonly storage: Storage;
+  readonly backups: Backups;
+  private readonly scope: Scope;
+
+  /** `root` is the directory of a cluster or of one of its branches. It need not exist yet. */
+  constructor(
+    readonly root: string,
+    { handleSignals = false }: ManagerOptions = {},
+  ) {
+    this.scope = { root, handleSignals };
+    this.branches = new Branches(this.scope);
+    this.computes = new Computes(this.scope);
+    this.storage = new Storage(this.scope);
+    this.backups = new Backups(this.scope);
+  }
+
+  /**
+   * Returns a manager whose operations act on a branch. Get a new one after the branch was reset or restored,
+   * which gives it another directory. Throws CLUSTER_MISSING, BRANCH_UNKNOWN, BRANCH_UNFINISHED.
+   */
+  async forBranch(name: string): Promise<ClusterManager> {
+    const { homeOf, rootOfBranch } = await import('../branches/branch-directory.js');
+    const { followBranches } = await import('../branches/hosts.js');
+    await followBranches(homeOf(this.root));
+    return new ClusterManager(rootOfBranch(this.root, name), this.scope);
+  }
+
+  /** Whether `root` is the directory of a branch other than main. False if it is no readable cluster. */
+  async isBranch(): Promise<boolean> {
+    if (path.basename(path.dirname(path.resolve(this.root))) !== 'branches') return false;
+    return Boolean((await this.volume())?.isBranch);
+  }
+
+  /** Returns the branch's name and directory, and the cluster's directory; null for main. */
+  async branchLocation(): Promise<{ name: string; root: string; home: string } | null> {
+    const { homeOf, nameOfRoot } = await import('../branches/branch-directory.js');
+    const [root, home] = [path.resolve(this.root), homeOf(this.root)];
+    return root === home ? null : { name: nameOfRoot(root), root, home };
+  }
+
+  /**
+   * On a cluster with several hosts, catches up with a restore that another host has made. Call it before a
+   * series of operations on main. It does nothing for any other directory.
+   */
+  async followMain(): Promise<void> {
+    if ((await this.volume())?.network) await (await import('../branches/hosts.js')).followMain(this.root);
+  }
+
+  /** Creates an empty cluster, without starting it. Cancelling removes all of it. */
+  async create(options: Omit<CreateOptions, 'root'>): Promise<CreatedCluster> {
+    const { createCluster } = await import('../create/create.js');
+    return this.createOrUndo({ ...options, root: this.root }, createCluster);
+  }
+
+  /** As create(), with the contents of a stopped PostgreSQL's data directory. */
+  async createFromDataDirectory(options: Omit<AdoptOptions, 'root'>): Promise<CreatedCluster> {
+    const { adoptCluster } = await import('../create/create.js');
+    return this.createOrUndo({ ...options, root: this.root }, adoptCluster);
+  }
+
+  /** As create(), with the contents of a backup. */
+  async createFromBackup(options: Omit<RestoreOptions, 'root'>): Promise<RestoredCluster> {
+    const { restoreCluster } = await import('../create/restore.js');
+    return this.createOrUndo({ ...options, root: this.root }, restoreCluster);
+  }
+
+  /**
+   * Starts the daemons that are not running. Cancelling stops those again. Throws CLUSTER_RUNNING if all are
+   * running, and CLUSTER_TIMEOUT if the server is late, in which case it continues to start.
+   */
+  async start(options: StartClusterOptions = {}): Promise<Started> {
+    const operation = begin(this.scope, options);
+    const { root, timeoutMs, progress, cancellation } = operation;
+    const { wait = true } = options;
+    const { startOrUndo } = await import('../daemons/interrupt.js');
+    const { watchingStart, warnAfterStart } = await import('./start-progress.js');
+    const wanted = { ...options, root, timeoutMs, wait, progress };
+    const started = await watchingStart(operation, () => startOrUndo(wanted, cancellation));
+    if (wait) await warnAfterStart(root, options);
+    return started;
+  }
+
+  /** Stops the computes, then the storage nodes. Throws CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT. */
+  async stop(options: StopClusterOptions = {}): Promise<void> {
+    const { root, timeoutMs, progress } = begin(this.scope, options);
+    const { mode = 'fast', wait = true } = options;
+    const { stopCluster } = await import('../daemons/stop.js');
+    await stopCluster({ root, mode, timeoutMs, wait, progress });
+  }
+
+  /**
+   * Stops the cluster if it is running, and starts it. A restart that ended halfway would be an outage, so
+   * cancelling only ends the waiting: all daemons are still started.
+   */
+  async restart(options: RestartOptions = {}): Promise<Started> {
+    const operation = begin(this.scope, options);
+    const { root, timeoutMs, progress, cancellation } = operation;
+    const { mode, port, logFile, settings, wait = true } = options;
+    const { Interrupt } = await import('../daemons/interrupt.js');
+    const { startCluster } = await import('../daemons/start.js');
+    const { watchingStart, warnAfterStart } = await import('./start-progress.js');
+    const interrupt = new Interrupt(() => {
+      options.onCancelled?.();
+      interrupt.release();
+    }, cancellation);
+    try {
+      interrupt.check();
+      try {
+        await this.stop({ mode, timeoutMs, progress });
+        progress('server stopped');
+      } catch (err) {
+        if (!isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;
+        progress('server was not running; starting it anyway');
+      }
+      const wanted = { root, port, timeoutMs, wait, enough: interrupt.signal, logFile, settings, progress };
+      const started = await watchingStart(operation, () => startCluster(wanted));
+      interrupt.check(`The server is up on port ${started.port}.`);
+      if (wait) await warnAfterStart(root, options);
+      return started;
+    } catch (err) {
+      if (isDbError(err, 'CLUSTER_TIMEOUT')) interrupt.check(err.hint);
+      throw err;
+    } finally {
+      interrupt.release();
+    }
+  }
+
+  /** Reports on a cluster, running or not. `cacheHits` opens a session on each compute to get its hit ratio. */
+  async status({ cacheHits = false }: { cacheHits?: boolean } = {}): Promise<ClusterReport> {
+    const { clusterStatus } = await import('../status/status.js');
+    const report = await clusterStatus(this.root);
+    if (cacheHits) await (await import('../status/server-counters.js')).askCacheHits(report, report.computes);
+    return report;
+  }
+
+  /**
+   * Restores main in place, to a time, an LSN, or the branch that `to` names, and keeps the previous state.
+   * Cancelling leaves the cluster as it was, until the server is being stopped; then it has no effect.
+   */
+  async restore(to: string, options: OperationOptions = {}): Promise<RestoredInPlace> {
+    const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
+    const { parseMoment } = await import('../../engine/moment.js');
+    const { Interrupt } = await import('../daemons/interrupt.js');
+    const { isName, restoreInPlace } = await import('../restore/in-place.js');
+    const interrupt = new Interrupt(undefined, cancellation);
+    try {
+      const target = isName(root, to) ? to : parseMoment(to, new Date());
+      return await restoreInPlace({ root, to: target, timeoutMs, stop: interrupt.signal, progress });
+    } finally {
+      interrupt.release();
+    }
+  }
+
+  /** Lists the previous states that restore() has kept. */
+  async keptStates(): Promise<KeptState[]> {
+    return (await import('../restore/in-place.js')).keptStates(this.root);
+  }
+
+  /** Throws RESTORE_UNKNOWN. */
+  async deleteKeptState(name: string): Promise<void> {
+    await (await import('../restore/in-place.js')).giveUpKept(this.root, name);
+  }
+
+  private async createOrUndo<Options extends ClusterOptions, Created>(
+    options: Options,
+    create: (options: Options) => Promise<Created>,
+  ): Promise<Created> {
+    const { cancellation } = begin(this.scope, options);
+    const { Interrupt } = await import('../daemons/interrupt.js');
+    const interrupt = new Interrupt(undefined, cancellation);
+    try {
+      return await create({ ...options, signal: interrupt.signal });
+    } finally {
+      interrupt.release();
+      // Reports the interruption in place of any other error: the same ^C may have made initdb fail.
+      interrupt.check();
+    }
+  }
+
+  /** Null if the directory is not a readable cluster: the operation that follows reports why. */
+  private async volume(): Promise<VolumeInfo | null> {
+    const { clusterLayout } = await import('../directory/layout.js');
+    if (!existsSync(clusterLayout(this.root).manifest)) return null;
+    const { Cluster } = await import('../directory/cluster.js');
+    try {
+      return Cluster.use(this.root, ({ manifest }) => manifest.volume);
+    } catch {
+      return null;
+    }
+  }
+}

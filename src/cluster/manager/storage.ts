@@ -1,0 +1,101 @@
+/**
+ * The operations of a ClusterManager on storage nodes. A change of members applies to all branches. If it is
+ * cancelled or times out, its finished steps stay done, and the same call continues it.
+ */
+import { DbError } from '../../engine/errors.js';
+import type { AddOptions, ChangeOptions, ChangeResult } from '../hosts/members/change.js';
+import type { HistorySetting, WantedHistory } from '../hosts/members/history-window.js';
+import type { StorageList } from '../hosts/members/nodes.js';
+import type { StorageNodeReport } from '../status/status.js';
+import { begin, type OperationOptions, type Scope } from './operation.js';
+
+/** `timeoutMs` limits the whole change, which includes rebuilding a new node. */
+export interface MemberOptions extends OperationOptions {
+  /** Allow a change that spreads the nodes unevenly over the zones. */
+  readonly force?: boolean;
+}
+
+export interface NewNodeOptions extends MemberOptions, Pick<AddOptions, 'zone' | 'at'> {
+  /** The new node's name. Default: the next number. */
+  readonly id?: string;
+}
+
+export interface RemoveNodeOptions extends MemberOptions {
+  /** Also delete the directory of the node that leaves. */
+  readonly deleteData?: boolean;
+}
+
+export class Storage {
+  constructor(private readonly scope: Scope) {}
+
+  /** Lists the members as this host has recorded them, without contacting any. */
+  async list(): Promise<StorageList> {
+    return (await import('../hosts/members/nodes.js')).listStorageNodes(this.scope.root);
+  }
+
+  /** Reports on one node, or on all. Throws USAGE_NO_NODE. */
+  async status(id?: string): Promise<StorageNodeReport[]> {
+    const { storage } = await (await import('../status/status.js')).clusterStatus(this.scope.root);
+    const chosen = storage.filter((node) => id === undefined || node.id === id);
+    if (chosen.length > 0) return chosen;
+    throw new DbError('USAGE_NO_NODE', `there is no storage node ${id}`, {
+      hint: `There are ${storage.map((node) => node.id).join(', ')}.`,
+    });
+  }
+
+  /** Starts one node, or all on this host, and returns those that it started. Cancelling stops them again. */
+  async start(id?: string, options: OperationOptions = {}): Promise<string[]> {
+    const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
+    const { endingNewDaemons } = await import('../daemons/interrupt.js');
+    const { startStorageNodes } = await import('../hosts/members/nodes.js');
+    return endingNewDaemons(
+      root,
+      (hooks) => startStorageNodes(root, id, timeoutMs, progress, hooks),
+      cancellation,
+    );
+  }
+
+  /** Stops one node, or all on this host, and returns those that were running. */
+  async stop(id?: string, options: OperationOptions = {}): Promise<string[]> {
+    const { root, timeoutMs, progress } = begin(this.scope, options);
+    return (await import('../hosts/members/nodes.js')).stopStorageNodes(root, id, timeoutMs, progress);
+  }
+
+  /** Adds a node, rebuilds it from the others, and makes it a voter. */
+  async add(options: NewNodeOptions = {}): Promise<ChangeResult> {
+    const { id = 'auto', zone, at } = options;
+    const { addStorageNode } = await import('../hosts/members/change.js');
+    return this.change(addStorageNode, { ...this.common(options), id, zone, at });
+  }
+
+  /** Throws USAGE_NO_NODE, MEMBER_LAST, MEMBER_UNEVEN. */
+  async remove(id: string, options: RemoveNodeOptions = {}): Promise<ChangeResult> {
+    const { deleteData = false } = options;
+    const { removeStorageNode } = await import('../hosts/members/change.js');
+    return this.change(removeStorageNode, { ...this.common(options), id, deleteData });
+  }
+
+  /** Adds a new node, then removes `old`, which may be dead. */
+  async replace(old: string, options: NewNodeOptions & RemoveNodeOptions = {}): Promise<ChangeResult> {
+    const { id = 'auto', zone, at, deleteData = false } = options;
+    const { replaceStorageNode } = await import('../hosts/members/change.js');
+    return this.change(replaceStorageNode, { ...this.common(options), old, id, zone, at, deleteData });
+  }
+
+  /** Sets how much history all nodes keep, and returns the result. Limits that are not given stay unchanged. */
+  async configureHistory(wanted: WantedHistory = {}): Promise<HistorySetting> {
+    return (await import('../hosts/members/history-window.js')).configureHistory(this.scope.root, wanted);
+  }
+
+  private common(options: MemberOptions): ChangeOptions {
+    const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
+    return { root, timeoutMs, progress, cancellation, force: options.force ?? false };
+  }
+
+  private async change<Options extends ChangeOptions>(
+    apply: (options: Options) => Promise<ChangeResult>,
+    options: Options,
+  ): Promise<ChangeResult> {
+    return (await import('../branches/members.js')).withBranches(apply, options);
+  }
+}
