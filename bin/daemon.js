@@ -45,7 +45,7 @@ Error.prepareStackTrace = (err, frames) => {
 
 /**
  * While any option of V8 differs from its default, V8 refuses the code that comes with Node.js for its own modules, and
- * compiles them anew: an eighth of a start. So the defaults hold while code is loaded and kept. The heap is sized by now.
+ * compiles them again: an eighth of a start. So the defaults hold while code is loaded and kept. The heap is sized by now.
  */
 const DEFAULTS = ['--max-semi-space-size=0', '--initial-old-space-size=0', '--heap-growing-percent=0'];
 const RUNNING = process.execArgv.filter((option) => option.startsWith('--heap-growing-percent='));

@@ -36,7 +36,7 @@ function exported(file, name) {
   return checker.getExportsOfModule(module).find((symbol) => symbol.name === name);
 }
 
-/** Gives the type that a command prints with --json; null without that flag. */
+/** Returns the type that a command prints with --json; null without that flag. */
 function resultOf(file) {
   const command = exported(file, 'default');
   const flag = checker.getTypeOfSymbol(command).getProperty('enableJsonFlag');
@@ -50,7 +50,7 @@ function nameOf(type) {
   return type.aliasSymbol?.name ?? (type.isClassOrInterface() ? type.symbol.name : null);
 }
 
-/** Gives the link to a type's section. Types of one name from different files get numbers. */
+/** Returns the link to a type's section. Types of one name from different files get numbers. */
 function linkTo(type) {
   let heading = nameOf(type);
   for (let n = 2; (sections.get(heading) ?? type) !== type; n++) heading = `${nameOf(type)}${n}`;
@@ -90,7 +90,7 @@ function describe(type, unnamed, suffix = '') {
   return 'object';
 }
 
-/** Gives an object's fields. Those of an object within it follow, with its name before theirs. */
+/** Returns an object's fields. Those of an object within it follow, with its name before theirs. */
 function fieldsOf(type, prefix = '') {
   return type.getProperties().flatMap((field) => {
     const name = prefix + field.name;

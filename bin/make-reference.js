@@ -15,7 +15,7 @@ const ENVIRONMENT = [
   [['AURORA_HOME'], 'Directory of the cluster, as with `-D`.'],
   [
     ['AURORA_PG_BINDIR'],
-    'Folder of the programs of the PostgreSQL 18 to use, in place of the first that is found.',
+    'Directory of the programs of the PostgreSQL 18 to use, in place of the first that is found.',
   ],
   [['AURORA_LOG_LEVEL'], 'How much daemons that are started now log; see `logLevel` above.'],
   [['AURORA_STORAGE_SETTINGS'], 'Settings for storage nodes that are started now, as a JSON object.'],
@@ -76,7 +76,10 @@ const ENVIRONMENT = [
     ['CC'],
     'C compiler for the page-in library, which is compiled on first use, and for the laboratory (default: `cc`).',
   ],
-  [['XDG_CACHE_HOME'], 'Where the compiled library is kept, in a folder `openaurora` (default: `~/.cache`).'],
+  [
+    ['XDG_CACHE_HOME'],
+    'Where the compiled library is kept, in a directory `openaurora` (default: `~/.cache`).',
+  ],
   [
     ['PGHOST', 'PGPORT', 'PGUSER', 'PGDATABASE', 'PGPASSWORD'],
     "As in PostgreSQL's programs, for commands that connect to the server. `aurora psql --help=variables` lists those of psql.",

@@ -40,7 +40,7 @@ function loadBundle() {
 if (process.env.DEBUG) process.setSourceMapsEnabled(true);
 const { runCommand } = loadBundle();
 
-// There are no plugins: to look for them in a home folder
+// There are no plugins: to look for them in a home directory
 // that may not be ours to read would only bring a warning.
 await runCommand({
   loadOptions: { root: import.meta.filename, userPlugins: false, devPlugins: false },

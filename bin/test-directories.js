@@ -1,5 +1,5 @@
 /**
- * Root hook for mocha's workers: a test file gets its temporary folders in memory, below the folder that
+ * Root hook for mocha's workers: a test file gets its temporary directories in memory, below the directory that
  * OA_TEST_MEMORY names (bin/test.js sets it), unless it is about the file system. Clusters write, sync and remove
  * thousands of small files, and tests end processes, never the machine: a sync that reaches a disk proves nothing.
  */

@@ -24,7 +24,7 @@ const GROWN_MIB = 300;
 
 const { OA_TEST_TIMES: times } = process.env;
 
-/** Gives the MiB that the worker had after this file; 0 for a file without tests. */
+/** Returns the MiB that the worker had after this file; 0 for a file without tests. */
 function memoryAfter(file) {
   const lines = readFileSync(times, { encoding: 'utf8', flag: 'a+' }).split('\n');
   const [, , mib] = lines.map((line) => line.split(' ')).find(([, name]) => name === file) ?? [];

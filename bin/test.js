@@ -79,7 +79,7 @@ const WORKERS = [
 /** Seconds of each test file in the last whole run: bin/test-workers.js. */
 const TIMES = path.join(root, 'test-times.log');
 /**
- * The order of folders. Tests that start many processes come first, while the workers are small; those with short files
+ * The order of directories. Tests that start many processes come first, while the workers are small; those with short files
  * last, so that no processor is left with a long one at the end.
  */
 const LONG_FIRST = [
@@ -123,7 +123,7 @@ function allTests() {
   return found.sort(bySize).map((name) => path.join('test', name));
 }
 
-/** Makes the folder that the test files of a run share (test/helpers/cluster-template.ts). It goes with this process. */
+/** Makes the directory that the test files of a run share (test/helpers/cluster-template.ts). It goes with this process. */
 function templates(parent) {
   const directory = mkdtempSync(path.join(parent, 'oa-templates-'));
   chmodSync(directory, 0o711); // PostgreSQL's account passes through
@@ -137,7 +137,7 @@ const MEMORY = '/dev/shm';
 const BYTES_PER_JOB = 3 * 1024 ** 3;
 
 /**
- * Whether the tests' temporary folders go to memory (bin/test-directories.js): it needs room, and must allow libraries to
+ * Whether the tests' temporary directories go to memory (bin/test-directories.js): it needs room, and must allow libraries to
  * be loaded from it. A run with TMPDIR or THOROUGH set stays on disk.
  */
 function usesMemory() {
@@ -209,7 +209,7 @@ if (chosen.length > 0) {
   const checked = together([script('typecheck')]).then(() => together([script('lint')]));
   await Promise.all([built, checked, together(native)]);
   rmSync(TIMES, { force: true });
-  // Not a folder of the run's own: in a longer path the sockets of branches would have no room.
+  // Not a directory of the run's own: in a longer path the sockets of branches would have no room.
   const memory = usesMemory() ? MEMORY : undefined;
   console.log(`== temporary folders in ${memory ?? tmpdir()}`);
   const hooks = ['--require', './bin/test-workers.js', '--require', './bin/test-directories.js'];

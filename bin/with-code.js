@@ -1,7 +1,7 @@
 /**
  * A bundle (bin/bundle.js) with what V8 compiled of it before. Compiling that each time would be a good part
  * of a process's start. The code lies beside the bundle; the first process after a build, or with another
- * Node.js, writes it when it ends, if it may: where the package is read-only, each process compiles anew.
+ * Node.js, writes it when it ends, if it may: where the package is read-only, each process compiles again.
  */
 import {
   accessSync,
@@ -92,6 +92,6 @@ function keep(script, code, leastBytes) {
     chmodSync(scratch, 0o644);
     renameSync(scratch, code);
   } catch {
-    rmSync(scratch, { force: true }); // the folder is full: the next process compiles again
+    rmSync(scratch, { force: true }); // the directory is full: the next process compiles again
   }
 }

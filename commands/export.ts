@@ -11,17 +11,14 @@ import { terminalProgress } from '../src/terminal/progress.js';
 
 export default class Export extends AuroraCommand {
   static override summary =
-    'Make a data directory that any PostgreSQL 18 starts, of a cluster that may be running.';
-  static override description = `All databases, roles and settings are in it, as after a clean stop at one moment, and nothing of OpenAurora's. The pages come from the
-storage nodes: a primary need not run. Nothing in the cluster changes.
+    'Export a cluster, even a running one, as a data directory for any PostgreSQL 18.';
+  static override description = `The directory contains all databases, roles and settings, as after a clean shutdown at one point in time, and nothing specific to OpenAurora. The pages come from the storage nodes, so no primary needs to run. The cluster is not changed.
 
-Prepared transactions come along, and still are prepared. Unlogged tables are empty, as after a crash. Replication slots do not come along. A sequence may skip up to
-32 values. Settings that have no effect in a cluster, such as archive_mode, are comments in the new settings files. The cluster's port is not in them either: beside the
-cluster, give another one with -o "-p 5433".
+Prepared transactions are exported, and are still prepared. Unlogged tables are empty, as after a crash. Replication slots are not exported. A sequence may skip up to 32 values. Settings that have no effect in a cluster, such as archive_mode, are commented out in the new configuration files. The cluster's port is left out too; to run next to the cluster, choose a port with -o "-p 5433".
 
-A past moment also has the passwords and pg_hba.conf of that time.
+An export as of an earlier time also has the passwords and pg_hba.conf of that time.
 
-With --for-recovery PostgreSQL does not start at once, but replays the cluster's log from there, to any later place or time. docs/BACKUP.md has more.`;
+With --for-recovery, PostgreSQL first replays the cluster's WAL from that point, up to any later LSN or time. See docs/BACKUP.md.`;
   static override examples = [
     '<%= config.bin %> export -D ./plain',
     '<%= config.bin %> export -D ./plain --as-of "10 minutes ago"',
@@ -41,7 +38,7 @@ With --for-recovery PostgreSQL does not start at once, but replays the cluster's
     }),
     ...branchFlag,
     'as-of': Flags.string({
-      description: 'a moment of the past: a time, an age or an LSN (default: now)',
+      description: 'the point in time: a time, an age or an LSN (default: now)',
       helpValue: 'MOMENT',
     }),
     'data-checksums': Flags.boolean({
@@ -49,7 +46,7 @@ With --for-recovery PostgreSQL does not start at once, but replays the cluster's
       description: 'give each page a checksum, as PostgreSQL 18 does in new clusters',
     }),
     'for-recovery': Flags.boolean({
-      description: "make it for replaying the cluster's archived log: a start needs a restore_command",
+      description: "make it for replaying the cluster's archived WAL: a start needs a restore_command",
     }),
     silent: { ...silentFlag.silent, charAliases: ['q' as const] },
   };
@@ -103,6 +100,6 @@ function nextStep({ pgdata, owner, replayFrom }: Exported): string {
   const as = owner === null ? '' : ` as "${owner}"`;
   const start = `\n\n    pg_ctl -D ${shellWord(pgdata)} -l logfile start\n`;
   if (replayFrom === null) return `\nSuccess. You can now start a PostgreSQL 18 on it${as} using:${start}`;
-  return `\nSuccess. It goes on with the cluster's log, of which it needs all segments from ${replayFrom} on. Set restore_command, and if it is
+  return `\nSuccess. It continues with the cluster's WAL, of which it needs all segments from ${replayFrom} on. Set restore_command, and if it is
 not to go to the end a recovery_target, in ${path.join(pgdata, 'postgresql.conf')}; then start a PostgreSQL 18 on it${as} using:${start}`;
 }

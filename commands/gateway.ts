@@ -23,7 +23,7 @@ const PORT = { min: 1, max: 65_535, helpValue: 'PORT' };
 const timed = (line: string): string => `${new Date().toISOString()} ${line}`;
 
 export default class Gateway extends AuroraCommand {
-  static override summary = 'Pass clients on to the primary and the replicas, wherever these are.';
+  static override summary = 'Route clients to the primary and the replicas, wherever they run.';
   static override description = `Runs in the foreground until SIGINT or SIGTERM; the process that serves is restarted when it dies. Clients that connect to --port reach the primary, those that connect to --read-port a replica. After a failover they reach the new primary by the same address; sessions on a primary that was replaced, or is cut off from the storage nodes, are ended. While there is no primary, clients wait.
 
 It asks the storage nodes where the computes are: the nodes of a cluster's directory, or those named with --join. It has no state, so any number of gateways may run. Bytes are passed on as they are, TLS included.`;
@@ -77,7 +77,7 @@ It asks the storage nodes where the computes are: the nodes of a cluster's direc
       helpValue: 'FILE',
     }),
     drain: secondsFlag({
-      description: 'time that sessions may go on after SIGTERM; a second signal ends them at once',
+      description: 'time that sessions may continue after SIGTERM; a second signal ends them at once',
       default: 20,
       min: 0,
       max: 86_400,

@@ -5,12 +5,9 @@ import { computeNameArg, silentFlag, timeoutFlag } from '../src/cli/flags.js';
 
 export default class Promote extends ClusterCommand {
   static override summary = 'Make a read replica the primary.';
-  static override description = `While the primary runs, this is a switchover: it stops in order, the replica becomes the primary, and the former primary its replica. Nothing that was
-acknowledged is lost, and no checkpoint or copy is waited for. Sessions of both end; clients that connect with all endpoints (aurora status --dsn) find the new primary.
-A replica that ends before it has taken over leaves the former primary as the primary again.
+  static override description = `While the primary is running, this is a switchover: the primary shuts down cleanly, the replica takes over, and the former primary becomes its replica. No acknowledged commit is lost, and there is no wait for a checkpoint or a copy. Sessions on both are terminated; clients that list all endpoints (aurora status --dsn) find the new primary. If the replica dies before it has taken over, the former primary resumes its role.
 
-When the primary is gone or does not answer, or with --force, the replica takes over at once. The former primary can write nothing from then on, wherever it is: its
-epoch is over.`;
+If the primary is gone or does not respond, or with --force, the replica takes over at once. The new epoch fences the former primary, which can no longer write, wherever it runs.`;
   static override examples = [
     '<%= config.bin %> promote reader1 -D ./aurora-data',
     '<%= config.bin %> promote reader1 -D ./aurora-data --force',

@@ -5,7 +5,7 @@ export default class Reload extends ClusterCommand {
   static override summary =
     'Store changed settings files in the volume and let PostgreSQL read them (SIGHUP).';
   static override description =
-    "Replicas that run get the volume's files, and read them as well; settings that need a restart take effect at their next start.";
+    "Running replicas receive the volume's files and read them too. Settings that need a restart take effect at the next start.";
   static override flags = { ...clusterFlag };
 
   async run(): Promise<void> {

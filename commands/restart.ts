@@ -14,8 +14,8 @@ import { terminalProgress } from '../src/terminal/progress.js';
 
 export default class Restart extends ClusterCommand {
   static override summary = 'Stop a cluster and start it again.';
-  static override description = `Once the stop has begun, the server always comes up again. If it is not up within --timeout it goes on starting (exit status 1), and after ^C the restart is
-finished without waiting for it. --no-wait waits for the stop only, as pg_ctl's does.`;
+  static override description =
+    'Once the stop has begun, the server is always started again. If it is not up within --timeout, it continues to start and the exit status is 1. After ^C the restart is finished without waiting for it. As with pg_ctl, --no-wait waits only for the stop.';
   static override examples = ['<%= config.bin %> restart -D ./aurora-data'];
   static override flags = {
     ...clusterFlag,

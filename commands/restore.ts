@@ -18,14 +18,12 @@ import { BackupArchive } from '../src/cluster/manager/backups.js';
 import type { ClusterManager } from '../src/cluster/manager/manager.js';
 
 export default class Restore extends ClusterCommand {
-  static override summary = 'Set a cluster back to a moment, or create one from backups.';
-  static override description = `With --to the cluster returns to its state at that moment. That takes seconds at any size. The previous state is kept as a branch, and comes back with --to NAME: a wrong restore is undone by another one. Any other branch can be put in the place of the cluster like that.
---give-up NAME removes a state that an earlier restore has kept. Without --to and without backups the command shows these names.
+  static override summary = 'Restore a cluster to a point in time, or create one from backups.';
+  static override description = `With --to, the cluster returns to its state at that time, which takes seconds at any size. The previous state is kept as a branch, so a wrong restore can be undone with --to NAME. Any other branch can replace the main branch in the same way. --give-up NAME deletes a state that an earlier restore has kept. Without --to or a backup URL, the command lists these states.
 
-With the address of backups a new cluster is made. It needs only the backups and PostgreSQL. The new cluster is a volume of its own: it overwrites nothing of its source, and its backups have to be configured again.
-With -D and no target the latest state is restored. With neither, the command shows the moments that can be restored.
+With a backup URL, a new cluster is created from nothing but the backups and PostgreSQL. It has its own volume: it overwrites nothing of its source, and its backups must be configured again. With -D and no target, the latest state is restored. With neither, the command shows the points in time that can be restored.
 
-Unencrypted backups lack the files that settings name, such as keys. Encrypted backups are opened with the passphrase in AURORA_BACKUP_PASSPHRASE.`;
+Unencrypted backups do not contain the files that settings refer to, such as keys. Encrypted backups are opened with the passphrase in AURORA_BACKUP_PASSPHRASE.`;
   static override examples = [
     "<%= config.bin %> restore --to '10 minutes ago'",
     '<%= config.bin %> restore s3://bucket/prefix',
@@ -35,13 +33,14 @@ Unencrypted backups lack the files that settings name, such as keys. Encrypted b
   static override args = {
     url: Args.string({
       ignoreStdin: true,
-      description: 'store of the backups: s3://BUCKET/PREFIX or file:///PATH',
+      description: 'location of the backups: s3://BUCKET/PREFIX or file:///PATH',
     }),
   };
   static override flags = {
     ...clusterFlag,
     to: Flags.string({
-      description: 'set the cluster back: to "10 minutes ago", "2026-02-01 10:00", an LSN, or a branch',
+      description:
+        'restore the cluster in place: to "10 minutes ago", "2026-02-01 10:00", an LSN, or a branch',
       helpValue: 'MOMENT|NAME',
       exclusive: ['target-time', 'target-lsn', 'target', 'give-up'],
     }),
@@ -55,7 +54,7 @@ Unencrypted backups lack the files that settings name, such as keys. Encrypted b
       helpValue: 'TIME',
     }),
     'target-lsn': Flags.string({
-      description: 'everything up to this place in the log',
+      description: 'everything up to this LSN',
       helpValue: 'LSN',
       exclusive: ['target-time'],
     }),
@@ -65,8 +64,7 @@ Unencrypted backups lack the files that settings name, such as keys. Encrypted b
       exclusive: ['target-time', 'target-lsn'],
     })(),
     base: Flags.string({
-      description:
-        'begin with this base of the backups (default: the newest before the target that is whole)',
+      description: 'start from this base backup (default: the newest complete one before the target)',
       helpValue: 'ID',
       exclusive: ['to', 'give-up'],
     }),

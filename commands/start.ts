@@ -17,10 +17,9 @@ import { terminalProgress } from '../src/terminal/progress.js';
 
 export default class Start extends ClusterCommand {
   static override summary = 'Start a cluster: its storage nodes and its primary compute.';
-  static override description = `Daemons that do not run yet are started. A server that is not up within --timeout goes on starting, and the exit status is 1, as with pg_ctl; ^C ends the daemons that this
-command started.
+  static override description = `Starts the daemons that are not running yet. As with pg_ctl, a server that is not up within --timeout continues to start, and the exit status is 1. ^C stops the daemons that this command started.
 
---options takes the options of the postmaster: -c NAME=VALUE, --NAME=VALUE, -p PORT (as --port), -N, -B, -S and the like. Settings that the cluster depends on are refused.`;
+--options accepts the postmaster's options: -c NAME=VALUE, --NAME=VALUE, -p PORT (as --port), -N, -B, -S and so on. Settings that the cluster depends on are refused.`;
   static override examples = [
     '<%= config.bin %> start -D ./aurora-data',
     '<%= config.bin %> start -D ./aurora-data -p 5433 -l server.log',
@@ -30,7 +29,7 @@ command started.
     ...newPortFlag,
     ...networkFlags,
     ...waitFlags,
-    ...timeoutFlag('seconds to wait; a server that takes longer goes on starting'),
+    ...timeoutFlag('seconds to wait; a server that takes longer continues to start'),
     ...logFlag,
     username: Flags.string({
       char: 'U',
@@ -45,7 +44,7 @@ command started.
     }),
     'leave-out': lsnFlag({
       description:
-        'for a cluster whose storage nodes stopped at a record that they cannot replay: go on without the record at LSN; its changes are lost. Stop the storage nodes first',
+        'for a cluster whose storage nodes stopped at a record that they cannot replay: skip the record at LSN; its changes are lost. Stop the storage nodes first',
     }),
     ...serverOptionsFlag(),
   };

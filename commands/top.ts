@@ -11,13 +11,9 @@ const PLAIN = { columns: 120, rows: Infinity };
 
 export default class Top extends AuroraCommand {
   static override summary = 'Watch a cluster: its storage nodes and computes, live.';
-  static override description = `For each storage node: its state, how far its log reaches (SCL), committed log that it lacks (LAG) and has not made pages of yet (APPLY LAG), log
-received and records replayed a second, its share of the computes' reads and their average latency, used and free disk space. For each compute: transactions
-a second, the time that a commit waits for the write quorum, WAL written a second, how many block reads shared buffers answer, blocks fetched from
-storage, and sessions. A wider terminal shows more columns, a higher one the curves of the last minutes.
+  static override description = `For each storage node: its state, how far its WAL reaches (SCL), committed WAL that it has not received (LAG) or not yet applied to pages (APPLY LAG), WAL received and records replayed per second, its share of the computes' reads and their average latency, and used and free disk space. For each compute: transactions per second, the time that a commit waits for the write quorum, WAL written per second, the share of block reads that shared buffers answer, blocks fetched from storage, and sessions. A wider terminal shows more columns, and a taller one shows charts of the last minutes.
 
-On a terminal it is drawn anew every --interval seconds until q or ^C. When the output is not a terminal, or with --json, one report follows the other until
-^C. With --once there is one report, of the interval that it took.`;
+On a terminal the screen is redrawn every --interval seconds until q or ^C. If the output is not a terminal, or with --json, reports are printed one after another until ^C. With --once there is a single report, which covers one interval.`;
   static override examples = [
     '<%= config.bin %> top -D ./aurora-data',
     '<%= config.bin %> top -D ./aurora-data --once',

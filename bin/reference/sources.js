@@ -23,7 +23,7 @@ export function treeOf(file) {
   return trees.get(file);
 }
 
-/** [path, text] of all files in these folders whose names end so, sorted. */
+/** [path, text] of all files in these directories whose names end so, sorted. */
 export function filesIn(directories, ending) {
   const found = directories.flatMap((directory) =>
     readdirSync(path.join(ROOT, directory), { recursive: true }).map((name) =>

@@ -6,9 +6,9 @@ import type { BackupReport } from '../../src/cluster/status/backup.js';
 import { printable } from '../../src/engine/printable.js';
 
 export default class BackupCheck extends ClusterCommand {
-  static override summary = 'Check that backups are made, and that their store works.';
+  static override summary = 'Check that backups are being made, and that their destination works.';
   static override description =
-    'Writes, reads, lists and deletes an object in the store, and checks that each object exists that a restore needs. If one is missing, the storage nodes are asked for a new base. Exit status: 0 when current writes could be restored, else 1, also before the first base is complete.';
+    'Writes, reads, lists and deletes a test object, and checks that every object that a restore needs exists. If one is missing, the storage nodes are asked for a new base backup. Exit status: 0 if current writes could be restored, otherwise 1, including before the first base backup is complete.';
   static override examples = ['<%= config.bin %> backup check -D ./aurora-data'];
   static override flags = { ...clusterFlag };
   static override enableJsonFlag = true;
@@ -16,7 +16,7 @@ export default class BackupCheck extends ClusterCommand {
   async run(): Promise<{ notes: readonly string[]; backup: BackupReport | null }> {
     const { flags } = await this.parse(BackupCheck);
     const { url, notes, backup } = await this.cluster(flags.pgdata).backups.check();
-    this.log(`${url} takes, gives, lists and deletes objects`);
+    this.log(`${url} can write, read, list and delete objects`);
     for (const note of notes) this.log(`note: ${note}`);
     if (backup) this.log(backupLine(backup));
     if (backup?.problem) this.log(chalk.red(printable(backup.problem)));

@@ -6,12 +6,12 @@ import { promptPasswords } from '../../src/terminal/progress.js';
 import { DbError } from '../../src/engine/errors.js';
 
 export default class BackupConfigure extends ClusterCommand {
-  static override summary = 'Start backups of a running cluster, or change their settings.';
-  static override description = `Storage nodes archive the log all the time, and copy the pages when a base is due; the computes do nothing. Credentials are read here as every S3 tool reads
-them (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE, AWS_PROFILE) and handed to the storage nodes, which keep them in files that only their owner can read: when keys
-change, run this again. Temporary keys of a cloud are not passed on: each host fetches its own from the source that its environment names.
+  static override summary = 'Enable backups of a running cluster, or change their settings.';
+  static override description = `Storage nodes archive WAL continuously, and copy the pages when a base backup is due; computes are not involved.
 
-Encrypted backups (--encrypt) cannot be restored without the passphrase. Keep it in another place. It is read from ${PASSPHRASE_VARIABLE}, or asked for.`;
+Credentials are read from the usual S3 variables (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE, AWS_PROFILE) and passed to the storage nodes, which keep them in files that only their owner can read. Run this command again when they change. A cloud's temporary credentials are not passed on: each host fetches its own from the source that its environment names.
+
+Encrypted backups (--encrypt) cannot be restored without the passphrase, so keep a copy of it elsewhere. It is read from ${PASSPHRASE_VARIABLE}, or prompted for.`;
   static override examples = [
     '<%= config.bin %> backup configure --to s3://bucket/prefix --encrypt',
     "<%= config.bin %> backup configure --schedule '0 */6 * * *' --retention 90d",
@@ -20,11 +20,12 @@ Encrypted backups (--encrypt) cannot be restored without the passphrase. Keep it
   static override flags = {
     ...clusterFlag,
     to: Flags.string({
-      description: 'store of the backups: s3://BUCKET/PREFIX, or a folder that all hosts have, file:///PATH',
+      description:
+        'destination of the backups: s3://BUCKET/PREFIX, or a directory that all hosts share, file:///PATH',
       helpValue: 'URL',
     }),
     schedule: Flags.string({
-      description: 'schedule of bases, in cron syntax; never: only on request (default: 0 3 * * *)',
+      description: 'schedule of base backups, in cron syntax; never: only on request (default: 0 3 * * *)',
       helpValue: 'CRON',
     }),
     retention: retentionFlag(),

@@ -4,9 +4,9 @@ import { archiveOf, placeArg } from '../../src/cli/backup-flags.js';
 import { basesJson, basesText, type BasesJson } from '../../src/cli/bases-text.js';
 
 export default class BackupList extends ClusterCommand {
-  static override summary = 'List the bases, and the moments that can be restored.';
+  static override summary = 'List the base backups, and the points in time that can be restored.';
   static override description =
-    'A base restores any moment from its newest commit up to the first gap in the log after it. Each object that a base needs is checked; a base that lacks one is named below the table.';
+    'A base backup can restore any point from its newest commit up to the first gap in the WAL that follows it. Every object that it needs is checked; incomplete base backups are listed below the table.';
   static override examples = [
     '<%= config.bin %> backup list -D ./aurora-data',
     '<%= config.bin %> backup list s3://bucket/prefix',

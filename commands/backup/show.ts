@@ -6,10 +6,14 @@ import { baseJson, type BaseJson } from '../../src/cli/bases-text.js';
 import { shortBytes } from '../../src/terminal/units.js';
 
 export default class BackupShow extends ClusterCommand {
-  static override summary = 'Show one base: its contents, and the moments that can be restored from it.';
+  static override summary = 'Show one base backup: its contents, and the points in time that it can restore.';
   static override examples = ['<%= config.bin %> backup show 20260201T030000Z-0_1A2B3C40'];
   static override args = {
-    id: Args.string({ ignoreStdin: true, description: 'the base, as backup list names it', required: true }),
+    id: Args.string({
+      ignoreStdin: true,
+      description: 'the base backup, as "backup list" prints it',
+      required: true,
+    }),
     ...placeArg,
   };
   static override flags = { ...clusterFlag };

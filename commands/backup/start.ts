@@ -6,14 +6,15 @@ import type { BackupReport } from '../../src/cluster/status/backup.js';
 import { terminalProgress } from '../../src/terminal/progress.js';
 
 export default class BackupStart extends ClusterCommand {
-  static override summary = 'Begin a new base now: a copy of the pages that have changed since the last one.';
-  static override description = `Restores from it have less log to replay. Any moment can be restored without it, too, because the log is archived all the time. The command returns at once; with --wait when the base is
-complete.`;
+  static override summary =
+    'Start a base backup now: a copy of the pages that have changed since the last one.';
+  static override description =
+    'A restore from a recent base backup has less WAL to replay. Any point in time can be restored without it, because WAL is archived continuously. The command returns at once, or with --wait when the base backup is complete.';
   static override examples = ['<%= config.bin %> backup start --wait'];
   static override flags = {
     ...clusterFlag,
     wait: Flags.boolean({ char: 'w', description: 'wait until it is complete' }),
-    ...timeoutFlag('seconds to wait; the base goes on by itself', 86_400),
+    ...timeoutFlag('seconds to wait; the base backup continues after that', 86_400),
   };
   static override enableJsonFlag = true;
 
@@ -22,7 +23,7 @@ complete.`;
     const { backups } = this.cluster(flags.pgdata);
     if (!flags.wait) {
       await backups.start();
-      this.log('a new base is begun; see its progress with: aurora status');
+      this.log('a new base backup has started; see its progress with: aurora status');
       return { base: null };
     }
     const meter = terminalProgress((line) => this.log(line));

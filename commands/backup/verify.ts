@@ -18,14 +18,14 @@ export default class BackupVerify extends ClusterCommand {
   static override flags = {
     ...clusterFlag,
     base: Flags.string({
-      description: 'this base (default: the newest)',
+      description: 'this base backup (default: the newest)',
       helpValue: 'ID',
       exclusive: ['all'],
     }),
-    all: Flags.boolean({ description: 'all bases' }),
+    all: Flags.boolean({ description: 'all base backups' }),
     restore: Flags.boolean({
       description:
-        'restore everything into a temporary folder as well, start PostgreSQL there, and check all tables and indexes',
+        'restore everything into a temporary directory as well, start PostgreSQL there, and check all tables and indexes',
     }),
     'run-as': newClusterFlags['run-as'],
   };
@@ -37,7 +37,7 @@ export default class BackupVerify extends ClusterCommand {
     const meter = terminalProgress((line) => this.log(line));
     const verified = await archive.verify({ base: flags.base, all: flags.all, meter });
     for (const { base, objects, bytes } of verified)
-      this.log(`base ${base} and the log after it are whole: ${objects} objects, ${shortBytes(bytes)}`);
+      this.log(`base ${base} and the WAL after it are intact: ${objects} objects, ${shortBytes(bytes)}`);
     if (!flags.restore) return { verified, restored: null };
     const restored = await archive.tryRestore({
       runAs: flags['run-as'],

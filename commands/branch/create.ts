@@ -13,8 +13,8 @@ import { shellWord } from '../../src/cluster/shell-word.js';
 
 export default class BranchCreate extends ClusterCommand {
   static override summary = 'Make a writable copy of the whole database, within a second.';
-  static override description = `Nothing is copied: storage nodes share the pages of both. A branch uses disk space only for pages that changed in it or in its parent since. It has a server, history, replicas
-and backups of its own: every command takes it with --branch NAME. Passwords and settings are those of the moment that it is made from.`;
+  static override description =
+    'Nothing is copied: the branch shares pages with its parent on the storage nodes, and uses disk space only for pages that either of them changes later. It has its own server, history, replicas and backups; every command takes it with --branch NAME. It inherits the passwords and settings of the point in time that it is created from.';
   static override examples = [
     '<%= config.bin %> branch create dev',
     '<%= config.bin %> branch create pr-42 --expires 7d --suspend-after 5m --psql',
@@ -24,7 +24,7 @@ and backups of its own: every command takes it with --branch NAME. Passwords and
   static override flags = {
     ...directoryFlag,
     parent: Flags.string({
-      description: 'branch to copy, optionally at a past moment: BRANCH@TIME or BRANCH@LSN',
+      description: 'branch to copy, optionally at a point in time: BRANCH@TIME or BRANCH@LSN',
       default: MAIN,
       helpValue: 'BRANCH[@MOMENT]',
     }),

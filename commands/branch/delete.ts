@@ -4,9 +4,9 @@ import { branchArg } from '../../src/cli/branch-flags.js';
 import { silentFlag } from '../../src/cli/flags.js';
 
 export default class BranchDelete extends ClusterCommand {
-  static override summary = 'Delete a branch with all that was written in it.';
+  static override summary = 'Delete a branch and everything that was written in it.';
   static override description =
-    'Its sessions are ended. A branch that others were made from can be deleted only after them.';
+    'Its sessions are terminated. If other branches were created from it, delete those first.';
   static override examples = ['<%= config.bin %> branch delete dev -D ./aurora-data'];
   static override args = branchArg;
   static override flags = { ...directoryFlag, ...silentFlag };

@@ -7,7 +7,7 @@ import { tableText } from '../../src/terminal/table.js';
 export default class BranchList extends ClusterCommand {
   static override summary = 'List the branches of a cluster, other than main.';
   static override description =
-    'Own data is the disk space on a storage node that a branch does not share. Expired branches are deleted first.';
+    '"Own data" is the disk space on a storage node that a branch does not share. Expired branches are deleted before the list is made.';
   static override examples = ['<%= config.bin %> branch list -D ./aurora-data'];
   static override flags = { ...directoryFlag };
   static override enableJsonFlag = true;

@@ -3,7 +3,7 @@ import { directoryFlag } from '../../src/cli/command.js';
 import { branchArg, setBackFlags } from '../../src/cli/branch-flags.js';
 
 export default class BranchReset extends ClusterCommand {
-  static override summary = 'Reset a branch to the present state of its parent.';
+  static override summary = 'Reset a branch to the current state of its parent.';
   static override description =
     'Its changes are lost, unless --preserve-under-name keeps them. The branch keeps its name, ports, replicas, idle time, history window, backups, and the settings of "aurora config set"; its sessions are ended.';
   static override examples = ['<%= config.bin %> branch reset dev -D ./aurora-data'];

@@ -4,9 +4,9 @@ import { directoryFlag } from '../../src/cli/command.js';
 import { branchArg, setBackFlags } from '../../src/cli/branch-flags.js';
 
 export default class BranchRestore extends ClusterCommand {
-  static override summary = 'Restore a branch to a moment of itself, its parent or another branch.';
-  static override description = `It keeps all that a reset keeps; its sessions are ended. Its previous state is kept as a branch when it is restored to a moment of its own past, or with
---preserve-under-name. The main branch is set back with "aurora restore --to".`;
+  static override summary = 'Restore a branch to a point in time of itself, its parent or another branch.';
+  static override description =
+    'The branch keeps everything that "aurora branch reset" keeps, and its sessions are terminated. Its previous state is kept as another branch if it is restored from its own history, or with --preserve-under-name. To restore the main branch, use "aurora restore --to".';
   static override examples = [
     '<%= config.bin %> branch restore dev "^self@10 minutes ago" -D ./aurora-data',
     '<%= config.bin %> branch restore staging main --preserve-under-name staging-before -D ./aurora-data',

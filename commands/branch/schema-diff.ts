@@ -5,7 +5,7 @@ import { schemaDiff, type DiffedDatabase, type Side } from '../../src/cluster/sc
 export default class BranchSchemaDiff extends AuroraCommand {
   static override summary = 'Show how the schemas of two branches differ.';
   static override description =
-    'The patch leads from the first to the second, and has all that "pg_dump --schema-only --create" shows. Rows and roles are not compared.';
+    'Prints a patch from the first schema to the second, covering everything that "pg_dump --schema-only --create" shows. Rows and roles are not compared.';
   static override examples = [
     '<%= config.bin %> branch schema-diff main pr-42 -D ./aurora-data',
     '<%= config.bin %> branch schema-diff "main@1 day ago" main --database shop',

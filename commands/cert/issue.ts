@@ -4,9 +4,9 @@ import { identityArgument, issueCertificate } from '../../src/cluster/tls/tool.j
 import type { TlsFiles } from '../../src/net/tls.js';
 
 export default class CertIssue extends AuroraCommand {
-  static override summary = 'Make a certificate for a storage node, compute or tool on another machine.';
+  static override summary = 'Issue a certificate for a storage node, compute or tool on another machine.';
   static override description =
-    'Writes ca.crt, and a file with certificate and private key, into a folder. Take both to the other machine over a secure channel, and name them there as caFile, certFile and keyFile (the second file stands for both).';
+    'Writes two files into a directory: ca.crt, and one with the certificate and its private key. Copy both to the other machine over a secure channel. There, set caFile to the first, and both certFile and keyFile to the second.';
   static override examples = [
     '<%= config.bin %> cert issue -D ./aurora-data node:4 --host 10.0.0.4 --host storage4.example.net -o ./node4',
     '<%= config.bin %> cert issue -D ./aurora-data compute:replica1 -o ./replica1',
@@ -28,7 +28,7 @@ export default class CertIssue extends AuroraCommand {
     }),
     output: Flags.string({
       char: 'o',
-      description: 'folder for the files',
+      description: 'directory for the files',
       required: true,
       helpValue: 'DIR',
     }),

@@ -4,7 +4,7 @@ import type { MemberCertificate } from '../../src/cluster/tls/certificates.js';
 
 export default class CertRenew extends AuroraCommand {
   static override summary =
-    "Give every member of the cluster a new key and certificate, signed by the cluster's own authority.";
+    "Give every member of the cluster a new key and certificate, signed by the cluster's own CA.";
   static override description =
     'Running daemons use the new ones for their next connections, without a restart. "aurora start" renews certificates that have less than a third of their lifetime left.';
   static override examples = ['<%= config.bin %> cert renew -D ./aurora-data'];

@@ -4,8 +4,9 @@ import { computeNameArg, silentFlag, suspendAfterFlag } from '../../src/cli/flag
 
 export default class ComputeSet extends ClusterCommand {
   static override summary = 'Set the idle time after which a compute sleeps.';
-  static override description = `Asleep, PostgreSQL and its daemon are gone and the port stays open: the next client wakes it. The time holds at once, and for later starts.
-Replicas sleep with their primary; a replica's own time counts once it is the primary. It has that of the primary on its host, until it is given another.`;
+  static override description = `While a compute sleeps, PostgreSQL and its daemon are stopped but its port stays open, and the next client wakes it. The new time applies at once, and to later starts.
+
+Replicas sleep with their primary; a replica's own time applies only once it is the primary. Until you set one, it has the time of the primary on its host.`;
   static override examples = [
     '<%= config.bin %> compute set primary --suspend-after 5m --branch dev',
     '<%= config.bin %> compute set primary --suspend-after never',

@@ -17,13 +17,12 @@ import { terminalProgress } from '../../src/terminal/progress.js';
 
 export default class ComputeStart extends ClusterCommand {
   static override summary =
-    'Start one compute of a cluster that runs: its primary, a replica, or one as of a moment.';
-  static override description = `A former primary that a replica has replaced meanwhile comes back as a replica. "aurora start" starts all daemons that do not run.
+    'Start one compute of a running cluster: the primary, a replica, or a point-in-time compute.';
+  static override description = `A former primary that was replaced while it was down comes back as a replica. To start all daemons that are not running, use "aurora start".
 
-With --role replica a compute that does not exist yet is made first, as "aurora replica add" does: nothing is copied for it.
+With --role replica, a compute that does not exist yet is created first, as by "aurora replica add". No data is copied.
 
-With --as-of a new compute shows the databases as they were at that moment, passwords and pg_hba.conf included, whatever their size. It only reads; with --scratch it also takes
-writes, which no other compute sees. It is removed, with its folder, when it is stopped or the time of --expires is over.`;
+With --as-of, a new compute shows the databases, whatever their size, as they were at that time, including passwords and pg_hba.conf. It is read-only; with --scratch it also accepts writes, which no other compute sees. The compute and its directory are removed when it is stopped or expires (--expires).`;
   static override examples = [
     '<%= config.bin %> compute start reader1 -D ./aurora-data',
     '<%= config.bin %> compute start reader2 --role replica -p 5434 -D ./aurora-data',
@@ -38,9 +37,9 @@ writes, which no other compute sees. It is removed, with its folder, when it is 
       helpValue: 'primary|replica',
     })(),
     ...replicaFlags,
-    'as-of': asOfFlag('make a compute that shows this moment of the past'),
+    'as-of': asOfFlag('create a compute that shows this point in time'),
     scratch: Flags.boolean({
-      description: 'with --as-of: take writes, which are gone when it stops',
+      description: 'with --as-of: accept writes, which are lost when it stops',
       default: false,
     }),
     expires: expiresFlag(),

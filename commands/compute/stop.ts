@@ -3,7 +3,7 @@ import { clusterFlag } from '../../src/cli/command.js';
 import { computeNameArg, silentFlag, timeoutFlag, stopModeFlag } from '../../src/cli/flags.js';
 
 export default class ComputeStop extends ClusterCommand {
-  static override summary = 'Stop one compute of a cluster; the rest goes on.';
+  static override summary = 'Stop one compute; the rest of the cluster keeps running.';
   static override description =
     'Stopping the primary causes no failover: start it again, or promote a replica.';
   static override examples = ['<%= config.bin %> compute stop reader1 -D ./aurora-data'];

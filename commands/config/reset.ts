@@ -6,7 +6,7 @@ import { resetAtNextStart } from '../../src/cluster/computes/settings.js';
 export default class ConfigReset extends ConfigCommand {
   static override summary = 'Undo changes of "aurora config set" or ALTER SYSTEM.';
   static override description =
-    'The setting returns to its value in postgresql.conf, else to its default. In a cluster that is stopped this happens with the next start.';
+    'The setting returns to its value in postgresql.conf, or else to its default. If the cluster is stopped, this takes effect at the next start.';
   static override examples = ['<%= config.bin %> config reset work_mem'];
   static override strict = false;
   static override args = {

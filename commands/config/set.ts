@@ -5,8 +5,8 @@ import { DbError } from '../../src/engine/errors.js';
 
 export default class ConfigSet extends ConfigCommand {
   static override summary = 'Change settings of PostgreSQL permanently.';
-  static override description = `Runs ALTER SYSTEM on the primary, which the volume keeps, then reloads the primary and the replicas. Settings that need a restart are named. Settings that the
-cluster depends on (fsync, synchronous_standby_names, ...) cannot be changed.`;
+  static override description =
+    'Runs ALTER SYSTEM on the primary, stores the result in the volume, and reloads the primary and the replicas. Settings that need a restart are listed. Settings that the cluster depends on (fsync, synchronous_standby_names, ...) cannot be changed.';
   static override examples = [
     '<%= config.bin %> config set work_mem=64MB',
     "<%= config.bin %> config set log_min_duration_statement='250ms' log_lock_waits=on",

@@ -8,13 +8,10 @@ import { gossipLines, gossipText } from '../../src/inspect/live/gossip-print.js'
 const REFRESH_MS = 1000;
 
 export default class InspectGossip extends AuroraCommand {
-  static override summary = 'Show what each storage node knows of the others.';
-  static override description = `Storage nodes tell each other of themselves once a second. For each node this prints its view: every member with its state (alive, suspect,
-dead, left after an orderly stop, unknown before the first word of it), incarnation (raised at each start, and when the member contradicts a suspicion),
-epoch, segment-complete LSN, applied, commit and garbage-collection LSN, load, and how old the news are. Views may differ for a moment; LSNs
-lag behind by the age of the news.
+  static override summary = 'Show what each storage node knows about the others.';
+  static override description = `Storage nodes exchange their state once a second. This prints each node's view: every member with its state (alive, suspect, dead, left after a clean stop, or unknown before its first message), incarnation (raised at each start, and when the member refutes a suspicion), epoch, segment-complete LSN, applied, commit and garbage-collection LSNs, load, and the age of the last update. Views may differ briefly, and LSNs lag by that age.
 
-With --watch the views are drawn anew every second until q or ^C; when the output is no terminal, they are printed one after the other.`;
+With --watch the views are redrawn every second until q or ^C. If the output is not a terminal, they are printed one after another.`;
   static override examples = [
     '<%= config.bin %> inspect gossip -D ./aurora-data',
     '<%= config.bin %> inspect gossip -D ./aurora-data --node 2 --json',
@@ -23,7 +20,7 @@ With --watch the views are drawn anew every second until q or ^C; when the outpu
   static override flags = {
     ...clusterFlag,
     node: Flags.string({ description: 'only the view of this storage node', helpValue: 'N' }),
-    watch: Flags.boolean({ char: 'w', description: 'go on showing it every second' }),
+    watch: Flags.boolean({ char: 'w', description: 'refresh it every second' }),
     json: Flags.boolean({ description: 'as one JSON object; with --watch one a line' }),
   };
 

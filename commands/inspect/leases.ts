@@ -5,10 +5,9 @@ import { volumeReport, type LeaseReport } from '../../src/inspect/volume/report.
 
 export default class InspectLeases extends AuroraCommand {
   static override summary = 'Show the leases on history: their holders, and how much they keep.';
-  static override description = `Computes, and tools that work for long, hold leases on history at each storage node: it keeps the log and the page versions that a read at or
-after the lease's LSN needs. A lease that is not renewed runs out.
+  static override description = `Computes and long-running tools hold leases on history at each storage node. The node keeps the WAL and the page versions that a read at or after the lease's LSN needs. A lease expires unless it is renewed.
 
-A lease with a stated purpose holds pages of the past, and no log. It has an end, and goes first when a node's disk runs short.`;
+A lease with a stated purpose keeps old page versions but no WAL. It has a fixed end, and is the first to be revoked when a node's disk fills up.`;
   static override examples = [
     '<%= config.bin %> inspect leases -D ./aurora-data',
     '<%= config.bin %> inspect leases --node 2 --json',

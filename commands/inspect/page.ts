@@ -16,7 +16,7 @@ export default class InspectPage extends AuroraCommand {
   static override summary =
     'Show one page of a relation as storage has it, at any LSN, and the versions that it is built from.';
   static override description = `Prints the decoded page header, line pointers and tuples (of heaps, B-trees, sequences and visibility maps), and the page's
-version chain: the stored image and the log records on top of it. RELATION is a name, which PostgreSQL resolves, or
+version chain: the stored image and the WAL records on top of it. RELATION is a name, which PostgreSQL resolves, or
 SPC/DB/REL in numbers, for which one running storage node is enough.`;
   static override examples = [
     '<%= config.bin %> inspect page -D ./aurora-data --db mydb public.accounts 0',

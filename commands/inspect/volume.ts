@@ -4,9 +4,9 @@ import { volumeText } from '../../src/inspect/volume/print.js';
 import { volumeReport, type VolumeReport } from '../../src/inspect/volume/report.js';
 
 export default class InspectVolume extends AuroraCommand {
-  static override summary = "Show a volume's storage nodes: log, pages, history, disk space.";
-  static override description = `For each node: the log that it has and the epochs that wrote it, how far its pages are and from which LSN on they can be read (the horizon), retention, leases
-on history, used and free disk space, and, where its folder is on this machine, the files of its log.`;
+  static override summary = "Show a volume's storage nodes: WAL, pages, history, disk space.";
+  static override description =
+    'For each node: the WAL that it has and the epochs that wrote it, the LSN up to which its pages are built and the oldest LSN at which they can be read (the horizon), retention, leases on history, used and free disk space, and its WAL files if its directory is on this machine.';
   static override examples = [
     '<%= config.bin %> inspect volume -D ./aurora-data',
     '<%= config.bin %> inspect volume --node 2 --json',

@@ -6,20 +6,12 @@ import { openWalInput, rmgrList, walFilter, type WalInput } from '../../src/insp
 import type { WalSummary } from '../../src/inspect/wal/summary.js';
 
 export default class InspectWal extends AuroraCommand {
-  static override summary = 'Print the log, one line a record, as pg_waldump does.';
-  static override description = `Without PATH it prints the committed log of the running volume that -D or AURORA_HOME names.
-PATH may be the folder of a storage node or the log folder in it (running or not; nothing is changed), or a pg_wal folder, a
-data directory or one segment file of any PostgreSQL 18.
+  static override summary = 'Print WAL, one line per record, as pg_waldump does.';
+  static override description = `Without PATH, prints the committed WAL of the running volume that -D or AURORA_HOME names. PATH may be the directory of a storage node or its "log" subdirectory (the node may be running; nothing is changed), or a pg_wal directory, data directory or segment file of any PostgreSQL 18.
 
-With --verify it prints no records, but replays them and compares each page with the image of it that PostgreSQL put into the record, which
-it does with wal_consistency_checking = all. Replay begins with the pages of --base, a copy of the data directory made while the server
-was stopped; without that, with the pages of the volume or of the stopped node that the log belongs to; else with nothing: then the first image of
-each page is trusted. It prints how many records of each type there were and how many pages were compared, and of each mismatch
-both pages and the record. All records are replayed; --start, --end, --limit and the filters say which are judged.
+With --verify, records are replayed instead of printed, and each page is compared with the image that PostgreSQL put into the record (wal_consistency_checking = all). Replay starts from the pages of --base, a copy of the data directory made while the server was stopped. Without --base it starts from the pages of the volume or stopped node that the WAL belongs to; if there are none, the first image of each page is trusted. The output has the number of records of each type, the number of pages compared, and both pages and the record of each mismatch. All records are replayed; --start, --end, --limit and the filters select those that are checked.
 
-Exit status: 0 at the end that was asked for or at the end of the committed log, 1 when the log ends at an invalid
-record (a torn tail, or simply the end of the log that PostgreSQL has written). With --verify: 0 when all pages compared are as PostgreSQL made
-them, 1 when one is not, a record cannot be decoded or replayed, or there was nothing to compare.`;
+Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WAL ends at an invalid record (a torn tail, or simply the end of what PostgreSQL has written). With --verify: 0 if all compared pages match, 1 if one does not, a record cannot be decoded or replayed, or there was nothing to compare.`;
   static override examples = [
     '<%= config.bin %> inspect wal -D ./aurora-data -n 20',
     '<%= config.bin %> inspect wal -D ./aurora-data --follow --rmgr Heap',
@@ -33,7 +25,7 @@ them, 1 when one is not, a record cannot be decoded or replayed, or there was no
   static override args = {
     path: Args.string({
       ignoreStdin: true,
-      description: "storage node's folder, pg_wal folder or segment file",
+      description: "storage node's directory, pg_wal directory or segment file",
     }),
   };
   static override flags = {
@@ -41,7 +33,7 @@ them, 1 when one is not, a record cannot be decoded or replayed, or there was no
     start: lsnFlag({
       char: 's',
       description:
-        'start at this LSN (default: the first complete record; with --follow, the end of the log)',
+        'start at this LSN (default: the first complete record; with --follow, the end of the WAL)',
     }),
     end: lsnFlag({ char: 'e', description: 'stop at this LSN' }),
     rmgr: Flags.string({
@@ -79,7 +71,7 @@ them, 1 when one is not, a record cannot be decoded or replayed, or there was no
     limit: Flags.integer({
       char: 'n',
       description:
-        'number of records to show; with --follow and no --start, of those before the end of the log',
+        'number of records to show; with --follow and no --start, of those before the end of the WAL',
       helpValue: 'N',
       min: 1,
     }),
@@ -103,7 +95,7 @@ them, 1 when one is not, a record cannot be decoded or replayed, or there was no
       exclusive: ['follow', 'verify', 'stats', 'tps'],
     }),
     tps: Flags.boolean({
-      description: 'transactions and bytes a second, by the time in the log',
+      description: 'transactions and bytes per second, by the timestamps in the WAL',
       exclusive: ['follow', 'verify', 'stats'],
     }),
     quiet: Flags.boolean({ char: 'q', description: 'print no records, only errors' }),
@@ -112,7 +104,7 @@ them, 1 when one is not, a record cannot be decoded or replayed, or there was no
       exclusive: ['follow', 'stats'],
     }),
     base: Flags.string({
-      description: 'with --verify, the data directory that the log was written upon, as it was before',
+      description: 'with --verify, the data directory as it was before the WAL was written',
       helpValue: 'DATADIR',
       dependsOn: ['verify'],
     }),
@@ -157,7 +149,7 @@ async function verify(input: WalInput, given: Given & { base?: string | undefine
   const { terminalProgress } = await import('../../src/terminal/progress.js');
   const progress = terminalProgress(given.note);
   const onProgress = (done: number, total: number | null): void =>
-    progress.report({ what: 'verifying', done: kB(done), total: total && kB(total), unit: 'kB of log' });
+    progress.report({ what: 'verifying', done: kB(done), total: total && kB(total), unit: 'kB of WAL' });
   const report = await verifyWal(input, { ...given, onProgress }).finally(() => progress.end());
   if (!isVerified(report)) process.exitCode = 1;
   await given.write(

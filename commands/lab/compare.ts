@@ -6,16 +6,17 @@ import { chanceText, comparePage, compareResults, type Comparison } from '../../
 import { readResults } from '../../lab/results/results.js';
 
 export default class LabCompare extends AuroraCommand {
-  static override summary = 'Compare two runs of the laboratory: what differs by more than its own rounds?';
+  static override summary =
+    'Compare two laboratory runs, and show what differs by more than their own variation.';
   static override description =
-    'Shows the figures that lie apart: no round of one run is within those of the other. With --all it shows the others, too.';
+    'Shows the figures for which the rounds of the two runs do not overlap. With --all it shows the others too.';
   static override examples = [
     '<%= config.bin %> lab compare ./before ./after',
     '<%= config.bin %> lab compare ./before ./after --out difference.html',
   ];
   static override args = {
-    a: Args.string({ required: true, ignoreStdin: true, description: 'folder of a run' }),
-    b: Args.string({ required: true, ignoreStdin: true, description: 'folder of another run' }),
+    a: Args.string({ required: true, ignoreStdin: true, description: 'directory of a run' }),
+    b: Args.string({ required: true, ignoreStdin: true, description: 'directory of another run' }),
   };
   static override enableJsonFlag = true;
   static override flags = {

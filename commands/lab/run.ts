@@ -16,9 +16,9 @@ const LONG: Plan = { quick: false, rounds: 5, seconds: 10 };
 
 export default class LabRun extends AuroraCommand {
   static override summary = 'Run an experiment: what is a principle of cloud-native databases worth here?';
-  static override description = `Sets up servers of its own in the system's folder for temporary files (TMPDIR), measures them in turns, and removes them, also when it is interrupted. No other cluster is touched.
+  static override description = `Sets up its own servers in the temporary directory (TMPDIR), measures them in turns, and removes them, even when interrupted. No other cluster is touched.
 
-The folder of --out gets report.html with the charts, each chart as a file, and results.json with every single measurement and the machine. "aurora lab compare" compares two such folders. Loads need PostgreSQL's pgbench.`;
+The --out directory receives report.html with the charts, each chart as a file, and results.json with every measurement and a description of the machine. "aurora lab compare" compares two such directories. Workloads need PostgreSQL's pgbench.`;
   static override examples = [
     '<%= config.bin %> lab run quorum --quick',
     '<%= config.bin %> lab run all --out ./before',
@@ -35,7 +35,7 @@ The folder of --out gets report.html with the charts, each chart as a file, and 
   static override flags = {
     quick: Flags.boolean({ description: 'finish within minutes: small data, few points, short loads' }),
     out: Flags.string({
-      description: 'folder for report and results, empty or not there yet (default: lab-TIME)',
+      description: 'directory for the report and results, empty or new (default: lab-TIME)',
       helpValue: 'DIR',
     }),
     rounds: Flags.integer({
@@ -64,7 +64,7 @@ The folder of --out gets report.html with the charts, each chart as a file, and 
       await removeLeftovers(watcher.say);
       if (isInMemory())
         watcher.say(
-          'warning: the temporary folder is in memory, so commits are faster than on any disk: set TMPDIR',
+          'warning: the temporary directory is in memory, so commits are faster than on any disk: set TMPDIR',
         );
       const { signal } = interrupt;
       const results = await runLab({

@@ -13,14 +13,11 @@ import { terminalProgress } from '../../src/terminal/progress.js';
 
 export default class ReplicaAdd extends ClusterCommand {
   static override summary = 'Add a read replica to a cluster and start it.';
-  static override description = `A replica is a PostgreSQL hot standby whose pages and whose log both come from the storage nodes: nothing is copied to make one, whatever the
-size of the database, and the primary has no part in it beyond a checkpoint when the last one is old. It follows the primary within milliseconds and
-takes queries that only read. Vacuum on the primary leaves the rows that its queries see.
+  static override description = `A replica is a PostgreSQL hot standby that gets both its pages and its WAL from the storage nodes. Nothing is copied to create one, whatever the size of the database, and the primary only makes a checkpoint if the last one is old. It follows the primary within milliseconds and accepts read-only queries. VACUUM on the primary keeps the rows that its queries can see.
 
-It lets readers in once transactions of the primary with more than 64 subtransactions that are open meanwhile have ended, as any hot standby. A replica that is not up within
---timeout stays, and comes up by itself; it is removed again if it cannot start, or if ^C interrupts its start.
+Like any hot standby, it accepts connections only after the primary's open transactions with more than 64 subtransactions have ended. A replica that is not up within --timeout is kept, and continues to start. It is removed if it cannot start, or if ^C interrupts its start.
 
-When the primary is gone, the replica with the highest --failover-priority that runs becomes the primary by itself, unless it was added with --no-failover.`;
+If the primary fails, the running replica with the highest --failover-priority takes over automatically, unless it was added with --no-failover.`;
   static override examples = [
     '<%= config.bin %> replica add reader1 -D ./aurora-data',
     '<%= config.bin %> replica add reporting -D ./aurora-data -p 5440 --no-failover -o "-c max_parallel_workers_per_gather=4"',

@@ -6,7 +6,7 @@ import { addressOf, changeFlags, newNodeFlags } from '../../src/cli/storage-flag
 export default class StorageAdd extends ClusterCommand {
   static override summary = 'Add a storage node to a running cluster.';
   static override description =
-    'The node is rebuilt from the others while clients work, and then gets its vote. Run it again when it was interrupted: it goes on.';
+    'The node is rebuilt from the others while clients work, and then gets its vote. If the command is interrupted, run it again to continue.';
   static override examples = [
     '<%= config.bin %> storage add -D ./aurora-data',
     '<%= config.bin %> storage add 7 --zone b',

@@ -7,9 +7,9 @@ import { longAge, shortBytes } from '../../src/terminal/units.js';
 
 export default class StorageConfigure extends ClusterCommand {
   static override summary = 'Show or set how much history all storage nodes keep.';
-  static override description = `Within it, computes can start as of any moment. The window counts while a node runs; "aurora status" says since when there is history.
+  static override description = `A compute can start as of any time within the history window. The window counts only the time that a node is running; "aurora status" shows how far back history reaches.
 
-It holds for all nodes of the cluster at once, and for those that are added later. A node that is down gets it from the others when it is back.`;
+The setting applies at once to all nodes of the cluster, and to those added later. A node that is down receives it from the others when it is back.`;
   static override examples = [
     '<%= config.bin %> storage configure --history-window 1d --history-bytes 20GB',
     '<%= config.bin %> storage configure',
@@ -24,7 +24,7 @@ It holds for all nodes of the cluster at once, and for those that are added late
     const setting = await cluster.storage.configureHistory(wanted);
     const { historyWindowMs, historyBytes, nodes } = setting;
     this.log(
-      `history is kept for ${longAge(historyWindowMs)}, but no more than ${shortBytes(historyBytes)} of log`,
+      `history is kept for ${longAge(historyWindowMs)}, but no more than ${shortBytes(historyBytes)} of WAL`,
     );
     for (const { id, problem, ...own } of nodes)
       if (problem !== null) this.note(`warning: storage ${id}: ${printable(problem)}`);

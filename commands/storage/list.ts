@@ -10,7 +10,7 @@ const COLUMNS: readonly Column<ListedNode>[] = [
   { title: 'member', cell: ({ member }) => member },
   { title: 'pid', cell: ({ pid }) => orDash(pid) },
   { title: 'address', cell: ({ host, port }) => `${host}:${port}` },
-  { title: 'folder', cell: ({ dir }) => dir || '(another host)' },
+  { title: 'directory', cell: ({ dir }) => dir || '(another host)' },
 ];
 
 export default class StorageList extends ClusterCommand {

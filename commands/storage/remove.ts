@@ -6,7 +6,7 @@ import { changeFlags, deleteDataFlag } from '../../src/cli/storage-flags.js';
 export default class StorageRemove extends ClusterCommand {
   static override summary = 'Remove a storage node from a running cluster.';
   static override description =
-    'The others take over its data before it is stopped. Run it again when it was interrupted: it goes on.';
+    'The others take over its data before it is stopped. If the command is interrupted, run it again to continue.';
   static override examples = ['<%= config.bin %> storage remove 2 -D ./aurora-data --delete-data'];
   static override enableJsonFlag = true;
   static override args = { id: Args.string({ description: 'name of the node', required: true }) };

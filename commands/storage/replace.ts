@@ -6,7 +6,7 @@ import { addressOf, changeFlags, deleteDataFlag, newNodeFlags } from '../../src/
 export default class StorageReplace extends ClusterCommand {
   static override summary = 'Replace a storage node, which may be dead, by a new one.';
   static override description =
-    'The new node is added and rebuilt from the others, then the old one is removed. Run it again when it was interrupted: it goes on.';
+    'The new node is added and rebuilt from the others, then the old one is removed. If the command is interrupted, run it again to continue.';
   static override examples = [
     '<%= config.bin %> storage replace 2 -D ./aurora-data',
     '<%= config.bin %> storage replace 2 4 --address 10.0.0.4:5440',

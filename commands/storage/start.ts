@@ -17,10 +17,10 @@ import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
 const JOIN_MS = 5000;
 
 export default class StorageStart extends ClusterCommand {
-  static override summary = 'Start storage nodes: of a cluster, or one alone on another host.';
-  static override description = `With a cluster's directory: the node ID, or all that do not run.
+  static override summary = 'Start storage nodes of a cluster, or a standalone node on another host.';
+  static override description = `With a cluster's directory, starts the node ID, or all nodes that are not running.
 
-With --join: a node alone, in a folder of its own (-D). It gets the list of members from the nodes that it joins, follows them, and becomes a member with "aurora storage add ID --address ADDR:PORT". The folder remembers how it was started: later, -D is enough.`;
+With --join, starts a standalone node in its own directory (-D). It gets the list of members from the nodes that it joins, follows them, and becomes a member with "aurora storage add ID --address ADDR:PORT". The directory remembers these options, so -D is enough for later starts.`;
   static override examples = [
     '<%= config.bin %> storage start 2 -D ./aurora-data',
     '<%= config.bin %> storage start -D ./node4 --node 4 --join 10.0.0.1:5431,10.0.0.2:5431 --listen 10.0.0.4:5440 --secret-file ./secret --volume 0d5f...',
@@ -85,7 +85,7 @@ With --join: a node alone, in a folder of its own (-D). It gets the list of memb
       const { pid } = await joinLoneNode(path.resolve(dir), node, flags.timeout * 1000);
       say(`storage node started (PID: ${pid})`);
       if (!(await hasJoined(path.resolve(dir), JOIN_MS)))
-        this.note(`warning: no member answers at ${flags.join} yet; the node goes on asking`);
+        this.note(`warning: no member answers at ${flags.join} yet; the node keeps trying`);
       return;
     }
     if (isLoneNode(dir)) {

@@ -16,7 +16,7 @@ const EXIT_NOT_RUNNING = 3;
 export default class StorageStatus extends ClusterCommand {
   static override summary = 'Show the state of storage nodes: position, vote, rebuild, disk.';
   static override description =
-    'Exit status: 0 all named nodes run, 3 at least one does not. -D is a cluster, or the folder of a node alone on this host.';
+    'Exit status: 0 if all named nodes are running, 3 if at least one is not. -D is the directory of a cluster, or of a standalone node on this host.';
   static override examples = [
     '<%= config.bin %> storage status -D ./aurora-data',
     '<%= config.bin %> storage status 4 --json',

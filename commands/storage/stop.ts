@@ -7,9 +7,9 @@ import { DbError } from '../../src/engine/errors.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
 
 export default class StorageStop extends ClusterCommand {
-  static override summary = 'Stop storage nodes: of a cluster, or one alone on this host.';
+  static override summary = 'Stop storage nodes of a cluster, or a standalone node on this host.';
   static override description =
-    'Commits go on as long as a write quorum of nodes runs; without an ID all of the cluster are stopped.';
+    "Commits continue as long as a write quorum of nodes is running. Without an ID, all of the cluster's nodes are stopped.";
   static override examples = [
     '<%= config.bin %> storage stop 2 -D ./aurora-data',
     '<%= config.bin %> storage stop -D ./node4',

@@ -5,10 +5,9 @@ import { HOST_PARTS } from '../../src/cluster/hosts/join/token.js';
 
 export default class TokenCreate extends AuroraCommand {
   static override summary = 'Print the command with which another host joins the cluster.';
-  static override description = `The token is for one host, and for some time. Any host that has it can become a full member of the cluster, with its secret and its certificate authority: pass it on as you would a
-password. Storage nodes forget it when they are started anew.
+  static override description = `The token is valid for one host and a limited time. Any host that has it can become a full member of the cluster, and receives its secret and its CA, so treat it like a password. Storage nodes forget it when they are restarted.
 
-Without --storage and --compute the host gets both: a storage node with a copy of all data, and a compute, which is a replica and may become the primary.`;
+Without --storage or --compute the host gets both: a storage node with a copy of all data, and a compute, which is a replica and may become the primary.`;
   static override examples = [
     '<%= config.bin %> token create -D ./aurora-data',
     '<%= config.bin %> token create --storage --ttl 600',

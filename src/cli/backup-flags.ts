@@ -21,7 +21,7 @@ export const retentionFlag = Flags.custom<number>({
 
 export const maxLagFlag = Flags.custom<number>({
   description:
-    'most log to keep while the store is unreachable, e.g. 20GB (default: 4GB); at most half of the available disk space',
+    'maximum WAL to keep while the store is unreachable, e.g. 20GB (default: 4GB); at most half of the available disk space',
   helpValue: 'SIZE',
   parse: async (input) => {
     const bytes = bytesOf(input);

@@ -26,7 +26,7 @@ export const branchFlag = {
   }),
 };
 
-/** Flags of commands that work on any branch: parse() replaces the cluster's folder with the branch's. */
+/** Flags of commands that work on any branch: parse() replaces the cluster's directory with the branch's. */
 export const clusterFlag = { ...directoryFlag, ...branchFlag };
 
 /** Shells' exit status for a program that a signal ended. */
@@ -89,7 +89,7 @@ export abstract class AuroraCommand extends Command {
     return parsed;
   }
 
-  /** Gives the directory of the branch that --branch names. Throws USAGE_NO_CLUSTER, BRANCH_UNKNOWN, BRANCH_UNFINISHED. */
+  /** Returns the directory of the branch that --branch names. Throws USAGE_NO_CLUSTER, BRANCH_UNKNOWN, BRANCH_UNFINISHED. */
   protected async enterBranch(dir: string | undefined, name: string): Promise<string> {
     const { SERVER_VARIABLES } = await import('../psql/as-of.js');
     // A command for a branch must not reach the server that the shell's environment names.
@@ -131,7 +131,7 @@ export abstract class AuroraCommand extends Command {
   }
 
   /**
-   * Gives the arguments of a command that takes any number of them. Throws USAGE_OPTION for a word that starts with
+   * Returns the arguments of a command that takes any number of them. Throws USAGE_OPTION for a word that starts with
    * "-".
    */
   protected words(argv: readonly unknown[]): string[] {

@@ -98,7 +98,7 @@ export const SLOT_COLUMNS: readonly Column<SlotStatus>[] = [
   { title: 'behind', rank: 3, cell: ({ behindBytes }) => shortBytes(behindBytes) },
   {
     title: 'holds',
-    cell: (slot) => `${shortBytes(slot.heldBytes)} of log, ${slot.heldTransactions} transactions`,
+    cell: (slot) => `${shortBytes(slot.heldBytes)} of WAL, ${slot.heldTransactions} transactions`,
   },
   { title: 'lost after', cell: ({ safeBytes }) => shortBytes(safeBytes) },
 ];
@@ -113,7 +113,7 @@ export const POINT_IN_TIME_COLUMNS: readonly Column<ComputeReport>[] = [
   { title: 'ends', cell: ({ past }) => orDash(past?.expiresAt.replace(/\.\d+/, '')) },
 ];
 
-/** One line for each compute that shows a moment of the past. */
+/** One line for each compute that shows a point in time. */
 export function pointInTimeTable(computes: readonly ComputeReport[]): string {
   return tableText(POINT_IN_TIME_COLUMNS, computes);
 }

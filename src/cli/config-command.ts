@@ -30,7 +30,7 @@ const INSUFFICIENT_PRIVILEGE = '42501';
 /** -D and the connection flags. */
 export const configFlags = { ...clusterFlag, ...clientFlags };
 
-/** Gives the cluster of -D or AURORA_HOME, if the session is with its server. */
+/** Returns the cluster of -D or AURORA_HOME, if the session is with its server. */
 export function clusterOf(flags: { pgdata?: string | undefined }, { host, port }: pg.Client): string | null {
   const root = flags.pgdata ?? process.env['AURORA_HOME'];
   const ours = defaultServer(root);
@@ -92,7 +92,7 @@ export abstract class ConfigCommand extends AuroraCommand {
       this.note(`note: no loaded library defines ${unchecked.join(', ')}: set without a check`);
     if (changes.some(({ name, value }) => name === 'wal_level' && value?.toLowerCase() === 'logical'))
       this.note(
-        'note: with wal_level=logical an UPDATE logs the whole new row: several times as much log for wide rows',
+        'note: with wal_level=logical an UPDATE logs the whole new row: several times as much WAL for wide rows',
       );
     if (restart.length > 0)
       this.log(`a restart is needed for ${restart.join(', ')}: ${await restartAdvice(root)}`);

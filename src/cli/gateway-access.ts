@@ -1,4 +1,4 @@
-/** A gateway's access to a volume (id, secret, TLS, nodes): from a cluster's folder, a storage node's, or flags. */
+/** A gateway's access to a volume (id, secret, TLS, nodes): from a cluster's directory, a storage node's, or flags. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { FollowedBranch } from '../cluster/branches/follow.js';

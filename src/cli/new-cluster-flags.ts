@@ -56,7 +56,7 @@ export const newClusterFlags = {
     description: "encrypt the traffic between daemons, with a certificate authority of the cluster's own",
   }),
   'tls-ca': Flags.string({
-    description: 'the same with given certificates: file with those of the authorities (PEM)',
+    description: 'the same with given certificates: file with the CA certificates (PEM)',
     helpValue: 'FILE',
     dependsOn: ['tls-cert', 'tls-key'],
     exclusive: ['tls'],

@@ -51,7 +51,7 @@ export abstract class PostgresProgram extends AuroraCommand {
     await runToItsEnd(program, args, env);
   }
 
-  /** Gives the branch's directory, and starts its server as psql does. Throws USAGE_CONNECTION, and as ensureRunning. */
+  /** Returns the branch's directory, and starts its server as psql does. Throws USAGE_CONNECTION, and as ensureRunning. */
   private async runningBranch(
     home: string | undefined,
     branch: string,

@@ -1,9 +1,9 @@
-/** Runs psql against the cluster of a folder. Modules are loaded on demand, so that a session starts at once. */
+/** Runs psql against the cluster of a directory. Modules are loaded on demand, so that a session starts at once. */
 
 import { withHintFields } from './branch-hints.js';
 
 /**
- * `root`: the cluster or branch to use when no server is named; empty: none. `forBranch`: rewrites hints. Gives psql's
+ * `root`: the cluster or branch to use when no server is named; empty: none. `forBranch`: rewrites hints. Returns psql's
  * exit status.
  */
 export async function runPsqlOn(
@@ -24,7 +24,7 @@ export async function runPsqlOn(
   return runPsql(argv, processIo(), () => defaultServer(root), cluster, past);
 }
 
-/** Gives the value of --branch in psql's arguments. */
+/** Returns the value of --branch in psql's arguments. */
 export async function branchIn(argv: string[]): Promise<string | undefined> {
   // Abbreviated, too, as psql takes its options.
   if (!argv.some((text) => text.startsWith('--b'))) return undefined;

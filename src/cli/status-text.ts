@@ -53,7 +53,7 @@ export function statusText(report: ClusterReport): string {
   const history = oldestHistory(report);
   if (history?.since) {
     const since = formatMicros(microsOf(new Date(history.since)));
-    lines.push(`history since ${since}, ${shortBytes(history.bytes)} of log`);
+    lines.push(`history since ${since}, ${shortBytes(history.bytes)} of WAL`);
   }
   if (!volume.settled)
     lines.push(`members: generation ${volume.generation}, which no primary has confirmed yet`);
@@ -105,7 +105,7 @@ function connectLine({ computes, endpoints }: ClusterReport): string {
     : 'connection strings: aurora status --dsn --to writer|reader|any';
 }
 
-/** Gives the history of the node that keeps the most. */
+/** Returns the history of the node that keeps the most. */
 function oldestHistory({ storage }: ClusterReport): Node['history'] {
   const kept = storage.flatMap(({ history }) => (history?.since ? [history] : []));
   return kept.reduce<Node['history']>((a, b) => (a?.since && a.since <= b.since! ? a : b), null);

@@ -22,7 +22,7 @@ export const newNodeFlags = {
   }),
 };
 
-/** Credentials of a process without a cluster's folder, for the members that --join names. */
+/** Credentials of a process without a cluster's directory, for the members that --join names. */
 export const volumeFlags = {
   'secret-file': Flags.string({
     description: "file with the cluster's secret",
@@ -42,7 +42,7 @@ export const volumeFlags = {
 };
 
 export const deleteDataFlag = {
-  'delete-data': Flags.boolean({ description: 'delete the folder of the removed node' }),
+  'delete-data': Flags.boolean({ description: 'delete the directory of the removed node' }),
 };
 
 /** Throws USAGE_ADDRESS. */
@@ -73,7 +73,7 @@ export const historyFlags = {
     },
   })(),
   'history-bytes': Flags.custom<number>({
-    description: 'most log that history may span, e.g. 20GB',
+    description: 'maximum WAL that history may span, e.g. 20GB',
     helpValue: 'SIZE',
     parse: async (input) => {
       const bytes = measure(input, SIZE_UNITS);

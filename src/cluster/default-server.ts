@@ -1,4 +1,4 @@
-/** The server of a cluster's folder, for clients that name no other. */
+/** The server of a cluster's directory, for clients that name no other. */
 import { DbError } from '../engine/errors.js';
 import type { DefaultServer } from '../psql/connection/options.js';
 import { Cluster } from './directory/cluster.js';

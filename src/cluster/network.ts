@@ -43,7 +43,7 @@ export function networkOf(listen: string | undefined, advertise: string | undefi
   return { listen: address, advertise: endpoint.host, storagePort: endpoint.port };
 }
 
-/** Gives the address that a storage node of this host listens on. */
+/** Returns the address that a storage node of this host listens on. */
 export function bindHost(network: Network | undefined, host: string): string {
   return network?.listen ?? host;
 }
@@ -108,7 +108,7 @@ function notAnAddress(text: string): DbError {
 }
 
 /**
- * Gives a name for this host's compute. It follows the advertised address, which is unique in the cluster, unlike the
+ * Returns a name for this host's compute. It follows the advertised address, which is unique in the cluster, unlike the
  * host name.
  */
 export function nameOfHost({ advertise }: Network): string {

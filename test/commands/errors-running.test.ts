@@ -171,7 +171,7 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
           args: ['start'],
           status: 1,
           says: /server did not start in time: it waits for storage nodes: 1 of 3 are connected, 2 are needed/,
-          hint: /It goes on starting/,
+          hint: /It continues to start/,
         },
         aurora(['start', '-t', '2'], here()),
       );

@@ -140,7 +140,7 @@ describe('among the point-in-time commands,', function () {
     );
     assert.match(
       started,
-      /compute "clone" started on port \d+\nThis is .*\nIt takes writes, which no other compute sees/,
+      /compute "clone" started on port \d+\nThis is .*\nIt accepts writes, which no other compute sees/,
     );
     const status = JSON.parse(await said(run(['status', '--json']))) as ClusterReport;
     assert.deepEqual(

@@ -85,7 +85,7 @@ describe('aurora storage', function () {
       { env: { AURORA_HOME: root } },
     );
     assert.equal(status, 0, stderr);
-    assert.equal(stdout, 'history is kept for 36 h, but no more than 20 GB of log\n');
+    assert.equal(stdout, 'history is kept for 36 h, but no more than 20 GB of WAL\n');
     assert.match(stderr, /^warning: storage 2: cannot connect/);
     await ok('storage', 'start', '2');
     await eventually('storage node 2 has the setting', async () => {
@@ -94,10 +94,10 @@ describe('aurora storage', function () {
     });
     assert.match(
       await ok('storage', 'configure', '--history-window', '2d'),
-      /^history .* 2 d, .* 20 GB of log$/m,
+      /^history .* 2 d, .* 20 GB of WAL$/m,
     );
     await fails(/invalid history window "5"/, 'storage', 'configure', '--history-window', '5');
-    assert.match(await ok('status'), /^history since 20\d\d-\d\d-\d\d \S+, [\d.]+ \w?B of log$/m);
+    assert.match(await ok('status'), /^history since 20\d\d-\d\d-\d\d \S+, [\d.]+ \w?B of WAL$/m);
     const { history } = (await report()).storage[0]!;
     assert.ok(Date.parse(history!.since!) <= Date.now() && history!.bytes > 0);
   });

@@ -167,7 +167,7 @@ describe('a cluster on three hosts', function () {
     await hosts!.move(primaryHost);
     await assert.rejects(
       hosts!.aurora(primaryHost, 'start'),
-      /does not have the address 10\.66\.0\.\d any more[^]*join anew.*aurora storage remove \d && aurora replica remove /,
+      /does not have the address 10\.66\.0\.\d any more[^]*join again.*aurora storage remove \d && aurora replica remove /,
     );
   });
 });

@@ -77,7 +77,7 @@ describe('e2e: in changes of membership,', function () {
       onOutput: (text) => text.includes('joins') && kill(),
     });
     assert.equal(killed.status, null);
-    assert.match(await storage('add', '4'), /going on[^]*storage node 4 added: 4 copies/);
+    assert.match(await storage('add', '4'), /continuing[^]*storage node 4 added: 4 copies/);
     await endLoad(20);
     assert.equal(
       await members(),

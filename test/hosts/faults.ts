@@ -34,9 +34,12 @@ export const fullDisk = withFaultIo('', async (hosts, io) => {
     io.setRoom(0);
     tookMs = await timed(() => failedOver(hosts, 2, 1));
   });
-  assert.match(await type(hosts, 2, 'aurora status --check', 1), /hint: Make room on 10\.66\.0\.1\b/);
+  assert.match(
+    await type(hosts, 2, 'aurora status --check', 1),
+    /hint: Free some disk space on 10\.66\.0\.1\b/,
+  );
   // The first host has run no command since the last one joined, and cannot store that now.
-  assert.match(await type(hosts, 1, 'aurora status --check', 1), /hint: Make room on this host/);
+  assert.match(await type(hosts, 1, 'aurora status --check', 1), /hint: Free some disk space on this host/);
   io.heal();
   const start = /Start it: (.*)/.exec((await hosts.shell(1, 'aurora status')).output);
   if (start) await type(hosts, 1, start[1]!);
@@ -44,7 +47,10 @@ export const fullDisk = withFaultIo('', async (hosts, io) => {
   await type(hosts, 1, 'aurora promote compute1');
   io.setRoom(0);
   await failedOver(hosts, 2, 1);
-  assert.match(await type(hosts, 1, 'aurora status --check', 1), /hint: Make room on 10\.66\.0\.1\b/);
+  assert.match(
+    await type(hosts, 1, 'aurora status --check', 1),
+    /hint: Free some disk space on 10\.66\.0\.1\b/,
+  );
   await type(hosts, 1, 'aurora stop');
   return [["the primary's disk is full: until a replica has taken over", seconds(tookMs)]];
 });

@@ -35,7 +35,7 @@ export async function checkBackups(root: string): Promise<BackupCheck> {
     reported.base && (lost !== null || !survey.whole.some(({ base }) => base.id === reported.base?.id));
   if (isUpdate && reported.problem === null && !reported.making) {
     await startBase(root);
-    notes.push('the storage nodes are asked for a new base');
+    notes.push('the storage nodes are asked for a new base backup');
   }
   const newest = survey.whole.at(-1)?.base;
   const base = newest ? { id: newest.id, lsn: formatLsn(newest.lsn), startedAt: newest.startedAt } : null;

@@ -55,7 +55,7 @@ export async function configureBackup(
         copy: before.volume,
       };
       const isThere = (await recoverVolumeFacts(store, own)) !== null;
-      // Only --to begins anew in an empty place, and encrypted backups stay so.
+      // Only --to begins again in an empty place, and encrypted backups stay so.
       if (!isThere && choice.to === undefined) throw volumeGone(store, volumeId);
       encrypt ||= !isThere && before.key !== null;
     }

@@ -72,7 +72,7 @@ export interface TriedRestore {
 }
 
 /**
- * Restores everything into a temporary folder, and lets PostgreSQL check its tables there: the only real proof of a
+ * Restores everything into a temporary directory, and lets PostgreSQL check its tables there: the only real proof of a
  * backup. Throws BACKUP_DAMAGED, and as restoreCluster().
  */
 export async function tryRestore(

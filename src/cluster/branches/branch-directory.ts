@@ -1,5 +1,5 @@
 /**
- * The folder of a branch on this host, with a manifest, computes and sockets of its own: made, found by the branch's
+ * The directory of a branch on this host, with a manifest, computes and sockets of its own: made, found by the branch's
  * name, removed.
  */
 import { existsSync, promises as fs } from 'node:fs';
@@ -24,7 +24,7 @@ import { BranchRegistry, MAIN } from './registry.js';
 
 const STOP_MS = 30_000;
 
-/** Gives a new branch's first configuration: the present voters. */
+/** Returns a new branch's first configuration: the present voters. */
 function firstOf({ members, writeQuorum, readQuorum }: Configuration): Configuration {
   return { generation: 1, members: members.filter(({ voter }) => voter), writeQuorum, readQuorum };
 }
@@ -42,7 +42,7 @@ export function originOf({ volume, computes }: Manifest, { configuration }: Volu
   return { volume, configuration: firstOf(configuration), compute: computes[0]?.name ?? usual };
 }
 
-/** Gives the folder of a volume that exists, and makes it if this host has none yet. */
+/** Returns the directory of a volume that exists, and makes it if this host has none yet. */
 export async function ensureDirectory(home: string, volumeId: string): Promise<string> {
   const root = branchDirectory(clusterLayout(home), volumeId);
   if (existsSync(clusterLayout(root).manifest)) return root;
@@ -51,7 +51,7 @@ export async function ensureDirectory(home: string, volumeId: string): Promise<s
   return root;
 }
 
-/** Makes a branch's folder as `aurora join` makes a cluster's: with a compute, and storage nodes that others start. */
+/** Makes a branch's directory as `aurora join` makes a cluster's: with a compute, and storage nodes that others start. */
 export async function makeDirectory(
   home: string,
   volumeId: string,
@@ -61,7 +61,7 @@ export async function makeDirectory(
   const root = branchDirectory(clusterLayout(home), volumeId);
   const isOfNodes = Cluster.use(home, ({ manifest }) => manifest.cluster.firstVolume.volumeId === volumeId);
   const layout = clusterLayout(root);
-  // A killed command may have left an unfinished folder.
+  // A killed command may have left an unfinished directory.
   if (!existsSync(layout.manifest)) await fs.rm(root, { recursive: true, force: true });
   const { pgBindir, runAs } = volume;
   const install =
@@ -111,7 +111,7 @@ export async function makeDirectory(
 }
 
 /**
- * Links secret and certificates. The links are relative, so that they hold when the cluster's folder is moved or
+ * Links secret and certificates. The links are relative, so that they hold when the cluster's directory is moved or
  * copied.
  */
 async function linkToHome(layout: ClusterLayout, home: string): Promise<void> {
@@ -122,19 +122,19 @@ async function linkToHome(layout: ClusterLayout, home: string): Promise<void> {
     await fs.symlink(path.relative(layout.root, shared), own);
 }
 
-/** Removes a branch's folder. No daemon may run in it. */
+/** Removes a branch's directory. No daemon may run in it. */
 export async function removeDirectory(root: string): Promise<void> {
   if (existsSync(clusterLayout(root).manifest)) {
     const socketDir = Cluster.use(root, ({ manifest }) => manifest.volume.socketDir);
     unlinkSockets(clusterLayout(root), socketDir);
-    // A private folder where the branch's path is too long for sockets.
+    // A private directory where the branch's path is too long for sockets.
     const sockets = path.dirname(socketDir);
     if (sockets !== clusterLayout(root).root) await fs.rm(sockets, { recursive: true, force: true });
   }
   await fs.rm(root, { recursive: true, force: true });
 }
 
-/** Stops a branch's computes, if any run. Its folder may be unfinished. */
+/** Stops a branch's computes, if any run. Its directory may be unfinished. */
 export async function stopComputes(root: string): Promise<void> {
   try {
     await stopCluster({ root, mode: 'fast', timeoutMs: STOP_MS, wait: true });
@@ -151,14 +151,14 @@ export interface BranchAt {
   readonly moment: Moment | null;
 }
 
-/** The folder of the cluster that `root` is, or is a branch of. Throws CLUSTER_MISSING. */
+/** The directory of the cluster that `root` is, or is a branch of. Throws CLUSTER_MISSING. */
 export function homeOf(root: string): string {
   return Cluster.use(root, ({ layout, manifest }) =>
     manifest.volume.isBranch ? homeOfBranch(layout) : layout.root,
   );
 }
 
-/** Gives the folder of a branch's computes, which commands take with -D. Throws BRANCH_UNKNOWN, BRANCH_UNFINISHED. */
+/** Returns the directory of a branch's computes, which commands take with -D. Throws BRANCH_UNKNOWN, BRANCH_UNFINISHED. */
 export function rootOfBranch(root: string, name: string): string {
   const home = homeOf(root);
   if (name === MAIN) return home;
@@ -180,7 +180,7 @@ export function parseBranchAt(text: string): BranchAt {
     : { name: text.slice(0, at), moment: parseMoment(text.slice(at + 1), new Date()) };
 }
 
-/** The name of the branch whose folder `root` is. */
+/** The name of the branch whose directory `root` is. */
 export function nameOfRoot(root: string): string {
   const home = homeOf(root);
   const { root: directory } = clusterLayout(root);

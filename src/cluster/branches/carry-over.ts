@@ -7,7 +7,7 @@ import { unassignedPort } from '../directory/cluster-ports.js';
 import { computesDirectory } from '../directory/compute-directories.js';
 import { clusterLayout } from '../directory/layout.js';
 
-/** Gives `to` the computes of `from`, with their roles, ports and options. None of its own may run. Safe to repeat. */
+/** Returns `to` the computes of `from`, with their roles, ports and options. None of its own may run. Safe to repeat. */
 export async function copyComputes(from: string, to: string): Promise<void> {
   const computes = Cluster.use(from, ({ manifest }) =>
     manifest.computes.map((compute) => ({ ...compute, options: manifest.computeOptions(compute.name) })),

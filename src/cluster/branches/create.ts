@@ -1,6 +1,6 @@
 /**
  * Making a branch. Its storage nodes share the pages of the branch that it comes from, so nothing is copied but
- * a little metadata; then it has a folder with a manifest of its own, as any cluster, and a compute.
+ * a little metadata; then it has a directory with a manifest of its own, as any cluster, and a compute.
  */
 import { randomUUID } from 'node:crypto';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
@@ -22,7 +22,7 @@ import { BranchRegistry, type Branch } from './registry.js';
 const MAKE_MS = 60_000;
 
 export interface CreateBranchOptions {
-  /** The folder of the cluster, or of any of its branches. */
+  /** The directory of the cluster, or of any of its branches. */
   readonly root: string;
   readonly name: string;
   readonly from: BranchAt;
@@ -38,7 +38,7 @@ export interface CreateBranchOptions {
 
 export interface CreatedBranch {
   readonly branch: Branch;
-  /** Its folder, for every command's -D. */
+  /** Its directory, for every command's -D. */
   readonly root: string;
   readonly port: number;
   /** Null unless a wrong clock bears on the time that was asked for. */
@@ -72,7 +72,7 @@ export function makeBranch(home: string, options: CreateBranchOptions): Promise<
   return moment === null ? make(root) : inHistory(root, moment, make, options.progress);
 }
 
-/** `parent`: the folder of the branch whose pages it shares. */
+/** `parent`: the directory of the branch whose pages it shares. */
 async function makeFrom(home: string, parent: string, options: CreateBranchOptions): Promise<CreatedBranch> {
   const { name, from, expiresAt, port, isAwaited, suspendAfterMs } = options;
   const volumeId = randomUUID();
@@ -164,7 +164,7 @@ async function momentOf(
   };
 }
 
-/** Gives an LSN that covers all commits so far, whatever clocks say. Nodes wait until they know it to be committed. */
+/** Returns an LSN that covers all commits so far, whatever clocks say. Nodes wait until they know it to be committed. */
 async function present(nodes: NodeClients): Promise<Moment> {
   const tails = await nodes.ask((client) => client.logTail(ASK_TIMEOUT_MS));
   return { kind: 'lsn', lsn: lsn(Math.max(...tails.map(({ value }) => value?.recordEnd ?? 0))) };

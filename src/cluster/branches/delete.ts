@@ -38,7 +38,7 @@ export interface DeleteBranchOptions {
 }
 
 /**
- * Deletes a branch: its computes end, the storage nodes drop its volume, its folder and name go last. A state that a
+ * Deletes a branch: its computes end, the storage nodes drop its volume, its directory and name go last. A state that a
  * restore has kept is deleted even while others share its pages, as main does. Throws BRANCH_UNKNOWN,
  * BRANCH_PROTECTED, BRANCH_HAS_CHILDREN, CLUSTER_BUSY, INSPECT_NO_NODE.
  */
@@ -164,7 +164,7 @@ export async function discardBranch(home: string, branch: Branch, nodes: NodeCli
   await changeBranches(home, (registry) => registry.remove(branch));
 }
 
-/** Renames a branch; its folder, sockets and port stay. Throws BRANCH_UNKNOWN, BRANCH_EXISTS, USAGE_BRANCH_NAME. */
+/** Renames a branch; its directory, sockets and port stay. Throws BRANCH_UNKNOWN, BRANCH_EXISTS, USAGE_BRANCH_NAME. */
 export function renameBranch(root: string, name: string, newName: string): Promise<void> {
   return change(root, name, { name: newName });
 }
@@ -199,7 +199,7 @@ const GIVE_UP_MS = 60_000;
 const NO_HISTORY = { timeMs: 1, bytes: 1 };
 
 /**
- * Gives up a branch that others share pages with. The storage nodes keep its volume, and the pages that those read.
+ * Returns up a branch that others share pages with. The storage nodes keep its volume, and the pages that those read.
  * All else is dropped as a server drops a database: in its log. The caller holds the lock of changes; the next call
  * resumes one that was interrupted. Throws CLUSTER_*, QUORUM_LOST.
  */

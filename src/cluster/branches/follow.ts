@@ -27,7 +27,7 @@ export class FollowedBranch {
     });
   }
 
-  /** Gives its volume. `askHosts`: take over the changes of other hosts first, which costs a connection to each node. */
+  /** Returns its volume. `askHosts`: take over the changes of other hosts first, which costs a connection to each node. */
   async volumeId(askHosts: boolean): Promise<string | null> {
     if (askHosts) await followBranches(this.home);
     return this.current?.volumeId ?? null;

@@ -6,7 +6,7 @@ import { shellWord } from '../shell-word.js';
 import { homeOf, nameOfRoot, rootOfBranch } from './branch-directory.js';
 import { BranchRegistry, isOfLine, MAIN, type Branch } from './registry.js';
 
-/** Runs `work` with the folder `root` and, while the moment is too old there, with those of its former states. */
+/** Runs `work` with the directory `root` and, while the moment is too old there, with those of its former states. */
 export async function inHistory<T>(
   root: string,
   moment: Moment,

@@ -168,7 +168,7 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
         'most storage nodes must take part when another branch becomes the main one',
         {
           reaction: 'usage',
-          hint: 'Look at them with: aurora storage status',
+          hint: 'Check them with: aurora storage status',
         },
       );
     return;

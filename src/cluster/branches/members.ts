@@ -25,7 +25,7 @@ export function withBranches<O extends ChangeOptions, R>(
 }
 
 /**
- * Gives each branch the cluster's voters. `without`: a node that is about to be removed; data of a branch that only it
+ * Returns each branch the cluster's voters. `without`: a node that is about to be removed; data of a branch that only it
  * has must be elsewhere by then. Throws MEMBER_*, CLUSTER_*, QUORUM_LOST.
  */
 async function followClusterMembers(options: ChangeOptions, without?: string): Promise<void> {
@@ -49,7 +49,7 @@ async function followClusterMembers(options: ChangeOptions, without?: string): P
     if (joining.length + leaving.length === 0) continue;
     progress?.(isGivenUp ? 'a branch that was given up follows' : `branch "${name}" follows`);
     const change = { ...options, root, progress: undefined };
-    // The computes in the cluster's own folder write in the main branch.
+    // The computes in the cluster's own directory write in the main branch.
     await whileWritten(name === MAIN ? home : root, options.timeoutMs, async () => {
       for (const { id, host, port, zone } of joining)
         await addStorageNode({ ...change, id, zone, at: { host, port } });
@@ -80,7 +80,7 @@ async function assertAllKnown(home: string, node: string): Promise<void> {
       `storage node ${node} has copies of ${others.size} branches that this host does not know`,
       {
         reaction: 'usage',
-        hint: 'Run "aurora branch list" on the host that made them, which announces them to the others. With --force the node goes all the same, and those branches have one copy fewer.',
+        hint: 'Run "aurora branch list" on the host that made them, which announces them to the others. With --force the node is removed anyway, and those branches have one copy fewer.',
       },
     );
   });

@@ -57,7 +57,7 @@ export class BranchRegistry {
     private readonly layout: ClusterLayout,
   ) {}
 
-  /** `home`: the cluster's folder. */
+  /** `home`: the cluster's directory. */
   static use<T>(home: string, work: (registry: BranchRegistry) => T): T {
     const layout = clusterLayout(home);
     const db = openSqlite(layout.manifest, { fileMustExist: true });
@@ -124,7 +124,7 @@ export class BranchRegistry {
 
   /**
    * Points main at `next`, and renames the present main to `aside`, in one transaction. The computes in the cluster's
-   * folder serve `next` from their next start on. Throws USAGE_BRANCH_NAME, BRANCH_EXISTS.
+   * directory serve `next` from their next start on. Throws USAGE_BRANCH_NAME, BRANCH_EXISTS.
    */
   setMain(next: Branch, aside: string): void {
     this.atOnce(() => {
@@ -238,7 +238,7 @@ export class BranchRegistry {
 }
 
 /**
- * Gives the present name of a branch's parent, as users see it; null: it is gone. A branch that was set back to its
+ * Returns the present name of a branch's parent, as users see it; null: it is gone. A branch that was set back to its
  * own past shares pages with its former state, but keeps the parent that it always had. A branch of main keeps main as
  * its parent, also after a restore in place.
  */

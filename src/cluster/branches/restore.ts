@@ -77,7 +77,7 @@ async function exchange(
   if (name === MAIN)
     throw new DbError('BRANCH_PROTECTED', `"${MAIN}" is the cluster itself`, {
       reaction: 'usage',
-      hint: 'Set it back with: aurora restore --to MOMENT',
+      hint: 'Restore it with: aurora restore --to MOMENT',
     });
   const { old, from, oldRoot, isOwnPast } = BranchRegistry.use(home, (registry) => {
     const branch = registry.get(name);
@@ -181,7 +181,7 @@ function sourceOf(
   });
 }
 
-/** Gives an unused name with the present time: dev_old_20261221_101503. */
+/** Returns an unused name with the present time: dev_old_20261221_101503. */
 function freeName(home: string, name: string, label: 'old' | 'new'): string {
   const stamp = new Date().toISOString().replace(/\..*/, '').replace(/[-:]/g, '').replace('T', '_');
   const taken = new Set(BranchRegistry.use(home, ({ all }) => all.map((branch) => branch.name)));

@@ -11,7 +11,7 @@ import { homeOf, rootOfBranch } from './branch-directory.js';
 const START_MS = 60_000;
 
 /**
- * Gives the branch's folder, which `onFound` gets before the start. The main branch is for `aurora start`. Throws
+ * Returns the branch's directory, which `onFound` gets before the start. The main branch is for `aurora start`. Throws
  * BRANCH_UNKNOWN, and as startCluster.
  */
 export async function ensureRunning(

@@ -23,7 +23,7 @@ import type { StopMode } from '../../compute/postgres/process.js';
 
 const ASK_MS = 10_000;
 const POLL_MS = 100;
-/** Upper bound of replicas in one folder; more are taken for a mistake. */
+/** Upper bound of replicas in one directory; more are taken for a mistake. */
 const REPLICAS_MAX = 64;
 
 export interface AddReplicaOptions extends ComputeOptions {
@@ -51,10 +51,7 @@ export async function addReplica(options: AddReplicaOptions): Promise<{ port: nu
       if (computes.length > REPLICAS_MAX)
         throw new DbError('CLUSTER_COMPUTES', `the cluster has ${computes.length} computes already`);
       if (!fitsSocketPaths(volume.socketDir, name))
-        throw new DbError(
-          'CLUSTER_DIR',
-          `the folder of the sockets has too long a name: ${volume.socketDir}`,
-        );
+        throw new DbError('CLUSTER_DIR', `the path of the socket directory is too long: ${volume.socketDir}`);
       if (options.start && !(await isRunning({ layout, manifest })))
         throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${layout.root}" is not running`, {
           hint: 'Start it with "aurora start", or add the replica with --no-start.',
@@ -91,7 +88,7 @@ export async function addReplica(options: AddReplicaOptions): Promise<{ port: nu
         await fs.rm(dir, { recursive: true, force: true });
         throw err;
       }
-      throw notInTime(name, `Look at it with: aurora status. Remove it with: aurora replica remove ${name}`);
+      throw notInTime(name, `Check it with: aurora status. Remove it with: aurora replica remove ${name}`);
     }),
   );
 }
@@ -198,7 +195,7 @@ export async function startComputeNamed(options: {
       await startCompute(layout, manifest, manifest.volume, compute, { ...options, wait: true }).catch(
         (err: unknown) => {
           throw isDbError(err, 'CLUSTER_TIMEOUT')
-            ? notInTime(compute.name, 'Look at it with: aurora status')
+            ? notInTime(compute.name, 'Check it with: aurora status')
             : err;
         },
       );
@@ -210,7 +207,7 @@ export async function startComputeNamed(options: {
 
 function notInTime(name: string, hint: string): DbError {
   return new DbError('CLUSTER_TIMEOUT', `compute "${name}" did not start in time`, {
-    hint: `It goes on starting. ${hint}`,
+    hint: `It continues to start. ${hint}`,
   });
 }
 

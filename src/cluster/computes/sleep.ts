@@ -30,7 +30,7 @@ type Opened = Pick<Cluster, 'layout' | 'manifest'>;
 const hasActivator = ({ socketDir }: Place, name: string): boolean =>
   existsSync(activatorSocketPath(socketDir, name));
 
-/** Gives the time since which a compute of this host sleeps; null when it does not, or does not answer. */
+/** Returns the time since which a compute of this host sleeps; null when it does not, or does not answer. */
 export async function asleepSince(place: Place, name: string): Promise<string | null> {
   if (!hasActivator(place, name)) return null;
   const status = await computeStatus(place, name).catch((err: unknown) => {
@@ -97,13 +97,13 @@ export function suspendCompute(root: string, name: string, timeoutMs: number): P
       const daemon = await order<{ pid: number }>(computes, compute, '/suspend', timeoutMs);
       if (daemon === null || !compute.isHere || (await gone(daemon.pid, WAKE_MS))) return compute.name;
       throw new DbError('CLUSTER_TIMEOUT', `compute "${compute.name}" is not asleep yet`, {
-        hint: 'It goes on stopping. Look at it with: aurora status',
+        hint: 'It continues to shut down. Check it with: aurora status',
       });
     }),
   );
 }
 
-/** Gives an order, again while the compute is busy or between two daemons. Null: it is asleep. */
+/** Returns an order, again while the compute is busy or between two daemons. Null: it is asleep. */
 async function order<T>(
   computes: Computes,
   compute: AnyCompute,
@@ -141,7 +141,7 @@ export async function wakeHere(place: Place, name: string, timeoutMs = WAKE_MS):
         'COMPUTE_WAKE',
         `compute "${name}" did not wake: ${problem ?? 'it is still starting'}`,
         {
-          hint: 'Look at it with: aurora status',
+          hint: 'Check it with: aurora status',
         },
       );
   }

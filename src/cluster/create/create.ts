@@ -117,7 +117,7 @@ host    all             all             samenet                 scram-sha-256
 const COMPUTE_NAME = 'compute1';
 
 /**
- * Makes a cluster: PostgreSQL's own initdb in a scratch folder, its result imported into the storage nodes,
+ * Makes a cluster: PostgreSQL's own initdb in a scratch directory, its result imported into the storage nodes,
  * the manifest last. On failure the directory is as it was. Throws CLUSTER_NOT_EMPTY, USAGE_*, CLUSTER_*.
  */
 export function createCluster(options: CreateOptions): Promise<CreatedCluster> {
@@ -336,7 +336,7 @@ export interface DataSource {
   readonly systemIdentifier: string;
   /** Replication slots that are left behind. */
   readonly slots: readonly string[];
-  /** Describes the filling of a node's folder, for progress lines. */
+  /** Describes the filling of a node's directory, for progress lines. */
   readonly what: string;
   fill(
     node: { dir: string; nodeId: string; volumeId: string },
@@ -366,7 +366,7 @@ interface NodesToFill {
   readonly onImport?: ((nodeId: string, progress: ImportProgress) => void) | undefined;
 }
 
-/** Fills the nodes' folders, which are all new. Gives the pages of each. Throws as `source`, and `signal`'s reason. */
+/** Fills the nodes' directories, which are all new. Returns the pages of each. Throws as `source`, and `signal`'s reason. */
 async function fillNodes(source: DataSource, options: NodesToFill): Promise<number> {
   const { volumeId, signal, say, onImport } = options;
   let pages = 0;

@@ -27,7 +27,7 @@ export interface ImportSurvey {
   slots: string[];
   /** Unlogged sequences, and unlogged tables with pages, as database.schema.name. */
   unlogged: string[];
-  /** Folders of the tablespaces outside the data directory. */
+  /** Directories of the tablespaces outside the data directory. */
   tablespaces: string[];
   checksums: boolean;
   settingsWithoutEffect: string[];
@@ -199,7 +199,7 @@ export function surveyLines(survey: ImportSurvey): string[] {
       ? ['changes: data checksums are verified, then off; storage nodes have their own']
       : []),
     ...survey.settingsWithoutEffect.map((text) => `changes: ${text}`),
-    ...named('stays behind: replication slots, whose consumers must start anew', survey.slots),
+    ...named('stays behind: replication slots, whose consumers must start again', survey.slots),
     ...named('stays behind: contents of unlogged relations (SET LOGGED keeps them)', survey.unlogged),
     ...survey.notes.map((text) => `note: ${text}`),
     ...survey.obstacles.map((text) => `obstacle: ${text}`),

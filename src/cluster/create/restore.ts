@@ -88,7 +88,7 @@ async function restoreFrom(
     open: async () => ({
       systemIdentifier: catalog.volume.systemIdentifier,
       slots: [],
-      what: `restoring base ${base.id} and the log after it`,
+      what: `restoring base ${base.id} and the WAL after it`,
       async fill(node, onProgress) {
         if (first) await copyRestored(node, first, catalog, base);
         else first = await restoreNode(node, { catalog, base, target }, onProgress);

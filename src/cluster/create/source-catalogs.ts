@@ -57,9 +57,9 @@ export async function unloggedRelations(source: Source): Promise<string[]> {
 }
 
 /** Finds the numbers of relations that have an init fork, and pages in their main fork. */
-async function filledFiles(folders: readonly string[]): Promise<Set<number>> {
+async function filledFiles(directories: readonly string[]): Promise<Set<number>> {
   const numbers = new Set<number>();
-  for (const directory of folders) {
+  for (const directory of directories) {
     const names = new Set((await list(directory)).map(({ name }) => name));
     for (const name of names)
       if (names.has(`${name}_init`) && (await fs.stat(path.join(directory, name))).size > 0)

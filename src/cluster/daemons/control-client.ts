@@ -9,7 +9,7 @@ import { controlSocketPath, type ComputeStatus } from '../../compute/control/sta
 const STATUS_MS = 3000;
 
 /**
- * Asks a compute daemon over its control socket (HTTP on a unix socket in the cluster's 0700 folder). Between two
+ * Asks a compute daemon over its control socket (HTTP on a unix socket in the cluster's 0700 directory). Between two
  * daemons of a compute that sleeps, its door answers.
  */
 export async function controlRequest<T>(
@@ -84,7 +84,7 @@ export function answerOf<T>(status: number, text: string): T {
   throw new DbError(code, message, hint === undefined ? {} : { hint });
 }
 
-/** Gives a compute's status. Throws NET_CONTROL, NET_TIMEOUT. */
+/** Returns a compute's status. Throws NET_CONTROL, NET_TIMEOUT. */
 export function computeStatus(
   { socketDir }: { readonly socketDir: string },
   name: string,

@@ -20,7 +20,7 @@ export type DaemonKind = 'storage' | 'compute';
 export interface StartedDaemon {
   readonly pid: number;
   readonly port?: number;
-  /** The moment, for a compute of the past. */
+  /** The moment, for a point-in-time compute. */
   readonly past?: PointInTimeStatus | null;
 }
 
@@ -59,7 +59,7 @@ export const NODE_FLAGS: Readonly<Record<DaemonKind, readonly string[]>> = {
  * How the C library of Linux hands memory out in a storage node. By itself it keeps whatever blocks RocksDB
  * and Node.js free, of up to 32 MiB, in a heap that only ever shrinks from its end. Larger blocks are mapped
  * one by one now, and go back to the system when they are freed; RocksDB's of 1 MiB, which come and go all
- * the time, are not among them, for each would have to be given its pages anew (a tenth of ingest's time).
+ * the time, are not among them, for each would have to be given its pages again (a tenth of ingest's time).
  */
 export const STORAGE_ENVIRONMENT: Readonly<Record<string, string>> = {
   MALLOC_ARENA_MAX: '2',
@@ -106,7 +106,7 @@ function spawnDaemon(spec: DaemonSpec, config: string): ChildProcess {
 /**
  * Starts a daemon and waits until it reports that it is ready or, when `until` is 'spawned', until its process exists.
  * Throws CLUSTER_DAEMON_RUNNING, the daemon's error, CLUSTER_DAEMON_DIED if it ended without one, and CLUSTER_TIMEOUT
- * after the time-out or when `enough` fires: the daemon then goes on starting by itself.
+ * after the time-out or when `enough` fires: the daemon then continues to start by itself.
  */
 export async function startDaemon(
   spec: DaemonSpec,
@@ -161,7 +161,7 @@ export async function startDaemon(
       onEnough = () =>
         reject(
           new DbError('CLUSTER_TIMEOUT', `${spec.name} did not start in time`, {
-            hint: `It goes on starting. Examine the log: ${spec.logFile}`,
+            hint: `It continues to start. Examine the log: ${spec.logFile}`,
           }),
         );
       timer = setTimeout(onEnough, timeoutMs);

@@ -48,7 +48,7 @@ export async function moveToNetwork(
   manifest.setNetwork(network, ports, tls);
 }
 
-/** Gives CLUSTER_PORT when this host no longer has the address that its daemons listen on; else null. */
+/** Returns CLUSTER_PORT when this host no longer has the address that its daemons listen on; else null. */
 export async function lostAddress(layout: ClusterLayout, manifest: Manifest): Promise<DbError | null> {
   const listen = manifest.volume.network?.listen;
   if (listen === undefined) return null;
@@ -72,5 +72,5 @@ function rejoinHint({ storageNodes, computes }: Manifest): string {
     ...storageNodes.filter(({ dir }) => dir !== '').map(({ id }) => `aurora storage remove ${id}`),
     ...computes.map(({ name }) => `aurora replica remove ${name}`),
   ];
-  return `Give it its former address, or stop it and join anew in an empty folder ("aurora token create" on another host prints the command), then on that other host: ${removals.join(' && ')}`;
+  return `Give it its former address, or stop it and join again in an empty directory ("aurora token create" on another host prints the command), then on that other host: ${removals.join(' && ')}`;
 }

@@ -35,13 +35,13 @@ export interface StartOptions {
   /** Listen on these addresses from now on. */
   network?: Network | null;
   timeoutMs: number;
-  /** Fires when the caller stops waiting: the remaining daemons are started all the same, and left to come up. */
+  /** Fires when the caller stops waiting: the remaining daemons are started anyway, and left to come up. */
   enough?: AbortSignal | undefined;
   /** The superuser's name, if it was renamed; kept once PostgreSQL has let it in. */
   superuser?: string | undefined;
-  /** False: return once the compute's process runs; it goes on starting by itself. */
+  /** False: return once the compute's process runs; it continues to start by itself. */
   wait: boolean;
-  /** PostgreSQL's log goes here instead of the compute's own folder. */
+  /** PostgreSQL's log goes here instead of the compute's own directory. */
   logFile?: string | undefined;
   /** Settings for PostgreSQL's command line (-o "-c name=value"). */
   settings?: Record<string, string>;
@@ -134,7 +134,7 @@ async function startMissing(
       const replicas = await startReplicas(layout, manifest, volume, options);
       if (storage !== 'nothing' || replicas) return { port: compute?.port ?? null, computePid: runs };
       throw new DbError('CLUSTER_RUNNING', `cluster "${layout.root}" is already running`, {
-        hint: `Look at it with: aurora status -D ${shellWord(layout.root)}`,
+        hint: `Check it with: aurora status -D ${shellWord(layout.root)}`,
       });
     }
     const { current } = computeDirs(compute.dir, volume.socketDir, compute.name);
@@ -189,7 +189,7 @@ async function startMissing(
 
 function notInTime({ root }: ClusterLayout): DbError {
   return new DbError('CLUSTER_TIMEOUT', 'server did not start in time', {
-    hint: `It goes on starting. Look at it with: aurora status -D ${shellWord(root)}`,
+    hint: `It continues to start. Check it with: aurora status -D ${shellWord(root)}`,
   });
 }
 
@@ -295,7 +295,7 @@ async function startStorage(
   return results.some((result) => result.status === 'fulfilled' || isLate(result)) ? 'started' : 'nothing';
 }
 
-/** Storage nodes that are members and live in folders here. */
+/** Storage nodes that are members and live in directories here. */
 function localMembers({ stored }: Manifest): StorageNodeInfo[] {
   const members = new Set(stored.membership.members.map(({ id }) => id));
   return stored.storageNodes.filter((node) => node.dir !== '' && members.has(node.id));
@@ -313,7 +313,7 @@ export async function startStorageNode(
   if (!existsSync(node.dir)) {
     throw new DbError(
       'CLUSTER_NODE_MISSING',
-      `storage node ${node.id}: its folder ${node.dir} does not exist`,
+      `storage node ${node.id}: its directory ${node.dir} does not exist`,
     );
   }
   const name = storageDaemonName(node.id);

@@ -140,7 +140,7 @@ async function hurryWithoutQuorum(
   }
 }
 
-/** Folders of the cluster's branches that have a compute which runs: they need the cluster's storage nodes. */
+/** Directories of the cluster's branches that have a compute which runs: they need the cluster's storage nodes. */
 function runningBranches(root: string): string[] {
   const directory = path.join(root, 'branches');
   const branches = existsSync(directory)

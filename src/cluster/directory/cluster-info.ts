@@ -21,7 +21,7 @@ export interface VolumeInfo {
   /** The user's own PostgreSQL, or null for the packaged one. */
   readonly pgBindir: string | null;
   readonly runAs: string | null;
-  /** Folder of the unix sockets, 0700. */
+  /** Directory of the unix sockets, 0700. */
   readonly socketDir: string;
   readonly createdAt: string;
   /** Storage nodes compare what they replay with the page images in the log; default off. */
@@ -36,18 +36,18 @@ export interface VolumeInfo {
   readonly cacheBytes?: number;
   /** Addresses of this host's daemons; absent: the loopback interface. */
   readonly network?: Network;
-  /** The place in which ports and folders were stored; absent: stored at the next start. */
+  /** The place in which ports and directories were stored; absent: stored at the next start. */
   readonly place?: Place;
-  /** The folder of the storage nodes, below the cluster's; absent: storage. */
+  /** The directory of the storage nodes, below the cluster's; absent: storage. */
   readonly storageFolder?: string;
-  /** A branch: its storage nodes, secret and certificates are those of the cluster whose folder this one is in. */
+  /** A branch: its storage nodes, secret and certificates are those of the cluster whose directory this one is in. */
   readonly isBranch?: boolean;
   /** Stored in a branch's file only. Absent: it was never started, or was stopped by itself. */
   readonly autostart?: Autostart | undefined;
   /** Stored in a cluster's file only: the volume that is main since a restore; absent: `volumeId`. */
   readonly mainId?: string;
   /**
-   * Marks the folder of the cluster's first volume, whose record is in the cluster's file. Only older releases read
+   * Marks the directory of the cluster's first volume, whose record is in the cluster's file. Only older releases read
    * it.
    */
   readonly isOfNodes?: boolean;
@@ -104,7 +104,7 @@ export interface ComputeOptions {
   readonly suspendAfterMs?: number | undefined;
 }
 
-/** The ports and folders of a cluster in its present place; see new-place.ts. */
+/** The ports and directories of a cluster in its present place; see new-place.ts. */
 export interface Settlement extends Pick<VolumeInfo, 'socketDir' | 'pgBindir' | 'runAs'> {
   /** Undefined: on the loopback interface. */
   readonly network: Network | undefined;

@@ -31,7 +31,7 @@ export class ClusterRecord {
     };
   }
 
-  /** The volume that the computes in the cluster's folder serve. A restore in place changes it. */
+  /** The volume that the computes in the cluster's directory serve. A restore in place changes it. */
   get mainId(): string {
     const { mainId, volumeId } = this.file.info;
     return mainId ?? volumeId;
@@ -59,7 +59,7 @@ export class ClusterRecord {
       .filter(({ root }) => existsSync(clusterLayout(root).manifest));
   }
 
-  /** Throws as RecordFile.open when this host has no folder of that volume. */
+  /** Throws as RecordFile.open when this host has no directory of that volume. */
   volume(volumeId: string): VolumeRecord {
     if (volumeId === this.file.info.volumeId) return this.firstVolume;
     const file =

@@ -1,4 +1,4 @@
-/** A cluster or branch as commands see it: its folder and its manifest. */
+/** A cluster or branch as commands see it: its directory and its manifest. */
 import { clusterLayout, type ClusterLayout } from './layout.js';
 import { Manifest } from './manifest.js';
 

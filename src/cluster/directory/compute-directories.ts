@@ -1,4 +1,4 @@
-/** The folders for computes' caches and sockets. */
+/** The directories for computes' caches and sockets. */
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -8,17 +8,17 @@ import type { ComputeInfo, VolumeInfo } from './manifest.js';
 import { fitsSocketPaths } from '../../compute/control/status.js';
 
 export interface ComputeDirectories {
-  /** Each compute has a folder of its name in it. */
+  /** Each compute has a directory of its name in it. */
   readonly computes: string;
   readonly sockets: string;
-  /** A folder outside of the cluster's that was made for them, or null. */
+  /** A directory outside of the cluster's that was made for them, or null. */
   readonly outside: string | null;
 }
 
 /**
  * Makes them: inside the cluster's directory, unless the account that runs PostgreSQL cannot get
  * there (a directory below /root, say) or the path is too long for a socket; then in a private
- * folder in the temporary directory, with `name` in its name. Existing files stay.
+ * directory in the temporary directory, with `name` in its name. Existing files stay.
  */
 export async function makeComputeDirectories(
   layout: ClusterLayout,
@@ -31,7 +31,7 @@ export async function makeComputeDirectories(
   const reachable = !runAs || (await canPass(runAs, layout.root));
   const fits = fitsSocketPaths(path.join(layout.root, 'sockets'));
   const outside = reachable && fits ? null : path.join(os.tmpdir(), `aurora-${name}`);
-  // An existing folder of that name may belong to another user, so it is an error.
+  // An existing directory of that name may belong to another user, so it is an error.
   if (outside !== null) await fs.mkdir(outside, { mode: 0o711 });
   try {
     const sockets = path.join(outside ?? layout.root, 'sockets');
@@ -57,7 +57,7 @@ async function canPass(runAs: NonNullable<PgInstall['runAs']>, dir: string): Pro
   }
 }
 
-/** Gives the folder of the computes. On a host that has had no compute it does not exist yet. */
+/** Returns the directory of the computes. On a host that has had no compute it does not exist yet. */
 export function computesDirectory({ socketDir }: VolumeInfo, [first]: readonly ComputeInfo[]): string {
   return first ? path.dirname(first.dir) : path.join(path.dirname(socketDir), 'compute');
 }

@@ -1,4 +1,4 @@
-/** Names of the files and folders in a cluster's folder. */
+/** Names of the files and directories in a cluster's directory. */
 import path from 'node:path';
 import { DbError } from '../../engine/errors.js';
 
@@ -31,17 +31,17 @@ export function clusterLayout(root: string): ClusterLayout {
   };
 }
 
-/** Gives the folder of a branch, with its own cluster.db, sockets and computes. A rename does not change it. */
+/** Returns the directory of a branch, with its own cluster.db, sockets and computes. A rename does not change it. */
 export function branchDirectory({ root }: Pick<ClusterLayout, 'root'>, volumeId: string): string {
   return path.join(root, 'branches', volumeId.slice(0, 13));
 }
 
-/** The folder of the cluster that a branch's folder (branches/VOLUME) is in. */
+/** The directory of the cluster that a branch's directory (branches/VOLUME) is in. */
 export function homeOfBranch({ root }: Pick<ClusterLayout, 'root'>): string {
   return path.resolve(root, '..', '..');
 }
 
-/** `folder`: VolumeInfo.storageFolder. */
+/** `directory`: VolumeInfo.storageFolder. */
 export function storageDir(layout: ClusterLayout, nodeId: string, directory = 'storage'): string {
   return path.join(layout.root, directory, nodeId);
 }

@@ -1,4 +1,4 @@
-/** Locks of a cluster's folder: one start at a time, one change of members or branches at a time. */
+/** Locks of a cluster's directory: one start at a time, one change of members or branches at a time. */
 import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type Database from 'better-sqlite3';
@@ -117,7 +117,7 @@ async function whileAlone<T>(
       if (cause === null) break;
       if (await mayRetry()) continue;
       throw new DbError('CLUSTER_BUSY', `cluster "${layout.root}" ${otherwise}`, {
-        hint: `Look at it with: aurora status -D ${shellWord(layout.root)}`,
+        hint: `Check it with: aurora status -D ${shellWord(layout.root)}`,
         cause,
       });
     }

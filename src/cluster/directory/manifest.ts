@@ -1,6 +1,6 @@
 /**
- * The manifest of a folder, a cluster's or a branch's: its computes, put together with the record of the cluster and the
- * record of the volume that they serve. A branch's computes serve that branch; those in the cluster's folder serve main.
+ * The manifest of a directory, a cluster's or a branch's: its computes, put together with the record of the cluster and the
+ * record of the volume that they serve. A branch's computes serve that branch; those in the cluster's directory serve main.
  */
 import path from 'node:path';
 import { readPrimaryNote } from '../../compute/failover/last-primary.js';
@@ -30,7 +30,7 @@ export const DEFAULT_COMPUTE: ComputeOptions = { failover: true, priority: 50, s
 
 export class Manifest {
   readonly cluster: ClusterRecord;
-  /** The record that is stored in this folder: that of the first volume in a cluster's, of the branch in a branch's. */
+  /** The record that is stored in this directory: that of the first volume in a cluster's, of the branch in a branch's. */
   readonly stored: VolumeRecord;
 
   private constructor(
@@ -61,7 +61,7 @@ export class Manifest {
     }
   }
 
-  /** The volume that this folder's computes serve. It is looked up each time, because a restore may change main. */
+  /** The volume that this directory's computes serve. It is looked up each time, because a restore may change main. */
   get served(): VolumeRecord {
     const { isBranch, volumeId } = this.file.info;
     return this.cluster.volume(isBranch ? volumeId : this.cluster.mainId);
@@ -71,7 +71,7 @@ export class Manifest {
     return this.describe(this.served);
   }
 
-  /** Gives this folder's settings together with those of the cluster and of a volume. */
+  /** Returns this directory's settings together with those of the cluster and of a volume. */
   describe(volume: VolumeRecord): VolumeInfo {
     return { ...this.file.info, ...this.cluster.transport, ...volume.info, socketDir: this.socketDir };
   }
@@ -85,7 +85,7 @@ export class Manifest {
   }
 
   /**
-   * The nodes that this folder starts and stops, which have a `dir`, and all others of the served volume. That may know
+   * The nodes that this directory starts and stops, which have a `dir`, and all others of the served volume. That may know
    * of a node that another host has added before the cluster's record does.
    */
   get storageNodes(): StorageNodeInfo[] {
@@ -189,7 +189,7 @@ export class Manifest {
     this.file.db.prepare('update volume set format = max(format, ?)').run(format);
   }
 
-  /** Stores the ports and folders that hold in the present place, in one transaction. */
+  /** Stores the ports and directories that hold in the present place, in one transaction. */
   settle(settlement: Settlement): void {
     const { place, socketDir, pgBindir, runAs, network, nodePorts, computes, renumber } = settlement;
     const { db } = this.file;

@@ -7,7 +7,7 @@ import type { StorageNodeInfo } from './manifest.js';
 import { placeOf } from './place.js';
 import type { VolumeRecord } from './volume-record.js';
 
-/** Gives the name of a cluster's folder in documents, which is unique across hosts. */
+/** Returns the name of a cluster's directory in documents, which is unique across hosts. */
 export function homeOf(layout: ClusterLayout): string {
   const { path, inode, born } = placeOf(layout);
   return `${path} ${inode} ${born}`;
@@ -23,7 +23,7 @@ export function sameMembers(
   return { ...before, hosts: [...new Set([...before.hosts, homeOf(layout)])] };
 }
 
-/** Gives the first document, or brings `now` up to date if members were changed without it. */
+/** Returns the first document, or brings `now` up to date if members were changed without it. */
 function present(layout: ClusterLayout, record: VolumeRecord, now: MembersDocument | null): MembersDocument {
   const { configuration, membership, storageNodes } = record;
   if (now) return asOf(configuration, now);
@@ -56,7 +56,7 @@ export function nextDocument(
       'CLUSTER_CHANGED',
       `another host has changed the members meanwhile: they are at generation ${configuration.generation}`,
       {
-        hint: 'Look at them with "aurora storage list", then run the same command again if it is still needed.',
+        hint: 'Check them with "aurora storage list", then run the same command again if it is still needed.',
       },
     );
   checkStep(configuration, next);

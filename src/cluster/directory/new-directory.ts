@@ -1,4 +1,4 @@
-/** A new folder that a command fills. If the command fails, only the entries that it made are removed again. */
+/** A new directory that a command fills. If the command fails, only the entries that it made are removed again. */
 import { lstatSync, mkdirSync, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
@@ -7,7 +7,7 @@ import { clusterLayout } from './layout.js';
 
 /** The pid file of the process that creates a cluster; removed once the cluster is complete. */
 const MAKER = 'initdb.pid';
-/** Entries that a cluster's folder may have before it is complete. */
+/** Entries that a cluster's directory may have before it is complete. */
 const PARTS = [
   'cluster.db',
   'cluster.db-journal',
@@ -20,9 +20,9 @@ const PARTS = [
 ];
 
 /**
- * Makes a folder and those above it that are missing. Returns the new folders, the
+ * Makes a directory and those above it that are missing. Returns the new directories, the
  * outermost first. (Node.js's own "recursive" never ends where the system says that a
- * folder is not there but does not let one be made, as in /proc.) Throws CLUSTER_DIR.
+ * directory is not there but does not let one be made, as in /proc.) Throws CLUSTER_DIR.
  */
 export function makeDirectories(dir: string, mode: number): string[] {
   const made: string[] = [];
@@ -50,7 +50,7 @@ export function makeDirectories(dir: string, mode: number): string[] {
   }
 }
 
-/** Removes folders, the innermost first, as long as they are empty. */
+/** Removes directories, the innermost first, as long as they are empty. */
 export function removeEmpty(made: readonly string[]): void {
   for (const directory of [...made].reverse()) {
     try {
@@ -84,13 +84,13 @@ export function assertEmpty(root: string): void {
   });
 }
 
-/** The folder of a cluster that is being created. Of several processes that try at once, the first gets it. */
+/** The directory of a cluster that is being created. Of several processes that try at once, the first gets it. */
 export class NewClusterDirectory {
   private constructor(
     private readonly root: string,
-    /** Folders, the outermost first. */
+    /** Directories, the outermost first. */
     private readonly made: readonly string[],
-    /** Outside of the cluster's folder. */
+    /** Outside of the cluster's directory. */
     private readonly outside: string[] = [],
   ) {}
 
@@ -110,7 +110,7 @@ export class NewClusterDirectory {
     return new NewClusterDirectory(root, made);
   }
 
-  /** Notes a path outside of the folder that undo() removes, too. */
+  /** Notes a path outside of the directory that undo() removes, too. */
   add(outside: string): void {
     this.outside.push(outside);
   }

@@ -1,6 +1,6 @@
 /**
  * A cluster that was copied or moved begins a life of its own with its first start in the new place: nodes
- * get other ports, computes and sockets other folders, and members another secret, before any daemon runs.
+ * get other ports, computes and sockets other directories, and members another secret, before any daemon runs.
  * So neither the copy nor the original can speak with the other, whatever addresses either still knows.
  *
  * The original may or may not still exist (it may be on another machine, or
@@ -8,7 +8,7 @@
  * computes keep their ports. Nodes on other hosts do notice: they know the former secret.
  *
  * It may end at any line. The new secret is in a new file, which the manifest does
- * not know before its one transaction at the end; until then all is done anew.
+ * not know before its one transaction at the end; until then all is done again.
  */
 import { randomBytes } from 'node:crypto';
 import {
@@ -55,8 +55,8 @@ export function whileStartingHere<T>(
 }
 
 /**
- * Gives the cluster ports, folders and a secret for its present place, if it lacks them; the caller has the lock of
- * starts. Throws CLUSTER_RUNNING when a daemon from before a move still runs in the folder, CLUSTER_SHARED, and as
+ * Returns the cluster ports, directories and a secret for its present place, if it lacks them; the caller has the lock of
+ * starts. Throws CLUSTER_RUNNING when a daemon from before a move still runs in the directory, CLUSTER_SHARED, and as
  * findPostgres.
  */
 async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined): Promise<void> {
@@ -65,7 +65,7 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
     const { standing, volume, storageNodes, computes } = manifest;
     const sockets = isOurs(layout, volume.socketDir);
     if (standing === 'here' && volume.place && sockets) return;
-    // Names that go on to hold keep their beginning, which may be a link to the folder.
+    // Names that go on to hold keep their beginning, which may be a link to the directory.
     const root = (standing !== 'elsewhere' && manifest.storedRoot) || layout.root;
     const place = { ...placeOf(layout), root };
     const network =
@@ -136,7 +136,7 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
   }
 }
 
-/** The folder that this one was copied from, if there is a cluster in it: it may run, now or later. */
+/** The directory that this one was copied from, if there is a cluster in it: it may run, now or later. */
 function originalOf(layout: ClusterLayout, storedRoot: string | null): string | null {
   if (storedRoot === null || realPath(storedRoot) === realPath(layout.root)) return null;
   return existsSync(clusterLayout(storedRoot).manifest) ? storedRoot : null;
@@ -169,7 +169,7 @@ async function postgresHere(
 }
 
 /**
- * Gives the folders of computes and sockets, emptied but for logs and edits: the rest is a cache, and may name
+ * Returns the directories of computes and sockets, emptied but for logs and edits: the rest is a cache, and may name
  * processes and sockets of another cluster.
  */
 async function directoriesHere(
@@ -179,7 +179,7 @@ async function directoriesHere(
   computes: readonly ComputeInfo[],
 ): Promise<{ computes: string; sockets: string }> {
   const name = `${volume.volumeId.slice(0, 8)}-${randomBytes(4).toString('hex')}`;
-  // A cluster that was put back where it was keeps the sockets' folder that its clients know.
+  // A cluster that was put back where it was keeps the sockets' directory that its clients know.
   const known = !isInside(layout, volume.socketDir) && isOurs(layout, volume.socketDir);
   const directories =
     known && computes[0]
@@ -198,7 +198,7 @@ async function directoriesHere(
 }
 
 /**
- * Whether the sockets' folder is there. A folder in the temporary directory
+ * Whether the sockets' directory is there. A directory in the temporary directory
  * may have been cleared away, and its name taken by another user since.
  */
 function isOurs(layout: ClusterLayout, socketDir: string): boolean {
@@ -212,7 +212,7 @@ function isInside(layout: ClusterLayout, socketDir: string): boolean {
   return realPath(path.dirname(socketDir)) === realPath(layout.root);
 }
 
-/** Names the entries of a compute's folder that hold edited settings files, for its next start to deal with. */
+/** Names the entries of a compute's directory that hold edited settings files, for its next start to deal with. */
 async function spareEdits({ root, current }: ComputeDirs): Promise<string[]> {
   const copies = (await fs.readdir(root)).filter((name) => COPY_NAME.test(name));
   const edits = await findEdits(current, {});
@@ -255,7 +255,7 @@ async function computesHere(
 }
 
 /**
- * Pids of daemons with files in the cluster's folder, under whatever
+ * Pids of daemons with files in the cluster's directory, under whatever
  * name they opened it: the system knows where the files are now.
  */
 function daemonsInside(layout: ClusterLayout): number[] {
@@ -295,7 +295,7 @@ function assertOwnFiles(
   if (statSync(layout.manifest).nlink > 1)
     throw new DbError(
       'CLUSTER_SHARED',
-      `files in "${layout.root}" are hard links: another folder has them too`,
+      `files in "${layout.root}" are hard links: another directory has them too`,
       { hint: `Make a real copy of it, with "cp -a" say, and start that.` },
     );
   if (original === null) return;
@@ -307,7 +307,7 @@ function assertOwnFiles(
       'CLUSTER_SHARED',
       `storage node ${id} is in "${realPath(dir)}", which is also a storage node of the cluster in "${original}"`,
       {
-        hint: `Copy that folder too, and make "${dir}" a symbolic link to the copy; or remove the other cluster if it is not needed any more.`,
+        hint: `Copy that directory too, and make "${dir}" a symbolic link to the copy; or remove the other cluster if it is not needed any more.`,
       },
     );
   }

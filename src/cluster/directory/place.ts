@@ -1,5 +1,5 @@
 /**
- * The place of a cluster. Its manifest stores the folder, and its own identity on the disk: a copy of the folder has
+ * The place of a cluster. Its manifest stores the directory, and its own identity on the disk: a copy of the directory has
  * another path, and a copy that was put back in the same place (also on another machine) is another file. The
  * manifest's ports hold only in the stored place; see new-place.ts.
  */
@@ -8,7 +8,7 @@ import path from 'node:path';
 import type { ClusterLayout } from './layout.js';
 
 export interface Place {
-  /** The folder as the manifest's paths begin. */
+  /** The directory as the manifest's paths begin. */
   readonly root: string;
   /** The same without symbolic links. */
   readonly path: string;
@@ -22,8 +22,8 @@ export interface Place {
 }
 
 /**
- * here: as noted. restored: in the same folder, but copied
- * since. elsewhere: moved or copied to another folder.
+ * here: as noted. restored: in the same directory, but copied
+ * since. elsewhere: moved or copied to another directory.
  */
 export type Standing = 'here' | 'restored' | 'elsewhere';
 
@@ -38,7 +38,7 @@ export function placeOf(layout: ClusterLayout): Place {
 }
 
 /**
- * `storedRoot`: the folder that the manifest's paths begin with; null
+ * `storedRoot`: the directory that the manifest's paths begin with; null
  * when no path shows it. Clusters that stored no place have only that.
  */
 export function standingOf(here: Place, noted: Place | undefined, storedRoot: string | null): Standing {
@@ -53,7 +53,7 @@ export function rebase(file: string, from: string, to: string): string | null {
   return relative === '..' || relative.startsWith(`..${path.sep}`) ? null : path.join(to, relative);
 }
 
-/** Resolves symbolic links; a folder that is gone keeps its name. */
+/** Resolves symbolic links; a directory that is gone keeps its name. */
 export function realPath(directory: string): string {
   try {
     return realpathSync(directory);

@@ -1,5 +1,5 @@
 /**
- * The computes as of a moment of this host, by the files that they have in the folder of running daemons: their
+ * The computes as of a moment of this host, by the files that they have in the directory of running daemons: their
  * configuration, and a note when one ended by itself. The manifest does not know them, for they come and go.
  */
 import { existsSync, promises as fs, readdirSync, statSync } from 'node:fs';
@@ -38,7 +38,7 @@ export function pointInTimeComputes(layout: ClusterLayout): PointInTimeCompute[]
   return names.flatMap((name) => {
     const file = configFile(layout.run, computeDaemonName(name));
     const config = parsed<ComputeConfig>(readIfThere(file));
-    // A copy of a cluster's folder must not touch the original's computes.
+    // A copy of a cluster's directory must not touch the original's computes.
     if (!config?.past || realPath(config.secretFile) !== realPath(layout.secret)) return [];
     const { port, dir, socketDir, past } = config;
     const pid = computePid(layout, name);
@@ -57,7 +57,7 @@ function parsed<T>(text: string | null): T | null {
   }
 }
 
-/** Removes all files of a compute of the past that does not run. */
+/** Removes all files of a point-in-time compute that does not run. */
 export async function forgetPointInTime(
   layout: ClusterLayout,
   { name, dir, socketDir, port }: Pick<PointInTimeCompute, 'name' | 'dir' | 'socketDir' | 'port'>,
@@ -80,8 +80,8 @@ export async function clearUpPointInTime(layout: ClusterLayout): Promise<void> {
 }
 
 /**
- * Removes the folders of sessions that were killed before their compute had a configuration: each would take one of
- * the sessions' numbers for good. `folder` has the computes' folders; those of `computes` stay, whatever their names.
+ * Removes the directories of sessions that were killed before their compute had a configuration: each would take one of
+ * the sessions' numbers for good. `directory` has the computes' directories; those of `computes` stay, whatever their names.
  */
 export async function clearUpSessionDirectories(
   layout: ClusterLayout,

@@ -1,6 +1,6 @@
 /**
- * One cluster.db: that of a cluster's folder, or of a branch's. It is small, changes rarely, and is durable after each
- * change. Paths and ports are given as they hold in the present place: folders lie below the file's own, wherever
+ * One cluster.db: that of a cluster's directory, or of a branch's. It is small, changes rarely, and is durable after each
+ * change. Paths and ports are given as they hold in the present place: directories lie below the file's own, wherever
  * that is now, and the storage nodes of a copied or moved cluster have port 0 until its next start, because the stored
  * ports may be another cluster's.
  */
@@ -94,13 +94,13 @@ export class RecordFile {
     this.db.transaction(work).immediate();
   }
 
-  /** Whether the folder was copied or moved since its ports and secret were chosen; see new-place.ts. */
+  /** Whether the directory was copied or moved since its ports and secret were chosen; see new-place.ts. */
   get standing(): Standing {
     const { place } = this.info;
     return (this.cached!.standing ??= standingOf(placeOf(this.layout), place, this.storedRoot));
   }
 
-  /** The folder that stored paths begin with; null when no path shows it. */
+  /** The directory that stored paths begin with; null when no path shows it. */
   get storedRoot(): string | null {
     const { place } = this.info;
     if (place) return place.root;
@@ -126,22 +126,22 @@ export class RecordFile {
     }));
   }
 
-  /** The folder that a storage node of this host has, or will have. */
+  /** The directory that a storage node of this host has, or will have. */
   nodeDir(id: string): string {
     return storageDir(this.layout, id, this.info.storageFolder);
   }
 
-  /** The present path of a stored one; null when it lay outside of this file's folder. */
+  /** The present path of a stored one; null when it lay outside of this file's directory. */
   rebased(file: string): string | null {
     const { storedRoot, layout } = this;
     if (storedRoot === null) return null;
-    // Stored paths stay in use while they lead to this folder: sockets need short ones.
+    // Stored paths stay in use while they lead to this directory: sockets need short ones.
     const isHere = this.standing !== 'elsewhere' && realPath(storedRoot) === realPath(layout.root);
     return isHere ? file : rebase(file, storedRoot, layout.root);
   }
 
   /**
-   * The present path of a stored folder. A folder outside of the cluster's (compute-directories.ts) belongs to the cluster
+   * The present path of a stored directory. A directory outside of the cluster's (compute-directories.ts) belongs to the cluster
    * in the former place, so a copy takes `usual` below its own.
    */
   directory(stored: string, usual: string): string {

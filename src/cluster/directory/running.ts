@@ -1,4 +1,4 @@
-/** Running daemons, found by their files in a folder: NAME.pid, and NAME.json with their configuration. */
+/** Running daemons, found by their files in a directory: NAME.pid, and NAME.json with their configuration. */
 import { rmSync } from 'node:fs';
 import path from 'node:path';
 import { pidIn, runsWith, successorFile } from '../../net/pid-file.js';
@@ -27,13 +27,13 @@ export function runningPid(runDir: string, name: string): number | null {
   return ifRunning(readPid(runDir, name), configFile(runDir, name));
 }
 
-/** Gives the pid of the process that restarts the daemon after its death; null when there is none. */
+/** Returns the pid of the process that restarts the daemon after its death; null when there is none. */
 export function successorPid(runDir: string, name: string): number | null {
   return ifRunning(pidIn(successorFile(pidFile(runDir, name))), configFile(runDir, name));
 }
 
 function ifRunning(pid: number | null, config: string): number | null {
-  // The whole argument: a cluster's folder may have the end of another's name.
+  // The whole argument: a cluster's directory may have the end of another's name.
   return pid !== null && runsWith(pid, (word) => isSameFile(word, config)) ? pid : null;
 }
 

@@ -36,7 +36,7 @@ export function unlinkSockets(branch: ClusterLayout, socketDir: string): void {
   }
 }
 
-/** Gives the directory for connection strings. `running`: ports of servers, which an older release may have started. */
+/** Returns the directory for connection strings. `running`: ports of servers, which an older release may have started. */
 export function clientSocketDir(
   layout: ClusterLayout,
   { isBranch, socketDir }: VolumeInfo,

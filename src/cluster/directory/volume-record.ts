@@ -30,7 +30,7 @@ export class VolumeRecord {
     });
   }
 
-  /** The folder that a storage node of this host has, or will have. */
+  /** The directory that a storage node of this host has, or will have. */
   nodeDir(id: string): string {
     return this.file.nodeDir(id);
   }

@@ -185,7 +185,7 @@ class Attempt {
         hint:
           2 * missing.length === voters.length
             ? 'To take out one of them that is lost for good, add --force, on one host alone.'
-            : 'Look at them with: aurora storage status',
+            : 'Check them with: aurora storage status',
       },
     );
   }

@@ -54,7 +54,10 @@ export class Backups {
         if (making)
           meter.report({ what: 'base', done: making.pagesDone, total: making.pagesTotal, unit: 'pages' });
         if (performance.now() > deadlineMs)
-          throw new DbError('CLUSTER_TIMEOUT', 'the base is not complete yet; it goes on by itself');
+          throw new DbError(
+            'CLUSTER_TIMEOUT',
+            'the base backup is not complete yet; it continues in the background',
+          );
         await sleep(POLL_MS);
         assertNotCancelled(options.signal);
       }
@@ -96,7 +99,7 @@ export class BackupArchive {
     if (found) return found;
     throw new DbError('BACKUP_NONE', `there is no base "${id}" that is whole`, {
       reaction: 'usage',
-      hint: 'List the bases with: aurora backup list',
+      hint: 'List the base backups with: aurora backup list',
     });
   }
 
@@ -114,7 +117,7 @@ export class BackupArchive {
     if (!newest)
       throw new DbError('BACKUP_NONE', 'there is no base yet that is whole', {
         reaction: 'usage',
-        hint: 'List the bases with: aurora backup list',
+        hint: 'List the base backups with: aurora backup list',
       });
     if (!base && newest.end < survey.knownEnd) throw logGone(newest, survey.knownEnd);
     const verified: Verified[] = [];

@@ -72,7 +72,7 @@ async function watch(
     from ??= lag.applied;
     if (lag.applied < lag.end)
       meter.report({
-        what: 'waiting for storage to apply the log',
+        what: 'waiting for storage to apply WAL',
         done: Math.floor((lag.applied - from) / 1024),
         total: Math.ceil((lag.end - from) / 1024),
         unit: 'kB',

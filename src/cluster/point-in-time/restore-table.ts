@@ -1,5 +1,5 @@
 /**
- * Restore of one table: its definition is read from a compute of the past, and a new table beside today's is created
+ * Restore of one table: its definition is read from a point-in-time compute, and a new table beside today's is created
  * and filled.
  */
 import type { PointInTimeStatus } from '../../compute/control/status.js';
@@ -233,7 +233,7 @@ async function readTable(wire: Wire, table: string): Promise<TableDefinition> {
   const { kind, persistence } = definition;
   if (kind !== 'r' && kind !== 'p')
     throw new DbError('USAGE_TABLE', `"${table}" is ${KINDS[kind] ?? 'something else'}, not a table`, {
-      hint: 'Look at it with: aurora psql --as-of MOMENT',
+      hint: 'Inspect it with: aurora psql --as-of MOMENT',
     });
   if (persistence !== 'p')
     throw new DbError(
@@ -329,7 +329,7 @@ select json_build_object(
 from pg_class c join pg_namespace n on n.oid = c.relnamespace where c.oid = ${oid}`;
 }
 
-/** Gives the statement that runs before the copy: the table, with its constraints on single rows. */
+/** Returns the statement that runs before the copy: the table, with its constraints on single rows. */
 function createTable({ columns, constraints, options }: TableDefinition, as: string): string {
   const parts = columns.map((column) => `${column.name} ${columnText(column)}`);
   for (const { name, type, definition, isValid } of constraints)

@@ -33,7 +33,7 @@ import { memberTls } from '../tls/access.js';
 
 /**
  * Ports of sessions' computes, which listen on a unix socket only. No other server takes such a low number, and a
- * folder named after the number reserves it.
+ * directory named after the number reserves it.
  */
 const SESSION_PORTS = 1024;
 const END_MS = 10_000;
@@ -57,7 +57,7 @@ export interface PointInTimeOptions {
 
 export interface StartedPointInTime {
   readonly name: string;
-  /** Folder of its socket. */
+  /** Directory of its socket. */
   readonly host: string;
   readonly port: number;
   readonly user: string;
@@ -146,7 +146,7 @@ async function sessionDirectory(directory: string): Promise<{ port: number; dir:
       if ((err as NodeJS.ErrnoException).code !== 'EEXIST') throw err;
     }
   }
-  throw new DbError('CLUSTER_COMPUTES', 'too many sessions of the past are open');
+  throw new DbError('CLUSTER_COMPUTES', 'too many point-in-time sessions are open');
 }
 
 /** Runs the daemon; when that does not work, nothing of it is left. */
@@ -163,7 +163,7 @@ async function start(
   const past: PointInTimeConfig = { ...kind, moment: momentText(moment), expiresAt: Date.now() + expiresMs };
   try {
     if (!fitsSocketPaths(host, name))
-      throw new DbError('CLUSTER_DIR', `the folder of the sockets has too long a name: ${host}`);
+      throw new DbError('CLUSTER_DIR', `the path of the socket directory is too long: ${host}`);
     if (!manifest.storageNodes.some((node) => node.dir === '' || storagePid(layout, node.id) !== null))
       throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${layout.root}" is not running`, {
         hint: `Start it with: aurora start -D ${shellWord(layout.root)}`,
@@ -214,7 +214,7 @@ async function sessionServer(root: string, asOf: string, onSpawned?: () => void)
 }
 
 /**
- * Gives the function with which psql starts a server of the past. If the command line asks for one, its process exists
+ * Returns the function with which psql starts a server of the past. If the command line asks for one, its process exists
  * on return, and gets ready while the rest of psql loads. An error is thrown when psql asks for the server.
  */
 export async function pointInTimeStarter(root: string, argv: string[]): Promise<StartPointInTime> {
@@ -244,7 +244,7 @@ function momentIn(argv: string[]): string | null {
 export function aboutMoment({ lsn, committedAt, scratch }: PointInTimeStatus): string[] {
   const last = committedAt === null ? '' : `; the last transaction before is of ${localTime(committedAt)}`;
   const writes = scratch
-    ? 'It takes writes, which no other compute sees and are gone when it stops.'
+    ? 'It accepts writes, which no other compute sees and which are lost when it stops.'
     : 'Nothing can be changed here.';
   return [`This is ${lsn}${last}.`, writes];
 }

@@ -110,7 +110,7 @@ async function nextResult(wire: Wire): Promise<Event> {
   return event;
 }
 
-/** Gives the error that prevented or ended a COPY. */
+/** Returns the error that prevented or ended a COPY. */
 async function endOf(wire: Wire, first: Event): Promise<DbError> {
   let error: DbError | null = null;
   for (let event = first; event; event = await wire.next())

@@ -1,5 +1,5 @@
 /**
- * The step of a restore in place that changes main: stop the computes of the cluster's folder, give the name to another
+ * The step of a restore in place that changes main: stop the computes of the cluster's directory, give the name to another
  * branch, start them again. They keep their ports, sockets and logs; the former main stays as an ordinary branch.
  */
 import { removePrimaryNote } from '../../compute/failover/last-primary.js';

@@ -17,7 +17,7 @@ import { bringBack, removeKept } from './kept-nodes.js';
 
 export interface RestoreOptions {
   readonly root: string;
-  /** A moment of the past, or the name of a branch: such as a state that an earlier restore has kept. */
+  /** A point in time, or the name of a branch: such as a state that an earlier restore has kept. */
   readonly to: Moment | string;
   /** For the stop and for the start, each. */
   readonly timeoutMs: number;
@@ -167,7 +167,7 @@ async function requireAllHere(cluster: Cluster): Promise<void> {
 
 const PREFIX = 'before-';
 
-/** Gives an unused name with the present time: before-20261221-101503. */
+/** Returns an unused name with the present time: before-20261221-101503. */
 function freeName(home: string): string {
   const [date, time] = new Date()
     .toISOString()

@@ -19,7 +19,7 @@ export interface ResumeOptions {
   readonly running: readonly ComputeInfo[];
   /** Starts these again. */
   readonly start: () => Promise<void>;
-  /** The folder of the former main. */
+  /** The directory of the former main. */
   readonly asideDirectory: string;
   readonly timeoutMs: number;
   readonly progress: (line: string) => void;

@@ -54,7 +54,7 @@ export async function schemaDiff(
   return diffs;
 }
 
-/** Gives a running server of that side. A server of the past ends with this process. */
+/** Returns a running server of that side. A server of the past ends with this process. */
 async function serverOf(
   home: string,
   { name, asOf }: Side,

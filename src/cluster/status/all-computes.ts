@@ -91,7 +91,7 @@ export class Computes {
     return [...listed.filter((compute) => !isRemoved(compute)), ...this.lost(listed)];
   }
 
-  /** Whether a compute of another host sleeps. It sends no beats then, so its door is asked. Call list() first. */
+  /** Whether a compute of another host sleeps. It sends no heartbeats then, so its door is asked. Call list() first. */
   async sleepsElsewhere({ isHere, isRunning, host, port }: Omit<AnyCompute, 'role'>): Promise<boolean> {
     if (isHere || isRunning || !this.isPrimaryAsleep) return false;
     const user = this.cluster.manifest.volume.superuser;

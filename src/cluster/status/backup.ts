@@ -58,8 +58,8 @@ function problemOf(
   const why = problem ?? current.find(({ backup }) => backup.problem !== null)?.backup.problem;
   const because = why ? `: ${why}` : '';
   if (behindMs > BEHIND_MS)
-    return `log of the last ${Math.round(behindMs / 60_000)} minutes is not archived${because}`;
+    return `WAL of the last ${Math.round(behindMs / 60_000)} minutes is not archived${because}`;
   if (gap && (!base || base.lsn < gap.end))
-    return `log from ${formatLsn(gap.begin)} to ${formatLsn(gap.end)} was never archived; what came after it can be restored once a new base is complete${because}`;
+    return `WAL from ${formatLsn(gap.begin)} to ${formatLsn(gap.end)} was never archived; what came after it can be restored once a new base backup is complete${because}`;
   return isActive ? (problem ?? lost ?? null) : (why ?? null);
 }

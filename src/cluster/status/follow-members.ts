@@ -34,7 +34,7 @@ export function takeOverMembers(
         'CLUSTER_MANIFEST',
         `the disk is full: ${layout.manifest} cannot take the new members`,
         {
-          hint: 'Make room on this host. Until then "aurora status" works on the others.',
+          hint: 'Free some disk space on this host. Until then "aurora status" works on the others.',
           cause,
         },
       );

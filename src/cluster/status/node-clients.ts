@@ -28,7 +28,7 @@ export interface NodeClientsOptions {
   node?: string | undefined;
   /** Name of this client in the nodes' logs. */
   clientId?: string;
-  /** Default: the volume that the folder's computes serve at the time of each question. */
+  /** Default: the volume that the directory's computes serve at the time of each question. */
   volumeId?: string | undefined;
 }
 
@@ -94,7 +94,7 @@ export class NodeClients {
     question: (client: StorageClient) => Promise<T>,
     isWanted: (node: StorageNodeInfo) => boolean = () => true,
   ): Promise<NodeAnswer<T>[]> {
-    // Read anew each time: a node that starts again may have another port.
+    // Read again each time: a node that starts again may have another port.
     const { volume, nodes } = this.members();
     const access = toolAccess(this.layout, volume);
     return Promise.all(nodes.filter(isWanted).map((node) => this.askNode(access, node, question)));

@@ -144,7 +144,7 @@ export interface ComputeReport {
    * cache answered; null: unknown, or not asked for (askCacheHits).
    */
   cacheHitRatio: number | null;
-  /** The moment that a compute of the past shows; else null. */
+  /** The moment that a point-in-time compute shows; else null. */
   past: PointInTimeStatus | null;
   /** A read that the storage nodes cannot serve, however long one waits; null when there is none. */
   unreadable: string | null;
@@ -179,9 +179,9 @@ export interface ClusterReport {
   storage: StorageNodeReport[];
   /** The primary first. */
   computes: ComputeReport[];
-  /** Computes of this host that show a moment of the past. */
+  /** Computes of this host that show a point in time. */
   past: ComputeReport[];
-  /** Gateways that were started with this folder. */
+  /** Gateways that were started with this directory. */
   gateways: GatewayReport[];
   /** One text for each certificate of this host that ends within 30 days. */
   certificateWarnings: string[];
@@ -411,7 +411,7 @@ export function leaseOf(name: string, statuses: readonly NodeStatus[]): string |
   return own.length === 0 ? null : formatLsn(Math.min(...own.map((lease) => lease.lsn)));
 }
 
-/** Reports on a compute of the past. It stays listed for a while after it has ended by itself. */
+/** Reports on a point-in-time compute. It stays listed for a while after it has ended by itself. */
 async function askPointInTime(
   computes: Computes,
   volume: VolumeInfo,
@@ -461,7 +461,7 @@ async function askCompute(
     problem:
       isHere || isRunning
         ? null
-        : 'sends no beats: it is stopped, or cut off from the storage nodes that answer this host',
+        : 'sends no heartbeats: it is stopped, or cut off from the storage nodes that answer this host',
     hint: null,
   };
   if (await computes.sleepsElsewhere(compute)) return { ...report, state: 'asleep', problem: null };
@@ -562,7 +562,7 @@ export interface EndpointOptions {
   socketDir: string;
   /** The primary first. */
   computes: readonly { readonly host: string; readonly port: number }[];
-  /** Clients on other hosts reach them, too: then the string names hosts and not the folder of the sockets. */
+  /** Clients on other hosts reach them, too: then the string names hosts and not the directory of the sockets. */
   isOpen: boolean;
 }
 

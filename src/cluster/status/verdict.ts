@@ -25,7 +25,7 @@ interface Compute {
   hint: string | null;
 }
 
-/** Gives the reason why no commit is possible through this host; null when commits go through. */
+/** Returns the reason why no commit is possible through this host; null when commits go through. */
 export function whyNoCommits(
   nodes: readonly Node[],
   computes: readonly Compute[],
@@ -34,7 +34,7 @@ export function whyNoCommits(
   const voters = nodes.filter(({ member }) => member === 'voter');
   const taking = voters.filter(({ voter, health }) => voter === true && health !== 'unavailable').length;
   if (taking < writeQuorum)
-    return `${taking} of ${voters.length} storage nodes answer this host and take log, ${writeQuorum} are needed`;
+    return `${taking} of ${voters.length} storage nodes answer this host and accept WAL, ${writeQuorum} are needed`;
   const primary = computes.find(({ role }) => role === 'primary');
   if (!primary) return 'there is no primary';
   if (primary.state === 'asleep' && primary.problem !== null)
@@ -51,7 +51,7 @@ export function missingCopies(nodes: readonly Node[]): string[] {
 const lookAt = (host: string): string => `Check the network to ${host}, and run "aurora start" there.`;
 
 /**
- * Gives the command that helps a storage node; null when it needs none. `home`: null for a node of another host.
+ * Returns the command that helps a storage node; null when it needs none. `home`: null for a node of another host.
  * `isCutOff`: most nodes do not answer, so this host may be the lost one, and must not be advised to remove others.
  */
 export function nodeHint(
@@ -61,7 +61,7 @@ export function nodeHint(
 ): string | null {
   if (member === 'leaving') return null;
   if (state === 'disk-full')
-    return `Make room on ${host}; "aurora inspect leases" shows what holds history back.`;
+    return `Free some disk space on ${host}; "aurora inspect leases" shows what holds history back.`;
   if (state !== 'down' && state !== 'unreachable') return null;
   if (home === null)
     return isCutOff
@@ -73,7 +73,7 @@ export function nodeHint(
     : `If it stays silent, restart it: aurora storage stop ${where} && aurora storage start ${where}`;
 }
 
-/** Gives the advice for a node that answers, but with which no TLS connection is made; else null. */
+/** Returns the advice for a node that answers, but with which no TLS connection is made; else null. */
 export function refusalHint({ host }: Node, cause: unknown): string | null {
   if (!isDbError(cause, 'NET_TLS_CERTIFICATE')) return null;
   return `Compare the clocks and the certificates here and on ${host}: date && aurora cert list`;
@@ -99,7 +99,7 @@ export function explainWaiting(computes: readonly Compute[], root: string, isCut
   }
 }
 
-/** Gives the command that helps a compute; null when it needs none. `isCutOff`: see nodeHint. */
+/** Returns the command that helps a compute; null when it needs none. `isCutOff`: see nodeHint. */
 export function computeHint(
   { name, role, state, host, elsewhere }: Compute,
   root: string,

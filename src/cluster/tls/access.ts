@@ -7,7 +7,7 @@ import type { ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../directory/manifest.js';
 
 /**
- * Gives the "tls" entry of a daemon's configuration; null when the cluster uses plain text. With the cluster's own
+ * Returns the "tls" entry of a daemon's configuration; null when the cluster uses plain text. With the cluster's own
  * authority the certificate is first issued or renewed if that is due. `hosts`: the addresses at which a storage node
  * is dialled. Throws CLUSTER_NO_CA when it is due and the authority's key is not here.
  */
@@ -29,7 +29,7 @@ export interface ToolAccess {
   readonly tls: TlsCredentials | null;
 }
 
-/** Gives the credentials with which a tool connects to storage nodes. Throws USAGE_SECRET, USAGE_TLS. */
+/** Returns the credentials with which a tool connects to storage nodes. Throws USAGE_SECRET, USAGE_TLS. */
 export function toolAccess(layout: ClusterLayout, volume: VolumeInfo): ToolAccess {
   const { volumeId, tls } = volume;
   const files = !tls ? null : tls.kind === 'own' ? memberFiles(layout.tls, 'tool') : filesOf(tls);

@@ -9,7 +9,7 @@ import { makeDirectories } from '../directory/new-directory.js';
 import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 
 /**
- * A cluster's own certificate authority, in a folder of the cluster's directory:
+ * A cluster's own certificate authority, in a directory of the cluster's directory:
  *
  *   ca.crt          the authority's certificate: all members trust it
  *   ca.key          its key, with which any holder can issue members' certificates
@@ -49,7 +49,7 @@ export class CertificateAuthority {
     private readonly key: webcrypto.CryptoKey,
   ) {}
 
-  /** Makes the folder and a new authority in it. */
+  /** Makes the directory and a new authority in it. */
   static async create(dir: string, volumeId: string): Promise<CertificateAuthority> {
     const x509 = await library();
     mkdirSync(dir, { recursive: true, mode: 0o700 });
@@ -132,7 +132,7 @@ export class CertificateAuthority {
   }
 }
 
-/** Gives the paths of a member's files in an authority's folder. Key and certificate share one, so a renewal is one rename. */
+/** Returns the paths of a member's files in an authority's directory. Key and certificate share one, so a renewal is one rename. */
 export function memberFiles(dir: string, identity: TlsIdentity): TlsFiles {
   const file = path.join(dir, `${encodeURIComponent(identity.replace(':', '-'))}.pem`);
   return { caFile: path.join(dir, 'ca.crt'), certFile: file, keyFile: file };
@@ -196,7 +196,7 @@ async function privatePem(key: webcrypto.CryptoKey): Promise<string> {
   return `-----BEGIN PRIVATE KEY-----\n${base64.replace(/.{64}(?=.)/g, '$&\n')}\n-----END PRIVATE KEY-----\n`;
 }
 
-/** Gives one spelling for each IPv6 address: OpenSSL writes ::1 as 0:0:0:0:0:0:0:1. */
+/** Returns one spelling for each IPv6 address: OpenSSL writes ::1 as 0:0:0:0:0:0:0:1. */
 function shortForm(host: string): string {
   return isIP(host) === 6 ? new SocketAddress({ address: host, family: 'ipv6' }).address : host;
 }

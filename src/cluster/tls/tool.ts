@@ -52,7 +52,7 @@ export async function renewCertificates(root: string): Promise<MemberCertificate
 }
 
 /**
- * A certificate for a member on another machine, in a folder
+ * A certificate for a member on another machine, in a directory
  * to be taken there. Throws CLUSTER_NO_CA, USAGE_TLS.
  */
 export async function issueCertificate(
@@ -73,7 +73,7 @@ function ownAuthority(root: string): { layout: ClusterLayout; volume: VolumeInfo
   const cluster = tlsCluster(root);
   if (cluster.volume.tls?.kind === 'own') return cluster;
   throw new DbError('CLUSTER_NO_CA', `cluster "${cluster.layout.root}" uses given certificates`, {
-    hint: 'Renew them where they came from, and put them in place of the old files: running daemons take them by themselves.',
+    hint: 'Renew them where they came from, and put them in place of the old files: running daemons load them automatically.',
   });
 }
 

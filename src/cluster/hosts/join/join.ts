@@ -1,5 +1,5 @@
 /**
- * `aurora join`: makes this host a member of a cluster that runs elsewhere. It gets a cluster's folder of its own,
+ * `aurora join`: makes this host a member of a cluster that runs elsewhere. It gets a cluster's directory of its own,
  * with the manifest, the secret and the certificate authority, so all commands work here as they do there; then a
  * compute, a storage node, or both.
  */
@@ -71,7 +71,7 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
   return { root: layout.root, compute, storageNode };
 }
 
-/** Makes the folder as `aurora initdb` would have made it, but with all storage nodes on other hosts. */
+/** Makes the directory as `aurora initdb` would have made it, but with all storage nodes on other hosts. */
 async function makeDirectory(
   layout: ClusterLayout,
   { volume: shared, configuration: invited, settled, retired, secret, authority }: Invitation,

@@ -42,13 +42,13 @@ const PROGRESS_MS = 2000;
 const STOP_MS = 30_000;
 /** A node this far behind the others is brought in step by the writer's stream. */
 const LAG_BYTES = 8 * 1024 * 1024;
-const GO_ON = 'Finished steps stay done: run the same command again to go on.';
+const GO_ON = 'Finished steps are kept: run the same command again to continue.';
 
 export interface ChangeOptions {
   root: string;
   /** For the whole command; finished steps stay done. */
   timeoutMs: number;
-  /** Spread unevenly over zones all the same. */
+  /** Spread unevenly over zones anyway. */
   force: boolean;
   progress?: ((line: string) => void) | undefined;
   /** Default: the signals of this process. */
@@ -123,7 +123,7 @@ class Change {
   private readonly deadline: number;
   /** Open connections: a rebuild may take hours, and is polled several times a second. */
   private readonly nodes: NodeClients;
-  /** In a cluster's folder the record of its storage nodes, whichever volume is main; branches follow by `others`. */
+  /** In a cluster's directory the record of its storage nodes, whichever volume is main; branches follow by `others`. */
   private readonly record: VolumeRecord;
   private saidLast = '';
   private saidAt = 0;
@@ -165,7 +165,7 @@ class Change {
       this.say(`storage node ${id} is a member already`);
       return this.result(id);
     }
-    if (found) this.say(`storage node ${id} is being added already: going on`);
+    if (found) this.say(`storage node ${id} is being added already: continuing`);
     else await this.begin(id, options, replaces);
     await this.startIfLocal(id);
     await this.settled();
@@ -326,7 +326,7 @@ class Change {
     if (before?.keepsDataWithoutAZoneAndOne && !now?.keepsDataWithoutAZoneAndOne)
       this.say('warning: with these copies, a whole zone and one more node may not be lost at once');
     if (before?.writesWithoutAZone && !now?.writesWithoutAZone)
-      this.say('warning: with these copies, writes do not go on without a whole zone');
+      this.say('warning: with these copies, writes stop if a whole zone is lost');
     await extra.after?.();
     await this.settled();
   }
@@ -382,7 +382,7 @@ class Change {
     throw new DbError(
       'MEMBER_TOO_FEW',
       `${needed} of the ${voters.length} nodes that would hold the volume must be running, vote and keep up; ${well.length} are (not ${missing.join(', ')})`,
-      { reaction: 'usage', hint: 'Look at them with: aurora storage status' },
+      { reaction: 'usage', hint: 'Check them with: aurora storage status' },
     );
   }
 
@@ -410,7 +410,7 @@ class Change {
         continue;
       }
       const state =
-        rebuildText(status) ?? problemText(status) ?? `has log up to the last ${commit - status.scl} bytes`;
+        rebuildText(status) ?? problemText(status) ?? `has WAL up to the last ${commit - status.scl} bytes`;
       await this.wait(`storage node ${id}: ${state}`);
     }
   }

@@ -37,7 +37,7 @@ export async function copyNodeSettings(root: string, fromId: string): Promise<vo
   });
 }
 
-/** Gives the newest that any node has. Throws INSPECT_NO_NODE. */
+/** Returns the newest that any node has. Throws INSPECT_NO_NODE. */
 async function readNodeSettings(nodes: NodeClients): Promise<NodeSettings> {
   const answers = await nodes.ask(async (client) => ({
     window: (await client.status(ASK_TIMEOUT_MS)).vacuum.window,

@@ -1,5 +1,5 @@
 /**
- * A storage node without a cluster's folder beside it: on another host, say. Its folder holds all there
+ * A storage node without a cluster's directory beside it: on another host, say. Its directory holds all there
  * is of it: node.json (how it was started), node/ (log, pages, identity), run/ and log/. It finds the
  * others through the members that it is told to join, and is added with `aurora storage add ID --at`.
  */
@@ -19,10 +19,10 @@ import { storageDaemonName, runningPid, isStorageActive } from '../../directory/
 
 const ASK_MS = 3000;
 const JOIN_POLL_MS = 100;
-/** All entries of a node's folder. */
+/** All entries of a node's directory. */
 const PARTS = ['node', 'log', 'run', 'node.json', 'node.json.new'];
 
-/** The contents of node.json; with the folder added, also the daemon's configuration. */
+/** The contents of node.json; with the directory added, also the daemon's configuration. */
 export interface LoneNode {
   readonly volumeId: string;
   readonly nodeId: string;
@@ -38,7 +38,7 @@ export interface LoneNode {
 const fileOf = (dir: string): string => path.join(dir, 'node.json');
 const runDirOf = (dir: string): string => path.join(dir, 'run');
 
-/** Whether this is the folder of such a node. */
+/** Whether this is the directory of such a node. */
 export function isLoneNode(dir: string): boolean {
   return existsSync(fileOf(dir));
 }
@@ -53,9 +53,9 @@ export function readLoneNode(dir: string): LoneNode {
 }
 
 /**
- * Starts a node in its folder, which is made, or given other addresses when it is that node's already.
+ * Starts a node in its directory, which is made, or given other addresses when it is that node's already.
  * When a new one does not start, or a signal comes meanwhile, nothing is left of it. Throws
- * USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE for another node's folder, INTERRUPTED, and as startLoneNode.
+ * USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE for another node's directory, INTERRUPTED, and as startLoneNode.
  */
 export async function joinLoneNode(dir: string, node: LoneNode, timeoutMs: number): Promise<{ pid: number }> {
   const isNew = !isLoneNode(dir);
@@ -93,7 +93,7 @@ export async function hasJoined(dir: string, timeoutMs: number): Promise<boolean
   }
 }
 
-/** Returns the folders that it made, the outermost first. */
+/** Returns the directories that it made, the outermost first. */
 function prepareLoneNode(dir: string, node: LoneNode): string[] {
   for (const address of [`${node.host}:${node.port}`, node.advertise, ...node.join])
     if (!endpointOf(address))
@@ -105,7 +105,7 @@ function prepareLoneNode(dir: string, node: LoneNode): string[] {
   }
   if (!isLoneNode(dir) && existsSync(dir) && readdirSync(dir).length > 0)
     throw new DbError('USAGE_DIR', `directory "${dir}" exists but is not empty`, {
-      hint: 'Give the node a folder of its own. The files in it do not belong to a storage node.',
+      hint: 'Give the node a directory of its own. The files in it do not belong to a storage node.',
     });
   loadSecret(node.secretFile);
   if (node.tls) TlsCredentials.load(node.tls).assertOf(`node:${node.nodeId}`);
@@ -139,7 +139,7 @@ export async function stopLoneNode(dir: string, timeoutMs: number): Promise<bool
   return true;
 }
 
-/** Gives the node's status; null when it does not run. Throws NET_*. */
+/** Returns the node's status; null when it does not run. Throws NET_*. */
 export async function loneNodeStatus(dir: string): Promise<NodeStatus | null> {
   const node = readLoneNode(dir);
   if (runningPid(runDirOf(dir), storageDaemonName(node.nodeId)) === null) return null;

@@ -37,7 +37,7 @@ export function assertEven(
     gone.length > 0
       ? `no copy would be left in zone ${gone.join(', ')}`
       : `copies would not be spread evenly over the zones: ${spread}`,
-    { reaction: 'usage', hint: 'Choose another zone or node, or take it all the same with --force.' },
+    { reaction: 'usage', hint: 'Choose another zone or node, or proceed anyway with --force.' },
   );
 }
 
