@@ -67,7 +67,7 @@ const together = (steps) => succeed(steps.map(launch));
  */
 const JOBS = availableParallelism() + 1;
 /**
- * Node.js's options of the workers, in the place of those in .mocharc.json:
+ * Node.js's options of the workers, in place of those in .mocharc.json:
  * they run what `npm run typecheck` compiled, which spares them tsx's wrapper around each
  * function, and have room for what tests make by the million and drop at once, buffers too.
  */
@@ -137,7 +137,7 @@ const MEMORY = '/dev/shm';
 const BYTES_PER_JOB = 3 * 1024 ** 3;
 
 /**
- * Whether the tests' temporary directories go to memory (bin/test-directories.js): it needs room, and must allow libraries to
+ * Whether the tests' temporary directories go to memory (bin/test-directories.js): it needs free space, and must allow libraries to
  * be loaded from it. A run with TMPDIR or THOROUGH set stays on disk.
  */
 function usesMemory() {
@@ -209,7 +209,7 @@ if (chosen.length > 0) {
   const checked = together([script('typecheck')]).then(() => together([script('lint')]));
   await Promise.all([built, checked, together(native)]);
   rmSync(TIMES, { force: true });
-  // Not a directory of the run's own: in a longer path the sockets of branches would have no room.
+  // Not a directory of the run's own: in a longer path the sockets of branches would not fit.
   const memory = usesMemory() ? MEMORY : undefined;
   console.log(`== temporary folders in ${memory ?? tmpdir()}`);
   const hooks = ['--require', './bin/test-workers.js', '--require', './bin/test-directories.js'];

@@ -95,7 +95,10 @@ while pages are read, and are off in the new cluster: storage nodes have their o
   }
 }
 
-/** Returns a function that connects to any database of the server that `dsn` names. It asks for a password once. */
+/**
+ * Returns a function that connects to any database of the server that `dsn` names. It asks for a password
+ * once.
+ */
 async function connector(dsn: string): Promise<(database?: string) => Promise<pg.Client>> {
   const { connect } = await import('../src/psql/connection/connect.js');
   let password: Promise<string> | undefined;

@@ -156,8 +156,8 @@ export default class Initdb extends ClusterCommand {
   }
 
   /**
-   * As PostgreSQL's initdb takes it: with -D there is no
-   * argument, and AURORA_HOME counts when neither is there.
+   * As PostgreSQL's initdb takes it: with -D there is no argument, and AURORA_HOME counts when neither is
+   * there.
    */
   private directory(argument: string | undefined, flag: string | undefined): string | undefined {
     const named = this.argv.some((word) => /^(-D|--pgdata\b|--dir\b)/.test(word));

@@ -6,9 +6,9 @@ const text = (char: 'c', description: string, helpValue: string) =>
   Flags.string({ char, description, helpValue });
 
 /**
- * The flags are declared for the help, the manual and completion only: their order matters
- * (-c and -f run as they stand, -P and -v apply as they stand) and psql's bundling and
- * abbreviations are getopt's, so src/psql/options.ts reads the command line itself.
+ * The flags are declared for the help, the manual and completion only: their order matters (-c and -f run as
+ * they stand, -P and -v apply as they stand) and psql's bundling and abbreviations are getopt's, so
+ * src/psql/options.ts reads the command line itself.
  */
 export default class Psql extends AuroraCommand {
   static override summary = 'Run SQL: from a prompt, a script, or the command line.';

@@ -71,7 +71,10 @@ export default class BranchCreate extends ClusterCommand {
   }
 }
 
-/** Names the database "postgres", unless psql's own default exists: PGDATABASE, or the database of the user's name. */
+/**
+ * Names the database "postgres", unless psql's own default exists: PGDATABASE, or the database of the user's
+ * name.
+ */
 async function databaseArguments(root: string): Promise<string[]> {
   const server = defaultServer(root)!;
   const user = process.env['PGUSER'] || server.user;

@@ -1,9 +1,15 @@
-/** The state of backups in one line. Apart from bases-text.ts, so that `aurora status` does not load src/archive. */
+/**
+ * The state of backups in one line. Apart from bases-text.ts, so that `aurora status` does not load
+ * src/archive.
+ */
 import type { BackupReport } from '../cluster/status/backup.js';
 import { formatMicros } from '../engine/moment.js';
 import { shortAge } from '../terminal/units.js';
 
-/** `backup to s3://bucket/prefix: log up to 0/1A2B3C40, 4.0 s behind; last base backup of 2026-02-01 03:00:00+00`. */
+/**
+ * `backup to s3://bucket/prefix: WAL up to 0/1A2B3C40, 4.0 s behind; last base backup of 2026-02-01
+ * 03:00:00+00`.
+ */
 export function backupLine({ url, archivedLsn, behindMs, base, making }: BackupReport): string {
   if (url === null) return 'no backups are made';
   const behind = behindMs === 0 ? '' : `, ${shortAge(behindMs)} behind`;

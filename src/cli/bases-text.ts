@@ -1,4 +1,4 @@
-/** The bases of a backup survey, as a table and as JSON. */
+/** The base backups of a survey, as a table and as JSON. */
 import { timeOf } from '../archive/catalog.js';
 import {
   brokenJson,
@@ -35,7 +35,7 @@ export function basesText(survey: Survey): string {
 }
 
 export interface BasesJson {
-  /** The bases that can be restored, the oldest first. */
+  /** The base backups that can be restored, the oldest first. */
   bases: BaseJson[];
   broken: BrokenJson[];
 }
@@ -65,7 +65,7 @@ export interface BaseJson {
   lsn: string;
   /** Time of the newest commit in it. */
   restoresFrom: string;
-  /** End of the archived log that follows the base without a gap. */
+  /** End of the archived WAL that follows the base backup without a gap. */
   upTo: string;
   startedAt: string;
   finishedAt: string;

@@ -1,6 +1,7 @@
 /**
- * Adds --branch to the commands in hints. Daemons and most of src/cluster know a branch only as a directory, and its
- * computes have the same names as main's, so a hint as they write it would act on main. All output passes through here.
+ * Adds --branch to the commands in hints. Daemons and most of src/cluster know a branch only as a directory,
+ * and its computes have the same names as main's, so a hint as they write it would act on main. All output
+ * passes through here.
  */
 import { shellWord } from '../cluster/shell-word.js';
 

@@ -62,14 +62,14 @@ export async function connectWith(
 }
 
 /**
- * SQLSTATEs after which another database is worth a try: undefined_database, object_not_in_prerequisite_state,
- * insufficient_privilege, too_many_connections.
+ * SQLSTATEs after which another database is worth a try: undefined_database,
+ * object_not_in_prerequisite_state, insufficient_privilege, too_many_connections.
  */
 const OTHER_DATABASE: ReadonlySet<string | undefined> = new Set(['3D000', '55000', '42501', '53300']);
 
 /**
- * Connects to a database from which `subject` can be created or dropped: --maintenance-db, else postgres, else
- * template1, as connectMaintenanceDatabase of connect_utils.c does.
+ * Connects to a database from which `subject` can be created or dropped: --maintenance-db, else postgres,
+ * else template1, as connectMaintenanceDatabase of connect_utils.c does.
  */
 export async function connectForDatabase(
   flags: ClientFlagValues & { 'maintenance-db'?: string | undefined },

@@ -6,7 +6,10 @@ export abstract class ClusterCommand extends AuroraCommand {
   /** Prints warnings and notices to standard error, even with --silent. */
   protected readonly printWarning = (line: string): void => this.note(line);
 
-  /** Returns the manager for the value of -D. ^C cancels its operations. Throws USAGE_NO_CLUSTER, CLUSTER_DENIED. */
+  /**
+   * Returns the manager for the value of -D. ^C cancels its operations. Throws USAGE_NO_CLUSTER,
+   * CLUSTER_DENIED.
+   */
   protected cluster(dir: string | undefined): ClusterManager {
     return new ClusterManager(this.requireCluster(dir), { handleSignals: true });
   }

@@ -32,7 +32,7 @@ export const clusterFlag = { ...directoryFlag, ...branchFlag };
 /** Shells' exit status for a program that a signal ended. */
 const SIGNAL_STATUS: Readonly<Record<string, number>> = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 };
 
-/** Flag values by name, as the framework gives them. */
+/** Flag values by name, as the framework returns them. */
 type Values = Interfaces.OutputFlags<Interfaces.FlagInput>;
 
 /** Commands whose standard output has users' text, such as statements and settings, and no hints. */
@@ -41,8 +41,8 @@ const PRINTS_DATA = /^(inspect:|logs$|top$|config:(get|list)$|createdb$|dropdb$)
 const PARSING = /^Parsing (--[\w-]+)\s+/;
 
 /**
- * The base class. It fails as PostgreSQL's programs do ("aurora createdb: error: ...", a hint, an exit status),
- * without a stack trace unless DEBUG is set.
+ * The base class. It fails as PostgreSQL's programs do ("aurora createdb: error: ...", a hint, an exit
+ * status), without a stack trace unless DEBUG is set.
  */
 export abstract class AuroraCommand extends Command {
   /** Exit status for failures without one of their own. */
@@ -89,7 +89,10 @@ export abstract class AuroraCommand extends Command {
     return parsed;
   }
 
-  /** Returns the directory of the branch that --branch names. Throws USAGE_NO_CLUSTER, BRANCH_UNKNOWN, BRANCH_UNFINISHED. */
+  /**
+   * Returns the directory of the branch that --branch names. Throws USAGE_NO_CLUSTER, BRANCH_UNKNOWN,
+   * BRANCH_UNFINISHED.
+   */
   protected async enterBranch(dir: string | undefined, name: string): Promise<string> {
     const { SERVER_VARIABLES } = await import('../psql/as-of.js');
     // A command for a branch must not reach the server that the shell's environment names.
@@ -131,8 +134,8 @@ export abstract class AuroraCommand extends Command {
   }
 
   /**
-   * Returns the arguments of a command that takes any number of them. Throws USAGE_OPTION for a word that starts with
-   * "-".
+   * Returns the arguments of a command that takes any number of them. Throws USAGE_OPTION for a word that
+   * starts with "-".
    */
   protected words(argv: readonly unknown[]): string[] {
     const words = argv.map(String);
@@ -175,9 +178,9 @@ export abstract class AuroraCommand extends Command {
 }
 
 /**
- * `-o "-p 5433"` as `--options= -p 5433`: the framework takes a value that begins
- * like an option of the command for one, and blanks do not matter there. A word
- * that is an option of the command stays one, so that a forgotten value is noticed.
+ * `-o "-p 5433"` as `--options= -p 5433`: the framework takes a value that begins like an option of the
+ * command for one, and blanks do not matter there. A word that is an option of the command stays one, so that
+ * a forgotten value is noticed.
  */
 export function serverOptionsApart(
   argv: readonly string[],
@@ -200,7 +203,9 @@ export function serverOptionsApart(
   return apart;
 }
 
-/** Throws CLUSTER_DENIED when the cluster's files cannot be read: it would otherwise look stopped or missing. */
+/**
+ * Throws CLUSTER_DENIED when the cluster's files cannot be read: it would otherwise look stopped or missing.
+ */
 function assertOurs(dir: string): string {
   try {
     accessSync(path.join(dir, 'secret'), constants.R_OK);
@@ -216,8 +221,8 @@ async function managerOf(dir: string): Promise<ClusterManager> {
 }
 
 /**
- * Absolute, because daemons run elsewhere, and known to be
- * writable before anything is started. Throws USAGE_LOG_FILE.
+ * Absolute, because daemons run elsewhere, and known to be writable before anything is started. Throws
+ * USAGE_LOG_FILE.
  */
 export function logFilePath(file: string | undefined): string | undefined {
   if (file === undefined) return undefined;

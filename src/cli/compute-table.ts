@@ -61,7 +61,9 @@ const CACHE_COLUMN: Column<ComputeReport> = {
   cell: ({ cacheHitRatio }) => (cacheHitRatio === null ? '-' : `${(cacheHitRatio * 100).toFixed(1)} %`),
 };
 
-/** One line per compute. A replica shows the LSN that it has replayed, and its lag, instead of a commit LSN. */
+/**
+ * One line per compute. A replica shows the LSN that it has replayed, and its lag, instead of a commit LSN.
+ */
 export function computeTable(computes: readonly ComputeReport[]): string {
   return tableText(columnsFor(computes, REPLICA_COLUMNS), computes);
 }

@@ -42,8 +42,8 @@ export abstract class ConfigCommand extends AuroraCommand {
   static override enableJsonFlag = true;
 
   /**
-   * Runs `use` in a session with `settings`. If a default of the server, the role or the database is in its way, it
-   * runs again in one that overrides all of these, so that such a default can be found and undone.
+   * Runs `use` in a session with `settings`. If a default of the server, the role or the database is in its
+   * way, it runs again in one that overrides all of these, so that such a default can be found and undone.
    */
   protected async inSession<T>(
     flags: Flags,
@@ -76,8 +76,8 @@ export abstract class ConfigCommand extends AuroraCommand {
   }
 
   /**
-   * Changes settings on the primary; replicas of the cluster named
-   * by -D or AURORA_HOME, if it is that one, take them as well.
+   * Changes settings on the primary; replicas of the cluster named by -D or AURORA_HOME, if it is that one,
+   * take them as well.
    */
   protected async change(flags: Flags, changes: readonly SettingChange[]): Promise<{ restart: string[] }> {
     const change = async (client: pg.Client): Promise<ChangedSettings & { root: string | null }> => {
@@ -121,7 +121,9 @@ async function withSettings<T>(
   }
 }
 
-/** A login can fail in any way, by a trigger; a statement by a timeout, another role, or an isolation level. */
+/**
+ * A login can fail in any way, by a trigger; a statement by a timeout, another role, or an isolation level.
+ */
 function mayBeDueToDefaults(err: unknown): boolean {
   const state = sqlstateOf(err);
   // A timeout of an idle session ends it between two statements, which the driver reports without a code.

@@ -1,4 +1,7 @@
-/** A gateway's access to a volume (id, secret, TLS, nodes): from a cluster's directory, a storage node's, or flags. */
+/**
+ * A gateway's access to a volume (id, secret, TLS, nodes): from a cluster's directory, a storage node's, or
+ * flags.
+ */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { FollowedBranch } from '../cluster/branches/follow.js';
@@ -50,7 +53,7 @@ export function accessByDirectory(dir: string): VolumeAccess {
   });
 }
 
-/** Finds the primary of a directory, if it has a door. */
+/** Finds the primary of a directory, if it has an activator. */
 function sleeperOf(dir: string): { name: string; host: string; port: number } | null {
   try {
     return Cluster.use(dir, ({ manifest: { volume, computes } }) => {

@@ -16,8 +16,8 @@ export const secondsFlag = Flags.custom<number, { min: number; max: number }>({
 });
 
 /**
- * Makes a writer with back-pressure. It resolves to false once writes fail: the reader has gone (`| head`), or the disk
- * is full, which run-command.ts reports.
+ * Makes a writer with back-pressure. It resolves to false once writes fail: the reader has gone (`| head`),
+ * or the disk is full, which run-command.ts reports.
  */
 export function outputWriter(out: Writable): (text: string) => Promise<boolean> {
   let gone = false;

@@ -6,7 +6,10 @@ import type { LogLine } from '../cluster/status/log-files.js';
 /** Fields that every line has. They are left out of the key=value part. */
 const USUAL = new Set(['level', 'time', 'component', 'pid', 'node', 'msg']);
 
-/** Formats a JSON line; other lines, PostgreSQL's among them, stay as they are. `width`: that of the longest name. */
+/**
+ * Formats a JSON line; other lines, PostgreSQL's among them, stay as they are. `width`: that of the longest
+ * name.
+ */
 export function logText({ name, text }: LogLine, width: number): string {
   const entry = parse(text);
   const who = chalk.cyan(name.padEnd(width));
@@ -20,8 +23,8 @@ export function logText({ name, text }: LogLine, width: number): string {
 }
 
 /**
- * One JSON object, whatever the line was: with the name of its
- * log, and the text of a line that is no JSON under `msg`.
+ * One JSON object, whatever the line was: with the name of its log, and the text of a line that is no JSON
+ * under `msg`.
  */
 export function logJson({ name, text }: LogLine): string {
   const entry = parse(text);

@@ -1,4 +1,6 @@
-/** The base of commands that run one of PostgreSQL's client programs, such as pg_dump, against the cluster. */
+/**
+ * The base of commands that run one of PostgreSQL's client programs, such as pg_dump, against the cluster.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import os from 'node:os';
@@ -51,7 +53,10 @@ export abstract class PostgresProgram extends AuroraCommand {
     await runToItsEnd(program, args, env);
   }
 
-  /** Returns the branch's directory, and starts its server as psql does. Throws USAGE_CONNECTION, and as ensureRunning. */
+  /**
+   * Returns the branch's directory, and starts its server as psql does. Throws USAGE_CONNECTION, and as
+   * ensureRunning.
+   */
   private async runningBranch(
     home: string | undefined,
     branch: string,
@@ -69,7 +74,10 @@ export abstract class PostgresProgram extends AuroraCommand {
     return (await import('../cluster/branches/start.js')).ensureRunning(root, branch);
   }
 
-  /** Without a cluster the program would work on libpq's default server, which is another one. Throws USAGE_NO_CLUSTER. */
+  /**
+   * Without a cluster the program would work on libpq's default server, which is another one. Throws
+   * USAGE_NO_CLUSTER.
+   */
   private clusterOf(home: string | undefined, name: string): string {
     if (home) return this.requireCluster(home);
     const bindir = installedPostgres();

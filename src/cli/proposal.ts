@@ -1,4 +1,7 @@
-/** The command to propose for an unknown one. Users paste proposals, so none of them removes or stops anything. */
+/**
+ * The command to propose for an unknown one. Users paste proposals, so none of them removes or stops
+ * anything.
+ */
 
 /** Words for the same kind of command; the first that exists is proposed. */
 const KINDS: readonly (readonly string[])[] = [
@@ -17,7 +20,10 @@ const DESTROYS = new Set(
   ].flatMap((words) => words.split(' ')),
 );
 
-/** Finds the command of the same kind, else the one that was misspelt; null: there is no such command, or it destroys. */
+/**
+ * Finds the command of the same kind, else the one that was misspelt; null: there is no such command, or it
+ * destroys.
+ */
 export function proposal(wanted: string, names: readonly string[]): string | null {
   const typed = wanted.split(' ');
   const topic = nearest(

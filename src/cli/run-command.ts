@@ -1,6 +1,6 @@
 /**
- * The command line before any command is loaded: PostgreSQL's spellings of help and version, colours, failing output,
- * and hints for unknown commands.
+ * The command line before any command is loaded: PostgreSQL's spellings of help and version, colours, failing
+ * output, and hints for unknown commands.
  */
 import type { Hook, Interfaces } from '@oclif/core';
 import { errnoWords } from '../engine/errors.js';
@@ -43,7 +43,10 @@ function commandFirst(argv: readonly string[]): readonly string[] {
   return PG_CTL_VERB.test(rest.at(-1) ?? '') ? [argv.at(-1)!, ...argv.slice(0, -1)] : argv;
 }
 
-/** Translates `-h`, `-?`, `-V`, `version`, `help CMD`, `CMD -?` and options before the command into oclif's spelling. */
+/**
+ * Translates `-h`, `-?`, `-V`, `version`, `help CMD`, `CMD -?` and options before the command into oclif's
+ * spelling.
+ */
 export function asOclif(given: readonly string[]): string[] {
   const argv = commandFirst(given);
   const [first, ...rest] = argv;
@@ -63,8 +66,9 @@ function commandWords(argv: readonly string[]): string[] {
 }
 
 /**
- * Handles write errors of standard output: a full disk, or a reader that has gone (`| head`). The command goes on,
- * because a half-done restart is worse than a lost line. The loss is reported once, and in the exit status.
+ * Handles write errors of standard output: a full disk, or a reader that has gone (`| head`). The command
+ * continues, because a half-done restart is worse than a lost line. The loss is reported once, and in the
+ * exit status.
  */
 function guardOutput(): void {
   let failed = false;

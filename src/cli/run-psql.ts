@@ -1,10 +1,13 @@
-/** Runs psql against the cluster of a directory. Modules are loaded on demand, so that a session starts at once. */
+/**
+ * Runs psql against the cluster of a directory. Modules are loaded on demand, so that a session starts at
+ * once.
+ */
 
 import { withHintFields } from './branch-hints.js';
 
 /**
- * `root`: the cluster or branch to use when no server is named; empty: none. `forBranch`: rewrites hints. Returns psql's
- * exit status.
+ * `root`: the cluster or branch to use when no server is named; empty: none. `forBranch`: rewrites hints.
+ * Returns psql's exit status.
  */
 export async function runPsqlOn(
   root: string | undefined,

@@ -3,8 +3,8 @@ import { FIXED_SETTINGS, refusal, refusedSetting } from '../compute/postgres/ref
 import { DbError } from '../engine/errors.js';
 
 /**
- * The postmaster's one-letter options (PostmasterMain of postmaster.c): the setting, and its value if the option takes
- * no argument.
+ * The postmaster's one-letter options (PostmasterMain of postmaster.c): the setting, and its value if the
+ * option takes no argument.
  */
 const LETTERS: Readonly<Record<string, readonly [name: string, value?: string]>> = {
   B: ['shared_buffers'],

@@ -1,4 +1,6 @@
-/** Flags about storage nodes: members of a volume, access to them, their history window and their addresses. */
+/**
+ * Flags about storage nodes: members of a volume, access to them, their history window and their addresses.
+ */
 import { Flags } from '@oclif/core';
 import { DbError } from '../engine/errors.js';
 import { endpointOf } from '../storage/config.js';

@@ -6,7 +6,10 @@ import { lastInstall } from '../compute/run/tried-postgres.js';
 import { DbError } from '../engine/errors.js';
 import { Cluster } from './directory/cluster.js';
 
-/** Finds the program beside the cluster's server, or any PostgreSQL 18. Throws CLUSTER_NO_PROGRAM, and as findPostgres. */
+/**
+ * Finds the program beside the cluster's server, or any PostgreSQL 18. Throws CLUSTER_NO_PROGRAM, and as
+ * findPostgres.
+ */
 export async function findProgram(name: string, home: string | undefined): Promise<string> {
   const volume = home === undefined ? null : Cluster.use(home, ({ manifest }) => manifest.volume);
   const { bindir } =

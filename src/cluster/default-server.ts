@@ -4,8 +4,8 @@ import type { DefaultServer } from '../psql/connection/options.js';
 import { Cluster } from './directory/cluster.js';
 
 /**
- * The cluster named by -D or AURORA_HOME, as a place to
- * connect to; null when none is named. Throws CLUSTER_MISSING.
+ * The cluster named by -D or AURORA_HOME, as a place to connect to; null when none is named. Throws
+ * CLUSTER_MISSING.
  */
 export function defaultServer(dir: string | undefined): DefaultServer | null {
   if (!dir) return null;

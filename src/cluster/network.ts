@@ -24,8 +24,8 @@ const LOOPBACK = '127.0.0.1';
 const ALL: Readonly<Record<string, string>> = { '*': '0.0.0.0', '0.0.0.0': '0.0.0.0', '::': '::' };
 
 /**
- * Parses --listen and --advertise; null without the first. A host that listens on all addresses is advertised at its
- * only external one, if it has exactly one. Throws USAGE_ADDRESS.
+ * Parses --listen and --advertise; null without the first. A host that listens on all addresses is advertised
+ * at its only external one, if it has exactly one. Throws USAGE_ADDRESS.
  */
 export function networkOf(listen: string | undefined, advertise: string | undefined): Network | null {
   if (listen === undefined) {
@@ -48,7 +48,7 @@ export function bindHost(network: Network | undefined, host: string): string {
   return network?.listen ?? host;
 }
 
-/** PostgreSQL's listen_addresses: clients on this host go on to reach it at 127.0.0.1. */
+/** PostgreSQL's listen_addresses: clients on this host can still reach it at 127.0.0.1. */
 export function listenAddresses(network: Network | undefined): string {
   if (!network) return LOOPBACK;
   const { listen } = network;
@@ -69,7 +69,7 @@ export async function nodeAddress(
   return { host: advertise, port: await freePort(listen, taken) };
 }
 
-/** Whether others can go on to reach this host as `network` says: a copied cluster may be on another one. */
+/** Whether others can still reach this host as `network` says: a copied cluster may be on another one. */
 export async function isOfThisHost({ listen, advertise }: Network): Promise<boolean> {
   const own = new Set(addresses().map(({ address }) => address));
   const ours = async (host: string): Promise<boolean> => {
@@ -108,8 +108,8 @@ function notAnAddress(text: string): DbError {
 }
 
 /**
- * Returns a name for this host's compute. It follows the advertised address, which is unique in the cluster, unlike the
- * host name.
+ * Returns a name for this host's compute. It follows the advertised address, which is unique in the cluster,
+ * unlike the host name.
  */
 export function nameOfHost({ advertise }: Network): string {
   const name = isIP(advertise) ? `host-${advertise}` : advertise.split('.')[0]!;

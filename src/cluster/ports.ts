@@ -4,14 +4,17 @@ import net from 'node:net';
 import { DbError } from '../engine/errors.js';
 
 /**
- * Range of ports to choose from: below those that systems give to outgoing connections (from 32768 or 49152 on). Any
- * connection could take such a port while its server is down, and the server could not come back.
+ * Range of ports to choose from: below those that systems give to outgoing connections (from 32768 or 49152
+ * on). Any connection could take such a port while its server is down, and the server could not come back.
  */
 const PORT_MIN = 16_384;
 const PORT_MAX = 32_767;
 const TRIES = 100;
 
-/** Finds a TCP port that was free a moment ago, that no outgoing connection will take, and that is not in `taken`. */
+/**
+ * Finds a TCP port that was free a moment ago, that no outgoing connection will take, and that is not in
+ * `taken`.
+ */
 export async function freePort(host = '127.0.0.1', taken: Iterable<number> = []): Promise<number> {
   const others = new Set(taken);
   for (let i = 0; i < TRIES; i++) {

@@ -15,8 +15,8 @@ export interface BackupCheck extends StoreCheck {
 }
 
 /**
- * Checks with the nodes' credentials, and asks for a new base after a loss that they have not noticed. Throws
- * BACKUP_*, INSPECT_NO_NODE.
+ * Checks with the nodes' credentials, and asks for a new base backup after a loss that they have not noticed.
+ * Throws BACKUP_*, INSPECT_NO_NODE.
  */
 export async function checkBackups(root: string): Promise<BackupCheck> {
   const { settings, volumeId } = await backupsInUse(root);

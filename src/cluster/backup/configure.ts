@@ -1,4 +1,7 @@
-/** Sends backup settings to a cluster's storage nodes, which store them and pass them on to nodes that are down. */
+/**
+ * Sends backup settings to a cluster's storage nodes, which store them and pass them on to nodes that are
+ * down.
+ */
 import { prepareVolume, readVolumeFacts, VolumeStore } from '../../archive/format/volume.js';
 import type { Catalog } from '../../archive/catalog.js';
 import { keyOf, parseBackupSettings, type BackupSettings } from '../../archive/settings.js';
@@ -13,7 +16,7 @@ import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clie
 /** Changes of the settings; an undefined field keeps its value, or gets the default. */
 export interface BackupChoice {
   readonly to?: string | undefined;
-  /** Null: bases are made only on request. */
+  /** Null: base backups are made only on request. */
   readonly schedule?: string | null | undefined;
   readonly retentionMs?: number | undefined;
   readonly maxLagBytes?: number | undefined;
@@ -55,7 +58,7 @@ export async function configureBackup(
         copy: before.volume,
       };
       const isThere = (await recoverVolumeFacts(store, own)) !== null;
-      // Only --to begins again in an empty place, and encrypted backups stay so.
+      // Only --to begins again in an empty destination, and encrypted backups stay so.
       if (!isThere && choice.to === undefined) throw volumeGone(store, volumeId);
       encrypt ||= !isThere && before.key !== null;
     }
@@ -89,14 +92,16 @@ export async function endBackups(root: string): Promise<void> {
   });
 }
 
-/** Requests a new base now. Throws BACKUP_OFF, INSPECT_NO_NODE. */
+/** Requests a new base backup now. Throws BACKUP_OFF, INSPECT_NO_NODE. */
 export async function startBase(root: string): Promise<BackupSettings> {
   return withNodes(root, 'backup', async (nodes) =>
     sendSettings(nodes, { ...(await settingsInUse(nodes)), baseAfterMs: Date.now() }),
   );
 }
 
-/** The backups of a cluster that runs, with the keys that its nodes have. Throws BACKUP_OFF, INSPECT_NO_NODE. */
+/**
+ * The backups of a cluster that runs, with the keys that its nodes have. Throws BACKUP_OFF, INSPECT_NO_NODE.
+ */
 export async function clusterCatalog(root: string): Promise<Catalog> {
   const { settings, volumeId } = await backupsInUse(root);
   const store = openStore(settings.place);

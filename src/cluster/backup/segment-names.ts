@@ -1,6 +1,7 @@
 /**
- * The timeline in the names of a volume's archived segments. An archive keeps the one that it began with, because
- * its listings go by name. The volume's own timeline is later after a restore to an existing branch, or with a node away.
+ * The timeline in the names of a volume's archived segments. An archive keeps the one that it began with,
+ * because its listings go by name. The volume's own timeline is later after a restore to an existing branch,
+ * or with a node away.
  */
 import type { SegmentForm } from '../../archive/format/names.js';
 import { lacking, TIMELINES_FEATURE } from '../../net/features.js';

@@ -1,4 +1,7 @@
-/** Verification of backups: by reading every object as a restore would, or by a trial restore that PostgreSQL checks. */
+/**
+ * Verification of backups: by reading every object as a restore would, or by a trial restore that PostgreSQL
+ * checks.
+ */
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -23,7 +26,10 @@ export interface Verified {
   readonly bytes: number;
 }
 
-/** Reads all objects of a base, and the log after it. Throws BACKUP_DAMAGED or BACKUP_NO_OBJECT at the first bad one. */
+/**
+ * Reads all objects of a base backup, and the WAL after it. Throws BACKUP_DAMAGED or BACKUP_NO_OBJECT at the
+ * first bad one.
+ */
 export async function verifyBase(
   { store, volume }: Catalog,
   { base, end }: Restorable,
@@ -72,8 +78,8 @@ export interface TriedRestore {
 }
 
 /**
- * Restores everything into a temporary directory, and lets PostgreSQL check its tables there: the only real proof of a
- * backup. Throws BACKUP_DAMAGED, and as restoreCluster().
+ * Restores everything into a temporary directory, and lets PostgreSQL check its tables there: the only real
+ * proof of a backup. Throws BACKUP_DAMAGED, and as restoreCluster().
  */
 export async function tryRestore(
   catalog: Catalog,

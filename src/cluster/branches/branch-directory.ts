@@ -1,6 +1,6 @@
 /**
- * The directory of a branch on this host, with a manifest, computes and sockets of its own: made, found by the branch's
- * name, removed.
+ * The directory of a branch on this host, with a manifest, computes and sockets of its own: made, found by
+ * the branch's name, removed.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -33,7 +33,7 @@ function firstOf({ members, writeQuorum, readQuorum }: Configuration): Configura
 export interface Origin {
   readonly volume: VolumeInfo;
   readonly configuration: Configuration;
-  /** Name of its first compute, for which there is a certificate if an external authority issues them. */
+  /** Name of its first compute, for which there is a certificate if an external CA issues them. */
   readonly compute: string;
 }
 
@@ -51,7 +51,10 @@ export async function ensureDirectory(home: string, volumeId: string): Promise<s
   return root;
 }
 
-/** Makes a branch's directory as `aurora join` makes a cluster's: with a compute, and storage nodes that others start. */
+/**
+ * Makes a branch's directory as `aurora join` makes a cluster's: with a compute, and storage nodes that
+ * others start.
+ */
 export async function makeDirectory(
   home: string,
   volumeId: string,
@@ -111,8 +114,8 @@ export async function makeDirectory(
 }
 
 /**
- * Links secret and certificates. The links are relative, so that they hold when the cluster's directory is moved or
- * copied.
+ * Links secret and certificates. The links are relative, so that they hold when the cluster's directory is
+ * moved or copied.
  */
 async function linkToHome(layout: ClusterLayout, home: string): Promise<void> {
   for (const [own, shared] of [
@@ -144,7 +147,7 @@ export async function stopComputes(root: string): Promise<void> {
   }
 }
 
-/** A branch as commands name it, perhaps with a moment of its past. */
+/** A branch as commands name it, optionally with a point in time. */
 export interface BranchAt {
   readonly name: string;
   /** Null: as it is now. */
@@ -158,7 +161,10 @@ export function homeOf(root: string): string {
   );
 }
 
-/** Returns the directory of a branch's computes, which commands take with -D. Throws BRANCH_UNKNOWN, BRANCH_UNFINISHED. */
+/**
+ * Returns the directory of a branch's computes, which commands take with -D. Throws BRANCH_UNKNOWN,
+ * BRANCH_UNFINISHED.
+ */
 export function rootOfBranch(root: string, name: string): string {
   const home = homeOf(root);
   if (name === MAIN) return home;

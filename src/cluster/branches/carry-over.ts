@@ -1,4 +1,6 @@
-/** The transfer of a branch's computes on this host to the directory of its new volume, at a reset or restore. */
+/**
+ * The transfer of a branch's computes on this host to the directory of its new volume, at a reset or restore.
+ */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { moveGatewayNotes } from '../../gateway/note.js';
@@ -7,7 +9,10 @@ import { unassignedPort } from '../directory/cluster-ports.js';
 import { computesDirectory } from '../directory/compute-directories.js';
 import { clusterLayout } from '../directory/layout.js';
 
-/** Returns `to` the computes of `from`, with their roles, ports and options. None of its own may run. Safe to repeat. */
+/**
+ * Gives `to` the computes of `from`, with their roles, ports and options. None of its own may run. Safe to
+ * repeat.
+ */
 export async function copyComputes(from: string, to: string): Promise<void> {
   const computes = Cluster.use(from, ({ manifest }) =>
     manifest.computes.map((compute) => ({ ...compute, options: manifest.computeOptions(compute.name) })),
@@ -20,7 +25,10 @@ export async function copyComputes(from: string, to: string): Promise<void> {
   });
 }
 
-/** Leaves a branch's previous state with one compute on a new port: replicas, ports and gateways are `next`'s now. */
+/**
+ * Leaves a branch's previous state with one compute on a new port: replicas, ports and gateways are `next`'s
+ * now.
+ */
 export async function retireComputes(previous: string, next: string): Promise<void> {
   const port = await unassignedPort(previous);
   const replicas = Cluster.use(previous, ({ manifest }) => {

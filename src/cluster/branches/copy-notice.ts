@@ -1,4 +1,7 @@
-/** What a command says about a copy that it has made. It is read from the storage nodes, so no compute has to run. */
+/**
+ * What a command says about a copy that it has made. It is read from the storage nodes, so no compute has to
+ * run.
+ */
 import { catalogsAt } from '../../compute/nodes/catalogs.js';
 import type { ReadRouter } from '../../compute/nodes/read-router.js';
 import type { ControlState } from '../../engine/control/index.js';
@@ -24,8 +27,8 @@ export async function readCopy(
 }
 
 /**
- * The lines about the copy that the directory `root` serves, as of `lsn`; none if nothing was disabled in it. Never
- * throws: the copy is made, and safe, whether or not this can be read.
+ * The lines about the copy that the directory `root` serves, as of `lsn`; none if nothing was disabled in it.
+ * Never throws: the copy is made, and safe, whether or not this can be read.
  */
 export async function copyNotice(root: string, lsn: Lsn): Promise<string[]> {
   try {

@@ -1,6 +1,6 @@
 /**
- * Making a branch. Its storage nodes share the pages of the branch that it comes from, so nothing is copied but
- * a little metadata; then it has a directory with a manifest of its own, as any cluster, and a compute.
+ * Making a branch. Its storage nodes share the pages of the branch that it comes from, so nothing is copied
+ * but a little metadata; then it has a directory with a manifest of its own, as any cluster, and a compute.
  */
 import { randomUUID } from 'node:crypto';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
@@ -18,7 +18,7 @@ import { inHistory } from './former.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, type Branch } from './registry.js';
 
-/** Nodes wait until they have applied the log up to the moment. */
+/** Nodes wait until they have applied the WAL up to the moment. */
 const MAKE_MS = 60_000;
 
 export interface CreateBranchOptions {
@@ -46,8 +46,8 @@ export interface CreatedBranch {
 }
 
 /**
- * Makes a branch, completely or not at all. Its compute is not started yet. Throws BRANCH_EXISTS, BRANCH_UNKNOWN,
- * BRANCH_OLDER, MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_BUSY, INSPECT_NO_NODE.
+ * Makes a branch, completely or not at all. Its compute is not started yet. Throws BRANCH_EXISTS,
+ * BRANCH_UNKNOWN, BRANCH_OLDER, MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_BUSY, INSPECT_NO_NODE.
  */
 export async function createBranch(options: CreateBranchOptions): Promise<CreatedBranch> {
   const home = homeOf(options.root);
@@ -142,7 +142,9 @@ async function assertAble(nodes: NodeClients): Promise<void> {
   );
 }
 
-/** Finds the LSN of a moment. A lease on the node that found it holds it until all nodes have made the branch. */
+/**
+ * Finds the LSN of a moment. A lease on the node that found it holds it until all nodes have made the branch.
+ */
 async function momentOf(
   nodes: NodeClients,
   moment: Moment | null,
@@ -164,7 +166,10 @@ async function momentOf(
   };
 }
 
-/** Returns an LSN that covers all commits so far, whatever clocks say. Nodes wait until they know it to be committed. */
+/**
+ * Returns an LSN that covers all commits so far, whatever clocks say. Nodes wait until they know it to be
+ * committed.
+ */
 async function present(nodes: NodeClients): Promise<Moment> {
   const tails = await nodes.ask((client) => client.logTail(ASK_TIMEOUT_MS));
   return { kind: 'lsn', lsn: lsn(Math.max(...tails.map(({ value }) => value?.recordEnd ?? 0))) };

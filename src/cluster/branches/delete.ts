@@ -1,6 +1,7 @@
 /**
- * The end of a branch's life: deleting it, giving it up when others share its pages, and the name, expiry and
- * protection that decide about it. Also the writer without a server that giving up, and changes of members, need.
+ * Removing a branch: deleting it, giving it up when others share its pages, and the name, expiry and
+ * protection that decide about it. Also the writer without a server that giving up, and changes of members,
+ * need.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import { StorageLinks } from '../../compute/nodes/links.js';
@@ -38,9 +39,9 @@ export interface DeleteBranchOptions {
 }
 
 /**
- * Deletes a branch: its computes end, the storage nodes drop its volume, its directory and name go last. A state that a
- * restore has kept is deleted even while others share its pages, as main does. Throws BRANCH_UNKNOWN,
- * BRANCH_PROTECTED, BRANCH_HAS_CHILDREN, CLUSTER_BUSY, INSPECT_NO_NODE.
+ * Deletes a branch: its computes end, the storage nodes drop its volume, its directory and name go last. A
+ * state that a restore has kept is deleted even while others share its pages, as main does. Throws
+ * BRANCH_UNKNOWN, BRANCH_PROTECTED, BRANCH_HAS_CHILDREN, CLUSTER_BUSY, INSPECT_NO_NODE.
  */
 export async function deleteBranch({ root, name, progress }: DeleteBranchOptions): Promise<Branch> {
   const home = homeOf(root);
@@ -68,7 +69,7 @@ export async function deleteExpired(home: string, warn: (line: string) => void):
   try {
     if (expired(home).length > 0)
       await whileChanging(layout, () => removeExpired(home, warn), EXPIRY_WAIT_MS);
-    // Older releases keep no note.
+    // Older releases keep no marker.
     await whileNaming(layout, async () => noteNextExpiry(home));
   } catch (err) {
     warn(`warning: expired branches are not deleted: ${errorMessage(err)}`);
@@ -131,7 +132,9 @@ function assertUnprotected(branch: Branch): Branch {
   });
 }
 
-/** Removes a branch; the caller holds the lock of changes. The next removal resumes one that was interrupted. */
+/**
+ * Removes a branch; the caller holds the lock of changes. The next removal resumes one that was interrupted.
+ */
 export async function removeBranch(home: string, branch: Branch): Promise<void> {
   await changeBranches(home, (registry) =>
     registry.change([{ volumeId: branch.volumeId, state: 'deleting' }]),
@@ -164,7 +167,10 @@ export async function discardBranch(home: string, branch: Branch, nodes: NodeCli
   await changeBranches(home, (registry) => registry.remove(branch));
 }
 
-/** Renames a branch; its directory, sockets and port stay. Throws BRANCH_UNKNOWN, BRANCH_EXISTS, USAGE_BRANCH_NAME. */
+/**
+ * Renames a branch; its directory, sockets and port stay. Throws BRANCH_UNKNOWN, BRANCH_EXISTS,
+ * USAGE_BRANCH_NAME.
+ */
 export function renameBranch(root: string, name: string, newName: string): Promise<void> {
   return change(root, name, { name: newName });
 }
@@ -195,13 +201,13 @@ async function change(root: string, name: string, wanted: Partial<Branch>): Prom
 }
 
 const GIVE_UP_MS = 60_000;
-/** The smallest retention, so that the vacuum removes everything. */
+/** The smallest retention, so that garbage collection removes everything. */
 const NO_HISTORY = { timeMs: 1, bytes: 1 };
 
 /**
- * Returns up a branch that others share pages with. The storage nodes keep its volume, and the pages that those read.
- * All else is dropped as a server drops a database: in its log. The caller holds the lock of changes; the next call
- * resumes one that was interrupted. Throws CLUSTER_*, QUORUM_LOST.
+ * Gives up a branch that others share pages with. The storage nodes keep its volume, and the pages that
+ * those read. All else is dropped as a server drops a database: through its WAL. The caller holds the lock of
+ * changes; the next call resumes one that was interrupted. Throws CLUSTER_*, QUORUM_LOST.
  */
 async function emptyBranch(home: string, branch: Branch): Promise<void> {
   const { volumeId } = branch;
@@ -252,9 +258,9 @@ function placesOf({ databases, relations }: DataDirManifest): Map<number, Set<nu
 const SILENT = daemonLogger('branch', 'silent', {}, { write: () => undefined });
 
 /**
- * Runs `work` while the branch has a writer, because a configuration holds only once a writer has committed in it. An
- * idle branch gets a writer without PostgreSQL, which is elected and commits a checkpoint. `work` gets its epoch, or
- * null when a server writes already. Throws CLUSTER_*, QUORUM_LOST.
+ * Runs `work` while the branch has a writer, because a configuration holds only once a writer has committed
+ * in it. An idle branch gets a writer without PostgreSQL, which is elected and commits a checkpoint. `work`
+ * gets its epoch, or null when a server writes already. Throws CLUSTER_*, QUORUM_LOST.
  */
 export async function whileWritten<T>(
   root: string,

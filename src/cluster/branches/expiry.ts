@@ -1,9 +1,11 @@
-/** Which branches are due for deletion, and the note from which storage nodes learn when the next one is. */
+/** Which branches are due for deletion, and the file from which storage nodes learn when the next one is. */
 import { writeExpiryNote } from '../../storage/node/expiry-alarm.js';
 import { clusterLayout } from '../directory/layout.js';
 import { BranchRegistry, type Branch } from './registry.js';
 
-/** Lists the branches that will be deleted, the earliest first. A protected one stays, and so does a parent. */
+/**
+ * Lists the branches that will be deleted, the earliest first. A protected one stays, and so does a parent.
+ */
 export function expiring(registry: BranchRegistry): (Branch & { readonly expiresAt: string })[] {
   return registry.all
     .flatMap(({ expiresAt, ...branch }) => (expiresAt === null ? [] : { ...branch, expiresAt }))

@@ -27,7 +27,10 @@ export class FollowedBranch {
     });
   }
 
-  /** Returns its volume. `askHosts`: take over the changes of other hosts first, which costs a connection to each node. */
+  /**
+   * Returns its volume. `askHosts`: take over the changes of other hosts first, which costs a connection to
+   * each node.
+   */
   async volumeId(askHosts: boolean): Promise<string | null> {
     if (askHosts) await followBranches(this.home);
     return this.current?.volumeId ?? null;

@@ -1,4 +1,7 @@
-/** The history of a branch from before it was set back: that stays with the branch that the restore has put aside. */
+/**
+ * The history of a branch from before it was set back: that stays with the branch that the restore has put
+ * aside.
+ */
 import { DbError, isDbError } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { microsOf, type Moment } from '../../engine/moment.js';
@@ -6,7 +9,10 @@ import { shellWord } from '../shell-word.js';
 import { homeOf, nameOfRoot, rootOfBranch } from './branch-directory.js';
 import { BranchRegistry, isOfLine, MAIN, type Branch } from './registry.js';
 
-/** Runs `work` with the directory `root` and, while the moment is too old there, with those of its former states. */
+/**
+ * Runs `work` with the directory `root` and, while the moment is too old there, with those of its former
+ * states.
+ */
 export async function inHistory<T>(
   root: string,
   moment: Moment,
@@ -31,7 +37,9 @@ export async function inHistory<T>(
   }
 }
 
-/** Adds a hint to MOMENT_TOO_OLD that names a branch which may have the moment. Other errors stay as they are. */
+/**
+ * Adds a hint to MOMENT_TOO_OLD that names a branch which may have the moment. Other errors stay as they are.
+ */
 export function withFormerHint(err: unknown, root: string, moment: Moment): unknown {
   if (!isDbError(err, 'MOMENT_TOO_OLD')) return err;
   const [name] = formerNames(root, moment);
@@ -56,7 +64,7 @@ export function formerStates(volumes: readonly Branch[], name: string, moment: M
       .filter(({ until }) => moment.micros < microsOf(new Date(until)))
       .sort((a, b) => a.until.localeCompare(b.until))
       .map(({ state }) => state.name);
-  // After a fork the same LSN is other log in each branch.
+  // After a fork the same LSN names different WAL in each branch.
   let holder: Branch | undefined = branch;
   while (holder && moment.lsn < parseLsn(holder.lsn)) {
     const { parentId }: Branch = holder;

@@ -1,6 +1,7 @@
 /**
- * The names of branches on several hosts. They are in the document that the storage nodes keep, which no two hosts
- * change at once; the table in cluster.db is this host's copy. A cluster on one host has only that table.
+ * The names of branches on several hosts. They are in the document that the storage nodes keep, which no two
+ * hosts change at once; the table in cluster.db is this host's copy. A cluster on one host has only that
+ * table.
  */
 import { enoughAnswers } from '../../net/time/waiting.js';
 import { DbError, isDbError } from '../../engine/errors.js';
@@ -24,8 +25,8 @@ interface WithBranches extends MembersDocument {
 }
 
 /**
- * Takes over the branches that other hosts have made, renamed and deleted. While too few storage nodes run, the local
- * table counts.
+ * Takes over the branches that other hosts have made, renamed and deleted. While too few storage nodes run,
+ * the local table counts.
  */
 export async function followBranches(home: string): Promise<void> {
   await withDocument(home, async (access) => {
@@ -44,8 +45,8 @@ export async function followBranches(home: string): Promise<void> {
 }
 
 /**
- * Takes over a restore that another host has made. One node's report is enough to read the document, and silent nodes
- * are not waited for.
+ * Takes over a restore that another host has made. One node's report is enough to read the document, and
+ * silent nodes are not waited for.
  */
 export async function followMain(root: string): Promise<void> {
   const { volume, firstId } = Cluster.use(root, ({ manifest }) => ({
@@ -99,8 +100,8 @@ function isCurrent(home: string, announced: readonly Branch[]): boolean {
 }
 
 /**
- * Merges the document into the table. Branches that only this host knows were made before there were others, and are
- * announced. Branches that others have deleted are removed here, too.
+ * Merges the document into the table. Branches that only this host knows were made before there were others,
+ * and are announced. Branches that others have deleted are removed here, too.
  */
 async function takeOver(home: string, access: DocumentAccess, announced: readonly Branch[]): Promise<void> {
   const here = BranchRegistry.use(home, (registry) => registry.volumes);
@@ -161,7 +162,7 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
     } as WithBranches;
   });
   if (!isKept) {
-    // Computes follow the storage nodes, which would go on naming the former main.
+    // Computes follow the storage nodes, which would keep naming the former main.
     if (news.some(({ name }) => name === MAIN))
       throw new DbError(
         'RESTORE_TOO_FEW',

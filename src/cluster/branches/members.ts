@@ -25,8 +25,8 @@ export function withBranches<O extends ChangeOptions, R>(
 }
 
 /**
- * Returns each branch the cluster's voters. `without`: a node that is about to be removed; data of a branch that only it
- * has must be elsewhere by then. Throws MEMBER_*, CLUSTER_*, QUORUM_LOST.
+ * Gives each branch the cluster's voters. `without`: a node that is about to be removed; data of a branch
+ * that only it has must be elsewhere by then. Throws MEMBER_*, CLUSTER_*, QUORUM_LOST.
  */
 async function followClusterMembers(options: ChangeOptions, without?: string): Promise<void> {
   const { root: home, progress } = options;
@@ -59,8 +59,8 @@ async function followClusterMembers(options: ChangeOptions, without?: string): P
 }
 
 /**
- * Checks that this host knows all branches on the nodes. An unknown branch cannot follow, and would lose its copy with
- * the node. Throws MEMBER_BRANCHES.
+ * Checks that this host knows all branches on the nodes. An unknown branch cannot follow, and would lose its
+ * copy with the node. Throws MEMBER_BRANCHES.
  */
 async function assertAllKnown(home: string, node: string): Promise<void> {
   const ours = new Set(

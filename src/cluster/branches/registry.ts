@@ -1,4 +1,7 @@
-/** The registry of branches: their names and origins, and which one is main. A table in the cluster's cluster.db. */
+/**
+ * The registry of branches: their names and origins, and which one is main. A table in the cluster's
+ * cluster.db.
+ */
 import type Database from 'better-sqlite3';
 import { DbError } from '../../engine/errors.js';
 import { openSqlite } from '../../engine/sqlite.js';
@@ -29,7 +32,7 @@ export interface Branch {
   readonly isTold?: boolean;
   /** Until then it was the main branch, ISO 8601; absent: it never was. */
   readonly keptAt?: string | undefined;
-  /** Shared with its former states, if it was set back to its own past; absent: it never was. */
+  /** Shared with its former states, if it was restored from its own history; absent: it never was. */
   readonly lineId?: string | undefined;
   /** Stays with the branch when a reset or restore gives it another volume; absent: `volumeId`. */
   readonly identity?: string | undefined;
@@ -112,7 +115,10 @@ export class BranchRegistry {
     });
   }
 
-  /** The entry of main. The first volume has no stored entry until a restore renames it, so that older releases go on. */
+  /**
+   * The entry of main. The first volume has no stored entry until a restore renames it, so that older
+   * releases still work.
+   */
   get main(): Branch {
     const stored = this.volumes.find(({ name }) => name === MAIN);
     if (stored) return stored;
@@ -123,8 +129,8 @@ export class BranchRegistry {
   }
 
   /**
-   * Points main at `next`, and renames the present main to `aside`, in one transaction. The computes in the cluster's
-   * directory serve `next` from their next start on. Throws USAGE_BRANCH_NAME, BRANCH_EXISTS.
+   * Points main at `next`, and renames the present main to `aside`, in one transaction. The computes in the
+   * cluster's directory serve `next` from their next start on. Throws USAGE_BRANCH_NAME, BRANCH_EXISTS.
    */
   setMain(next: Branch, aside: string): void {
     this.atOnce(() => {
@@ -238,9 +244,9 @@ export class BranchRegistry {
 }
 
 /**
- * Returns the present name of a branch's parent, as users see it; null: it is gone. A branch that was set back to its
- * own past shares pages with its former state, but keeps the parent that it always had. A branch of main keeps main as
- * its parent, also after a restore in place.
+ * Returns the present name of a branch's parent, as users see it; null: it is gone. A branch that was set
+ * back to its own past shares pages with its former state, but keeps the parent that it always had. A branch
+ * of main keeps main as its parent, also after a restore in place.
  */
 export function parentOf(volumes: readonly Branch[], branch: Branch, mainId: string): string | null {
   if (branch.parentId === mainId) return MAIN;

@@ -1,7 +1,7 @@
 /**
- * Restore of a branch to a moment of itself, its parent or another branch. The result is a new volume, which takes over
- * all that is not data: name, computes, ports, settings, history window and backups. The previous state is deleted, or
- * kept under another name so that a wrong restore can be undone.
+ * Restore of a branch to a moment of itself, its parent or another branch. The result is a new volume, which
+ * takes over all that is not data: name, computes, ports, settings, history window and backups. The previous
+ * state is deleted, or kept under another name so that a wrong restore can be undone.
  */
 import { randomUUID } from 'node:crypto';
 import { DbError } from '../../engine/errors.js';

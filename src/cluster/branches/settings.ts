@@ -1,6 +1,7 @@
 /**
- * A branch's own settings. PostgreSQL's settings are in the volume, and so are replaced with the data. Those that
- * `aurora config` has changed in a branch are also in its registry entry, and are set again in each new volume.
+ * A branch's own settings. PostgreSQL's settings are in the volume, and so are replaced with the data. Those
+ * that `aurora config` has changed in a branch are also in its registry entry, and are set again in each new
+ * volume.
  */
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
@@ -17,7 +18,10 @@ import { homeOf } from './branch-directory.js';
 import { changeBranches } from './hosts.js';
 import type { Branch } from './registry.js';
 
-/** Notes changes that were made in the branch of the directory `root`. Does nothing for main. Throws DOCUMENT_*. */
+/**
+ * Notes changes that were made in the branch of the directory `root`. Does nothing for main. Throws
+ * DOCUMENT_*.
+ */
 export async function noteSettings(root: string, changes: readonly SettingChange[]): Promise<void> {
   const home = homeOf(root);
   const dir = clusterLayout(root).root;
@@ -31,8 +35,9 @@ export async function noteSettings(root: string, changes: readonly SettingChange
 }
 
 /**
- * Stores settings in the stopped branch of `root`. Its primary runs for this on a port that no client knows, so that
- * the first client finds all of them in effect. A setting that PostgreSQL refuses is a warning. Throws as startCompute.
+ * Stores settings in the stopped branch of `root`. Its primary runs for this on a port that no client knows,
+ * so that the first client finds all of them in effect. A setting that PostgreSQL refuses is a warning.
+ * Throws as startCompute.
  */
 export async function applySettings(
   root: string,

@@ -11,8 +11,8 @@ import { homeOf, rootOfBranch } from './branch-directory.js';
 const START_MS = 60_000;
 
 /**
- * Returns the branch's directory, which `onFound` gets before the start. The main branch is for `aurora start`. Throws
- * BRANCH_UNKNOWN, and as startCluster.
+ * Returns the branch's directory, which `onFound` gets before the start. The main branch is for `aurora
+ * start`. Throws BRANCH_UNKNOWN, and as startCluster.
  */
 export async function ensureRunning(
   home: string,

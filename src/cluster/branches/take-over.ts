@@ -1,6 +1,6 @@
 /**
- * The WAL that a restore writes into the two volumes that change places, by a writer without PostgreSQL. The one that
- * takes over begins a timeline. Neither runs subscriptions until the user says which of them is to.
+ * The WAL that a restore writes into the two volumes that change places, by a writer without PostgreSQL. The
+ * one that takes over begins a timeline. Neither runs subscriptions until the user says which of them is to.
  */
 import { encodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
 import { fileMessageRecord, inheritedNotice, isolatingRecords } from '../../engine/copies/inherited.js';
@@ -36,9 +36,9 @@ export interface TakenOver {
 }
 
 /**
- * Begins a timeline in `next`, disables what it has inherited, and drops its replication slots: a consumer that has
- * followed the replaced volume would skip changes. To be called before the names change, so that no client sees
- * `next` without all this. Throws QUORUM_LOST, INSPECT_NO_NODE, CLUSTER_*.
+ * Begins a timeline in `next`, disables what it has inherited, and drops its replication slots: a consumer
+ * that has followed the replaced volume would skip changes. To be called before the names change, so that no
+ * client sees `next` without all this. Throws QUORUM_LOST, INSPECT_NO_NODE, CLUSTER_*.
  */
 export async function takeOver({ home, next, replacedId, timeoutMs }: TakeOverOptions): Promise<TakenOver> {
   const { root, shared } = BranchRegistry.use(home, (registry) => ({
@@ -76,8 +76,9 @@ export async function takeOver({ home, next, replacedId, timeoutMs }: TakeOverOp
 }
 
 /**
- * Disables the subscriptions and jobs of a replaced volume that is kept as a branch, whose computes are stopped.
- * A failure is a warning: a restore must also get away from a volume that cannot be read or written any more.
+ * Disables the subscriptions and jobs of a replaced volume that is kept as a branch, whose computes are
+ * stopped. A failure is a warning: a restore must also get away from a volume that cannot be read or written
+ * any more.
  */
 export async function putAside(root: string, timeoutMs: number, warn: (line: string) => void): Promise<void> {
   try {
@@ -99,7 +100,10 @@ export async function putAside(root: string, timeoutMs: number, warn: (line: str
   }
 }
 
-/** The LSN up to which two volumes of a cluster have the same WAL: where the first of them left their common origin. */
+/**
+ * The LSN up to which two volumes of a cluster have the same WAL: where the first of them left their common
+ * origin.
+ */
 export function sharedUpTo(
   volumes: readonly Pick<Branch, 'volumeId' | 'parentId' | 'lsn'>[],
   oneId: string,

@@ -38,9 +38,9 @@ export interface AddReplicaOptions extends ComputeOptions {
 }
 
 /**
- * Adds a read replica and starts it; no data is copied. If it cannot start, the cluster stays as it was. If it is not
- * up in time (CLUSTER_TIMEOUT), it stays and comes up by itself. Throws USAGE_COMPUTE_NAME, CLUSTER_COMPUTE_EXISTS,
- * CLUSTER_PORT_IN_USE, CLUSTER_NOT_RUNNING, and its daemon's error.
+ * Adds a read replica and starts it; no data is copied. If it cannot start, the cluster stays as it was. If
+ * it is not up in time (CLUSTER_TIMEOUT), it stays and comes up by itself. Throws USAGE_COMPUTE_NAME,
+ * CLUSTER_COMPUTE_EXISTS, CLUSTER_PORT_IN_USE, CLUSTER_NOT_RUNNING, and its daemon's error.
  */
 export async function addReplica(options: AddReplicaOptions): Promise<{ port: number; pid: number | null }> {
   const { name, failover, priority, settings, cacheBytes } = options;
@@ -107,8 +107,8 @@ export function assertNewName(
 }
 
 /**
- * Stops a replica and forgets it; a lost replica of another host is only forgotten. Throws CLUSTER_NO_COMPUTE,
- * CLUSTER_PRIMARY, CLUSTER_ELSEWHERE.
+ * Stops a replica and forgets it; a lost replica of another host is only forgotten. Throws
+ * CLUSTER_NO_COMPUTE, CLUSTER_PRIMARY, CLUSTER_ELSEWHERE.
  */
 export async function removeReplica(options: {
   root: string;
@@ -151,7 +151,7 @@ function forgetEverywhere(
     }
     removeFromRoster(cluster.manifest.volume.socketDir, name);
     const others = all.filter((other) => other.isRunning && !other.isHere && other.name !== name);
-    // A host that misses this goes on listing the replica, with the hint to remove it there.
+    // A host that misses this keeps listing the replica, with the hint to remove it there.
     await Promise.allSettled(
       others.map((other) => computes.ask(other, 'POST', `/forget?name=${name}`, ASK_MS)),
     );
@@ -166,8 +166,8 @@ export async function hasCompute(root: string, name: string): Promise<boolean> {
 }
 
 /**
- * Starts one compute in its stored role, or wakes it. Throws CLUSTER_NO_COMPUTE, CLUSTER_RUNNING, and USAGE_ROLE when another role
- * is wanted.
+ * Starts one compute in its stored role, or wakes it. Throws CLUSTER_NO_COMPUTE, CLUSTER_RUNNING, and
+ * USAGE_ROLE when another role is wanted.
  */
 export async function startComputeNamed(options: {
   root: string;
@@ -234,7 +234,9 @@ export async function stopComputeNamed(options: {
   });
 }
 
-/** Stops a compute on another host. There is no pid to watch: it is gone when it reports so, or falls silent. */
+/**
+ * Stops a compute on another host. There is no pid to watch: it is gone when it reports so, or falls silent.
+ */
 function stopElsewhere(
   cluster: Pick<Cluster, 'layout' | 'manifest'>,
   { name, mode, timeoutMs }: { name: string; mode: StopMode; timeoutMs: number },

@@ -20,9 +20,9 @@ export interface PromoteOptions {
 }
 
 /**
- * Makes a replica the primary: by a switchover when the primary answers, else by taking
- * over. Both go on by themselves if we end meanwhile. Throws CLUSTER_NO_COMPUTE,
- * CLUSTER_NOT_RUNNING, USAGE_ROLE, CLUSTER_NOT_PROMOTED, CLUSTER_TIMEOUT.
+ * Makes a replica the primary: by a switchover when the primary answers, else by taking over. Both continue
+ * on their own if we end meanwhile. Throws CLUSTER_NO_COMPUTE, CLUSTER_NOT_RUNNING, USAGE_ROLE,
+ * CLUSTER_NOT_PROMOTED, CLUSTER_TIMEOUT.
  */
 export async function promote(options: PromoteOptions): Promise<{ port: number; tookMs: number }> {
   return Cluster.use(options.root, (cluster) =>
@@ -117,7 +117,10 @@ async function writerAmong(
   return names.find((_, i) => isWriter(statuses[i]!)) ?? null;
 }
 
-/** Builds the error for a failed promotion: either another compute is the primary, or the user has to choose one. */
+/**
+ * Builds the error for a failed promotion: either another compute is the primary, or the user has to choose
+ * one.
+ */
 function notPromoted(
   name: string,
   { lost, writer, problem }: { lost: boolean; writer: string | null; problem: string | null },

@@ -13,8 +13,8 @@ interface Reloaded {
 }
 
 /**
- * The primary stores changed settings files in the volume and reads them,
- * then every replica that runs does. Throws NET_CONTROL, COMPUTE_*.
+ * The primary stores changed settings files in the volume and reads them, then every replica that runs does.
+ * Throws NET_CONTROL, COMPUTE_*.
  */
 export async function reloadComputes(root: string, warn: (line: string) => void): Promise<void> {
   await Cluster.use(root, async (cluster) =>
@@ -33,8 +33,8 @@ export async function reloadComputes(root: string, warn: (line: string) => void)
 }
 
 /**
- * Makes the running replicas read the volume's settings as of `from`. A failure is only a warning: the replica's next
- * start reads them.
+ * Makes the running replicas read the volume's settings as of `from`. A failure is only a warning: the
+ * replica's next start reads them.
  */
 export async function reloadReplicas(
   root: string,

@@ -9,9 +9,9 @@ const restartOf = ({ name }: AnyCompute): string =>
   `"aurora compute stop ${name} && aurora compute start ${name}"`;
 
 /**
- * Returns the commands for a setting that waits on this host. `aurora restart` acts on one host, and takes its storage
- * node away meanwhile. A switchover is quicker, and restarts both the former primary and its successor. `root`: null
- * for a server that was named by its address.
+ * Returns the commands for a setting that waits on this host. `aurora restart` acts on one host, and takes
+ * its storage node away meanwhile. A switchover is quicker, and restarts both the former primary and its
+ * successor. `root`: null for a server that was named by its address.
  */
 export function restartAdvice(root: string | null): Promise<string> {
   if (root === null) return Promise.resolve('aurora restart');

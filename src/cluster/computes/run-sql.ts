@@ -2,7 +2,10 @@
 import type pg from 'pg';
 import { DbError, errorMessage } from '../../engine/errors.js';
 
-/** Runs one statement of a utility. Throws SQL_FAILED in the utility's words: "database creation failed: ERROR: ...". */
+/**
+ * Runs one statement of a utility. Throws SQL_FAILED in the utility's words: "database creation failed:
+ * ERROR: ...".
+ */
 export async function runSql(
   client: pg.Client,
   sql: string,

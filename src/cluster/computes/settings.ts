@@ -1,6 +1,6 @@
 /**
- * PostgreSQL's settings: read and changed through the primary by ALTER SYSTEM, which the volume keeps, or noted for a
- * reset while the cluster is stopped.
+ * PostgreSQL's settings: read and changed through the primary by ALTER SYSTEM, which the volume keeps, or
+ * noted for a reset while the cluster is stopped.
  */
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
@@ -15,7 +15,9 @@ import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';
 import { runSql } from './run-sql.js';
 
-/** A start puts these on the command line only while the stored value would not do, so they can be changed. */
+/**
+ * A start puts these on the command line only while the stored value would not do, so they can be changed.
+ */
 const OVERRIDDEN = ['wal_level', 'max_replication_slots', 'max_slot_wal_keep_size'];
 
 export interface Setting {
@@ -26,8 +28,8 @@ export interface Setting {
   /** Its origin: default, configuration file, command line, database, ... */
   source: string;
   /**
-   * When a change takes effect: postmaster (a restart), sighup,
-   * superuser-backend, backend, superuser, user; internal: never.
+   * When a change takes effect: postmaster (a restart), sighup, superuser-backend, backend, superuser, user;
+   * internal: never.
    */
   context: string;
   pendingRestart: boolean;
@@ -71,7 +73,8 @@ const CUSTOM_NAME = /^[a-z_\x80-\uffff][\w\x80-\uffff]*\.[a-z_\x80-\uffff][\w\x8
 const PLACEHOLDER = 'placeholder';
 
 /**
- * Reads settings, in the order of `names`. `unset`: the value of a custom setting that has none. Throws USAGE_SETTING.
+ * Reads settings, in the order of `names`. `unset`: the value of a custom setting that has none. Throws
+ * USAGE_SETTING.
  */
 export async function getSettings(
   client: pg.Client,
@@ -131,7 +134,8 @@ export interface ChangedSettings {
 }
 
 /**
- * Throws USAGE_ROLE on a replica, whose files the volume does not keep. `root`: the session's cluster, if it is known.
+ * Throws USAGE_ROLE on a replica, whose files the volume does not keep. `root`: the session's cluster, if it
+ * is known.
  */
 export async function assertPrimary(client: pg.Client, root: string | null): Promise<void> {
   const { rows } = await client.query<{ so: boolean }>('select pg_catalog.pg_is_in_recovery() as so');
@@ -219,7 +223,9 @@ export function isStopped(root: string): Promise<boolean> {
   );
 }
 
-/** Notes settings of a stopped cluster, which its next start resets. Throws USAGE_SETTING for an unknown name. */
+/**
+ * Notes settings of a stopped cluster, which its next start resets. Throws USAGE_SETTING for an unknown name.
+ */
 export function resetAtNextStart(root: string, names: readonly string[]): Promise<void> {
   return Cluster.use(root, async ({ layout, manifest: { volume } }) => {
     const install = await findPostgres({

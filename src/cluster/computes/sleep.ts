@@ -1,4 +1,7 @@
-/** Sleep, for commands: the idle time of a compute, the order to sleep, and the waking of computes that a command needs. */
+/**
+ * Sleep, for commands: the idle time of a compute, the order to sleep, and the waking of computes that a
+ * command needs.
+ */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { activatorSocketPath } from '../../compute/dirs.js';
@@ -41,9 +44,9 @@ export async function asleepSince(place: Place, name: string): Promise<string | 
 }
 
 /**
- * Stores a compute's idle time (null: never), which holds at once if it runs. Replicas of this host that had the same
- * time as their primary keep following it, so that it holds after a switchover. Returns the compute. Throws
- * CLUSTER_NO_COMPUTE, CLUSTER_ELSEWHERE, and its daemon's error.
+ * Stores a compute's idle time (null: never), which holds at once if it runs. Replicas of this host that had
+ * the same time as their primary keep following it, so that it holds after a switchover. Returns the compute.
+ * Throws CLUSTER_NO_COMPUTE, CLUSTER_ELSEWHERE, and its daemon's error.
  */
 export function setSuspendAfter(root: string, name: string, ms: number | null): Promise<AnyCompute> {
   return Cluster.use(root, (cluster) =>
@@ -73,7 +76,7 @@ async function setIdleTime(
 ): Promise<void> {
   manifest.setSuspendAfter(compute.name, ms);
   if (!compute.isRunning) return;
-  // The daemons that its door starts read this file.
+  // The daemons that its activator starts read this file.
   const file = configFile(layout.run, computeDaemonName(compute.name));
   const config = { ...(JSON.parse(readFileSync(file, 'utf8')) as object), suspendAfterMs: ms };
   writeFileSync(`${file}.${process.pid}`, JSON.stringify(config, null, 2), { mode: 0o600 });
@@ -103,7 +106,7 @@ export function suspendCompute(root: string, name: string, timeoutMs: number): P
   );
 }
 
-/** Returns an order, again while the compute is busy or between two daemons. Null: it is asleep. */
+/** Sends a request, and repeats it while the compute is busy or between two daemons. Null: it is asleep. */
 async function order<T>(
   computes: Computes,
   compute: AnyCompute,
@@ -162,7 +165,10 @@ export async function wakeComputes(
   return (await Promise.all(woken)).includes(true);
 }
 
-/** Runs `work`, which needs a primary's commits, and wakes the primary whenever it sleeps. Throws COMPUTE_WAKE. */
+/**
+ * Runs `work`, which needs a primary's commits, and wakes the primary whenever it sleeps. Throws
+ * COMPUTE_WAKE.
+ */
 export async function whileAwake<T>(root: string, work: () => Promise<T>): Promise<T> {
   const maySleep = await wakePrimary(root);
   if (!maySleep) return work();

@@ -5,8 +5,8 @@ import { Cluster } from '../directory/cluster.js';
 import { computePid } from '../directory/running.js';
 
 /**
- * Reports the problems of this host's computes, or of the `only` one, after a start or a reload: above all, settings
- * and edits that are not in effect.
+ * Reports the problems of this host's computes, or of the `only` one, after a start or a reload: above all,
+ * settings and edits that are not in effect.
  */
 export async function warnOfStart(root: string, warn: (line: string) => void, only?: string): Promise<void> {
   const problems = await Cluster.use(root, ({ layout, manifest: { volume, computes } }) => {

@@ -37,7 +37,10 @@ export class CatalogFiles {
     return this.rows(dir, found.relNumber);
   }
 
-  /** Reads the current rows. A row that several transactions have touched at once may be there in two versions. */
+  /**
+   * Reads the current rows. A row that several transactions have touched at once may be there in two
+   * versions.
+   */
   async rows(dir: string, relNumber: number): Promise<NamedRow[]> {
     const rows: NamedRow[] = [];
     const first = path.join(this.pgdata, dir, String(relNumber));

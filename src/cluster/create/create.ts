@@ -1,6 +1,6 @@
 /**
- * Creation of a cluster: a data directory, new from PostgreSQL's initdb or an existing one, is imported into every
- * storage node; the manifest is written last.
+ * Creation of a cluster: a data directory, new from PostgreSQL's initdb or an existing one, is imported into
+ * every storage node; the manifest is written last.
  */
 import { randomUUID } from 'node:crypto';
 import { promises as fs, writeFileSync } from 'node:fs';
@@ -60,7 +60,7 @@ export interface ClusterOptions {
   cacheBytes?: number | undefined;
   pgBindir?: string | undefined;
   runAs?: string | undefined;
-  /** TLS between the daemons: with an authority of the cluster's own, or with given files. */
+  /** TLS between the daemons: with the cluster's own CA, or with given files. */
   tls?: 'own' | TlsFiles | null;
   progress?: (line: string) => void;
   /** Receives warnings about settings that will have no effect. */
@@ -102,7 +102,7 @@ export interface CreatedCluster {
 /** The source of a new cluster's data. */
 export interface Prepared {
   readonly superuser: string;
-  /** The secret that signs the files in the volume's log; null: the new cluster's own. */
+  /** The secret that signs the files in the volume's WAL; null: the new cluster's own. */
   readonly fileSecret: string | null;
   open(secret: Buffer, say: (line: string) => void): Promise<DataSource>;
 }
@@ -117,8 +117,9 @@ host    all             all             samenet                 scram-sha-256
 const COMPUTE_NAME = 'compute1';
 
 /**
- * Makes a cluster: PostgreSQL's own initdb in a scratch directory, its result imported into the storage nodes,
- * the manifest last. On failure the directory is as it was. Throws CLUSTER_NOT_EMPTY, USAGE_*, CLUSTER_*.
+ * Makes a cluster: PostgreSQL's own initdb in a scratch directory, its result imported into the storage
+ * nodes, the manifest last. On failure the directory is as it was. Throws CLUSTER_NOT_EMPTY, USAGE_*,
+ * CLUSTER_*.
  */
 export function createCluster(options: CreateOptions): Promise<CreatedCluster> {
   return buildCluster(options, async (install, scratch) => {
@@ -160,7 +161,7 @@ function adopting(pgdata: string, superuser: string): Prepared {
   return { superuser, fileSecret: null, open: (secret, say) => dataDirectory(pgdata, secret, say) };
 }
 
-/** Makes a cluster of the source that `prepare` gives. On failure the directory is as it was. */
+/** Makes a cluster of the source that `prepare` returns. On failure the directory is as it was. */
 export async function buildCluster(
   options: ClusterOptions,
   prepare: (install: PgInstall, scratch: string) => Promise<Prepared>,
@@ -269,7 +270,7 @@ function firstComputeName(tls: 'own' | TlsFiles | null): string {
   return named.includes(COMPUTE_NAME) ? COMPUTE_NAME : (named[0] ?? COMPUTE_NAME);
 }
 
-/** Creates the authority and all members' certificates, or checks the given files. Throws USAGE_TLS. */
+/** Creates the CA and all members' certificates, or checks the given files. Throws USAGE_TLS. */
 async function prepareTls(
   layout: ClusterLayout,
   volumeId: string,
@@ -344,7 +345,10 @@ export interface DataSource {
   ): Promise<{ readonly pages: number }>;
 }
 
-/** A cleanly stopped data directory. `secret`: the cluster's, which signs files that come along. Throws IMPORT_*. */
+/**
+ * A cleanly stopped data directory. `secret`: the cluster's, which signs files that come along. Throws
+ * IMPORT_*.
+ */
 async function dataDirectory(pgdata: string, secret: Buffer, say: Say): Promise<DataSource> {
   const files = await bundlesOf(secret, pgdata, (file) =>
     say(`warning: ${file} is too large to be taken along`),
@@ -366,7 +370,10 @@ interface NodesToFill {
   readonly onImport?: ((nodeId: string, progress: ImportProgress) => void) | undefined;
 }
 
-/** Fills the nodes' directories, which are all new. Returns the pages of each. Throws as `source`, and `signal`'s reason. */
+/**
+ * Fills the nodes' directories, which are all new. Returns the pages of each. Throws as `source`, and
+ * `signal`'s reason.
+ */
 async function fillNodes(source: DataSource, options: NodesToFill): Promise<number> {
   const { volumeId, signal, say, onImport } = options;
   let pages = 0;

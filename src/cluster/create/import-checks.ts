@@ -13,8 +13,9 @@ const PG_AUTHID = 1260;
 const BOOTSTRAP_SUPERUSER = 10;
 
 /**
- * Checks that PostgreSQL could start with the settings of `pgdata` and the files in it that they name, which is all
- * that the volume keeps. `directory`: a scratch directory. Throws IMPORT_SETTINGS, COMPUTE_CUSTOM_RMGR.
+ * Checks that PostgreSQL could start with the settings of `pgdata` and the files in it that they name, which
+ * is all that the volume keeps. `directory`: a scratch directory. Throws IMPORT_SETTINGS,
+ * COMPUTE_CUSTOM_RMGR.
  */
 export async function checkAdoptedSettings(
   install: PgInstall,

@@ -1,4 +1,7 @@
-/** What an import says about the subscriptions and jobs of its source, which the new cluster's first start disables. */
+/**
+ * What an import says about the subscriptions and jobs of its source, which the new cluster's first start
+ * disables.
+ */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { ALTERED_FILE } from '../../compute/files/volume-files.js';

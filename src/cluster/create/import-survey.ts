@@ -1,6 +1,6 @@
 /**
- * `aurora import --check`: the parts of a PostgreSQL that an import takes along, changes or leaves behind. It only
- * reads, from a data directory or through a session, and the server may run meanwhile.
+ * `aurora import --check`: the parts of a PostgreSQL that an import takes along, changes or leaves behind. It
+ * only reads, from a data directory or through a session, and the server may run meanwhile.
  */
 import { execFile } from 'node:child_process';
 import { existsSync, promises as fs } from 'node:fs';
@@ -97,7 +97,10 @@ export async function surveyDirectory(dataDir: string, install: PgInstall): Prom
   });
 }
 
-/** `connect` opens a session in a database; without a name, in the one that the user gave. Throws as `connect`. */
+/**
+ * `connect` opens a session in a database; without a name, in the one that the user gave. Throws as
+ * `connect`.
+ */
 export async function surveyServer(
   connect: (database?: string) => Promise<pg.Client>,
   install: PgInstall,

@@ -22,14 +22,14 @@ import { buildCluster, type ClusterOptions, type CreatedCluster } from './create
 export interface RestoreOptions extends ClusterOptions {
   catalog: Catalog;
   target: RestoreTarget;
-  /** The id of the base to begin with. Default: the newest before the target that is whole. */
+  /** The id of the base backup to start from. Default: the newest complete one before the target. */
   base?: string | undefined;
 }
 
 export interface RestoredCluster extends CreatedCluster {
-  /** The base that it was made from. */
+  /** The base backup that it was made from. */
   base: string;
-  /** Newer bases that could not be restored, and why. */
+  /** Newer base backups that could not be restored, and why. */
   broken: BrokenJson[];
   /** The state is as of here. */
   lsn: string;
@@ -45,14 +45,14 @@ export interface RestoredCluster extends CreatedCluster {
   notice: readonly string[];
 }
 
-/** Restores from the newest base that is whole. Throws BACKUP_*, CLUSTER_NOT_EMPTY, USAGE_*. */
+/** Restores from the newest complete base backup. Throws BACKUP_*, CLUSTER_NOT_EMPTY, USAGE_*. */
 export async function restoreCluster(options: RestoreOptions): Promise<RestoredCluster> {
   const { catalog, target } = options;
-  // Wrong bytes show only when they are read. Each round rules out one more object, and all bases that need it.
+  // Wrong bytes show only when they are read. Each round rules out one more object, and all base backups that need it.
   const damaged = new Map<string, DbError>();
   for (let isLogLost = false; ;) {
     const survey = await surveyBackups(catalog.store, catalog.volume, { damaged });
-    // Without a whole base, the error is that of the newest.
+    // Without a complete base backup, the error is that of the newest.
     const id = options.base ?? (survey.whole.length === 0 ? survey.ids.at(-1) : undefined);
     const candidates = id === undefined ? survey.whole : [requireBase(survey, id)];
     const bases = candidates.map(({ base }) => base);

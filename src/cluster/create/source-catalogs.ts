@@ -1,6 +1,7 @@
 /**
- * The extensions and unlogged relations of a data directory, read from its catalogs' files. An import leaves the
- * contents of the latter behind: PostgreSQL keeps them over a clean stop, here every start of a compute resets them.
+ * The extensions and unlogged relations of a data directory, read from its catalogs' files. An import leaves
+ * the contents of the latter behind: PostgreSQL keeps them over a clean stop, here every start of a compute
+ * resets them.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';

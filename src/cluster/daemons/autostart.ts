@@ -1,6 +1,7 @@
 /**
- * The start of branches with their cluster. A branch's manifest notes each start, and only a stop of the branch itself
- * removes the note. So whatever ran or slept when the cluster stopped, or its host went down, comes back.
+ * The start of branches with their cluster. A branch's manifest records each start, and only a stop of the
+ * branch itself removes that record. So whatever ran or slept when the cluster stopped, or its host went
+ * down, comes back.
  */
 import { controlSocketPath } from '../../compute/control/status.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';

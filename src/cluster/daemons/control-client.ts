@@ -9,8 +9,8 @@ import { controlSocketPath, type ComputeStatus } from '../../compute/control/sta
 const STATUS_MS = 3000;
 
 /**
- * Asks a compute daemon over its control socket (HTTP on a unix socket in the cluster's 0700 directory). Between two
- * daemons of a compute that sleeps, its door answers.
+ * Asks a compute daemon over its control socket (HTTP on a unix socket in the cluster's 0700 directory).
+ * Between two daemons of a compute that sleeps, its activator answers.
  */
 export async function controlRequest<T>(
   socketPath: string,
@@ -27,7 +27,7 @@ export async function controlRequest<T>(
   }
 }
 
-/** The socket of the door that belongs to this control socket. */
+/** The socket of the activator that belongs to this control socket. */
 function activatorBeside(controlSocket: string): string {
   const socketDir = dirname(controlSocket);
   return activatorSocketPath(socketDir, controlSocket.slice(controlSocketPath(socketDir, '').length));

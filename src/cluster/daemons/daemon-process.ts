@@ -44,11 +44,11 @@ export interface DaemonSpec {
 const KILLED_MS = 5000;
 
 /**
- * Options of Node.js by daemon. A storage node under load makes short-lived
- * objects by the million, and records stay until their batch is written:
- * with room for both among the young, ingest takes a tenth less time. A daemon's heap is small and
- * buffers count against it: unless its limit has a floor, and a node's may always grow fourfold, which
- * is V8's own largest factor, a load brings a full collection every few megabytes.
+ * Options of Node.js by daemon. A storage node under load makes short-lived objects by the million, and
+ * records stay until their batch is written: with space for both in the young generation, ingest takes a
+ * tenth less time. A daemon's heap is small and buffers count against it: unless its limit has a minimum, and
+ * a node's may always grow fourfold, which is V8's own largest factor, a load brings a full collection every
+ * few megabytes.
  */
 export const NODE_FLAGS: Readonly<Record<DaemonKind, readonly string[]>> = {
   storage: ['--max-semi-space-size=32', '--initial-old-space-size=64', '--heap-growing-percent=300'],
@@ -68,9 +68,10 @@ export const STORAGE_ENVIRONMENT: Readonly<Record<string, string>> = {
 };
 
 /**
- * Arguments for a daemon's entry point: compiled, or straight from the sources under a loader. A caller that runs
- * from the sources but has built them (npm test, npm run bench) sets AURORA_COMPILED_DAEMONS=1 and gets the code that
- * users run. AURORA_NODE_OPTIONS adds options of Node.js that NODE_OPTIONS does not take, such as --cpu-prof.
+ * Arguments for a daemon's entry point: compiled, or straight from the sources under a loader. A caller that
+ * runs from the sources but has built them (npm test, npm run bench) sets AURORA_COMPILED_DAEMONS=1 and gets
+ * the code that users run. AURORA_NODE_OPTIONS adds options of Node.js that NODE_OPTIONS does not take, such
+ * as --cpu-prof.
  */
 function entryPoint(kind: DaemonKind): string[] {
   const extra = [
@@ -104,9 +105,10 @@ function spawnDaemon(spec: DaemonSpec, config: string): ChildProcess {
 }
 
 /**
- * Starts a daemon and waits until it reports that it is ready or, when `until` is 'spawned', until its process exists.
- * Throws CLUSTER_DAEMON_RUNNING, the daemon's error, CLUSTER_DAEMON_DIED if it ended without one, and CLUSTER_TIMEOUT
- * after the time-out or when `enough` fires: the daemon then continues to start by itself.
+ * Starts a daemon and waits until it reports that it is ready or, when `until` is 'spawned', until its
+ * process exists. Throws CLUSTER_DAEMON_RUNNING, the daemon's error, CLUSTER_DAEMON_DIED if it ended without
+ * one, and CLUSTER_TIMEOUT after the time-out or when `enough` fires: the daemon then continues to start by
+ * itself.
  */
 export async function startDaemon(
   spec: DaemonSpec,
@@ -187,11 +189,11 @@ export async function startDaemon(
   }
 }
 
-/** Ends the daemon's successor: the daemon stays down once it has ended. */
+/** Ends the daemon's watchdog: the daemon stays down once it has ended. */
 export async function cancelRestart(runDir: string, name: string): Promise<void> {
   const pid = successorPid(runDir, name);
   rmSync(successorFile(pidFile(runDir, name)), { force: true });
-  // Without /proc a pid from before a boot may be any process's; the successor ends by itself when it misses its file.
+  // Without /proc a pid from before a boot may be any process's; the watchdog ends by itself when it misses its file.
   if (pid === null || process.platform !== 'linux') return;
   signalTo(-pid, 'SIGKILL');
   await gone(pid, KILLED_MS);
@@ -202,7 +204,10 @@ export async function cancelPendingRestart(runDir: string, name: string): Promis
   if (runningPid(runDir, name) === null) await cancelRestart(runDir, name);
 }
 
-/** Sends a signal and waits for the end, which no restart follows. Returns false when the daemon still runs at the deadline. */
+/**
+ * Sends a signal and waits for the end, which no restart follows. Returns false when the daemon still runs at
+ * the deadline.
+ */
 export async function endDaemon(
   runDir: string,
   name: string,
@@ -216,7 +221,7 @@ export async function endDaemon(
     if (!(await gone(pid, timeoutMs))) return false;
   }
   rmSync(pidFile(runDir, name), { force: true });
-  // A daemon that was just starting may have made its successor meanwhile.
+  // A daemon that was just starting may have started its watchdog meanwhile.
   await cancelRestart(runDir, name);
   return true;
 }

@@ -70,9 +70,9 @@ export function startOrUndo(options: StartOptions, cancellation?: Cancellation):
 }
 
 /**
- * Runs work that starts daemons of a cluster, so that a signal undoes it: every daemon that did not run before is then
- * ended. The work must fail through that or through its hooks, and undo its other changes. Throws INTERRUPTED, and as
- * the work.
+ * Runs work that starts daemons of a cluster, so that a signal undoes it: every daemon that did not run
+ * before is then ended. The work must fail through that or through its hooks, and undo its other changes.
+ * Throws INTERRUPTED, and as the work.
  */
 export async function endingNewDaemons<T>(
   root: string,
@@ -106,8 +106,8 @@ export async function endingNewDaemons<T>(
   }
 
   /**
-   * A daemon ended under its starter makes the start fail;
-   * until it has, the next one may already be on its way.
+   * A daemon ended under its starter makes the start fail; until it has, the next one may already be on its
+   * way.
    */
   async function undoWhenCaught(): Promise<void> {
     while (!settled) {

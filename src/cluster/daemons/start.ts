@@ -48,8 +48,8 @@ export interface StartOptions {
   /** Switches redo_verify on or off from now on; storage nodes that run already stay as they are. */
   redoVerify?: boolean | undefined;
   /**
-   * A record that storage nodes leave out from now on if they
-   * cannot replay it; those that run already stay as they are.
+   * A record that storage nodes leave out from now on if they cannot replay it; those that run already stay
+   * as they are.
    */
   leaveOut?: Lsn | undefined;
   progress?: (line: string) => void;
@@ -63,10 +63,11 @@ export interface Started {
 }
 
 /**
- * Starts whatever of the local cluster does not run: storage nodes first, then the computes, then
- * the branches that ran before (autostart.ts). On failure the daemons started here are ended again. Throws CLUSTER_MISSING, CLUSTER_BUSY, CLUSTER_PORT_IN_USE,
- * CLUSTER_RUNNING (when nothing is missing), and a daemon's error; CLUSTER_TIMEOUT when the server is not
- * up in time: everything is started then, and comes up by itself, as with pg_ctl.
+ * Starts whatever of the local cluster does not run: storage nodes first, then the computes, then the
+ * branches that ran before (autostart.ts). On failure the daemons started here are ended again. Throws
+ * CLUSTER_MISSING, CLUSTER_BUSY, CLUSTER_PORT_IN_USE, CLUSTER_RUNNING (when nothing is missing), and a
+ * daemon's error; CLUSTER_TIMEOUT when the server is not up in time: everything is started then, and comes up
+ * by itself, as with pg_ctl.
  */
 export async function startCluster(options: StartOptions): Promise<Started> {
   return Cluster.use(options.root, async ({ layout, manifest }) => {
@@ -194,8 +195,8 @@ function notInTime({ root }: ClusterLayout): DbError {
 }
 
 /**
- * Starts the replicas that do not run. A failure is only a warning, and the others go on. False: no replica was
- * started.
+ * Starts the replicas that do not run. A failure is only a warning, and the others still start. False: no
+ * replica was started.
  */
 async function startReplicas(
   layout: ClusterLayout,
@@ -260,7 +261,7 @@ async function startStorage(
     for (const node of ours) {
       const host = bindHost(volume.network, node.host);
       if (await portIsFree(node.port, host)) continue;
-      // Others would go on to look for it where it was.
+      // Others would keep looking for it on its old port.
       if (ours.length < manifest.storageNodes.length)
         throw new DbError('CLUSTER_PORT_IN_USE', `port ${node.port} on ${host} is already in use`, {
           hint: `Stop the program that holds it: storage node ${node.id} is known to other hosts by it.`,
@@ -401,7 +402,7 @@ function logLevel(): { logLevel?: string } {
   return level === undefined || level === '' ? {} : { logLevel: level };
 }
 
-/** Without page images in the log, redo_verify has nothing to compare with. */
+/** Without page images in the WAL, redo_verify has nothing to compare with. */
 function checkingSettings(volume: VolumeInfo): Record<string, string> {
   return redoVerifySetting(volume.redoVerify) ? { wal_consistency_checking: 'all' } : {};
 }

@@ -37,9 +37,9 @@ export interface StopOptions {
 }
 
 /**
- * Stops the compute (PostgreSQL's smart, fast or immediate way), then the storage
- * nodes. Throws CLUSTER_NOT_RUNNING when nothing runs, CLUSTER_TIMEOUT when the
- * server does not shut down in time (it then goes on stopping, as with pg_ctl).
+ * Stops the compute (PostgreSQL's smart, fast or immediate way), then the storage nodes. Throws
+ * CLUSTER_NOT_RUNNING when nothing runs, CLUSTER_TIMEOUT when the server does not shut down in time (it then
+ * continues to shut down, as with pg_ctl).
  */
 export function stopCluster(options: StopOptions): Promise<void> {
   return stopDaemons(options, false);
@@ -101,8 +101,9 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
 }
 
 /**
- * Turns the fast stop of a primary into an immediate one when the other hosts have stopped before: its shutdown
- * checkpoint would wait for their storage nodes for ever. Every commit that was answered is on a write quorum already.
+ * Turns the fast stop of a primary into an immediate one when the other hosts have stopped before: its
+ * shutdown checkpoint would wait for their storage nodes for ever. Every commit that was answered is on a
+ * write quorum already.
  */
 async function hurryWithoutQuorum(
   { socketDir, writeQuorum }: VolumeInfo,
@@ -140,7 +141,10 @@ async function hurryWithoutQuorum(
   }
 }
 
-/** Directories of the cluster's branches that have a compute which runs: they need the cluster's storage nodes. */
+/**
+ * Directories of the cluster's branches that have a compute which runs: they need the cluster's storage
+ * nodes.
+ */
 function runningBranches(root: string): string[] {
   const directory = path.join(root, 'branches');
   const branches = existsSync(directory)

@@ -5,7 +5,7 @@ import type { Network } from '../network.js';
 import type { Place } from './place.js';
 
 /**
- * The source of a cluster's certificates: its own authority in `layout.tls`, or files that an external authority
+ * The source of a cluster's certificates: its own CA in `layout.tls`, or files that an external CA
  * signed.
  */
 export type ClusterTls = { readonly kind: 'own' } | ({ readonly kind: 'given' } & TlsFiles);
@@ -24,7 +24,7 @@ export interface VolumeInfo {
   /** Directory of the unix sockets, 0700. */
   readonly socketDir: string;
   readonly createdAt: string;
-  /** Storage nodes compare what they replay with the page images in the log; default off. */
+  /** Storage nodes compare what they replay with the page images in the WAL; default off. */
   readonly redoVerify?: boolean;
   /** LSNs of records that storage nodes leave out if they cannot replay them. */
   readonly leaveOut?: readonly string[];
@@ -40,15 +40,18 @@ export interface VolumeInfo {
   readonly place?: Place;
   /** The directory of the storage nodes, below the cluster's; absent: storage. */
   readonly storageFolder?: string;
-  /** A branch: its storage nodes, secret and certificates are those of the cluster whose directory this one is in. */
+  /**
+   * A branch: its storage nodes, secret and certificates are those of the cluster whose directory this one is
+   * in.
+   */
   readonly isBranch?: boolean;
   /** Stored in a branch's file only. Absent: it was never started, or was stopped by itself. */
   readonly autostart?: Autostart | undefined;
   /** Stored in a cluster's file only: the volume that is main since a restore; absent: `volumeId`. */
   readonly mainId?: string;
   /**
-   * Marks the directory of the cluster's first volume, whose record is in the cluster's file. Only older releases read
-   * it.
+   * Marks the directory of the cluster's first volume, whose record is in the cluster's file. Only older
+   * releases read it.
    */
   readonly isOfNodes?: boolean;
 }
@@ -66,8 +69,7 @@ export interface MembershipInfo {
   readonly generation: number;
   readonly members: readonly { readonly id: string; readonly zone: string; readonly voter: boolean }[];
   /**
-   * Highest generation that a writer has settled, as far as
-   * the commands know (engine/quorum/membership.ts).
+   * Highest generation that a writer has settled, as far as the commands know (engine/quorum/membership.ts).
    */
   readonly settled: number;
   /** Names of former nodes, which are not given again. */
@@ -112,8 +114,8 @@ export interface Settlement extends Pick<VolumeInfo, 'socketDir' | 'pgBindir' | 
   readonly nodePorts: ReadonlyMap<string, number>;
   readonly computes: readonly Omit<ComputeInfo, 'role'>[];
   /**
-   * The members get a generation of their own with the new
-   * addresses, so that nodes on other hosts learn of them.
+   * The members get a generation of their own with the new addresses, so that nodes on other hosts learn of
+   * them.
    */
   readonly renumber: boolean;
 }

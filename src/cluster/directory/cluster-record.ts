@@ -1,6 +1,7 @@
 /**
- * The record of a cluster, which all of its branches share: storage nodes, network, certificates, and which volume is
- * main. It leads to the record of each volume. The names of branches are in the same file (branches/registry.ts).
+ * The record of a cluster, which all of its branches share: storage nodes, network, certificates, and which
+ * volume is main. It leads to the record of each volume. The names of branches are in the same file
+ * (branches/registry.ts).
  */
 import { existsSync } from 'node:fs';
 import { MAIN } from '../../storage/branch-row.js';
@@ -38,8 +39,8 @@ export class ClusterRecord {
   }
 
   /**
-   * The volume that the cluster was made with. Its members are the cluster's storage nodes, so both are in one file,
-   * and change in one transaction.
+   * The volume that the cluster was made with. Its members are the cluster's storage nodes, so both are in
+   * one file, and change in one transaction.
    */
   get firstVolume(): VolumeRecord {
     return new VolumeRecord(this.file, this.file);

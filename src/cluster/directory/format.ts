@@ -1,11 +1,12 @@
 /** Formats of cluster.db, the manifest of a cluster, and which of them this release reads. */
 
 /**
- * A change adds a number and a migration. 1: a new cluster. 2: the secret's file may have two lines (net/secret.ts),
- * which older releases would take for one secret; marked when the cluster is copied or moved. 3: a host that joined a
- * cluster, and may have no compute, which older releases count on. 4: a branch, which has no storage nodes of its own.
- * 5: a restore has made another volume main; an older release would go on with the former one. 6: a volume with
- * backups has changed its timeline; an older release's "backup configure" would change the names of its segments.
+ * A change adds a number and a migration. 1: a new cluster. 2: the secret's file may have two lines
+ * (net/secret.ts), which older releases would take for one secret; marked when the cluster is copied or
+ * moved. 3: a host that joined a cluster, and may have no compute, which older releases count on. 4: a
+ * branch, which has no storage nodes of its own. 5: a restore has made another volume main; an older release
+ * would keep using the former one. 6: a volume with backups has changed its timeline; an older release's
+ * "backup configure" would change the names of its segments.
  */
 export const FORMAT = 1;
 export const FORMAT_SECRETS = 2;

@@ -1,6 +1,7 @@
 /**
- * Volumes that restores of former releases have put aside, with storage nodes of their own: a table in cluster.db. A
- * volume comes back by an exchange: the present one takes its place in the table, with its storage nodes and branches.
+ * Volumes that restores of former releases have put aside, with storage nodes of their own: a table in
+ * cluster.db. A volume comes back by an exchange: the present one takes its place in the table, with its
+ * storage nodes and branches.
  */
 import type Database from 'better-sqlite3';
 import { DbError } from '../../engine/errors.js';
@@ -34,7 +35,10 @@ export class KeptVolumes {
       .sort((a, b) => (a.keptAt < b.keptAt ? -1 : 1));
   }
 
-  /** `next` takes the place of the present volume, which is kept under `name`: both, or neither. Nothing may run. */
+  /**
+   * `next` takes the place of the present volume, which is kept under `name`: both, or neither. Nothing may
+   * run.
+   */
   exchange(next: KeptVolume, name: string): void {
     this.db
       .transaction(() => {

@@ -14,7 +14,7 @@ export interface ClusterLayout {
   readonly resets: string;
   /** Exists from a copy of the directory until its first primary starts (copied-note.ts). */
   readonly copied: string;
-  /** Certificates, when the cluster has an authority of its own (certificates.ts). */
+  /** Certificates, when the cluster has its own CA (certificates.ts). */
   readonly tls: string;
 }
 
@@ -31,7 +31,10 @@ export function clusterLayout(root: string): ClusterLayout {
   };
 }
 
-/** Returns the directory of a branch, with its own cluster.db, sockets and computes. A rename does not change it. */
+/**
+ * Returns the directory of a branch, with its own cluster.db, sockets and computes. A rename does not change
+ * it.
+ */
 export function branchDirectory({ root }: Pick<ClusterLayout, 'root'>, volumeId: string): string {
   return path.join(root, 'branches', volumeId.slice(0, 13));
 }

@@ -58,7 +58,10 @@ export async function whileStarting<T>(
   );
 }
 
-/** Runs `work` while no other command changes members or branches. Throws CLUSTER_BUSY after waiting for `waitMs`. */
+/**
+ * Runs `work` while no other command changes members or branches. Throws CLUSTER_BUSY after waiting for
+ * `waitMs`.
+ */
 export function whileChanging<T>(
   layout: ClusterLayout,
   work: () => Promise<T>,
@@ -74,8 +77,8 @@ export function whileChanging<T>(
 }
 
 /**
- * Runs `work` while no other process of this host exchanges the names of branches with the other hosts: one that had
- * read them earlier would undo the change of another. Throws CLUSTER_BUSY.
+ * Runs `work` while no other process of this host exchanges the names of branches with the other hosts: one
+ * that had read them earlier would undo the change of another. Throws CLUSTER_BUSY.
  */
 export function whileNaming<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
   return whileAlone(
@@ -87,7 +90,10 @@ export function whileNaming<T>(layout: ClusterLayout, work: () => Promise<T>): P
   );
 }
 
-/** Runs `work` while no branch is being reset or restored, which stops its server for a moment. Throws CLUSTER_BUSY. */
+/**
+ * Runs `work` while no branch is being reset or restored, which stops its server for a moment. Throws
+ * CLUSTER_BUSY.
+ */
 export function whileResetting<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
   return whileAlone(
     layout,
@@ -128,8 +134,8 @@ async function whileAlone<T>(
 }
 
 /**
- * Takes the lock until the database is closed, and returns null; or returns SQLite's error when another process holds
- * it.
+ * Takes the lock until the database is closed, and returns null; or returns SQLite's error when another
+ * process holds it.
  */
 function tryLock(db: Database.Database): unknown {
   try {

@@ -1,6 +1,7 @@
 /**
- * The manifest of a directory, a cluster's or a branch's: its computes, put together with the record of the cluster and the
- * record of the volume that they serve. A branch's computes serve that branch; those in the cluster's directory serve main.
+ * The manifest of a directory, a cluster's or a branch's: its computes, put together with the record of the
+ * cluster and the record of the volume that they serve. A branch's computes serve that branch; those in the
+ * cluster's directory serve main.
  */
 import path from 'node:path';
 import { readPrimaryNote } from '../../compute/failover/last-primary.js';
@@ -30,7 +31,10 @@ export const DEFAULT_COMPUTE: ComputeOptions = { failover: true, priority: 50, s
 
 export class Manifest {
   readonly cluster: ClusterRecord;
-  /** The record that is stored in this directory: that of the first volume in a cluster's, of the branch in a branch's. */
+  /**
+   * The record that is stored in this directory: that of the first volume in a cluster's, of the branch in a
+   * branch's.
+   */
   readonly stored: VolumeRecord;
 
   private constructor(
@@ -61,7 +65,10 @@ export class Manifest {
     }
   }
 
-  /** The volume that this directory's computes serve. It is looked up each time, because a restore may change main. */
+  /**
+   * The volume that this directory's computes serve. It is looked up each time, because a restore may change
+   * main.
+   */
   get served(): VolumeRecord {
     const { isBranch, volumeId } = this.file.info;
     return this.cluster.volume(isBranch ? volumeId : this.cluster.mainId);
@@ -85,8 +92,8 @@ export class Manifest {
   }
 
   /**
-   * The nodes that this directory starts and stops, which have a `dir`, and all others of the served volume. That may know
-   * of a node that another host has added before the cluster's record does.
+   * The nodes that this directory starts and stops, which have a `dir`, and all others of the served volume.
+   * That may know of a node that another host has added before the cluster's record does.
    */
   get storageNodes(): StorageNodeInfo[] {
     const own = this.file === this.clusterFile ? this.cluster.storageNodes : [];
@@ -179,7 +186,10 @@ export class Manifest {
       .run(name);
   }
 
-  /** Marks the format, durably, before the secret gets a second line: older releases refuse the cluster from now on. */
+  /**
+   * Marks the format, durably, before the secret gets a second line: older releases refuse the cluster from
+   * now on.
+   */
   markSecrets(): void {
     this.markFormat(FORMAT_SECRETS);
   }
@@ -218,7 +228,10 @@ export class Manifest {
     });
   }
 
-  /** Stores the addresses that daemons have from their next start on. All nodes must be on this host, and stopped. */
+  /**
+   * Stores the addresses that daemons have from their next start on. All nodes must be on this host, and
+   * stopped.
+   */
   setNetwork(network: Network, ports: ReadonlyMap<string, number>, tls: ClusterTls | undefined): void {
     this.file.atomically(() => {
       const move = this.file.db.prepare('update storage_node set host = ?, port = ? where id = ?');
@@ -273,7 +286,7 @@ export class Manifest {
     try {
       if (named?.role === 'replica') this.setPrimary(named.name);
     } catch (err) {
-      // Commands such as status and stop must work on a full disk. The note stays for the next one.
+      // Commands such as status and stop must work on a full disk. The marker stays for the next one.
       if (!isDiskFull(err)) throw err;
     }
   }

@@ -1,4 +1,7 @@
-/** The members' document and a volume's record: the record seeds the first document, and is a copy of it afterwards. */
+/**
+ * The members' document and a volume's record: the record seeds the first document, and is a copy of it
+ * afterwards.
+ */
 import { DbError } from '../../engine/errors.js';
 import { checkStep, type Configuration } from '../../engine/quorum/index.js';
 import { asOf, isCurrent, leavers, type MembersDocument } from '../../engine/register/index.js';
@@ -39,8 +42,8 @@ function present(layout: ClusterLayout, record: VolumeRecord, now: MembersDocume
 }
 
 /**
- * The document that begins generation `next`. `node`: one that is new, in the place of
- * `replaces`. Throws CLUSTER_CHANGED when that generation is taken, MEMBER_UNSAFE_STEP.
+ * The document that begins generation `next`. `node`: one that is new, in the place of `replaces`. Throws
+ * CLUSTER_CHANGED when that generation is taken, MEMBER_UNSAFE_STEP.
  */
 export function nextDocument(
   layout: ClusterLayout,

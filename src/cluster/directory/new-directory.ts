@@ -1,4 +1,7 @@
-/** A new directory that a command fills. If the command fails, only the entries that it made are removed again. */
+/**
+ * A new directory that a command fills. If the command fails, only the entries that it made are removed
+ * again.
+ */
 import { lstatSync, mkdirSync, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
@@ -20,9 +23,9 @@ const PARTS = [
 ];
 
 /**
- * Makes a directory and those above it that are missing. Returns the new directories, the
- * outermost first. (Node.js's own "recursive" never ends where the system says that a
- * directory is not there but does not let one be made, as in /proc.) Throws CLUSTER_DIR.
+ * Makes a directory and those above it that are missing. Returns the new directories, the outermost first.
+ * (Node.js's own "recursive" never ends where the system says that a directory is not there but does not let
+ * one be made, as in /proc.) Throws CLUSTER_DIR.
  */
 export function makeDirectories(dir: string, mode: number): string[] {
   const made: string[] = [];
@@ -84,7 +87,9 @@ export function assertEmpty(root: string): void {
   });
 }
 
-/** The directory of a cluster that is being created. Of several processes that try at once, the first gets it. */
+/**
+ * The directory of a cluster that is being created. Of several processes that try at once, the first gets it.
+ */
 export class NewClusterDirectory {
   private constructor(
     private readonly root: string,

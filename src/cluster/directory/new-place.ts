@@ -1,14 +1,14 @@
 /**
- * A cluster that was copied or moved begins a life of its own with its first start in the new place: nodes
- * get other ports, computes and sockets other directories, and members another secret, before any daemon runs.
- * So neither the copy nor the original can speak with the other, whatever addresses either still knows.
+ * A cluster that was copied or moved becomes independent at its first start in the new place: nodes get other
+ * ports, computes and sockets other directories, and members another secret, before any daemon runs. So
+ * neither the copy nor the original can speak with the other, whatever addresses either still knows.
  *
- * The original may or may not still exist (it may be on another machine, or
- * come back), so one that was moved is treated as a copy; its clients notice nothing, because
- * computes keep their ports. Nodes on other hosts do notice: they know the former secret.
+ * The original may or may not still exist (it may be on another machine, or come back), so one that was moved
+ * is treated as a copy; its clients notice nothing, because computes keep their ports. Nodes on other hosts
+ * do notice: they know the former secret.
  *
- * It may end at any line. The new secret is in a new file, which the manifest does
- * not know before its one transaction at the end; until then all is done again.
+ * It may end at any line. The new secret is in a new file, which the manifest does not know before its one
+ * transaction at the end; until then everything is redone.
  */
 import { randomBytes } from 'node:crypto';
 import {
@@ -40,8 +40,8 @@ import { placeOf, realPath } from './place.js';
 type Say = (line: string) => void;
 
 /**
- * Runs a start of daemons under the lock of starts (whileStarting), after the cluster has settled in its place. Every
- * start goes through here. Throws as whileStarting and settleInPlace.
+ * Runs a start of daemons under the lock of starts (whileStarting), after the cluster has settled in its
+ * place. Every start goes through here. Throws as whileStarting and settleInPlace.
  */
 export function whileStartingHere<T>(
   layout: ClusterLayout,
@@ -55,9 +55,9 @@ export function whileStartingHere<T>(
 }
 
 /**
- * Returns the cluster ports, directories and a secret for its present place, if it lacks them; the caller has the lock of
- * starts. Throws CLUSTER_RUNNING when a daemon from before a move still runs in the directory, CLUSTER_SHARED, and as
- * findPostgres.
+ * Assigns the cluster new ports, directories and a secret for its present place, if it lacks them; the caller
+ * has the lock of starts. Throws CLUSTER_RUNNING when a daemon from before a move still runs in the
+ * directory, CLUSTER_SHARED, and as findPostgres.
  */
 async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined): Promise<void> {
   const manifest = Manifest.open(layout);
@@ -65,7 +65,7 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
     const { standing, volume, storageNodes, computes } = manifest;
     const sockets = isOurs(layout, volume.socketDir);
     if (standing === 'here' && volume.place && sockets) return;
-    // Names that go on to hold keep their beginning, which may be a link to the directory.
+    // Paths that are still valid keep their prefix, which may be a link to the directory.
     const root = (standing !== 'elsewhere' && manifest.storedRoot) || layout.root;
     const place = { ...placeOf(layout), root };
     const network =
@@ -143,8 +143,8 @@ function originalOf(layout: ClusterLayout, storedRoot: string | null): string | 
 }
 
 /**
- * The user's own PostgreSQL, and the account that runs it, where they
- * are here too; the usual ones otherwise. Throws as findPostgres.
+ * The user's own PostgreSQL, and the account that runs it, where they are here too; the usual ones otherwise.
+ * Throws as findPostgres.
  */
 async function postgresHere(
   { pgBindir, runAs }: VolumeInfo,
@@ -169,8 +169,8 @@ async function postgresHere(
 }
 
 /**
- * Returns the directories of computes and sockets, emptied but for logs and edits: the rest is a cache, and may name
- * processes and sockets of another cluster.
+ * Returns the directories of computes and sockets, emptied but for logs and edits: the rest is a cache, and
+ * may name processes and sockets of another cluster.
  */
 async function directoriesHere(
   layout: ClusterLayout,
@@ -198,8 +198,8 @@ async function directoriesHere(
 }
 
 /**
- * Whether the sockets' directory is there. A directory in the temporary directory
- * may have been cleared away, and its name taken by another user since.
+ * Whether the sockets' directory is there. A directory in the temporary directory may have been cleared away,
+ * and its name taken by another user since.
  */
 function isOurs(layout: ClusterLayout, socketDir: string): boolean {
   if (!existsSync(socketDir)) return false;
@@ -212,7 +212,10 @@ function isInside(layout: ClusterLayout, socketDir: string): boolean {
   return realPath(path.dirname(socketDir)) === realPath(layout.root);
 }
 
-/** Names the entries of a compute's directory that hold edited settings files, for its next start to deal with. */
+/**
+ * Names the entries of a compute's directory that hold edited settings files, for its next start to deal
+ * with.
+ */
 async function spareEdits({ root, current }: ComputeDirs): Promise<string[]> {
   const copies = (await fs.readdir(root)).filter((name) => COPY_NAME.test(name));
   const edits = await findEdits(current, {});
@@ -229,8 +232,9 @@ async function emptyBut(dir: string, kept: readonly string[]): Promise<void> {
 }
 
 /**
- * Chooses the computes' ports. Beside the original, replicas get other ports, even if theirs are free at the moment.
- * The user chooses the primary's, as with PostgreSQL; a branch's port is chosen here, because users need not know it.
+ * Chooses the computes' ports. Beside the original, replicas get other ports, even if theirs are free at the
+ * moment. The user chooses the primary's, as with PostgreSQL; a branch's port is chosen here, because users
+ * need not know it.
  */
 async function computesHere(
   layout: ClusterLayout,
@@ -255,8 +259,8 @@ async function computesHere(
 }
 
 /**
- * Pids of daemons with files in the cluster's directory, under whatever
- * name they opened it: the system knows where the files are now.
+ * Pids of daemons with files in the cluster's directory, under whatever name they opened it: the system knows
+ * where the files are now.
  */
 function daemonsInside(layout: ClusterLayout): number[] {
   const root = placeOf(layout).path + path.sep;
@@ -284,8 +288,8 @@ function openFiles(pid: number): string[] {
 }
 
 /**
- * Checks that a copy has files of its own: with hard or symbolic links it would write into the original. `original`:
- * the cluster that it was copied from, if that still exists. Throws CLUSTER_SHARED.
+ * Checks that a copy has files of its own: with hard or symbolic links it would write into the original.
+ * `original`: the cluster that it was copied from, if that still exists. Throws CLUSTER_SHARED.
  */
 function assertOwnFiles(
   layout: ClusterLayout,

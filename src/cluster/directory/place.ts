@@ -1,7 +1,7 @@
 /**
- * The place of a cluster. Its manifest stores the directory, and its own identity on the disk: a copy of the directory has
- * another path, and a copy that was put back in the same place (also on another machine) is another file. The
- * manifest's ports hold only in the stored place; see new-place.ts.
+ * The place of a cluster. Its manifest stores the directory, and its own identity on the disk: a copy of the
+ * directory has another path, and a copy that was put back in the same place (also on another machine) is
+ * another file. The manifest's ports hold only in the stored place; see new-place.ts.
  */
 import { realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
@@ -13,17 +13,19 @@ export interface Place {
   /** The same without symbolic links. */
   readonly path: string;
   /**
-   * Inode of the manifest's file, which is never replaced while it is in use: no two files of a disk share one at a
-   * time.
+   * Inode of the manifest's file, which is never replaced while it is in use: no two files of a disk share
+   * one at a time.
    */
   readonly inode: string;
-  /** Birth time of that file, in ns, because inodes are reused. '0' where the file system has no such time. */
+  /**
+   * Birth time of that file, in ns, because inodes are reused. '0' where the file system has no such time.
+   */
   readonly born: string;
 }
 
 /**
- * here: as noted. restored: in the same directory, but copied
- * since. elsewhere: moved or copied to another directory.
+ * here: as noted. restored: in the same directory, but copied since. elsewhere: moved or copied to another
+ * directory.
  */
 export type Standing = 'here' | 'restored' | 'elsewhere';
 
@@ -38,8 +40,8 @@ export function placeOf(layout: ClusterLayout): Place {
 }
 
 /**
- * `storedRoot`: the directory that the manifest's paths begin with; null
- * when no path shows it. Clusters that stored no place have only that.
+ * `storedRoot`: the directory that the manifest's paths begin with; null when no path shows it. Clusters that
+ * stored no place have only that.
  */
 export function standingOf(here: Place, noted: Place | undefined, storedRoot: string | null): Standing {
   const before = noted?.path ?? (storedRoot === null ? here.path : realPath(storedRoot));

@@ -1,6 +1,7 @@
 /**
- * The computes as of a moment of this host, by the files that they have in the directory of running daemons: their
- * configuration, and a note when one ended by itself. The manifest does not know them, for they come and go.
+ * The computes as of a moment of this host, by the files that they have in the directory of running daemons:
+ * their configuration, and a marker when one ended by itself. The manifest does not know them, for they come
+ * and go.
  */
 import { existsSync, promises as fs, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
@@ -80,8 +81,9 @@ export async function clearUpPointInTime(layout: ClusterLayout): Promise<void> {
 }
 
 /**
- * Removes the directories of sessions that were killed before their compute had a configuration: each would take one of
- * the sessions' numbers for good. `directory` has the computes' directories; those of `computes` stay, whatever their names.
+ * Removes the directories of sessions that were killed before their compute had a configuration: each would
+ * take one of the sessions' numbers for good. `directory` has the computes' directories; those of `computes`
+ * stay, whatever their names.
  */
 export async function clearUpSessionDirectories(
   layout: ClusterLayout,

@@ -1,8 +1,8 @@
 /**
- * One cluster.db: that of a cluster's directory, or of a branch's. It is small, changes rarely, and is durable after each
- * change. Paths and ports are given as they hold in the present place: directories lie below the file's own, wherever
- * that is now, and the storage nodes of a copied or moved cluster have port 0 until its next start, because the stored
- * ports may be another cluster's.
+ * One cluster.db: that of a cluster's directory, or of a branch's. It is small, changes rarely, and is
+ * durable after each change. Paths and ports are given as they hold in the present place: directories lie
+ * below the file's own, wherever that is now, and the storage nodes of a copied or moved cluster have port 0
+ * until its next start, because the stored ports may be another cluster's.
  */
 import { accessSync, chmodSync, constants } from 'node:fs';
 import path from 'node:path';
@@ -53,7 +53,10 @@ export class RecordFile {
     db.close();
   }
 
-  /** Throws CLUSTER_MISSING, CLUSTER_DENIED, CLUSTER_MANIFEST, and CLUSTER_FORMAT for the file of a later release. */
+  /**
+   * Throws CLUSTER_MISSING, CLUSTER_DENIED, CLUSTER_MANIFEST, and CLUSTER_FORMAT for the file of a later
+   * release.
+   */
   static open(layout: ClusterLayout): RecordFile {
     try {
       accessSync(layout.manifest, constants.R_OK);
@@ -141,8 +144,8 @@ export class RecordFile {
   }
 
   /**
-   * The present path of a stored directory. A directory outside of the cluster's (compute-directories.ts) belongs to the cluster
-   * in the former place, so a copy takes `usual` below its own.
+   * The present path of a stored directory. A directory outside of the cluster's (compute-directories.ts)
+   * belongs to the cluster in the former place, so a copy takes `usual` below its own.
    */
   directory(stored: string, usual: string): string {
     return (

@@ -53,6 +53,6 @@ export function storagePid({ run }: Pick<ClusterLayout, 'run'>, id: string): num
 
 /** Tells whether a storage node runs, or has died and is about to be restarted: either needs a stop. */
 export function isStorageActive({ run }: Pick<ClusterLayout, 'run'>, id: string): boolean {
-  // The successor first, because it may become the node between the two checks.
+  // The watchdog first, because it may become the node between the two checks.
   return successorPid(run, storageDaemonName(id)) !== null || storagePid({ run }, id) !== null;
 }

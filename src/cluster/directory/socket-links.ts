@@ -1,6 +1,6 @@
 /**
- * Links to the sockets of branches, in the cluster's own socket directory. A reset gives a branch a new directory, so
- * connection strings name the cluster's, where the port alone selects the server.
+ * Links to the sockets of branches, in the cluster's own socket directory. A reset gives a branch a new
+ * directory, so connection strings name the cluster's, where the port alone selects the server.
  */
 import { existsSync, readdirSync, readlinkSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
@@ -36,7 +36,10 @@ export function unlinkSockets(branch: ClusterLayout, socketDir: string): void {
   }
 }
 
-/** Returns the directory for connection strings. `running`: ports of servers, which an older release may have started. */
+/**
+ * Returns the directory for connection strings. `running`: ports of servers, which an older release may have
+ * started.
+ */
 export function clientSocketDir(
   layout: ClusterLayout,
   { isBranch, socketDir }: VolumeInfo,

@@ -55,8 +55,8 @@ export class VolumeRecord {
   }
 
   /**
-   * Stores the next generation, durably, if `next` follows the present one. `node`: a new member, in the place of
-   * `replaces`. Throws CLUSTER_CHANGED when another command was faster, MEMBER_UNSAFE_STEP.
+   * Stores the next generation, durably, if `next` follows the present one. `node`: a new member, in the
+   * place of `replaces`. Throws CLUSTER_CHANGED when another command was faster, MEMBER_UNSAFE_STEP.
    */
   change(next: Configuration, { node, replaces }: { node?: StorageNodeInfo; replaces?: string } = {}): void {
     this.file.atomically(() => {

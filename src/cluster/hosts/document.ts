@@ -36,9 +36,9 @@ export interface DocumentAccess {
 }
 
 /**
- * The document on the storage nodes; cluster.db has taken it over on return. `document` is null before the first one
- * is written. `isKept` is false when cluster.db alone decides: too many nodes run a release without the document, or
- * half of them are gone and no other host has ever changed it.
+ * The document on the storage nodes; cluster.db has taken it over on return. `document` is null before the
+ * first one is written. `isKept` is false when cluster.db alone decides: too many nodes run a release without
+ * the document, or half of them are gone and no other host has ever changed it.
  */
 export interface Kept {
   readonly isKept: boolean;
@@ -52,7 +52,9 @@ export function readDocument(access: DocumentAccess): Promise<Kept> {
   return run(access, null);
 }
 
-/** Replaces the document by the result of `apply`. Throws as readDocument, DOCUMENT_UNSURE, and as `apply`. */
+/**
+ * Replaces the document by the result of `apply`. Throws as readDocument, DOCUMENT_UNSURE, and as `apply`.
+ */
 export function changeDocument(access: DocumentAccess, apply: Apply): Promise<Kept> {
   return run(access, apply);
 }
@@ -146,10 +148,11 @@ class Attempt {
   }
 
   /**
-   * Tells whether this host may change members without the document. Half of the nodes can neither elect a writer nor
-   * change the document. But removing the lost half is the only way on, and any value that a quorum has accepted is
-   * known to one node of this half. So a single host may do it with its cluster.db; of several hosts, two could each
-   * do so with another half. An interrupted change that reached only this half is given up (asOf).
+   * Tells whether this host may change members without the document. Half of the nodes can neither elect a
+   * writer nor change the document. But removing the lost half is the only way on, and any value that a
+   * quorum has accepted is known to one node of this half. So a single host may do it with its cluster.db; of
+   * several hosts, two could each do so with another half. An interrupted change that reached only this half
+   * is given up (asOf).
    */
   private mayDecideAlone(half: readonly RegisterState[]): boolean {
     const { access, quorum } = this;

@@ -1,4 +1,6 @@
-/** The operations of a ClusterManager on backups, and BackupArchive, which reads backups without a cluster. */
+/**
+ * The operations of a ClusterManager on backups, and BackupArchive, which reads backups without a cluster.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Catalog } from '../../archive/catalog.js';
 import type { BackupSettings } from '../../archive/settings.js';

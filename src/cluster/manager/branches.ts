@@ -95,7 +95,9 @@ export class Branches {
     return this.replaceData({ name, source: parseBranchAt(source), preserveAs }, options);
   }
 
-  /** ClusterManager.restore() for a branch: `to` has the same forms, and the previous state is always kept. */
+  /**
+   * ClusterManager.restore() for a branch: `to` has the same forms, and the previous state is always kept.
+   */
   async restoreInPlace(name: string, to: string, options: BranchOptions = {}): Promise<RestoredInPlace> {
     const { parseMoment } = await import('../../engine/moment.js');
     const { homeOf } = await import('../branches/branch-directory.js');

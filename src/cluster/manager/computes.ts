@@ -133,7 +133,9 @@ export class Computes {
     await stopComputeNamed({ root, name, mode: options.mode ?? 'fast', timeoutMs });
   }
 
-  /** Puts the primary and its replicas to sleep. Returns the compute's own name, since "primary" is an alias. */
+  /**
+   * Puts the primary and its replicas to sleep. Returns the compute's own name, since "primary" is an alias.
+   */
   async suspend(name: string, options: OperationOptions = {}): Promise<string> {
     const { root, timeoutMs } = begin(this.scope, options);
     return (await import('../computes/sleep.js')).suspendCompute(root, name, timeoutMs);
@@ -144,7 +146,9 @@ export class Computes {
     return (await import('../computes/sleep.js')).setSuspendAfter(this.scope.root, name, ms);
   }
 
-  /** Makes a replica the primary. `force` does not ask the current primary to stop first. Throws USAGE_ROLE. */
+  /**
+   * Makes a replica the primary. `force` does not ask the current primary to stop first. Throws USAGE_ROLE.
+   */
   async promote(
     name: string,
     options: OperationOptions & { readonly force?: boolean } = {},

@@ -195,7 +195,9 @@ export class ClusterManager {
     }
   }
 
-  /** Reports on a cluster, running or not. `cacheHits` opens a session on each compute to get its hit ratio. */
+  /**
+   * Reports on a cluster, running or not. `cacheHits` opens a session on each compute to get its hit ratio.
+   */
   async status({ cacheHits = false }: { cacheHits?: boolean } = {}): Promise<ClusterReport> {
     const { clusterStatus } = await import('../status/status.js');
     const report = await clusterStatus(this.root);

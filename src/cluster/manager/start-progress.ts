@@ -1,6 +1,6 @@
 /**
- * Progress of a start. A compute begins once a storage node has applied all log, which takes a while after a bulk load,
- * and a replica accepts readers once it knows which transactions run.
+ * Progress of a start. A compute begins once a storage node has applied all WAL, which takes a while after a
+ * bulk load, and a replica accepts readers once it knows which transactions run.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../engine/errors.js';
@@ -14,8 +14,9 @@ const ASK_EVERY_MS = 1000;
 const WAITS = /^waits for /;
 
 /**
- * Runs `start`, and meanwhile reports how much log the most advanced storage node has still to apply, and what computes
- * wait for. Rejects as `start` does; a timeout names what was waited for. `name`: watch only this compute.
+ * Runs `start`, and meanwhile reports how much WAL the most advanced storage node has still to apply, and
+ * what computes wait for. Rejects as `start` does; a timeout names what was waited for. `name`: watch only
+ * this compute.
  */
 export async function watchingStart<T>(
   operation: Operation,

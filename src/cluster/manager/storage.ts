@@ -82,7 +82,9 @@ export class Storage {
     return this.change(replaceStorageNode, { ...this.common(options), old, id, zone, at, deleteData });
   }
 
-  /** Sets how much history all nodes keep, and returns the result. Limits that are not given stay unchanged. */
+  /**
+   * Sets how much history all nodes keep, and returns the result. Limits that are not given stay unchanged.
+   */
   async configureHistory(wanted: WantedHistory = {}): Promise<HistorySetting> {
     return (await import('../hosts/members/history-window.js')).configureHistory(this.scope.root, wanted);
   }

@@ -1,6 +1,6 @@
 /**
- * Restore of one table: its definition is read from a point-in-time compute, and a new table beside today's is created
- * and filled.
+ * Restore of one table: its definition is read from a point-in-time compute, and a new table beside today's
+ * is created and filled.
  */
 import type { PointInTimeStatus } from '../../compute/control/status.js';
 import { DbError, isDbError } from '../../engine/errors.js';
@@ -17,7 +17,10 @@ export interface RestoreTableOptions {
   /** As in SQL, with or without a schema. */
   table: string;
   asOf: string;
-  /** The new table's name; without a schema it goes to that of the old one. Default: the old name, cut if need be, and `_restored`. */
+  /**
+   * The new table's name; without a schema it goes to that of the old one. Default: the old name, cut if need
+   * be, and `_restored`.
+   */
   as?: string | undefined;
   timeoutMs: number;
   progress?: (line: string) => void;
@@ -36,8 +39,9 @@ export interface RestoredTable {
 }
 
 /**
- * Copies it from a compute as of that moment to the primary, as a stream and in one transaction: it is there whole,
- * or not at all. Throws CLUSTER_NO_TABLE, CLUSTER_TABLE_EXISTS, USAGE_TABLE, SQL_FAILED, and as startSessionPointInTime.
+ * Copies it from a compute as of that moment to the primary, as a stream and in one transaction: it is there
+ * whole, or not at all. Throws CLUSTER_NO_TABLE, CLUSTER_TABLE_EXISTS, USAGE_TABLE, SQL_FAILED, and as
+ * startSessionPointInTime.
  */
 export async function restoreTable(options: RestoreTableOptions): Promise<RestoredTable> {
   const { root, database, asOf, timeoutMs, progress, warn } = options;
@@ -112,7 +116,9 @@ async function newName(
   return as;
 }
 
-/** Cuts the name rather than the suffix. The server does it, since its limit is in bytes of its own encoding. */
+/**
+ * Cuts the name rather than the suffix. The server does it, since its limit is in bytes of its own encoding.
+ */
 async function withSuffix(wire: Wire, name: string): Promise<string> {
   const [row] = await sql(wire, `select ${literal(SUFFIX + name)}::name`);
   return row![0]!.slice(SUFFIX.length) + SUFFIX;
@@ -131,7 +137,9 @@ async function parts(wire: Wire, name: string): Promise<string[]> {
   });
 }
 
-/** Copies the rows that a SELECT shows, and a DELETE removes: also those of partitions and of child tables. */
+/**
+ * Copies the rows that a SELECT shows, and a DELETE removes: also those of partitions and of child tables.
+ */
 async function copyRows(from: Wire, table: TableDefinition, to: Wire, as: string): Promise<number> {
   const names = table.columns.filter(({ generated }) => generated === '').map((column) => column.name);
   const old = `${table.schema}.${table.name}`;
@@ -222,7 +230,9 @@ const SERIAL: Readonly<Record<string, string>> = {
   bigint: 'bigserial',
 };
 
-/** `table`: as a user writes it, with or without a schema. Throws CLUSTER_NO_TABLE, USAGE_TABLE, SQL_FAILED. */
+/**
+ * `table`: as a user writes it, with or without a schema. Throws CLUSTER_NO_TABLE, USAGE_TABLE, SQL_FAILED.
+ */
 async function readTable(wire: Wire, table: string): Promise<TableDefinition> {
   const [found] = await sql(wire, `select to_regclass(${literal(table)})::oid`);
   const oid = found?.[0];

@@ -1,6 +1,6 @@
 /**
- * Computes as of a moment: their start, either with a name or for a session of this process such as psql's, and the
- * notes for their users.
+ * Computes as of a moment: their start, either with a name or for a session of this process such as psql's,
+ * and the messages for their users.
  */
 import { randomInt } from 'node:crypto';
 import { existsSync, promises as fs } from 'node:fs';
@@ -32,8 +32,8 @@ import { shellWord } from '../shell-word.js';
 import { memberTls } from '../tls/access.js';
 
 /**
- * Ports of sessions' computes, which listen on a unix socket only. No other server takes such a low number, and a
- * directory named after the number reserves it.
+ * Ports of sessions' computes, which listen on a unix socket only. No other server takes such a low number,
+ * and a directory named after the number reserves it.
  */
 const SESSION_PORTS = 1024;
 const END_MS = 10_000;
@@ -101,8 +101,8 @@ export function startNamedPointInTime(
 }
 
 /**
- * Starts a read-only compute for a session: it ends with this process, however that ends. Throws USAGE_MOMENT,
- * MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT, and its daemon's error.
+ * Starts a read-only compute for a session: it ends with this process, however that ends. Throws
+ * USAGE_MOMENT, MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT, and its daemon's error.
  */
 export function startSessionPointInTime(options: PointInTimeOptions): Promise<StartedPointInTime> {
   const moment = parseMoment(options.asOf, new Date());
@@ -214,8 +214,9 @@ async function sessionServer(root: string, asOf: string, onSpawned?: () => void)
 }
 
 /**
- * Returns the function with which psql starts a server of the past. If the command line asks for one, its process exists
- * on return, and gets ready while the rest of psql loads. An error is thrown when psql asks for the server.
+ * Returns the function with which psql starts a point-in-time compute. If the command line asks for one, its
+ * process exists on return, and gets ready while the rest of psql loads. An error is thrown when psql asks
+ * for the server.
  */
 export async function pointInTimeStarter(root: string, argv: string[]): Promise<StartPointInTime> {
   const wanted = momentIn(argv);
@@ -228,7 +229,10 @@ export async function pointInTimeStarter(root: string, argv: string[]): Promise<
   return (asOf) => (asOf === wanted ? server : sessionServer(root, asOf));
 }
 
-/** Finds the moment on psql's command line. Null: it names no moment, or psql may have to report something first. */
+/**
+ * Finds the moment on psql's command line. Null: it names no moment, or psql may have to report something
+ * first.
+ */
 function momentIn(argv: string[]): string | null {
   const parsed = parseCommandLine(argv);
   if ('problem' in parsed || parsed.options.some(([letter]) => ELSEWHERE.has(letter))) return null;

@@ -61,8 +61,8 @@ export async function sql(wire: Wire, text: string): Promise<TextRow[]> {
 }
 
 /**
- * Pipes the output of `copyTo` into `copyFrom`, at the pace of the slower server. Returns the number of rows. Throws
- * SQL_FAILED, the receiver's reason first.
+ * Pipes the output of `copyTo` into `copyFrom`, at the pace of the slower server. Returns the number of rows.
+ * Throws SQL_FAILED, the receiver's reason first.
  */
 export async function copyBetween(from: Wire, copyTo: string, to: Wire, copyFrom: string): Promise<number> {
   to.query(copyFrom);

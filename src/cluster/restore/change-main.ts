@@ -1,6 +1,7 @@
 /**
- * The step of a restore in place that changes main: stop the computes of the cluster's directory, give the name to another
- * branch, start them again. They keep their ports, sockets and logs; the former main stays as an ordinary branch.
+ * The step of a restore in place that changes main: stop the computes of the cluster's directory, give the
+ * name to another branch, start them again. They keep their ports, sockets and logs; the former main stays as
+ * an ordinary branch.
  */
 import { removePrimaryNote } from '../../compute/failover/last-primary.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
@@ -75,7 +76,7 @@ export async function changeMain(
     }
   } finally {
     if (others) await putAside(asideDirectory, timeoutMs, progress);
-    // Also after a failed start: main has changed, and must not go on without backups.
+    // Also after a failed start: main has changed, and must not run without backups.
     await copyNodeSettings(root, volume.volumeId).catch((err: unknown) =>
       progress(`warning: the settings of history and backups were not copied: ${errorMessage(err)}`),
     );
@@ -83,7 +84,10 @@ export async function changeMain(
   return { ...taken, running: running.length > 0 || others?.isRunning === true };
 }
 
-/** Runs `work` with this host's storage nodes. Those of a stopped cluster are started for it, and stopped again. */
+/**
+ * Runs `work` with this host's storage nodes. Those of a stopped cluster are started for it, and stopped
+ * again.
+ */
 export async function withStorage<T>(
   { layout, manifest }: Cluster,
   timeoutMs: number,
@@ -100,8 +104,9 @@ export async function withStorage<T>(
 }
 
 /**
- * Restarts the storage nodes of a cluster on one host, which learn from their configuration which volume is main, and
- * give that most of their memory. One restarts at a time: clients notice nothing while there is a node to spare.
+ * Restarts the storage nodes of a cluster on one host, which learn from their configuration which volume is
+ * main, and give that most of their memory. One restarts at a time: clients notice nothing while there is a
+ * node to spare.
  */
 async function restartNodes({ layout, manifest }: Cluster, timeoutMs: number): Promise<void> {
   for (const node of manifest.storageNodes) {

@@ -1,6 +1,7 @@
 /**
- * Restore in place: make a branch of a moment in the cluster's past, and point main at it (change-main.ts). The
- * previous state stays as a branch, and comes back the same way, so a wrong restore is undone by another one.
+ * Restore in place: make a branch of a point in the cluster's history, and point main at it (change-main.ts).
+ * The previous state stays as a branch, and comes back the same way, so a wrong restore is undone by another
+ * one.
  */
 import { makeBranch, type CreatedBranch } from '../branches/create.js';
 import { deleteBranch, removeBranch } from '../branches/delete.js';
@@ -144,8 +145,8 @@ function unknown(root: string, name: string): DbError {
 }
 
 /**
- * Checks that all daemons are on this host: a state that a former release has kept has storage nodes of its own, which
- * all ran here.
+ * Checks that all daemons are on this host: a state that a former release has kept has storage nodes of its
+ * own, which all ran here.
  */
 async function requireAllHere(cluster: Cluster): Promise<void> {
   const away = cluster.manifest.storageNodes

@@ -1,6 +1,6 @@
 /**
- * States that a restore of a former release has kept with storage nodes of their own: bringing one back, and removing
- * one.
+ * States that a restore of a former release has kept with storage nodes of their own: bringing one back, and
+ * removing one.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -24,8 +24,8 @@ export interface BackOptions {
 }
 
 /**
- * Stops the cluster, exchanges the volume, and starts the server again if it ran. Returns whether it did. Throws
- * RESTORE_GONE, CLUSTER_*.
+ * Stops the cluster, exchanges the volume, and starts the server again if it ran. Returns whether it did.
+ * Throws RESTORE_GONE, CLUSTER_*.
  */
 export async function bringBack(
   { layout, manifest }: Cluster,

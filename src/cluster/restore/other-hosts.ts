@@ -1,6 +1,7 @@
 /**
- * A restore in place on several hosts. Computes there learn from the storage nodes that main has changed, and go on
- * with the new one, so no command has to run there. This file checks that they can, and sees to a primary afterwards.
+ * A restore in place on several hosts. Computes there learn from the storage nodes that main has changed, and
+ * continue with the new one, so no command has to run there. This file checks that they can, and sees to a
+ * primary afterwards.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
@@ -60,7 +61,10 @@ export class OtherHosts {
     return this.computes.length > 0;
   }
 
-  /** Brings all computes to the new main, with the same primary if possible. Throws QUORUM_LOST, and as `start`. */
+  /**
+   * Brings all computes to the new main, with the same primary if possible. Throws QUORUM_LOST, and as
+   * `start`.
+   */
   async resume(options: ResumeOptions): Promise<void> {
     const { running, start, timeoutMs, progress } = options;
     const { layout, manifest } = this.cluster;
@@ -93,8 +97,8 @@ export class OtherHosts {
 }
 
 /**
- * Asks a compute to check which volume is main. older: its release has no such request. away: it cannot be reached,
- * and will check when it is back.
+ * Asks a compute to check which volume is main. older: its release has no such request. away: it cannot be
+ * reached, and will check when it is back.
  */
 async function askToFollow(computes: Computes, compute: AnyCompute): Promise<'follows' | 'older' | 'away'> {
   try {

@@ -1,4 +1,7 @@
-/** Schema diff: the schemas of two branches as pg_dump prints them, and the patch from the first to the second. */
+/**
+ * Schema diff: the schemas of two branches as pg_dump prints them, and the patch from the first to the
+ * second.
+ */
 import { createTwoFilesPatch } from 'diff';
 import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
@@ -18,7 +21,7 @@ export interface DiffedDatabase {
   readonly patch: string;
 }
 
-/** A branch, and a moment of its past as users write it. */
+/** A branch, and a point in time as users write it. */
 export interface Side {
   readonly name: string;
   readonly asOf: string | null;
@@ -26,7 +29,10 @@ export interface Side {
 
 const START_MS = 60_000;
 
-/** `database`: null for all. Throws BRANCH_UNKNOWN, SQL_FAILED, MOMENT_*, CLUSTER_NOT_RUNNING, CLUSTER_NO_PROGRAM. */
+/**
+ * `database`: null for all. Throws BRANCH_UNKNOWN, SQL_FAILED, MOMENT_*, CLUSTER_NOT_RUNNING,
+ * CLUSTER_NO_PROGRAM.
+ */
 export async function schemaDiff(
   home: string,
   sides: readonly [Side, Side],
@@ -54,7 +60,7 @@ export async function schemaDiff(
   return diffs;
 }
 
-/** Returns a running server of that side. A server of the past ends with this process. */
+/** Returns a running server of that side. A point-in-time compute ends with this process. */
 async function serverOf(
   home: string,
   { name, asOf }: Side,

@@ -13,7 +13,7 @@ const OPTIONS = [
   '--create',
   '--encoding=UTF8',
   '--no-password',
-  // A migration may hold a lock for long, and a prepared transaction of the past does so for ever.
+  // A migration may hold a lock for long, and a prepared transaction in a point-in-time compute does so for ever.
   '--lock-wait-timeout=30s',
   // By default the key is random, and so differs. It protects those who run a dump; this text is only compared.
   '--restrict-key=diff',

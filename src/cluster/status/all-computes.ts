@@ -1,6 +1,6 @@
 /**
- * The computes of a cluster on all of its hosts. Local ones are in the manifest, and answer on their control sockets.
- * The storage nodes know the others, and relay requests to them.
+ * The computes of a cluster on all of its hosts. Local ones are in the manifest, and answer on their control
+ * sockets. The storage nodes know the others, and relay requests to them.
  */
 import { mergeReports, primaryOf } from '../../engine/computes/policy.js';
 import type { ComputeRole } from '../../engine/computes/types.js';
@@ -69,7 +69,9 @@ export class Computes {
     );
   }
 
-  /** Lists the computes of other hosts that were never removed, and that the storage nodes no longer report. */
+  /**
+   * Lists the computes of other hosts that were never removed, and that the storage nodes no longer report.
+   */
   lost(listed: readonly AnyCompute[]): AnyCompute[] {
     const { network, socketDir } = this.cluster.manifest.volume;
     if (!network) return [];
@@ -78,7 +80,10 @@ export class Computes {
       .map((entry) => ({ ...entry, role: 'replica', isHere: false, isRunning: false, pid: null }));
   }
 
-  /** Adds the lost computes to those of list(), and takes out removed replicas that storage nodes still remember. */
+  /**
+   * Adds the lost computes to those of list(), and takes out removed replicas that storage nodes still
+   * remember.
+   */
   unremoved(listed: readonly AnyCompute[]): AnyCompute[] {
     const roster = readRoster(this.cluster.manifest.volume.socketDir);
     // A host without a compute has no roster.
@@ -91,7 +96,10 @@ export class Computes {
     return [...listed.filter((compute) => !isRemoved(compute)), ...this.lost(listed)];
   }
 
-  /** Whether a compute of another host sleeps. It sends no heartbeats then, so its door is asked. Call list() first. */
+  /**
+   * Whether a compute of another host sleeps. It sends no heartbeats then, so its activator is asked. Call
+   * list() first.
+   */
   async sleepsElsewhere({ isHere, isRunning, host, port }: Omit<AnyCompute, 'role'>): Promise<boolean> {
     if (isHere || isRunning || !this.isPrimaryAsleep) return false;
     const user = this.cluster.manifest.volume.superuser;
@@ -148,8 +156,8 @@ export function assertHere(compute: AnyCompute, what: string): void {
 }
 
 /**
- * Finds the compute of this name. If none is named "primary", that word means the present primary, because the first
- * compute of older clusters has that name. Throws CLUSTER_NO_COMPUTE.
+ * Finds the compute of this name. If none is named "primary", that word means the present primary, because
+ * the first compute of older clusters has that name. Throws CLUSTER_NO_COMPUTE.
  */
 export function computeNamed<T extends { readonly name: string; readonly role: string }>(
   computes: readonly T[],

@@ -7,13 +7,13 @@ export interface BackupReport {
   url: string | null;
   /** The storage node that makes them at present. */
   node: string | null;
-  /** The LSN up to which the log is archived. */
+  /** The LSN up to which the WAL is archived. */
   archivedLsn: string | null;
-  /** Age of the oldest log that is not archived. */
+  /** Age of the oldest WAL that is not archived. */
   behindMs: number;
-  /** The newest base that is whole. */
+  /** The newest complete base backup. */
   base: { id: string; lsn: string; startedAt: string } | null;
-  /** The base that is being made. */
+  /** The base backup that is being made. */
   making: { lsn: string; pagesDone: number; pagesTotal: number } | null;
   /** The reason why current writes could not all be restored; null: they could. */
   problem: string | null;
@@ -35,7 +35,7 @@ export function backupReport(nodes: readonly NodeStatus[]): BackupReport | null 
     current.find(({ backup }) => backup.problem);
   if (!shown) return null;
   const { url, archivedLsn, behindMs, making } = shown.backup;
-  // While the store is unreachable, only the node that wrote there before may know the newest base.
+  // While the store is unreachable, only the node that wrote there before may know the newest base backup.
   const base = (shown.backup.lost === undefined ? current : [shown])
     .flatMap((node) => (node.backup.url === url && node.backup.base) || [])
     .reduce<BackupStatus['base']>((newest, one) => (newest && newest.lsn >= one.lsn ? newest : one), null);

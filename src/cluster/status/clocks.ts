@@ -1,4 +1,7 @@
-/** The comparison of the hosts' clocks. Commits carry the primary's time, and certificates are checked by each host's. */
+/**
+ * The comparison of the hosts' clocks. Commits carry the primary's time, and certificates are checked by each
+ * host's.
+ */
 
 const MINUTE_MS = 60_000;
 const DAY_MINUTES = 24 * 60;
@@ -19,7 +22,10 @@ export interface WrongClock {
   readonly hint: string;
 }
 
-/** Asks a daemon for its status. A slow answer does not count as a difference: any time since the question is right. */
+/**
+ * Asks a daemon for its status. A slow answer does not count as a difference: any time since the question is
+ * right.
+ */
 export async function withClock<T extends { readonly clockMs?: number }>(
   ask: () => Promise<T>,
 ): Promise<T & Pick<ClockReading, 'clockAheadMs'>> {

@@ -1,4 +1,7 @@
-/** Updates this host's record of the members from the storage nodes: a command on another host may have changed them. */
+/**
+ * Updates this host's record of the members from the storage nodes: a command on another host may have
+ * changed them.
+ */
 import { DbError } from '../../engine/errors.js';
 import { parseConfiguration } from '../../engine/quorum/index.js';
 import { isDiskFull } from '../../engine/sqlite.js';
@@ -9,7 +12,9 @@ import { follow } from '../directory/members-document.js';
 import type { VolumeRecord } from '../directory/volume-record.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from './node-clients.js';
 
-/** Updates the record from the nodes' statuses. True: it has changed, and may name nodes that were not asked. */
+/**
+ * Updates the record from the nodes' statuses. True: it has changed, and may name nodes that were not asked.
+ */
 export function takeOverMembers(
   layout: ClusterLayout,
   record: VolumeRecord,
@@ -43,7 +48,9 @@ export function takeOverMembers(
   return record.membership.generation > before;
 }
 
-/** Asks the nodes, and updates the record of their volume as takeOverMembers does. Silent nodes are skipped. */
+/**
+ * Asks the nodes, and updates the record of their volume as takeOverMembers does. Silent nodes are skipped.
+ */
 export async function followMembers(
   { layout, manifest }: Pick<Cluster, 'layout' | 'manifest'>,
   nodes: NodeClients,

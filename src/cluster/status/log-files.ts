@@ -1,6 +1,6 @@
 /**
- * The logs of a cluster's processes: which there are, their
- * last lines, and what is added to them, over rotations.
+ * The logs of a cluster's processes: which there are, their last lines, and what is added to them, over
+ * rotations.
  */
 import { promises as fs, existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -62,7 +62,10 @@ export function logFiles(root: string): LogFile[] {
   });
 }
 
-/** Selects the logs that `wanted` names, in full or by their kind (storage, compute, postgresql). Throws USAGE_LOG. */
+/**
+ * Selects the logs that `wanted` names, in full or by their kind (storage, compute, postgresql). Throws
+ * USAGE_LOG.
+ */
 export function chooseLogs(all: readonly LogFile[], wanted: readonly string[]): LogFile[] {
   if (wanted.length === 0) return [...all];
   for (const word of wanted)
@@ -113,8 +116,8 @@ class LogFileTail {
   }
 
   /**
-   * Lines that were added since; those of a new file under the same
-   * name too. A file that was cut short is read from its beginning.
+   * Lines that were added since; those of a new file under the same name too. A file that was cut short is
+   * read from its beginning.
    */
   async more(): Promise<string[]> {
     if (this.handle === null && !(await this.open())) return [];
@@ -167,8 +170,8 @@ class LogFileTail {
 }
 
 /**
- * The last `count` lines of each log, by time; then, with
- * `follow`, those that are added until the signal fires.
+ * The last `count` lines of each log, by time; then, with `follow`, those that are added until the signal
+ * fires.
  */
 export async function readLogs(
   logs: readonly LogFile[],
@@ -212,8 +215,8 @@ const JSON_TIME = /^\{.*?"time":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z)"/;
 const POSTGRES_TIME = /^(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d\.\d{3}) (\S+) \[/;
 
 /**
- * Milliseconds since 1970 of a line as our daemons write it, or
- * as PostgreSQL does with its default log_line_prefix in UTC.
+ * Milliseconds since 1970 of a line as our daemons write it, or as PostgreSQL does with its default
+ * log_line_prefix in UTC.
  */
 function lineTime(text: string): number | null {
   const json = JSON_TIME.exec(text);

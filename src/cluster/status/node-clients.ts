@@ -10,7 +10,10 @@ import { Cluster } from '../directory/cluster.js';
 export const ASK_TIMEOUT_MS = 3000;
 
 const MISSED_MS = 2000;
-/** A failure that took longer is remembered. A node that refuses does so at once, and costs nothing to ask again. */
+/**
+ * A failure that took longer is remembered. A node that refuses does so at once, and costs nothing to ask
+ * again.
+ */
 const SLOW_MS = 1000;
 
 /** One node's answer, or why there is none. */
@@ -32,7 +35,9 @@ export interface NodeClientsOptions {
   volumeId?: string | undefined;
 }
 
-/** Runs `work` with connections to the storage nodes, and closes them. `who`: options, or just the `clientId`. */
+/**
+ * Runs `work` with connections to the storage nodes, and closes them. `who`: options, or just the `clientId`.
+ */
 export async function withNodes<T>(
   root: string,
   who: string | NodeClientsOptions,
@@ -67,8 +72,8 @@ export class NodeClients {
   }
 
   /**
-   * Asks all nodes, and gives an entry for each, answered or not. If no node answers it throws INSPECT_NO_NODE, or the
-   * client's own fault (`usage`), such as NET_AUTH.
+   * Asks all nodes, and returns an entry for each, answered or not. If no node answers it throws
+   * INSPECT_NO_NODE, or the client's own fault (`usage`), such as NET_AUTH.
    */
   async ask<T>(question: (client: StorageClient) => Promise<T>): Promise<NodeAnswer<T>[]> {
     const answers = await this.look(question);
@@ -89,12 +94,12 @@ export class NodeClients {
     );
   }
 
-  /** As ask(), but does not throw when no node answers, so that a live view can go on. */
+  /** As ask(), but does not throw when no node answers, so that a live view can continue. */
   look<T>(
     question: (client: StorageClient) => Promise<T>,
     isWanted: (node: StorageNodeInfo) => boolean = () => true,
   ): Promise<NodeAnswer<T>[]> {
-    // Read again each time: a node that starts again may have another port.
+    // Read each time: a node that restarts may have another port.
     const { volume, nodes } = this.members();
     const access = toolAccess(this.layout, volume);
     return Promise.all(nodes.filter(isWanted).map((node) => this.askNode(access, node, question)));
@@ -133,8 +138,8 @@ export class NodeClients {
   }
 
   /**
-   * Asks one node after the other until one answers, as long as `goesOn` says of an error that another node may do
-   * better. Otherwise throws the last error, preferring a node's answer to a failure to connect.
+   * Asks one node after the other until one answers, as long as `goesOn` says of an error that another node
+   * may do better. Otherwise throws the last error, preferring a node's answer to a failure to connect.
    */
   async askOne<T>(
     question: (client: StorageClient) => Promise<T>,

@@ -1,4 +1,7 @@
-/** The gossip about storage nodes that a command cannot reach. It shows whether the node is gone, or only cut off from here. */
+/**
+ * The gossip about storage nodes that a command cannot reach. It shows whether the node is gone, or only cut
+ * off from here.
+ */
 import type { MemberView } from '../../engine/gossip/types.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { ASK_TIMEOUT_MS, type NodeClients } from './node-clients.js';

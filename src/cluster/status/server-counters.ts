@@ -18,9 +18,9 @@ const CONNECT_MS = 2000;
 const QUERY_MS = 2000;
 
 /**
- * flush_lag is the time from the local flush to the synchronous
- * standby's acknowledgement, and that standby is the write quorum. The forced flush makes
- * each sample's own commit appear in the next sample, from which it is subtracted.
+ * flush_lag is the time from the local flush to the synchronous standby's acknowledgement, and that standby
+ * is the write quorum. The forced flush makes each sample's own commit appear in the next sample, from which
+ * it is subtracted.
  */
 const QUERY = `
   select sum(xact_commit)::float8 as commits, sum(xact_rollback)::float8 as rollbacks, sum(blks_hit)::float8 as "blocksHit",
@@ -43,7 +43,9 @@ export class ServerSampler {
   /** `program`: the session's application_name. */
   constructor(private readonly program: string) {}
 
-  /** Takes a sample. Null while PostgreSQL refuses connections: callers still show the rest of their report. */
+  /**
+   * Takes a sample. Null while PostgreSQL refuses connections: callers still show the rest of their report.
+   */
   async look(server: { host: string; port: number; user: string }): Promise<ServerSample | null> {
     try {
       this.client ??= await this.connect(server);
@@ -94,8 +96,8 @@ export class ServerSampler {
 }
 
 /**
- * Fills in `cacheHitRatio` of each of these computes whose
- * PostgreSQL lets us in; asking costs a session each.
+ * Fills in `cacheHitRatio` of each of these computes whose PostgreSQL lets us in; asking costs a session
+ * each.
  */
 export async function askCacheHits(
   { socketDir, superuser }: Pick<ClusterReport, 'socketDir' | 'superuser'>,

@@ -1,6 +1,6 @@
 /**
- * The report of `aurora status`: the state of every storage node and compute, which are all asked, and the connection
- * strings for clients.
+ * The report of `aurora status`: the state of every storage node and compute, which are all asked, and the
+ * connection strings for clients.
  */
 import type { ComputeStatus, PointInTimeStatus, SlotStatus } from '../../compute/control/status.js';
 import { readReleases } from '../../compute/failover/releases.js';
@@ -48,7 +48,9 @@ export interface StorageNodeReport {
   pid: number | null;
   /** running, disk-full, draining, down, or unreachable (a process is there but does not answer). */
   state: string;
-  /** The version of OpenAurora; the last known one when the node cannot be asked. Null: it never reported one. */
+  /**
+   * The version of OpenAurora; the last known one when the node cannot be asked. Null: it never reported one.
+   */
   release: string | null;
   /** The time by which its clock is ahead of this host's; null when it is not known. */
   clockAheadMs: number | null;
@@ -63,13 +65,15 @@ export interface StorageNodeReport {
   horizon: string | null;
   /** The same, by its older name. */
   gcLsn: string | null;
-  /** Limits of the history that the node keeps: a time, and bytes of log. */
+  /** Limits of the history that the node keeps: a time, and bytes of WAL. */
   retention: { timeMs: number; bytes: number } | null;
   /** The history that there is: computes can start from `lsn` on. */
   history: HistoryReport | null;
   /** Room that the node takes up, and that is left where it is, in bytes. */
   disk: DiskUse | null;
-  /** As /healthz has it: ok, degraded, or unavailable, when it takes no log; null when it cannot be asked. */
+  /**
+   * As /healthz has it: ok, degraded, or unavailable, when it accepts no WAL; null when it cannot be asked.
+   */
   health: NodeHealth | null;
   /** The node's problem, if any: the reason for being a learner, an ingest error, damage. */
   problem: string | null;
@@ -77,7 +81,7 @@ export interface StorageNodeReport {
   hint: string | null;
   /** A learner on its way to vote again after it lost its disk, or a part of it: how far it has come. */
   rebuild: {
-    /** copying, following (the log, up to where it may vote), or waiting (for a peer). */
+    /** copying, following (the WAL, up to where it may vote), or waiting (for a peer). */
     state: string;
     peer: string;
     lsn: string;
@@ -86,7 +90,7 @@ export interface StorageNodeReport {
     copiedBytes: number;
     lastError: string | null;
   } | null;
-  /** The record that the node cannot decode or replay: its pages end before it, while the log goes on. */
+  /** The record that the node cannot decode or replay: its pages end before it, while its WAL continues. */
   ingestError: { code: string; lsn: string; message: string } | null;
   /** The comparison of the node's pages with its peers', since it started. */
   scrub: ScrubReport | null;
@@ -125,7 +129,10 @@ export interface ComputeReport {
   state: string;
   /** ISO 8601; null unless it is asleep on this host. */
   asleepSince: string | null;
-  /** The version of OpenAurora; the last known one when the compute cannot be asked. Null: it never reported one. */
+  /**
+   * The version of OpenAurora; the last known one when the compute cannot be asked. Null: it never reported
+   * one.
+   */
   release: string | null;
   /** The time by which its clock is ahead of this host's; null when it is not known. */
   clockAheadMs: number | null;
@@ -140,8 +147,8 @@ export interface ComputeReport {
   /** History from here on is kept for this compute; null when it holds no lease. */
   leaseLsn: string | null;
   /**
-   * Share of the block reads of its sessions that PostgreSQL's own
-   * cache answered; null: unknown, or not asked for (askCacheHits).
+   * Share of the block reads of its sessions that PostgreSQL's own cache answered; null: unknown, or not
+   * asked for (askCacheHits).
    */
   cacheHitRatio: number | null;
   /** The moment that a point-in-time compute shows; else null. */
@@ -500,13 +507,16 @@ async function askCompute(
 const CANNOT_CONNECT_NOW = '57P03';
 const ASK_MS = 3000;
 
-/** Finds the cause that delays a starting compute, since its daemon does not know all of them. Null: it is just busy. */
+/**
+ * Finds the cause that delays a starting compute, since its daemon does not know all of them. Null: it is
+ * just busy.
+ */
 async function whyStarting(
   { role, storage, state, problem }: ComputeStatus,
   { socketDir, superuser, copies, readQuorum }: VolumeInfo,
   port: number,
 ): Promise<string | null> {
-  // A door, which answers for a daemon that is just starting, knows no storage.
+  // An activator, which answers for a daemon that is just starting, knows no storage.
   if (state !== 'starting' || storage.length === 0) return problem;
   const up = storage.filter(({ connected }) => connected).length;
   const needed = electQuorumOf(copies, readQuorum);
@@ -517,9 +527,9 @@ async function whyStarting(
 }
 
 /**
- * Probes why a replica refuses readers. A hot standby admits them once it knows from the log which transactions run.
- * The log says too little about a transaction with more than 64 subtransactions, which then has to end first. That is
- * PostgreSQL's only refusal with a hint, whatever the language.
+ * Probes why a replica refuses readers. A hot standby admits them once it knows from the WAL which
+ * transactions run. The WAL says too little about a transaction with more than 64 subtransactions, which then
+ * has to end first. That is PostgreSQL's only refusal with a hint, whatever the language.
  */
 async function whyNoReaders(at: { host: string; port: number; user: string }): Promise<string | null> {
   const { default: pg } = await import('pg');
@@ -542,9 +552,9 @@ async function whyNoReaders(at: { host: string; port: number; user: string }): P
 }
 
 /**
- * Connection strings over all computes, in libpq's syntax (PostgreSQL 16 and newer, and every driver on it): several
- * hosts, target_session_attrs to choose the primary or a replica, load_balance_hosts to spread readers. A client that
- * reconnects after a failover finds the new primary by the same string.
+ * Connection strings over all computes, in libpq's syntax (PostgreSQL 16 and newer, and every driver on it):
+ * several hosts, target_session_attrs to choose the primary or a replica, load_balance_hosts to spread
+ * readers. A client that reconnects after a failover finds the new primary by the same string.
  */
 export interface Endpoints {
   /** The primary, whichever compute it is at the moment. */
@@ -562,13 +572,18 @@ export interface EndpointOptions {
   socketDir: string;
   /** The primary first. */
   computes: readonly { readonly host: string; readonly port: number }[];
-  /** Clients on other hosts reach them, too: then the string names hosts and not the directory of the sockets. */
+  /**
+   * Clients on other hosts reach them, too: then the string names hosts and not the directory of the sockets.
+   */
   isOpen: boolean;
 }
 
 /** Time-out per host: a host that is gone does not answer, and the client has to try the next one. */
 const CONNECT_SECONDS = 3;
-/** A session whose host vanishes ends after 15 s: by keepalives while it waits, by the time-out while it sends. */
+/**
+ * A session whose host vanishes ends after 15 s: by keepalives while it waits, by the time-out while it
+ * sends.
+ */
 const KEEP_ALIVE = 'keepalives_idle=5&keepalives_interval=2&keepalives_count=5&tcp_user_timeout=15000';
 
 /** With one compute there is nothing to choose from: all three are the same, plain, string. */

@@ -1,4 +1,6 @@
-/** The conclusions of `aurora status`: whether commits are possible, which copies are missing, and what helps. */
+/**
+ * The conclusions of `aurora status`: whether commits are possible, which copies are missing, and what helps.
+ */
 import { isDbError } from '../../engine/errors.js';
 import type { NodeHealth } from '../../net/node-problems.js';
 import { shellWord } from '../shell-word.js';
@@ -51,8 +53,9 @@ export function missingCopies(nodes: readonly Node[]): string[] {
 const lookAt = (host: string): string => `Check the network to ${host}, and run "aurora start" there.`;
 
 /**
- * Returns the command that helps a storage node; null when it needs none. `home`: null for a node of another host.
- * `isCutOff`: most nodes do not answer, so this host may be the lost one, and must not be advised to remove others.
+ * Returns the command that helps a storage node; null when it needs none. `home`: null for a node of another
+ * host. `isCutOff`: most nodes do not answer, so this host may be the lost one, and must not be advised to
+ * remove others.
  */
 export function nodeHint(
   { id, host, member, state }: Node,
@@ -79,7 +82,10 @@ export function refusalHint({ host }: Node, cause: unknown): string | null {
   return `Compare the clocks and the certificates here and on ${host}: date && aurora cert list`;
 }
 
-/** Names the replica to propose as the next primary: one that runs and may take over, else any that has a daemon. */
+/**
+ * Names the replica to propose as the next primary: one that runs and may take over, else any that has a
+ * daemon.
+ */
 export function successorOf(computes: readonly Compute[]): string {
   const replicas = computes.filter(
     ({ role, state }) => role === 'replica' && ['running', 'starting'].includes(state),

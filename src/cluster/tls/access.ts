@@ -1,4 +1,4 @@
-/** Certificates for daemons and tools of a cluster, from its own authority or from given files. */
+/** Certificates for daemons and tools of a cluster, from its own CA or from given files. */
 import { DbError } from '../../engine/errors.js';
 import { loadSecret } from '../../net/secret.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
@@ -7,9 +7,9 @@ import type { ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../directory/manifest.js';
 
 /**
- * Returns the "tls" entry of a daemon's configuration; null when the cluster uses plain text. With the cluster's own
- * authority the certificate is first issued or renewed if that is due. `hosts`: the addresses at which a storage node
- * is dialled. Throws CLUSTER_NO_CA when it is due and the authority's key is not here.
+ * Returns the "tls" entry of a daemon's configuration; null when the cluster uses plain text. With the
+ * cluster's own CA the certificate is first issued or renewed if that is due. `hosts`: the addresses at which
+ * a storage node is dialled. Throws CLUSTER_NO_CA when it is due and the CA's key is not here.
  */
 export async function memberTls(
   layout: ClusterLayout,

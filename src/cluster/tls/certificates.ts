@@ -9,9 +9,9 @@ import { makeDirectories } from '../directory/new-directory.js';
 import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 
 /**
- * A cluster's own certificate authority, in a directory of the cluster's directory:
+ * A cluster's own certificate authority, in a subdirectory of the cluster's directory:
  *
- *   ca.crt          the authority's certificate: all members trust it
+ *   ca.crt          the CA's certificate: all members trust it
  *   ca.key          its key, with which any holder can issue members' certificates
  *   node-1.pem, compute-primary.pem, tool.pem   a member's certificate and key, in one file so that they are replaced together
  *
@@ -49,7 +49,7 @@ export class CertificateAuthority {
     private readonly key: webcrypto.CryptoKey,
   ) {}
 
-  /** Makes the directory and a new authority in it. */
+  /** Makes the directory and a new CA in it. */
   static async create(dir: string, volumeId: string): Promise<CertificateAuthority> {
     const x509 = await library();
     mkdirSync(dir, { recursive: true, mode: 0o700 });
@@ -132,15 +132,18 @@ export class CertificateAuthority {
   }
 }
 
-/** Returns the paths of a member's files in an authority's directory. Key and certificate share one, so a renewal is one rename. */
+/**
+ * Returns the paths of a member's files in a CA's directory. Key and certificate share one, so a renewal is
+ * one rename.
+ */
 export function memberFiles(dir: string, identity: TlsIdentity): TlsFiles {
   const file = path.join(dir, `${encodeURIComponent(identity.replace(':', '-'))}.pem`);
   return { caFile: path.join(dir, 'ca.crt'), certFile: file, keyFile: file };
 }
 
 /**
- * The member's files, issued or renewed first when they are missing,
- * near their end, or for other addresses. Throws CLUSTER_NO_CA.
+ * The member's files, issued or renewed first when they are missing, near their end, or for other addresses.
+ * Throws CLUSTER_NO_CA.
  */
 export async function ensureMember(
   dir: string,
@@ -153,7 +156,7 @@ export async function ensureMember(
   try {
     return await (await CertificateAuthority.open(dir)).issue(identity, hosts);
   } catch (err) {
-    // A certificate that is still valid serves until the authority is back.
+    // A certificate that is still valid serves until the CA is back.
     if (found && Date.now() < found.notAfter.getTime()) return files;
     throw err;
   }

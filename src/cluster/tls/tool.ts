@@ -52,8 +52,8 @@ export async function renewCertificates(root: string): Promise<MemberCertificate
 }
 
 /**
- * A certificate for a member on another machine, in a directory
- * to be taken there. Throws CLUSTER_NO_CA, USAGE_TLS.
+ * A certificate for a member on another machine, in a directory to be taken there. Throws CLUSTER_NO_CA,
+ * USAGE_TLS.
  */
 export async function issueCertificate(
   root: string,

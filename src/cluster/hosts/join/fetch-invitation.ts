@@ -20,7 +20,10 @@ export interface Fetched {
   readonly isInDate: boolean;
 }
 
-/** Asks one node after the other. Throws USAGE_TOKEN when those that answer have no such invitation, NET_CONNECT. */
+/**
+ * Asks one node after the other. Throws USAGE_TOKEN when those that answer have no such invitation,
+ * NET_CONNECT.
+ */
 export async function fetchInvitation({ id, nodes }: Token): Promise<Fetched> {
   const problems: string[] = [];
   let isKnown = true;

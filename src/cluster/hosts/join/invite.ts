@@ -1,4 +1,6 @@
-/** `aurora token create`: leaves an invitation with the storage nodes, and gives the token that opens it. */
+/**
+ * `aurora token create`: leaves an invitation with the storage nodes, and returns the token that opens it.
+ */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError } from '../../../engine/errors.js';

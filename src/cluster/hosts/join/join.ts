@@ -1,7 +1,7 @@
 /**
- * `aurora join`: makes this host a member of a cluster that runs elsewhere. It gets a cluster's directory of its own,
- * with the manifest, the secret and the certificate authority, so all commands work here as they do there; then a
- * compute, a storage node, or both.
+ * `aurora join`: makes this host a member of a cluster that runs elsewhere. It gets a cluster's directory of
+ * its own, with the manifest, the secret and the certificate authority, so all commands work here as they do
+ * there; then a compute, a storage node, or both.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -47,7 +47,9 @@ export interface Joined {
   readonly storageNode: string | null;
 }
 
-/** Throws USAGE_TOKEN, NET_CONNECT, CLUSTER_CLOCK, CLUSTER_NOT_EMPTY, and as addReplica and addStorageNode. */
+/**
+ * Throws USAGE_TOKEN, NET_CONNECT, CLUSTER_CLOCK, CLUSTER_NOT_EMPTY, and as addReplica and addStorageNode.
+ */
 export async function joinCluster(options: JoinOptions): Promise<Joined> {
   const { progress, root } = options;
   const layout = clusterLayout(root);

@@ -1,7 +1,7 @@
 /**
- * The token that a new host joins with, and the invitation that it opens. The invitation lies sealed on the storage
- * nodes; the token has their addresses, its id and its key. So a token is short, the nodes cannot read the invitation,
- * and an attacker cannot replace it.
+ * The token that a new host joins with, and the invitation that it opens. The invitation lies sealed on the
+ * storage nodes; the token has their addresses, its id and its key. So a token is short, the nodes cannot
+ * read the invitation, and an attacker cannot replace it.
  */
 import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
 import { DbError } from '../../../engine/errors.js';

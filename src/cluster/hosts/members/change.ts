@@ -2,10 +2,10 @@
  * `aurora storage add`, `remove`, `replace`: the members of a running volume, changed one step at a time
  * (engine/quorum/membership.ts).
  *
- * In each step the present configuration is settled; the next is written into the document that the storage nodes keep
- * (hosts/document.ts), so that no two hosts take the same generation, then into the volume's record; all nodes receive
- * it; a writer settles it. All progress is in the record and on the nodes: a command that dies is run again, and goes
- * on where it was. ^C ends it between two steps.
+ * In each step the present configuration is settled; the next is written into the document that the storage
+ * nodes keep (hosts/document.ts), so that no two hosts take the same generation, then into the volume's
+ * record; all nodes receive it; a writer settles it. All progress is in the record and on the nodes: a
+ * command that dies is run again, and goes on where it was. ^C ends it between two steps.
  */
 import { mkdirSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -54,8 +54,8 @@ export interface ChangeOptions {
   /** Default: the signals of this process. */
   cancellation?: Cancellation;
   /**
-   * Lets the branches follow the members. Called before a node is removed, with its name, and after one was added.
-   * Absent when the volume that changes is itself a branch.
+   * Lets the branches follow the members. Called before a node is removed, with its name, and after one was
+   * added. Absent when the volume that changes is itself a branch.
    */
   others?: ((without?: string) => Promise<void>) | undefined;
 }
@@ -76,12 +76,12 @@ export interface ChangeResult {
   readQuorum: number;
 }
 
-/** Adds a node, or goes on adding it. Throws MEMBER_*, CLUSTER_*. */
+/** Adds a node, or continues adding it. Throws MEMBER_*, CLUSTER_*. */
 export function addStorageNode(options: AddOptions): Promise<ChangeResult> {
   return withChange(options, (change) => change.add(options));
 }
 
-/** Removes a node, or goes on removing it; it is stopped when it runs here. Throws MEMBER_*, CLUSTER_*. */
+/** Removes a node, or continues removing it; it is stopped when it runs here. Throws MEMBER_*, CLUSTER_*. */
 export function removeStorageNode(
   options: ChangeOptions & { id: string; deleteData: boolean },
 ): Promise<ChangeResult> {
@@ -123,7 +123,10 @@ class Change {
   private readonly deadline: number;
   /** Open connections: a rebuild may take hours, and is polled several times a second. */
   private readonly nodes: NodeClients;
-  /** In a cluster's directory the record of its storage nodes, whichever volume is main; branches follow by `others`. */
+  /**
+   * In a cluster's directory the record of its storage nodes, whichever volume is main; branches follow by
+   * `others`.
+   */
   private readonly record: VolumeRecord;
   private saidLast = '';
   private saidAt = 0;
@@ -248,7 +251,7 @@ class Change {
     const { members, retired } = this.record.membership;
     const taken = [...this.record.storageNodes.map((node) => node.id), ...retired];
     if (wanted === 'auto') {
-      // On several hosts it may be another one's: that host goes on with it.
+      // On several hosts it may be another one's: that host continues it.
       const isOurs = (id: string): boolean =>
         !this.manifest.volume.network ||
         this.record.storageNodes.some((node) => node.id === id && node.dir !== '');
@@ -351,8 +354,8 @@ class Change {
   }
 
   /**
-   * Chooses quorums as initdb does, unless the volume was made with other numbers: then a copy more or less changes
-   * the write quorum by one.
+   * Chooses quorums as initdb does, unless the volume was made with other numbers: then a copy more or less
+   * changes the write quorum by one.
    */
   private sizes(voters: number): { writeQuorum: number; readQuorum: number } {
     const { writeQuorum, readQuorum } = this.record.configuration;
@@ -397,7 +400,7 @@ class Change {
     }
   }
 
-  /** Waits until the node has all pages and log, and may vote. */
+  /** Waits until the node has all pages and WAL, and may vote. */
   private async rebuilt(id: string): Promise<void> {
     for (;;) {
       const statuses = await this.sendConfiguration();
@@ -423,7 +426,7 @@ class Change {
     await startStorageNode(this.layout, this.manifest, this.manifest.volume, node, this.remainingMs());
   }
 
-  /** Sends the recorded configuration to every node that can be reached, and gives their statuses. */
+  /** Sends the recorded configuration to every node that can be reached, and returns their statuses. */
   private async sendConfiguration(): Promise<Map<string, NodeStatus>> {
     const { configuration, membership } = this.record;
     return this.ask((client) =>
@@ -468,7 +471,9 @@ class Change {
     return Math.max(1000, this.deadline - Date.now());
   }
 
-  /** Pauses for one round, and reports `what` if that is new or was reported long ago. Throws CLUSTER_TIMEOUT. */
+  /**
+   * Pauses for one round, and reports `what` if that is new or was reported long ago. Throws CLUSTER_TIMEOUT.
+   */
   private async wait(what: string): Promise<void> {
     if (Date.now() > this.deadline)
       throw new DbError('CLUSTER_TIMEOUT', `not done in time: ${what}`, {

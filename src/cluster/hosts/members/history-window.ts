@@ -9,7 +9,7 @@ import { Cluster } from '../../directory/cluster.js';
 export interface HistorySetting {
   /** How long history is kept: running time of a storage node. */
   historyWindowMs: number;
-  /** Upper limit, in bytes of log. */
+  /** Upper limit, in bytes of WAL. */
   historyBytes: number;
   nodes: {
     id: string;
@@ -26,8 +26,8 @@ export interface WantedHistory {
 }
 
 /**
- * Sets the window, or only reads it when `wanted` is empty. A node that is down gets it from the others later. Throws
- * CLUSTER_MISSING, INSPECT_NO_NODE, HISTORY_WINDOW_OLDER.
+ * Sets the window, or only reads it when `wanted` is empty. A node that is down gets it from the others
+ * later. Throws CLUSTER_MISSING, INSPECT_NO_NODE, HISTORY_WINDOW_OLDER.
  */
 export async function configureHistory(root: string, wanted: WantedHistory): Promise<HistorySetting> {
   return Cluster.use(root, async (cluster) => {

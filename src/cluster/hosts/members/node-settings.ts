@@ -1,4 +1,7 @@
-/** The settings of history and backups, which storage nodes keep per volume: a restore copies them to the new volume. */
+/**
+ * The settings of history and backups, which storage nodes keep per volume: a restore copies them to the new
+ * volume.
+ */
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
 import type { HistoryWindow } from '../../../net/node-status.js';
 import { newArchiveForm } from '../../backup/segment-names.js';
@@ -10,7 +13,10 @@ interface NodeSettings {
   readonly backups: BackupSettings | null;
 }
 
-/** Copies them from the volume `fromId` to the one that `root` serves, on the nodes that answer; these pass them on. Throws INSPECT_NO_NODE. */
+/**
+ * Copies them from the volume `fromId` to the one that `root` serves, on the nodes that answer; these pass
+ * them on. Throws INSPECT_NO_NODE.
+ */
 export async function copyNodeSettings(root: string, fromId: string): Promise<void> {
   const clientId = 'restore';
   const { window, backups } = await withNodes(root, { clientId, volumeId: fromId }, readNodeSettings);
@@ -26,7 +32,7 @@ export async function copyNodeSettings(root: string, fromId: string): Promise<vo
           { ...window, version: after(window.version, before.window?.version) },
           ASK_TIMEOUT_MS,
         );
-      // Each volume has backups of its own, which begin with a base.
+      // Each volume has backups of its own, which begin with a base backup.
       if (backups && form)
         await client.configureBackup(
           { ...backups, form, version: after(now, before.backups?.version), baseAfterMs: now },

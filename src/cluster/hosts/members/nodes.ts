@@ -50,8 +50,8 @@ export function listStorageNodes(root: string): StorageList {
 }
 
 /**
- * Starts one node, or all that do not run. Resolves with those
- * started. Throws USAGE_NO_NODE, CLUSTER_BUSY, and a node's error.
+ * Starts one node, or all that do not run. Resolves with those started. Throws USAGE_NO_NODE, CLUSTER_BUSY,
+ * and a node's error.
  */
 export async function startStorageNodes(
   root: string,

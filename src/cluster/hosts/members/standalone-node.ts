@@ -1,6 +1,6 @@
 /**
  * A storage node without a cluster's directory beside it: on another host, say. Its directory holds all there
- * is of it: node.json (how it was started), node/ (log, pages, identity), run/ and log/. It finds the
+ * is of it: node.json (how it was started), node/ (WAL, pages, identity), run/ and log/. It finds the
  * others through the members that it is told to join, and is added with `aurora storage add ID --at`.
  */
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -82,7 +82,10 @@ export async function joinLoneNode(dir: string, node: LoneNode, timeoutMs: numbe
   }
 }
 
-/** Waits until a running node has got the list of members from one of those that it joins; false after the time-out. */
+/**
+ * Waits until a running node has got the list of members from one of those that it joins; false after the
+ * time-out.
+ */
 export async function hasJoined(dir: string, timeoutMs: number): Promise<boolean> {
   const deadline = Date.now() + timeoutMs;
   for (;;) {

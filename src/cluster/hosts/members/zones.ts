@@ -42,7 +42,7 @@ export function assertEven(
 }
 
 export interface ZoneTolerance {
-  /** Writes go on while any one zone is gone. */
+  /** Writes continue while any one zone is gone. */
   readonly writesWithoutAZone: boolean;
   /** Nothing acknowledged is lost with any one zone and one more node. */
   readonly keepsDataWithoutAZoneAndOne: boolean;
