@@ -1,8 +1,9 @@
 /**
- * npm run sim -- [--seeds N] [--seed S] [--verbose]: the simulations of the WAL quorum and of the register
- * over N seeds from S on (1000 from 1), until one fails. `--seed S` alone replays one.
+ * npm run sim -- [--seeds N] [--seed S] [--verbose]: the simulations of the WAL quorum, the register and a
+ * compute's lifecycle over N seeds from S on (1000 from 1), until one fails. `--seed S` alone replays one.
  */
 import { parseArgs } from 'node:util';
+import { runLifecycle } from './lifecycle-run.js';
 import { runRegister } from './register-run.js';
 import { run } from './seeds.js';
 
@@ -26,6 +27,8 @@ try {
   console.log(`${count} seeds from ${first} in ${seconds()} s: ${JSON.stringify(totals)}`);
   const register = runRegister(first, count);
   console.log(`and of the register, after ${seconds()} s: ${JSON.stringify(register)}`);
+  const reached = runLifecycle(first, count);
+  console.log(`and of the lifecycle, after ${seconds()} s: ${reached.size} cases reached`);
 } catch (err) {
   console.error((err as Error).message, (err as Error).cause ?? '');
   process.exit(1);

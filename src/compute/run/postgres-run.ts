@@ -2,6 +2,7 @@
  * The base of a writer's term and a replica's life: both end with their PostgreSQL. Also the count of its
  * crashes.
  */
+import { addCrash } from '../../engine/computes/lifecycle/crashes.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { PostgresProcess, StopMode } from '../postgres/process.js';
 import type { RunContext } from './context.js';
@@ -70,28 +71,14 @@ export abstract class PostgresRun {
   }
 }
 
-/**
- * After this many terms that ended within CRASH_WINDOW_MS of
- * each other, something is wrong that a restart does not mend.
- */
-const CRASHES_MAX = 5;
-const CRASH_WINDOW_MS = 60_000;
-
 /** Counts recent crashes, to end a compute whose PostgreSQL cannot stay up. */
 export class CrashCount {
-  private readonly crashes: number[] = [];
+  private crashes: readonly number[] = [];
 
   /** Throws COMPUTE_CRASH_LOOP when there were too many in too short a time. */
   add(reason: DbError): void {
-    const now = performance.now();
-    this.crashes.push(now);
-    if (this.crashes.length > CRASHES_MAX) this.crashes.shift();
-    if (this.crashes.length === CRASHES_MAX && now - this.crashes[0]! < CRASH_WINDOW_MS) {
-      throw new DbError(
-        'COMPUTE_CRASH_LOOP',
-        `PostgreSQL ended ${CRASHES_MAX} times within ${Math.round((now - this.crashes[0]!) / 1000)} s; the last time: ${reason.message}`,
-        { cause: reason },
-      );
-    }
+    const { crashes, loop } = addCrash(this.crashes, performance.now(), reason);
+    this.crashes = crashes;
+    if (loop) throw loop;
   }
 }

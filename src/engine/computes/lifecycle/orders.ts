@@ -1,0 +1,83 @@
+/** Orders to a compute: stop, sleep, promote, switch over, leave a full disk, follow a new main. */
+import { DbError } from '../../errors.js';
+import type { Draft } from './draft.js';
+import { endStandby } from './replica.js';
+import type { Lifecycle, Order, ShutdownMode } from './types.js';
+
+const STRENGTH: Readonly<Record<ShutdownMode, number>> = { smart: 0, fast: 1, immediate: 2 };
+
+/** Returns why the order cannot be followed in this state; null if it can. */
+export function refusalOf(state: Lifecycle, order: Order): DbError | null {
+  const { name } = state.settings;
+  switch (order.type) {
+    case 'promote':
+      if (state.role === 'replica') return null;
+      return new DbError('USAGE_ROLE', `compute "${name}" is the primary already`);
+    case 'switchover':
+      if (state.role === 'primary') return unlessServing(state);
+      return new DbError('USAGE_ROLE', `compute "${name}" is not the primary`);
+    case 'successor-checked':
+      // The check took time, in which the run may have ended.
+      if (order.isRunning) return unlessServing(state);
+      return new DbError('USAGE_SUCCESSOR', `compute "${order.successor}" is not a replica that runs`);
+    default:
+      return null;
+  }
+}
+
+function unlessServing({ settings, role, hasRun, phase }: Lifecycle): DbError | null {
+  if (role === 'primary' && hasRun && phase === 'running') return null;
+  return new DbError('COMPUTE_NOT_READY', `compute "${settings.name}" is not running`, { reaction: 'usage' });
+}
+
+/** Follows an order that was not refused. It never changes the step, but its effects may end the step. */
+export function follow(draft: Draft, order: Order): void {
+  const { state } = draft;
+  switch (order.type) {
+    case 'stop':
+      state.followsMain = false;
+      return shutDown(draft, order.mode, null);
+    case 'sleep':
+      return shutDown(draft, 'fast', order.at);
+    case 'main-changed':
+      if (draft.isStopping) return;
+      draft.log('warn', { volumeId: order.volumeId }, 'main has changed; switching to the new volume');
+      state.followsMain = true;
+      return shutDown(draft, 'fast', null);
+    case 'promote':
+      if (state.promotion !== null) return;
+      state.promotion = order.why;
+      draft.emit({ type: 'cancel-replica-start' });
+      if (state.step.kind === 'serve-replica') endStandby(draft);
+      return;
+    case 'switchover':
+      return;
+    case 'successor-checked':
+      draft.log('info', { successor: order.successor }, 'handing over');
+      state.successor = order.successor;
+      state.phase = 'handing-over';
+      return draft.emit({ type: 'stop-run', mode: 'fast' });
+    case 'disk-full': {
+      const { successor } = order;
+      if (state.role !== 'primary' || state.phase !== 'running' || successor === null) return;
+      draft.log('warn', { successor }, 'the disk is full; handing over to a replica with free space');
+      return draft.emit({ type: 'request-switchover', successor });
+    }
+  }
+}
+
+function shutDown(draft: Draft, mode: ShutdownMode, asleepSince: string | null): void {
+  const { state } = draft;
+  const sleeps = asleepSince !== null;
+  draft.log('info', { mode }, sleeps ? 'going to sleep' : 'stopping');
+  if (state.stopMode === null || STRENGTH[mode] > STRENGTH[state.stopMode]) state.stopMode = mode;
+  state.phase = sleeps ? 'asleep' : 'stopping';
+  state.asleepSince = asleepSince;
+  if (state.role === 'primary') {
+    // No replica may take over from a primary that is stopped on purpose.
+    state.resigned = 'stopped';
+    draft.emit({ type: 'broadcast' });
+  } else if (sleeps) draft.emit({ type: 'heartbeat' });
+  draft.emit({ type: 'cancel-steps' });
+  if (state.hasRun) draft.emit({ type: 'stop-run', mode });
+}

@@ -1,0 +1,68 @@
+/** The lifecycle of a replica: starting, restarting from a newer checkpoint, and promotion. */
+import type { DbError } from '../../errors.js';
+import { isRetryable, type Draft, type StepDraft } from './draft.js';
+
+export function enterReplicaRole(draft: StepDraft): void {
+  draft.state.promotion = null;
+  resetDeadline(draft);
+  draft.emit({ type: 'start-failover-watch' });
+  if (draft.state.isFirst) draft.goTo({ kind: 'await-reports' });
+  else beginReplica(draft);
+}
+
+/** Begins the next run, unless the daemon is stopping. */
+export function beginReplica(draft: StepDraft): void {
+  if (draft.isStopping) return draft.finish();
+  draft.state.phase = 'starting';
+  draft.goTo({ kind: 'start-replica' });
+}
+
+export function replicaStarted(draft: StepDraft): void {
+  draft.runStarted();
+  if (draft.state.promotion !== null) endStandby(draft);
+  draft.goTo({ kind: 'serve-replica' });
+}
+
+/**
+ * A promotion ends the standby at once, with its sessions. Nothing is lost: they only read, and storage has
+ * everything that the standby has replayed.
+ */
+export function endStandby(draft: Draft): void {
+  draft.state.phase = 'promoting';
+  draft.emit({ type: 'heartbeat' }, { type: 'stop-run', mode: 'immediate' });
+}
+
+export function replicaStartFailed(draft: StepDraft, error: unknown): void {
+  const { state, seen } = draft;
+  if (state.promotion !== null && !draft.isStopping) return becomePrimary(draft, state.promotion);
+  // Hosts start in any order, so the timeout runs only while there is a primary.
+  if (seen.awaitsPrimary) resetDeadline(draft);
+  if (!isRetryable(error) || (state.isFirst && seen.nowMs > state.startDeadlineMs)) return draft.fail(error);
+  draft.goTo({ kind: 'pause-replica', error });
+}
+
+/** The run has ended, or did not start. `reason` is null after an orderly shutdown. */
+export function replicaEnded(draft: StepDraft, reason: DbError | null): void {
+  const { state } = draft;
+  draft.forgetRun();
+  if (state.promotion !== null && !draft.isStopping) return becomePrimary(draft, state.promotion);
+  if (reason === null) return draft.finish();
+  if (reason.code.startsWith('COMPUTE_PG_') && !draft.survivesCrash(reason)) return;
+  state.problem = reason.message;
+  draft.log('warn', { code: reason.code, err: reason.message }, 'the replica ended; restarting from storage');
+  beginReplica(draft);
+}
+
+function becomePrimary(draft: StepDraft, why: string): void {
+  const { state } = draft;
+  draft.log('warn', { why }, 'promoted');
+  state.phase = 'promoting';
+  state.claimedAbove = draft.seen.newestEpoch;
+  state.isFirst = false;
+  draft.emit({ type: 'heartbeat' }, { type: 'end-failover-watch' });
+  draft.goTo({ kind: 'enter-role', role: 'primary' });
+}
+
+function resetDeadline({ state, seen }: StepDraft): void {
+  state.startDeadlineMs = seen.nowMs + state.settings.electTimeoutMs;
+}
