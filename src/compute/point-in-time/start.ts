@@ -31,16 +31,9 @@ import { roomWith, type Room } from '../postgres/standby-limits.js';
 import { writeBareLog } from '../primary/write-on.js';
 import { makeStartPoint, type StartPoint } from '../primary/start-point.js';
 import type { RunContext } from '../run/context.js';
-import {
-  adoptDirectories,
-  directoriesOfStart,
-  makeDiskCache,
-  onDisk,
-  readWholeFork,
-  startAgent,
-  startPostgres,
-  undoing,
-} from '../run/start-steps.js';
+import { adoptDirectories, directoriesOfStart, onDisk, undoing } from '../run/start-steps.js';
+import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js';
+import { startPostgres } from '../run/start-postgres.js';
 import { readContents, synthesizeDataDir, type VolumeContents } from '../run/data-dir.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { findMoment, momentOf, pointInTimeLease } from './moment.js';

@@ -16,18 +16,10 @@ import { newestFiles, noteSettingsFiles } from './settings-files.js';
 import { findReplicaPoint, type ReplicaPoint } from './start-point.js';
 import { ReplicationServer } from '../replication/server.js';
 import { readControlFile, roomWith, type Room } from '../postgres/standby-limits.js';
-import {
-  adoptDirectories,
-  cachedVolume,
-  directoriesOfStart,
-  makeDiskCache,
-  onDisk,
-  progressOfReplay,
-  readWholeFork,
-  startAgent,
-  startPostgres,
-  undoing,
-} from '../run/start-steps.js';
+import { adoptDirectories, directoriesOfStart, onDisk, undoing } from '../run/start-steps.js';
+import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js';
+import { startPostgres } from '../run/start-postgres.js';
+import { cachedVolume, progressOfReplay } from '../run/cache-progress.js';
 import type { PostgresProcess } from '../postgres/process.js';
 import { readContents, synthesizeDataDir } from '../run/data-dir.js';
 import { untilStopped } from '../../net/time/waiting.js';

@@ -1,0 +1,140 @@
+/** The second part of a primary's start: its data directory, settings and replication slots. */
+import type { ControlParameters } from '../../engine/control/index.js';
+import { formatLsn } from '../../engine/lsn.js';
+import type { DataDirFrame } from '../../engine/pages/types.js';
+import type { RunDirs } from '../dirs.js';
+import { ConfigFiles } from '../settings/stored-files.js';
+import type { SettingsOnDisk } from '../settings/check.js';
+import { takeEdits } from '../settings/take-edits.js';
+import type { DatabaseDirectories } from '../pagein/database-directories.js';
+import { applyResets, readResets } from '../settings/pending-resets.js';
+import { postgresSettings, writeManagedFiles } from '../postgres/settings.js';
+import { outlivesCrash } from '../files/kept-files.js';
+import { writeBareLog } from './write-on.js';
+import { startSegments } from './start-point.js';
+import { settingAtStart } from '../settings/check.js';
+import { onDisk, type OnFailure } from '../run/start-steps.js';
+import { readWholeFork } from '../run/start-paging.js';
+import { synthesizeDataDir } from '../run/data-dir.js';
+import { untilStopped } from '../../net/time/waiting.js';
+import { addBundle, singleFiles } from '../files/volume-bundles.js';
+import { KEPT_FILES, NAMED_FILES } from '../files/volume-files.js';
+import { SlotKeeper } from '../slots/slot-keeper.js';
+import { settingsForSlots } from '../slots/slots-at-start.js';
+import type { RunContext } from '../run/context.js';
+import type { Beginning, Recovery } from './recovery.js';
+
+export interface PreparedDataDir {
+  readonly dirs: RunDirs;
+  readonly directories: DatabaseDirectories;
+  /** The settings for PostgreSQL's command line. */
+  readonly settings: Record<string, string>;
+  readonly files: ConfigFiles;
+  readonly slots: SlotKeeper;
+  /** The settings that had to be raised for the slots. */
+  readonly raised: string[];
+  /** The changes to settings files that must be stored in the volume once PostgreSQL runs. */
+  readonly edited: SettingsOnDisk | null;
+  readonly resets: string[];
+  readonly afterResets: Buffer | null;
+  /** When the files were written, by performance.now(). */
+  readonly madeAtMs: number;
+}
+
+/** Throws COMPUTE_*, NODE_*. */
+export async function prepareDataDir(
+  context: RunContext,
+  dirs: RunDirs,
+  { epoch, beginning, keptSlots }: Recovery,
+  onFailure: OnFailure,
+  stop: AbortSignal | undefined,
+): Promise<PreparedDataDir> {
+  const { config, install, log, secret } = context;
+  const { socketDir, port, superuser, volumeId } = config;
+  const { segmentSize, parameters } = epoch.state;
+  const { frame } = beginning.contents;
+  const settings = postgresSettings(config, dirs);
+  const files = new ConfigFiles({
+    socketDir,
+    port,
+    superuser,
+    log,
+    dataDir: dirs.data,
+    root: dirs.root,
+    settings,
+    secret,
+    install,
+    notes: context.notes,
+  });
+  onFailure(() => files.close());
+  const directories = await makeDataDir(context, dirs, beginning, stop);
+  const edited = await onDisk(context, () => takeEdits(context, dirs, settings));
+  const resets = config.resetsFile === null ? [] : readResets(config.resetsFile);
+  const afterResets = await onDisk(context, () => applyResets(dirs.data, resets, install.runAs));
+  const madeAtMs = performance.now();
+  if (frame.twoPhase.length > 0)
+    Object.assign(settings, await limitForPrepared(context, dirs, settings, frame, parameters));
+  const slots = new SlotKeeper({ dataDir: dirs.data, segmentSize, volumeId, secret }, keptSlots);
+  await onDisk(context, () => slots.writeFiles(install.runAs));
+  const forSlots = await settingsForSlots(context, dirs.data, settings, keptSlots.slots);
+  Object.assign(settings, forSlots.settings);
+  const { raised } = forSlots;
+  return { dirs, directories, settings, files, slots, raised, edited, resets, afterResets, madeAtMs };
+}
+
+/** Throws away the old data directory and makes one as of the start point. */
+async function makeDataDir(
+  context: RunContext,
+  dirs: RunDirs,
+  { point, recoveryLsn, contents, isClean: keepStatistics, earlyLog }: Beginning,
+  stop: AbortSignal | undefined,
+): Promise<DatabaseDirectories> {
+  const { config, install, reader, log } = context;
+  const { lsn } = point;
+  const { frame, relations } = contents;
+  const walSegments = earlyLog ? await untilStopped(startSegments(earlyLog, point, recoveryLsn), stop) : [];
+  const directories = await onDisk(context, () =>
+    synthesizeDataDir({
+      dirs,
+      runAs: install.runAs,
+      manifest: { ...frame, files: singleFiles(frame.files) },
+      relations,
+      state: point.state,
+      controlFile: point.controlFile,
+      walSegments,
+      keepStatistics,
+      readFork: (fork) => readWholeFork(reader, fork, lsn),
+    }),
+  );
+  if (!earlyLog) await onDisk(context, () => writeBareLog(dirs.data, point, recoveryLsn, install.runAs));
+  await onDisk(context, () => writeManagedFiles(config, dirs, install));
+  const wanted = keepStatistics ? (): boolean => true : outlivesCrash;
+  await onDisk(context, () => addBundle(context, dirs.data, frame.files, NAMED_FILES));
+  await onDisk(context, () => addBundle(context, dirs.data, frame.files, KEPT_FILES, { wanted }));
+  log.info({ databases: directories.count, lsn: formatLsn(lsn) }, 'data directory made from storage');
+  return directories;
+}
+
+/**
+ * PostgreSQL does not start with more prepared transactions than it has room
+ * for. The primary that prepared them may have had more than this compute is set
+ * to: its own options, or a setting lowered since.
+ */
+async function limitForPrepared(
+  { install, log }: RunContext,
+  dirs: RunDirs,
+  settings: Readonly<Record<string, string>>,
+  { twoPhase }: DataDirFrame,
+  { maxPreparedXacts: logged }: ControlParameters,
+): Promise<Record<string, string>> {
+  const name = 'max_prepared_transactions';
+  // Files with an error are repaired later in the start, which may change any value.
+  const own = Number(await settingAtStart(install, dirs.data, settings, name).catch(() => 0));
+  if (own >= twoPhase.length) return {};
+  const room = Math.max(logged, twoPhase.length);
+  log.warn(
+    { prepared: twoPhase.length, own, room },
+    `${name} is as on the former primary: it left prepared transactions`,
+  );
+  return { [name]: String(room) };
+}

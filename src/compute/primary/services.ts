@@ -1,0 +1,181 @@
+/** The last part of a primary's start: PostgreSQL, and the services that supply its pages and take its WAL. */
+import path from 'node:path';
+import { type DbError, errorMessage } from '../../engine/errors.js';
+import type { RunDirs } from '../dirs.js';
+import { BLOCKS_FEATURE } from '../../net/features.js';
+import { mapFreedSpace } from './freed-space.js';
+import type { DiskCache } from '../pagein/disk-cache.js';
+import type { DatabaseDirectories } from '../pagein/database-directories.js';
+import type { PageAgent, PageSource, SlotSource } from '../pagein/page-agent.js';
+import { Shipper } from '../shipping/shipper.js';
+import { BulkLoadLimit, StreamLimit, WalGate } from '../shipping/back-pressure.js';
+import { FeatureUse, UnloggedBlocks } from './unlogged-blocks.js';
+import type { OnFailure } from '../run/start-steps.js';
+import { makeDiskCache, startAgent } from '../run/start-paging.js';
+import { startPostgres } from '../run/start-postgres.js';
+import { cachedVolume, progressOfWriting } from '../run/cache-progress.js';
+import type { PostgresProcess } from '../postgres/process.js';
+import { untilStopped } from '../../net/time/waiting.js';
+import { VolumeSessions } from '../postgres/sessions.js';
+import { PrimarySource } from '../pagein/primary-source.js';
+import { OldLog } from '../slots/old-log.js';
+import { SlotKeeper } from '../slots/slot-keeper.js';
+import { SlotWatch } from '../slots/slot-watch.js';
+import { knownQuorum, type RunContext } from '../run/context.js';
+import type { PreparedDataDir } from './data-dir.js';
+import type { Beginning, Recovery } from './recovery.js';
+
+/** Up to this many times the wanted lag only bulk loads are slowed; beyond it, all writers are. */
+const STREAM_LAG_FACTOR = 4;
+
+/** The services that PostgreSQL needs from its first moment. */
+export interface PageServices {
+  source: PrimarySource;
+  agent: PageAgent;
+  /** Null: the compute's disk has no limit. */
+  cache: DiskCache | null;
+  blocks: UnloggedBlocks;
+  oldLog: OldLog;
+}
+
+/** PostgreSQL, and the services that connect to it. */
+export interface ServerServices {
+  postgres: PostgresProcess;
+  shipper: Shipper;
+  bulkLoadLimit: BulkLoadLimit;
+  streamLimit: StreamLimit;
+  gate: WalGate;
+  slotWatch: SlotWatch;
+}
+
+/** A start that has come as far as its data directory. */
+export interface PreparedStart extends Recovery, PreparedDataDir {
+  readonly onFailure: OnFailure;
+  readonly stop: AbortSignal | undefined;
+}
+
+export async function startPageServices(context: RunContext, start: PreparedStart): Promise<PageServices> {
+  const { config, install, links, log, reader } = context;
+  const { socketDir, port, superuser } = config;
+  const { beginning, dirs, directories, files, slots, onFailure, stop } = start;
+  const { state, lease, writer } = start.epoch;
+  const { point, contents } = beginning;
+  const oldLog = new OldLog({
+    dataDir: dirs.data,
+    segmentSize: state.segmentSize,
+    scratchDir: path.dirname(dirs.data),
+    owner: install.runAs,
+    timeline: state.checkpoint.thisTimeLineId,
+    links,
+    writer,
+    writeQuorum: () => knownQuorum(context).writeQuorum,
+  });
+  const alter: PageSource['putFile'] = (name, content) => files.alter(name, content);
+  const source = new PrimarySource(reader, point.lsn, alter, socketDir, log, context.hasActivator, lease);
+  onFailure(() => source.close());
+  const cache = await makeDiskCache(context, dirs, source, onFailure);
+  const agent = await startAgent(
+    context,
+    dirs,
+    { source: cache ?? source, directories, slots: slotSource(slots, oldLog) },
+    onFailure,
+  );
+
+  const blocks = UnloggedBlocks.create({
+    dataDir: dirs.data,
+    mapsDir: dirs.maps,
+    socketDir,
+    port,
+    superuser,
+    log,
+    owner: install.runAs,
+    secret: context.secret,
+    use: new FeatureUse(contents.frame.files, BLOCKS_FEATURE, context.features),
+  });
+  onFailure(() => blocks.close());
+  await untilStopped(restoreSpaceMaps(context, dirs, beginning, directories, blocks), stop);
+
+  directories.makeAhead(source.firstFiles);
+  return { source, agent, cache, blocks, oldLog };
+}
+
+/** Starts PostgreSQL and the stream of its WAL, then the services that need sessions. */
+export async function startServer(
+  context: RunContext,
+  start: PreparedStart,
+  { source, agent, cache, blocks, oldLog }: PageServices,
+  onStreamLost: (err: DbError) => void,
+): Promise<ServerServices> {
+  const { config, log } = context;
+  const { socketDir, port, superuser } = config;
+  const server = { socketDir, port, superuser, log };
+  const { dirs, settings, files, edited, slots, raised, onFailure, stop } = start;
+  const { state, writer } = start.epoch;
+  const { point, contents } = start.beginning;
+  const gate = WalGate.create(dirs.walGate, state.segmentSize, point.lsn);
+  onFailure(() => gate.close());
+  const postgres = await startPostgres(context, dirs, settings, onFailure, {
+    walGate: dirs.walGate,
+    cache,
+    stop,
+  });
+  const bulkLoadLimit = new BulkLoadLimit(config.backPressure, gate);
+  const { lagBytes } = config.backPressure;
+  const streamLimit = new StreamLimit({ ...config.backPressure, lagBytes: STREAM_LAG_FACTOR * lagBytes });
+  const shipper = new Shipper(
+    writer,
+    {
+      bulkLoadLimit,
+      streamLimit,
+      gate,
+      socketDir,
+      port,
+      user: superuser,
+      timeline: state.checkpoint.thisTimeLineId,
+      sessions: new VolumeSessions(server),
+      log,
+    },
+    onStreamLost,
+  );
+  onFailure(() => shipper.close());
+  await untilStopped(shipper.start(state.systemIdentifier), stop);
+  // The writer may have been fenced before the term had a listener.
+  if (writer.fencedBy) throw writer.fencedBy;
+  await untilStopped(files.start(contents.frame.files, edited), stop);
+  blocks.start();
+  const sessions = new VolumeSessions(server);
+  const stored = { keeper: slots, oldLog, segmentSize: state.segmentSize, raised };
+  const slotWatch = new SlotWatch({ sessions, log, stored });
+  onFailure(() => slotWatch.close());
+  slotWatch.start();
+  cache?.start(cachedVolume(context, source, agent, progressOfWriting));
+  return { postgres, shipper, bulkLoadLimit, streamLimit, gate, slotWatch };
+}
+
+function slotSource(slots: SlotKeeper, oldLog: OldLog): SlotSource {
+  return {
+    change: (change) => slots.change(change),
+    unlogged: () => slots.unlogged(),
+    fetchSegment: (name) => oldLog.fetch(name),
+  };
+}
+
+/**
+ * Puts the space that was freed before a crash into the free space maps. Without it tables grow, but nothing is
+ * wrong.
+ */
+async function restoreSpaceMaps(
+  { install, reader, log }: RunContext,
+  dirs: RunDirs,
+  { point, contents, freed, freedIsEnough }: Beginning,
+  directories: DatabaseDirectories,
+  blocks: UnloggedBlocks,
+): Promise<void> {
+  freedIsEnough(); // PostgreSQL waits for nothing else now
+  try {
+    const dir = { dirs, owner: install.runAs, reader, directories, contents, lsn: point.lsn };
+    for (const { file, blocks: numbers } of await mapFreedSpace(dir, await freed)) blocks.add(file, numbers);
+  } catch (err) {
+    log.warn({ err: errorMessage(err) }, 'free space maps lack the space that was freed before the crash');
+  }
+}

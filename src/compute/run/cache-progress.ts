@@ -1,0 +1,86 @@
+/** The progress of PostgreSQL and of storage, from which the disk cache knows which blocks it may evict. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { DbError } from '../../engine/errors.js';
+import { parseLsn, type Lsn } from '../../engine/lsn.js';
+import { ForkNumber } from '../../engine/wal/types.js';
+import type { CachedVolume } from '../pagein/disk-cache.js';
+import { PageAgent } from '../pagein/page-agent.js';
+import type { Progress } from '../pagein/sweeper.js';
+import type { VolumeSource } from '../pagein/volume-source.js';
+import { VolumeSessions } from '../postgres/sessions.js';
+import { untilStopped } from '../../net/time/waiting.js';
+import type { RunContext } from './context.js';
+
+/**
+ * Timeout for storage nodes, which may have much log to work off; changed blocks stay until a later attempt
+ * when it ends.
+ */
+const APPLIED_MS = 60_000;
+/** How long to wait for the other nodes once the first has applied the log. */
+const OTHERS_MS = 200;
+/** How often, and how long, a replica is asked whether it has replayed what it had received. */
+const REPLAY_POLL_MS = 50;
+const REPLAY_MS = 60_000;
+
+type Rows = Record<string, string>[];
+export type FindProgress = (sessions: VolumeSessions, signal: AbortSignal) => Promise<Progress>;
+
+/** Writes a message without meaning behind all records that there are, and flushes it, so that storage gets it. */
+export const progressOfWriting: FindProgress = async (sessions) => {
+  const lsn = await sessions.logMessage('aurora.cache', Buffer.alloc(0));
+  const sql = 'select pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.text as xid';
+  const [row] = (await sessions.run(sql)) as Rows;
+  return { lsn, oldestXid: Number(BigInt.asUintN(32, BigInt(row!['xid']!))) };
+};
+
+/**
+ * Waits until a replica has replayed what it had received, and with it the record that it was at. Pages must not be newer
+ * than what it has replayed, so this is where they are read. Throws COMPUTE_SWEEPER when it takes too long.
+ */
+export const progressOfReplay: FindProgress = async (sessions, signal) => {
+  const sql = `select pg_catalog.pg_last_wal_receive_lsn()::pg_catalog.text as received, pg_catalog.pg_last_wal_replay_lsn()::pg_catalog.text as replayed`;
+  let received: Lsn | null = null;
+  for (const deadline = performance.now() + REPLAY_MS; performance.now() < deadline;) {
+    const [row] = (await sessions.run(sql)) as Rows;
+    received ??= parseLsn(row!['received']!);
+    const replayed = parseLsn(row!['replayed']!);
+    // No transaction of its own changes anything.
+    if (replayed >= received) return { lsn: replayed, oldestXid: 0 };
+    await sleep(REPLAY_POLL_MS, undefined, { signal });
+  }
+  throw new DbError('COMPUTE_SWEEPER', 'the replica has not replayed yet what it had received');
+};
+
+export function cachedVolume(
+  { config, links, reader, log }: RunContext,
+  source: VolumeSource,
+  agent: PageAgent,
+  find: FindProgress,
+): CachedVolume {
+  const { socketDir, port, superuser } = config;
+  const sessions = new VolumeSessions({ socketDir, port, superuser, log });
+  const closing = new AbortController();
+  return {
+    progress: () => find(sessions, closing.signal),
+    /** One node will do to read from; the others get some time, or it would have to answer for all. */
+    async applied(lsn) {
+      const nodes = links.connected().map((node) => node.waitApplied({ lsn, timeoutMs: APPLIED_MS }));
+      const all = Promise.allSettled(nodes);
+      await untilStopped(Promise.any(nodes), closing.signal);
+      await Promise.race([all, sleep(OTHERS_MS)]);
+    },
+    size(rel, lsn) {
+      const fork = { ...rel, fork: ForkNumber.main, lsn };
+      const answer = reader.read('the size of a relation', (node) => node.relationSize(fork));
+      return untilStopped(answer, closing.signal);
+    },
+    moveTo(lsn) {
+      source.moveTo(lsn);
+      agent.forget();
+    },
+    close() {
+      closing.abort();
+      return sessions.close();
+    },
+  };
+}

@@ -1,0 +1,98 @@
+/** The steps of a start that supply PostgreSQL with pages: the page agent and the disk cache. */
+import type { Lsn } from '../../engine/lsn.js';
+import type { RelationFork } from '../../engine/pages/types.js';
+import { RefusalLog } from '../../net/refusal-log.js';
+import type { RunDirs } from '../dirs.js';
+import type { ReadRouter } from '../nodes/read-router.js';
+import type { PageinEnvironment } from '../pagein/build.js';
+import type { DatabaseDirectories } from '../pagein/database-directories.js';
+import { defaultLimit, DiskCache } from '../pagein/disk-cache.js';
+import { PageAgent, type PageSource, type SlotSource } from '../pagein/page-agent.js';
+import { MapFiles } from '../pagein/files.js';
+import type { RunContext } from './context.js';
+import { onDisk, type OnFailure } from './start-steps.js';
+
+/** Timeout for one page: longer than a storage node's restart, shorter than a user would wait. */
+const PAGE_TIMEOUT_MS = 60_000;
+/** DiskCacheOptions.restMs of a limit that the user has not set. */
+const CACHE_REST_MS = 60_000;
+/** Blocks of one request when a whole fork is read. */
+const FORK_READ_BLOCKS = 1024;
+
+export function pageinOf(
+  { pageinLibrary }: Pick<RunContext, 'pageinLibrary'>,
+  dirs: RunDirs,
+): PageinEnvironment {
+  return {
+    library: pageinLibrary,
+    dataDir: dirs.data,
+    mapsDir: dirs.maps,
+    agentSocket: dirs.agentSocket,
+    timeoutMs: PAGE_TIMEOUT_MS,
+  };
+}
+
+/**
+ * Makes the cache that keeps these folders within their limit; it is closed when the start fails. Null: there
+ * is no limit.
+ */
+export async function makeDiskCache(
+  context: RunContext,
+  dirs: RunDirs,
+  source: PageSource,
+  onFailure: OnFailure,
+): Promise<DiskCache | null> {
+  const { config, install, log } = context;
+  const limitBytes = config.cacheBytes ?? (await defaultLimit(dirs.root));
+  if (limitBytes === 0) return null;
+  const restMs = config.cacheBytes === null ? CACHE_REST_MS : 0;
+  const options = {
+    install,
+    pagein: pageinOf(context, dirs),
+    source,
+    limitBytes,
+    restMs,
+    pace: context.links.pace,
+    log,
+  };
+  const cache = await onDisk(context, () => DiskCache.create(options));
+  onFailure(() => cache.close());
+  return cache;
+}
+
+/** The agent that answers the page-in library of these folders' PostgreSQL; closed when the start fails. */
+export async function startAgent(
+  { install, log }: Pick<RunContext, 'install' | 'log'>,
+  dirs: RunDirs,
+  {
+    source,
+    directories,
+    slots,
+  }: { source: PageSource; directories: DatabaseDirectories; slots?: SlotSource },
+  onFailure: OnFailure,
+  onError?: (err: unknown) => void,
+): Promise<PageAgent> {
+  const refusals = new RefusalLog(log, 'page request');
+  const agent = new PageAgent(source, {
+    socketPath: dirs.agentSocket,
+    owner: install.runAs,
+    directories,
+    slots,
+    maps: new MapFiles(dirs.maps, dirs.data),
+    onRefused: (err) => refusals.refused(dirs.agentSocket, err),
+    ...(onError && { onError }),
+  });
+  await agent.start();
+  onFailure(() => agent.close());
+  return agent;
+}
+
+/** All blocks of a fork (an init fork has one, or none). Throws NODE_NONE_READABLE. */
+export async function readWholeFork(reader: ReadRouter, fork: RelationFork, lsn: Lsn): Promise<Buffer> {
+  const parts: Buffer[] = [];
+  for (let blkno = 0; blkno < fork.nblocks; blkno += FORK_READ_BLOCKS) {
+    const count = Math.min(FORK_READ_BLOCKS, fork.nblocks - blkno);
+    parts.push(await reader.read('an init fork', (node) => node.getPages({ ...fork, blkno, count, lsn })));
+  }
+  return Buffer.concat(parts);
+}

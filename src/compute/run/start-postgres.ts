@@ -1,0 +1,71 @@
+/** The step of a start that launches PostgreSQL, with the page-in library preloaded. */
+import { readFile } from 'node:fs/promises';
+import { DbError } from '../../engine/errors.js';
+import { type RunDirs, activatorSocketPath } from '../dirs.js';
+import { settingValues } from '../files/named-files.js';
+import { pageinEnvironment, probePagein } from '../pagein/build.js';
+import { DiskCache } from '../pagein/disk-cache.js';
+import { refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
+import { PostgresProcess } from '../postgres/process.js';
+import { insteadOfRefused } from '../postgres/settings.js';
+import { withoutEffect } from '../settings/without-effect.js';
+import { untilStopped } from '../../net/time/waiting.js';
+import type { RunContext } from './context.js';
+import { withSettings } from './start-settings.js';
+import { forgetTried } from './tried-postgres.js';
+import type { OnFailure } from './start-steps.js';
+import { pageinOf } from './start-paging.js';
+
+/**
+ * PostgreSQL with the page-in library, once it lets sessions in; ended
+ * when the start fails. Throws COMPUTE_PG_START, COMPUTE_CUSTOM_RMGR, COMPUTE_STOPPED.
+ */
+export async function startPostgres(
+  context: RunContext,
+  dirs: RunDirs,
+  wanted: Record<string, string>,
+  onFailure: OnFailure,
+  options: { walGate?: string; cache: DiskCache | null; stop: AbortSignal | undefined },
+): Promise<PostgresProcess> {
+  const { install, config } = context;
+  const { walGate, cache, stop } = options;
+  const env = pageinEnvironment({
+    ...pageinOf(context, dirs),
+    superuser: config.superuser,
+    ...(walGate === undefined ? {} : { walGate }),
+    ...(cache === null ? {} : { sweeps: cache.sweeps }),
+    ...(config.past ? {} : { door: activatorSocketPath(config.socketDir, config.name) }),
+  });
+  const logFile = config.postgresLog ?? dirs.postgresLog;
+  const settings = { ...insteadOfRefused(await settingValues(dirs.data), context.log), ...wanted };
+  const where = "the compute's configuration";
+  const given = Object.entries(config.settings).map(([name, value]) => [name, { value, where }] as const);
+  context.notes.set('given', withoutEffect(given, settings));
+  const postgres = await withSettings(context, dirs, settings, async (inUse) => {
+    const server = { install, dataDir: dirs.data, settings: inUse };
+    // The log of a compute of the past never reaches storage.
+    if (!config.past) await untilStopped(refuseCustomRmgrs(server), stop);
+    return PostgresProcess.start({ ...server, env, logFile }, stop);
+  }).catch(async (err: unknown) => {
+    await forgetTried(config); // a part of it may be missing, which the next start puts right
+    throw err;
+  });
+  onFailure(() => postgres.kill());
+  await assertPreloaded(context, postgres);
+  return postgres;
+}
+
+/**
+ * Without the library absent blocks would be zeros. It may not have been tried before this start, and a linker
+ * that does not preload a library only warns. Throws CLUSTER_PAGEIN_UNUSABLE with the linker's message,
+ * COMPUTE_PG_START.
+ */
+async function assertPreloaded(
+  { config, install, pageinLibrary }: RunContext,
+  { pid }: PostgresProcess,
+): Promise<void> {
+  if ((await readFile(`/proc/${pid}/maps`, 'latin1')).includes(pageinLibrary)) return;
+  await forgetTried(config);
+  await probePagein(pageinLibrary, install);
+  throw new DbError('COMPUTE_PG_START', 'PostgreSQL runs without the page-in library', { reaction: 'retry' });
+}
