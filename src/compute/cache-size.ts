@@ -1,6 +1,6 @@
 /** The valid sizes of the disk cache; see ComputeConfig.cacheBytes. */
 
-/** The smallest cache: less would not hold the blocks that a few sessions read at once. */
+/** The smallest cache. A smaller one would not hold the blocks that a few sessions read concurrently. */
 export const CACHE_BYTES_MIN = 1024 * 1024;
 
 export function isCacheSize(bytes: number): boolean {

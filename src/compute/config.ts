@@ -18,21 +18,21 @@ import { timerMs } from '../engine/timers.js';
 /** Limits of back-pressure; see shipping/back-pressure.ts. */
 export interface BackPressureOptions {
   /**
-   * The wanted lag of the storage nodes' pages, in bytes of log. Bulk loads are slowed to keep it; at four
-   * times this lag all writers are.
+   * The target for how far the storage nodes' pages may lag, in bytes of WAL. Bulk loads are throttled to
+   * stay within it; at four times this lag all writers are.
    */
   lagBytes: number;
-  /** The lag of pages never slows writers to less than this many bytes of log a second. */
+  /** Page lag never throttles writers to less than this many bytes of WAL per second. */
   bytesPerSecondMin: number;
 }
 
-/** A compute as of a moment of the past. */
+/** The settings of a point-in-time compute. */
 export interface PointInTimeConfig {
   /** An LSN, or a time as microseconds since 1970. */
   moment: string;
-  /** Takes writes, which are gone with it; else it only reads. */
+  /** Whether it accepts writes, which are discarded when it ends. Otherwise it is read-only. */
   scratch: boolean;
-  /** When it ends by itself, in milliseconds since 1970. */
+  /** When it expires, in milliseconds since 1970. */
   expiresAt: number;
   /** Ends with the process that started it. */
   session: boolean;
@@ -46,56 +46,62 @@ export interface ComputeConfig {
   name: string;
   /** The role at its start; a failover or a switchover may change it. */
   role: ComputeRole;
-  /** Set for a compute of the past, which is neither primary nor replica. null: it shows the present. */
+  /** Set for a point-in-time compute, which is neither primary nor replica; null for any other compute. */
   past: PointInTimeConfig | null;
   /** Failover: whether this replica replaces a primary that is gone, and before which other replicas. */
   failover: {
-    /** Whether this compute, while it is a replica, may take the place of a primary that is gone. */
+    /** Whether this compute, while it is a replica, may take over from a primary that is gone. */
     enabled: boolean;
-    /** 0 to 100; of several replicas, the one with the highest takes the primary's place. */
+    /** 0 to 100; of several replicas, the one with the highest priority is promoted. */
     priority: number;
-    /** A primary that has sent no beat for this long counts as gone. */
+    /** A primary that has sent no heartbeat for this long counts as gone. */
     silentMs: number;
-    /** As `failover.silentMs`, when the primary's connection broke as well: it has ended, most likely. */
+    /**
+     * Used instead of `failover.silentMs` if the primary's connection broke too, so that it has probably
+     * exited.
+     */
     cutOffMs: number;
-    /** How long the replica that is second in line waits for the first to act, the third for the second. */
+    /** How long each replica in the line of succession waits for the one before it to act. */
     turnMs: number;
     /**
-     * A primary that reaches no read quorum of storage nodes for this long ends its sessions, for a replica may
-     * have taken its place. 0: it never does, and they wait for the network.
+     * A primary that cannot reach a read quorum of storage nodes for this long ends its sessions, because a
+     * replica may have taken over. 0: it never does, and the sessions wait for the network.
      */
     aloneMs: number;
   };
-  /**
-   * A primary that finds another one alive at its start becomes its replica, rather than take over from it.
-   */
+  /** If another primary is alive at its start, this compute becomes its replica instead of taking over. */
   yields: boolean;
-  /** The volume is a branch, so its first log is another volume's, which no replica of the branch has read. */
+  /**
+   * The volume is a branch, so its earliest WAL is another volume's, which no replica of the branch has read.
+   */
   ofBranch: boolean;
-  /** The compute's folder: a cache, may be deleted while it is stopped. */
+  /** The compute's directory. It is only a cache, and may be deleted while the compute is stopped. */
   dir: string;
-  /** Folder (mode 0700) of PostgreSQL's socket, the page agent's and the daemon's control socket. */
+  /** The directory (mode 0700) for the sockets of PostgreSQL, the page agent and the daemon. */
   socketDir: string;
   /** Where PostgreSQL listens for clients, as in its listen_addresses. */
   host: string;
-  /** The host that clients elsewhere reach it at; '': `host`. */
+  /** The host name by which remote clients reach it; '' means `host`. */
   advertise: string;
   /** PostgreSQL's port. */
   port: number;
-  /** The cluster's secret, by which its members know each other; readable by its owner only (mode 0600). */
+  /**
+   * The file with the cluster's secret, by which members authenticate; readable only by its owner (mode
+   * 0600).
+   */
   secretFile: string;
   /**
-   * With it only TLS is spoken to storage nodes; its certificate must
-   * be of `compute:<name>`. Required when a node is on another machine.
+   * If set, connections to storage nodes use TLS, with a certificate issued to `compute:<name>`. Required
+   * when a node is on another machine.
    */
   tls: TlsFiles | null;
-  /** Accepts plain text to storage nodes on other machines. */
+  /** Allows unencrypted connections to storage nodes on other machines. */
   allowPlaintext: boolean;
   /** The storage nodes of the volume. Taken from `configuration` where there is one. */
   storage: StorageNodeEndpoint[];
   /** Copies, write quorum and read quorum. Taken from `configuration` where there is one. */
   quorum: { voters: number; write: number; read: number };
-  /** Addresses of storage nodes, by id, where they are not reached at those of the configuration. */
+  /** Addresses of storage nodes, by id, that override those in the configuration. */
   routes: Routes;
   /**
    * The volume's members and quorums; takes precedence over `storage` and `quorum`. null: those two never
@@ -104,34 +110,39 @@ export interface ComputeConfig {
   configuration: Configuration | null;
   /** The database role that the daemon's own sessions use. */
   superuser: string;
-  /** Folder of the programs of a PostgreSQL 18; null: AURORA_PG_BINDIR, else the first that is found. */
+  /** The directory of the PostgreSQL 18 programs; null: AURORA_PG_BINDIR, or else the first that is found. */
   pgBindir: string | null;
-  /** Account that PostgreSQL runs as when the daemon is root's; null: postgres, else `nobody`. */
+  /** The account that PostgreSQL runs as when the daemon runs as root; null: postgres, or else `nobody`. */
   runAs: string | null;
-  /** PostgreSQL's settings that go onto its command line, beside those that the daemon needs there. */
+  /** PostgreSQL settings for its command line, in addition to those that the daemon puts there. */
   settings: Record<string, string>;
   /** PostgreSQL's log; null: postgresql.log in `dir`. */
   postgresLog: string | null;
-  /** Names settings that were reset while nothing ran, for the next start to undo; null: there are none. */
+  /**
+   * The file that lists settings which were reset while the compute was stopped, for the next start to apply;
+   * null: there are none.
+   */
   resetsFile: string | null;
   /** If this file exists, the next primary disables subscriptions and pg_cron's jobs, and removes it. */
   copiedFile: string | null;
   /** Port for /metrics and /healthz; null = only on the control socket. */
   metricsPort: number | null;
-  /** Address of that port; 0.0.0.0 is all of them. It speaks plain HTTP to anybody, and takes no orders. */
+  /**
+   * The address of that port; 0.0.0.0 means all. It serves plain HTTP to anybody, and accepts no commands.
+   */
   metricsHost: string;
-  /** The least important lines that are logged: trace, debug, info, warn, error, fatal or silent. */
+  /** The lowest level that is logged: trace, debug, info, warn, error, fatal or silent. */
   logLevel: string;
   /** How long a start may wait for storage nodes. */
   electTimeoutMs: number;
   /**
-   * Most disk, in bytes, that the files of databases may take: blocks that storage has are given up again.
-   * null: half of what is free where `dir` is when PostgreSQL starts. 0: no limit.
+   * The disk space, in bytes, that database files may use before blocks that storage has are evicted. null:
+   * half of the free space in `dir` when PostgreSQL starts. 0: no limit.
    */
   cacheBytes: number | null;
-  /** A primary that has been idle for this long sleeps until the next client comes. null: never. */
+  /** A primary that has been idle for this long sleeps until the next client connects. null: never. */
   suspendAfterMs: number | null;
-  /** When the storage nodes are behind with their pages, writers are slowed. */
+  /** Writers are throttled when the storage nodes fall behind in applying WAL to pages. */
   backPressure: BackPressureOptions;
   /** Principles of the design that experiments turn off; see docs/LAB.md. */
   switches: ComputeSwitches;
@@ -164,14 +175,15 @@ const DEFAULTS = {
   electTimeoutMs: 30_000,
   cacheBytes: null,
   suspendAfterMs: null,
-  // A node applies this much in some seconds, which the next start may have to wait after a crash.
+  // A node applies this much in a few seconds, which is how long the next start may have to wait after a
+  // crash.
   backPressure: { lagBytes: 64 * 1024 * 1024, bytesPerSecondMin: 256 * 1024 },
   switches: COMPUTE_SWITCHES,
 };
 
 /**
- * Reads and checks the file. AURORA_COMPUTE_SETTINGS, a JSON object, goes before
- * what is in it, for experiments. Throws USAGE_CONFIG naming the file and the field.
+ * Reads and checks the file. For experiments, AURORA_COMPUTE_SETTINGS (a JSON object) overrides its fields.
+ * Throws USAGE_CONFIG, naming the file and the field.
  */
 export function loadComputeConfig(file: string): ComputeConfig {
   let raw: unknown;

@@ -1,4 +1,4 @@
-/** The folders and sockets of a compute, and how each term gets folders of its own. */
+/** The directories and sockets of a compute, and how each run gets directories of its own. */
 import { randomBytes } from 'node:crypto';
 import { existsSync, lstatSync, mkdirSync, promises as fs, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
@@ -6,8 +6,8 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 
 /**
- * The folders and sockets of one compute. All of them may be deleted while it is stopped: a compute has no
- * state of its own.
+ * The directories and sockets of one compute. All of them may be deleted while it is stopped, because a
+ * compute has no state of its own.
  */
 export interface ComputeDirs {
   readonly root: string;
@@ -19,13 +19,13 @@ export interface ComputeDirs {
   readonly postgresLog: string;
 }
 
-/** The folders of one term, made anew from storage; the next term gets others. */
+/** The directories of one run, built from storage. The next run gets new ones. */
 export interface RunDirs extends ComputeDirs {
   /** PostgreSQL's data directory. */
   readonly data: string;
   /**
-   * Remote maps of the page-in library, beside the data
-   * directory so that a copy of it is a plain PostgreSQL one.
+   * The page-in library's remote maps. They are outside the data directory, so that a copy of it is a plain
+   * PostgreSQL data directory.
    */
   readonly maps: string;
   /** See back-pressure.ts. */
@@ -33,20 +33,20 @@ export interface RunDirs extends ComputeDirs {
 }
 
 /**
- * Folder of the sockets where replicas get their log; libpq names
- * them after a port, so each replica uses its PostgreSQL's.
+ * The directory of the sockets from which replicas stream WAL. libpq names a socket after a port, so each
+ * replica uses its own PostgreSQL's port.
  */
 export function relaySocketDir(socketDir: string): string {
   return path.join(socketDir, 'relay');
 }
 
-/** Socket of a compute's door, which answers while there is no daemon. */
+/** The socket of a compute's activator, which answers while there is no daemon. */
 export function activatorSocketPath(socketDir: string, computeName: string): string {
   return path.join(socketDir, `.s.door-${computeName}`);
 }
 
 const RUN_DIRECTORY_PREFIX = 'term-';
-/** Beside a term's data directory: see settings/edits.ts. */
+/** Next to a run's data directory; see settings/edits.ts. */
 export const BASELINE_FILE = 'settings-baseline.json';
 
 export function computeDirs(root: string, socketDir: string, name: string): ComputeDirs {
@@ -60,12 +60,12 @@ export function computeDirs(root: string, socketDir: string, name: string): Comp
 }
 
 /**
- * Asks the file system to place each folder made in `dir` from now on away from the others (ext4's "top of
- * directory hierarchies" flag). A data directory that is thrown away and made again is thousands of files
- * deleted and created, and ext4 searches past every inode of the group that was freed in the last minutes: 1
- * ms a file instead of 25 us. With this on the parent, and a new name for each data directory, they come out
- * of a fresh group. Only ever a matter of speed: other file systems have no such flag and no such search, so
- * failing is nothing to report. Resolves to whether it was set.
+ * Asks the file system to spread new subdirectories of `dir` over the disk (ext4's "top of directory
+ * hierarchies" flag). Replacing a data directory deletes and creates thousands of files, and ext4 searches
+ * past every inode of the block group that was freed in the last few minutes: 1 ms per file instead of 25 us.
+ * With this flag on the parent and a new name for each data directory, the inodes come from a fresh group. It
+ * only affects speed, and other file systems have neither the flag nor the search, so a failure is not
+ * reported. Resolves to whether the flag was set.
  */
 export function spreadDirectories(...dirs: string[]): Promise<boolean> {
   return new Promise((resolve) => {
@@ -74,9 +74,9 @@ export function spreadDirectories(...dirs: string[]): Promise<boolean> {
 }
 
 /**
- * Folders for a new term. A new name each time, and the file system asked to spread them: a data
- * directory made where one was just deleted costs ext4 a millisecond a file (see spreadDirectories). `isOnly`: the
- * compute has no other term, and so does without: its own folder is new, in one that other computes have had spread.
+ * Creates the directories for a new run. They get a new name each time, and the file system is asked to
+ * spread them (see spreadDirectories). `isOnly`: the compute has had no other run, so that step is skipped:
+ * its own directory is new, in a parent for which other computes have set the flag.
  */
 export async function newRunDirs(dirs: ComputeDirs, isOnly = false): Promise<RunDirs> {
   mkdirSync(dirs.root, { recursive: true, mode: 0o711 });
@@ -91,21 +91,21 @@ export async function newRunDirs(dirs: ComputeDirs, isOnly = false): Promise<Run
   return { ...dirs, data, maps, walGate };
 }
 
-/** Makes `dirs.current` name this term's data directory. */
+/** Points `dirs.current` at this run's data directory. */
 export function publishRun(dirs: RunDirs): void {
   const next = `${dirs.current}.new`;
   rmSync(next, { force: true });
   symlinkSync(path.relative(dirs.root, dirs.data), next);
-  // A directory under that name was not made by us; a link is replaced in one step.
+  // A real directory of that name was not made by us. A link is replaced atomically.
   if (lstatSync(dirs.current, { throwIfNoEntry: false })?.isDirectory())
     rmSync(dirs.current, { recursive: true });
   renameSync(next, dirs.current);
 }
 
 /**
- * Removes a folder with all that is in it, by a process of its own. To Node.js a folder of 100,000 files is as
- * many requests at once: this compute's beats would stop for seconds, and others take it for dead. That process
- * runs at low priority, behind the sessions. Throws the file system's error.
+ * Removes a directory and its contents in a child process. Node.js would issue 100,000 requests at once for
+ * as many files, which would hold up this compute's heartbeats for seconds, so that others would take it for
+ * dead. The child runs at low priority, to favor the sessions. Throws the file system's error.
  */
 export async function removeDirectory(directory: string): Promise<void> {
   try {
@@ -115,15 +115,15 @@ export async function removeDirectory(directory: string): Promise<void> {
   }
 }
 
-/** Lists the data directories of all other terms. */
+/** Lists the data directories of all other runs. */
 export async function otherDataDirs({ root, data }: RunDirs): Promise<string[]> {
   const terms = (await fs.readdir(root)).filter((name) => name.startsWith(RUN_DIRECTORY_PREFIX));
   return terms.map((term) => path.join(root, term, path.basename(data))).filter((dir) => dir !== data);
 }
 
 /**
- * Removes the folders of all other terms; nothing uses them any more. The term
- * of the data directory `edited` keeps its settings files, and loses all that is large.
+ * Removes the directories of all other runs, which are no longer in use. The run with the data directory
+ * `edited` keeps its settings files, and loses everything large.
  */
 export async function removeOtherRuns(dirs: RunDirs, edited?: string): Promise<void> {
   const spared = [dirs.data, edited ?? dirs.data].map((data) => path.basename(path.dirname(data)));
@@ -140,7 +140,7 @@ async function removeEntries(directory: string, goes: (name: string) => boolean)
 }
 
 /**
- * Most bytes in the path of a folder for sockets: sun_path holds 108 with its NUL,
- * and the page agent's socket is named after its compute, with up to 32 letters.
+ * The longest path of a socket directory, in bytes. sun_path holds 108 including the NUL, and the page
+ * agent's socket is named after its compute, whose name has up to 32 characters.
  */
 export const MAX_SOCKET_DIR = 107 - '/.s.agent-'.length - 32;

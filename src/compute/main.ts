@@ -1,9 +1,9 @@
 /**
- * Entry point of the compute daemon: main.js CONFIG.json. Logs JSON lines to standard output. Reports to its
- * parent over the IPC channel, when there is one, that it is ready or why it is not. SIGTERM and SIGINT stop
- * PostgreSQL in its fast way, SIGQUIT at once, SIGHUP reloads.
+ * Entry point of the compute daemon: main.js CONFIG.json. Logs JSON lines to standard output. If there is an
+ * IPC channel, it tells its parent that it is ready, or why it is not. SIGTERM and SIGINT request a fast
+ * shutdown, SIGQUIT an immediate one, and SIGHUP a reload.
  *
- * Exit status: 0 stopped or asleep, 1 could not start or go on, 3 fenced by another writer.
+ * Exit status: 0 stopped or asleep, 1 could not start or continue, 3 fenced by another writer.
  */
 import { pathToFileURL } from 'node:url';
 import { DbError, errorMessage } from '../engine/errors.js';
@@ -18,7 +18,7 @@ import { Activator } from './sleep/activator.js';
 const EXIT_FAILED = 1;
 const EXIT_FENCED = 3;
 
-/** Runs until it is stopped; gives the exit status. */
+/** Runs until it is stopped, and returns the exit status. */
 export async function run(args: readonly string[]): Promise<number> {
   process.umask(0o022); // PostgreSQL's account must read some of our files; no other account may write them
   cleanOwnEnvironment();
@@ -68,13 +68,13 @@ export async function run(args: readonly string[]): Promise<number> {
   }
 }
 
-/** The channel to the starter breaks when that ends, however it does. */
+/** The channel to the parent closes when the parent exits, for whatever reason. */
 function endWithStarter(daemon: Pick<PointInTimeDaemon, 'stop'>): void {
   process.once('disconnect', () => daemon.stop('immediate'));
   if (!process.connected) daemon.stop('immediate');
 }
 
-/** The starter may have gone (start --no-wait): then the message is dropped, which is no failure. */
+/** The parent may have exited (start --no-wait). The message is then dropped, which is not an error. */
 async function sendToStarter(message: object): Promise<void> {
   if (process.connected) await new Promise<void>((resolve) => process.send!(message, () => resolve()));
 }

@@ -1,4 +1,4 @@
-/** The daemon of a compute as of a moment: it takes no part in the volume's life, and leaves nothing behind. */
+/** The daemon of a point-in-time compute. It does not affect the volume, and leaves nothing behind. */
 import { promises as fs } from 'node:fs';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
@@ -17,13 +17,15 @@ import type { RunContext } from './run/context.js';
 import { CrashCount } from './run/postgres-run.js';
 import { makeContext } from './run/make-context.js';
 
-/** Longest timer for the expiry, which is set anew then: Node's timers take some weeks at most. */
+/**
+ * The longest timer for the expiry, after which it is set again: Node.js timers are limited to a few weeks.
+ */
 const TIMER_MS_MAX = 3_600_000;
 
 /**
- * The daemon of a compute of the past. It has no shipper, no epoch, no beats, and can become nothing else. The
- * storage nodes know it as a tool, from which they take no log. When it ends, its folder and its files go with
- * it; if no command asked for that, a note says why.
+ * A point-in-time compute has no shipper, epoch or heartbeats, and cannot change its role. To the storage
+ * nodes it is a tool, from which they accept no WAL. When it ends, its directory and files are removed.
+ * Unless a command stopped it, it leaves a file that says why it ended.
  */
 export class PointInTimeDaemon {
   private term: PointInTimeRun | null = null;
@@ -41,7 +43,7 @@ export class PointInTimeDaemon {
     private readonly control: ControlServer,
   ) {}
 
-  /** `configFile` goes with the compute. Throws as makeContext. */
+  /** `configFile` is removed when the compute ends. Throws as makeContext. */
   static async create(
     config: ComputeConfig,
     past: PointInTimeConfig,
@@ -51,7 +53,7 @@ export class PointInTimeDaemon {
     const { context } = await makeContext(config, log);
     const refusals = new RefusalLog(log, 'control request');
     const never = (): never => {
-      throw new DbError('USAGE_ROLE', `compute "${config.name}" is as of a moment of the past`);
+      throw new DbError('USAGE_ROLE', `compute "${config.name}" is a point-in-time compute`);
     };
     const control = new ControlServer(
       {
@@ -71,7 +73,7 @@ export class PointInTimeDaemon {
     return daemon;
   }
 
-  /** Runs until it is stopped or its time is over. Rejects when it cannot go on, or did not start. */
+  /** Runs until it is stopped or expires. Rejects if it did not start, or cannot continue. */
   async run(onReady: () => void): Promise<void> {
     const { links, log } = this.context;
     links.open();
@@ -82,7 +84,7 @@ export class PointInTimeDaemon {
       if (reason && reason.code !== 'PAST_EXPIRED') throw reason;
     } catch (err) {
       if (this.stopMode === null) {
-        // A compute that never ran leaves no note: its starter gets the error.
+        // A compute that never ran leaves no file: the process that started it gets the error.
         if (this.hasRun && isDbError(err)) reason = err;
         throw err;
       }
@@ -106,7 +108,7 @@ export class PointInTimeDaemon {
       .catch((err: unknown) => this.context.log.error({ err: errorMessage(err) }, 'stop failed'));
   }
 
-  /** PostgreSQL reads its settings, which are those of the moment, unless a user changed them here. */
+  /** Has PostgreSQL reload its settings: those of the point in time, unless a user has changed them here. */
   reload(): Promise<Lsn> {
     if (!this.term)
       throw new DbError('COMPUTE_NOT_READY', 'PostgreSQL is not running yet', { reaction: 'retry' });
@@ -123,8 +125,7 @@ export class PointInTimeDaemon {
   }
 
   /**
-   * Runs terms, and returns why they ended, null after a stop. A PostgreSQL that only read, and crashed, is
-   * started again.
+   * Runs PostgreSQL, and returns why it ended, null after a stop. A read-only one is restarted after a crash.
    */
   private async terms(onReady: () => void): Promise<DbError | null> {
     for (;;) {
@@ -140,7 +141,7 @@ export class PointInTimeDaemon {
       this.term = null;
       if (reason === null || this.past.scratch || !isDbError(reason, 'COMPUTE_PG_CRASH')) return reason;
       this.crashes.add(reason);
-      this.context.log.warn({ err: reason.message }, 'PostgreSQL is started again from storage');
+      this.context.log.warn({ err: reason.message }, 'restarting PostgreSQL from storage');
     }
   }
 
@@ -151,7 +152,9 @@ export class PointInTimeDaemon {
     else void term.abandon(new DbError('PAST_EXPIRED', 'its time was over (--expires)'));
   }
 
-  /** The note comes first: a command that finds neither process nor note knows that it was killed. */
+  /**
+   * The file is written first, so a command that finds neither it nor the process knows that it was killed.
+   */
   private async leave(reason: DbError | null): Promise<void> {
     const { config, dirs } = this.context;
     if (reason && !this.past.session) {

@@ -152,7 +152,7 @@ describe('among the point-in-time commands,', function () {
     assert.equal(clone!.leaseLsn, clone!.past!.lsn);
     assert.match(await said(run(['status'])), /clone +\S+ +scratch +running/);
     assert.match(await said(run(['compute', 'status', 'clone'])), /scratch/);
-    assert.match(await said(run(['logs', 'compute-clone'])), /as of a moment of the past/);
+    assert.match(await said(run(['logs', 'compute-clone'])), /PostgreSQL is ready, as of a point in time/);
     assert.match(await said(run(['top', '--once'])), /clone +past +running/);
     const again = await run(['compute', 'start', 'clone', '--as-of', 'now']);
     assert.match(again.stderr, /compute "clone" already exists/);

@@ -52,7 +52,7 @@ describe('the directories of a start', () => {
         isDbError(err, 'COMPUTE_DISK') &&
         err.message === `could not make a data directory in "${root}": Not a directory` &&
         err.reaction === 'usage' &&
-        /Make room/.test(err.hint ?? ''),
+        /Free some space/.test(err.hint ?? ''),
     );
   });
 

@@ -13,7 +13,7 @@ import type { PrimaryRun } from '../primary/run.js';
 
 type Metrics = { [name: string]: { help: string; value(now: CurrentRuns): number } };
 
-/** The term that is running: a primary's, a replica's, that of a compute of the past, or none. */
+/** The current run, if any: of a primary, a replica or a point-in-time compute. */
 export interface CurrentRuns {
   term: PrimaryRun | null;
   replica: ReplicaRun | null;
@@ -38,11 +38,11 @@ const GAUGES: Metrics = {
     value: ({ term, replica }) => term?.parts.writer.epoch ?? replica?.parts.relay.epoch ?? 0,
   },
   cache_bytes: {
-    help: 'Disk that the files of databases take',
+    help: 'Disk space used by database files',
     value: (now) => cache(now).usedBytes ?? 0,
   },
   cache_limit_bytes: {
-    help: 'Disk that the files of databases may take now; 0: no limit',
+    help: 'Disk space that database files may use now; 0: no limit',
     value: (now) => cache(now).limitBytes ?? 0,
   },
   commit_lsn_bytes: {
@@ -50,54 +50,54 @@ const GAUGES: Metrics = {
     value: ({ term, replica }) => term?.parts.writer.commitLsn ?? replica?.parts.relay.commitLsn ?? 0,
   },
   uncommitted_bytes: {
-    help: 'Log that no write quorum holds yet',
+    help: 'WAL that no write quorum holds yet',
     value: ({ term }) => term?.parts.writer.uncommittedBytes ?? 0,
   },
   commit_stalled_seconds: {
-    help: 'How long log has waited without any of it being committed; such commits are in no histogram yet',
+    help: 'How long WAL has waited without any of it being committed; such commits are in no histogram yet',
     value: ({ term }) => (term?.parts.writer.stalledForMs ?? 0) / 1000,
   },
   apply_lag_bytes: {
-    help: 'Committed log that a write quorum of storage nodes has not made pages of',
+    help: 'Committed WAL that a write quorum of storage nodes has not applied to pages',
     value: ({ term }) => term?.parts.writer.progressOfPages?.lag ?? 0,
   },
   throttled_seconds: {
-    help: 'How long writers were slowed in this term because storage nodes were behind',
+    help: 'How long writers were slowed in this run of PostgreSQL because storage nodes were behind',
     value: ({ term }) => (term ? backPressureOf(term.parts).slowedMs : 0) / 1000,
   },
   replica_received_lsn_bytes: {
-    help: 'Log that a replica has written down',
+    help: 'WAL that a replica has written to disk',
     value: ({ replica }) => replica?.progress.received ?? 0,
   },
   replica_replay_lsn_bytes: {
-    help: 'Log that a replica has replayed',
+    help: 'WAL that a replica has replayed',
     value: ({ replica }) => replica?.progress.replayed ?? 0,
   },
   replica_lag_bytes: {
-    help: 'Committed log that a replica has not replayed',
+    help: 'Committed WAL that a replica has not replayed',
     value: ({ replica }) => replica?.lagBytes ?? 0,
   },
   replica_lag_seconds: {
-    help: 'Age of the oldest log that a replica has not replayed',
+    help: 'Age of the oldest WAL that a replica has not replayed',
     value: ({ replica }) => (replica?.progress.lagMs ?? 0) / 1000,
   },
 };
 
 const SLOT_GAUGES: { [name: string]: { help: string; value(slot: SlotStatus): number } } = {
   slot_active: { help: '1 while a consumer uses the replication slot', value: (slot) => Number(slot.active) },
-  slot_lag_bytes: { help: 'Log that its consumer has not confirmed', value: (slot) => slot.behindBytes },
-  slot_held_bytes: { help: 'Log that the storage nodes keep for it', value: (slot) => slot.heldBytes },
+  slot_lag_bytes: { help: 'WAL that its consumer has not confirmed', value: (slot) => slot.behindBytes },
+  slot_held_bytes: { help: 'WAL that the storage nodes keep for it', value: (slot) => slot.heldBytes },
   slot_lost: { help: '1 when it is invalidated', value: (slot) => Number(slot.lost !== null) },
 };
 
-/** Counters of the running term. They restart with the next term, which Prometheus allows. */
+/** Counters of the current run. They reset with the next run, which Prometheus allows. */
 const COUNTERS: Metrics = {
   wal_received_bytes_total: {
     help: 'WAL received from PostgreSQL',
     value: ({ term }) => term?.parts.shipper.walBytes ?? 0,
   },
   log_sent_bytes_total: {
-    help: 'Log sent, summed over storage nodes',
+    help: 'WAL sent, summed over storage nodes',
     value: ({ term }) => term?.parts.writer.sentBytes ?? 0,
   },
   slot_log_fetched_bytes_total: {
@@ -109,7 +109,7 @@ const COUNTERS: Metrics = {
     value: ({ replica }) => replica?.parts.relay.bytes ?? 0,
   },
   replica_relay_switches_total: {
-    help: 'Times that a replica turned to a storage node for its log',
+    help: 'Times that a replica switched to a storage node for its WAL',
     value: ({ replica }) => replica?.parts.relay.switches ?? 0,
   },
   page_requests_total: { help: 'Requests of the page-in library', value: (now) => pages(now).requests ?? 0 },

@@ -1,4 +1,4 @@
-/** The reports of a compute daemon: its status for commands, and its beat for storage nodes. */
+/** The reports of a compute daemon: its status for commands, and its heartbeat for storage nodes. */
 import type { ComputeHeartbeat, ComputeRole, Resignation } from '../../engine/computes/types.js';
 import { formatLsn, INVALID_LSN } from '../../engine/lsn.js';
 import { ownRelease } from '../../engine/package-root.js';
@@ -9,11 +9,11 @@ import type { ReplicaRun } from '../replica/run.js';
 import { knownQuorum, type RunContext } from '../run/context.js';
 import type { ComputeState, ComputeStatus, PointInTimeStatus, ReplicaStatus } from './status.js';
 
-/** Without any commit for this long, although some wait, the compute is stalled. */
+/** The compute is stalled when commits have been waiting for this long and none has completed. */
 const STALLED_MS = 3000;
 const RELEASE = ownRelease();
 
-/** The role, state and term of a compute daemon at one moment. */
+/** The role, state and run of a compute daemon at one moment. */
 export interface Present {
   role: ComputeRole;
   state: ComputeState;
@@ -22,7 +22,7 @@ export interface Present {
   problem: string | null;
 }
 
-/** The same for a compute of the past. */
+/** The same for a point-in-time compute. */
 export interface PresentPast extends Omit<Present, 'role' | 'term' | 'replica'> {
   role: 'past';
   term: null;
@@ -88,9 +88,9 @@ export function statusReport(context: RunContext, present: Present | PresentPast
     slots: (parts ?? replica)?.slotWatch.slots ?? [],
     unreadable: agent?.unreadable ?? null,
     problem: stalled
-      ? `${up} of ${voters.length} storage nodes are connected, ${writeQuorum} ${tooFew ? 'are needed' : 'must hold the log, and fewer do'}: commits wait`
+      ? `${up} of ${voters.length} storage nodes are connected, ${writeQuorum} ${tooFew ? 'are needed' : 'must hold the WAL, and fewer do'}: commits wait`
       : throttled
-        ? `the storage nodes are ${mib(lag)} behind with their pages: the log grows by ${mib(rate)} a second at most`
+        ? `the storage nodes are ${mib(lag)} behind with their pages: the WAL grows by ${mib(rate)} a second at most`
         : (present.problem ??
           ([agent?.unreadable, parts?.slotWatch.problem, context.notes.text].filter(Boolean).join('; ') ||
             null)),
@@ -132,7 +132,7 @@ function replicaStatus({ config }: RunContext, replica: ReplicaRun): ReplicaStat
   };
 }
 
-/** Builds the beat, in which the compute reports its state to the storage nodes. */
+/** Builds the heartbeat, in which the compute reports its state to the storage nodes. */
 export function heartbeatOf(
   context: RunContext,
   present: Present,
@@ -165,15 +165,14 @@ export function heartbeatOf(
   };
 }
 
-/** The present back-pressure of both limits: that on bulk loads, and that on the whole stream. */
-
+/** The current back-pressure of both limits: that on bulk loads, and that on the whole stream. */
 export interface BackPressure {
   readonly isActive: boolean;
-  /** Committed log that the nodes have not made pages of. */
+  /** Committed WAL that the nodes have not applied to pages. */
   readonly lagBytes: number;
-  /** Bytes of log that may be written in a second; Infinity: no limit. */
+  /** Bytes of WAL that may be written per second; Infinity: no limit. */
   readonly bytesPerSecond: number;
-  /** The time for which writers have been slowed in this term. */
+  /** How long writers have been throttled in this run. */
   readonly slowedMs: number;
 }
 

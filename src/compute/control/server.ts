@@ -19,19 +19,19 @@ export interface Controlled {
   /** Begins a stop; does not wait for its end. */
   stop(mode: StopMode): void;
   /**
-   * Has PostgreSQL read its settings; a replica's are the volume's, as
-   * of `from` at least. Resolves with where they are in the volume.
+   * Has PostgreSQL reload its settings. A replica takes them from the volume, at least as of `from`. Resolves
+   * with the LSN as of which the volume has them.
    */
   reload(from: Lsn): Promise<Lsn>;
-  /** Makes a replica the primary, whatever becomes of the present one. Does not wait. */
+  /** Makes a replica the primary, regardless of the current one. Does not wait. */
   promote(): void;
-  /** Stops a primary in order and lets replica `successor` follow it. Does not wait for that. */
+  /** Stops a primary cleanly and lets replica `successor` take over. Does not wait for that. */
   handOver(successor: string): Promise<void>;
-  /** Serves the branch that is the main one now, if that is another. Does not wait for it. */
+  /** Switches to the branch that is main now, if that has changed. Does not wait for the switch. */
   follow(): Promise<void>;
-  /** Takes a removed compute out of this host's roster. Absent from computes of the past. */
+  /** Deletes a removed compute from this host's roster. Absent from point-in-time computes. */
   forget?(name: string): void;
-  /** Absent from computes of the past, which never sleep. */
+  /** Absent from point-in-time computes, which never sleep. */
   readonly sleep?: {
     activity(): Promise<Activity>;
     /** Begins to sleep; does not wait for the daemon's end. */
@@ -46,16 +46,14 @@ export interface Response {
   readonly body: string;
 }
 
-/**
- * Most connections at once: commands and metrics collectors
- * make them, and none keeps its connection for long.
- */
+/** The most concurrent connections. They come from commands and metrics collectors, and are all short. */
 const CONNECTIONS_MAX = 64;
 
 /**
- * The daemon's HTTP side. On the control socket (in the cluster's 0700 folder, which is
- * the authority to use it): GET /status, /activity, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN, /promote,
- * /handover?to=, /follow, /forget?name=. There and, if wanted, on a TCP port: GET /metrics, GET /healthz.
+ * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
+ * GET /status, /activity, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN, /promote,
+ * /handover?to=, /follow, /forget?name=. Both the socket and an optional TCP port serve GET /metrics and
+ * /healthz.
  */
 export class ControlServer {
   private readonly servers: http.Server[] = [];

@@ -11,7 +11,7 @@ export type { SlotStatus };
 /** The answer of a compute daemon to GET /status on its control socket. LSNs are text. */
 export interface ComputeStatus {
   name: string;
-  /** past: a compute of the past, neither primary nor replica. */
+  /** past: a point-in-time compute, which is neither primary nor replica. */
   role: ComputeRole | 'past';
   /** The version of OpenAurora that it runs. Absent from older releases. */
   release?: string;
@@ -44,16 +44,16 @@ export interface ComputeStatus {
     latencyMs: number;
   }[];
   backPressure: {
-    /** Committed log that the nodes have not made pages of. */
+    /** Committed WAL that the nodes have not applied to pages. */
     lagBytes: number;
-    /** How fast the log may grow at present; null: as fast as it likes. */
+    /** How fast the WAL may currently grow; null: no limit. */
     bytesPerSecond: number | null;
-    /** How long PostgreSQL's log was held up, in this term. */
+    /** How long PostgreSQL's WAL was held up in this run. */
     throttledSeconds: number;
   };
   /** Null unless a replica runs. */
   replica: ReplicaStatus | null;
-  /** Null unless it is as of a moment; LSN and prepared transactions are known once it runs. */
+  /** Null unless it is a point-in-time compute. LSN and prepared transactions are known once it runs. */
   past?: PointInTimeStatus | null;
   /** The replication slots of a primary or replica, as of a few seconds ago. */
   slots?: readonly SlotStatus[];
@@ -76,26 +76,26 @@ export interface PointInTimeStatus {
   lsn: string | null;
   /** The latest time of a commit up to there, ISO 8601. */
   committedAt: string | null;
-  /** Absent unless a wrong clock bears on the time that was asked for. */
+  /** Absent unless a wrong clock affects the time that was asked for. */
   clockWarning?: string;
-  /** Takes writes, which are gone with it. */
+  /** Whether it accepts writes, which are discarded when it ends. */
   scratch: boolean;
   /** ISO 8601. */
   expiresAt: string;
-  /** Prepared transactions that hold locks at the moment. */
+  /** Prepared transactions that hold locks at that point in time. */
   preparedTransactions: number;
 }
 
 export interface ReplicaStatus {
   receivedLsn: string;
   replayLsn: string;
-  /** Committed log, as far as known, that is not replayed yet. */
+  /** WAL that is known to be committed but is not replayed yet. */
   lagBytes: number;
-  /** The age of the oldest log that is not replayed yet. */
+  /** The age of the oldest WAL that is not replayed yet. */
   lagMs: number;
   /** Oldest transaction that its queries still need; 0 = none. */
   xmin: number;
-  /** Log relayed to its PostgreSQL, from this node at present. */
+  /** WAL relayed to its PostgreSQL, and the node that it currently comes from. */
   relayedBytes: number;
   relayNode: string | null;
   failover: boolean;
@@ -103,10 +103,10 @@ export interface ReplicaStatus {
 }
 
 /**
- * starting: electing and making the data directory; running; throttled: running, and writers are slowed for
- * storage nodes that are behind with their pages; stalled: no write quorum; stopping; fenced: another writer
- * took over; promoting: a replica becomes the primary; handing-over: a primary that has stopped for its
- * successor; asleep: its door holds the port, and the next client wakes it.
+ * starting: holding the election and building the data directory; running; throttled: running, with writers
+ * slowed because storage nodes are behind in applying WAL; stalled: no write quorum; stopping; fenced:
+ * another writer took over; promoting: a replica is becoming the primary; handing-over: a primary has stopped
+ * for its successor; asleep: its activator holds the port, and the next client wakes it.
  */
 export type ComputeState =
   | 'starting'
@@ -123,13 +123,13 @@ export type ComputeState =
 const ADDRESS_BYTES_MAX = 107;
 const LONGEST_NAME = 'x'.repeat(32);
 
-/** Control socket of a compute daemon, in the folder of the unix sockets. */
+/** The control socket of a compute daemon, in the socket directory. */
 export function controlSocketPath(socketDir: string, computeName: string): string {
   return path.join(socketDir, `.s.aurora-${computeName}`);
 }
 
-/** Whether a folder's name is short enough for the sockets of this compute, by default of any. */
+/** Whether a directory's path is short enough for the sockets of this compute, by default of any. */
 export function fitsSocketPaths(socketDir: string, computeName: string = LONGEST_NAME): boolean {
-  // No other socket in the folder has a longer name.
+  // No other socket in the directory has a longer name.
   return Buffer.byteLength(controlSocketPath(socketDir, computeName)) <= ADDRESS_BYTES_MAX;
 }

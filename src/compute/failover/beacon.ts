@@ -1,5 +1,6 @@
 /**
- * The beats of a compute: sent to all storage nodes, which answer with the last beats of the other computes.
+ * A compute's heartbeats. They go to all storage nodes, which answer with the last heartbeats of the other
+ * computes.
  */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
@@ -17,15 +18,20 @@ import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from '../nodes/links.js';
 
 const HEARTBEAT_MS = 250;
-/** Time between two beats at rest: within FRESH_MS, and gateways of any release still hear the compute. */
+/** The longest interval in idle mode. It is below FRESH_MS, and short enough for gateways of any release. */
 const REST_MS_MAX = 1000;
-/** Beats at rest in the time after which a silent compute counts as gone. */
+/**
+ * In idle mode, at least this many heartbeats fit into the time after which a silent compute counts as gone.
+ */
 const HEARTBEATS_PER_SILENCE = 4;
 /** Pause between two alerts to the nodes that one of them is late. */
 const ALERT_MS = 2000;
 const ANSWER_MS = 2000;
 const LAST_WORDS_MS = 1000;
-/** Beats under way to one node. They may lie behind much log in its socket: it must still get one after the other. */
+/**
+ * The most unanswered heartbeats per node. They may queue behind a lot of WAL in its socket, and the node
+ * must still receive them at regular intervals.
+ */
 const UNANSWERED_MAX = ANSWER_MS / HEARTBEAT_MS;
 
 interface Answer {
@@ -41,14 +47,14 @@ interface BeaconEvents {
   news: [];
 }
 
-/** Sends beats to all storage nodes, and keeps their answers about the other computes. */
+/** Sends heartbeats to all storage nodes, and keeps their answers about the other computes. */
 export class Beacon extends EventEmitter<BeaconEvents> {
   private readonly answers = new Map<string, Answer>();
-  /** How many beats are under way to each node. */
+  /** The number of unanswered heartbeats to each node. */
   private readonly asked = new Map<StorageClient, number>();
   private readonly failing = new Set<string>();
   private stopHeartbeats: Cancel | null = null;
-  /** Set while a beat at rest is unanswered. */
+  /** Set while a heartbeat in idle mode is unanswered. */
   private stopWaiting: Cancel | null = null;
   private alertedMs = -Infinity;
 
@@ -60,7 +66,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     super();
   }
 
-  /** Beats four times a second, and once at rest. Keeps the links' pace awake while a failover is possible. */
+  /** Sends four heartbeats a second, or one in idle mode. Prevents idle mode while a failover is possible. */
   start(name: string, times: FailoverTimes): void {
     const restMs = Math.max(HEARTBEAT_MS, Math.min(REST_MS_MAX, times.silentMs / HEARTBEATS_PER_SILENCE));
     this.stopHeartbeats ??= this.links.pace.every(HEARTBEAT_MS, restMs, () => this.tick(name, times));
@@ -68,15 +74,15 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     this.beat();
   }
 
-  /** Sends a beat to all connected nodes at once. */
+  /** Sends a heartbeat to all connected nodes now. */
   beat(): void {
     for (const client of this.links.connected())
       if ((this.asked.get(client) ?? 0) < UNANSWERED_MAX) void this.send(client);
   }
 
   /**
-   * Sends a beat that as many nodes as possible must get. Resolves when all connected nodes have it, or after a
-   * short timeout.
+   * Sends a heartbeat that as many nodes as possible must get. Resolves when all connected nodes have it, or
+   * after a short timeout.
    */
   async broadcast(): Promise<void> {
     await Promise.all(
@@ -84,7 +90,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
         client.beat(this.compose(), LAST_WORDS_MS).then(
           (view) => this.note(client, view),
           (err: unknown) =>
-            this.log.debug({ node: client.nodeId, err: errorMessage(err) }, 'a beat was not delivered'),
+            this.log.debug({ node: client.nodeId, err: errorMessage(err) }, 'a heartbeat was not delivered'),
         ),
       ),
     );
@@ -111,7 +117,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     return lsn(Math.max(0, ...[...this.answers.values()].map(({ view }) => view.commitLsn)));
   }
 
-  /** Waits until `enough` answers of nodes are there, or until the timeout. */
+  /** Waits until `enough` nodes have answered, or until the timeout. */
   async answered(enough: number, timeoutMs: number): Promise<void> {
     await this.heard(() => this.answers.size >= enough, timeoutMs);
   }
@@ -155,8 +161,8 @@ export class Beacon extends EventEmitter<BeaconEvents> {
   }
 
   /**
-   * Ends the rest of the nodes that answer, by asking for their gossip. Nodes at rest probe each other seldom, and
-   * would find the silent one later than this compute has.
+   * Takes the nodes that answer out of idle mode, by asking for their gossip. Idle nodes probe each other
+   * rarely, and would notice the silent one later than this compute has.
    */
   private alert(): void {
     if (this.now - this.alertedMs < ALERT_MS) return;
@@ -180,7 +186,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
       if (!this.failing.has(client.nodeId) && client.isOpen)
         this.log.warn(
           { node: client.nodeId, err: errorMessage(err) },
-          'the storage node does not answer beats',
+          'the storage node does not answer heartbeats',
         );
       this.failing.add(client.nodeId);
     } finally {

@@ -1,6 +1,6 @@
 /**
- * The watch of a compute's own disk. A primary on a full disk fails statements that a replica with room could serve,
- * so it hands over; a replica on a full disk is no candidate.
+ * Watches a compute's own disk. A primary on a full disk fails statements that a replica with free space
+ * could serve, so it hands over. A replica on a full disk is not a candidate for promotion.
  */
 import { statfsSync } from 'node:fs';
 import type { Logger } from 'pino';
@@ -9,11 +9,11 @@ import type { Cancel } from '../../net/time/clock.js';
 import type { Pace } from '../../net/time/pace.js';
 
 const CHECK_MS = 1000;
-/** A compute rests only while no replica can take over. */
+/** The interval in idle mode, which a compute enters only while no replica can take over. */
 const REST_MS = 30_000;
-/** One segment of PostgreSQL's log. The cache leaves more than that free. */
+/** One WAL segment. The cache leaves more than that free. */
 const FULL_BYTES = 16 * 1024 * 1024;
-/** A query's temporary files may fill the disk for a moment, and the cache needs time to give up blocks. */
+/** A query's temporary files may fill the disk for a moment, and the cache needs time to evict blocks. */
 const FULL_CHECKS = 5;
 
 /** Calls `onFull` every few seconds for as long as the disk of `dir` stays full. */

@@ -1,5 +1,5 @@
 /**
- * The watch for an isolated primary: while it cannot reach the storage nodes, another compute may have replaced
+ * Detects that a primary is isolated. While it cannot reach the storage nodes, another compute may replace
  * it.
  */
 import { FRESH_MS } from '../../engine/computes/policy.js';
@@ -9,16 +9,19 @@ import { knownQuorum, type RunContext } from '../run/context.js';
 import type { Beacon } from './beacon.js';
 
 const CHECK_MS = 500;
-/** A compute rests only while all nodes answer, and no replica can take over. */
+/**
+ * The interval in idle mode, which a compute enters only while all nodes answer and no replica can take over.
+ */
 const REST_MS = 60_000;
 
-/** The error code that ends the term of a primary that was isolated for too long. */
+/** The error code that ends the run of a primary that was isolated for too long. */
 export const ALONE = 'QUORUM_ALONE';
 
 /**
- * Calls `onAlone` once, when no read quorum of storage nodes was reached for `failover.aloneMs`. Until then
- * commits wait and go on, and they do so for ever where no other compute can have taken over: while no replica
- * may, and while the nodes' hosts answer that no node runs there, for such nodes take part in no election.
+ * Calls `onAlone` once, when no read quorum of storage nodes has been reached for `failover.aloneMs`. Until
+ * then commits wait, and resume when the nodes are back. They wait indefinitely if no other compute can have
+ * taken over: when no replica is allowed to, or when the nodes' hosts answer that no node is running there,
+ * since such nodes take part in no election.
  */
 export class IsolationWatch {
   private readonly stopChecks: Cancel;
@@ -44,7 +47,7 @@ export class IsolationWatch {
   }
 
   check(): void {
-    // Time that this process slept through says nothing about the network.
+    // Time during which this process was suspended says nothing about the network.
     this.aloneMs += Math.min(this.now() - this.checkedMs, 2 * CHECK_MS);
     this.checkedMs = this.now();
     const { config, links } = this.context;

@@ -1,7 +1,7 @@
 /**
- * The note of which compute of this machine became the primary last, for commands that want to connect to it: a
- * small file beside the sockets. It decides nothing (epochs do); if it is lost, the cluster's manifest names
- * the compute that was the primary before.
+ * A small file next to the sockets that records which compute of this machine became the primary last, for
+ * commands that want to connect to it. It decides nothing (epochs do). If it is lost, commands fall back on
+ * the primary in the cluster's manifest.
  */
 import { closeSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, writeSync } from 'node:fs';
 import path from 'node:path';
@@ -27,7 +27,7 @@ export function readPrimaryNote(socketDir: string): PrimaryNote | null {
   return typeof name === 'string' && Number.isSafeInteger(epoch) ? { name, epoch: epoch! } : null;
 }
 
-/** Replaces a note of an older epoch. */
+/** Replaces the record of an older epoch. */
 export function writePrimaryNote(socketDir: string, note: PrimaryNote): void {
   const known = readPrimaryNote(socketDir);
   if (known && known.epoch >= note.epoch) return;
@@ -42,9 +42,7 @@ export function writePrimaryNote(socketDir: string, note: PrimaryNote): void {
   renameSync(`${file}.${note.name}`, file);
 }
 
-/**
- * Removes the note when the compute changes to another volume, whose epochs may be lower than the noted one.
- */
+/** Removes the file when the compute switches to another volume, whose epochs may be lower. */
 export function removePrimaryNote(socketDir: string): void {
   rmSync(noteFile(socketDir), { force: true });
 }

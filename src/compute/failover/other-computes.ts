@@ -13,19 +13,19 @@ import { type RunContext, knownQuorum } from '../run/context.js';
 /** How long a start waits for reports about other computes. */
 const ANSWER_MS = 2000;
 /**
- * How long a primary that is to hand over waits for a report that its successor runs: some beats, and less than
- * commands wait for an answer.
+ * How long a primary that is to hand over waits for a report that its successor is running: a few heartbeats,
+ * and less than commands wait for an answer.
  */
 const SUCCESSOR_HEARTBEAT_MS = 1500;
-/** How long a primary that hands over waits for a successor that lives, before it is the primary again. */
+/** How long a primary that hands over waits for a live successor, before it becomes the primary again. */
 const SUCCESSION_MS = 20_000;
 const POLL_MS = 50;
 
-/** A compute's view of the others in its cluster, from the storage nodes' answers to its beats. */
+/** A compute's view of the others in its cluster, from the storage nodes' answers to its heartbeats. */
 export class OtherComputes {
   /**
-   * Computes that were replicas, or our primary: one of them
-   * that fences us was promoted, and we become its replica.
+   * Computes that were replicas, or our primary. If one of them fences us, it was promoted, and we become its
+   * replica.
    */
   private readonly members = new Set<string>();
 
@@ -45,7 +45,7 @@ export class OtherComputes {
     return otherPrimary(this.beacon.reports(), name, failover)?.state === 'running';
   }
 
-  /** Takes in the latest answers; `role` is ours at present. */
+  /** Processes the latest answers. `role` is this compute's current role. */
   update(role: ComputeRole): void {
     for (const other of this.beacon.computes())
       if (other.name !== this.context.config.name && (other.role === 'replica' || role === 'replica'))
@@ -67,7 +67,7 @@ export class OtherComputes {
     while (!reached) reached = await untilStopped(this.beacon.heard(answers, ANSWER_MS), stop);
   }
 
-  /** Whether another primary lives, whose replica this compute then is. */
+  /** Whether another primary is alive, in which case this compute becomes its replica. */
   hasPrimary(): boolean {
     const { config, log } = this.context;
     const other = otherPrimary(this.beacon.reports(), config.name, config.failover);
@@ -76,8 +76,8 @@ export class OtherComputes {
   }
 
   /**
-   * Whether `name` is a replica that runs. A replica that has just started may have reported only to its
-   * command yet, so this waits for some beats.
+   * Whether `name` is a running replica. One that has just started may not have reported to the storage nodes
+   * yet, so this waits for a few heartbeats.
    */
   async follows(name: string): Promise<boolean> {
     const runs = (): boolean =>
@@ -86,8 +86,8 @@ export class OtherComputes {
   }
 
   /**
-   * Waits until there is a primary with a newer epoch than ours.
-   * False: `successor` has ended or did not come in time, or we stop.
+   * Waits until there is a primary with a newer epoch than ours. Returns false if `successor` has exited or
+   * did not take over in time, or if we are stopping.
    */
   async succeeded(successor: string, epoch: number, stop: AbortSignal): Promise<boolean> {
     const { config, log } = this.context;
@@ -104,7 +104,7 @@ export class OtherComputes {
     }
     log.error(
       { successor },
-      `the successor ${ended() ? 'has ended' : 'did not come'}: this compute goes on as the primary`,
+      `the successor ${ended() ? 'has ended' : 'did not take over in time'}: this compute remains the primary`,
     );
     return false;
   }
@@ -115,8 +115,9 @@ export class OtherComputes {
   }
 
   /**
-   * Whether an epoch above `epoch` was promised to another compute, which lives: two were promoted at
-   * the same time. The holder of the newest promise never finds this, so of several just one goes on.
+   * Whether an epoch above `epoch` was promised to another live compute, which means that two were promoted
+   * at the same time. This is never true for the holder of the newest promise, so exactly one of them
+   * continues.
    */
   async overtaken(epoch: number): Promise<boolean> {
     const { config, log } = this.context;
@@ -138,7 +139,8 @@ export class OtherComputes {
   async fencedByMember(): Promise<boolean> {
     const newest = await this.newestPromise();
     const { name, socketDir } = this.context.config;
-    // Hosts that start together may each take their compute for the primary, and have seen no replica yet.
+    // Hosts that start together may each consider their compute the primary, without having seen a replica
+    // yet.
     const isInRoster = (by: string): boolean =>
       by !== name && readRoster(socketDir).some((c) => c.name === by);
     const follows = newest.by !== null && (this.members.has(newest.by) || isInRoster(newest.by));

@@ -1,7 +1,8 @@
 /**
- * The roster: the computes that this host has seen and that were not removed since, in a small file beside the
- * sockets. Storage nodes forget a silent compute after half a minute; `aurora status` goes on listing it from here.
- * A fenced compute also finds here that the other writer is of its cluster, and becomes its replica.
+ * The roster: the computes that this host has seen and that have not been removed, in a small file next to
+ * the sockets. Storage nodes forget a silent compute after half a minute, but `aurora status` keeps listing
+ * it from here. A fenced compute also learns here that the other writer belongs to its cluster, and becomes
+ * its replica.
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -43,7 +44,9 @@ function writeRoster(socketDir: string, entries: readonly RosterEntry[]): void {
   renameSync(draft, rosterFile(socketDir));
 }
 
-/** Enters computes when they appear, and only then: the last beats of a removed compute must not bring it back. */
+/**
+ * Adds computes only when they appear, so that the last heartbeats of a removed compute do not bring it back.
+ */
 export class RosterKeeper {
   private present = new Set<string>();
 

@@ -1,4 +1,4 @@
-/** The failover watch of a replica: whether the primary is gone, and when to take its place. */
+/** The failover watch of a replica: whether the primary is gone, and when to take over. */
 import type { Logger } from 'pino';
 import { judgePrimary, mergeReports, primaryOf, type FailoverTimes } from '../../engine/computes/policy.js';
 import type { KnownCompute } from '../../engine/computes/types.js';
@@ -23,7 +23,9 @@ export interface WatchOptions {
 export class FailoverWatch {
   private readonly now: () => number;
   private goneSinceMs: number | null = null;
-  /** The voters as they were when the nodes were asked for them, since the primary was found gone. */
+  /**
+   * The voters at the time when the membership was last refreshed, since the primary was found to be gone.
+   */
   private confirmed: string | null = null;
   private isAsking = false;
   private isClosed = false;
@@ -63,7 +65,10 @@ export class FailoverWatch {
       this.promote(`${verdict.primary.name} is gone, its epoch ${verdict.primary.epoch} is followed`);
   };
 
-  /** A primary leaves the nodes that it removes, so they report it gone before a replica has heard of the change. */
+  /**
+   * A primary disconnects from nodes that it removes, so they report it gone before a replica learns of the
+   * change.
+   */
   private confirm(voters: string): void {
     if (this.isAsking) return;
     this.isAsking = true;

@@ -1,4 +1,4 @@
-/** The note that a compute as of a moment leaves when it ends by itself, for `aurora status` to show. */
+/** The file that a point-in-time compute leaves when it ends by itself, for `aurora status` to show. */
 export interface EndNote {
   /** ISO 8601. */
   at: string;

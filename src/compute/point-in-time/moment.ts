@@ -1,4 +1,6 @@
-/** The LSN that a moment stands for, held by a lease from the step on in which a storage node finds it. */
+/**
+ * Resolves a point in time to an LSN. The storage node that finds it takes a lease on it in the same step.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../../engine/lsn.js';
@@ -6,7 +8,7 @@ import type { Moment } from '../../engine/moment.js';
 import { MOMENTS_FEATURE } from '../../net/features.js';
 import type { RunContext } from '../run/context.js';
 
-/** A node may have to read much log to know which place in it a time is. */
+/** A node may have to read a lot of WAL to find the LSN of a time. */
 const ASK_MS = 120_000;
 const RETRY_MS = 100;
 
@@ -20,8 +22,8 @@ export interface FoundMoment {
 }
 
 /**
- * Waits for nodes that have not got there yet, or start again. Throws MOMENT_TOO_OLD, MOMENT_AHEAD, NODE_*;
- * COMPUTE_OLD_STORAGE when no node supports moments.
+ * Waits for nodes that have not reached it yet, or are restarting. Throws MOMENT_TOO_OLD, MOMENT_AHEAD,
+ * NODE_*; COMPUTE_OLD_STORAGE when no node supports point-in-time reads.
  */
 export async function findMoment(
   context: Context,
@@ -40,7 +42,7 @@ export async function findMoment(
 
 /**
  * Asks the nodes in turn: a rebuilt node has less history than the others, and a lagging one lacks the newest
- * log.
+ * WAL.
  */
 async function askNodes(
   { links, features, log }: Context,
@@ -54,23 +56,28 @@ async function askNodes(
     if (!(await features.has(node, MOMENTS_FEATURE))) continue;
     try {
       const found = await node.findMoment({ moment, lease }, ASK_MS);
-      // A query of the past replaces nothing, and scripts that take many need no warning with a right answer.
+      // A point-in-time read overwrites nothing, so scripts that make many get no warning when the answer is
+      // right.
       return {
         ...found,
         clockWarning: await node.clockWarning(moment, { ...found, doubtsOnly: true }, ASK_MS),
       };
     } catch (err) {
       if (isDbError(err, 'MOMENT_AHEAD')) throw err;
-      log.info({ node: node.nodeId, err: errorMessage(err) }, 'asking another node for the moment');
+      log.info({ node: node.nodeId, err: errorMessage(err) }, 'asking another node for the point in time');
       last = isDbError(last) && last.reaction === 'retry' ? last : err;
     }
   }
   throw (
     last ??
-    new DbError('COMPUTE_OLD_STORAGE', 'the storage nodes run a release that knows nothing of past moments', {
-      reaction: 'usage',
-      hint: 'Restart them with this release: aurora storage stop, aurora storage start.',
-    })
+    new DbError(
+      'COMPUTE_OLD_STORAGE',
+      'the storage nodes run a release that does not support point-in-time reads',
+      {
+        reaction: 'usage',
+        hint: 'Restart them with this release: aurora storage stop, aurora storage start.',
+      },
+    )
   );
 }
 
@@ -84,8 +91,7 @@ export function momentText(moment: Moment): string {
   return moment.kind === 'lsn' ? formatLsn(moment.lsn) : String(moment.micros);
 }
 
-/** The name of the lease that holds the history of a compute of the past. */
-
+/** The name of the lease that holds the history of a point-in-time compute. */
 export function pointInTimeLease(compute: string): string {
   return `past ${compute}`;
 }

@@ -1,4 +1,4 @@
-/** The life of a PostgreSQL as of a moment, as the compute daemon handles it. */
+/** A run of a point-in-time compute, as its daemon sees it. */
 import { errorMessage, type DbError } from '../../engine/errors.js';
 import type { PointInTimeConfig } from '../config.js';
 import type { StopMode } from '../postgres/process.js';
@@ -12,15 +12,15 @@ const HURRY_MS = 5000;
 const ERROR_FIRST_MS = 1000;
 
 /**
- * A term of the third kind, beside a writer's and a replica's: it shows the volume as of a
- * moment, keeps that moment's history by a lease, and nothing that it writes leaves its disk.
+ * The third kind of run, besides a primary's and a replica's. It shows the volume as of a point in time, and
+ * keeps that history with a lease. Nothing that it writes leaves its disk.
  */
 export class PointInTimeRun extends PostgresRun {
   private constructor(
     context: RunContext,
     readonly parts: PointInTimeParts,
   ) {
-    super(context, parts.postgres, 'the compute as of a moment');
+    super(context, parts.postgres, 'the point-in-time compute');
   }
 
   /** Throws as startPointInTime. */
@@ -43,7 +43,7 @@ export class PointInTimeRun extends PostgresRun {
     return term;
   }
 
-  /** Ends its sessions in order; `ended` says why. */
+  /** Ends its sessions cleanly. `ended` resolves with the reason. */
   async abandon(reason: DbError): Promise<void> {
     if (this.stopping) return;
     this.context.log.error({ code: reason.code }, reason.message);
@@ -77,7 +77,7 @@ export class PointInTimeRun extends PostgresRun {
     await cache?.close();
     lease.close();
     await agent.close();
-    // Only a help for the next session.
+    // This only speeds up the next session.
     await source
       .close()
       .catch((err: unknown) =>

@@ -1,6 +1,6 @@
 /**
- * The start of a PostgreSQL as of a moment: lease, data directory, settings and source of pages. Its log goes
- * nowhere.
+ * The start of a point-in-time compute: lease, data directory, settings and source of pages. Its WAL is not
+ * shipped.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -40,10 +40,10 @@ import { findMoment, momentOf, pointInTimeLease } from './moment.js';
 
 const ASK_MS = 30_000;
 
-/** The parts of a running compute of the past. */
+/** The parts of a running point-in-time compute. */
 export interface PointInTimeParts {
   dirs: RunDirs;
-  /** The moment. */
+  /** The point in time. */
   lsn: Lsn;
   /** The latest time of a commit up to there, in microseconds since 1970. */
   committedAt: bigint | null;
@@ -60,8 +60,8 @@ export interface PointInTimeParts {
 }
 
 /**
- * Returns when PostgreSQL lets sessions in. `onGone`: storage does not keep that history any
- * more. Throws PAST_GONE, USAGE_MOMENT, NODE_*, COMPUTE_*, and leaves nothing running then.
+ * Returns when PostgreSQL accepts sessions. `onGone` is called when storage no longer keeps that history.
+ * Throws PAST_GONE, USAGE_MOMENT, NODE_*, COMPUTE_*, and then leaves nothing running.
  */
 export async function startPointInTime(
   context: RunContext,
@@ -137,13 +137,13 @@ export async function startPointInTime(
         madeMs,
         totalMs: sinceMs(),
       },
-      'PostgreSQL is ready, as of a moment of the past',
+      'PostgreSQL is ready, as of a point in time',
     );
     return { dirs, lsn, committedAt, clockWarning, point, prepared, lease, source, agent, cache, postgres };
   });
 }
 
-/** Once it runs, a compute in the past needs pages and no log. */
+/** Once it runs, a point-in-time compute needs pages but no WAL. */
 async function holdPages(
   { features }: Pick<RunContext, 'features'>,
   { scratch, session, expiresAt }: PointInTimeConfig,
@@ -189,8 +189,8 @@ async function makeDataDir(
 }
 
 /**
- * The volume as the disk cache sees it. Reading changes no more than hints, so storage has every block of a
- * compute that only reads, as of the moment. A scratch compute's own changes are nowhere else: they stay.
+ * The volume as the disk cache sees it. Reading changes only hint bits, so storage has every block of a
+ * read-only compute. A scratch compute's own changes exist nowhere else, so they are never evicted.
  */
 function cachedPast(reader: ReadRouter, lsn: Lsn, scratch: boolean): CachedVolume {
   const size = (rel: Parameters<CachedVolume['size']>[0]): Promise<number | null> =>
@@ -207,12 +207,11 @@ function cachedPast(reader: ReadRouter, lsn: Lsn, scratch: boolean): CachedVolum
 }
 
 /**
- * PostgreSQL starts its I/O workers one by one before it lets a client in, and our settings have many of them,
- * for scans of storage. So a session starts with one, and the others follow right after.
+ * PostgreSQL starts its I/O workers one by one before it accepts a client, and our settings ask for many, for
+ * scans of storage. So a session starts with one, and the others follow shortly after.
  */
-
 const LINE = '\nio_workers = 1 # until the first question is answered\n';
-/** Delay of the other workers: the first query comes at once, and needs the processors for itself. */
+/** The delay of the other workers: the first query comes at once, and needs the processors. */
 const OTHERS_MS = 500;
 
 async function startWithFewWorkers(dataDir: string): Promise<void> {
@@ -236,34 +235,34 @@ function addOtherWorkers(dataDir: string, postgres: PostgresProcess, onError: (e
 }
 
 /**
- * Settings of both kinds: no standby takes their log, and the compute of a session is reached by its socket
- * alone.
+ * Settings for read-only and scratch computes: no standby streams their WAL, and the compute of a session is
+ * reachable only through its socket.
  */
 function forBoth({ past, host }: ComputeConfig): Record<string, string> {
   return {
     listen_addresses: past?.session ? '' : host,
     synchronous_standby_names: '',
-    // The log before the start is not there to be summarized.
+    // There is no WAL before the start to summarize.
     summarize_wal: 'off',
   };
 }
 
 /**
- * Settings of a hot standby without a primary: it lets readers in at once, and can write nothing, not even a
- * transaction id.
+ * The settings of a hot standby without a primary. It accepts readers at once and can write nothing, not even
+ * a transaction id.
  */
 function readOnlySettings(config: ComputeConfig, dirs: ComputeDirs, room: Room): Record<string, string> {
   return {
     ...standbySettings(config, dirs, { socketDir: config.socketDir, port: config.port }, room),
     ...forBoth(config),
     primary_conninfo: '',
-    // It writes no log.
+    // It writes no WAL.
     wal_buffers: '64kB',
     hot_standby_feedback: 'off',
   };
 }
 
-/** `prepared`: how many prepared transactions PostgreSQL must have room for, or it does not start. */
+/** `prepared` is the number of prepared transactions, which PostgreSQL must allow or it does not start. */
 function scratchSettings(config: ComputeConfig, dirs: ComputeDirs, prepared: number): Record<string, string> {
   return {
     ...postgresSettings(config, dirs),
@@ -272,15 +271,14 @@ function scratchSettings(config: ComputeConfig, dirs: ComputeDirs, prepared: num
   };
 }
 
-/** Pages as of a moment, for as long as the storage nodes keep them. */
-
+/** Pages as of a point in time, for as long as the storage nodes keep them. */
 class PointInTimeSource implements PageSource {
   private readonly volume: VolumeSource;
   private readonly first: FirstReads | null;
 
   /**
-   * `onGone`: the history is not kept any more, so no absent block will ever come. `noteDir`: the folder for
-   * the note of first reads; null: this compute is not a session's.
+   * `onGone` is called when the history is no longer kept, so that no absent block can be fetched. `noteDir`
+   * is the directory for the list of first reads; null unless this is the compute of a session.
    */
   constructor(
     reader: ReadRouter,
@@ -306,7 +304,7 @@ class PointInTimeSource implements PageSource {
     });
   }
 
-  /** Reads something else as of the moment. Throws PAST_GONE, and as `read`. */
+  /** Makes any other point-in-time read. Throws PAST_GONE, and as `read`. */
   async whileKept<T>(read: () => Promise<T>): Promise<T> {
     try {
       return await read();
@@ -330,7 +328,7 @@ class PointInTimeSource implements PageSource {
   putFile(name: string): Promise<void> {
     if (this.scratch) return Promise.resolve();
     return Promise.reject(
-      new DbError('COMPUTE_READ_ONLY', `"${name}" is as of a moment of the past, and cannot be changed`, {
+      new DbError('COMPUTE_READ_ONLY', `"${name}" cannot be changed on a point-in-time compute`, {
         reaction: 'usage',
       }),
     );

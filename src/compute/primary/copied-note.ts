@@ -1,6 +1,6 @@
 /**
- * The note that a cluster's directory was copied while the original stays in use. Its volume is not new, so only this
- * tells the next primary to disable what the copy has inherited (first-start.ts).
+ * The marker file that says that a cluster's directory was copied while the original stays in use. The volume
+ * is not new, so nothing else tells the next primary to disable what the copy has inherited (first-start.ts).
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -10,7 +10,7 @@ export async function noteCopied(file: string): Promise<void> {
   await syncDirectory(path.dirname(file));
 }
 
-/** Durably, so that no later start undoes what the user enables from now on. */
+/** Removes the marker durably, so that no later start disables what the user enables from now on. */
 export async function forgetCopied(file: string): Promise<void> {
   await fs.rm(file, { force: true });
   await syncDirectory(path.dirname(file));

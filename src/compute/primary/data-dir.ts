@@ -82,7 +82,7 @@ export async function prepareDataDir(
   return { dirs, directories, settings, files, slots, raised, edited, resets, afterResets, madeAtMs };
 }
 
-/** Throws away the old data directory and makes one as of the start point. */
+/** Builds a data directory as of the start point. */
 async function makeDataDir(
   context: RunContext,
   dirs: RunDirs,
@@ -116,9 +116,9 @@ async function makeDataDir(
 }
 
 /**
- * PostgreSQL does not start with more prepared transactions than it has room
- * for. The primary that prepared them may have had more than this compute is set
- * to: its own options, or a setting lowered since.
+ * PostgreSQL does not start with more prepared transactions than max_prepared_transactions. The primary that
+ * prepared them may have had a higher limit than this compute: from its own options, or because the setting
+ * was lowered since.
  */
 async function limitForPrepared(
   { install, log }: RunContext,
@@ -134,7 +134,7 @@ async function limitForPrepared(
   const room = Math.max(logged, twoPhase.length);
   log.warn(
     { prepared: twoPhase.length, own, room },
-    `${name} is as on the former primary: it left prepared transactions`,
+    `${name} is raised to the former primary's value, because it left prepared transactions`,
   );
   return { [name]: String(room) };
 }

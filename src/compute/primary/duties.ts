@@ -1,4 +1,4 @@
-/** The part of a primary that serves its replicas, as their beats request. */
+/** What a primary does for its replicas, at the request of their heartbeats. */
 import type { Logger } from 'pino';
 import type { KnownCompute } from '../../engine/computes/types.js';
 import { errorMessage } from '../../engine/errors.js';
@@ -6,14 +6,14 @@ import type { Beacon } from '../failover/beacon.js';
 import type { PrimaryRun } from './run.js';
 import { COMMIT_NOTIFY_REPLICAS_MS } from '../shipping/commits.js';
 
-/** A replica that is silent for longer holds back nothing any more. */
+/** The feedback of a replica that has been silent for longer is ignored. */
 const FEEDBACK_MS = 10_000;
 /** Pause between the end of one checkpoint and the next that replicas ask for. */
 const CHECKPOINT_PAUSE_MS = 1000;
 
 /**
- * A primary's duties to its replicas while a term runs: vacuum leaves the rows that their queries see, and they
- * get checkpoints to begin from.
+ * A running primary's duties to its replicas: VACUUM keeps the rows that their queries can see, and they get
+ * checkpoints to start from.
  */
 export class PrimaryDuties {
   private busy = false;

@@ -15,17 +15,14 @@ import type { StorageLinks } from '../nodes/links.js';
 
 export interface Election {
   core: WriterCore;
-  /** X: end of the last complete record in the donor's log; the first LSN of the new epoch. */
+  /** X: the end of the last complete record in the donor's WAL, and the first LSN of the new epoch. */
   recoveryLsn: Lsn;
-  /**
-   * The running checkpoint at X, from the donor's log: another
-   * node's may have been written by a writer that lost.
-   */
+  /** The running checkpoint at X, from the donor's WAL. Another node's may come from a writer that lost. */
   state: ControlState;
 }
 
 const ATTEMPT_MS = 3000;
-/** Elections lost to newer epochs before this one gives up: another writer is determined to write. */
+/** The number of elections lost to newer epochs before giving up: another writer evidently keeps trying. */
 const CONTENDED_MAX = 10;
 const PAUSE_MS_MAX = 200;
 const GRACE_MS = 200;
@@ -41,7 +38,7 @@ export async function elect(
   initial: QuorumConfig,
   log: Logger,
   timeoutMs: number,
-  /** The compute's name, for which the nodes keep the promise. */
+  /** The compute's name, which the nodes store with the promise. */
   name = '',
 ): Promise<Election> {
   const deadline = performance.now() + timeoutMs;
@@ -59,7 +56,7 @@ export async function elect(
       highestEpoch = Math.max(highestEpoch, status.promisedEpoch);
       return status;
     });
-    // Before any promise, which would fence the volume's own primary.
+    // Checked before asking for a promise, which would fence the volume's own primary.
     for (const status of await enoughAnswers(seen, config.electQuorum, GRACE_MS))
       requireOurMajor(status, 'the volume');
     const core = new WriterCore({ config, writerId, epoch: highestEpoch + 1 });
@@ -78,8 +75,8 @@ export async function elect(
       const learners = core.allProgress().filter((node) => node.learner !== null);
       throw quorumLost(links, config, learners.length);
     }
-    // Two writers that are elected at once would overtake each other for ever in step; nodes that are not ready
-    // need time.
+    // Without a random pause, two writers could overtake each other in lockstep forever. It also gives time
+    // to nodes that are not ready.
     await new Promise((resolve) => setTimeout(resolve, Math.random() * PAUSE_MS_MAX));
   }
   throw new DbError(
@@ -92,8 +89,9 @@ export async function elect(
 }
 
 /**
- * Reads the donor's log end and begins the epoch there; it may have much log to work off for that,
- * so it gets the whole time. Null when no donor is left, or another writer has overtaken us.
+ * Reads the end of the donor's WAL and begins the epoch there. The donor may have a large backlog to apply
+ * first, so it gets the whole timeout. Returns null when no donor is left, or another writer has overtaken
+ * us.
  */
 async function leadFromDonor(
   core: WriterCore,
@@ -111,7 +109,8 @@ async function leadFromDonor(
       const { recordEnd } = await client.logTail(leftMs, core.epoch);
       const state = await client.controlState({ lsn: recordEnd }, timeoutMs);
       const now = core.donor;
-      // A promise that came meanwhile may have named a better donor: then X is to be found there.
+      // A promise that arrived meanwhile may have made another node the donor. X must then be read from that
+      // one.
       if (now?.nodeId !== donor.nodeId || now.scl !== donor.scl) continue;
       core.lead(recordEnd);
       log.info({ epoch: core.epoch, donor: donor.nodeId, lsn: formatLsn(recordEnd) }, 'elected');
@@ -151,7 +150,7 @@ function isOutdated(config: QuorumConfig, links: StorageLinks): boolean {
   return (links.configuration?.generation ?? 0) > config.generation;
 }
 
-/** Waits until enough nodes are connected to be elected at all, or the volume has other members. */
+/** Waits until enough nodes for an election are connected, or the volume's membership has changed. */
 async function enoughNodes(links: StorageLinks, config: QuorumConfig, deadline: number): Promise<void> {
   const enough = (): boolean =>
     isOutdated(config, links) || connectedVoters(links, config) >= config.electQuorum;
@@ -190,7 +189,7 @@ function connectedVoters(links: StorageLinks, config: QuorumConfig): number {
 
 function quorumLost(links: StorageLinks, config: QuorumConfig, learners: number): DbError {
   const rebuilt =
-    learners > 0 ? ` (${learners} of them cannot vote: their log is damaged or being rebuilt)` : '';
+    learners > 0 ? ` (${learners} of them cannot vote: their WAL is damaged or being rebuilt)` : '';
   return new DbError(
     'QUORUM_LOST',
     `not enough storage nodes answer: ${connectedVoters(links, config)} of ${config.voters.length} are connected${rebuilt}, ${config.electQuorum} are needed`,

@@ -1,5 +1,5 @@
 /**
- * The records that a start puts into the log in the name of a PostgreSQL that crashed: the end of transactions
+ * The WAL records that a start writes on behalf of a PostgreSQL that crashed: they abort the transactions
  * that have left files behind (lost-files.ts).
  */
 import type { NewRecord } from '../../engine/control/append.js';
@@ -25,8 +25,8 @@ export interface EndOfCrash {
 }
 
 /**
- * Ends transactions that a crash cut off, if they have left files, and writes another checkpoint behind that.
- * Where it cannot be known the files stay; throws only as VolumeWriter.committed().
+ * Aborts transactions that a crash interrupted, if they have left files, and then writes another checkpoint.
+ * When in doubt, the files stay. Throws only as VolumeWriter.committed().
  */
 export async function endLostTransactions(
   { config, reader, log }: Pick<RunContext, 'config' | 'reader' | 'log'>,

@@ -1,4 +1,4 @@
-/** The beginning of a writer's epoch: its election, and the checkpoint record that comes first in its log. */
+/** The beginning of a writer's epoch: its election, and the checkpoint record that comes first in its WAL. */
 import type { Logger } from 'pino';
 import { isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -23,7 +23,7 @@ export interface BegunEpoch {
   writer: VolumeWriter;
 }
 
-/** The context of a writer, also of one without a PostgreSQL. */
+/** The context of a writer, which need not have a PostgreSQL. */
 interface EpochContext {
   readonly config: Pick<ComputeConfig, 'name' | 'storage' | 'quorum' | 'electTimeoutMs'>;
   readonly links: StorageLinks;
@@ -31,9 +31,9 @@ interface EpochContext {
 }
 
 /**
- * Wins an election and commits the epoch's first record. When the donor dies after it was elected from, with
- * log that no other node has, its epoch could only begin once it is back: the others, if they are enough, elect
- * once more and go on without that log, which was never committed.
+ * Wins an election and commits the epoch's first record. If the donor dies after the election, and has WAL
+ * that no other node has, the epoch could not begin until it is back. So the other nodes, if there are enough
+ * of them, hold another election and continue without that WAL, which was never committed.
  *
  * Throws as elect() and VolumeWriter.committed(), COMPUTE_STOPPED after `stop`, NODE_HISTORY_GONE.
  */
@@ -49,7 +49,8 @@ export async function beginEpoch(
       elect(links, knownQuorum(context), log, config.electTimeoutMs, config.name),
       stop,
     );
-    // Before the first append of this epoch: until then no node can apply, and so give up, anything beyond X.
+    // Taken before the epoch's first append. Until then no node can apply WAL beyond X, so none can discard
+    // the history at X.
     const lease = new LeaseKeeper(`${config.name}, epoch ${core.epoch}`, links, () => recoveryLsn, log);
     onFailure(() => lease.close());
     await untilStopped(lease.take(), stop);

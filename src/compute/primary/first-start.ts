@@ -23,15 +23,16 @@ import type { EndOfCrash } from './end-of-crash.js';
 import type { BegunEpoch } from './epoch.js';
 import { writeOn } from './write-on.js';
 
-/** More WAL than the images of pg_subscription can take: it has about 40 rows on a page. */
+/** More WAL than the page images of pg_subscription can fill: it has about 40 rows per page. */
 const UNUSED_BYTES_MAX = 8 * 1024 * 1024;
 const PIECE_BYTES = 64 * 1024;
 
 type Context = Pick<RunContext, 'config' | 'secret' | 'links' | 'reader' | 'log'>;
 
 /**
- * Disables the subscriptions and jobs of an unused volume, or of a copied directory, and writes another checkpoint
- * behind that. `frame` is as of the epoch's start point. Throws NODE_NONE_READABLE, and as VolumeWriter.committed().
+ * Disables the subscriptions and jobs of an unused volume, or of a copied directory, and then writes another
+ * checkpoint. `frame` is as of the epoch's start point. Throws NODE_NONE_READABLE, and as
+ * VolumeWriter.committed().
  */
 export async function disableInherited(
   context: Context,
@@ -60,7 +61,7 @@ function ownWalBegin(history: EpochHistory): Lsn {
   return history.find(({ epoch }) => epoch > 0)!.startLsn;
 }
 
-/** Whether the volume's own WAL, up to this epoch, shows no work of a PostgreSQL. */
+/** Whether the volume's own WAL, up to this epoch, has no record written by a PostgreSQL. */
 async function isUnused(
   { links }: Context,
   { core, writer, state, recoveryLsn: end }: BegunEpoch,

@@ -1,8 +1,8 @@
 /**
- * Free space maps after a crash. Freed space that PostgreSQL had not written to its maps was lost with its
- * memory. Its own recovery finds that again by replaying the log; here the log says which pages were pruned,
- * and a few of them say how much room that made. As everything in these maps it may be wrong: a backend that
- * tries a page in vain corrects it.
+ * Free space maps after a crash. Space that PostgreSQL had freed but not yet written to its maps is
+ * forgotten. Its own crash recovery would find that space again by replaying the WAL. Here the WAL tells
+ * which pages were pruned, and a sample of them tells how much space that freed. Like everything in these
+ * maps, the result may be wrong: a backend that finds a page full corrects its entry.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -28,12 +28,9 @@ import type { VolumeContents } from '../run/data-dir.js';
 import type { BegunEpoch } from './epoch.js';
 import type { ReadLog } from './start-point.js';
 
-/** A start waits no longer for this. */
+/** The longest that a start waits for this. */
 const PAGES_MS_MAX = 600;
-/**
- * Pages read for the blocks of one map page; the others
- * are taken to have as much room as the median of these.
- */
+/** The number of pages read per map page. The others are assumed to have the median free space of these. */
 const SAMPLES = 32;
 
 export interface NewDataDir {
@@ -53,9 +50,9 @@ export interface WrittenBlocks {
 }
 
 /**
- * Writes the room on these blocks into the free space maps of a data directory, on which no PostgreSQL runs
- * yet. Returns the blocks that it wrote, which the volume does not have. Throws NODE_NONE_READABLE, and the
- * file system's errors.
+ * Records the free space of these blocks in the free space maps of a data directory on which PostgreSQL is
+ * not running yet. Returns the blocks that it wrote, which the volume does not have. Throws
+ * NODE_NONE_READABLE, and the file system's errors.
  */
 export async function mapFreedSpace(dir: NewDataDir, freed: FreedBlocks): Promise<WrittenBlocks[]> {
   if (freed.size === 0) return [];
@@ -63,7 +60,7 @@ export async function mapFreedSpace(dir: NewDataDir, freed: FreedBlocks): Promis
   const files = new RemoteFiles(dir.dirs.data, dir.dirs.maps, dir.owner);
   const deadline = performance.now() + PAGES_MS_MAX;
   const written: WrittenBlocks[] = [];
-  // Where there is most to gain first: time may not allow for all.
+  // The largest gains come first, because there may not be time for all.
   for (const [key, blocks] of [...freed].sort(([, a], [, b]) => b.size - a.size)) {
     const rel = sizes.get(key);
     const nblocks = rel?.[ForkNumber.main] ?? 0;
@@ -84,7 +81,7 @@ export async function mapFreedSpace(dir: NewDataDir, freed: FreedBlocks): Promis
 
 type Sizes = Partial<Record<number, number>> & RelFileLocator;
 
-/** Blocks of each fork, by relationKey(); of those relations that there still are. */
+/** Returns the number of blocks in each fork, by relationKey(), for the relations that still exist. */
 async function sizesOf(
   { contents }: NewDataDir,
   relations: readonly RelFileLocator[],
@@ -121,7 +118,7 @@ function byMapPage(blocks: number[]): number[][] {
   return groups;
 }
 
-/** Categories of the blocks, of which only some are read. */
+/** Returns the free space categories of the blocks, reading only a sample. */
 async function roomOn(
   { reader, lsn }: NewDataDir,
   rel: RelFileLocator,
@@ -206,7 +203,7 @@ class SpaceMap {
   }
 }
 
-// The search of the newest log for pruned heap pages, which PostgreSQL's own recovery would enter in its free
+// The search of the newest WAL for pruned heap pages, which PostgreSQL's own recovery would enter in its free
 // space maps.
 
 const STATUS_MS = 3000;
@@ -214,8 +211,8 @@ const STATUS_MS = 3000;
 const LOG_BYTES_MAX = 64 * 1024 * 1024;
 const LOG_CPU_MS_MAX = 200;
 /**
- * Log that is searched even when the start waits for it: the space that was freed last is the most likely to be
- * missed.
+ * This much WAL is searched even if the start has to wait for it, because the space that was freed last is
+ * the most likely to be missing from the maps.
  */
 const LOG_BYTES_SURE = 8 * 1024 * 1024;
 /** Longest time without yielding to the event loop. */
@@ -241,7 +238,7 @@ function relationOf(key: string): RelFileLocator {
 }
 
 /**
- * Finds the freed blocks of a PostgreSQL that crashed and left its log up to `recoveryLsn`. `enough` ends the
+ * Finds the blocks freed by a PostgreSQL that crashed with its WAL ending at `recoveryLsn`. `enough` ends the
  * search early. Never throws.
  */
 export async function freedBeforeCrash(
@@ -255,12 +252,12 @@ export async function freedBeforeCrash(
     const start = lsn(Math.max(0, ...statuses.map(({ logStart }) => logStart)));
     return await freedBlocks({ start, end: recoveryLsn, segmentSize: state.segmentSize, read }, log, enough);
   } catch (err) {
-    log.warn({ err: errorMessage(err) }, 'freed space is not searched for in the log');
+    log.warn({ err: errorMessage(err) }, 'could not search the WAL for freed space');
     return new Map();
   }
 }
 
-/** Never throws: where the log cannot be read the search ends. */
+/** Never throws: the search ends where the WAL cannot be read. */
 async function freedBlocks(
   part: LogPart,
   log: Pick<Logger, 'info'>,
@@ -294,7 +291,7 @@ async function freedBlocks(
       usage = process.cpuUsage();
     }
   } catch (err) {
-    log.info({ err: errorMessage(err) }, 'freed space is not searched for further back in the log');
+    log.info({ err: errorMessage(err) }, 'could not search older WAL for freed space');
   }
   return found;
 }

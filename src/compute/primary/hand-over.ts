@@ -1,6 +1,6 @@
 /**
- * The records that a clean stop puts behind PostgreSQL's last record, its shutdown checkpoint: sequences and
- * files that it wrote at its end, for the next data directory.
+ * The records that a clean stop appends after PostgreSQL's shutdown checkpoint: the sequences and files that
+ * PostgreSQL wrote while shutting down, for the next data directory.
  */
 import { existsSync, promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -22,13 +22,14 @@ import type { RunParts } from './start.js';
 import { KEPT_FILES, STATISTICS_FILE } from '../files/volume-files.js';
 
 const HAND_OVER_MS = 10_000;
-/** Log that no quorum holds yet, at most, before more is read. */
+/** The most uncommitted WAL that may be outstanding before more is read. */
 const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
- * Appends the last states of the replication slots and sequences, blocks that PostgreSQL does not log and the files
- * that extensions have left, then PostgreSQL's statistics: they are only true while they are the log's last
- * record. Throws COMPUTE_LOG_CUT when the log does not end with PostgreSQL's last record, EPOCH_FENCED, QUORUM_LOST.
+ * Appends the final states of replication slots and sequences, blocks that PostgreSQL does not log, and the
+ * files that extensions have left. PostgreSQL's statistics come last, because they are valid only while they
+ * are the WAL's last record. Throws COMPUTE_LOG_CUT if the WAL does not end with PostgreSQL's last record,
+ * EPOCH_FENCED, QUORUM_LOST.
  */
 export async function handOver(
   {
@@ -47,7 +48,7 @@ export async function handOver(
   if (start !== control.checkpointLsn || end !== writer.endLsn) {
     throw new DbError(
       'COMPUTE_LOG_CUT',
-      `the log ends at ${formatLsn(writer.endLsn)} without PostgreSQL's last record at ${formatLsn(control.checkpointLsn)}`,
+      `the WAL ends at ${formatLsn(writer.endLsn)} without PostgreSQL's last record at ${formatLsn(control.checkpointLsn)}`,
       { reaction: 'retry' },
     );
   }

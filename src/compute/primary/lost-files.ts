@@ -1,11 +1,11 @@
 /**
- * Files of transactions that a crash ended: a table that was being made, a database that was half copied. No
- * catalog refers to them. PostgreSQL leaves them on the disk for an administrator to delete by hand; here they
- * would come into every new data directory, so a start ends these transactions as PostgreSQL ends one that
- * fails: with an ABORT record that drops their files.
+ * Files orphaned by a crash, such as a table that was being created or a half-copied database. No catalog
+ * refers to them. PostgreSQL leaves them on disk for an administrator to delete. Here they would appear in
+ * every new data directory, so a start ends their transactions as PostgreSQL ends a failed one: with an ABORT
+ * record that drops the files.
  *
- * A file is only dropped on evidence: there is a row of pg_class (or pg_database) that names it, and each such
- * row was written by a transaction that has neither committed nor been prepared.
+ * A file is dropped only on evidence: a row of pg_class (or pg_database) refers to it, and every such row was
+ * written by a transaction that has neither committed nor been prepared.
  */
 import { parseRelmap, parseTwoPhaseState, xidPrecedes } from '../../engine/control/index.js';
 import { DbError } from '../../engine/errors.js';
@@ -40,21 +40,21 @@ const FIRST_NORMAL_OID = 16384;
 const SEARCH_MS_MAX = 1000;
 const NEWEST_FILES = 4096;
 /**
- * The search ends after this many files in a row of transactions that ended: earlier files are older than all
- * that were running.
+ * The search ends after this many consecutive files of finished transactions: earlier files are then taken to
+ * be older than any transaction that was running.
  */
 const SETTLED_IN_A_ROW = 200;
 const AT_ONCE = 50;
 
 export interface LostFiles {
-  /** By the transaction that made them. */
+  /** Grouped by the transaction that created them. */
   readonly relations: ReadonlyMap<number, readonly RelFileLocator[]>;
   readonly databases: readonly { readonly dbOid: number; readonly spcOids: readonly number[] }[];
 }
 
 /**
- * `oldestXid`: of older transactions no state is kept. Throws the errors of storage nodes, and errors of
- * damaged catalogs.
+ * No status is kept for transactions older than `oldestXid`. Throws the errors of storage nodes, and errors
+ * for damaged catalogs.
  */
 export async function findLostFiles(
   reader: ReadRouter,
@@ -125,7 +125,7 @@ class Search {
     this.prepared = new Set(states.flatMap(({ xid, subxacts }) => [xid, ...subxacts]));
   }
 
-  /** The transaction that made it and never ended; null when there is none such. */
+  /** Returns the unfinished transaction that created the database; null if there is none. */
   async makerOfDatabase(dbOid: number): Promise<number | null> {
     const index = this.catalogs.index(GLOBAL_TABLESPACE, 0, PG_DATABASE, PG_DATABASE_OID_INDEX);
     return this.neverEnded(await this.catalogs.rows(index, [dbOid]));
@@ -136,7 +136,7 @@ class Search {
       this.classes.get(dbOid) ??
       this.catalogs.index(DEFAULT_TABLESPACE, dbOid, PG_CLASS, PG_CLASS_TBLSPC_RELFILENODE_INDEX);
     this.classes.set(dbOid, index);
-    // A relation in the tablespace of its database says 0.
+    // A relation in its database's default tablespace has reltablespace 0.
     const [own, inDefault] = await Promise.all([
       this.catalogs.rows(index, [spcOid, relNumber]),
       this.catalogs.rows(index, [0, relNumber]),
@@ -173,7 +173,7 @@ class Search {
 // Rows of system catalogs, found through their B-tree indexes in pages from storage: they are needed before
 // PostgreSQL runs.
 
-/** Higher than any index of a catalog. */
+/** More levels than any catalog index has. */
 const DEPTH_MAX = 20;
 
 /** A catalog and an index of it whose columns are all oids. */
@@ -190,7 +190,7 @@ interface RowOrigin {
 
 class CatalogRows {
   private readonly pages = new Map<string, Promise<Buffer>>();
-  /** Taken apart once: one lookup after the other goes through the same few. */
+  /** Each page is parsed once, because successive lookups go through the same few. */
   private readonly indexPages = new Map<string, Promise<BtreePageInfo>>();
 
   constructor(
@@ -200,8 +200,8 @@ class CatalogRows {
   ) {}
 
   /**
-   * The files of a catalog and its index, by their oids, in a
-   * database; 0 for catalogs that all share. Throws RELMAP_BAD.
+   * Finds the files of a catalog and its index by their oids. The database is 0 for shared catalogs. Throws
+   * RELMAP_BAD.
    */
   index(spcOid: number, dbOid: number, heap: number, index: number): CatalogIndex {
     const map = this.manifest.relmaps.find((m) => m.dbOid === dbOid);
@@ -215,8 +215,8 @@ class CatalogRows {
   }
 
   /**
-   * All versions of the rows with this key that are still there;
-   * null in the place of one that was replaced by a later one.
+   * Returns all remaining versions of the rows with this key, with null for one that a later version
+   * replaced.
    */
   async rows(of: CatalogIndex, key: readonly number[]): Promise<(RowOrigin | null)[]> {
     const rows: (RowOrigin | null)[] = [];
@@ -250,7 +250,7 @@ class CatalogRows {
     }
   }
 
-  /** The page, or one to its right: a split may not be known further up yet. */
+  /** Returns the page, or one to its right: a split may not have reached the parent yet. */
   private async pageFor(
     index: RelFileLocator,
     blkno: number,

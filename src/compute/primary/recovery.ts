@@ -26,9 +26,9 @@ export interface Beginning extends EndOfCrash {
   readonly freed: Promise<FreedBlocks>;
   /** Ends the search for freed blocks soon. */
   readonly freedIsEnough: () => void;
-  /** The last stop was clean, so PostgreSQL's statistics are still true. */
+  /** The last stop was clean, so PostgreSQL's statistics are still valid. */
   readonly isClean: boolean;
-  /** Null: the first start of a branch. No standby has followed its log, so none asks for log before X. */
+  /** Null at the first start of a branch. No standby has followed its WAL, so none asks for WAL before X. */
   readonly earlyLog: EarlyLog | null;
 }
 
@@ -62,18 +62,19 @@ export async function recover(
 }
 
 /**
- * Finds where PostgreSQL begins: at the epoch's first checkpoint, or at another one behind the records that disable
- * a new copy's subscriptions, or end what a crash cut off. Throws as endLostTransactions(), NODE_BEHIND.
+ * Finds where PostgreSQL starts: at the epoch's first checkpoint, or at a later one that follows the records
+ * which disable a new copy's subscriptions or abort the transactions that a crash interrupted. Throws as
+ * endLostTransactions(), NODE_BEHIND.
  */
 async function whereToBegin(context: RunContext, epoch: BegunEpoch): Promise<Beginning> {
   const { config, links } = context;
   const { core, state, recoveryLsn, point, writer } = epoch;
   const { lsn } = point;
   const fromNodes: ReadLog = (begin, end) => writer.readLog(begin, end);
-  // A branch's first start does not wait for the space that its parent freed since the last checkpoint: a
-  // VACUUM finds it.
+  // A branch's first start does not search for the space that its parent freed since the last checkpoint. A
+  // later VACUUM finds it.
   const isFirst = config.ofBranch && core.epoch === 1;
-  // Up to a whole segment: it comes while a node lists the rest.
+  // This may be a whole segment, so it is fetched while a node lists the volume's contents.
   const earlyLog = isFirst ? null : new EarlyLog(fromNodes, recoveryLsn, state.segmentSize);
   const enough = new AbortController();
   const freedIsEnough = (): void => enough.abort();
@@ -91,7 +92,7 @@ async function whereToBegin(context: RunContext, epoch: BegunEpoch): Promise<Beg
     if (begin.point !== point) await anyApplied(links, begin.point.lsn, config.electTimeoutMs);
     return read(context, begin.point.lsn);
   };
-  // Files that transactions of its parent have left, a later start of the branch finds.
+  // A later start removes files orphaned by the parent's transactions.
   if (!isClean && state.lastRecordLsn !== 0 && !isFirst)
     begin = await endLostTransactions(
       context,
@@ -102,7 +103,7 @@ async function whereToBegin(context: RunContext, epoch: BegunEpoch): Promise<Beg
   return { ...begin, contents: current, isClean, earlyLog, freed, freedIsEnough };
 }
 
-/** Logs the slots as this start has found them, so that storage stops holding log for those that are gone. */
+/** Logs the slots as this start has found them, so that storage stops keeping WAL for those that are gone. */
 async function afterSlots(
   context: RunContext,
   { writer }: BegunEpoch,

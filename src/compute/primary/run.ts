@@ -1,4 +1,4 @@
-/** The term of a writer as the compute daemon handles it: start, reload, stop, and a sudden end. */
+/** A run of a primary, as the compute daemon sees it: start, reload, stop, and a sudden end. */
 import { errorMessage, type DbError } from '../../engine/errors.js';
 import { handOver } from './hand-over.js';
 import { PostgresRun } from '../run/postgres-run.js';
@@ -9,14 +9,14 @@ import type { RunContext } from '../run/context.js';
 
 /** Timeout for storing changed settings files before a stop: without a write quorum they cannot be stored. */
 const STORE_SETTINGS_MS = 10_000;
-/** A fast stop becomes an immediate one when the write quorum has taken no WAL for this long. */
+/** A fast stop becomes an immediate one when the write quorum has accepted no WAL for this long. */
 const NO_QUORUM_MS = 15_000;
 const QUORUM_CHECK_MS = 500;
 
 /**
- * One term of a writer: an epoch, a data directory made from storage at the epoch's
- * start, a PostgreSQL on it, its WAL shipped. It ends with PostgreSQL: by a stop,
- * by a crash (the next term starts from storage again), or fenced by a newer epoch.
+ * One run of a primary: an epoch, a data directory built from storage as of the epoch's start, a PostgreSQL
+ * on it, and the shipping of its WAL. It ends with a stop, with a crash (the next run starts from storage
+ * again), or when a newer epoch fences it.
  */
 export class PrimaryRun extends PostgresRun {
   /** Fires with the first immediate stop: from then on nothing waits for storage. */
@@ -26,15 +26,15 @@ export class PrimaryRun extends PostgresRun {
     context: RunContext,
     readonly parts: RunParts,
   ) {
-    super(context, parts.postgres, 'the term');
+    super(context, parts.postgres, 'the primary');
     if (parts.writer.fencedBy) void this.abandon(parts.writer.fencedBy);
     else parts.writer.once('fenced', (err) => void this.abandon(err));
   }
 
-  /** `stop` ends the start. Throws as startPrimaryRun. */
+  /** `stop` cancels the start. Throws as startPrimaryRun. */
   static async start(context: RunContext, stop?: AbortSignal): Promise<PrimaryRun> {
     let term: PrimaryRun | null = null;
-    // A PostgreSQL that is stopping takes no connections any more, so its waiting commits would never end.
+    // A PostgreSQL that is shutting down refuses a new stream, so its waiting commits would never finish.
     const onStreamLost = (err: DbError): void => {
       if (term?.stopping) term.hurry(err.message);
       else void term?.abandon(err);
@@ -50,7 +50,9 @@ export class PrimaryRun extends PostgresRun {
     return super.stop(mode).finally(() => clearInterval(quorumCheck));
   }
 
-  /** Commits that wait and the shutdown checkpoint need a write quorum. Those that were answered are safe without. */
+  /**
+   * Waiting commits and the shutdown checkpoint need a write quorum. Acknowledged commits are already safe.
+   */
   private hurryWithoutQuorum(): NodeJS.Timeout {
     const sinceMs = performance.now();
     return setInterval(() => {
@@ -95,7 +97,7 @@ export class PrimaryRun extends PostgresRun {
         await cache?.close();
         await postgres.stop(mode, () => shipper.senderPid);
       } else await postgres.kill();
-      // Only of use at the end of a log that is whole.
+      // These records are only useful at the end of a complete WAL.
       if (!signal.aborted)
         await attempt(
           handOver(this.parts, this.context.secret, log),
@@ -107,7 +109,9 @@ export class PrimaryRun extends PostgresRun {
     }
   }
 
-  /** Ends PostgreSQL at once: fenced, or cut off from the log. Nothing that it says from now on is true. */
+  /**
+   * Kills a PostgreSQL that is fenced, or whose WAL can no longer be shipped: its answers cannot be trusted.
+   */
   async abandon(reason: DbError): Promise<void> {
     this.context.log.error({ code: reason.code }, reason.message);
     this.immediate.abort();

@@ -1,6 +1,6 @@
 /**
- * The exact values of sequences, for a clean stop. PostgreSQL logs a sequence up to 32 values ahead, and after a
- * shutdown relies on the file for the true value. Here the next start has only what the WAL says.
+ * The exact values of sequences, for a clean stop. PostgreSQL logs a sequence up to 32 values ahead, and
+ * after a shutdown relies on its file for the exact value. Here the next start has only the WAL.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';

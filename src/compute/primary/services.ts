@@ -25,7 +25,7 @@ import { knownQuorum, type RunContext } from '../run/context.js';
 import type { PreparedDataDir } from './data-dir.js';
 import type { Beginning, Recovery } from './recovery.js';
 
-/** Up to this many times the wanted lag only bulk loads are slowed; beyond it, all writers are. */
+/** Up to this many times the target lag only bulk loads are throttled; beyond it, all writers are. */
 const STREAM_LAG_FACTOR = 4;
 
 /** The services that PostgreSQL needs from its first moment. */
@@ -139,7 +139,7 @@ export async function startServer(
   );
   onFailure(() => shipper.close());
   await untilStopped(shipper.start(state.systemIdentifier), stop);
-  // The writer may have been fenced before the term had a listener.
+  // The writer may have been fenced before the run had a listener.
   if (writer.fencedBy) throw writer.fencedBy;
   await untilStopped(files.start(contents.frame.files, edited), stop);
   blocks.start();
@@ -161,8 +161,7 @@ function slotSource(slots: SlotKeeper, oldLog: OldLog): SlotSource {
 }
 
 /**
- * Puts the space that was freed before a crash into the free space maps. Without it tables grow, but nothing is
- * wrong.
+ * Enters the space that was freed before a crash in the free space maps. A failure only makes tables grow.
  */
 async function restoreSpaceMaps(
   { install, reader, log }: RunContext,

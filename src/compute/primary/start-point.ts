@@ -1,4 +1,4 @@
-/** The shutdown checkpoint that a primary's PostgreSQL starts from, made by the daemon. */
+/** The shutdown checkpoint that a primary's PostgreSQL starts from, which the daemon writes. */
 import {
   buildControlFile,
   encodeCheckpoint,
@@ -16,8 +16,8 @@ import { STATISTICS_FILE } from '../files/volume-files.js';
 import type { WalSegment } from '../run/data-dir.js';
 
 /**
- * Where and from what a PostgreSQL is started: a shutdown checkpoint
- * of our own making at X, as if it had been stopped there.
+ * The point that PostgreSQL starts from: a synthetic shutdown checkpoint at X, as if it had been stopped
+ * there.
  */
 export interface StartPoint {
   readonly state: ControlState;
@@ -29,8 +29,8 @@ export interface StartPoint {
 }
 
 /**
- * Writes the checkpoint that a PostgreSQL stopped cleanly at X
- * would have written; transactions in flight at X never happened.
+ * Builds the checkpoint that a clean shutdown at X would have written. Transactions in progress at X are
+ * lost.
  */
 export function makeStartPoint(state: ControlState, recoveryLsn: Lsn, timeSeconds: number): StartPoint {
   const { segmentSize } = state;
@@ -52,20 +52,21 @@ export function makeStartPoint(state: ControlState, recoveryLsn: Lsn, timeSecond
   return { state, checkpoint: placed, lsn: placed.endLsn, controlFile };
 }
 
-/** Reads the log [begin, end). */
+/** Reads the WAL in [begin, end). */
 export type ReadLog = (begin: Lsn, end: Lsn) => Promise<Buffer>;
 
-/** Small enough to come in one answer, which is then used as it is. */
+/** Small enough to arrive in one response, whose buffer is then used without copying. */
 const PIECE_BYTES = 1024 * 1024;
 
 /**
- * The log that a start needs, from where the segment begins that is written on after X. It is read at once, while the
- * caller waits for something else, and stays in pieces: in fresh memory a copy of it takes as long as to read it.
+ * The WAL that a start needs, from the beginning of the segment in which writing continues after X. Reading
+ * begins at once, while the caller waits for something else. It stays in pieces, because copying it into
+ * fresh memory takes as long as reading it.
  */
 export class EarlyLog {
   private readonly pieces: Promise<readonly Buffer[]>;
 
-  /** When `end`, which is X, is the end of a segment, the log goes on in the next one. */
+  /** If `end`, which is X, is the end of a segment, the WAL continues in the next one. */
   constructor(
     private readonly readLog: ReadLog,
     private readonly end: Lsn,
@@ -75,7 +76,7 @@ export class EarlyLog {
     this.pieces.catch(() => undefined); // readers get the error
   }
 
-  /** Reads [begin, end) of any part of the log. */
+  /** Reads [begin, end) from any part of the WAL. */
   readonly read = async (begin: Lsn, end: Lsn): Promise<Buffer> => {
     const first = this.segmentStart(this.end);
     if (begin < first || end > this.end) return this.readLog(begin, end);
@@ -90,7 +91,8 @@ export class EarlyLog {
   };
 
   /**
-   * Reads all up to `end`, which is X or later, from the beginning of the segment that is written on after it.
+   * Reads up to `end`, which is X or later, from the beginning of the segment in which writing then
+   * continues.
    */
   async segmentUpTo(end: Lsn): Promise<{ begin: Lsn; pieces: readonly Buffer[] }> {
     const begin = this.segmentStart(end);
@@ -111,8 +113,8 @@ export class EarlyLog {
 }
 
 /**
- * The WAL segments in which PostgreSQL goes on: the real log up to X, then
- * the checkpoint record, which may begin in one segment and end in the next.
+ * Returns the WAL segments in which PostgreSQL continues: the real WAL up to X, then the checkpoint record,
+ * which may begin in one segment and end in the next.
  */
 export async function startSegments(
   log: EarlyLog,
@@ -135,10 +137,7 @@ export async function startSegments(
   return segments;
 }
 
-/**
- * Whether the log's last record is the statistics that a
- * clean stop handed over: only then are they true at X.
- */
+/** Whether the WAL's last record is the statistics that a clean stop saved. Only then are they valid at X. */
 export async function endsWithStatistics(
   readLog: ReadLog,
   state: ControlState,

@@ -1,8 +1,8 @@
 /**
- * Blocks that PostgreSQL changes without logging it, on their way into the volume: free space maps, without
- * which tables grow after each start, and init forks that some extensions' index types fill. PostgreSQL writes
- * them to its files at checkpoints, mostly; the page-in library notes each write (pagein/PROTOCOL.md), and the
- * written blocks go into the log as messages for storage (engine/pages/effects/blocks.ts).
+ * Stores in the volume the blocks that PostgreSQL changes without logging them: free space maps, without
+ * which tables grow after each start, and the init forks of some extensions' index types. PostgreSQL writes
+ * them to its files mostly at checkpoints. The page-in library records each write (pagein/PROTOCOL.md), and
+ * the written blocks go into the WAL as messages for storage (engine/pages/effects/blocks.ts).
  */
 import { chownSync, linkSync, promises as fs, renameSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -25,7 +25,7 @@ import { parseDataPath } from '../pagein/page-path.js';
 import type { FileOwner } from '../pagein/files.js';
 import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';
 
-/** How often the notes are checked. */
+/** How often the list of writes is checked. */
 const CHECK_MS = 1000;
 /** Longest wait for more writes: a checkpoint may write for minutes. */
 const GATHER_MS = 10_000;
@@ -37,7 +37,7 @@ export interface UnloggedBlocksOptions extends SessionServer {
   owner: FileOwner | null;
   secret: Buffer;
   log: Logger;
-  /** Whether all members of the volume know such messages: while one does not, none is written. */
+  /** Whether all members of the volume support such messages. None is written until they all do. */
   use: FeatureUse;
 }
 
@@ -48,7 +48,7 @@ interface Message {
 }
 
 export class UnloggedBlocks {
-  /** By file: blocks that were written since they were put into the log. */
+  /** By file, the blocks that were written since they were last logged. */
   private readonly written = new Map<string, Set<number>>();
   /** The files of all sequences that PostgreSQL has written. */
   private readonly sequences = new Set<string>();
@@ -66,14 +66,14 @@ export class UnloggedBlocks {
     this.sessions = new VolumeSessions(options);
   }
 
-  /** To be called before PostgreSQL starts: from then on writes are noted. */
+  /** Must be called before PostgreSQL starts. From then on, writes are recorded. */
   static create(options: UnloggedBlocksOptions): UnloggedBlocks {
     const blocks = new UnloggedBlocks(options);
     blocks.newNotes(blocks.notes);
     return blocks;
   }
 
-  /** Blocks that were written to a file without a note. */
+  /** Adds blocks whose write the library has not recorded. */
   add(file: string, numbers: Iterable<number>): void {
     const known = this.written.get(file) ?? new Set<number>();
     for (const number of numbers) known.add(number);
@@ -85,7 +85,7 @@ export class UnloggedBlocks {
     this.stopChecks = everyTick(CHECK_MS, () => this.check());
   }
 
-  /** Nothing more goes into PostgreSQL's log. Safe to repeat. */
+  /** Stops writing to PostgreSQL's WAL. Safe to repeat. */
   async close(): Promise<void> {
     this.stopChecks?.();
     this.stopChecks = null;
@@ -94,8 +94,8 @@ export class UnloggedBlocks {
   }
 
   /**
-   * Yields the written blocks that are not in the log yet, as messages. Each counts as logged when the next one
-   * is asked for; a block that goes on changing comes again.
+   * Yields the written blocks that are not in the WAL yet, as messages. Each counts as logged when the next
+   * one is requested. A block that keeps changing is yielded again.
    */
   async *messages(): AsyncGenerator<Message> {
     await this.takeNotes();
@@ -122,7 +122,7 @@ export class UnloggedBlocks {
     }
   }
 
-  /** Lists the files of the sequences that were written in this term. PostgreSQL must have ended. */
+  /** Lists the files of the sequences that were written in this run. PostgreSQL must have exited. */
   async writtenSequences(): Promise<ReadonlySet<string>> {
     await this.takeNotes();
     return this.sequences;
@@ -178,7 +178,7 @@ export class UnloggedBlocks {
     return taken;
   }
 
-  /** Blocks as they are now; those of a file that is gone, or has become shorter, are not. */
+  /** Reads the blocks as they are now, omitting those of a file that has been removed or truncated. */
   private async read(file: string, numbers: readonly number[]): Promise<UnloggedBlock[]> {
     const contents = parseDataPath(file);
     if (contents.kind !== 'relation') return [];
@@ -198,7 +198,7 @@ export class UnloggedBlocks {
     return blocks;
   }
 
-  /** Puts an empty file in the place of the notes, in one step, and reads them. */
+  /** Atomically replaces the list of writes with an empty file, and reads it. */
   private async takeNotes(): Promise<void> {
     if (statSync(this.notes).size === 0) return;
     const [taken, next] = [`${this.notes}.taken`, `${this.notes}.next`];
@@ -211,7 +211,7 @@ export class UnloggedBlocks {
     for (const line of lines) {
       const [file, first, count] = line.split(' ');
       if (!file || count === undefined) continue;
-      // Of main forks, only sequences are noted.
+      // Of main forks, only those of sequences are recorded.
       if (/\/\d+$/.test(file)) this.sequences.add(file);
       else
         this.add(
@@ -238,14 +238,14 @@ async function openIfThere(file: string): Promise<fs.FileHandle | null> {
 }
 
 /**
- * Features of storage nodes that the volume's log has used; a file of the volume lists them. All members had
- * such a feature then, so a member that is away since the compute's start need not report it again.
+ * The features of storage nodes that the volume's WAL has used, as listed in a file of the volume. All
+ * members had such a feature at that time, so a member that has been away since the compute's start need not
+ * report it again.
  */
-
 export class FeatureUse {
   private readonly used: Set<Feature>;
 
-  /** `files`: the volume's. */
+  /** `files` are the volume's files. */
   constructor(
     files: DataDirManifest['files'],
     private readonly feature: Feature,
@@ -255,20 +255,20 @@ export class FeatureUse {
     this.used = new Set(text.split('\n').filter((name) => name !== ''));
   }
 
-  /** Members for whose sake the feature must not be used now. */
+  /** Lists the members that prevent the use of the feature for now. */
   lacking(): Promise<string[]> {
     return this.used.has(this.feature)
       ? this.members.refusing(this.feature)
       : this.members.lacking(this.feature);
   }
 
-  /** Returns the content that the volume's file needs before the first use; null when it has it. */
+  /** Returns the content that the volume's file needs before the first use; null if it has it already. */
   news(): Buffer | null {
     if (this.used.has(this.feature)) return null;
     return Buffer.from([...this.used, this.feature].map((name) => `${name}\n`).join(''));
   }
 
-  /** Notes that the log has the content of news(). */
+  /** Records that the WAL has the content of news(). */
   noted(): void {
     this.used.add(this.feature);
   }

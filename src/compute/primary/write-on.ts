@@ -1,5 +1,5 @@
 /**
- * The log that the daemon writes before PostgreSQL starts: records of our own at the beginning of an epoch, and
+ * The WAL that the daemon writes before PostgreSQL starts: its own records at the beginning of an epoch, and
  * bare WAL segments.
  */
 import { chownSync, closeSync, ftruncateSync, openSync, writeFileSync, writeSync } from 'node:fs';
@@ -16,7 +16,7 @@ import type { RunAs } from '../postgres/install.js';
 import type { BegunEpoch } from './epoch.js';
 import { makeStartPoint, type StartPoint } from './start-point.js';
 
-/** An epoch in which nothing is written yet but its first checkpoint. */
+/** An epoch that contains only its first checkpoint so far. */
 export type Beginning = Pick<BegunEpoch, 'writer' | 'state' | 'point' | 'recoveryLsn'>;
 
 /** Appends the records, the switch to `timeline` if one is given, and another checkpoint; the caller waits until that is committed. */
@@ -45,10 +45,10 @@ const SUMMARY_MAGIC = 0x652b137b;
 const EMPTY_SUMMARY_BYTES = 28;
 
 /**
- * Writes the log for a volume that no standby has followed yet, or ever will: the start checkpoint, and nothing
- * before it. PostgreSQL checks the headers of the segment and of the page where it begins to read; only its WAL
- * summarizer reads further back. `at`: where the checkpoint record was placed. Segments are sparse files, so
- * their size costs nothing.
+ * Writes the WAL for a volume that no standby has followed yet, or ever will: the start checkpoint, and
+ * nothing before it. PostgreSQL checks the headers of the segment and of the page where it begins to read;
+ * only its WAL summarizer reads further back. `at` is the position of the checkpoint record. Segments are
+ * sparse files, so their size costs nothing.
  */
 export function writeBareLog(
   dataDir: string,
@@ -62,7 +62,7 @@ export function writeBareLog(
   const pieces = new Map<number, Buffer>();
   const firstSegment = at - (at % segmentSize);
   const page = at - (at % XLOG_BLCKSZ);
-  // A record that begins with a page, or a segment, brings the header along.
+  // A record at the start of a page or segment already includes that header.
   for (const header of new Set([firstSegment, page])) {
     if (header === at) continue;
     const bytes = Buffer.alloc(XLOG_BLCKSZ);
@@ -90,9 +90,10 @@ export function writeBareLog(
 }
 
 /**
- * Makes the summarizer begin at `at`, whenever summarize_wal is turned on: it goes on where the last summary ends. Without
- * one it fails at the segment's first byte for ever, and no log is removed meanwhile. This one covers no log, so an
- * incremental backup on top of an earlier state is still refused.
+ * Makes the summarizer begin at `at` whenever summarize_wal is turned on, since it continues where the last
+ * summary ends. Without a summary it would keep failing at the segment's first byte, and no WAL would be
+ * removed meanwhile. This summary covers no WAL, so an incremental backup on top of an earlier state is still
+ * refused.
  */
 function writeEmptySummary(dataDir: string, timeline: number, at: Lsn, runAs: RunAs | null): void {
   const hex = (value: number, digits: number): string =>

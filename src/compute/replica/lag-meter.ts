@@ -1,17 +1,17 @@
-/** The measurement of a replica's lag as a time. */
+/** Measures a replica's lag as a time. */
 import type { Lsn } from '../../engine/lsn.js';
 
-/** Commits remembered; more that wait are counted from the oldest of them on. */
+/** The most commits that are remembered. If more are waiting, they count from the oldest of them. */
 const COMMITS_MAX = 1024;
 
 /**
- * Measures how long the oldest committed log that a standby has not replayed has been waiting, wherever it is
+ * Measures how long the oldest committed WAL that a standby has not replayed has been waiting, wherever it is
  * held up.
  */
 export class LagMeter {
   private readonly commits: { end: Lsn; atMs: number }[] = [];
 
-  /** Log up to `end` is known to be committed. */
+  /** The WAL up to `end` is known to be committed. */
   committed(end: Lsn, nowMs: number): void {
     const last = this.commits.at(-1);
     if (last && end <= last.end) return;

@@ -1,4 +1,4 @@
-/** The log that a replica replays, read from the storage nodes as one stream. */
+/** The WAL that a replica replays, read from the storage nodes as one stream. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
@@ -10,7 +10,7 @@ import type { CommittedSource } from '../replication/server.js';
 import type { StorageLinks } from '../nodes/links.js';
 
 const PIECE_BYTES = 1024 * 1024;
-/** A node without news is left for another after this, should that one know more. */
+/** If a node sends nothing for this long, the relay switches to another node that has more. */
 const WAIT_MS = 1000;
 /** Pause when no node can be asked. */
 const RETRY_MS = 100;
@@ -21,15 +21,15 @@ export interface RelayOptions {
 }
 
 /**
- * The committed log of the volume as one stream, whichever storage nodes live: it stays with one node for as
- * long as that gives, and goes on with another from the very byte where the first one ended. Only log that a
- * node knows to be committed is ever taken, which no epoch can overwrite; and each node's epoch history must
- * agree with that of all bytes taken before, so that a node with a log of another past is detected.
+ * The volume's committed WAL as one stream, whichever storage nodes are up. The relay stays with one node for
+ * as long as it delivers, and then continues with another from the very next byte. It takes only WAL that a
+ * node knows to be committed, which no epoch can overwrite. Each node's epoch history must also agree with
+ * that of all bytes relayed so far, which detects a node whose WAL has diverged.
  */
 export class LogRelay implements CommittedSource {
   /** Bytes relayed. */
   bytes = 0;
-  /** Times that it went on with another node. */
+  /** How often it has switched to another node. */
   switches = 0;
   /** Called when more is committed. */
   onCommit: (commitLsn: Lsn) => void = () => undefined;
@@ -50,27 +50,24 @@ export class LogRelay implements CommittedSource {
     return this.known;
   }
 
-  /** Epoch of the newest log relayed. */
+  /** The epoch of the newest WAL relayed. */
   get epoch(): number {
     return this.past.at(-1)?.epoch ?? 0;
   }
 
-  /** The node that is asked at present. */
+  /** The node that it is reading from. */
   get node(): string | null {
     return this.nodeId;
   }
 
-  /**
-   * Notes how much is committed, as any node reports: a relay that is slow, or cut off, so learns of more log
-   * than it has.
-   */
+  /** Records the commit LSN that any node reports, so that a relay which is slow or cut off knows its lag. */
   heard(commitLsn: Lsn): void {
     if (commitLsn <= this.known) return;
     this.known = commitLsn;
     this.onCommit(commitLsn);
   }
 
-  /** Throws LOG_GONE when no node has the log at `begin` any more. */
+  /** Throws LOG_GONE when no node has the WAL at `begin` any more. */
   async *read(
     begin: Lsn,
     signal: AbortSignal,
@@ -91,7 +88,7 @@ export class LogRelay implements CommittedSource {
         if (signal.aborted) return;
         this.log.warn(
           { node: node.nodeId, lsn: formatLsn(at), err: errorMessage(err) },
-          'the log is read from another node',
+          'reading WAL from another node',
         );
         failed.set(node.nodeId, err);
         this.leave();
@@ -120,7 +117,7 @@ export class LogRelay implements CommittedSource {
     if (common === null || common < at)
       throw new DbError(
         'REPLICA_OTHER_PAST',
-        `node ${nodeId} has the history ${formatHistory(history)}, but log up to ${formatLsn(at)} was taken of ${formatHistory(this.past)}`,
+        `node ${nodeId} has the history ${formatHistory(history)}, but the WAL up to ${formatLsn(at)} was read from ${formatHistory(this.past)}`,
         { reaction: 'corrupt' },
       );
   }
@@ -140,13 +137,12 @@ export class LogRelay implements CommittedSource {
   }
 
   /**
-   * Called when all connected nodes have failed: they are
-   * asked again, unless none of them will ever have that log.
+   * Called when all connected nodes have failed. They are asked again, unless none will ever have that WAL.
    */
   private async noneLeft(failed: Map<string, unknown>, at: Lsn, signal: AbortSignal): Promise<void> {
     const gone = [...failed.values()].filter((err) => isDbError(err, 'LOG_GONE'));
     if (failed.size > 0 && gone.length === failed.size)
-      throw new DbError('LOG_GONE', `no storage node has the log at ${formatLsn(at)} any more`, {
+      throw new DbError('LOG_GONE', `no storage node has the WAL at ${formatLsn(at)} any more`, {
         reaction: 'retry',
         cause: gone[0],
       });

@@ -1,4 +1,4 @@
-/** The life of a replica as the compute daemon handles it: start, reload, stop, and a sudden end. */
+/** A run of a replica, as the compute daemon sees it: start, reload, stop, and a sudden end. */
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { DbState } from '../../engine/control/index.js';
@@ -30,9 +30,9 @@ export interface ReplicaProgress {
 }
 
 /**
- * One life of a read replica: a data directory made from storage, a hot standby on it, the log relayed to it.
- * It ends with PostgreSQL: by a stop, by a crash, or because storage no longer has the history that it needs
- * (the next life begins at a newer checkpoint).
+ * One run of a read replica: a data directory built from storage, a hot standby on it, and the WAL relayed to
+ * it. It ends with a stop, with a crash, or when storage no longer has the history that it needs (the next
+ * run begins at a newer checkpoint).
  */
 export class ReplicaRun extends PostgresRun {
   readonly slotWatch: SlotWatch;
@@ -86,7 +86,7 @@ export class ReplicaRun extends PostgresRun {
     return new ReplicaRun(context, parts, state);
   }
 
-  /** Committed log, as far as known, that it has not replayed yet. */
+  /** The WAL that is known to be committed but is not replayed yet. */
   get lagBytes(): number {
     return Math.max(0, this.parts.relay.commitLsn - this.progress.replayed);
   }
@@ -95,7 +95,7 @@ export class ReplicaRun extends PostgresRun {
     return { ...this.state.progress, lagMs: this.state.lag.ms(performance.now()) };
   }
 
-  /** Notes how much is committed. */
+  /** Records the newest commit LSN. */
   heard(commitLsn: Lsn): void {
     this.parts.relay.heard(commitLsn);
   }
@@ -105,7 +105,7 @@ export class ReplicaRun extends PostgresRun {
    * directory; then PostgreSQL reads them. Throws NODE_NONE_READABLE.
    */
   reload(from: Lsn): Promise<void> {
-    // In turns, or a reload would take the files that another is just writing for edits.
+    // Reloads are serialized, or one would mistake the files that another is writing for a user's edits.
     const next = (): Promise<void> => this.reloadNow(from);
     return (this.reloading = this.reloading.then(next, next));
   }
@@ -119,7 +119,7 @@ export class ReplicaRun extends PostgresRun {
     await addBundle(this.context, dirs.data, files, NAMED_FILES, { replace: true });
     await noteSettingsFiles(this.context, dirs.data, settings);
     await this.context.notes.updateFallback(install, dirs.data);
-    log.info({ changed }, 'settings files are those of the volume');
+    log.info({ changed }, 'updated the settings files from the volume');
     postgres.signal('SIGHUP');
   }
 
@@ -153,7 +153,9 @@ export class ReplicaRun extends PostgresRun {
     await agent.close();
   }
 
-  /** A replica's slots are not reported to the daemon, and their directory is cheaper to ask than PostgreSQL. */
+  /**
+   * A replica's slots are not reported to the daemon, and listing their directory is cheaper than a query.
+   */
   private noticeSlots(): void {
     let names: string[];
     try {
@@ -166,9 +168,9 @@ export class ReplicaRun extends PostgresRun {
   }
 
   /**
-   * A standby pauses for ever when the primary was given more connections than it has room for: then it is made
-   * anew. A PostgreSQL that is no standby any more, in some unforeseen way, writes changes that the volume does
-   * not have: it is ended.
+   * A standby pauses forever when the primary raises a limit, such as max_connections, above its own, so it
+   * is restarted. A PostgreSQL that has left standby mode in some unforeseen way writes changes that the
+   * volume does not have, so it is killed.
    */
   private check(): void {
     const found = readControlFile(this.parts.dirs.data);
@@ -186,12 +188,12 @@ export class ReplicaRun extends PostgresRun {
     }
     const raised = lacking(this.parts.room, found.parameters);
     if (raised.length === 0) return;
-    const what = `the primary has raised ${raised.join(', ')}: the replica starts again with room for that`;
+    const what = `the primary has raised ${raised.join(', ')}: the replica restarts with the higher limits`;
     void this.abandon(new DbError('REPLICA_SETTINGS', what, { reaction: 'retry' }));
   }
 }
 
-/** The replica's progress, noted from the first moment on, before there is a term. */
+/** The replica's progress, which is tracked from before the ReplicaRun exists. */
 class ReplicaState {
   readonly lag = new LagMeter();
   readonly progress: Omit<ReplicaProgress, 'lagMs'> = {

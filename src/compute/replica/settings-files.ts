@@ -17,8 +17,9 @@ const ASK_MS = 5000;
 export type VolumeFiles = DataDirManifest['files'];
 
 /**
- * The volume's files as of the newest log that a node has applied, `from` at least: a replica follows
- * the primary's settings, and not those of the checkpoint that it began at. Throws NODE_NONE_READABLE.
+ * Returns the volume's files as of the newest WAL that a node has applied, and at least as of `from`: a
+ * replica follows the primary's current settings, not those of its start checkpoint. Throws
+ * NODE_NONE_READABLE.
  */
 export async function newestFiles(
   { links, reader }: Pick<RunContext, 'links' | 'reader'>,
@@ -30,7 +31,7 @@ export async function newestFiles(
   return files;
 }
 
-/** Replaces the settings files that differ, each in one step. Returns their names. */
+/** Replaces the settings files that differ, each atomically. Returns their names. */
 export async function replaceSettingsFiles(
   dataDir: string,
   files: VolumeFiles,
@@ -45,7 +46,10 @@ export async function replaceSettingsFiles(
   return changed.map(({ name }) => name);
 }
 
-/** Notes the files that have just come from the volume as unedited, and their settings that have no effect here. */
+/**
+ * Marks the files that have just come from the volume as unedited, and records which of their settings have
+ * no effect here.
+ */
 export async function noteSettingsFiles(
   { notes }: Pick<RunContext, 'notes'>,
   dataDir: string,

@@ -14,29 +14,27 @@ import type { StorageLinks } from '../nodes/links.js';
 import { enoughAnswers, untilStopped } from '../../net/time/waiting.js';
 
 const ASK_MS = 5000;
-/** How long the primary has for a checkpoint that a replica needs. */
+/** How long to wait for the primary to make a checkpoint that a replica needs. */
 const CHECKPOINT_MS = 60_000;
 const POLL_MS = 100;
 /**
- * The wal_level that is of no use to a standby: PostgreSQL refuses to begin from a
- * checkpoint that has it. Such a checkpoint is left from when the cluster was
- * imported, or set up, with this level; from its first start here on it has another.
+ * PostgreSQL refuses to start a standby from a checkpoint with this wal_level. Such a checkpoint remains when
+ * the cluster was imported or initialized with that level. From its first start here, the level is higher.
  */
 const WAL_LEVEL_MINIMAL = 0;
 /**
- * More than the longest of the records that a checkpoint's redo LSN may point
- * to, page headers included; and a WAL page on top, for a piece of the log
- * that is not all ends with a page, which may be in the middle of that record.
+ * More than the longest record that a checkpoint's redo LSN may point to, including page headers, plus one
+ * WAL page: a partial read of the WAL ends at a page boundary, which may be in the middle of that record.
  */
 const REDO_BYTES = XLOG_BLCKSZ + 512;
-/** How long a node may wait for the record: it learns a moment later that it is committed. */
+/** How long a node may wait for the record, since it learns slightly later that the record is committed. */
 const REDO_WAIT_MS = 1000;
-/** With more log than this after the last checkpoint, a new one is cheaper than to replay all that. */
+/** With more WAL than this after the last checkpoint, a new checkpoint is cheaper than replaying it all. */
 const REPLAY_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
- * Where a replica's PostgreSQL begins to replay: at the redo LSN
- * of a checkpoint in the log, its pages as of exactly there.
+ * Where a replica's PostgreSQL begins to replay: at the redo LSN of a checkpoint, with pages as of exactly
+ * that LSN.
  */
 export interface ReplicaPoint {
   /** The control state at `lsn`. */
@@ -48,7 +46,7 @@ export interface ReplicaPoint {
   readonly lsn: Lsn;
   readonly checkpointLsn: Lsn;
   readonly controlFile: Buffer;
-  /** The limits that PostgreSQL needs for all that is logged by now, as far as storage reports. */
+  /** The limits that PostgreSQL needs to replay all the WAL that storage has reported so far. */
   readonly room: Room;
 }
 
@@ -57,14 +55,14 @@ export interface ReplicaPointParts {
   links: StorageLinks;
   reader: ReadRouter;
   log: Logger;
-  /** Asks the primary for a checkpoint after this LSN; INVALID_LSN: no more. */
+  /** Asks the primary for a checkpoint after this LSN. INVALID_LSN withdraws the request. */
   askCheckpoint(after: Lsn): void;
 }
 
 /**
- * Finds the newest checkpoint and takes a lease on history from its redo LSN on.
- * When that history is gone already, or there is too much log after it, the primary
- * is asked for a new checkpoint. Throws NODE_NONE_READABLE, REPLICA_NO_CHECKPOINT.
+ * Finds the newest checkpoint and takes a lease on the history from its redo LSN on. If that history is gone
+ * already, or too much WAL follows it, the primary is asked for a new checkpoint. Throws NODE_NONE_READABLE,
+ * REPLICA_NO_CHECKPOINT.
  */
 export async function findReplicaPoint(
   parts: ReplicaPointParts,
@@ -102,12 +100,15 @@ interface CheckpointAt {
   lsn: Lsn;
   online: boolean;
   redo: Lsn;
-  /** The limits that PostgreSQL needs as of the newest applied log. */
+  /** The limits that PostgreSQL needs as of the newest applied WAL. */
   room: Room;
   found: NonNullable<ControlState['lastCheckpoint']>['checkpoint'];
 }
 
-/** The newest checkpoint record that some node has applied: committed, that is. Null when no node answers. */
+/**
+ * Returns the newest checkpoint record that a node has applied, which is therefore committed. Null when no
+ * node answers.
+ */
 async function lastCheckpoint({
   links,
   reader,
@@ -142,7 +143,7 @@ async function tryPoint(
 ): Promise<{ point: ReplicaPoint; lease: LeaseKeeper } | { why: string }> {
   const { name, links, reader, log } = parts;
   if (commitLsn - checkpoint.redo > REPLAY_BYTES_MAX)
-    return { why: `there is too much log after the last checkpoint, of ${formatLsn(checkpoint.redo)}` };
+    return { why: `there is too much WAL after the last checkpoint, of ${formatLsn(checkpoint.redo)}` };
   let at: Lsn = checkpoint.redo;
   const lease = new LeaseKeeper(`replica ${name}`, links, () => at, log);
   try {
@@ -157,8 +158,8 @@ async function tryPoint(
       checkpointLsn: checkpoint.lsn,
       checkpoint: checkpoint.found,
       timeSeconds: Math.floor(Date.now() / 1000),
-      // As a standby that was stopped in order: it is consistent where
-      // its pages are, and needs no more than the log from there.
+      // Like a standby after a clean shutdown: it is consistent at the LSN of its pages, and needs only the
+      // WAL from there on.
       dbState: DbState.shutdownedInRecovery,
       minRecoveryPoint: at,
     });
@@ -173,7 +174,7 @@ async function tryPoint(
       throw err;
     log.info(
       { lsn: formatLsn(checkpoint.redo), err: errorMessage(err) },
-      'the last checkpoint is too old to begin from',
+      'the last checkpoint is too old to start from',
     );
     return { why: err.message };
   }
@@ -187,13 +188,13 @@ export async function redoRecordEnd(
   reader: Pick<ReadRouter, 'read'>,
   { redo, online, segmentSize }: Pick<CheckpointAt, 'redo' | 'online' | 'segmentSize'>,
 ): Promise<Lsn> {
-  const record = await reader.read('the log at the checkpoint', async (node) => {
+  const record = await reader.read('the WAL at the checkpoint', async (node) => {
     const { bytes } = await node.readCommitted({ begin: redo, maxBytes: REDO_BYTES, waitMs: REDO_WAIT_MS });
     const decoder = new WalStreamDecoder({ startLsn: redo, segmentSize });
     decoder.push(bytes);
     const first = decoder.next();
     if (first) return first;
-    throw new DbError('NODE_BEHIND', `node ${node.nodeId} does not know that log to be committed yet`);
+    throw new DbError('NODE_BEHIND', `node ${node.nodeId} does not know yet that this WAL is committed`);
   });
   const info = online ? 0xe0 : 0x00;
   if (record.rmid !== Rmgr.XLOG || (record.info & 0xf0) !== info)

@@ -1,4 +1,4 @@
-/** The start of a replica, from the search for a checkpoint to a hot standby that takes queries. */
+/** The start of a replica, from the search for a checkpoint to a hot standby that accepts queries. */
 import path from 'node:path';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -57,9 +57,9 @@ export interface ReplicaStartOptions {
 }
 
 /**
- * Start point and lease, data directory, log relay, page agent, PostgreSQL as a hot standby,
- * in this order: returns when it lets readers in. Throws REPLICA_NO_CHECKPOINT, NODE_*,
- * COMPUTE_*, and leaves nothing running then. `stop` ends the start (COMPUTE_STOPPED).
+ * Sets up, in this order: start point and lease, data directory, WAL relay, page agent, and PostgreSQL as a
+ * hot standby. Returns when that accepts sessions. Throws REPLICA_NO_CHECKPOINT, NODE_*, COMPUTE_*, and then
+ * leaves nothing running. `stop` cancels the start (COMPUTE_STOPPED).
  */
 export async function startReplica(
   context: RunContext,
@@ -131,7 +131,7 @@ export async function startReplica(
   });
 }
 
-/** Refuses to store a file: storage has no writer but the primary. */
+/** Refuses to store a file: only the primary writes to storage. */
 function refuseToStore(name: string): Promise<void> {
   return Promise.reject(
     new DbError('COMPUTE_READ_ONLY', `"${name}" cannot be changed on a replica: change it on the primary`, {
@@ -161,7 +161,7 @@ async function makeStandbyDir(
       relations,
       state,
       controlFile,
-      // All of the log comes from the relay, from the beginning of the segment on.
+      // All WAL comes from the relay, starting at the beginning of the segment.
       walSegments: [],
       keepStatistics: false,
       readFork: (fork) => readUnchanged(lsn, lease, (at) => readWholeFork(reader, fork, at)),

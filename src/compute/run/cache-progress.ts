@@ -12,11 +12,11 @@ import { untilStopped } from '../../net/time/waiting.js';
 import type { RunContext } from './context.js';
 
 /**
- * Timeout for storage nodes, which may have much log to work off; changed blocks stay until a later attempt
- * when it ends.
+ * Timeout for storage nodes, which may have a large backlog of WAL. If it expires, changed blocks stay in the
+ * cache until a later attempt.
  */
 const APPLIED_MS = 60_000;
-/** How long to wait for the other nodes once the first has applied the log. */
+/** How long to wait for the other nodes once the first has applied the WAL. */
 const OTHERS_MS = 200;
 /** How often, and how long, a replica is asked whether it has replayed what it had received. */
 const REPLAY_POLL_MS = 50;
@@ -25,7 +25,9 @@ const REPLAY_MS = 60_000;
 type Rows = Record<string, string>[];
 export type FindProgress = (sessions: VolumeSessions, signal: AbortSignal) => Promise<Progress>;
 
-/** Writes a message without meaning behind all records that there are, and flushes it, so that storage gets it. */
+/**
+ * Writes an empty logical message after all existing records and flushes it, so that storage receives them.
+ */
 export const progressOfWriting: FindProgress = async (sessions) => {
   const lsn = await sessions.logMessage('aurora.cache', Buffer.alloc(0));
   const sql = 'select pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.text as xid';
@@ -34,8 +36,9 @@ export const progressOfWriting: FindProgress = async (sessions) => {
 };
 
 /**
- * Waits until a replica has replayed what it had received, and with it the record that it was at. Pages must not be newer
- * than what it has replayed, so this is where they are read. Throws COMPUTE_SWEEPER when it takes too long.
+ * Waits until a replica has replayed what it had received, including the record that it was working on. Pages
+ * must not be newer than what it has replayed, so they are read at that LSN. Throws COMPUTE_SWEEPER on
+ * timeout.
  */
 export const progressOfReplay: FindProgress = async (sessions, signal) => {
   const sql = `select pg_catalog.pg_last_wal_receive_lsn()::pg_catalog.text as received, pg_catalog.pg_last_wal_replay_lsn()::pg_catalog.text as replayed`;
@@ -44,11 +47,11 @@ export const progressOfReplay: FindProgress = async (sessions, signal) => {
     const [row] = (await sessions.run(sql)) as Rows;
     received ??= parseLsn(row!['received']!);
     const replayed = parseLsn(row!['replayed']!);
-    // No transaction of its own changes anything.
+    // A replica has no transactions of its own that change anything.
     if (replayed >= received) return { lsn: replayed, oldestXid: 0 };
     await sleep(REPLAY_POLL_MS, undefined, { signal });
   }
-  throw new DbError('COMPUTE_SWEEPER', 'the replica has not replayed yet what it had received');
+  throw new DbError('COMPUTE_SWEEPER', 'the replica has not yet replayed the WAL that it had received');
 };
 
 export function cachedVolume(
@@ -62,7 +65,9 @@ export function cachedVolume(
   const closing = new AbortController();
   return {
     progress: () => find(sessions, closing.signal),
-    /** One node will do to read from; the others get some time, or it would have to answer for all. */
+    /**
+     * One node is enough to read from, but the others get a moment to catch up so that they share the load.
+     */
     async applied(lsn) {
       const nodes = links.connected().map((node) => node.waitApplied({ lsn, timeoutMs: APPLIED_MS }));
       const all = Promise.allSettled(nodes);

@@ -1,4 +1,4 @@
-/** The context that every start of a PostgreSQL needs, whatever its role: made once by the daemon. */
+/** The context that every start of PostgreSQL needs, whatever its role. The daemon creates it once. */
 import type { Logger } from 'pino';
 import type { ComputeConfig } from '../config.js';
 import type { ComputeDirs } from '../dirs.js';
@@ -23,10 +23,10 @@ export interface RunContext {
   reader: ReadRouter;
   log: Logger;
   standbyLimits: StandbyLimits;
-  /** The features of the storage nodes, which decide the requests and log formats that may be used. */
+  /** The features of the storage nodes, which decide the requests and WAL formats that may be used. */
   features: MemberFeatures;
   notes: SettingsNotes;
-  /** A door held the compute's sockets before this daemon began (sleep/door.ts). */
+  /** An activator held the compute's sockets before this daemon started (sleep/activator.ts). */
   hasActivator: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** The making of a data directory from storage: a few real files, and a list of databases. */
+/** Builds a data directory from storage: a few real files, and a list of databases. */
 import { appendFileSync, truncateSync } from 'node:fs';
 import path from 'node:path';
 import {
@@ -43,13 +43,13 @@ export interface WalSegment {
   readonly parts: readonly Buffer[];
 }
 
-/** All of a data directory but its relations, its pages and pg_control. */
+/** Everything in a data directory except its relations, its pages and pg_control. */
 export interface FrameInput {
   manifest: DataDirFrame;
   state: ControlState;
   /** The WAL segments up to the start checkpoint's end. */
   walSegments: readonly WalSegment[];
-  /** Cumulative statistics are only true for the LSN of the clean stop that wrote them. */
+  /** Cumulative statistics are valid only at the LSN of the clean stop that wrote them. */
   keepStatistics: boolean;
 }
 
@@ -63,10 +63,10 @@ export interface SynthesisInput extends FrameInput {
 }
 
 /**
- * Writes a PostgreSQL data directory as of the manifest's LSN, as after a clean shutdown. Databases are only
- * listed: their folders are made when they are first used, by the object that this returns. And of the
- * relations in these the page-in library makes a file when it is first used, sparse, with a map that says its
- * blocks are in storage. Nothing is synced: it is a cache.
+ * Writes a PostgreSQL data directory as of the manifest's LSN, as if after a clean shutdown. Databases are
+ * only listed: the returned object creates their directories on first use. Likewise the page-in library
+ * creates a relation's file on first use, as a sparse file with a map that says its blocks are in storage.
+ * Nothing is synced, because it is all a cache.
  */
 export async function synthesizeDataDir(input: SynthesisInput): Promise<DatabaseDirectories> {
   const { dirs, runAs: owner, manifest, relations, readFork } = input;
@@ -89,7 +89,7 @@ export async function synthesizeDataDir(input: SynthesisInput): Promise<Database
   return directories;
 }
 
-/** Writes all but the databases: prepared transactions, the volume's files, and the log to begin with. */
+/** Writes everything except the databases: prepared transactions, the volume's files, and the initial WAL. */
 export function writeFrame(writer: DataDirFiles, input: FrameInput): void {
   const { manifest } = input;
   writer.mkdir('.');
@@ -111,9 +111,9 @@ export function writeFrame(writer: DataDirFiles, input: FrameInput): void {
 }
 
 /**
- * A walreceiver, like pg_basebackup, asks for the history of any timeline but the first, unless it has the
- * file. A history file that was not imported with the cluster is made: the volume has no log of earlier
- * timelines, and PostgreSQL takes a history without entries for just that.
+ * Like pg_basebackup, a walreceiver asks for the history of any timeline but the first, unless it has the
+ * file. So a history file that was not imported with the cluster is created without entries, which tells
+ * PostgreSQL, correctly, that there is no WAL of earlier timelines.
  */
 function writeHistory(writer: DataDirFiles, { manifest, state }: FrameInput): void {
   const timeline = state.checkpoint.thisTimeLineId;
@@ -122,7 +122,7 @@ function writeHistory(writer: DataDirFiles, { manifest, state }: FrameInput): vo
     writer.write(name, '# The log of earlier timelines is not kept.\n');
 }
 
-/** A segment file of an SLRU: its first `pages` pages are there. */
+/** A segment file of an SLRU, of which the first `pages` pages exist. */
 export interface SlruFile {
   readonly path: string;
   readonly slru: SlruName;
@@ -167,7 +167,7 @@ export function unloggedAmong(inits: readonly RelationFork[]): (fork: RelationFo
   return (fork) => numbers.has(fork.relNumber) && unlogged.has(name(fork));
 }
 
-/** Writes the folders of databases, for a data directory that has all of them from the beginning. */
+/** Writes the directories of all databases, for a data directory that does not create them on demand. */
 export function writeDatabases(
   writer: DataDirFiles,
   { databases, relmaps }: Pick<DataDirFrame, 'databases' | 'relmaps'>,
@@ -200,9 +200,9 @@ export class DataDirFiles extends LocalFiles {
 
 // ---- the contents of a volume as of one LSN ----
 
-/** All of a data directory but the relations, which are asked for by database, when that is used. */
+/** Everything in a data directory except the relations, which are listed per database on its first use. */
 export interface VolumeContents {
-  /** `databases` has each folder that a database has anywhere, and the one that all share. */
+  /** `databases` lists each database's directory in every tablespace, and the shared one. */
   readonly frame: DataDirFrame;
   /** Packed forks of one database in one tablespace. */
   relations(place: DatabaseEntry): Promise<Buffer>;
@@ -222,7 +222,7 @@ export async function readContents(
   const frame = await reader.read('the list of databases', async (node) =>
     (await features.has(node, RELATIONS_FEATURE)) ? node.dataDirFrame({ lsn }) : node.packedManifest({ lsn }),
   );
-  // Only the list of all relations shows which tablespaces a database has files in; few users make tablespaces.
+  // Only the full list of relations shows which tablespaces a database has files in. Tablespaces are rare.
   if (frame.tablespaces.length > 0) return contentsOf(await readAll(context, lsn));
   if (frame.relations.length > 0) return contentsOf(frame);
   return {
@@ -243,7 +243,7 @@ export function readAll({ reader }: Pick<Context, 'reader'>, lsn: Lsn): Promise<
   return reader.read('the list of relations', (node) => node.packedManifest({ lsn }));
 }
 
-/** Makes the contents from a manifest that was read already. */
+/** Builds the contents from a manifest that has already been read. */
 export function contentsOf(manifest: PackedManifest): VolumeContents {
   const { relations, databases } = manifest;
   const places: DatabaseEntry[] = [];
@@ -262,7 +262,7 @@ function distinct(places: readonly DatabaseEntry[]): DatabaseEntry[] {
   return [...new Map(places.map(({ spcOid, dbOid }) => [`${spcOid}/${dbOid}`, { spcOid, dbOid }])).values()];
 }
 
-/** Finds the forks of one place: they lie together, in the order of places. */
+/** Finds the forks of one database and tablespace. They are adjacent, because the list is sorted by those. */
 function among(packed: Buffer, { spcOid, dbOid }: DatabaseEntry): Buffer {
   const from = (spc: number, db: number): number => {
     let [low, high] = [0, packed.length / PACKED_FORK];

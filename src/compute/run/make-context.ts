@@ -1,6 +1,5 @@
 /**
- * The preparation of a compute's daemon before it reaches storage: PostgreSQL, folders, connections that are
- * not open yet.
+ * Prepares a compute daemon before it contacts storage: PostgreSQL, directories, and unopened connections.
  */
 import { rmSync } from 'node:fs';
 import type { Logger } from 'pino';
@@ -19,8 +18,8 @@ import { knownQuorum, type RunContext } from './context.js';
 import { triedPostgres } from './tried-postgres.js';
 
 /**
- * A compute of a moment of the past is a tool to the storage nodes: these read
- * for it, and take no log, no vote and no beat from it. Throws CLUSTER_*, USAGE_*.
+ * To the storage nodes a point-in-time compute is a tool: they serve its reads, but accept no WAL, election
+ * or heartbeat from it. Throws CLUSTER_*, USAGE_*.
  */
 export async function makeContext(
   config: ComputeConfig,
@@ -40,7 +39,7 @@ export async function makeContext(
   );
   const copies = (): number => knownQuorum({ config, links }).voters.length;
   const reader = new ReadRouter({ hedges: switches.hedgedReads, gossip: true, copies });
-  // A node without a vote yet may have no pages.
+  // A node that is not a voter yet may have no pages.
   const serves = (id: string): boolean =>
     links.configuration?.members.some((member) => member.id === id && member.voter) ?? true;
   links.on('up', (client) => serves(client.nodeId) && reader.add(client));
@@ -50,12 +49,12 @@ export async function makeContext(
       if (serves(client.nodeId)) reader.add(client);
       else reader.remove(client);
   });
-  // A user waits for a compute of the past, and it needs no listeners before it connects.
+  // A user is waiting for a point-in-time compute, and it needs no listeners before it connects.
   if (config.past !== null) links.open();
   const { install, pageinLibrary } = await triedPostgres(config, log);
   const dirs = computeDirs(config.dir, config.socketDir, config.name);
   await evictFormerPostgres(dirs.current, config.socketDir, config.port, log, hasActivator);
-  // A door that was killed has left its socket.
+  // An activator that was killed has left its socket behind.
   if (!hasActivator) rmSync(activatorSocketPath(config.socketDir, config.name), { force: true });
   const context: RunContext = {
     config,

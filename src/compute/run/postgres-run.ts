@@ -1,18 +1,15 @@
-/**
- * The base of a writer's term and a replica's life: both end with their PostgreSQL. Also the count of its
- * crashes.
- */
+/** The base class of all runs of PostgreSQL, and the count of its crashes. */
 import { addCrash } from '../../engine/computes/lifecycle/crashes.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { PostgresProcess, StopMode } from '../postgres/process.js';
 import type { RunContext } from './context.js';
 
 /**
- * One life of a compute's PostgreSQL, and of all that serves it: a writer's term, or a replica's life. It ends
- * with PostgreSQL: by a stop, by a crash, or abandoned because its answers may not be true any more.
+ * One run of a compute's PostgreSQL, with all the services around it. It ends when PostgreSQL does: by a
+ * stop, by a crash, or because it is abandoned when its answers may no longer be correct.
  */
 export abstract class PostgresRun {
-  /** Why it is over, once it is: null after a stop. */
+  /** Resolves with the reason for its end; null after a stop. */
   readonly ended: Promise<DbError | null>;
   protected finish: (reason: DbError | null) => void = () => undefined;
   protected stopping: Promise<void> | null = null;
@@ -20,7 +17,7 @@ export abstract class PostgresRun {
   protected constructor(
     protected readonly context: RunContext,
     private readonly postgres: PostgresProcess,
-    /** For the log: "the term", "the replica". */
+    /** Its name in log messages, such as "the primary". */
     private readonly what: string,
   ) {
     this.ended = new Promise((resolve) => (this.finish = resolve));
@@ -35,13 +32,13 @@ export abstract class PostgresRun {
     return this.stopping;
   }
 
-  /** Ends PostgreSQL in its way and releases everything; `ended` is null then. */
+  /** Shuts PostgreSQL down in this mode and releases everything. `ended` then resolves with null. */
   protected abstract stopNow(mode: StopMode): Promise<void>;
 
-  /** Ends all that serves PostgreSQL, which has ended. */
+  /** Closes the services after PostgreSQL has exited. */
   protected abstract release(): Promise<void>;
 
-  /** Ends PostgreSQL at once, also one that is stopping. */
+  /** Kills PostgreSQL, even if it is already shutting down. */
   protected async killFor(reason: DbError): Promise<void> {
     this.stopping ??= this.ended.then(() => undefined);
     try {
@@ -56,7 +53,7 @@ export abstract class PostgresRun {
     if (this.stopping) return;
     this.stopping = this.release();
     await this.stopping.catch((err: unknown) =>
-      this.context.log.error({ err: errorMessage(err) }, `${this.what} did not end in order`),
+      this.context.log.error({ err: errorMessage(err) }, `${this.what} did not end cleanly`),
     );
     const how = signal ?? `exit code ${code}`;
     const words = this.postgres.lastWords || 'no error in its log';

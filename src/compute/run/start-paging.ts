@@ -14,9 +14,9 @@ import { onDisk, type OnFailure } from './start-steps.js';
 
 /** Timeout for one page: longer than a storage node's restart, shorter than a user would wait. */
 const PAGE_TIMEOUT_MS = 60_000;
-/** DiskCacheOptions.restMs of a limit that the user has not set. */
+/** DiskCacheOptions.restMs when the user has not set a limit. */
 const CACHE_REST_MS = 60_000;
-/** Blocks of one request when a whole fork is read. */
+/** Blocks per request when a whole fork is read. */
 const FORK_READ_BLOCKS = 1024;
 
 export function pageinOf(
@@ -33,8 +33,8 @@ export function pageinOf(
 }
 
 /**
- * Makes the cache that keeps these folders within their limit; it is closed when the start fails. Null: there
- * is no limit.
+ * Creates the cache that keeps these directories within their size limit; it is closed if the start fails.
+ * Returns null if there is no limit.
  */
 export async function makeDiskCache(
   context: RunContext,
@@ -60,7 +60,7 @@ export async function makeDiskCache(
   return cache;
 }
 
-/** The agent that answers the page-in library of these folders' PostgreSQL; closed when the start fails. */
+/** Starts the agent that answers the page-in library. It is closed if the start fails. */
 export async function startAgent(
   { install, log }: Pick<RunContext, 'install' | 'log'>,
   dirs: RunDirs,
@@ -87,7 +87,7 @@ export async function startAgent(
   return agent;
 }
 
-/** All blocks of a fork (an init fork has one, or none). Throws NODE_NONE_READABLE. */
+/** Reads all blocks of a fork (an init fork has one, or none). Throws NODE_NONE_READABLE. */
 export async function readWholeFork(reader: ReadRouter, fork: RelationFork, lsn: Lsn): Promise<Buffer> {
   const parts: Buffer[] = [];
   for (let blkno = 0; blkno < fork.nblocks; blkno += FORK_READ_BLOCKS) {

@@ -17,8 +17,8 @@ import type { OnFailure } from './start-steps.js';
 import { pageinOf } from './start-paging.js';
 
 /**
- * PostgreSQL with the page-in library, once it lets sessions in; ended
- * when the start fails. Throws COMPUTE_PG_START, COMPUTE_CUSTOM_RMGR, COMPUTE_STOPPED.
+ * Starts PostgreSQL with the page-in library, and returns once it accepts sessions. It is killed if the start
+ * fails later. Throws COMPUTE_PG_START, COMPUTE_CUSTOM_RMGR, COMPUTE_STOPPED.
  */
 export async function startPostgres(
   context: RunContext,
@@ -43,11 +43,11 @@ export async function startPostgres(
   context.notes.set('given', withoutEffect(given, settings));
   const postgres = await withSettings(context, dirs, settings, async (inUse) => {
     const server = { install, dataDir: dirs.data, settings: inUse };
-    // The log of a compute of the past never reaches storage.
+    // The WAL of a point-in-time compute never reaches storage.
     if (!config.past) await untilStopped(refuseCustomRmgrs(server), stop);
     return PostgresProcess.start({ ...server, env, logFile }, stop);
   }).catch(async (err: unknown) => {
-    await forgetTried(config); // a part of it may be missing, which the next start puts right
+    await forgetTried(config); // a part of it may be missing, which the next start fixes
     throw err;
   });
   onFailure(() => postgres.kill());
@@ -56,9 +56,9 @@ export async function startPostgres(
 }
 
 /**
- * Without the library absent blocks would be zeros. It may not have been tried before this start, and a linker
- * that does not preload a library only warns. Throws CLUSTER_PAGEIN_UNUSABLE with the linker's message,
- * COMPUTE_PG_START.
+ * Without the library, absent blocks would read as zeros. It may not have been tested before this start, and
+ * the dynamic linker only warns when it cannot preload a library. Throws CLUSTER_PAGEIN_UNUSABLE with the
+ * linker's message, COMPUTE_PG_START.
  */
 async function assertPreloaded(
   { config, install, pageinLibrary }: RunContext,

@@ -1,4 +1,4 @@
-/** The settings of a start: those of the files, or as many of them as PostgreSQL starts with. */
+/** The settings of a start: those in the files, or as many of them as PostgreSQL can start with. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { errorMessage, isAbsent, isDbError } from '../../engine/errors.js';
@@ -15,19 +15,21 @@ import type { RunContext } from './context.js';
 type Settings = Readonly<Record<string, string>>;
 type Context = Pick<RunContext, 'install' | 'log' | 'notes'>;
 
-/** Values at the last start that went well, in the compute's folder: only a help, which may be missing. */
+/**
+ * The values at the last successful start, in the compute's directory. Only a hint: the file may be missing.
+ */
 const LAST_GOOD = 'last-good-settings.json';
-/** Without room for one of each the log has no way out. */
+/** The WAL cannot be shipped unless each of these is at least 1. */
 const AT_LEAST_ONE = ['max_wal_senders', 'max_replication_slots'];
 
-/** PostgreSQL's default for each setting that raiseTooSmall() looks at. */
+/** PostgreSQL's default for each setting that raiseTooSmall() checks. */
 const DEFAULT_COUNT = 10;
-/** pg_logical/replorigin_checkpoint has this much for each origin, and less than that besides. */
+/** The size of each origin in pg_logical/replorigin_checkpoint. The rest of the file is smaller than this. */
 const ORIGIN_BYTES = 16;
 
 /**
- * Runs `start`, again with other settings if those of the files are why it fails. `given`: the command line, to which
- * this may add. Throws as `start`.
+ * Runs `start`, and retries with other settings if those in the files made it fail. `given` is the command
+ * line, to which this may add. Throws as `start`.
  */
 export async function withSettings<T>(
   context: Context,
@@ -62,7 +64,7 @@ export async function withSettings<T>(
     started = await start(settings);
   } catch (err) {
     if (!isDbError(err) || !['COMPUTE_PG_START', 'COMPUTE_CUSTOM_RMGR'].includes(err.code)) throw err;
-    log.warn({ err: err.message }, 'PostgreSQL did not start; trying whether it is for its settings');
+    log.warn({ err: err.message }, 'PostgreSQL did not start; checking whether its settings are the cause');
     const server = { install, dataDir: dirs.data, settings, beside: false };
     const repair = await repairSettings(server, await lastGood(dirs));
     if (!repair) throw err;
@@ -71,7 +73,7 @@ export async function withSettings<T>(
     values = await settingValues(dirs.data, repair.fallback && FALLBACK_FILE);
   }
   await remember(dirs, values).catch((err: unknown) =>
-    log.warn({ err: errorMessage(err) }, 'the settings of this start could not be noted'),
+    log.warn({ err: errorMessage(err) }, 'could not record the settings of this start'),
   );
   return started;
 }
@@ -96,7 +98,10 @@ async function use(
   for (const line of said) log.error({ code: 'COMPUTE_SETTINGS_IGNORED' }, line);
 }
 
-/** Returns values for the command line in the place of those, in any file, that a trial does not find too small. */
+/**
+ * Returns command line values that override those in the files which are too small in a way that a trial does
+ * not detect.
+ */
 async function raiseTooSmall(
   { notes, log }: Context,
   dirs: RunDirs,
@@ -130,13 +135,13 @@ async function withoutTooSmall(dirs: RunDirs, settings: Settings): Promise<Repai
       if (!AT_LEAST_ONE.includes(name) || name in settings || Number(value) !== 0) continue;
       lines[index] = `# left out, the log needs one: ${lines[index]}`;
       files.set(file, Buffer.from(lines.join('\n')));
-      said.push(`"${name}" in ${file} is 0 and left out: the log leaves PostgreSQL through one`);
+      said.push(`"${name}" in ${file} is 0 and left out: one is needed to ship the WAL`);
     }
   }
   return said.length === 0 ? null : { files, said };
 }
 
-/** Notes the values of this start. */
+/** Records the values of this start. */
 async function remember(dirs: RunDirs, placed: NamedFiles['values']): Promise<void> {
   const values = [...placed].map(([name, { value }]) => [name, value]);
   const file = path.join(dirs.root, LAST_GOOD);
@@ -157,7 +162,7 @@ async function lastGood(dirs: RunDirs): Promise<Map<string, string>> {
 async function texts(dirs: RunDirs): Promise<[string, string][]> {
   const names = ['postgresql.conf', ALTERED_FILE];
   const read = names.map(async (name): Promise<[string, string]> => {
-    // Just made from storage; a volume without it has nothing to say there.
+    // The file was just written from storage. If the volume has none, it sets nothing.
     const text = await fs.readFile(path.join(dirs.data, name), 'utf8').catch((err: NodeJS.ErrnoException) => {
       if (err.code === 'ENOENT') return '';
       throw err;

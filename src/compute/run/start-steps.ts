@@ -15,7 +15,7 @@ import { freeSharedMemory } from '../postgres/former.js';
 import { findEdits } from '../settings/edits.js';
 import type { RunContext } from './context.js';
 
-/** A disk with this much free has room for another data directory. */
+/** A disk with this much free space can hold another data directory. */
 const ROOMY_SHARE = 0.5;
 const ROOMY_BYTES = 4 * 1024 ** 3;
 
@@ -24,8 +24,8 @@ type Step = () => Promise<void> | void;
 export type OnFailure = (step: Step) => void;
 
 /**
- * Runs `start`, which notes how to undo each of its steps; when it
- * fails they are undone, the last first, and its error is thrown.
+ * Runs `start`, which registers how to undo each of its steps. If it fails, the steps are undone in reverse
+ * order, and its error is rethrown.
  */
 export async function undoing<T>(
   { log }: Pick<RunContext, 'log'>,
@@ -39,16 +39,14 @@ export async function undoing<T>(
       try {
         await step();
       } catch (undoErr) {
-        log.warn({ err: errorMessage(undoErr) }, 'after a failed start not everything could be undone');
+        log.warn({ err: errorMessage(undoErr) }, 'could not clean up completely after a failed start');
       }
     }
     throw err;
   }
 }
 
-/**
- * Runs a step that makes files; a disk error gets a message and a hint. Throws COMPUTE_DISK, and as the step.
- */
+/** Runs a step that creates files, and turns a disk error into COMPUTE_DISK, with a hint. */
 export async function onDisk<T>({ dirs }: Pick<RunContext, 'dirs'>, step: () => T | Promise<T>): Promise<T> {
   try {
     return await step();
@@ -59,7 +57,7 @@ export async function onDisk<T>({ dirs }: Pick<RunContext, 'dirs'>, step: () => 
       `could not make a data directory in "${dirs.root}": ${errnoWords(cause)}`,
       {
         reaction: 'usage',
-        hint: 'It holds nothing that is not in the volume. Make room there, or let the account write to it; then start the compute again.',
+        hint: 'Everything in it is also in the volume. Free some space there, or give the account write access; then start the compute again.',
         cause,
       },
     );
@@ -67,8 +65,9 @@ export async function onDisk<T>({ dirs }: Pick<RunContext, 'dirs'>, step: () => 
 }
 
 /**
- * Makes new folders, which are removed when the start fails. Those of earlier terms go in the background once
- * PostgreSQL runs, but on a nearly full disk they go first: they may be what fills it. Throws COMPUTE_DISK.
+ * Creates new directories, which are removed if the start fails. Those of earlier runs are normally removed
+ * in the background once PostgreSQL runs. On a nearly full disk they are removed first, since they may be
+ * what fills it. Throws COMPUTE_DISK.
  */
 export async function directoriesOfStart(context: RunContext, onFailure: OnFailure): Promise<RunDirs> {
   const { past, ofBranch, settings } = context.config;
@@ -83,13 +82,15 @@ export async function directoriesOfStart(context: RunContext, onFailure: OnFailu
   return dirs;
 }
 
-/** From now on these are the compute's folders; those of earlier lives go in the background. */
+/** Makes these the compute's current directories, and removes those of earlier runs in the background. */
 export function adoptDirectories(dirs: RunDirs, { log, install }: Pick<RunContext, 'log' | 'install'>): void {
   publishRun(dirs);
   const warn = (what: string) => (err: unknown) => log.warn({ err: errorMessage(err) }, what);
   const clear = async (): Promise<void> => {
     for (const dir of await otherDataDirs(dirs))
-      await freeSharedMemory(install, dir).catch(warn('the shared memory of a killed PostgreSQL stays'));
+      await freeSharedMemory(install, dir).catch(
+        warn('could not free the shared memory of a killed PostgreSQL'),
+      );
     await removeOtherRuns(dirs);
   };
   clear().catch(warn('an old data directory could not be removed'));

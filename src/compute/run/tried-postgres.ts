@@ -1,7 +1,7 @@
 /**
- * PostgreSQL and the page-in library are tried once: the next start trusts the last one's note for all that has
- * not changed since, and saves two processes and some hundred file system calls. Whether the library is really
- * there shows in the PostgreSQL that was started with it (assertPreloaded).
+ * PostgreSQL and the page-in library are tested once, and the result is recorded in a file. The next start
+ * trusts that file for whatever has not changed, which saves two processes and a few hundred file system
+ * calls. Whether the library was really loaded is checked in the running PostgreSQL (assertPreloaded).
  */
 import { closeSync, constants, fstatSync, openSync, promises as fs, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
@@ -14,9 +14,9 @@ import { isBuilt, usablePagein } from '../pagein/build.js';
 import { findPostgres, type PgInstall } from '../postgres/install.js';
 
 interface Tried {
-  /** The program that tried it, and the settings that it was given. */
+  /** The program that ran the test, and its settings. */
   readonly by?: readonly unknown[];
-  /** PostgreSQL's program, with its size, and when it was put there. */
+  /** The postgres executable, with its size and the time of its installation. */
   readonly program: string;
   readonly install?: PgInstall;
   readonly version: string;
@@ -57,12 +57,15 @@ export async function triedPostgres(
   };
   if (!isDeepStrictEqual(tried, now))
     await write(note, now).catch((err: unknown) =>
-      log.warn({ err: errorMessage(err) }, 'which PostgreSQL was tried could not be noted'),
+      log.warn({ err: errorMessage(err) }, 'could not record which PostgreSQL was tested'),
     );
   return { install, pageinLibrary };
 }
 
-/** The PostgreSQL that a compute with sockets in this folder was started with, if it has not changed since. */
+/**
+ * Returns the PostgreSQL that a compute with sockets in this directory last used, unless it has changed
+ * since.
+ */
 export function lastInstall(config: Wishes): PgInstall | null {
   const tried = read(noteIn(config.socketDir));
   return tried && isDeepStrictEqual(tried.by?.slice(1), asked(config)) ? installOf(tried) : null;
@@ -74,13 +77,13 @@ export async function currentInstall(config: Wishes, { bindir, runAs }: PgInstal
   return noted?.bindir === bindir ? noted : findPostgres({ bindir, user: runAs?.name });
 }
 
-/** Copies the note from one socket folder to another, for a compute that is to be the same. */
+/** Copies the file to another socket directory, for a compute that is to use the same PostgreSQL. */
 export async function copyTried(from: string, to: string): Promise<void> {
   const tried = read(noteIn(from));
   if (tried) await write(noteIn(to), tried);
 }
 
-/** The next start tries all of it again. */
+/** Makes the next start test everything again. */
 export async function forgetTried({ socketDir }: Pick<Wishes, 'socketDir'>): Promise<void> {
   await fs.rm(noteIn(socketDir), { force: true });
 }
@@ -95,15 +98,15 @@ function installOf({ install, program }: Tried): PgInstall | null {
   return install && identity(path.join(install.bindir, 'postgres')) === program ? install : null;
 }
 
-/** npm gives all files that it installs the same time of change, but their inodes have their own. */
+/** npm gives all files that it installs the same mtime, but their ctimes differ. */
 function identity(program: string): string {
   const { size, ctimeMs } = statSync(program, { throwIfNoEntry: false }) ?? {};
   return `${program} ${size} ${ctimeMs}`;
 }
 
 /**
- * Reads the note, only if we own it: PostgreSQL's account may write in that folder, and must not decide which
- * program is run, or as which account.
+ * Reads the file only if we own it. PostgreSQL's account may write to that directory, and must not be able to
+ * choose which program runs, or under which account.
  */
 function read(note: string): Tried | null {
   let fd: number | null = null;

@@ -1,6 +1,7 @@
 /**
- * The daemon's side of the door (pagein/library/activator/activator.h), the small process that holds a sleeping compute's port and
- * starts the next daemon. A compute gets its door when it is first told to sleep, and keeps it until it stops.
+ * The daemon's side of the activator (pagein/library/activator/activator.h), the small process that holds a
+ * sleeping compute's port and starts the next daemon. A compute gets its activator when it is first told to
+ * sleep, and keeps it until it stops.
  */
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -15,12 +16,12 @@ import { controlSocketPath, type ComputeStatus } from '../control/status.js';
 import { activatorSocketPath } from '../dirs.js';
 import { activatorProgram } from '../pagein/build.js';
 
-/** Set by the door for the daemons that it starts: their predecessor's WakeNote. */
+/** Set by the activator for the daemons that it starts: the previous daemon's WakeNote. */
 const WOKEN_VARIABLE = 'AURORA_WOKEN';
 const LINK_FD = 3;
 const ANSWER_MS = 30_000;
 const REASON_CHARACTERS_MAX = 900;
-/** The number under which a new door reports that it listens. */
+/** The message number with which a new activator reports that it is listening. */
 const GREETING = 0;
 
 /** The parts of the configuration that change while a compute runs. */
@@ -28,7 +29,7 @@ export type WakeNote = Pick<ComputeConfig, 'role' | 'volumeId' | 'configuration'
 
 export class Activator {
   private link: net.Socket | null = null;
-  /** The first daemon's: the door's process, which the pid file names from then on. */
+  /** Set in the first daemon only: the activator's pid, which is in the pid file from then on. */
   private pid: number | null = null;
   private starting: Promise<void> | null = null;
   private readonly awaited = new Map<number, () => void>();
@@ -36,7 +37,7 @@ export class Activator {
   private readonly pidFile = process.env[PID_FILE_VARIABLE];
   private readonly note = process.env[WOKEN_VARIABLE];
 
-  /** Must be made before the daemon takes the name of its pid file out of the environment. */
+  /** Must be created before the daemon removes the name of its pid file from the environment. */
   constructor(private readonly log: Logger) {
     delete process.env[WOKEN_VARIABLE];
     if (this.note === undefined) return;
@@ -47,31 +48,33 @@ export class Activator {
     return this.link !== null;
   }
 
-  /** Whether the door has started this daemon. */
+  /** Whether the activator started this daemon. */
   get hasWoken(): boolean {
     return this.note !== undefined;
   }
 
-  /** Completes the configuration file by the last daemon's note. Another compute may be the primary by now. */
+  /**
+   * Applies the previous daemon's WakeNote to the configuration. Another compute may be the primary by now.
+   */
   resumed(config: ComputeConfig): ComputeConfig {
     if (this.note === undefined) return config;
     const { role, volumeId, configuration } = JSON.parse(this.note) as WakeNote;
     return { ...config, role, volumeId, yields: true, ...(configuration && heldBy(configuration)) };
   }
 
-  /** Starts the door's process, unless there is one. Throws COMPUTE_DOOR. */
+  /** Starts the activator, unless there is one. Throws COMPUTE_DOOR. */
   async ensure(config: ComputeConfig, library: string, note: WakeNote): Promise<void> {
     if (this.exists) return;
     this.starting ??= this.start(config, library, note).finally(() => (this.starting = null));
     await this.starting;
   }
 
-  /** Lets this postmaster accept clients, first those that wait. Throws COMPUTE_DOOR. */
+  /** Lets this postmaster accept clients, beginning with those that are waiting. Throws COMPUTE_DOOR. */
   open(postmaster: number): Promise<void> {
     return this.order('open', postmaster);
   }
 
-  /** From its return on, only the daemon's own sessions reach the postmaster. Throws COMPUTE_DOOR. */
+  /** Once this returns, only the daemon's own sessions reach the postmaster. Throws COMPUTE_DOOR. */
   shut(postmaster: number): Promise<void> {
     return this.order('shut', postmaster);
   }
@@ -80,9 +83,9 @@ export class Activator {
     this.send(`note ${JSON.stringify(note)}`);
   }
 
-  /** Gives the door its answers for the time without a daemon. */
+  /** Sends the status and metrics that the activator reports while there is no daemon. */
   describe(status: ComputeStatus): void {
-    // JSON has no undefined: the door fills these in.
+    // JSON omits undefined fields. The activator fills these in.
     const doors = { pid: undefined, state: undefined, asleepSince: undefined, problem: undefined };
     const gone = { postgresPid: null, replica: null, storage: [], slots: [], clockMs: undefined };
     this.send(`status ${JSON.stringify({ ...status, ...gone, ...doors })}`);
@@ -91,7 +94,7 @@ export class Activator {
     this.send(`metrics ${lines.map(([name, value]) => `# TYPE ${name} gauge\n${name} ${value}\n`).join('')}`);
   }
 
-  /** Names the files that the next daemon cannot start without. */
+  /** Sends the list of files that the next daemon cannot start without. */
   needs({ secretFile, tls, pgBindir }: ComputeConfig): void {
     const program = process.argv.slice(1, 2);
     const configuration = process.argv.slice(-1);
@@ -100,24 +103,27 @@ export class Activator {
     this.send(`needs ${files.filter((file) => existsSync(file) && !file.includes('\n')).join('\n')}`);
   }
 
-  /** Gives the clients that wait an error with this reason. */
+  /** Sends the waiting clients an error with this reason. */
   refuse(reason: string): void {
     this.send(`refuse ${reason.slice(0, REASON_CHARACTERS_MAX)}`);
   }
 
-  /** Tells the door, before the daemon exits, to wait for the next client; after a failed start, with its reason. */
+  /**
+   * Before the daemon exits, tells the activator to wait for the next client. `failure` is why the start
+   * failed.
+   */
   leaveAsleep(failure?: string): Promise<void> {
     this.writePid();
     return this.leave(failure === undefined ? 'asleep' : `failed ${failure.slice(0, REASON_CHARACTERS_MAX)}`);
   }
 
-  /** Tells the door to exit behind the daemon, with this status. */
+  /** Tells the activator to exit after the daemon, with this status. */
   leaveForGood(status: number): Promise<void> {
     return this.leave(`end ${status}`);
   }
 
   private async leave(words: string): Promise<void> {
-    // The link stays open: the door takes its end for the daemon's exit.
+    // The link stays open, because the activator treats its closing as the daemon's exit.
     if (this.link) await new Promise<void>((resolve) => this.send(words, () => resolve()));
   }
 
@@ -170,15 +176,16 @@ export class Activator {
       .on('error', () => link.destroy()); // 'close' follows
     link.on('close', () => {
       if (link !== this.link) return;
-      // The pid file names the door: to kill that process is to kill the compute, and replicas may take over.
-      this.log.fatal({ code: 'COMPUTE_DOOR' }, 'the door was killed: the daemon ends with it');
+      // The pid file has the activator's pid, so killing it must kill the compute. Replicas may then take
+      // over.
+      this.log.fatal({ code: 'COMPUTE_DOOR' }, 'the activator was killed, so the daemon exits too');
       process.kill(process.pid, 'SIGKILL');
     });
     return link;
   }
 
   private order(word: string, postmaster: number): Promise<void> {
-    // The door answers only the newest order.
+    // The activator answers only the newest request.
     for (const answered of [...this.awaited.values()]) answered();
     this.send(`${word} ${++this.orders} ${postmaster}`);
     return this.answer(this.orders);
@@ -189,7 +196,10 @@ export class Activator {
       const late = (): void => {
         this.awaited.delete(number);
         reject(
-          new DbError('COMPUTE_DOOR', `the door or PostgreSQL did not answer within ${ANSWER_MS / 1000} s`),
+          new DbError(
+            'COMPUTE_DOOR',
+            `the activator or PostgreSQL did not answer within ${ANSWER_MS / 1000} s`,
+          ),
         );
       };
       const timer = setTimeout(late, ANSWER_MS);

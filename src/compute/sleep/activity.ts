@@ -1,16 +1,20 @@
-/** The use of a compute's PostgreSQL: whether something keeps it awake now, and whether it was used since the last look. */
+/**
+ * The activity of a compute's PostgreSQL: whether something keeps it awake now, and whether it was used since
+ * the last check.
+ */
 import { promises as fs } from 'node:fs';
 import type { Activity } from '../control/status.js';
 import { childrenOf } from '../postgres/children.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
 import { SHIPPER_NAME } from '../postgres/settings.js';
 
-/** A new connection has this long for its first statement; after that it is one that a pool keeps in stock. */
+/** A new connection has this long for its first statement. After that it counts as an idle one of a pool. */
 const ARRIVAL_MS = 15_000;
 
 /**
- * Sessions of the daemon and of commands that watch the server are no use of it. `served` includes sessions that came
- * and went between two looks. A replica sees its primary's subscriptions and prepared transactions, and leaves them to it.
+ * Sessions of the daemon and of monitoring commands do not count as activity. `served` includes sessions that
+ * came and went between two checks. A replica sees its primary's subscriptions and prepared transactions, but
+ * leaves them to the primary.
  */
 const QUERY = `with others as (
     select * from pg_catalog.pg_stat_activity where application_name not in ('aurora', 'aurora status', 'aurora top')
@@ -47,14 +51,14 @@ interface Row {
   vacuum_since: number | null;
   served: string;
   changed: number | null;
-  /** All processes that PostgreSQL lists, but for sessions before their first statement. */
+  /** All processes that PostgreSQL lists, except sessions before their first statement. */
   settled: number[];
 }
 
-/** The looks at one postmaster. */
+/** Checks the activity of one postmaster. */
 export class ActivityProbe {
   private lastChange = 0;
-  /** The time of the first look that found each process unsettled. */
+  /** The time of the first check that found each process unsettled. */
   private arrivals = new Map<number, number>();
 
   constructor(
@@ -64,15 +68,15 @@ export class ActivityProbe {
   ) {}
 
   /**
-   * `lastVacuumMs`: autovacuum workers that start after this time are not waited for, for they may follow each other for
-   * ever. Throws PostgreSQL's error, COMPUTE_STOPPED.
+   * Autovacuum workers that start after `lastVacuumMs` are not waited for, because they may follow each other
+   * forever. Throws PostgreSQL's error, COMPUTE_STOPPED.
    */
   async look(lastVacuumMs = Infinity): Promise<Activity> {
     const [{ holder, vacuum_since: vacuumSince, served, changed, settled }] = (await this.sessions.run(
       QUERY,
     )) as [Row];
     const isVacuuming = vacuumSince !== null && vacuumSince < lastVacuumMs;
-    // A session that closes takes its time along, which is no use.
+    // When a session closes, its timestamp disappears. That must not look like activity.
     this.lastChange = Math.max(this.lastChange, changed ?? 0);
     // PostgreSQL does not list a client that has not sent its name yet.
     const unsettled = (await childrenOf(this.postmaster)).filter((pid) => !settled.includes(pid));

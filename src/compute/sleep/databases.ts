@@ -1,4 +1,7 @@
-/** The reasons to stay awake that only a session in the database can see. It is asked when the compute is idle otherwise. */
+/**
+ * The reasons to stay awake that only a session in each database can see. They are checked when the compute
+ * is otherwise idle.
+ */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { printable } from '../../engine/printable.js';
@@ -7,7 +10,10 @@ import { untilStopped } from '../../net/time/waiting.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
 
 const QUERY_MS = 30_000;
-/** Autovacuum visits each database once in autovacuum_naptime; the second is for workers that are all busy. */
+/**
+ * Autovacuum visits each database once per autovacuum_naptime. The second nap is in case all workers are
+ * busy.
+ */
 const NAPS_TO_WAIT = 2;
 /** A table that was vacuumed within this many naps is not waited for: vacuum may be unable to remove its rows. */
 const NAPS_SINCE_VACUUM = 10;
@@ -67,24 +73,24 @@ interface Database {
   nap_ms: number;
 }
 
-/** The looks into the databases of one primary. All throw PostgreSQL's error, COMPUTE_STOPPED. */
+/** Checks the databases of one primary. All methods throw PostgreSQL's error, COMPUTE_STOPPED. */
 export class DatabaseProbe {
   constructor(
     private readonly sessions: Pick<VolumeSessions, 'run'>,
     private readonly dataDir: string,
   ) {}
 
-  /** Names data that a sleep would destroy: temporary objects, and the contents of unlogged relations. */
+  /** Describes data that sleep would destroy: temporary objects, and the contents of unlogged relations. */
   async wouldBeLost(): Promise<string | null> {
     return this.firstReason(await this.databases(), WOULD_BE_LOST);
   }
 
-  /** How long autovacuum needs to come by every database. */
+  /** How long autovacuum needs to visit every database. */
   async vacuumPatienceMs(): Promise<number> {
     return NAPS_TO_WAIT * ((await this.databases())[0]?.nap_ms ?? 0);
   }
 
-  /** Names a table or database that autovacuum will process at its next visit. */
+  /** Describes a table or database that autovacuum will process at its next visit. */
   async vacuumDue(): Promise<string | null> {
     const databases = await this.databases();
     const old = databases.find(({ is_old }) => is_old);

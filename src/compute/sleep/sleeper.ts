@@ -1,6 +1,7 @@
 /**
- * The decision to sleep. A primary sleeps when it and its replicas have been idle for long enough, or when it is told
- * to; replicas follow it, and each of them wakes the others. Without a time and without an order nothing here runs.
+ * Decides when to sleep. A primary sleeps when it and its replicas have been idle for long enough, or when it
+ * is told to. Replicas follow it, and any compute that wakes up wakes the others. Nothing here runs unless an
+ * idle time is set or sleep is requested.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { primaryOf } from '../../engine/computes/policy.js';
@@ -19,11 +20,13 @@ import type { Activator, WakeNote } from './activator.js';
 import { addressOf, knock, wakeOthers } from './wake.js';
 import { copyUnderWay, replicasActivity } from './volume-use.js';
 
-/** Looks within the idle time, and the bounds of the pause between two. */
+/** Checks per idle period, and the limits of their interval. */
 const LOOKS = 4;
 const PAUSE_MS_MIN = 100;
 const PAUSE_MS_MAX = 30_000;
-/** On an order, statements get this long to end behind the shut door, while new clients wait. */
+/**
+ * When sleep is requested, running statements get this long to finish while the activator holds new clients.
+ */
 const SETTLE_MS = 500;
 const SETTLE_PAUSE_MS = 25;
 const LOOK_MS = 10_000;
@@ -36,7 +39,7 @@ export interface SleepingDaemon {
   goToSleep(): void;
 }
 
-/** A PostgreSQL that runs. */
+/** A running PostgreSQL. */
 interface Server {
   readonly pid: number;
   readonly sessions: VolumeSessions;
@@ -45,9 +48,9 @@ interface Server {
   readonly ended: AbortController;
 }
 
-/** A time without use. */
+/** A period without activity. */
 interface Quiet {
-  /** The mark of its looks. */
+  /** The Activity.mark that every check in this period has found. */
   readonly mark: string;
   readonly sinceMs: number;
   /** The end of the wait for autovacuum, in milliseconds since 1970; set when the idle time is over. */
@@ -56,7 +59,7 @@ interface Quiet {
   reason?: string;
 }
 
-/** A primary whose start has failed is asleep too, but has not resigned: a replica is to take its place. */
+/** A primary whose start has failed is asleep too, but has not resigned, so that a replica takes over. */
 function hasGoneToSleep(primary: KnownCompute | null): boolean {
   return primary?.state === 'asleep' && primary.resigned === 'stopped';
 }
@@ -66,9 +69,9 @@ export class Sleeper {
   private server: Server | null = null;
   private timer: NodeJS.Timeout | undefined;
   private quiet: Quiet = { mark: '', sinceMs: 0 };
-  /** Attempts take turns, for each shuts and opens the door. */
+  /** Attempts are serialized, because each has the activator hold and release clients. */
   private attempts: Promise<unknown> = Promise.resolve();
-  /** A replica's: whether it has heard of a primary, and the epoch whose end in sleep it has acted on. */
+  /** For a replica: whether it has heard of a primary, and the last epoch whose sleep it has reacted to. */
   private knowsPrimary = false;
   private followedEpoch = 0;
 
@@ -96,7 +99,7 @@ export class Sleeper {
     this.server = server;
     this.setAfter(this.afterMs);
     try {
-      // With a door from the start on, clients also wait for a daemon that was killed.
+      // With an activator from the start, clients also wait for the restart of a daemon that was killed.
       if (this.afterMs !== null) await this.ensureActivator();
       if (!this.door.exists) return;
       this.leaveNote();
@@ -106,11 +109,11 @@ export class Sleeper {
           this.warn(server, err, 'could not wake the replicas'),
         );
     } catch (err) {
-      this.warn(server, err, 'could not open the door');
+      this.warn(server, err, 'could not have the activator admit clients');
     }
   }
 
-  /** That PostgreSQL is about to stop, or has ended. Safe to repeat. */
+  /** PostgreSQL is about to stop, or has exited. Safe to repeat. */
   ended(): void {
     clearTimeout(this.timer);
     this.server?.ended.abort();
@@ -118,7 +121,7 @@ export class Sleeper {
     this.server = null;
   }
 
-  /** Tells the door what the next daemon is to be. */
+  /** Tells the activator how to start the next daemon. */
   leaveNote(): void {
     if (!this.door.exists) return;
     this.door.remember(this.note);
@@ -147,7 +150,7 @@ export class Sleeper {
     const { name } = this.context.config;
     if (this.daemon.role() !== 'primary')
       throw new DbError('USAGE_ROLE', `compute "${name}" is a replica, which sleeps with its primary`, {
-        hint: 'Suspend that: aurora compute suspend primary',
+        hint: 'Suspend the primary instead: aurora compute suspend primary',
       });
     if (this.daemon.status().state === 'asleep') return;
     const server = this.running();
@@ -162,12 +165,15 @@ export class Sleeper {
       });
   }
 
-  /** Whether the primary is another compute, which sleeps: a compute that starts is then its replica, and wakes it. */
+  /**
+   * Whether the primary is another compute, which is asleep. A starting compute then becomes its replica, and
+   * wakes it.
+   */
   async otherPrimarySleeps(): Promise<boolean> {
     const { name, superuser: user } = this.context.config;
     const primary = primaryOf(this.beacon.computes());
     if (!primary || primary.name === name || !hasGoneToSleep(primary)) return false;
-    // Its last beat stays when it is stopped in its sleep, or its host is lost.
+    // Its last heartbeat remains if it is stopped while asleep, or its host is lost.
     return (await ping({ ...addressOf(primary), user, database: 'postgres' }, PING_MS)) === ASLEEP;
   }
 
@@ -238,7 +244,7 @@ export class Sleeper {
           : 'it is starting';
       if (holder === null || ['stopping', 'asleep'].includes(this.daemon.status().state)) return;
       log.info({ why: holder }, 'waking the primary');
-      // The primary must not take this compute for another one that starts.
+      // The primary must not mistake this compute for another primary that is starting.
       await this.beacon.broadcast();
       await knock(primary);
     };
@@ -253,8 +259,9 @@ export class Sleeper {
   }
 
   /**
-   * Shuts the door and sleeps, if `holderOf` finds nothing against it within `patienceMs`; else returns what it found.
-   * A client is accepted before the door shuts, and found, or waits there: none meets a PostgreSQL that stops.
+   * Has the activator hold new clients, and sleeps if `holderOf` finds no reason against it within
+   * `patienceMs`; otherwise returns that reason. A client is either accepted before that, and seen by the
+   * check, or waits in the activator, so none reaches a PostgreSQL that is shutting down.
    */
   private attempt(
     server: Server,

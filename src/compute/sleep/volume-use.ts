@@ -49,7 +49,9 @@ async function ask({ config, links }: RunContext, compute: string): Promise<Acti
   return { holder, mark: '' };
 }
 
-/** Names an export or a base backup that is under way, by its lease on history; null: there is none. */
+/**
+ * Describes an export or base backup in progress, which shows in its lease on history; null if there is none.
+ */
 export async function copyUnderWay({ links }: Pick<RunContext, 'links'>): Promise<string | null> {
   const statuses = await enoughAnswers(links.connected().map((client) => client.status(ANSWER_MS)));
   const names = statuses.flatMap(({ vacuum }) => vacuum.leases.map(({ name }) => name));

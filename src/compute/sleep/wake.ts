@@ -1,4 +1,4 @@
-/** Knocks at the doors of other computes, to wake them. */
+/** Wakes other computes by connecting to their activators. */
 import { readdirSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
@@ -18,7 +18,7 @@ interface Address {
   readonly port: number;
 }
 
-/** The host in a compute's beat may be a list, as PostgreSQL's listen_addresses. */
+/** The host in a compute's heartbeat may be a list, as in PostgreSQL's listen_addresses. */
 export function addressOf({ host, port }: Address): Address {
   return { host: host.split(',')[0]!, port };
 }
@@ -51,7 +51,7 @@ async function exchange(at: net.NetConnectOpts, request: Buffer): Promise<void> 
     const fail = (why: string): void =>
       reject(
         new DbError('COMPUTE_WAKE', `could not wake the compute at ${where}: ${why}`, {
-          hint: 'Look at it on its host with: aurora status',
+          hint: 'Check it on its host with: aurora status',
         }),
       );
     socket.setTimeout(ANSWER_MS, () => fail(`no answer within ${ANSWER_MS / 1000} s`));

@@ -19,7 +19,7 @@ export function refusalOf(state: Lifecycle, order: Order): DbError | null {
     case 'successor-checked':
       // The check took time, in which the run may have ended.
       if (order.isRunning) return unlessServing(state);
-      return new DbError('USAGE_SUCCESSOR', `compute "${order.successor}" is not a replica that runs`);
+      return new DbError('USAGE_SUCCESSOR', `compute "${order.successor}" is not a running replica`);
     default:
       return null;
   }
