@@ -233,7 +233,7 @@ export class ComputeDaemon {
 
   private get present(): Present {
     const { role, phase, problem } = this.lifecycle;
-    return { role, state: phase, term: this.primary, replica: this.replica, problem };
+    return { role, state: phase, primary: this.primary, replica: this.replica, problem };
   }
 
   private mainChanged({ volumeId, configuration }: MainBranchStatus): void {
@@ -351,7 +351,7 @@ export class ComputeDaemon {
       case 'broadcast':
         return void this.beacon.broadcast();
       case 'update-activator':
-        return this.sleeper.leaveNote();
+        return this.sleeper.updateActivator();
       case 'refuse-clients':
         return this.activator.refuse(effect.message);
       case 'admit-clients': {

@@ -81,9 +81,9 @@ export function spreadDirectories(...dirs: string[]): Promise<boolean> {
 export async function newRunDirs(dirs: ComputeDirs, isOnly = false): Promise<RunDirs> {
   mkdirSync(dirs.root, { recursive: true, mode: 0o711 });
   if (!isOnly) await spreadDirectories(dirs.root, path.dirname(dirs.root));
-  const term = path.join(dirs.root, `${RUN_DIRECTORY_PREFIX}${randomBytes(4).toString('hex')}`);
-  mkdirSync(term, { mode: 0o711 });
-  const [data, maps, walGate] = ['data', 'maps', 'walgate'].map((name) => path.join(term, name)) as [
+  const run = path.join(dirs.root, `${RUN_DIRECTORY_PREFIX}${randomBytes(4).toString('hex')}`);
+  mkdirSync(run, { mode: 0o711 });
+  const [data, maps, walGate] = ['data', 'maps', 'walgate'].map((name) => path.join(run, name)) as [
     string,
     string,
     string,
@@ -117,8 +117,8 @@ export async function removeDirectory(directory: string): Promise<void> {
 
 /** Lists the data directories of all other runs. */
 export async function otherDataDirs({ root, data }: RunDirs): Promise<string[]> {
-  const terms = (await fs.readdir(root)).filter((name) => name.startsWith(RUN_DIRECTORY_PREFIX));
-  return terms.map((term) => path.join(root, term, path.basename(data))).filter((dir) => dir !== data);
+  const runs = (await fs.readdir(root)).filter((name) => name.startsWith(RUN_DIRECTORY_PREFIX));
+  return runs.map((run) => path.join(root, run, path.basename(data))).filter((dir) => dir !== data);
 }
 
 /**
@@ -128,10 +128,10 @@ export async function otherDataDirs({ root, data }: RunDirs): Promise<string[]> 
 export async function removeOtherRuns(dirs: RunDirs, edited?: string): Promise<void> {
   const spared = [dirs.data, edited ?? dirs.data].map((data) => path.basename(path.dirname(data)));
   await removeEntries(dirs.root, (name) => name.startsWith(RUN_DIRECTORY_PREFIX) && !spared.includes(name));
-  const term = path.join(dirs.root, spared[1]!);
-  if (edited === undefined || !existsSync(path.join(term, 'data'))) return;
-  await removeEntries(term, (name) => name !== 'data' && name !== BASELINE_FILE);
-  await removeEntries(path.join(term, 'data'), (name) => /^(base|global|pg_[a-z_]+)$/.test(name));
+  const run = path.join(dirs.root, spared[1]!);
+  if (edited === undefined || !existsSync(path.join(run, 'data'))) return;
+  await removeEntries(run, (name) => name !== 'data' && name !== BASELINE_FILE);
+  await removeEntries(path.join(run, 'data'), (name) => /^(base|global|pg_[a-z_]+)$/.test(name));
 }
 
 async function removeEntries(directory: string, goes: (name: string) => boolean): Promise<void> {

@@ -19,19 +19,20 @@ const EXIT_FAILED = 1;
 const EXIT_FENCED = 3;
 
 /** Runs until it is stopped, and returns the exit status. */
+/** Runs until it is stopped, and returns the exit status. */
 export async function run(args: readonly string[]): Promise<number> {
   process.umask(0o022); // PostgreSQL's account must read some of our files; no other account may write them
   cleanOwnEnvironment();
   const log = daemonLogger('compute', process.env['AURORA_LOG_LEVEL'] ?? 'info', {}, new LogOutput());
   logCrashes(log);
-  const door = new Activator(log);
+  const activator = new Activator(log);
   try {
     writeOwnPid();
-    const config = door.resumed(loadComputeConfig(args[0] ?? ''));
+    const config = activator.resumed(loadComputeConfig(args[0] ?? ''));
     log.level = config.logLevel;
     const start = async (config: ComputeConfig): Promise<ComputeDaemon | PointInTimeDaemon> =>
       config.past === null
-        ? (await import('./daemon.js')).ComputeDaemon.create(config, log, door)
+        ? (await import('./daemon.js')).ComputeDaemon.create(config, log, activator)
         : (await import('./point-in-time-daemon.js')).PointInTimeDaemon.create(
             config,
             config.past,
@@ -51,7 +52,7 @@ export async function run(args: readonly string[]): Promise<number> {
       daemon = await start(next);
     const isAsleep = daemon.status().state === 'asleep';
     log.info(isAsleep ? 'asleep' : 'stopped');
-    await (isAsleep ? door.leaveAsleep() : door.leaveForGood(0));
+    await (isAsleep ? activator.leaveAsleep() : activator.leaveForGood(0));
     return 0;
   } catch (err) {
     const code = err instanceof DbError ? err.code : 'INTERNAL';
@@ -63,7 +64,9 @@ export async function run(args: readonly string[]): Promise<number> {
       hint: err instanceof DbError ? err.hint : undefined,
     });
     // The next client may try again, but must not take the volume back from another writer.
-    await (code === 'EPOCH_FENCED' ? door.leaveForGood(EXIT_FENCED) : door.leaveAsleep(errorMessage(err)));
+    await (code === 'EPOCH_FENCED'
+      ? activator.leaveForGood(EXIT_FENCED)
+      : activator.leaveAsleep(errorMessage(err)));
     return code === 'EPOCH_FENCED' ? EXIT_FENCED : EXIT_FAILED;
   }
 }

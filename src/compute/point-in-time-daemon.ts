@@ -7,7 +7,7 @@ import { RefusalLog } from '../net/refusal-log.js';
 import type { ComputeConfig, PointInTimeConfig } from './config.js';
 import { computeMetrics } from './control/metrics.js';
 import { controlSocketPath, type ComputeState, type ComputeStatus } from './control/status.js';
-import { statusReport, type PresentPast } from './control/report.js';
+import { statusReport, type PresentPointInTime } from './control/report.js';
 import { ControlServer } from './control/server.js';
 import { ConfigurationWatch } from './nodes/watches.js';
 import { endNoteOf, type EndNote } from './point-in-time/end-note.js';
@@ -28,7 +28,7 @@ const TIMER_MS_MAX = 3_600_000;
  * Unless a command stopped it, it leaves a file that says why it ended.
  */
 export class PointInTimeDaemon {
-  private term: PointInTimeRun | null = null;
+  private current: PointInTimeRun | null = null;
   private state: ComputeState = 'starting';
   private hasRun = false;
   private stopMode: StopMode | null = null;
@@ -80,7 +80,7 @@ export class PointInTimeDaemon {
     const watch = new ConfigurationWatch(links, log);
     let reason: DbError | null = null;
     try {
-      reason = await this.terms(onReady);
+      reason = await this.runUntilEnd(onReady);
       if (reason && reason.code !== 'PAST_EXPIRED') throw reason;
     } catch (err) {
       if (this.stopMode === null) {
@@ -103,16 +103,16 @@ export class PointInTimeDaemon {
     this.stopMode = mode;
     this.state = 'stopping';
     this.stopping.abort();
-    this.term
+    this.current
       ?.stop(mode)
       .catch((err: unknown) => this.context.log.error({ err: errorMessage(err) }, 'stop failed'));
   }
 
   /** Has PostgreSQL reload its settings: those of the point in time, unless a user has changed them here. */
   reload(): Promise<Lsn> {
-    if (!this.term)
+    if (!this.current)
       throw new DbError('COMPUTE_NOT_READY', 'PostgreSQL is not running yet', { reaction: 'retry' });
-    this.term.parts.postgres.signal('SIGHUP');
+    this.current.parts.postgres.signal('SIGHUP');
     return Promise.resolve(INVALID_LSN);
   }
 
@@ -120,36 +120,43 @@ export class PointInTimeDaemon {
     return statusReport(this.context, this.present);
   }
 
-  private get present(): PresentPast {
-    return { role: 'past', state: this.state, term: null, replica: null, past: this.term, problem: null };
+  private get present(): PresentPointInTime {
+    return {
+      role: 'past',
+      state: this.state,
+      primary: null,
+      replica: null,
+      past: this.current,
+      problem: null,
+    };
   }
 
   /**
    * Runs PostgreSQL, and returns why it ended, null after a stop. A read-only one is restarted after a crash.
    */
-  private async terms(onReady: () => void): Promise<DbError | null> {
+  private async runUntilEnd(onReady: () => void): Promise<DbError | null> {
     for (;;) {
       this.state = 'starting';
-      const term = await PointInTimeRun.start(this.context, this.past, this.stopping.signal);
-      this.term = term;
+      const run = await PointInTimeRun.start(this.context, this.past, this.stopping.signal);
+      this.current = run;
       this.state = 'running';
       this.hasRun = true;
       if (this.stopMode !== null) this.stop(this.stopMode);
       else onReady();
-      this.watchExpiry(term);
-      const reason = await term.ended;
-      this.term = null;
+      this.watchExpiry(run);
+      const reason = await run.ended;
+      this.current = null;
       if (reason === null || this.past.scratch || !isDbError(reason, 'COMPUTE_PG_CRASH')) return reason;
       this.crashes.add(reason);
       this.context.log.warn({ err: reason.message }, 'restarting PostgreSQL from storage');
     }
   }
 
-  private watchExpiry(term: PointInTimeRun): void {
+  private watchExpiry(run: PointInTimeRun): void {
     clearTimeout(this.expiry);
     const left = this.past.expiresAt - Date.now();
-    if (left > 0) this.expiry = setTimeout(() => this.watchExpiry(term), Math.min(left, TIMER_MS_MAX));
-    else void term.abandon(new DbError('PAST_EXPIRED', 'its time was over (--expires)'));
+    if (left > 0) this.expiry = setTimeout(() => this.watchExpiry(run), Math.min(left, TIMER_MS_MAX));
+    else void run.abandon(new DbError('PAST_EXPIRED', 'its time was over (--expires)'));
   }
 
   /**

@@ -73,9 +73,9 @@ describe('features of storage nodes', () => {
     assert.deepEqual(await use('sleep\nmaps\n', here).lacking(), []);
     assert.deepEqual(await use('sleep\nmaps\n', here, older).lacking(), ['n2']);
     const first = use('sleep\n', here);
-    assert.equal(first.news()?.toString(), 'sleep\nmaps\n');
-    first.noted();
-    assert.deepEqual([first.news(), await first.lacking()], [null, []]);
+    assert.equal(first.pendingFile()?.toString(), 'sleep\nmaps\n');
+    first.markLogged();
+    assert.deepEqual([first.pendingFile(), await first.lacking()], [null, []]);
   });
 
   it('are asked for before a PostgreSQL starts whose WAL an older node cannot replay; a node that is away is not waited for', async () => {

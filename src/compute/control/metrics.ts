@@ -15,13 +15,13 @@ type Metrics = { [name: string]: { help: string; value(now: CurrentRuns): number
 
 /** The current run, if any: of a primary, a replica or a point-in-time compute. */
 export interface CurrentRuns {
-  term: PrimaryRun | null;
+  primary: PrimaryRun | null;
   replica: ReplicaRun | null;
   past?: PointInTimeRun | null;
 }
 
-const either = ({ term, replica, past }: CurrentRuns): PrimaryRun | ReplicaRun | PointInTimeRun | null =>
-  term ?? replica ?? past ?? null;
+const either = ({ primary, replica, past }: CurrentRuns): PrimaryRun | ReplicaRun | PointInTimeRun | null =>
+  primary ?? replica ?? past ?? null;
 const pages = (now: CurrentRuns): Partial<PageAgentCounters> => either(now)?.parts.agent.counters ?? {};
 
 const cache = (now: CurrentRuns): Partial<DiskCacheCounters> => either(now)?.parts.cache?.counters ?? {};
@@ -32,10 +32,10 @@ const GAUGES: Metrics = {
     help: '1 while PostgreSQL runs, or sleeps and is ready to wake',
     value: (now) => (either(now)?.parts.postgres.running ? 1 : 0),
   },
-  primary: { help: '1 while it is the writer', value: ({ term }) => (term ? 1 : 0) },
+  primary: { help: '1 while it is the writer', value: ({ primary }) => (primary ? 1 : 0) },
   epoch: {
     help: "The writer's epoch",
-    value: ({ term, replica }) => term?.parts.writer.epoch ?? replica?.parts.relay.epoch ?? 0,
+    value: ({ primary, replica }) => primary?.parts.writer.epoch ?? replica?.parts.relay.epoch ?? 0,
   },
   cache_bytes: {
     help: 'Disk space used by database files',
@@ -47,23 +47,23 @@ const GAUGES: Metrics = {
   },
   commit_lsn_bytes: {
     help: 'Commit LSN; on a replica, the newest that it has received',
-    value: ({ term, replica }) => term?.parts.writer.commitLsn ?? replica?.parts.relay.commitLsn ?? 0,
+    value: ({ primary, replica }) => primary?.parts.writer.commitLsn ?? replica?.parts.relay.commitLsn ?? 0,
   },
   uncommitted_bytes: {
     help: 'WAL that no write quorum holds yet',
-    value: ({ term }) => term?.parts.writer.uncommittedBytes ?? 0,
+    value: ({ primary }) => primary?.parts.writer.uncommittedBytes ?? 0,
   },
   commit_stalled_seconds: {
     help: 'How long WAL has waited without any of it being committed; such commits are in no histogram yet',
-    value: ({ term }) => (term?.parts.writer.stalledForMs ?? 0) / 1000,
+    value: ({ primary }) => (primary?.parts.writer.stalledForMs ?? 0) / 1000,
   },
   apply_lag_bytes: {
     help: 'Committed WAL that a write quorum of storage nodes has not applied to pages',
-    value: ({ term }) => term?.parts.writer.progressOfPages?.lag ?? 0,
+    value: ({ primary }) => primary?.parts.writer.progressOfPages?.lag ?? 0,
   },
   throttled_seconds: {
     help: 'How long writers were slowed in this run of PostgreSQL because storage nodes were behind',
-    value: ({ term }) => (term ? backPressureOf(term.parts).slowedMs : 0) / 1000,
+    value: ({ primary }) => (primary ? backPressureOf(primary.parts).slowedMs : 0) / 1000,
   },
   replica_received_lsn_bytes: {
     help: 'WAL that a replica has written to disk',
@@ -94,15 +94,15 @@ const SLOT_GAUGES: { [name: string]: { help: string; value(slot: SlotStatus): nu
 const COUNTERS: Metrics = {
   wal_received_bytes_total: {
     help: 'WAL received from PostgreSQL',
-    value: ({ term }) => term?.parts.shipper.walBytes ?? 0,
+    value: ({ primary }) => primary?.parts.shipper.walBytes ?? 0,
   },
   log_sent_bytes_total: {
     help: 'WAL sent, summed over storage nodes',
-    value: ({ term }) => term?.parts.writer.sentBytes ?? 0,
+    value: ({ primary }) => primary?.parts.writer.sentBytes ?? 0,
   },
   slot_log_fetched_bytes_total: {
     help: 'WAL fetched back from storage for replication slots',
-    value: ({ term }) => term?.parts.oldLog.fetchedBytes ?? 0,
+    value: ({ primary }) => primary?.parts.oldLog.fetchedBytes ?? 0,
   },
   replica_relayed_bytes_total: {
     help: "Committed log given to a replica's PostgreSQL",
@@ -172,12 +172,12 @@ export function computeMetrics(
       registers,
       collect() {
         this.reset();
-        const { term, replica } = current();
-        for (const slot of (term?.parts ?? replica)?.slotWatch.slots ?? [])
+        const { primary, replica } = current();
+        for (const slot of (primary?.parts ?? replica)?.slotWatch.slots ?? [])
           this.set({ slot: slot.name }, value(slot));
       },
     });
-  registry.registerMetric(commitHistogram(() => current().term?.parts.writer.latency));
+  registry.registerMetric(commitHistogram(() => current().primary?.parts.writer.latency));
   const perNode = (name: string, help: string, value: (share: ReadShare) => number): void => {
     new Counter({
       name,

@@ -17,25 +17,25 @@ const RELEASE = ownRelease();
 export interface Present {
   role: ComputeRole;
   state: ComputeState;
-  term: PrimaryRun | null;
+  primary: PrimaryRun | null;
   replica: ReplicaRun | null;
   problem: string | null;
 }
 
 /** The same for a point-in-time compute. */
-export interface PresentPast extends Omit<Present, 'role' | 'term' | 'replica'> {
+export interface PresentPointInTime extends Omit<Present, 'role' | 'primary' | 'replica'> {
   role: 'past';
-  term: null;
+  primary: null;
   replica: null;
   past: PointInTimeRun | null;
 }
 
 /** The answer to GET /status. */
-export function statusReport(context: RunContext, present: Present | PresentPast): ComputeStatus {
+export function statusReport(context: RunContext, present: Present | PresentPointInTime): ComputeStatus {
   const { config, links, reader } = context;
-  const { term, replica } = present;
+  const { primary, replica } = present;
   const past = present.role === 'past' ? present.past : null;
-  const parts = term?.parts;
+  const parts = primary?.parts;
   const shares = new Map(reader.shares().map((share) => [share.nodeId, share]));
   const progress = new Map(parts?.writer.nodes().map((node) => [node.nodeId, node]) ?? []);
   const { writeQuorum, voters } = knownQuorum(context);
@@ -97,18 +97,18 @@ export function statusReport(context: RunContext, present: Present | PresentPast
   };
 }
 
-function pointInTimeStatus({ config }: RunContext, term: PointInTimeRun | null): PointInTimeStatus | null {
+function pointInTimeStatus({ config }: RunContext, run: PointInTimeRun | null): PointInTimeStatus | null {
   if (config.past === null) return null;
   const { scratch, expiresAt } = config.past;
   return {
-    lsn: term ? formatLsn(term.parts.lsn) : null,
-    committedAt: term?.parts.committedAt
-      ? new Date(Number(term.parts.committedAt / 1000n)).toISOString()
+    lsn: run ? formatLsn(run.parts.lsn) : null,
+    committedAt: run?.parts.committedAt
+      ? new Date(Number(run.parts.committedAt / 1000n)).toISOString()
       : null,
-    ...(term?.parts.clockWarning && { clockWarning: term.parts.clockWarning }),
+    ...(run?.parts.clockWarning && { clockWarning: run.parts.clockWarning }),
     scratch,
     expiresAt: new Date(expiresAt).toISOString(),
-    preparedTransactions: term?.parts.prepared ?? 0,
+    preparedTransactions: run?.parts.prepared ?? 0,
   };
 }
 
@@ -142,7 +142,7 @@ export function heartbeatOf(
   },
 ): ComputeHeartbeat {
   const { config } = context;
-  const writer = present.term?.parts.writer;
+  const writer = present.primary?.parts.writer;
   const progress = present.replica?.progress;
   const resigned: Resignation = more.resigned;
   return {

@@ -19,7 +19,7 @@ import type { StorageLinks } from '../nodes/links.js';
 
 const HEARTBEAT_MS = 250;
 /** The longest interval in idle mode. It is below FRESH_MS, and short enough for gateways of any release. */
-const REST_MS_MAX = 1000;
+const IDLE_MS_MAX = 1000;
 /**
  * In idle mode, at least this many heartbeats fit into the time after which a silent compute counts as gone.
  */
@@ -68,8 +68,8 @@ export class Beacon extends EventEmitter<BeaconEvents> {
 
   /** Sends four heartbeats a second, or one in idle mode. Prevents idle mode while a failover is possible. */
   start(name: string, times: FailoverTimes): void {
-    const restMs = Math.max(HEARTBEAT_MS, Math.min(REST_MS_MAX, times.silentMs / HEARTBEATS_PER_SILENCE));
-    this.stopHeartbeats ??= this.links.pace.every(HEARTBEAT_MS, restMs, () => this.tick(name, times));
+    const idleMs = Math.max(HEARTBEAT_MS, Math.min(IDLE_MS_MAX, times.silentMs / HEARTBEATS_PER_SILENCE));
+    this.stopHeartbeats ??= this.links.pace.every(HEARTBEAT_MS, idleMs, () => this.tick(name, times));
     this.links.on('up', this.onUp);
     this.beat();
   }
@@ -88,7 +88,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     await Promise.all(
       this.links.connected().map((client) =>
         client.beat(this.compose(), LAST_WORDS_MS).then(
-          (view) => this.note(client, view),
+          (view) => this.record(client, view),
           (err: unknown) =>
             this.log.debug({ node: client.nodeId, err: errorMessage(err) }, 'a heartbeat was not delivered'),
         ),
@@ -180,7 +180,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
   private async send(client: StorageClient): Promise<void> {
     this.asked.set(client, (this.asked.get(client) ?? 0) + 1);
     try {
-      this.note(client, await client.beat(this.compose(), ANSWER_MS));
+      this.record(client, await client.beat(this.compose(), ANSWER_MS));
       this.failing.delete(client.nodeId);
     } catch (err) {
       if (!this.failing.has(client.nodeId) && client.isOpen)
@@ -197,7 +197,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     }
   }
 
-  private note(client: StorageClient, view: ComputesView): void {
+  private record(client: StorageClient, view: ComputesView): void {
     const { now } = this;
     const before = this.answers.get(client.nodeId);
     const firstMs = before?.via === client ? before.firstMs : now;

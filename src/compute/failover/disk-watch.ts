@@ -10,7 +10,7 @@ import type { Pace } from '../../net/time/pace.js';
 
 const CHECK_MS = 1000;
 /** The interval in idle mode, which a compute enters only while no replica can take over. */
-const REST_MS = 30_000;
+const IDLE_MS = 30_000;
 /** One WAL segment. The cache leaves more than that free. */
 const FULL_BYTES = 16 * 1024 * 1024;
 /** A query's temporary files may fill the disk for a moment, and the cache needs time to evict blocks. */
@@ -27,7 +27,7 @@ export class DiskWatch {
     private readonly log: Logger,
     private readonly onFull: () => void,
   ) {
-    this.stopChecks = pace.every(CHECK_MS, REST_MS, () => this.check());
+    this.stopChecks = pace.every(CHECK_MS, IDLE_MS, () => this.check());
   }
 
   get isFull(): boolean {

@@ -12,7 +12,7 @@ const CHECK_MS = 500;
 /**
  * The interval in idle mode, which a compute enters only while all nodes answer and no replica can take over.
  */
-const REST_MS = 60_000;
+const IDLE_MS = 60_000;
 
 /** The error code that ends the run of a primary that was isolated for too long. */
 export const ALONE = 'QUORUM_ALONE';
@@ -37,7 +37,7 @@ export class IsolationWatch {
     private readonly now: () => number = () => performance.now(),
   ) {
     this.checkedMs = now();
-    this.stopChecks = context.links.pace.every(CHECK_MS, REST_MS, () => this.check());
+    this.stopChecks = context.links.pace.every(CHECK_MS, IDLE_MS, () => this.check());
     beacon.on('news', this.onUpdate);
   }
 

@@ -29,18 +29,18 @@ export class PointInTimeRun extends PostgresRun {
     past: PointInTimeConfig,
     stop: AbortSignal,
   ): Promise<PointInTimeRun> {
-    let term: PointInTimeRun | null = null;
+    let run: PointInTimeRun | null = null;
     let gone: DbError | null = null;
     const end = (): void => {
-      if (gone) void term?.abandon(gone);
+      if (gone) void run?.abandon(gone);
     };
     const onGone = (err: DbError): void => {
       if (!gone) setTimeout(end, ERROR_FIRST_MS);
       gone = err;
     };
-    term = new PointInTimeRun(context, await startPointInTime(context, past, onGone, stop));
+    run = new PointInTimeRun(context, await startPointInTime(context, past, onGone, stop));
     if (gone) end();
-    return term;
+    return run;
   }
 
   /** Ends its sessions cleanly. `ended` resolves with the reason. */

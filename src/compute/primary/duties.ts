@@ -22,7 +22,7 @@ export class PrimaryDuties {
 
   constructor(
     private readonly beacon: Beacon,
-    private readonly term: PrimaryRun,
+    private readonly run: PrimaryRun,
     private readonly log: Logger,
   ) {
     beacon.on('news', this.check);
@@ -35,11 +35,11 @@ export class PrimaryDuties {
 
   private readonly check = (): void => {
     const replicas = this.beacon.computes().filter((c) => c.role === 'replica' && c.ageMs < FEEDBACK_MS);
-    this.term.parts.shipper.setFeedback({
+    this.run.parts.shipper.setFeedback({
       xmin: oldest(replicas, (c) => c.xmin),
       catalogXmin: oldest(replicas, (c) => c.catalogXmin),
     });
-    if (replicas.length > 0) this.term.parts.writer.news.withinMs = COMMIT_NOTIFY_REPLICAS_MS;
+    if (replicas.length > 0) this.run.parts.writer.news.withinMs = COMMIT_NOTIFY_REPLICAS_MS;
     const asking = replicas.find((c) => c.checkpointAfter !== 0);
     if (asking && !this.busy && performance.now() >= this.nextCheckpointMs) void this.checkpoint(asking.name);
   };
@@ -48,7 +48,7 @@ export class PrimaryDuties {
     this.busy = true;
     this.log.info({ replica }, 'a replica asks for a checkpoint');
     try {
-      await this.term.parts.files.checkpoint();
+      await this.run.parts.files.checkpoint();
     } catch (err) {
       if (!this.closed) this.log.warn({ err: errorMessage(err) }, 'no checkpoint for the replica');
     } finally {

@@ -33,15 +33,15 @@ export class PrimaryRun extends PostgresRun {
 
   /** `stop` cancels the start. Throws as startPrimaryRun. */
   static async start(context: RunContext, stop?: AbortSignal): Promise<PrimaryRun> {
-    let term: PrimaryRun | null = null;
+    let run: PrimaryRun | null = null;
     // A PostgreSQL that is shutting down refuses a new stream, so its waiting commits would never finish.
     const onStreamLost = (err: DbError): void => {
-      if (term?.stopping) term.hurry(err.message);
-      else void term?.abandon(err);
+      if (run?.stopping) run.hurry(err.message);
+      else void run?.abandon(err);
     };
     const parts = await startPrimaryRun(context, onStreamLost, stop);
-    term = new PrimaryRun(context, parts);
-    return term;
+    run = new PrimaryRun(context, parts);
+    return run;
   }
 
   override async stop(mode: StopMode): Promise<void> {

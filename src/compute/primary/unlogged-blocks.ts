@@ -101,10 +101,10 @@ export class UnloggedBlocks {
     await this.takeNotes();
     if (this.written.size === 0 || !(await this.allKnow())) return;
     const { secret, use } = this.options;
-    const first = use.news();
+    const first = use.pendingFile();
     if (first) {
       yield { prefix: FILE_MESSAGE_PREFIX, content: encodeFileMessage(secret, USED_FEATURES_FILE, first) };
-      use.noted();
+      use.markLogged();
     }
     for (;;) {
       const taken = this.next();
@@ -166,14 +166,14 @@ export class UnloggedBlocks {
   /** Takes as many written blocks as one message can hold. */
   private next(): { file: string; numbers: number[] }[] {
     const taken: { file: string; numbers: number[] }[] = [];
-    let room = BLOCKS_PER_MESSAGE;
+    let left = BLOCKS_PER_MESSAGE;
     for (const [file, all] of this.written) {
-      const numbers = [...all].slice(0, room);
+      const numbers = [...all].slice(0, left);
       for (const number of numbers) all.delete(number);
       if (all.size === 0) this.written.delete(file);
       taken.push({ file, numbers });
-      room -= numbers.length;
-      if (room === 0) break;
+      left -= numbers.length;
+      if (left === 0) break;
     }
     return taken;
   }
@@ -263,13 +263,13 @@ export class FeatureUse {
   }
 
   /** Returns the content that the volume's file needs before the first use; null if it has it already. */
-  news(): Buffer | null {
+  pendingFile(): Buffer | null {
     if (this.used.has(this.feature)) return null;
     return Buffer.from([...this.used, this.feature].map((name) => `${name}\n`).join(''));
   }
 
-  /** Records that the WAL has the content of news(). */
-  noted(): void {
+  /** Records that the WAL has the content of pendingFile(). */
+  markLogged(): void {
     this.used.add(this.feature);
   }
 }

@@ -16,8 +16,8 @@ import { findEdits } from '../settings/edits.js';
 import type { RunContext } from './context.js';
 
 /** A disk with this much free space can hold another data directory. */
-const ROOMY_SHARE = 0.5;
-const ROOMY_BYTES = 4 * 1024 ** 3;
+const AMPLE_SHARE = 0.5;
+const AMPLE_BYTES = 4 * 1024 ** 3;
 
 type Step = () => Promise<void> | void;
 /** Registers how to undo a step of the start. */
@@ -75,7 +75,7 @@ export async function directoriesOfStart(context: RunContext, onFailure: OnFailu
   const dirs = await onDisk(context, () => newRunDirs(context.dirs, isOnly));
   onFailure(() => removeDirectory(path.dirname(dirs.data)));
   const { bavail, blocks, bsize } = await statfs(dirs.root);
-  if (bavail * bsize < Math.min(blocks * bsize * ROOMY_SHARE, ROOMY_BYTES))
+  if (bavail * bsize < Math.min(blocks * bsize * AMPLE_SHARE, AMPLE_BYTES))
     await onDisk(context, async () =>
       removeOtherRuns(dirs, (await findEdits(dirs.current, settings))?.dataDir),
     );

@@ -86,9 +86,9 @@ export class Activator {
   /** Sends the status and metrics that the activator reports while there is no daemon. */
   describe(status: ComputeStatus): void {
     // JSON omits undefined fields. The activator fills these in.
-    const doors = { pid: undefined, state: undefined, asleepSince: undefined, problem: undefined };
+    const filledIn = { pid: undefined, state: undefined, asleepSince: undefined, problem: undefined };
     const gone = { postgresPid: null, replica: null, storage: [], slots: [], clockMs: undefined };
-    this.send(`status ${JSON.stringify({ ...status, ...gone, ...doors })}`);
+    this.send(`status ${JSON.stringify({ ...status, ...gone, ...filledIn })}`);
     const gauges = Object.entries({ up: 1, asleep: 1, primary: Number(status.role === 'primary') });
     const lines = gauges.map(([name, value]) => [`aurora_compute_${name}`, value] as const);
     this.send(`metrics ${lines.map(([name, value]) => `# TYPE ${name} gauge\n${name} ${value}\n`).join('')}`);

@@ -21,7 +21,7 @@ import { addressOf, knock, wakeOthers } from './wake.js';
 import { copyUnderWay, replicasActivity } from './volume-use.js';
 
 /** Checks per idle period, and the limits of their interval. */
-const LOOKS = 4;
+const CHECKS = 4;
 const PAUSE_MS_MIN = 100;
 const PAUSE_MS_MAX = 30_000;
 /**
@@ -29,7 +29,7 @@ const PAUSE_MS_MAX = 30_000;
  */
 const SETTLE_MS = 500;
 const SETTLE_PAUSE_MS = 25;
-const LOOK_MS = 10_000;
+const CHECK_TIMEOUT_MS = 10_000;
 const PING_MS = 3000;
 
 export interface SleepingDaemon {
@@ -77,7 +77,7 @@ export class Sleeper {
 
   constructor(
     private readonly context: RunContext,
-    private readonly door: Activator,
+    private readonly activator: Activator,
     private readonly beacon: Beacon,
     private readonly daemon: SleepingDaemon,
   ) {
@@ -101,10 +101,10 @@ export class Sleeper {
     try {
       // With an activator from the start, clients also wait for the restart of a daemon that was killed.
       if (this.afterMs !== null) await this.ensureActivator();
-      if (!this.door.exists) return;
-      this.leaveNote();
-      await untilStopped(this.door.open(pid), server.ended.signal);
-      if (this.door.hasWoken && this.daemon.role() === 'primary')
+      if (!this.activator.exists) return;
+      this.updateActivator();
+      await untilStopped(this.activator.open(pid), server.ended.signal);
+      if (this.activator.hasWoken && this.daemon.role() === 'primary')
         wakeOthers(config, log).catch((err: unknown) =>
           this.warn(server, err, 'could not wake the replicas'),
         );
@@ -122,11 +122,11 @@ export class Sleeper {
   }
 
   /** Tells the activator how to start the next daemon. */
-  leaveNote(): void {
-    if (!this.door.exists) return;
-    this.door.remember(this.note);
-    this.door.needs(this.context.config);
-    this.door.describe(this.daemon.status());
+  updateActivator(): void {
+    if (!this.activator.exists) return;
+    this.activator.remember(this.note);
+    this.activator.needs(this.context.config);
+    this.activator.describe(this.daemon.status());
   }
 
   /** Sets the idle time, which begins now; null: never. */
@@ -142,7 +142,7 @@ export class Sleeper {
 
   /** Throws COMPUTE_NOT_READY, PostgreSQL's error. */
   async activity(): Promise<Activity> {
-    return this.lookAt(this.running());
+    return this.activityOf(this.running());
   }
 
   /** Begins to sleep now. Throws USAGE_ROLE, COMPUTE_NOT_READY, COMPUTE_BUSY, COMPUTE_DOOR. */
@@ -157,7 +157,7 @@ export class Sleeper {
     const holder = await this.attempt(
       server,
       SETTLE_MS,
-      async () => (await this.lookAtAll(server)).holder ?? server.databases.wouldBeLost(),
+      async () => (await this.activityOfAll(server)).holder ?? server.databases.wouldBeLost(),
     );
     if (holder !== null)
       throw new DbError('COMPUTE_BUSY', `compute "${name}" is in use: ${holder}`, {
@@ -183,7 +183,7 @@ export class Sleeper {
   }
 
   private ensureActivator(): Promise<void> {
-    return this.door.ensure(this.context.config, this.context.pageinLibrary, this.note);
+    return this.activator.ensure(this.context.config, this.context.pageinLibrary, this.note);
   }
 
   private running(): Server {
@@ -194,7 +194,7 @@ export class Sleeper {
   private schedule(server: Server): void {
     clearTimeout(this.timer);
     if (this.afterMs === null || server !== this.server || this.daemon.role() !== 'primary') return;
-    const pauseMs = Math.min(Math.max(this.afterMs / LOOKS, PAUSE_MS_MIN), PAUSE_MS_MAX);
+    const pauseMs = Math.min(Math.max(this.afterMs / CHECKS, PAUSE_MS_MIN), PAUSE_MS_MAX);
     this.timer = setTimeout(() => {
       void this.sleepIfIdle(server)
         .catch((err: unknown) => this.warn(server, err, 'could not go to sleep'))
@@ -203,7 +203,7 @@ export class Sleeper {
   }
 
   private async sleepIfIdle(server: Server): Promise<void> {
-    const { holder, mark } = await this.lookAtAll(server);
+    const { holder, mark } = await this.activityOfAll(server);
     if (mark !== this.quiet.mark) this.quiet = { mark, sinceMs: performance.now() };
     const { quiet } = this;
     if (performance.now() - quiet.sinceMs < (this.afterMs ?? Infinity)) return;
@@ -219,7 +219,7 @@ export class Sleeper {
       return;
     }
     await this.attempt(server, 0, async () => {
-      const again = await this.lookAtAll(server);
+      const again = await this.activityOfAll(server);
       return again.holder ?? (again.mark === quiet.mark ? null : 'it was used just now');
     });
   }
@@ -235,7 +235,7 @@ export class Sleeper {
     const { server } = this;
     const { log } = this.context;
     const holderOf = async (running: Server): Promise<string | null> =>
-      (await this.lookAt(running)).holder ??
+      (await this.activityOf(running)).holder ??
       (hasGoneToSleep(this.primary()) ? null : 'the primary has woken');
     const follow = async (): Promise<void> => {
       const holder =
@@ -273,8 +273,8 @@ export class Sleeper {
       try {
         await this.ensureActivator();
         signal.throwIfAborted();
-        this.leaveNote();
-        await untilStopped(this.door.shut(server.pid), signal);
+        this.updateActivator();
+        await untilStopped(this.activator.shut(server.pid), signal);
         const deadline = performance.now() + patienceMs;
         let holder = await holderOf();
         for (; holder !== null && performance.now() < deadline; holder = await holderOf())
@@ -284,26 +284,27 @@ export class Sleeper {
         // Without a write quorum the stop would not end.
         if (holder !== null || state !== 'running') return holder ?? `it is ${state}`;
         signal.throwIfAborted();
-        this.leaveNote();
+        this.updateActivator();
         this.daemon.goToSleep();
         return null;
       } catch (err) {
         if (!signal.aborted) throw err;
         return this.daemon.status().state === 'asleep' ? null : 'its PostgreSQL has ended';
       } finally {
-        if (!signal.aborted && this.door.exists) await untilStopped(this.door.open(server.pid), signal);
+        if (!signal.aborted && this.activator.exists)
+          await untilStopped(this.activator.open(server.pid), signal);
       }
     };
     return (this.attempts = this.attempts.then(run, run));
   }
 
-  private lookAt({ probe }: Server): Promise<Activity> {
-    return untilStopped(probe.look(this.quiet.lastVacuumMs), AbortSignal.timeout(LOOK_MS));
+  private activityOf({ probe }: Server): Promise<Activity> {
+    return untilStopped(probe.look(this.quiet.lastVacuumMs), AbortSignal.timeout(CHECK_TIMEOUT_MS));
   }
 
-  private async lookAtAll(server: Server): Promise<Activity> {
+  private async activityOfAll(server: Server): Promise<Activity> {
     const [own, replicas] = await Promise.all([
-      this.lookAt(server),
+      this.activityOf(server),
       replicasActivity(this.context, this.beacon.computes()),
     ]);
     const all = [own, ...replicas];
