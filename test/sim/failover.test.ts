@@ -5,6 +5,7 @@
 // all is repaired there is one primary again, soon and for good, unless no process is left that remembers
 // that there was one. SIM_SEEDS=n sets how many seeds, SEED=n replays one.
 import assert from 'node:assert/strict';
+import { mergeReports } from '../../src/engine/computes/policy.js';
 import { FailoverSim, type SimCompute } from './failover-run.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
@@ -164,5 +165,38 @@ describe('failover simulation', () => {
     if (only) return;
     assert.ok(totals.promotions > count, JSON.stringify(totals)); // else it proves nothing
     assert.ok(totals.forgotten < count / 10, JSON.stringify(totals));
+  });
+});
+
+describe('a primary that is restarted during a failover', function () {
+  this.timeout(120_000);
+
+  it('becomes the replica of a successor whose PostgreSQL is still starting', () => {
+    let races = 0;
+    for (let seed = 1; seed <= 60; seed++) {
+      const sim = new FailoverSim({ seed, nodes: 3, computes: 2 });
+      const { world } = sim;
+      const [former, successor] = sim.computes as [SimCompute, SimCompute];
+      world.run(30_000);
+      former.die();
+      for (let at = world.now; successor.role !== 'primary'; at += 10) {
+        assert.ok(at < 90_000, `seed ${seed}: no failover`);
+        world.run(at);
+      }
+      former.epoch = 0; // a new process
+      former.start('primary');
+      // It decides on its role a second after its start.
+      let seesSuccessor = false;
+      world.after(999, () => {
+        seesSuccessor = mergeReports(former.reports()).some(
+          (c) => c.role === 'primary' && c.state === 'promoting',
+        );
+      });
+      world.run(world.now + 10_000);
+      if (!seesSuccessor) continue;
+      races++;
+      assert.equal(sim.primary?.name, successor.name, `seed ${seed}`);
+    }
+    assert.ok(races >= 10, `${races} races`);
   });
 });

@@ -81,7 +81,11 @@ export function otherPrimary(
   name: string,
   times: FailoverTimes,
 ): KnownCompute | null {
-  const primary = primaryOf(mergeReports(reports).filter((compute) => isHeard(compute, times)));
+  const heard = mergeReports(reports).filter((compute) => isHeard(compute, times));
+  // A promoted replica has no epoch to report until its PostgreSQL runs, and neither has a restarted daemon.
+  // The daemon's own heartbeat is always the fresher one, so it would win that tie and fence the replica.
+  const isPromoting = heard.some((c) => c.name !== name && c.role === 'primary' && c.state === 'promoting');
+  const primary = primaryOf(isPromoting ? heard.filter((c) => c.name !== name || c.epoch > 0) : heard);
   return primary && primary.name !== name && primary.resigned === 'no' ? primary : null;
 }
 
