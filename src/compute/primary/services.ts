@@ -19,7 +19,7 @@ import { untilStopped } from '../../net/time/waiting.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { PrimarySource } from '../pagein/primary-source.js';
 import { OldLog } from '../slots/old-log.js';
-import { SlotKeeper } from '../slots/slot-keeper.js';
+import type { SlotKeeper } from '../slots/slot-keeper.js';
 import { SlotWatch } from '../slots/slot-watch.js';
 import { knownQuorum, type RunContext } from '../run/context.js';
 import type { PreparedDataDir } from './data-dir.js';

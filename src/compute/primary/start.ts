@@ -2,7 +2,7 @@
 import type { DbError } from '../../engine/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import type { RunDirs } from '../dirs.js';
-import { ConfigFiles } from '../settings/stored-files.js';
+import type { ConfigFiles } from '../settings/stored-files.js';
 import { forgetResets } from '../settings/pending-resets.js';
 import type { LeaseKeeper } from '../nodes/lease.js';
 import type { StartPoint } from './start-point.js';
@@ -10,7 +10,7 @@ import { adoptDirectories, directoriesOfStart, undoing } from '../run/start-step
 import { untilStopped } from '../../net/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
-import { SlotKeeper } from '../slots/slot-keeper.js';
+import type { SlotKeeper } from '../slots/slot-keeper.js';
 import type { RunContext } from '../run/context.js';
 import { prepareDataDir } from './data-dir.js';
 import { recover } from './recovery.js';

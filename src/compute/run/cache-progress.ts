@@ -4,7 +4,7 @@ import { DbError } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import type { CachedVolume } from '../pagein/disk-cache.js';
-import { PageAgent } from '../pagein/page-agent.js';
+import type { PageAgent } from '../pagein/page-agent.js';
 import type { Progress } from '../pagein/sweeper.js';
 import type { VolumeSource } from '../pagein/volume-source.js';
 import { VolumeSessions } from '../postgres/sessions.js';

@@ -4,7 +4,7 @@ import { DbError } from '../../engine/errors.js';
 import { type RunDirs, activatorSocketPath } from '../dirs.js';
 import { settingValues } from '../files/named-files.js';
 import { pageinEnvironment, probePagein } from '../pagein/build.js';
-import { DiskCache } from '../pagein/disk-cache.js';
+import type { DiskCache } from '../pagein/disk-cache.js';
 import { refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
 import { PostgresProcess } from '../postgres/process.js';
 import { insteadOfRefused } from '../postgres/settings.js';
