@@ -107,7 +107,7 @@ export class ComputeDaemon {
     this.main = config.ofBranch ? null : new MainWatch(parts);
     const roster = config.advertise === '' ? null : new RosterKeeper(config.socketDir, log);
     links.on('up', (node) => void exchangeReleases(context, node));
-    this.beacon.on('news', () => {
+    this.beacon.on('update', () => {
       if (roster?.update(this.beacon.computes()))
         for (const node of links.connected()) void exchangeReleases(context, node);
       this.others.update(this.lifecycle.role);

@@ -23,9 +23,9 @@ class FakeBeacon extends EventEmitter {
     const view = { promisedEpoch: 1, promisedTo: 'p:1', commitLsn: lsn(1), computes: this.computes };
     return this.nodes.map((nodeId) => ({ nodeId, sinceMs: 0, heardForMs: 0, view }));
   }
-  news(...nodes: string[]): void {
+  update(...nodes: string[]): void {
     this.nodes = nodes;
-    this.emit('news');
+    this.emit('update');
   }
 }
 
@@ -55,11 +55,11 @@ describe('the failover watch', () => {
     const beacon = new FakeBeacon();
     const voters = ['1', '2'];
     watch(beacon, 'a', voters);
-    beacon.news('1', '3', '4');
+    beacon.update('1', '3', '4');
     assert.deepEqual(promoted, [], 'nodes without a vote say nothing');
     voters.push('3');
-    beacon.news('1', '3', '4');
-    beacon.news('1', '3', '4');
+    beacon.update('1', '3', '4');
+    beacon.update('1', '3', '4');
     assert.deepEqual(promoted, ['a: p is gone, its epoch 3 is followed'], 'once');
   });
 
@@ -68,13 +68,13 @@ describe('the failover watch', () => {
     const voters = ['1', '2', '3'];
     const asked: (() => void)[] = [];
     watch(beacon, 'a', voters, (done) => asked.push(done));
-    beacon.news('1', '2');
-    beacon.news('1', '2');
+    beacon.update('1', '2');
+    beacon.update('1', '2');
     assert.deepEqual([promoted, asked.length], [[], 1], 'it asks for the members first, once');
     voters.splice(0, 2, '4', '5');
     asked[0]!();
     assert.deepEqual(promoted, []);
-    beacon.news('4', '5');
+    beacon.update('4', '5');
     asked[1]!();
     assert.equal(promoted.length, 1, 'the present members are believed');
   });
@@ -82,13 +82,13 @@ describe('the failover watch', () => {
   it('waits for the first in line, and stands down when the primary is back', async () => {
     const beacon = new FakeBeacon();
     const second = watch(beacon, 'b', ['1', '2', '3']);
-    beacon.news('1', '2');
+    beacon.update('1', '2');
     assert.deepEqual(promoted, []);
     beacon.computes[0] = compute('p', { role: 'primary' });
-    beacon.news('1', '2');
+    beacon.update('1', '2');
     beacon.computes[0] = compute('p', { role: 'primary', ageMs: 60_000 });
     await eventually('its own turn has come', () => {
-      beacon.news('1', '2');
+      beacon.update('1', '2');
       return promoted.length > 0;
     });
     second.close();

@@ -43,7 +43,7 @@ describe('a primary without storage nodes', () => {
       ({ code }) => (reason = code),
       () => clockMs,
     );
-    beacon.emit('news');
+    beacon.emit('update');
     while (clockMs < 2 * TIMEOUT_MS && reason === null) {
       clockMs += stepMs;
       watch.check();

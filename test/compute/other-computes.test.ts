@@ -54,7 +54,7 @@ describe('a compute among others', () => {
       storage: [{ id: '1' }, { id: '2' }, { id: '3' }],
     };
     computes = new OtherComputes({ config, links, log: silent } as unknown as RunContext, beacon);
-    beacon.on('news', () => computes.update('primary'));
+    beacon.on('update', () => computes.update('primary'));
     beacon.start(config.name, config.failover);
     await computes.answered(new AbortController().signal);
   }

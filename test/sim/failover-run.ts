@@ -178,7 +178,7 @@ export class SimCompute {
     via.heardAt = now;
     const before = this.answers.get(node.id);
     this.answers.set(node.id, { view, atMs: now, firstMs: before?.via === via ? before.firstMs : now, via });
-    this.beacon.emit('news');
+    this.beacon.emit('update');
   }
 
   /** Null while there is none; one that is dead is found to be so, and another one is tried now and then. */

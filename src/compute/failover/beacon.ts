@@ -44,7 +44,7 @@ interface Answer {
 
 interface BeaconEvents {
   /** A node has answered. */
-  news: [];
+  update: [];
 }
 
 /** Sends heartbeats to all storage nodes, and keeps their answers about the other computes. */
@@ -128,14 +128,14 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     return new Promise<boolean>((resolve) => {
       const done = (so: boolean): void => {
         clearTimeout(timer);
-        this.off('news', check);
+        this.off('update', check);
         resolve(so);
       };
       const check = (): void => {
         if (is()) done(true);
       };
       const timer = setTimeout(done, timeoutMs, false);
-      this.on('news', check);
+      this.on('update', check);
     });
   }
 
@@ -202,6 +202,6 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     const before = this.answers.get(client.nodeId);
     const firstMs = before?.via === client ? before.firstMs : now;
     this.answers.set(client.nodeId, { view, atMs: now, via: client, firstMs });
-    this.emit('news');
+    this.emit('update');
   }
 }

@@ -38,12 +38,12 @@ export class IsolationWatch {
   ) {
     this.checkedMs = now();
     this.stopChecks = context.links.pace.every(CHECK_MS, IDLE_MS, () => this.check());
-    beacon.on('news', this.onUpdate);
+    beacon.on('update', this.onUpdate);
   }
 
   close(): void {
     this.stopChecks();
-    this.beacon.off('news', this.onUpdate);
+    this.beacon.off('update', this.onUpdate);
   }
 
   check(): void {

@@ -38,12 +38,12 @@ export class FailoverWatch {
     private readonly onPromote: (why: string) => void,
   ) {
     this.now = options.now ?? (() => performance.now());
-    beacon.on('news', this.check);
+    beacon.on('update', this.check);
   }
 
   close(): void {
     this.isClosed = true;
-    this.beacon.off('news', this.check);
+    this.beacon.off('update', this.check);
   }
 
   private readonly check = (): void => {

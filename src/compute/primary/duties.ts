@@ -25,12 +25,12 @@ export class PrimaryDuties {
     private readonly run: PrimaryRun,
     private readonly log: Logger,
   ) {
-    beacon.on('news', this.check);
+    beacon.on('update', this.check);
   }
 
   close(): void {
     this.closed = true;
-    this.beacon.off('news', this.check);
+    this.beacon.off('update', this.check);
   }
 
   private readonly check = (): void => {

@@ -82,7 +82,7 @@ export class Sleeper {
     private readonly daemon: SleepingDaemon,
   ) {
     this.afterMs = context.config.suspendAfterMs;
-    beacon.on('news', () => this.followPrimary());
+    beacon.on('update', () => this.followPrimary());
   }
 
   /** A PostgreSQL is ready for clients. Never rejects. */
