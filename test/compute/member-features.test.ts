@@ -94,7 +94,7 @@ describe('features of storage nodes', () => {
       {
         code: 'COMPUTE_STORAGE_TOO_OLD',
         reaction: 'usage',
-        message: 'PostgreSQL 18.7 writes log that storage nodes n2, n3 cannot replay',
+        message: 'PostgreSQL 18.7 writes WAL that storage nodes n2, n3 cannot replay',
         hint: /^Update the storage nodes first: /,
       },
     );

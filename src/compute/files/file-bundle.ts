@@ -1,6 +1,7 @@
 /**
- * Several files of the data directory as one file of the volume, so that a certificate and its key
- * are never of two ages: a line of JSON that lists them, then their contents; compressed, and sealed.
+ * Bundles several files of the data directory into one file of the volume, so that a certificate and its key
+ * always change together. A bundle is a line of JSON that lists the files, followed by their contents,
+ * compressed and sealed.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -12,7 +13,7 @@ import type { NamedFile } from './named-files.js';
 import type { FileOwner } from '../pagein/files.js';
 
 const NEWLINE = 0x0a;
-/** Upper bound of an unpacked bundle: a few kilobytes in the log could unfold to any size. */
+/** The maximum size of an unpacked bundle. A few kilobytes of WAL could otherwise expand to any size. */
 const UNPACKED_BYTES_MAX = 512 * 1024 * 1024;
 
 type Entry = { name: string } & ({ bytes: number } | { link: string } | { directory: true });

@@ -1,7 +1,7 @@
 /**
- * Files that extensions leave in the data directory at a clean stop, to find them at the next start: statistics
- * files of their own (pg_stat_statements and its like) and the list of blocks that pg_prewarm loads again.
- * Handed over to the volume as the cumulative statistics are.
+ * Files that extensions leave in the data directory at a clean stop and expect at the next start: their own
+ * statistics (such as pg_stat_statements) and the list of blocks that pg_prewarm reloads. They are stored in
+ * the volume like the cumulative statistics.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -16,7 +16,9 @@ const ELSEWHERE = ['autoprewarm.blocks'];
 const FILE_BYTES_MAX = 256 * 1024 * 1024;
 const PACKED_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Statistics are only true after the stop that wrote them; the list to prewarm is a good guess after any. */
+/**
+ * Statistics are valid only after the stop that wrote them. The prewarm list is a good guess after any stop.
+ */
 export function outlivesCrash(name: string): boolean {
   return path.dirname(name) !== STATISTICS_DIR;
 }

@@ -1,6 +1,6 @@
 /**
- * Files in the data directory that settings name: certificates and keys, lists of users, included files. They
- * travel with the volume, or the next data directory would not have them. Files elsewhere on the machine are
+ * Files in the data directory that settings refer to: certificates and keys, user lists, included files. They
+ * are stored in the volume, or the next data directory would lack them. Files elsewhere on the machine are
  * left to the administrator. They are found by parsing postgresql.conf and pg_hba.conf.
  */
 import { promises as fs } from 'node:fs';
@@ -12,7 +12,9 @@ import { ALTERED_FILE, CONFIG_FILES } from './volume-files.js';
 export interface NamedFile {
   /** Relative to the data directory. */
   readonly name: string;
-  /** Null: a directory; a text: the path outside of the data directory that it is a symbolic link to. */
+  /**
+   * Null for a directory. A string is the target of a symbolic link that leads outside the data directory.
+   */
   readonly content: Buffer | string | null;
 }
 
@@ -31,8 +33,8 @@ export interface NamedFiles {
   /** All names that were searched for in the data directory; some may appear later. */
   readonly looked: readonly string[];
   /**
-   * Why the settings cannot be kept: they would mean something
-   * else in the next data directory, say. Null if they can.
+   * Why the settings cannot be kept: they would mean something else in the next data directory, say. Null if
+   * they can.
    */
   readonly problem: string | null;
 }
@@ -50,7 +52,7 @@ const NAME_FILES = new Set([
   'krb_server_keyfile',
 ]);
 const NAMES_DIRECTORY = 'ssl_crl_dir';
-/** PostgreSQL's own: made from storage. */
+/** PostgreSQL's own files, which are rebuilt from storage. */
 const OWN = /^((base|global|pg_[a-z_]+)(\/|$)|PG_VERSION$|postmaster\.)/;
 /** As deep as PostgreSQL follows files that include files. */
 const DEPTH_MAX = 10;
@@ -59,7 +61,7 @@ const FILES_MAX = 1000;
 const UNREADABLE = new Set(['ENOENT', 'ENOTDIR', 'EISDIR', 'EACCES']);
 
 /**
- * `given`: settings on the command line. `root`: the folder whose contents do not outlast this data
+ * `given`: settings on the command line. `root`: the directory whose contents do not outlast this data
  * directory, if that is more than itself. `altered`: the text that postgresql.auto.conf is about to have.
  */
 export async function namedFiles(
@@ -141,8 +143,8 @@ class Search {
   }
 
   /**
-   * Keeps a file, if it is there and in the data directory.
-   * Returns its name as settings() and access() want it.
+   * Keeps a file, if it is there and in the data directory. Returns its name as settings() and access() want
+   * it.
    */
   async file(value: string, from: string, where: string): Promise<string[]> {
     const name = this.relative(value, from, where);
@@ -192,8 +194,8 @@ class Search {
   }
 
   /**
-   * Refuses a bad value in an included file. The other files are checked as a whole, where a refused value that
-   * was stored earlier is ignored.
+   * Refuses a bad value in an included file. The other files are checked as a whole, where a refused value
+   * that was stored earlier is ignored.
    */
   private refuse(where: string, { name, value }: SettingValue): void {
     const refused = FIXED_SETTINGS.has(name) ? null : refusedSetting({ name, value });
@@ -201,7 +203,7 @@ class Search {
   }
 
   private lost(where: string, value: string): void {
-    this.problem ??= `${where}: "${value}" is in a data directory that the next start makes anew: give its name relative to that, such as "server.crt"`;
+    this.problem ??= `${where}: "${value}" is in a data directory that the next start recreates: give its name relative to that, such as "server.crt"`;
   }
 
   private async text(file: string): Promise<string | null> {
@@ -310,7 +312,9 @@ function namedByHba(text: string): NamedByHba[] {
   return found;
 }
 
-/** Words between blanks and commas. `quoted`: it begins with a quote, and so means nothing but itself. */
+/**
+ * Splits a record at blanks and commas. A `quoted` token begins with a quote, and so has no special meaning.
+ */
 function tokensOf(record: string): { text: string; quoted: boolean }[] {
   const tokens: { text: string; quoted: boolean }[] = [];
   for (const [word] of record.matchAll(/#.*|(?:"[^"]*(?:"|$)|[^\s,"#])+/g)) {

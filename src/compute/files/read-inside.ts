@@ -1,7 +1,7 @@
 /**
- * Reads files of a data directory that others can write to: the daemon may be root, and a database superuser
- * must not make it read files that PostgreSQL's own account cannot, by a link under the name of a settings
- * file.
+ * Safely reads files in a data directory that others can write to. The daemon may run as root, and a database
+ * superuser must not be able to use a link named like a settings file to make it read what PostgreSQL's own
+ * account cannot.
  */
 import { constants, promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -9,8 +9,7 @@ import path from 'node:path';
 const ABSENT = new Set(['ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP', 'ENXIO']);
 
 /**
- * The file's content; the path that it really has, if that
- * is outside of `dataDir`; null when there is no such file.
+ * Returns the file's content, or its real path if that is outside `dataDir`, or null if it does not exist.
  */
 export async function readInside(dataDir: string, name: string): Promise<Buffer | string | null> {
   let handle: fs.FileHandle;

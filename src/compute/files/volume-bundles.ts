@@ -1,7 +1,4 @@
-/**
- * The volume's files on their way into a data directory, and out of one that is imported: bundles of several
- * files are packed and unpacked here.
- */
+/** Unpacks the volume's file bundles into a data directory, and packs them from one that is imported. */
 import type { Logger } from 'pino';
 import { MAPPINGS_FILE, SLOTS_FILE } from '../../engine/control/slots.js';
 import { errorMessage } from '../../engine/errors.js';
@@ -37,8 +34,8 @@ export async function bundlesOf(
 }
 
 /**
- * Adds a bundle's files to a data directory. A bundle that cannot be opened is logged and left out: PostgreSQL
- * may start without it.
+ * Adds a bundle's files to a data directory. A bundle that cannot be opened is logged and left out:
+ * PostgreSQL may start without it.
  */
 export async function addBundle(
   { secret, install, log }: { secret: Buffer; install: Pick<PgInstall, 'runAs'>; log: Pick<Logger, 'error'> },

@@ -9,7 +9,10 @@ export const CONFIG_FILES = [
 /** The one of them that ALTER SYSTEM writes. */
 export const ALTERED_FILE = 'postgresql.auto.conf';
 
-/** Cumulative statistics: handed over by a clean stop only, and true only for a start from exactly there. */
+/**
+ * Cumulative statistics. Only a clean stop stores them, and they are valid only for a start from exactly
+ * there.
+ */
 export const STATISTICS_FILE = 'pg_stat/pgstat.stat';
 
 /**
@@ -19,7 +22,9 @@ export const STATISTICS_FILE = 'pg_stat/pgstat.stat';
 export const NAMED_FILES = 'aurora.named-files';
 export const KEPT_FILES = 'aurora.kept-files';
 
-/** The volume's own list of the features that its log needs from storage nodes (primary/unlogged-blocks.ts). */
+/**
+ * The volume's own list of the features that its WAL needs from storage nodes (primary/unlogged-blocks.ts).
+ */
 export const USED_FEATURES_FILE = 'aurora.used-features';
 
 /** Tells postgresql.conf and postgresql.auto.conf from the files with access rules. */

@@ -1,6 +1,7 @@
 /**
- * The link between a compute's pace and those of its storage nodes. Everything that a compute polls for begins with a
- * request to a node or a change on one, so the compute rests while all nodes do, and each says when it stops resting.
+ * Ties a compute's idle mode to that of its storage nodes. Everything that a compute polls for starts with a
+ * request to a node or a change on one. So the compute can be in idle mode while all nodes are, and each node
+ * reports when it becomes active.
  */
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
@@ -9,7 +10,7 @@ import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from './links.js';
 import type { MemberFeatures } from './member-features.js';
 
-/** Pause between two questions to a node that is awake. */
+/** The interval between two requests to an active node. */
 const ASK_MS = 1000;
 
 export class ActivityWatch {
@@ -37,7 +38,7 @@ export class ActivityWatch {
     pace.markActive();
     while ((await pace.pause(ASK_MS, ASK_MS, this.closing.signal)) && client.isOpen) {
       try {
-        // A node of an older release reports nothing, so it counts as awake.
+        // A node of an older release reports nothing, so it counts as active.
         if (await this.features.has(client, IDLE_MODE_FEATURE)) await client.awaitActivity();
       } catch (err) {
         this.log.debug({ node: client.nodeId, err: errorMessage(err) }, 'a node did not report its activity');

@@ -7,7 +7,9 @@ import type { Cancel } from '../../net/time/clock.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from './links.js';
 
-/** A lease is renewed this often at least, except at rest, and always well within what the nodes grant. */
+/**
+ * The longest interval between renewals, except in idle mode. It is always well within what the nodes grant.
+ */
 const RENEW_MS_MAX = 5000;
 const RENEWALS_PER_TTL = 6;
 const ANSWER_MS = 3000;
@@ -15,14 +17,14 @@ const ANSWER_MS = 3000;
 const GRACE_MS = 50;
 
 /**
- * Keeps a lease on history with every storage node, so that the vacuum leaves the versions that this compute
- * may still read.
+ * Holds a lease on history with every storage node, so that garbage collection keeps the page versions that
+ * this compute may still read.
  *
- * A writer needs it while it starts: its data directory is made at its start LSN, from facts that are then read
- * there. Afterwards it lets history go on to the commit LSN. From then on it reads only blocks that are still
- * absent: nothing changed them since the start, nor truncated or dropped them, or they would be present or
- * their file gone; and such a page the nodes serve exactly at the start LSN wherever the horizon is
- * (engine/pages/past.ts), or else at the lease's LSN (unchanged.ts).
+ * A writer needs the lease while it starts, because its data directory is built from reads at its start LSN.
+ * Afterwards it moves the lease to the commit LSN. From then on it reads only blocks that are still absent.
+ * Nothing has changed, truncated or dropped those since the start, or they would be present or their file
+ * gone. The nodes serve such a page at the start LSN wherever the horizon is (engine/pages/past.ts), or else
+ * at the lease's LSN (unchanged.ts).
  */
 export class LeaseKeeper {
   private cancelRenewal: Cancel | undefined;
@@ -43,8 +45,8 @@ export class LeaseKeeper {
   }
 
   /**
-   * Takes the lease with all nodes that are connected. Throws NODE_HISTORY_GONE when not one of them has all
-   * history from the LSN on: the pages there would have to come from nodes that have removed it.
+   * Takes the lease on all connected nodes. Throws NODE_HISTORY_GONE if none of them still has all history
+   * from the LSN on.
    */
   async take(): Promise<void> {
     const at = this.needed();
@@ -55,7 +57,7 @@ export class LeaseKeeper {
       if (horizon === null || horizon > at) throw new Error('no lease here');
     });
     const all = Promise.allSettled(asked);
-    // A node that hangs must not hold up the start: it will not be read from either.
+    // A hanging node must not delay the start; it will not be read from anyway.
     const enough = Promise.any(asked).then(
       () => sleep(GRACE_MS),
       () => all,
@@ -75,12 +77,12 @@ export class LeaseKeeper {
     return this.needed();
   }
 
-  /** From now on `needed` gives the LSN from which history must be kept. */
+  /** From now on, `needed` returns the LSN from which history must be kept. */
   moveTo(needed: () => Lsn): void {
     this.needed = needed;
   }
 
-  /** From now on the lease is renewed like this, as one of another kind. */
+  /** From now on, renews the lease with `hold`, which makes it a lease of another kind. */
   holdBy(hold: (client: StorageClient) => Promise<{ horizon: Lsn; ttlMs: number }>): void {
     this.hold = hold;
     for (const client of this.links.connected()) void this.renew(client);
@@ -94,7 +96,7 @@ export class LeaseKeeper {
     this.links.off('up', this.onUp);
     for (const client of this.links.connected())
       client.releaseLease(this.name, ANSWER_MS).catch((err: unknown) => {
-        // It ends by itself.
+        // It will expire anyway.
         this.log.debug(
           { node: client.nodeId, err: errorMessage(err) },
           'the lease on history was not released',

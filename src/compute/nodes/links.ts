@@ -30,24 +30,26 @@ export interface LinkOptions {
 interface StorageLinksEvents {
   up: [StorageClient];
   down: [StorageClient];
-  /** A node for which trying again cannot help: wrong secret, wrong volume. */
+  /** Retrying this node cannot help: it has another secret or another volume. */
   unusable: [nodeId: string, err: DbError];
   /** The volume's configuration has changed: other nodes are linked, or other ones vote. */
   configuration: [Configuration];
 }
 
 /**
- * Keeps one connection to each storage node of the volume, connecting anew for as long as the compute lives.
+ * Keeps one connection to each storage node of the volume, and reconnects for as long as the compute runs.
  */
 export class StorageLinks extends EventEmitter<StorageLinksEvents> {
-  /** The pace of all polling over these links. It rests only under an ActivityWatch (activity.ts). */
+  /**
+   * The pace of all polling over these links. It enters idle mode only under an ActivityWatch (activity.ts).
+   */
   readonly pace = new Pace();
   private readonly clients = new Map<string, StorageClient>();
   private readonly refused = new Map<string, DbError>();
   private readonly keepers = new Map<string, ConnectionKeeper>();
   private isOpen = false;
 
-  /** `configuration` null: fixed voters, `nodes`. */
+  /** If `configuration` is null, `nodes` are fixed voters. */
   constructor(
     private nodes: readonly StorageNodeEndpoint[],
     private readonly options: LinkOptions,
@@ -72,7 +74,7 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
     return this.nodes;
   }
 
-  /** Takes over a newer configuration. */
+  /** Adopts a newer configuration. */
   follow(configuration: Configuration): void {
     if (configuration.generation <= (this.newest?.generation ?? 0)) return;
     const { log } = this.options;

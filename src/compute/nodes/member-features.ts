@@ -7,10 +7,12 @@ import { enoughAnswers } from '../../net/time/waiting.js';
 import type { StorageLinks } from './links.js';
 
 const ASK_MS = 5000;
-/** A start waits no longer for the last node: one that does not answer is as good as away. */
+/** How long a start waits for the last node. One that does not answer counts as unavailable. */
 const GRACE_MS = 500;
 
-/** The features of the volume's storage nodes (net/features.ts), as they have reported them to this compute. */
+/**
+ * The features of the volume's storage nodes (net/features.ts), as they have reported them to this compute.
+ */
 export class MemberFeatures {
   /**
    * The last answer of each node. A node can become an older release only by a new connection, and then it is
@@ -24,15 +26,15 @@ export class MemberFeatures {
   ) {}
 
   /**
-   * Members of the volume that cannot do `feature`, or never reported it to this compute; an empty list means
-   * that it may be used. A node that is away counts as it last was. Asks each connection once.
+   * Returns the members that lack `feature` or have never reported it to this compute. If there are none, it
+   * may be used. An unavailable node is judged by its last answer. Each connection is asked once.
    */
   async lacking(feature: Feature): Promise<string[]> {
     await Promise.all(this.links.connected().map((node) => this.ask(node)));
     return this.unable(feature);
   }
 
-  /** Members that have answered, and cannot do `feature`. Nodes that are away are not among them. */
+  /** Returns the members that have answered and lack `feature`. Unavailable nodes are not included. */
   async refusing(feature: Feature): Promise<string[]> {
     const asked = this.links.connected().map((node) => this.ask(node));
     await enoughAnswers(asked, Math.floor(asked.length / 2) + 1, GRACE_MS);
@@ -46,7 +48,7 @@ export class MemberFeatures {
     );
   }
 
-  /** Whether this very node can do `feature`; false while it does not answer. */
+  /** Whether this node supports `feature`; false while it does not answer. */
   async has(node: StorageClient, feature: Feature): Promise<boolean> {
     await this.ask(node);
     return (
@@ -61,7 +63,7 @@ export class MemberFeatures {
       const { features } = await node.status(ASK_MS);
       this.heard.set(node.nodeId, { from: node, status: { features } });
     } catch (err) {
-      this.heard.delete(node.nodeId); // it may be another release since
+      this.heard.delete(node.nodeId); // it may run another release by now
       this.log.debug(
         { node: node.nodeId, err: errorMessage(err) },
         'a storage node did not report its features',
@@ -71,29 +73,29 @@ export class MemberFeatures {
 }
 
 /**
- * Features that the log of PostgreSQL 18 needs from a minor release on: storage nodes without them would stop
- * at its records. 18.4 does not need this one, 18.7 does; releases in between count as the newer one.
+ * Features that PostgreSQL 18's WAL needs from a certain minor release on. Storage nodes without them would
+ * stop at its records. 18.4 does not need this one and 18.7 does; releases in between count as the newer.
  */
-const NEWS: readonly { readonly since: number; readonly feature: Feature }[] = [
+const WAL_FEATURES: readonly { readonly since: number; readonly feature: Feature }[] = [
   { since: 5, feature: HEAP_MAPS_FEATURE },
 ];
 
 /**
- * Refuses to start a PostgreSQL of `version` whose log a storage node cannot replay. Throws
- * COMPUTE_STORAGE_TOO_OLD. A node that is away is not waited for: it may have been updated since.
+ * Refuses to start a PostgreSQL `version` whose WAL a storage node cannot replay. Throws
+ * COMPUTE_STORAGE_TOO_OLD. Does not wait for an unavailable node, which may have been upgraded since.
  */
 export async function refuseOldStorage(
   version: string,
   members: Pick<MemberFeatures, 'refusing'>,
 ): Promise<void> {
   const minor = Number(version.split('.')[1] ?? 0);
-  for (const { since, feature } of NEWS) {
+  for (const { since, feature } of WAL_FEATURES) {
     if (minor < since) continue;
     const old = await members.refusing(feature);
     if (old.length === 0) continue;
     throw new DbError(
       'COMPUTE_STORAGE_TOO_OLD',
-      `PostgreSQL ${version} writes log that storage ${old.length > 1 ? 'nodes' : 'node'} ${old.join(', ')} cannot replay`,
+      `PostgreSQL ${version} writes WAL that storage ${old.length > 1 ? 'nodes' : 'node'} ${old.join(', ')} cannot replay`,
       {
         reaction: 'usage',
         hint: 'Update the storage nodes first: restart each from the new release, one after the other. Then start this compute again.',

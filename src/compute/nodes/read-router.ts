@@ -5,19 +5,19 @@ import type { StorageClient } from '../../net/storage-client.js';
 
 /** Weight of the newest sample in a node's latency average. */
 const EWMA_ALPHA = 0.2;
-/** Time in which the latency of a node that is not asked any more fades to 1/e: it may have become faster. */
+/** The time in which the latency of an unused node decays to 1/e, since it may have become faster. */
 const FADING_MS = 2000;
 /** How long a node that failed is asked last. */
 const FAILURE_PENALTY_MS = 2000;
-/** Beats are answered at least once a second, so a node that is silent for this long may be cut off. */
+/** Heartbeats are answered at least once a second, so a node that is silent this long may be cut off. */
 const SILENT_MS = 1500;
 /** No second request before this: below it, a timer's own inaccuracy would send many. */
 const HEDGE_MS_MIN = 5;
 /** Wait before a second request, until there are enough samples for a percentile. */
 const HEDGE_MS_UNKNOWN = 50;
 /**
- * Second requests are limited to a share of all reads: under load, more of them would slow everything further.
- * HEDGES_SAVED may come at once, when a node stalls.
+ * Second requests are limited to a share of all reads: under load, more of them would slow everything
+ * further. HEDGES_SAVED may come at once, when a node stalls.
  */
 const HEDGE_SHARE = 0.05;
 const HEDGES_SAVED = 32;
@@ -76,14 +76,16 @@ export interface ReadShare {
 }
 
 /**
- * Sends each read to a storage node, and to another one if it fails. A read names its LSN, so any node that has
- * applied that far gives the same bytes.
+ * Sends each read to a storage node, and to another one if that fails. A read specifies its LSN, so every
+ * node that has applied the WAL that far returns the same bytes.
  *
- * Two nodes are picked at random, and one of them is drawn by lot. The odds are the inverse squares of the expected
- * wait: EWMA of latency x requests in flight, up to doubled by the load that gossip reports. That is close to the
- * best choice without all computes running to the same node, and a node that was slow once is still asked now and
- * then, which corrects its record. A page read that takes longer than 95 % of the recent ones is also sent to a
- * second node, and the first answer counts; so a node that stalls costs its readers no more than that wait.
+ * Two nodes are picked at random, and one of them is chosen with odds that are the inverse square of its
+ * expected wait: the EWMA of its latency x its requests in flight, up to doubled by the load that gossip
+ * reports. That comes close to the best choice without sending all computes to the same node. A node that was
+ * slow once is still asked occasionally, which corrects its record.
+ *
+ * A page read that takes longer than 95% of recent ones is hedged: it is also sent to a second node, and the
+ * first answer wins. So a stalled node costs its readers no more than that wait.
  */
 export class ReadRouter {
   private readonly nodes = new Map<string, Candidate>();
@@ -141,12 +143,17 @@ export class ReadRouter {
     }));
   }
 
-  /** Runs a read of unknown cost on one node after the other, until one answers. Throws NODE_NONE_READABLE. */
+  /**
+   * Runs a read of unknown cost on one node after the other, until one answers. Throws NODE_NONE_READABLE.
+   */
   read<T>(what: string, read: (client: StorageClient) => Promise<T>): Promise<T> {
     return this.run(what, read, false);
   }
 
-  /** A read of a few pages, all alike: hedged. Throws NODE_NONE_READABLE with the last node's reason. */
+  /**
+   * Runs a hedged read of a few pages, whose cost is predictable. Throws NODE_NONE_READABLE with the last
+   * node's reason.
+   */
   readPages<T>(what: string, read: (client: StorageClient) => Promise<T>): Promise<T> {
     return this.run(what, read, this.hedges);
   }
@@ -179,8 +186,8 @@ export class ReadRouter {
         if (hedged && running.size === 1 && this.hasOther(tried)) {
           const afterMs = this.hedgeAfterMs();
           clearTimeout(timer);
-          // Without a signal to abort it: an error made and thrown away
-          // for each page read costs more than the request itself.
+          // No abort signal: creating and discarding an error for each page read costs more than the request
+          // itself.
           contenders.push(new Promise((resolve) => (timer = setTimeout(resolve, afterMs, null))));
         }
         const outcome = await Promise.race(contenders);
@@ -199,7 +206,7 @@ export class ReadRouter {
       }
     } finally {
       clearTimeout(timer);
-      for (const attempt of running.keys()) this.beat(attempt);
+      for (const attempt of running.keys()) this.recordOvertaken(attempt);
     }
   }
 
@@ -234,9 +241,10 @@ export class ReadRouter {
   }
 
   /**
-   * Notes that another node was faster. The time so far becomes a sample at once, because the answer may never come.
+   * Records that another node was faster. The time so far becomes a sample now, because the answer may never
+   * come.
    */
-  private beat(attempt: Attempt): void {
+  private recordOvertaken(attempt: Attempt): void {
     if (attempt.state !== 'running') return;
     attempt.state = 'beaten';
     this.sample(attempt.node, this.now() - attempt.begunMs);
@@ -247,7 +255,10 @@ export class ReadRouter {
     node.sampledAtMs = this.now();
   }
 
-  /** Asks the nodes in turn, so that the view of one that is cut off from its peers does not last. No read waits for it. */
+  /**
+   * Asks the nodes in turn, so that the view of one that is cut off from its peers does not last. No read
+   * waits for it.
+   */
   private async fetchGossip(): Promise<void> {
     this.gossipDueMs = this.now() + GOSSIP_EVERY_MS;
     const open = [...this.nodes.values()].filter(({ client }) => client.isOpen);
@@ -276,7 +287,10 @@ export class ReadRouter {
     return false;
   }
 
-  /** Picks one of two nodes. Nodes that gossip doubts come after the others, and those that just failed come last. */
+  /**
+   * Picks one of two nodes. Nodes that gossip doubts come after the others, and those that just failed come
+   * last.
+   */
   private pick(tried: ReadonlySet<Candidate>): Candidate | null {
     const now = this.now();
     const open = [...this.nodes.values()].filter((node) => node.client.isOpen && !tried.has(node));
@@ -313,12 +327,12 @@ const LASTING = /^(PAGE_GONE_BY_GC$|INGEST_STOPPED$|REDO_|PAGE_BAD_)/;
 function noneReadable(what: string, failures: readonly unknown[], copies: number): DbError {
   const last = failures.at(-1);
   const codes = failures.map((err) => (isDbError(err) ? err.code : ''));
-  // One node's word is not enough while most are away: they may have what it lacks.
+  // One node's answer is not enough while most are unavailable: they may have what it lacks.
   const isLasting = codes.length > copies / 2 && codes.every((code) => LASTING.test(code));
   return new DbError(
     'NODE_NONE_READABLE',
     `no storage node could serve ${what}${last instanceof Error ? `: ${last.message}` : ': none is connected'}`,
-    { cause: last, hint: 'Look at the storage nodes with: aurora status', details: { codes, isLasting } },
+    { cause: last, hint: 'Check the storage nodes with: aurora status', details: { codes, isLasting } },
   );
 }
 
@@ -347,7 +361,7 @@ export class RecentLatencies {
   }
 }
 
-/** Whether a read failed for good, because the storage nodes no longer keep the history that it needs. */
+/** Whether a read failed permanently, because the storage nodes no longer keep the history that it needs. */
 export function isGone(err: unknown): err is DbError {
   return isDbError(err) && (err.code === 'PAGE_GONE_BY_GC' || (err.cause !== undefined && isGone(err.cause)));
 }
@@ -358,7 +372,7 @@ export function answeredWith(err: unknown, code: string): boolean {
   return Array.isArray(codes) && codes.includes(code);
 }
 
-/** Whether a read failed in a way that waiting does not heal. */
+/** Whether a read failed in a way that waiting cannot fix. */
 export function isLasting(err: unknown): err is DbError {
   return isDbError(err, 'NODE_NONE_READABLE') && err.details?.['isLasting'] === true;
 }

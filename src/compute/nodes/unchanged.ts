@@ -1,11 +1,12 @@
 /**
- * Reads of pages and lists that a compute has not touched since its data directory was made.
+ * Reads pages and lists that a compute has not touched since its data directory was created.
  *
- * Storage serves those as of that LSN for ever, unless it has made a version of its own that history has since passed:
- * of a visibility map page whose bits were clear already, of a free space map that the primary logged, of a page
- * that PostgreSQL has changed only in its buffers and that is read ahead. Since the compute has not written the block,
- * every LSN up to the compute's own position gives one that is as good. So the read is repeated at that position,
- * which its lease keeps. Storage cannot choose that LSN: its horizon may be beyond a replica's replay.
+ * Storage serves them as of that LSN indefinitely, unless it has created a version of its own and the horizon
+ * has since passed it. That happens for a visibility map page whose bits were already clear, a free space map
+ * that the primary logged, and a page that PostgreSQL has changed only in its buffers and that is read ahead.
+ * Since the compute has not written the block, any LSN up to the compute's own position is equally good. So
+ * the read is repeated at that position, which its lease protects. Storage cannot choose the LSN itself,
+ * because its horizon may be ahead of a replica's replay.
  */
 import { isDbError } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';

@@ -1,4 +1,7 @@
-/** Waits of a start for storage nodes: for the first connections, and until pages can be read as of an LSN. */
+/**
+ * How a starting compute waits for storage nodes: for the first connections, and until pages can be read as
+ * of an LSN.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -6,8 +9,8 @@ import { untilStopped } from '../../net/time/waiting.js';
 import type { StorageLinks } from './links.js';
 
 /**
- * Returns when one node has made pages up to `lsn`: pages can be read from there
- * on. Throws NODE_BEHIND, and INGEST_STOPPED when all nodes stand at a record.
+ * Returns when one node has applied the WAL up to `lsn`, so that pages can be read there. Throws NODE_BEHIND,
+ * or INGEST_STOPPED if all nodes have stopped at a record.
  */
 export async function anyApplied(links: StorageLinks, lsn: Lsn, timeoutMs: number): Promise<void> {
   try {
@@ -25,7 +28,7 @@ export async function anyApplied(links: StorageLinks, lsn: Lsn, timeoutMs: numbe
         reaction: 'retry',
         hint:
           (stopped ? first.hint : undefined) ??
-          'The nodes may still be working off the log; check them with: aurora status',
+          'The nodes may still be applying WAL; check them with: aurora status',
       },
     );
   }

@@ -10,12 +10,13 @@ import type { StorageLinks } from './links.js';
 
 const CONFIGURATION_EVERY_MS = 2000;
 const ANSWER_MS = 2000;
-/** Time between two questions at rest. Neither change can happen on a node that rests. */
-const REST_MS = 60_000;
+/** The polling interval in idle mode. Neither change can happen on a node that is idle. */
+const IDLE_MS = 60_000;
 
 /**
- * Keeps a compute that does not write linked to the volume's members. It asks each node that has just connected, and
- * one connected node at intervals, for its configuration. A writer gets changes sooner, with its acknowledgements.
+ * Keeps a compute that does not write linked to the volume's members. It asks each node that has just
+ * connected, and one connected node at intervals, for its configuration. A writer gets changes sooner, with
+ * its acknowledgements.
  */
 export class ConfigurationWatch {
   private readonly stopAsking: Cancel;
@@ -26,7 +27,7 @@ export class ConfigurationWatch {
     private readonly log: Logger,
   ) {
     links.on('up', this.onUp);
-    this.stopAsking = links.pace.every(CONFIGURATION_EVERY_MS, REST_MS, () => {
+    this.stopAsking = links.pace.every(CONFIGURATION_EVERY_MS, IDLE_MS, () => {
       const connected = links.connected();
       const client = connected[this.turn++ % connected.length];
       if (client) void this.ask(client);
@@ -71,8 +72,8 @@ export interface MainWatchParts {
 }
 
 /**
- * Detects that a restore, perhaps on another host, has made another volume main. A compute in a cluster's folder serves
- * that volume from then on.
+ * Detects that a restore, perhaps on another host, has made another volume main. A compute in a cluster's
+ * directory serves that volume from then on.
  */
 export class MainWatch {
   private readonly stopAsking: Cancel;
@@ -81,7 +82,7 @@ export class MainWatch {
 
   constructor(private readonly parts: MainWatchParts) {
     const { links } = parts;
-    this.stopAsking = links.pace.every(MAIN_EVERY_MS, REST_MS, () => {
+    this.stopAsking = links.pace.every(MAIN_EVERY_MS, IDLE_MS, () => {
       const connected = links.connected();
       const client = connected[this.turn++ % connected.length];
       if (client) this.askOne(client);

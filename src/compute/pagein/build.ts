@@ -1,7 +1,7 @@
 /**
- * Finds or builds the native code: the page-in library that PostgreSQL preloads, and the activator, the program
- * that holds a sleeping compute's port. Both come with the package or are compiled on first use. They are always
- * installed as a pair, in one directory, so the library's path identifies both.
+ * Finds or builds the native code: the page-in library that PostgreSQL preloads, and the activator, the
+ * program that holds a sleeping compute's port. Both come with the package or are compiled on first use. They
+ * are always installed as a pair, in one directory, so the library's path identifies both.
  */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -21,7 +21,7 @@ import {
 
 const run = promisify(execFile);
 
-/** The file by which the folder of the sources is recognised. */
+/** The file by which the source directory is recognized. */
 const LANDMARK = 'layers.h';
 const FLAGS = ['-O2', '-Wall', '-Wextra'];
 /** Where the package has the files that were compiled when it was built. */
@@ -73,9 +73,9 @@ export interface PageinEnvironment {
   agentSocket: string;
   /** See back-pressure.ts. */
   walGate?: string;
-  /** See disk-cache.ts; without it no block is given up. */
+  /** See disk-cache.ts. Without it no block is evicted. */
   sweeps?: string;
-  /** The socket of the compute's door, if it ever gets one (sleep/activator.ts). */
+  /** The socket of the compute's activator, if it ever gets one (sleep/activator.ts). */
   door?: string;
   /** The role of the daemon's sessions. */
   superuser?: string;
@@ -84,9 +84,9 @@ export interface PageinEnvironment {
 }
 
 /**
- * The library that this postgres loads: the package's, or, where there is none or the linker
- * refuses it (an older C library than the one it was made with), one that is compiled here.
- * Throws CLUSTER_NO_PAGEIN, CLUSTER_NO_COMPILER, CLUSTER_PAGEIN_BUILD, CLUSTER_PAGEIN_UNUSABLE.
+ * Returns a library that this postgres can load: the packaged one or, if there is none or the dynamic linker
+ * refuses it (because the C library is older than the one it was built with), one compiled here. Throws
+ * CLUSTER_NO_PAGEIN, CLUSTER_NO_COMPILER, CLUSTER_PAGEIN_BUILD, CLUSTER_PAGEIN_UNUSABLE.
  */
 export async function usablePagein(
   install: PgInstall,
@@ -110,8 +110,8 @@ export async function usablePagein(
 }
 
 /**
- * A copy, in `cacheDir`, of the library in the package. Null when it has
- * none for this source and platform, or a compiler was asked for (CC).
+ * Copies the packaged library and activator to `cacheDir`, and returns the library's path. Returns null if
+ * the package has none for this source and platform, or if CC asks for a compiler.
  */
 async function packagedPagein(cacheDir: string): Promise<string | null> {
   const packaged = await packagedFile();
@@ -130,8 +130,9 @@ async function packagedFile(): Promise<string | null> {
 }
 
 /**
- * Checks that the library can be had, before PostgreSQL is fetched for it. Where PostgreSQL is missing too, the hint's
- * command installs both. `bindir`: the PostgreSQL that the user named. Throws CLUSTER_NO_COMPILER.
+ * Checks that the library exists or can be compiled, before PostgreSQL is downloaded for it. If PostgreSQL is
+ * missing too, the command in the hint installs both. `bindir` is the PostgreSQL that the user named. Throws
+ * CLUSTER_NO_COMPILER.
  */
 export async function assertPageinAvailable(bindir: string | undefined): Promise<void> {
   if (process.platform !== 'linux' || (await packagedFile()) !== null) return;
@@ -153,10 +154,7 @@ function noCompiler(problem: string, needsPostgres: boolean, cause?: unknown): D
   );
 }
 
-/**
- * Compiles the library for the package: `npm run build` calls
- * this with the package's folder. Throws as ensurePagein does.
- */
+/** Compiles the library and the activator for the package, in `npm run build`. Throws like ensurePagein. */
 export async function prebuildPagein(packageDir: string): Promise<void> {
   requireLinux();
   const sourceDir = await findSources();
@@ -168,9 +166,9 @@ export async function prebuildPagein(packageDir: string): Promise<void> {
 }
 
 /**
- * The page-in library, compiled on first use and kept in `cacheDir` under a hash of its source and the
- * compiler's command. It is world-readable; that `cacheDir` can be reached by the account postgres runs as is
- * the caller's business. Returns its path. Throws CLUSTER_NO_PAGEIN (not Linux), CLUSTER_NO_COMPILER,
+ * Compiles the library and the activator on first use, caches them in `cacheDir` under a hash of the source
+ * and the compiler command, and returns the library's path. Both are world-readable; the caller must ensure
+ * that PostgreSQL's account can reach `cacheDir`. Throws CLUSTER_NO_PAGEIN (not Linux), CLUSTER_NO_COMPILER,
  * CLUSTER_PAGEIN_BUILD (with the compiler's output).
  */
 export async function ensurePagein(cacheDir: string): Promise<string> {
@@ -224,9 +222,9 @@ async function createOnce(file: string, make: (scratch: string) => Promise<void>
 }
 
 /**
- * Shows that this postgres, as this account, really loads the library. The dynamic linker only warns when it
- * cannot (another C library, no permission, a file system mounted noexec), and postgres would then take absent
- * blocks for zeros. Throws CLUSTER_PAGEIN_UNUSABLE with the linker's message.
+ * Verifies that this postgres really loads the library under its account. The dynamic linker only warns when
+ * it cannot (another C library, no permission, a noexec mount), and postgres would then read absent blocks as
+ * zeros. Throws CLUSTER_PAGEIN_UNUSABLE with the linker's message.
  */
 export async function probePagein(library: string, install: PgInstall): Promise<void> {
   let said: string;
@@ -245,14 +243,15 @@ export async function probePagein(library: string, install: PgInstall): Promise<
     'CLUSTER_PAGEIN_UNUSABLE',
     `postgres does not load the page-in library ${library}: ${said}`,
     {
-      hint: 'The folder must be readable by the account that runs PostgreSQL, and not be mounted noexec.',
+      hint: 'The directory must be readable by the account that runs PostgreSQL, and not be mounted noexec.',
     },
   );
 }
 
 /**
- * Environment for the postmaster. Libraries that are preloaded into this process (an allocator, say) come after
- * the page-in library. It is ended (immediate shutdown) when this process dies: spawn it from the main thread.
+ * Returns the postmaster's environment. Libraries preloaded into this process, such as an allocator, come
+ * after the page-in library. The postmaster shuts down immediately when this process dies, so spawn it from
+ * the main thread.
  */
 export function pageinEnvironment(settings: PageinEnvironment): Record<string, string> {
   return {
@@ -279,7 +278,7 @@ function requireLinux(): void {
   );
 }
 
-/** The C sources are not compiled into dist/: they are found from there in the package's src/ folder. */
+/** The C sources are not compiled into dist/: they are found from there in the package's src/ directory. */
 async function findSources(): Promise<string> {
   const here = path.dirname(fileURLToPath(import.meta.url));
   for (let dir = here; ; dir = path.dirname(dir)) {

@@ -1,10 +1,10 @@
 /**
- * The folders of databases, which are made when PostgreSQL first uses them: a start lists only the databases,
- * and not their relations. The page-in library asks for a folder (library/files/databases.c) that it finds on
- * the list, and the page agent hands the question on to here.
+ * Database directories, which are created when PostgreSQL first uses them, so that a start lists only the
+ * databases and not their relations. The page-in library requests a directory that it finds on the list
+ * (library/files/databases.c), and the page agent forwards the request here.
  *
- * Nothing in it can have changed before that: every change goes through its files. So it is made as of the LSN
- * of the data directory, whenever that is.
+ * Nothing in a directory can have changed before that, because every change goes through its files. So it is
+ * always created as of the data directory's LSN.
  */
 import { closeSync, openSync, renameSync, rmSync, writeSync } from 'node:fs';
 import path from 'node:path';
@@ -17,18 +17,21 @@ import { ForkNumber } from '../../engine/wal/types.js';
 import { firstFiles } from './first-reads.js';
 import { createRelation, LateFiles, LocalFiles, RemoteFiles, type FileOwner } from './files.js';
 
-/** See databases.c: magic, number of folders, tablespace and database of each (u32, little-endian), and a byte for the state of each. */
+/**
+ * See databases.c: magic, number of directories, tablespace and database of each (u32, little-endian), and a
+ * byte for the state of each.
+ */
 const MAGIC = 0x4450414f;
 const HEAD_BYTES = 8;
 const PLACE_BYTES = 8;
 const DONE = 1;
 const LIST = 'databases';
-/** Below the maps, where a folder is until it is whole. */
+/** The staging area for an incomplete directory, in the maps directory. */
 const UNFINISHED = 'new';
-/** Longest time without yielding to the event loop, which has to send this compute's beats. */
+/** The longest time without yielding to the event loop, which must send this compute's heartbeats. */
 const TURN_MS = 5;
 
-/** The folder that all databases share. */
+/** The directory that all databases share. */
 export const SHARED_DIRECTORY = 'global';
 
 export interface DatabaseDirectoriesOptions {
@@ -45,11 +48,11 @@ export interface DatabaseDirectoriesOptions {
 
 export class DatabaseDirectories {
   private readonly places: readonly DatabaseEntry[];
-  /** By the folder's path below the data directory: its number on the list. */
+  /** By the directory's path below the data directory: its number on the list. */
   private readonly numbers: ReadonlyMap<string, number>;
   private readonly made = new Map<string, Promise<void>>();
 
-  /** Lists them; none is made yet. */
+  /** Writes the list, and creates no directory yet. */
   constructor(private readonly options: DatabaseDirectoriesOptions) {
     const order = (a: DatabaseEntry, b: DatabaseEntry): number => a.spcOid - b.spcOid || a.dbOid - b.dbOid;
     this.places = [...options.databases].sort(order);
@@ -69,15 +72,13 @@ export class DatabaseDirectories {
   }
 
   /**
-   * Returns when the folder is there, also if an earlier request is making it. Throws COMPUTE_AGENT_REQUEST,
-   * NODE_NONE_READABLE, and the file system's errors.
+   * Returns once the directory exists, even if an earlier request is creating it. Throws
+   * COMPUTE_AGENT_REQUEST, NODE_NONE_READABLE, and file system errors.
    */
   make(directory: string): Promise<void> {
     const number = this.numbers.get(directory);
     if (number === undefined)
-      return Promise.reject(
-        new DbError('COMPUTE_AGENT_REQUEST', `not the folder of a database: "${directory}"`),
-      );
+      return Promise.reject(new DbError('COMPUTE_AGENT_REQUEST', `not a database directory: "${directory}"`));
     let making = this.made.get(directory);
     if (!making) {
       making = this.makeNow(directory, this.places[number]!, number).catch((err: unknown) => {
@@ -90,8 +91,8 @@ export class DatabaseDirectories {
   }
 
   /**
-   * Makes the folders of these files while PostgreSQL still starts. A folder that fails now is requested again
-   * when it is needed.
+   * Creates the directories of these files while PostgreSQL is still starting. One that fails now is
+   * requested again when it is needed.
    */
   makeAhead(files: readonly string[]): void {
     for (const directory of new Set(files.map((file) => path.dirname(file))))
@@ -107,7 +108,7 @@ export class DatabaseDirectories {
       rmSync(path.join(mapsDir, left, directory), { recursive: true, force: true });
     const local = new LocalFiles(unfinished, owner);
     local.mkdir(directory);
-    // Only the main folder of a database has one, and not those in other tablespaces.
+    // Only the main directory of a database has one, and not those in other tablespaces.
     const map = relmaps.find(({ spcOid, dbOid }) => spcOid === place.spcOid && dbOid === place.dbOid);
     if (map) {
       const file = `${directory}/pg_filenode.map`;
@@ -117,12 +118,12 @@ export class DatabaseDirectories {
     await this.makeFiles(atOnce, local, new RemoteFiles(unfinished, mapsDir, owner));
     LateFiles.create(new LocalFiles(mapsDir, owner), directory, late);
     renameSync(path.join(unfinished, directory), path.join(dataDir, directory));
-    this.note(number);
+    this.markDone(number);
   }
 
   /**
    * Unlogged relations start empty: their main fork is a copy of the init fork, and they have no other fork.
-   * PostgreSQL looks for them when it starts, so they are there with their folder.
+   * PostgreSQL looks for them when it starts, so they are there with their directory.
    */
   private async makeFiles(
     forks: readonly RelationFork[],
@@ -143,8 +144,8 @@ export class DatabaseDirectories {
     }
   }
 
-  /** Marks the folder as done on the list: from now on it is there like any other, or removed. */
-  private note(number: number): void {
+  /** Marks the directory as done in the list. From now on it exists like any other, or has been removed. */
+  private markDone(number: number): void {
     const fd = openSync(path.join(this.options.mapsDir, LIST), 'r+');
     try {
       writeSync(fd, Buffer.of(DONE), 0, 1, HEAD_BYTES + PLACE_BYTES * this.places.length + number);

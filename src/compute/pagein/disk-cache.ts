@@ -1,7 +1,7 @@
 /**
- * The compute's disk is a cache, and this keeps it within its limit: blocks that storage has are given up
- * again, also changed ones, once storage has applied the log that changed them. library/cache/page-rule.h has
- * the rule that keeps a page right.
+ * Keeps the compute's disk, which is a cache, within its limit by evicting blocks that storage has. That
+ * includes changed blocks, once storage has applied the WAL that changed them. library/cache/page-rule.h has
+ * the rule that makes this safe.
  */
 import { chownSync, promises as fs, statfsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -19,52 +19,58 @@ import type { PageSource } from './page-agent.js';
 import { LatelyAsked, Sweeper, type Progress } from './sweeper.js';
 import { parseDataPath } from './page-path.js';
 
-/** How often the files are measured: seldom while there is room, and never so often that it costs much. */
+/**
+ * How often the files are measured: rarely while there is free space, and never so often that it costs much.
+ */
 const CHECK_MS = 1000;
 const CHECK_OFTEN_MS = 100;
-/** The same at rest, while the file system's free space stays within this share of the room that is made at once. */
+/**
+ * The interval in idle mode, while the file system's free space changes by less than this share of a sweep.
+ */
 const UNCHANGED_MS = 60_000;
 const UNCHANGED_SHARE = 0.25;
 const CHECK_SHARE = 20;
 /**
- * Room that is made at once: a share of the limit, with an upper bound. The sweep begins when half of it is
- * left.
+ * The space that one sweep frees: a share of the limit, with an upper bound. A sweep begins when half of that
+ * is left.
  */
-const ROOM_SHARE = 0.25;
-const ROOM_BYTES_MAX = 512 * 1024 ** 2;
+const SWEEP_SHARE = 0.25;
+const SWEEP_BYTES_MAX = 512 * 1024 ** 2;
 /** Changed blocks are left alone while they take no more than this share of the limit. */
 const CHANGED_SHARE = 0.05;
-/** Beyond the limit readers wait for storage, this long at most, each time that they have read this much. */
+/** Above the limit, readers wait for storage at most this long each time they have read this much. */
 const CATCH_UP_PAUSE_MS = 100;
 const BYTES_PER_PAUSE = 1024 ** 2;
 /** Changed blocks that had to stay are checked again after a pause that doubles up to this. */
 const STAYING_MS_MAX = 30_000;
 /**
- * After a shortage, only blocks that are read twice are kept, until the free room is this many times the room
- * made at once.
+ * After a shortage, only blocks that are read twice are kept, until this many sweeps' worth of space is free.
  */
 const PLENTY = 2;
-/** Relations with lower numbers are catalogs. To ask PostgreSQL for the end of its log takes them, so they never wait. */
+/**
+ * Relations with lower numbers are catalogs. Asking PostgreSQL for the end of its WAL needs them, so they
+ * never wait.
+ */
 const FIRST_USER_RELATION = 16384;
 /**
- * Left free on the file system for PostgreSQL's log, of which it makes 16 MiB at once, and temporary files:
- * a tenth of it within these bounds, but not more than a third.
+ * Space left free on the file system for temporary files and for PostgreSQL's WAL, which grows by 16 MiB at a
+ * time. It is a tenth of the file system within these bounds, but at most a third.
  */
 const RESERVE_BYTES_MIN = 48 * 1024 ** 2;
 const RESERVE_BYTES_MAX = 1024 ** 3;
-/** Less than this share of the limit cannot be too much. */
-const REST_SHARE = 0.25;
+/** The limit cannot have been reached while less than this share of it has been used. */
+const SAFE_SHARE = 0.25;
 /** Interval at which the same failure is logged again. */
 const LOG_AGAIN_MS = 60_000;
 /** Concurrent requests to storage. */
 const ASKED_AT_ONCE = 8;
 
-/** The progress of PostgreSQL and of storage, which the cache needs before it gives up changed blocks. */
+/** The progress of PostgreSQL and of storage, which the cache must know before it evicts changed blocks. */
 export interface CachedVolume {
   progress(): Promise<Progress>;
-  /** Returns when storage has pages as of then. */
+  /** Returns when storage has pages as of `lsn`. */
   applied(lsn: Lsn): Promise<void>;
-  /** Length of the relation's main fork then, in blocks; null when there was none. */
+  /** The length of the relation's main fork as of `lsn`, in blocks; null if it did not exist. */
   size(rel: RelFileLocator, lsn: Lsn): Promise<number | null>;
   /** From now on absent blocks of main forks are read as of this LSN. */
   moveTo(lsn: Lsn): void;
@@ -77,11 +83,11 @@ export interface DiskCacheOptions {
   /** As PostgreSQL has it; `sweeps` is ours. */
   pagein: PageinEnvironment;
   source: PageSource;
-  /** Most bytes that files of databases may take on disk. */
+  /** The maximum number of bytes that database files may use on disk. */
   limitBytes: number;
   /**
-   * For this long after the start the files are only measured when the file system has lost a good part of the
-   * limit.
+   * For this long after the start, the files are measured only if the file system's free space has dropped by
+   * a good part of the limit.
    */
   restMs: number;
   pace: Pace;
@@ -96,7 +102,7 @@ export interface DiskCacheCounters {
   blocksGivenUp: number;
 }
 
-/** Stands in front of the page agent's source, and decides which blocks stay on the disk. */
+/** Wraps the page agent's source, and decides which blocks stay on the disk. */
 export class DiskCache implements PageSource {
   /** For PostgreSQL's environment. */
   readonly sweeps: string;
@@ -107,7 +113,7 @@ export class DiskCache implements PageSource {
   private fetched = 0;
   /** Bytes that were served without being kept, since the last measurement. */
   private passed = 0;
-  /** There was no room lately. */
+  /** Space has been short recently. */
   private scarce = false;
   /** Bytes that readers may fetch beyond the limit before they wait again. */
   private allowance = BYTES_PER_PAUSE;
@@ -126,7 +132,7 @@ export class DiskCache implements PageSource {
   private startedMs = 0;
   private freeAtStart = 0;
   private closed = false;
-  /** The file system does not take space back. */
+  /** The file system cannot punch holes. */
   private unable = false;
   /** After a catch-up that failed or won nothing, changed blocks are left alone until then. */
   private notBefore = 0;
@@ -160,7 +166,7 @@ export class DiskCache implements PageSource {
     return this.sweeper?.running ? this.sweeper.pid : null;
   }
 
-  /** PostgreSQL runs: from now on there is a limit. */
+  /** Starts enforcing the limit, once PostgreSQL is running. */
   start(volume: CachedVolume): void {
     this.volume = volume;
     this.startedMs = performance.now();
@@ -173,23 +179,23 @@ export class DiskCache implements PageSource {
     return bavail * bsize;
   }
 
-  /** A compute that is short-lived, or has little to do, needs no process more. */
+  /** A short-lived or lightly used compute needs no extra process. */
   private get isInIdleMode(): boolean {
     if (this.sweeper !== null || performance.now() - this.startedMs > this.options.restMs) return false;
-    return this.freeAtStart - this.free < this.limit * REST_SHARE;
+    return this.freeAtStart - this.free < this.limit * SAFE_SHARE;
   }
 
-  /** Unlogged and temporary tables grow without ending the rest, so the free space is watched meanwhile. */
+  /** Unlogged and temporary tables grow without ending idle mode, so the free space is still watched. */
   private get isUnchanged(): boolean {
-    const { room } = this;
-    if (!this.options.pace.isIdleMode || this.used + this.fetched > this.limit - 2 * room) return false;
+    const { sweepBytes } = this;
+    if (!this.options.pace.isIdleMode || this.used + this.fetched > this.limit - 2 * sweepBytes) return false;
     return (
       performance.now() - this.checkedAt < UNCHANGED_MS &&
-      Math.abs(this.free - this.freeThen) < room * UNCHANGED_SHARE
+      Math.abs(this.free - this.freeThen) < sweepBytes * UNCHANGED_SHARE
     );
   }
 
-  /** PostgreSQL is about to stop: it is asked nothing more, and nothing more is given up. Safe to repeat. */
+  /** Stops querying PostgreSQL and evicting blocks, before PostgreSQL stops. Safe to repeat. */
   async close(): Promise<void> {
     this.closed = true;
     this.cancelCheck?.();
@@ -204,8 +210,8 @@ export class DiskCache implements PageSource {
   }
 
   /**
-   * Slows readers, so that storage can catch up. A read takes no room beyond the limit, but a write does, and a
-   * scan writes hint bits. No reader waits for blocks that cannot go.
+   * Slows readers so that storage can catch up. A read uses no space above the limit, but a write does, and a
+   * scan writes hint bits. No reader waits for blocks that cannot be evicted.
    */
   private async writersFirst(bytes: number): Promise<void> {
     this.allowance -= bytes;
@@ -217,16 +223,23 @@ export class DiskCache implements PageSource {
     this.allowance = BYTES_PER_PAUSE - bytes;
   }
 
-  /** Keeps every block while there is room; after that only blocks that are read again, and not by a scan. */
+  /**
+   * Keeps every block while there is free space. After that, keeps only blocks that are read again, and not
+   * by a scan.
+   */
   keeps(file: string, firstBlock: number, count: number, isScan: boolean): boolean {
     const bytes = count * BLCKSZ;
     if (!this.volume || this.unable || isCatalog(file) || this.isWorthIt(file, firstBlock, count, isScan)) {
       this.fetched += bytes;
       return true;
     }
-    // Readers may change what they read. Room can be made sooner than it was going to be.
+    // Readers may change what they read, so the next sweep may be needed earlier than planned.
     this.passed += bytes;
-    if (this.passed > this.room / 4 && !this.work && performance.now() > this.checkedAt + CHECK_OFTEN_MS)
+    if (
+      this.passed > this.sweepBytes / 4 &&
+      !this.work &&
+      performance.now() > this.checkedAt + CHECK_OFTEN_MS
+    )
       void this.check();
     return false;
   }
@@ -236,9 +249,9 @@ export class DiskCache implements PageSource {
     return this.used + this.fetched + count * BLCKSZ <= this.limit;
   }
 
-  /** Bytes of room that are made at once. */
-  private get room(): number {
-    return Math.min(this.limit * ROOM_SHARE, ROOM_BYTES_MAX);
+  /** The bytes that one sweep frees. */
+  private get sweepBytes(): number {
+    return Math.min(this.limit * SWEEP_SHARE, SWEEP_BYTES_MAX);
   }
 
   putFile(name: string, content: Buffer): Promise<void> {
@@ -258,7 +271,7 @@ export class DiskCache implements PageSource {
       afterMs === CHECK_MS ? pace.after(afterMs, afterMs, check) : pace.clock.after(afterMs, check);
   }
 
-  /** Measures the files and makes room, one check at a time. Never rejects. */
+  /** Measures the files and frees space, one check at a time. Never rejects. */
   private check(): Promise<void> {
     if (this.closed) return Promise.resolve();
     this.work ??= this.checkNow().finally(() => (this.work = null));
@@ -274,12 +287,12 @@ export class DiskCache implements PageSource {
         this.sweeper = Sweeper.start(this.options.install, { ...this.options.pagein, sweeps: this.sweeps });
       const begun = performance.now();
       await this.measure(this.sweeper);
-      const { limit, room } = this;
+      const { limit, sweepBytes } = this;
       const leastMs = (performance.now() - begun) * CHECK_SHARE;
-      if (this.used < limit - PLENTY * room) this.scarce = false;
-      if (this.used > limit - room / 2) await this.makeRoom(this.sweeper, room);
+      if (this.used < limit - PLENTY * sweepBytes) this.scarce = false;
+      if (this.used > limit - sweepBytes / 2) await this.freeSpace(this.sweeper, sweepBytes);
       const often = this.used === usedBefore && fetchedBefore === 0 ? 2 * this.pauseMs : CHECK_OFTEN_MS;
-      pause = Math.max(this.used > limit - 2 * room ? Math.min(often, CHECK_MS) : CHECK_MS, leastMs);
+      pause = Math.max(this.used > limit - 2 * sweepBytes ? Math.min(often, CHECK_MS) : CHECK_MS, leastMs);
     } catch (err) {
       this.complain(errorMessage(err));
     }
@@ -301,11 +314,11 @@ export class DiskCache implements PageSource {
     this.limit = Math.max(0, Math.min(this.options.limitBytes, this.used + bavail * bsize - reserve));
   }
 
-  /** Gives up blocks that storage has, and starts a catch-up for changed ones so that they can follow. */
-  private async makeRoom(sweeper: Sweeper, room: number): Promise<void> {
-    const wanted = Math.ceil((this.used - (this.limit - room)) / BLCKSZ);
+  /** Evicts blocks that storage has, and starts a catch-up so that changed ones can follow. */
+  private async freeSpace(sweeper: Sweeper, sweepBytes: number): Promise<void> {
+    const wanted = Math.ceil((this.used - (this.limit - sweepBytes)) / BLCKSZ);
     const given = await sweeper.free(wanted).catch((err: unknown) => {
-      // Not the process but the file system is at fault: it would be no use to go on.
+      // The file system is at fault, not the process, so retrying is pointless.
       this.unable = sweeper.running;
       throw err;
     });
@@ -326,11 +339,11 @@ export class DiskCache implements PageSource {
       .finally(() => (this.catchingUp = null));
   }
 
-  /** Finds out which changed blocks storage has by now, and waits until that has applied the log of all. */
+  /** Waits until storage has applied the WAL of the changed blocks, and finds out which of them it has. */
   private async catchUp(sweeper: Sweeper): Promise<void> {
     const volume = this.volume!;
     const changed = await sweeper.settle();
-    // Few are not worth it: all that was read ahead is thrown away for them.
+    // A few blocks are not worth it, because a catch-up discards everything that was read ahead.
     const bytes = changed.reduce((sum, { blocks }) => sum + blocks * BLCKSZ, 0);
     const known = performance.now() < this.staying.untilMs ? this.staying.bytes : 0;
     if (Math.abs(bytes - known) < this.limit * CHANGED_SHARE) return;
@@ -338,7 +351,7 @@ export class DiskCache implements PageSource {
     const progress = await volume.progress();
     const { lsn } = progress;
     await volume.applied(lsn);
-    volume.moveTo(lsn); // before any of them can be given up
+    volume.moveTo(lsn); // before any of them can be evicted
     let won = 0;
     for (let i = 0; i < files.length && !this.closed; i += ASKED_AT_ONCE) {
       const some = files.slice(i, i + ASKED_AT_ONCE);

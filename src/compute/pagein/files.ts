@@ -1,6 +1,6 @@
 /**
- * The files that the daemon makes for the page-in library: lists of files that are made at first use, sparse
- * files with their remote maps, and small local files.
+ * The files that the daemon creates for the page-in library: lists of files that are created on first use,
+ * sparse files with their remote maps, and small local files.
  */
 import fs from 'node:fs';
 import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
@@ -12,19 +12,23 @@ import type { RelationFork } from '../../engine/pages/types.js';
 import { forkName, relationPath } from '../../engine/wal/relation-path.js';
 import { parseDataPath } from './page-path.js';
 
-/** See late.c, which reads this: magic, number of files, the files (packed-forks.ts), and a byte for the state of each. */
+/**
+ * See late.c, which reads this: magic, number of files, the files (packed-forks.ts), and a byte for the state
+ * of each.
+ */
 const MAGIC = 0x5050414f;
 const HEAD_BYTES = 8;
 const DONE = 1;
 
-/** A fork of more than one segment file, or of a kind without a name, is made at once. */
+/** A fork with more than one segment, or of a kind without a name, is created immediately. */
 export function mayBeLate({ fork, nblocks }: RelationFork): boolean {
   return nblocks <= RELSEG_SIZE && !forkName(fork).includes(' ');
 }
 
 /**
- * The list of one folder. A file costs 18 bytes here, and nothing else until PostgreSQL opens it. It is written
- * as storage sends it: there may be 100,000s of files, and a client waits for the start.
+ * The list of one directory's files. A file costs 18 bytes here and nothing else until PostgreSQL opens it.
+ * The list is written as storage sends it, because there may be hundreds of thousands of files and a client
+ * is waiting for the start.
  */
 export class LateFiles {
   private constructor(
@@ -32,13 +36,16 @@ export class LateFiles {
     private readonly bytes: Buffer,
   ) {}
 
-  /** `folder`: below the data directory. The packed forks must be its own, in order, and all such that mayBeLate(). */
+  /**
+   * `directory` is relative to the data directory. The packed forks must belong to it, be sorted, and all
+   * satisfy mayBeLate().
+   */
   static create(maps: LocalFiles, directory: string, packed: readonly Buffer[]): void {
     const count = packed.reduce((sum, { length }) => sum + length, 0) / PACKED_FORK;
     const head = Buffer.alloc(HEAD_BYTES);
     head.writeUInt32LE(MAGIC, 0);
     head.writeUInt32LE(count, 4);
-    // All wait at first: that is a 0 for each.
+    // Every file starts as WAITING, which is 0.
     maps.write(`late/${directory}`, Buffer.concat([head, ...packed, Buffer.alloc(count)]));
   }
 
@@ -48,8 +55,8 @@ export class LateFiles {
   }
 
   /**
-   * Makes a file that is on the list, if `relPath` is one. Only for use
-   * before postgres runs: later the library makes them, under its locks.
+   * Creates `relPath` if it is on the list. Use this only before postgres runs; later the library creates the
+   * files, under its locks.
    */
   make(relPath: string, files: RemoteFiles): void {
     const contents = parseDataPath(relPath);
@@ -93,12 +100,14 @@ export class LateFiles {
   }
 }
 
-/** Creates all files of a fork. Main forks get marks for a whole segment: their blocks can be given up. */
+/**
+ * Creates all files of a fork. Main forks get marks for a whole segment, so that their blocks can be evicted.
+ */
 export function createRelation(files: RemoteFiles, fork: RelationFork): void {
   files.create(relationPath(fork, fork.fork), fork.nblocks, fork.fork === 0 ? RELSEG_SIZE : 0);
 }
 
-/** Makes folders and small files for the account that PostgreSQL runs as. */
+/** Makes directories and small files for the account that PostgreSQL runs as. */
 
 export class LocalFiles {
   private readonly directories = new Set<string>();
@@ -109,7 +118,7 @@ export class LocalFiles {
     private readonly owner: FileOwner | null,
   ) {}
 
-  /** Makes a folder and its parents, unless they are there. */
+  /** Makes a directory and its parents, unless they are there. */
   mkdir(relPath: string, mode = 0o700): void {
     if (this.directories.has(relPath)) return;
     if (relPath !== '.') this.mkdir(path.dirname(relPath));
@@ -147,7 +156,7 @@ export class RemoteFiles {
 
   /**
    * `mapsDir` must lie outside `dataDir`. `owner`: the account that postgres runs as, when that is not us;
-   * applies to each file and folder made here.
+   * applies to each file and directory made here.
    */
   constructor(
     private readonly dataDir: string,
@@ -158,9 +167,9 @@ export class RemoteFiles {
   }
 
   /**
-   * One fork of a relation, in segments of 1 GiB (or an SLRU segment). `relPath` is the first segment's path
-   * below the data directory; no part of it may exist yet. A fork of zero blocks is an empty local file.
-   * `marks`: room in each map for as many blocks, so that those which the file gets later can be given up too.
+   * Creates one fork of a relation, in segments of 1 GiB, or an SLRU segment. `relPath` is the first
+   * segment's path in the data directory, and no segment may exist yet. A fork of zero blocks is an empty
+   * local file. Each map has space for `marks` blocks, so that blocks added later can be evicted too.
    */
   create(relPath: string, nblocks: number, marks = 0): void {
     let segno = 0;
@@ -209,8 +218,8 @@ export function createRemoteFile(
 /** The view of the maps that the agent needs to read ahead of a scan. */
 export interface RemoteMaps {
   /**
-   * The first run of blocks in [first, first + count) that
-   * are still in storage only; null when there is none.
+   * The first run of blocks in [first, first + count) that are still in storage only; null when there is
+   * none.
    */
   remoteRun(relPath: string, first: number, count: number): { first: number; count: number } | null;
 }
@@ -260,8 +269,7 @@ const REMOTE = 0;
 const PRESENT = 2;
 
 /**
- * Notes in the map that the block is in its file now. Only
- * for use before postgres runs: later the map's locks count.
+ * Marks a block as present in its file. Use this only before postgres runs, since it ignores the map's locks.
  */
 export function markPresent(mapsDir: string, relPath: string, block: number): void {
   const map = path.join(mapsDir, relPath);

@@ -1,7 +1,7 @@
 /**
- * The first reads of a PostgreSQL. Its first sessions read catalogs, block after block, each by a request to
- * storage: so every start notes those blocks, and the next one fetches them all at once. Also the first files
- * of a database's folder.
+ * Prefetches PostgreSQL's first reads. Its first sessions read catalogs block by block, with one request to
+ * storage each. So every start records those blocks, and the next start fetches them all at once. This file
+ * also chooses the files that a new database directory starts with.
  */
 import { promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -16,27 +16,27 @@ import { mayBeLate } from './files.js';
 type Fetch = (path: string, first: number, count: number) => Promise<Buffer>;
 type Read = readonly [path: string, first: number, count: number];
 
-/** Reads are noted for this long; later ones are a user's data, or belong to another query. */
+/** Reads are recorded for this long. Later ones are user data, or belong to another query. */
 const FIRST_MS = 1000;
 const BLOCKS_MAX = 512;
 const READS_PER_TURN = 8;
 /** Blocks that PostgreSQL has not requested by then are dropped. */
 const WANTED_MS = 30_000;
 
-const NOTE = 'first-reads.json';
+const LIST_FILE = 'first-reads.json';
 
 export interface FirstReadsOptions {
-  /** How long after the first read further ones are noted. */
+  /** How long after the first read further ones are recorded. */
   readonly noteMs?: number;
-  /** Selects the files whose reads are noted. Default: all. */
+  /** Selects the files whose reads are recorded. Default: all. */
   readonly isNoted?: (file: string) => boolean;
-  /** A longer note from another time stays: perhaps no client has connected this time. */
+  /** Keeps a longer list from an earlier run, since perhaps no client has connected this time. */
   readonly keepsLonger?: boolean;
 }
 
-/** Copies the note to the socket folder of another compute with the same databases. */
+/** Copies the list to the socket directory of another compute with the same databases. */
 export async function copyFirstReads(from: string, to: string): Promise<void> {
-  await fs.copyFile(path.join(from, NOTE), path.join(to, NOTE)).catch((err: unknown) => {
+  await fs.copyFile(path.join(from, LIST_FILE), path.join(to, LIST_FILE)).catch((err: unknown) => {
     if (!isAbsent(err)) throw err;
   });
 }
@@ -44,7 +44,7 @@ export async function copyFirstReads(from: string, to: string): Promise<void> {
 export class FirstReads {
   /** Fetched ahead, each served once: a block that was read is in PostgreSQL's own file. */
   private readonly pages = new Map<string, Promise<Buffer | null>>();
-  private readonly noted: Read[] = [];
+  private readonly recorded: Read[] = [];
   private blocks = 0;
   private firstMs = Infinity;
   private timer: NodeJS.Timeout | undefined;
@@ -62,14 +62,14 @@ export class FirstReads {
   }
 
   /**
-   * Fetches the noted blocks, and returns when all are requested. Never rejects: a block that fails is fetched
-   * again when it is wanted.
+   * Fetches the listed blocks, and returns once all are requested. Never rejects: a block that fails is
+   * fetched again when it is needed.
    */
   async begin(): Promise<void> {
     this.timer = setTimeout(() => this.pages.clear(), WANTED_MS);
     this.timer.unref();
     for (const [i, [file, first, count]] of inRuns(this.lastTime()).entries()) {
-      // PostgreSQL is to be started in between.
+      // Let PostgreSQL be started in between.
       if (i % READS_PER_TURN === 0) await turn();
       if (this.isOver) return;
       const answer = this.fetch(file, first, count).catch(() => null);
@@ -81,9 +81,9 @@ export class FirstReads {
     }
   }
 
-  /** All of these blocks, as `fetch` gives them; null when some were not fetched ahead. */
+  /** Returns these blocks as `fetch` would, or null if some were not prefetched. */
   async take(file: string, first: number, count: number): Promise<Buffer | null> {
-    this.note([file, first, count]);
+    this.record([file, first, count]);
     const keys = Array.from({ length: count }, (_, i) => `${file} ${first + i}`);
     const ahead = keys.flatMap((key) => this.pages.get(key) ?? []);
     for (const key of keys) this.pages.delete(key);
@@ -99,35 +99,35 @@ export class FirstReads {
     this.pages.clear();
   }
 
-  /** Leaves the note for the next session. */
+  /** Saves the list for the next session. */
   async end(): Promise<void> {
     this.clear();
     const least = this.options.keepsLonger ? this.lastTime().length : 0;
-    if (this.noted.length <= least) return;
-    const file = path.join(this.dir, NOTE);
+    if (this.recorded.length <= least) return;
+    const file = path.join(this.dir, LIST_FILE);
     // Two sessions may end at once.
     const fresh = `${file}.${process.pid}`;
-    await fs.writeFile(fresh, JSON.stringify(this.noted), { mode: 0o600 });
+    await fs.writeFile(fresh, JSON.stringify(this.recorded), { mode: 0o600 });
     await fs.rename(fresh, file);
   }
 
-  private note(read: Read): void {
+  private record(read: Read): void {
     const { noteMs = FIRST_MS, isNoted } = this.options;
     this.firstMs = Math.min(this.firstMs, performance.now());
     if (performance.now() - this.firstMs > noteMs || this.blocks + read[2] > BLOCKS_MAX) return;
     if (isNoted && !isNoted(read[0])) return;
     this.blocks += read[2];
-    this.noted.push(read);
+    this.recorded.push(read);
   }
 
   private lastTime(): readonly Read[] {
-    let noted: unknown;
+    let recorded: unknown;
     try {
-      noted = JSON.parse(readFileSync(path.join(this.dir, NOTE), 'utf8'));
+      recorded = JSON.parse(readFileSync(path.join(this.dir, LIST_FILE), 'utf8'));
     } catch {
-      return []; // there was none, or it cannot be read: the reads come one after the other then
+      return []; // no readable list, so the reads happen one by one
     }
-    return Array.isArray(noted) ? noted.filter(isRead) : [];
+    return Array.isArray(recorded) ? recorded.filter(isRead) : [];
   }
 }
 
@@ -160,7 +160,7 @@ function isCount(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
-/** Longest time without yielding to the event loop, which has to send this compute's beats. */
+/** The longest time without yielding to the event loop, which must send this compute's heartbeats. */
 const TURN_MS = 5;
 /** The clock is read once in this many forks: most forks take less time than reading it. */
 const FORKS_PER_CHECK = 64;
@@ -168,14 +168,17 @@ const FORKS_PER_CHECK = 64;
 export interface FirstFiles {
   /** Packed forks in the order of the list: files that are made when they are first used. */
   readonly late: readonly Buffer[];
-  /** Forks whose files are made with the folder. An unlogged relation has its init fork here, and no other anywhere. */
+  /**
+   * Forks whose files are made with the directory. An unlogged relation has its init fork here, and no other
+   * anywhere.
+   */
   readonly atOnce: readonly RelationFork[];
 }
 
 /**
- * Sorts forks into those that a new folder has at once, and those that are only listed (files.ts). It takes one
- * pass: there may be 100,000s, and a client waits. `packed`: all forks of one database in one tablespace, in
- * order. Throws WIRE_BAD_VALUE.
+ * Divides forks into those that a new directory gets immediately and those that are only listed (files.ts).
+ * It makes a single pass, because there may be hundreds of thousands and a client is waiting. `packed` holds
+ * all forks of one database in one tablespace, sorted. Throws WIRE_BAD_VALUE.
  */
 export async function firstFiles(packed: Buffer): Promise<FirstFiles> {
   const late: Buffer[] = [];

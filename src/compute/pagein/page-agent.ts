@@ -7,7 +7,7 @@
  *                  DiskCache*                        decides which blocks stay; absent with cacheBytes = 0
  *          ____________|____________
  *         |            |            |
- *      primary      replica      the past
+ *      primary      replica    point in time
  *   PrimarySource*     |         PointInTimeSource*         add first reads, and copied databases or lost history
  *         |____________|____________|
  *                  VolumeSource*                     path to page key and LSN; PrimarySource extends it
@@ -28,21 +28,22 @@ import { SLRU_PAGES_PER_SEGMENT } from '../../engine/page/slru.js';
 /** The source of the blocks that the agent serves. */
 export interface PageSource {
   /**
-   * `count` pages (count * 8192 bytes) of a file of the data directory, from its block `firstBlock` on. `path`
-   * is relative, with the segment suffix, and blocks are counted within that file. A DbError with the reaction
-   * `retry` makes the reader try again until its timeout, unless it isLasting(); any other error fails the read.
+   * `count` pages (count * 8192 bytes) of a file of the data directory, from its block `firstBlock` on.
+   * `path` is relative, with the segment suffix, and blocks are counted within that file. A DbError with the
+   * reaction `retry` makes the reader try again until its timeout, unless it isLasting(); any other error
+   * fails the read.
    */
   fetch(path: string, firstBlock: number, count: number): Promise<Buffer>;
   /** Makes a settings file's content durable in the volume; resolves when it is. */
   putFile(name: string, content: Buffer): Promise<void>;
   /**
-   * Whether blocks that a reader is given are worth their room on the compute's disk; without this all are.
-   * `isScan`: they are part of a sequential scan.
+   * Whether blocks served to a reader are worth caching on the compute's disk; by default all are. `isScan`:
+   * they are part of a sequential scan.
    */
   keeps?(path: string, firstBlock: number, count: number, isScan: boolean): boolean;
   /**
-   * Notes that storage has this database, a copy, from this LSN on; null: the copy is under way.
-   * False: the log of this compute does not go to storage.
+   * Records that storage has this database, a copy, from this LSN on (null while the copy is in progress).
+   * Returns false if this compute's WAL does not go to storage.
    */
   copied?(database: number, from: Lsn | null): boolean;
 }
@@ -52,11 +53,14 @@ export interface SlotChange {
   readonly name: string;
   /** The new state file; null: the slot is dropped. */
   readonly state: Buffer | null;
-  /** True within a shutdown checkpoint, where PostgreSQL may write no log. */
+  /** True within a shutdown checkpoint, where PostgreSQL may write no WAL. */
   readonly isShutdown: boolean;
 }
 
-/** A primary's replication slots. The first two return the main data of log records, which the library writes. */
+/**
+ * A primary's replication slots. The first two methods return the main data of WAL records, which the library
+ * writes.
+ */
 export interface SlotSource {
   change(change: SlotChange): Promise<Buffer[]>;
   unlogged(): Promise<Buffer[]>;
@@ -69,7 +73,7 @@ export interface PageAgentOptions {
   socketPath: string;
   /** The account that postgres runs as, when that is not us: only this account may connect. */
   owner?: FileOwner | null;
-  /** Makes the folders of databases that the library finds on its list. */
+  /** Makes the directories of databases that the library finds on its list. */
   directories?: Pick<DatabaseDirectories, 'make'>;
   /** Needed for reading ahead; without it only requested blocks are fetched. */
   maps?: RemoteMaps | null;
@@ -100,7 +104,7 @@ const HEADER_BYTES = 16;
 const OP = { fetch: 1, hint: 2, putFile: 3, directory: 4, copied: 5, slot: 6, segment: 7 } as const;
 const SLOT = { save: 1, saveAtShutdown: 2, drop: 3, mappings: 4, dropAtShutdown: 5 } as const;
 const STATUS = { ok: 0, retry: 1, failed: 2, readOnly: 3, gone: 4 } as const;
-/** In a reply: the pages are for the reader alone. */
+/** A reply flag: the pages are only for the reader, and must not be cached. */
 const PASS = 1;
 const RUN_MAX = 128;
 const NAME_BYTES_MAX = 255;
@@ -112,7 +116,7 @@ const PENDING_MAX = 64;
 const UNSENT_BYTES_MAX = 4 * 1024 * 1024;
 /** Errors that say that the request was wrong, so that a retry would not help. */
 const REFUSALS: ReadonlySet<string> = new Set(['COMPUTE_AGENT_REQUEST', 'COMPUTE_BAD_PATH']);
-/** How long a read that failed for good is reported, unless it is repeated: its table may have been dropped. */
+/** How long a permanently failed read is reported unless it recurs. Its table may have been dropped. */
 const UNREADABLE_MS = 3_600_000;
 const SETTINGS_FILE = 'postgresql.auto.conf';
 
@@ -129,7 +133,7 @@ export class PageAgent {
   private readonly server: net.Server;
   private readonly sockets = new Set<net.Socket>();
   private readonly readAhead: ReadAhead;
-  /** The newest read that failed for good. */
+  /** The most recent read that failed permanently. */
   private failed: { name: string; first: number; text: string; atMs: number } | null = null;
   private readonly own = {
     requests: 0,
@@ -287,7 +291,7 @@ export class PageAgent {
 
   private async makeDirectory({ name }: Request): Promise<Buffer[]> {
     if (!this.options.directories)
-      throw new DbError('COMPUTE_AGENT_REQUEST', `no folder is made late here: "${name}"`);
+      throw new DbError('COMPUTE_AGENT_REQUEST', `this compute creates no directories on demand: "${name}"`);
     await this.options.directories.make(name);
     return [];
   }

@@ -15,8 +15,8 @@ import {
 } from '../../engine/wal/relation-path.js';
 
 /**
- * The contents of a file of the data directory, in the volume's terms. `firstBlock` is the block (or SLRU page)
- * at its byte 0.
+ * The contents of a file of the data directory, in the volume's terms. `firstBlock` is the block (or SLRU
+ * page) at its byte 0.
  */
 export type FileContents =
   | { kind: 'relation'; rel: RelFileLocator; fork: number; firstBlock: number }

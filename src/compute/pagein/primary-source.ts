@@ -1,6 +1,6 @@
 /**
- * A primary's source of blocks. The blocks that its clients will read first are fetched while PostgreSQL still
- * starts.
+ * A primary's source of blocks. The blocks that its clients will read first are fetched while PostgreSQL
+ * still starts.
  */
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
@@ -11,37 +11,41 @@ import { isCatalog } from './disk-cache.js';
 import { FirstReads } from './first-reads.js';
 import { VolumeSource } from './volume-source.js';
 
-/** Reads are noted for this long: by then a client has connected, or none is in a hurry. */
-const NOTED_MS = 10_000;
+/** Reads are recorded for this long. By then a client has connected, or none is in a hurry. */
+const RECORD_MS = 10_000;
 
 export class PrimarySource extends VolumeSource {
   private readonly first: FirstReads;
   private readonly timer: NodeJS.Timeout;
   private begun: Promise<void> | null = null;
   private noting: Promise<void> | null = null;
-  /** Databases whose copy has left blocks in storage, which has them only from this LSN on; null: not yet known. */
+  /**
+   * Databases whose copy has left blocks in storage, which has them only from this LSN on; null: not yet
+   * known.
+   */
   private readonly copies = new Map<number, Lsn | null>();
 
   /**
-   * `noteDir`: the folder with the note of first reads, which the last PostgreSQL wrote and this one will. `isWoken`: a
-   * client waits, and the client that wakes it next will read much the same; so tables and indexes are noted too.
+   * `listDir` holds the list of first reads, which the previous PostgreSQL wrote and this one will.
+   * `isWoken`: a client is waiting, and the next one to wake the compute will read much the same, so tables
+   * and indexes are recorded too.
    */
   constructor(
     reader: ReadRouter,
     lsn: Lsn,
     storeFile: (name: string, content: Buffer) => Promise<void>,
-    noteDir: string,
+    listDir: string,
     private readonly log: Logger,
     isWoken = false,
     position: Position | null = null,
   ) {
     super(reader, lsn, storeFile, position);
     const fetch = (...blocks: Parameters<VolumeSource['fetch']>): Promise<Buffer> => super.fetch(...blocks);
-    this.first = new FirstReads(noteDir, fetch, {
-      noteMs: NOTED_MS,
+    this.first = new FirstReads(listDir, fetch, {
+      noteMs: RECORD_MS,
       ...(!isWoken && { isNoted: isCatalog, keepsLonger: true }),
     });
-    this.timer = setTimeout(() => void this.enough(), NOTED_MS).unref();
+    this.timer = setTimeout(() => void this.enough(), RECORD_MS).unref();
   }
 
   get firstFiles(): string[] {
@@ -51,12 +55,12 @@ export class PrimarySource extends VolumeSource {
   override async fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
     const ahead = await this.first.take(path, firstBlock, count);
     const blocks = ahead ?? super.fetch(path, firstBlock, count);
-    // At its first request PostgreSQL runs, and needs us for little else until it lets sessions in.
+    // By its first request PostgreSQL is running, and needs little else from us until it accepts sessions.
     this.begun ??= this.first.begin();
     return blocks;
   }
 
-  /** From now on changed blocks may be given up, so blocks that were fetched ahead may be out of date. */
+  /** From now on changed blocks may be evicted, so prefetched blocks may be stale. */
   override moveTo(lsn: Lsn): void {
     void this.enough();
     super.moveTo(lsn);
@@ -84,7 +88,7 @@ export class PrimarySource extends VolumeSource {
     this.first.clear();
   }
 
-  /** Ends the reading ahead, and writes the note once. Never rejects. */
+  /** Stops prefetching, and saves the list of first reads once. Never rejects. */
   enough(): Promise<void> {
     this.close();
     return (this.noting ??= this.first

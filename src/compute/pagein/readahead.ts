@@ -34,8 +34,8 @@ interface Chunk {
 }
 
 /**
- * A scan of one file. `next`: the block after its last request;
- * `ahead`: the first that was not asked for in advance.
+ * A scan of one file. `next`: the block after its last request; `ahead`: the first that was not asked for in
+ * advance.
  */
 interface Scan {
   next: number;
@@ -46,14 +46,13 @@ interface Scan {
 /** The state of a file that is being read. */
 interface FileState {
   readonly scans: Scan[];
-  /** Ranges answered last: on their way into the data directory, where the map does not show them yet. */
+  /**
+   * The ranges served last. They are being written to the data directory, and the map does not show them yet.
+   */
   readonly answered: { first: number; end: number }[];
 }
 
-/**
- * Blocks of one fetch ahead: small enough that the first page
- * of it is not long in coming, several are under way at once.
- */
+/** Blocks per prefetch: few enough that the first page arrives soon. Several prefetches run at once. */
 const CHUNK_BLOCKS = 32;
 /**
  * Concurrent fetches for scans. More would be no faster, but reads of single pages, and commits, would wait
@@ -65,11 +64,11 @@ const ANSWERED_PER_FILE = 128;
 const FILES_MAX = 1024;
 
 /**
- * Reads ahead of sequential scans. Backends ask for short runs (16 blocks and fewer), one after the other, and
- * each waits for a round trip; here the next runs are already on their way. A page is served once (the data
- * directory has it then), so the cache holds only blocks that are ahead of a scan. Maps say which blocks are
- * worth fetching. Pages of REMOTE blocks do not change; a changed block becomes REMOTE again only after
- * forget().
+ * Reads ahead of sequential scans. A backend asks for short runs of up to 16 blocks, one at a time, and each
+ * would wait for a round trip; here the next runs are already in flight. A page is served once, since the
+ * data directory has it afterwards, so the cache holds only blocks that are ahead of a scan. The maps show
+ * which blocks are worth fetching. The pages of REMOTE blocks do not change, and a changed block becomes
+ * REMOTE again only after forget().
  */
 export class ReadAhead {
   readonly counters: ReadAheadCounters = {
@@ -129,7 +128,7 @@ export class ReadAhead {
     }
   }
 
-  /** Whether a read of these blocks would go on where an earlier one ended. */
+  /** Whether a read of these blocks would continue where an earlier one ended. */
   isScan(path: string, first: number, count: number): boolean {
     const state = this.files.get(path);
     return state !== undefined && scanAt(state.scans, first, count) !== undefined;
@@ -185,7 +184,7 @@ export class ReadAhead {
     if (answered.length > ANSWERED_PER_FILE) answered.shift();
     const scan = scanAt(scans, first, count);
     if (!scan) {
-      // Single reads go first, or many of them would hide a scan that goes on between them.
+      // Single reads are dropped first, or many of them would hide a scan that runs in between.
       if (scans.length === SCANS_PER_FILE)
         scans.splice(
           Math.max(

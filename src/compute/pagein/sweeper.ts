@@ -1,6 +1,6 @@
 /**
- * The process that returns space of blocks to the file system (pagein/library/cache/sweep.c), its commands, and
- * the filter that finds blocks that are read twice.
+ * The process that evicts blocks and returns their space to the file system (pagein/library/cache/sweep.c),
+ * its commands, and the filter that detects blocks that are read twice.
  */
 import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import path from 'node:path';
@@ -15,9 +15,9 @@ const LAST = new Set(['used', 'freed', 'settled', 'present', 'error']);
 
 /** PostgreSQL's progress at one moment. */
 export interface Progress {
-  /** An LSN behind all log whose changes may be in PostgreSQL's files by now. */
+  /** An LSN after all WAL whose changes may be in PostgreSQL's files by now. */
   lsn: Lsn;
-  /** No transaction before this one runs; 0: none that writes does. */
+  /** No older transaction is running; 0 if no writing transaction is. */
   oldestXid: number;
 }
 
@@ -29,11 +29,12 @@ interface Waiting {
 }
 
 /**
- * Commands wait for their turn; see pagein/PROTOCOL.md. All of them throw COMPUTE_SWEEPER when the process
- * is gone, or the file system does not take space back. It ends with its standard input, so also with us.
+ * Runs the sweeper's commands one at a time; see pagein/PROTOCOL.md. They all throw COMPUTE_SWEEPER if the
+ * process is gone or the file system cannot punch holes. The process exits when its standard input closes,
+ * and so with us.
  */
 export class Sweeper {
-  /** Commands without an answer; the first has been given. */
+  /** Unanswered commands. The first has been sent. */
   private readonly waiting: Waiting[] = [];
   private said = '';
   private gone: DbError | null = null;
@@ -77,7 +78,7 @@ export class Sweeper {
     return numberIn(await this.ask('measure'));
   }
 
-  /** Gives up blocks that storage has, until `blocks` are freed. Returns how many were. */
+  /** Evicts blocks that storage has until `blocks` are freed, and returns how many were. */
   async free(blocks: number): Promise<number> {
     return numberIn(await this.ask(`free ${blocks}`));
   }
@@ -95,8 +96,8 @@ export class Sweeper {
   }
 
   /**
-   * Reports that storage has the file's first blocks as of then: those not written since settle() may be given
-   * up.
+   * Reports that storage has the file's first blocks as of that moment. Those not written since settle() may
+   * be evicted.
    */
   async stored(file: string, blocks: number, { lsn, oldestXid }: Progress): Promise<number> {
     return numberIn(await this.ask(`stored ${blocks} ${lsn} ${oldestXid} ${file}`));
@@ -141,7 +142,7 @@ export class Sweeper {
 }
 
 function failure(why: string): DbError {
-  return new DbError('COMPUTE_SWEEPER', `no space can be taken back from the compute's files: ${why}`);
+  return new DbError('COMPUTE_SWEEPER', `could not free space in the compute's files: ${why}`);
 }
 
 function numberIn(lines: readonly string[]): number {
@@ -163,7 +164,7 @@ export class LatelyAsked {
     this.marks = new Uint32Array(Math.min(Math.max(size, SIZE_MIN), SIZE_MAX));
   }
 
-  /** Notes that blocks of a file are asked for. Returns whether one of them had been not long ago. */
+  /** Records a request for blocks of a file. Returns whether any of them was requested recently. */
   note(path: string, first: number, count: number): boolean {
     let file = 0;
     for (let i = 0; i < path.length; i++) file = Math.imul(file ^ path.charCodeAt(i), 0x01000193);

@@ -7,9 +7,9 @@ import type { ReadRouter } from '../nodes/read-router.js';
 import { readUnchanged, type Position } from '../nodes/unchanged.js';
 
 /**
- * Answers the page agent from the volume, at the LSN that the data directory was made for. That LSN is right
- * for replicas too: replay reads, or writes as a whole, every block that it changes. Blocks of main forks may
- * have been given up since (disk-cache.ts), so these are read at an LSN that moves on.
+ * Answers the page agent from the volume, at the LSN that the data directory was created for. That LSN is
+ * right for replicas too, because replay reads or fully overwrites every block that it changes. Blocks of
+ * main forks may have been evicted since (disk-cache.ts), so they are read at an LSN that advances.
  */
 export class VolumeSource implements PageSource {
   private mainLsn: Lsn;

@@ -1,4 +1,7 @@
-/** The child processes of a postmaster, as /proc shows them. This works when PostgreSQL takes no sessions any more. */
+/**
+ * Lists a postmaster's child processes from /proc, which works even when PostgreSQL no longer accepts
+ * sessions.
+ */
 import { promises as fs } from 'node:fs';
 import { readIfThere } from '../../net/pid-file.js';
 

@@ -1,7 +1,7 @@
 /**
- * Custom resource managers: records that an extension in shared_preload_libraries writes to the log under an id
- * of its own (128 to 255). Only its own code can replay them, so a volume would stop at the first such record.
- * They are detected before PostgreSQL lets a client in.
+ * Detects custom resource managers before PostgreSQL accepts clients. An extension in
+ * shared_preload_libraries can write WAL records under its own id (128 to 255). Only its own code can replay
+ * them, so a volume would stop at the first such record.
  */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -47,18 +47,18 @@ export function customRmgrError(managers: readonly CustomRmgr[], hint = START_WI
   const what = `custom resource manager${managers.length > 1 ? 's' : ''} ${names}`;
   return new DbError(
     'COMPUTE_CUSTOM_RMGR',
-    `a library in ${PRELOAD} registers the ${what}: storage cannot replay what an extension writes to the log in a form of its own`,
+    `a library in ${PRELOAD} registers the ${what}: storage cannot replay WAL records in an extension's own format`,
     { reaction: 'usage', hint, details: { managers } },
   );
 }
 
-const START_WITHOUT = `Start once without the library, aurora start -o "-c ${PRELOAD}=", and take it out of the setting for good.`;
+const START_WITHOUT = `Start once without the library, aurora start -o "-c ${PRELOAD}=", and then remove it from the setting.`;
 
 /**
- * Loads the libraries of shared_preload_libraries the way a start does, in a postmaster that ends before it
- * opens anything: a name that no resource manager has in wal_consistency_checking is an error, and PostgreSQL
- * can only judge it right after the libraries have had their chance to register one. Each registration is
- * logged. "postgres -C" would not do: it logs nothing below FATAL.
+ * Loads the libraries in shared_preload_libraries as a start does, in a postmaster that exits before it opens
+ * anything. An unknown resource manager in wal_consistency_checking is an error, which PostgreSQL can raise
+ * only right after the libraries have had their chance to register one. Each registration is logged.
+ * "postgres -C" would not work, because it logs nothing below FATAL.
  */
 export async function probePreload(server: ProbedServer): Promise<PreloadProbe> {
   if (!(await mayPreload(server))) return { managers: [], failure: null };

@@ -1,4 +1,7 @@
-/** The remains of a former PostgreSQL: the processes that a killed daemon left behind, and a killed postmaster's memory. */
+/**
+ * The remains of a former PostgreSQL: the processes that a killed daemon left behind, and a killed
+ * postmaster's memory.
+ */
 import { execFile } from 'node:child_process';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
@@ -11,12 +14,13 @@ const TIMEOUT_MS = 10_000;
 const ASK_MS = 20;
 
 /**
- * A daemon that was killed may have left a postmaster that is still ending (it gets SIGQUIT when its parent
- * dies). Its socket and its port are needed now: wait for it, and kill it if it does not go. It can do no harm
- * to the volume either way, for its epoch is over. `current` is the link to its data directory, which may be
- * gone; its lock file beside the socket names it too, and is removed when no process holds it (PostgreSQL
- * itself takes a process that is dead but not yet reaped for a living one). `hasActivator`: the socket is in use,
- * and stays. Throws COMPUTE_OLD_POSTGRES.
+ * Waits for a postmaster that a killed daemon has left behind (it gets SIGQUIT when its parent dies), and
+ * kills it if it does not exit, because its socket and port are needed now. It cannot harm the volume either
+ * way, since its epoch is over.
+ *
+ * `current` is the link to its data directory, which may be gone. The lock file next to the socket names it
+ * too, and is removed if no process holds it: PostgreSQL itself mistakes an unreaped process for a live one.
+ * `hasActivator`: the socket is in use and must stay. Throws COMPUTE_OLD_POSTGRES.
  */
 export async function evictFormerPostgres(
   current: string,
@@ -32,9 +36,9 @@ export async function evictFormerPostgres(
 }
 
 /**
- * Frees the shared memory of a postmaster that was killed; Linux keeps it, and has only 4096 ids for it. PostgreSQL
- * does that when it starts in the same data directory, as no server here does; so its check of settings runs there.
- * Throws that program's error, for instance while a former session still lives.
+ * Frees the shared memory of a killed postmaster. Linux keeps it, and has only 4096 ids. PostgreSQL frees it
+ * when it starts in the same data directory, which no server here does, so its settings check is run there
+ * instead. Throws that program's error, for instance while an old session is still alive.
  */
 export async function freeSharedMemory(install: PgInstall, dataDir: string): Promise<void> {
   const lockFile = path.join(dataDir, 'postmaster.pid');
@@ -66,8 +70,8 @@ async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void>
 }
 
 /**
- * Pid of the postmaster that a lock file names (line 1 its pid,
- * line 2 its data directory), null if it does not run any more.
+ * Pid of the postmaster that a lock file names (line 1 its pid, line 2 its data directory), null if it does
+ * not run any more.
  */
 export function postmasterOf(lockFile: string): number | null {
   const [first, dataDir] = (readIfThere(lockFile) ?? '').split('\n');

@@ -30,8 +30,8 @@ export async function runInitdb(install: PgInstall, dataDir: string, args: reado
 }
 
 /**
- * Why initdb failed, in the words of the server that it runs, which says more than
- * initdb itself; without the time, and without the file that is gone by then.
+ * Extracts why initdb failed from the message of the server that it runs, which says more than initdb's own.
+ * Omits the timestamp, and the name of the file, which no longer exists.
  */
 function whyInitdbFailed(said: string): string {
   const lines = said.split('\n');

@@ -38,7 +38,10 @@ export interface PgInstall {
 
 export interface FindOptions {
   known?: Known;
-  /** Directory with the user's own postgres and initdb; default: AURORA_PG_BINDIR, else the first that is found. */
+  /**
+   * Directory with the user's own postgres and initdb; default: AURORA_PG_BINDIR, else the first that is
+   * found.
+   */
   bindir?: string | undefined;
   /** Account to run as when we are root; default: postgres, else `nobody`. */
   user?: string | undefined;
@@ -88,7 +91,7 @@ async function namedPostgres(bindir: string, known: Known): Promise<Programs> {
   );
 }
 
-/** Lists the folders to search when the user has named none, the first choice first. */
+/** Lists the directories to search when the user has named none, the first choice first. */
 async function* places(): AsyncGenerator<string> {
   yield* systemDirectories();
   yield* keptDirs().map(environmentIn);
@@ -96,7 +99,7 @@ async function* places(): AsyncGenerator<string> {
   if (packaged !== null) yield packaged;
 }
 
-/** Throws CLUSTER_NO_POSTGRES when there is nothing to get it with, and as makeEnvironment. */
+/** Throws CLUSTER_NO_POSTGRES if there is no tool to download it with, and like makeEnvironment. */
 async function fetchPostgres(runAs: RunAs | null, progress: FindOptions['progress']): Promise<Programs> {
   const tool = condaTool();
   if (tool === null) throw noPostgres(null);
@@ -112,7 +115,7 @@ function noPostgres(program: string | null, cause?: unknown): DbError {
       ? `there is no PostgreSQL ${PG_MAJOR} on this machine`
       : `could not run ${program}: ${errorMessage(cause)}`,
     {
-      hint: `Name the folder of its programs with --pg-bindir or AURORA_PG_BINDIR, or install it. ${installAdvice({ postgres: true })}`,
+      hint: `Name the directory of its programs with --pg-bindir or AURORA_PG_BINDIR, or install it. ${installAdvice({ postgres: true })}`,
       cause,
     },
   );
@@ -127,8 +130,9 @@ export function credentials(install: PgInstall): { uid?: number; gid?: number } 
 const WITH_VARIABLES = 'while [ "$1" != -- ]; do export "$1"; shift; done; shift; exec "$@"';
 
 /**
- * Builds the command for a server that has all groups of its account, such as Debian's ssl-cert. spawn() drops them
- * when it changes the account, so setpriv does that where there are any. `env` is set after it: it may preload a library.
+ * Builds the command for a server that has all groups of its account, such as Debian's ssl-cert. spawn()
+ * drops them when it changes the account, so setpriv does that where there are any. `env` is set after it: it
+ * may preload a library.
  */
 export function serverCommand(
   install: PgInstall,
@@ -203,8 +207,8 @@ export function otherGroups({ name }: RunAs, file = '/etc/group'): number[] {
 }
 
 /**
- * Whether an account that owns nothing here may read `file`:
- * search permission on each directory above it, read on the file.
+ * Whether an account that owns nothing here may read `file`: search permission on each directory above it,
+ * read on the file.
  */
 export async function reachableBy(account: RunAs, file: string): Promise<boolean> {
   const may = (st: { mode: number; uid: number; gid: number }, bit: number): boolean => {
@@ -220,18 +224,18 @@ export async function reachableBy(account: RunAs, file: string): Promise<boolean
   return may(await fs.stat(real), constants.R_OK);
 }
 
-// PostgreSQL from conda-forge, for machines that have none: an environment that is made once, with the user's
-// own micromamba, mamba or conda. It cannot be moved when it is made, as its path is written into its programs.
-// So each is made under a name of its own, and a link names the one that is whole and in use.
+// PostgreSQL from conda-forge, for machines that have none. The environment is created once, with the user's
+// own micromamba, mamba or conda. It cannot be moved afterwards, because its path is written into its
+// programs. So each is created under a unique name, and a link points to the complete one that is in use.
 
-/** A file in an environment that is whole: clusters may run from it, even when the link is gone. */
+/** Marks a complete environment. Clusters may run from it even when the link is gone. */
 const WHOLE = 'whole';
 /** Timeout of the download: some 60 MB over a slow line. */
 const FETCH_TIMEOUT_MS = 30 * 60_000;
 
 /**
- * Makes the environment in `dir`, or takes the one that another process has made meanwhile. Returns the folder
- * of its programs. Throws CLUSTER_POSTGRES_FETCH, and leaves nothing then.
+ * Creates the environment in `dir`, or uses the one that another process has created meanwhile, and returns
+ * its bin directory. Throws CLUSTER_POSTGRES_FETCH, leaving nothing behind.
  */
 export async function makeEnvironment(tool: string, dir: string): Promise<string> {
   await fs.mkdir(dir, { recursive: true, mode: 0o755 });
@@ -253,7 +257,7 @@ export async function makeEnvironment(tool: string, dir: string): Promise<string
   return realpathSync(programs);
 }
 
-/** Removes environments whose makers were killed. */
+/** Removes environments whose creation was killed. */
 async function removeHalfMade(dir: string): Promise<void> {
   for (const name of readdirSync(dir)) {
     const maker = Number(new RegExp(`^${ENVIRONMENT_LINK}\\.(\\d+)\\.`).exec(name)?.[1] ?? NaN);
@@ -264,7 +268,7 @@ async function removeHalfMade(dir: string): Promise<void> {
 
 async function create(tool: string, prefix: string): Promise<void> {
   const args = ['create', '-y', '-q', '-p', prefix, '--override-channels', '-c', 'conda-forge'];
-  // The account that runs PostgreSQL is to read it, whatever root's umask is.
+  // PostgreSQL's account must be able to read it, whatever root's umask is.
   const shell = ['-c', 'umask 022; exec "$@"', 'sh', tool, ...args, `postgresql=${PG_MAJOR}`];
   const said = await new Promise<string | null>((resolve, reject) => {
     const child = spawn('/bin/sh', shell, { stdio: ['ignore', 'pipe', 'pipe'], timeout: FETCH_TIMEOUT_MS });
@@ -300,9 +304,9 @@ export interface Programs {
 const isOurMajor = (version: string): boolean => Number.parseInt(version, 10) === PG_MAJOR;
 
 /**
- * The first folder with the programs of a PostgreSQL 18 that can be run as this account. One of another major
- * version is passed over, as is a program that does not run, such as a version manager's stand-in for a program
- * that is not installed.
+ * Returns the first directory with a PostgreSQL 18 that this account can run. Other major versions are
+ * skipped, and so are programs that fail to run, such as a version manager's shim for one that is not
+ * installed.
  */
 export async function firstPostgres(
   directories: Iterable<string> | AsyncIterable<string>,
@@ -326,7 +330,7 @@ export async function firstPostgres(
   return null;
 }
 
-/** Returns the version of the `postgres` in this folder. Throws when it cannot be run. */
+/** Returns the version of the `postgres` in this directory. Throws when it cannot be run. */
 async function versionOf(bindir: string): Promise<string> {
   const { stdout } = await run(path.join(bindir, 'postgres'), ['--version']);
   const match = /PostgreSQL\) (\d+(?:\.\d+)?)/.exec(stdout);
@@ -334,10 +338,10 @@ async function versionOf(bindir: string): Promise<string> {
   throw new Error(`unexpected answer: ${stdout.trim()}`);
 }
 
-// ---- cache folders that all clusters share, and copies of PostgreSQL in them ----
+// ---- cache directories that all clusters share, and copies of PostgreSQL in them ----
 
 /**
- * Returns the cache folder to write to, which the account that runs PostgreSQL can read. Throws
+ * Returns the cache directory to write to, which the account that runs PostgreSQL can read. Throws
  * CLUSTER_PG_UNREACHABLE.
  */
 export async function keptDir(runAs: RunAs | null): Promise<string> {
@@ -353,15 +357,15 @@ export async function keptDir(runAs: RunAs | null): Promise<string> {
 }
 
 /**
- * Whether these programs work only where they are: those of a conda environment
- * have its path written into them, and look for time zones there.
+ * Whether these programs work only where they are: those of a conda environment have its path written into
+ * them, and look for time zones there.
  */
 function isBoundToPlace(bindir: string): boolean {
   return existsSync(path.join(path.dirname(bindir), 'conda-meta'));
 }
 
 /**
- * The folder of PostgreSQL's programs, or that of a copy of the installation (bin, lib, share) which this
+ * The directory of PostgreSQL's programs, or that of a copy of the installation (bin, lib, share) which this
  * account can read, made once and keyed by its contents. Throws CLUSTER_PG_UNREACHABLE.
  */
 export async function whereReachable(bindir: string, runAs: RunAs): Promise<string> {
@@ -397,7 +401,8 @@ export async function whereReachable(bindir: string, runAs: RunAs): Promise<stri
   throw unreachable;
 }
 
-// PostgreSQL's programs from an npm package: earlier releases came with it, and clusters go on working where it is kept.
+// PostgreSQL's programs from an npm package: earlier releases came with it, and clusters keep working where
+// it is kept.
 
 const require = createRequire(import.meta.url);
 

@@ -1,6 +1,7 @@
 /**
- * Ends the replication clients that hold up a shutdown. PostgreSQL waits without a limit until each has confirmed the
- * end of the WAL, which some never do. Here WAL and slots are in the volume, so a client continues at the next primary.
+ * Ends the replication clients that hold up a shutdown. PostgreSQL waits without a limit until each has
+ * confirmed the end of the WAL, which some never do. Here WAL and slots are in the volume, so a client
+ * continues at the next primary.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { childrenOf, titleOf } from './children.js';
@@ -15,8 +16,8 @@ const WAL_SENDER = /^postgres: (.*: )?walsender /s;
 const OTHER_WORK = /^postgres: (.*: )?(background writer|checkpointer performing)/s;
 
 /**
- * Runs until the postmaster, which was told to shut down, has exited. `spared`: the WAL sender of the daemon's own
- * stream, which must deliver the shutdown checkpoint.
+ * Runs until the postmaster, which was told to shut down, has exited. `spared`: the WAL sender of the
+ * daemon's own stream, which must deliver the shutdown checkpoint.
  */
 export async function endLateSenders(
   postmaster: { readonly pid: number; readonly exited: Promise<unknown> },

@@ -1,6 +1,7 @@
 /**
- * The programs that a compute needs on this machine: where they may be, and the command that installs the missing ones.
- * This is JavaScript with only Node's built-ins, because bin/quickstart.js runs it before anything is installed or built.
+ * The programs that a compute needs on this machine: where they may be, and the command that installs the
+ * missing ones. This is JavaScript with only Node's built-ins, because bin/quickstart.js runs it before
+ * anything is installed or built.
  */
 import { spawnSync } from 'node:child_process';
 import { accessSync, constants, existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
@@ -11,11 +12,11 @@ import { CONTAINER_ADVICE, thisPlatform } from './platform.js';
 
 /** PG_MAJOR of the engine, which cannot be imported before the build. */
 const MAJOR = 18;
-/** The link, in a cache folder, to the environment from conda-forge. */
+/** The link, in a cache directory, to the environment from conda-forge. */
 export const ENVIRONMENT_LINK = `postgres-${MAJOR}`;
-/** Root's cache folders, in order of preference. */
+/** Root's cache directories, in order of preference. */
 export const ROOT_CACHES = ['/var/cache/openaurora', path.join(os.tmpdir(), 'openaurora-cache')];
-/** Folders where packages put PostgreSQL's programs when they do not put them on PATH. */
+/** Directories where packages put PostgreSQL's programs when they do not put them on PATH. */
 const USUAL = [
   `/usr/lib/postgresql/${MAJOR}/bin`, // Debian, and apt.postgresql.org
   `/usr/pgsql-${MAJOR}/bin`, // the RPMs of PostgreSQL's makers
@@ -24,13 +25,13 @@ const USUAL = [
   ),
 ];
 
-/** Names the cache folder of an account other than root. */
+/** Names the cache directory of an account other than root. */
 export function userCache() {
   return path.join(process.env['XDG_CACHE_HOME'] ?? path.join(os.homedir(), '.cache'), 'openaurora');
 }
 
 /**
- * Checks a cache folder's owner: every account may make a folder in the temporary one, and programs in a cache are run.
+ * Checks a cache directory's owner: every account may make a directory in the temporary one, and programs in a cache are run.
  * @param {string} dir
  */
 export function isOurs(dir) {
@@ -38,25 +39,25 @@ export function isOurs(dir) {
   return uid === 0 || (uid !== undefined && uid === process.getuid?.());
 }
 
-/** Lists the cache folders that exist. Root's serves all accounts. */
+/** Lists the cache directories that exist. Root's serves all accounts. */
 export function keptDirs() {
   return (process.getuid?.() === 0 ? ROOT_CACHES : [userCache(), ...ROOT_CACHES.slice(0, 1)]).filter(isOurs);
 }
 
 /**
- * Names the folder of the programs in the environment that was made in `dir`.
+ * Names the directory of the programs in the environment that was made in `dir`.
  * @param {string} dir
  */
 export function environmentIn(dir) {
   return path.join(dir, ENVIRONMENT_LINK, 'bin');
 }
 
-/** Lists the folders where a PostgreSQL of the system, or of an active environment, can be. */
+/** Lists the directories where a PostgreSQL of the system, or of an active environment, can be. */
 export function systemDirectories() {
   return [...directoriesOnPath(), ...USUAL];
 }
 
-/** A relative folder depends on the working directory, and is no installation. */
+/** A relative directory depends on the working directory, and is no installation. */
 function directoriesOnPath() {
   return (process.env['PATH'] ?? '').split(path.delimiter).filter((directory) => path.isAbsolute(directory));
 }
@@ -88,7 +89,10 @@ export function condaTool() {
   return ['micromamba', 'mamba', 'conda'].map(onPath).find((tool) => tool !== null) ?? null;
 }
 
-/** Finds the folder of an installed PostgreSQL 18, and fetches or copies nothing; null: there is no such folder. */
+/**
+ * Finds the directory of an installed PostgreSQL 18, and fetches or copies nothing; null: there is no such
+ * directory.
+ */
 export function installedPostgres() {
   const named = process.env['AURORA_PG_BINDIR'];
   for (const directory of named === undefined
@@ -114,12 +118,15 @@ export function lacksPostgres() {
   );
 }
 
-/** Gives the words of the command that compiles C. */
+/** Returns the command that compiles C, split into words. */
 export function compilerCommand() {
   return (process.env['CC'] || 'cc').trim().split(/\s+/);
 }
 
-/** Says why no C program can be compiled here; null: one can. Distributions pack the headers apart from the compiler. */
+/**
+ * Says why no C program can be compiled here; null: one can. Distributions pack the headers apart from the
+ * compiler.
+ */
 export function compilerProblem() {
   const [program = 'cc', ...args] = compilerCommand();
   const { error, status } = spawnSync(program, [...args, '-E', '-x', 'c', '-'], {
@@ -141,7 +148,10 @@ export function compilerProblem() {
  * @property {string[]} lacks Those of DOWNLOAD_TOOLS that are not installed.
  */
 
-/** The programs that download and unpack micromamba. Minimal systems lack them; their packages have these names. */
+/**
+ * The programs that download and unpack micromamba. Minimal systems lack them; their packages have these
+ * names.
+ */
 const DOWNLOAD_TOOLS = ['curl', 'tar', 'bzip2'];
 
 /** @returns {System} */
@@ -173,7 +183,7 @@ const RPM_SERVER = `dnf install -y postgresql${MAJOR}-server postgresql${MAJOR}-
 /**
  * The commands, all for root, by ID and ID_LIKE of os-release. `prepare` comes before the others.
  * `install` takes names of packages, such as those of `compiler`. `postgres` uses the
- * repositories of PostgreSQL's makers, and gives null for a release that those do not serve.
+ * repositories of PostgreSQL's makers, and returns null for a release that those do not serve.
  * @type {{
  *   ids: string[], prepare?: string, install: string, compiler: string,
  *   postgres?: (release: Record<string, string>, machine: string) => string[] | null

@@ -1,6 +1,7 @@
 /**
- * Whether a cluster can run on this platform, and what to do if it cannot. docs/INSTALL.md has the same rules as a
- * table. Like machine.js, this is JavaScript with only Node's built-ins: it runs before anything is installed or built.
+ * Whether a cluster can run on this platform, and what to do if it cannot. docs/INSTALL.md has the same rules
+ * as a table. Like machine.js, this is JavaScript with only Node's built-ins: it runs before anything is
+ * installed or built.
  */
 import { readFileSync } from 'node:fs';
 import process from 'node:process';
@@ -38,7 +39,8 @@ function readIfPossible(file) {
 
 /** @returns {Platform} */
 export function thisPlatform() {
-  // The libraries that Node.js has loaded are those that its add-ons get: conda's Node.js brings its own libstdc++.
+  // The libraries that Node.js has loaded are those that its add-ons get: conda's Node.js brings its own
+  // libstdc++.
   const maps = readIfPossible('/proc/self/maps')?.toString() ?? '';
   /** @type {(library: RegExp, version: string) => boolean | null} */
   const provides = (library, version) => {

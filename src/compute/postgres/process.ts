@@ -32,8 +32,8 @@ const KILL_AFTER_MS = 7000;
 const LAST_WORDS_MS = 500;
 
 /**
- * One postmaster: started, watched, stopped. It is never
- * restarted in place: a crash means a new data directory.
+ * One postmaster: started, watched, stopped. It is never restarted in place: a crash means a new data
+ * directory.
  */
 export class PostgresProcess {
   /** Resolves when the postmaster has exited, with its exit code (or null and the signal). */
@@ -140,8 +140,8 @@ export class PostgresProcess {
   }
 
   /**
-   * Asks for a stop the way pg_ctl does and waits for the end.
-   * Repeating it with a stronger mode is how to hurry it. `ownSender`: see endLateSenders().
+   * Asks for a stop the way pg_ctl does and waits for the end. Repeating it with a stronger mode is how to
+   * hurry it. `ownSender`: see endLateSenders().
    */
   async stop(mode: StopMode, ownSender: () => number | null = () => null): Promise<void> {
     this.signal(STOP_SIGNAL[mode]);
@@ -172,12 +172,12 @@ function isReady(dataDir: string, pid: number): boolean {
   return Number(lines[0]) === pid && READY_STATUS.has((lines[7] ?? '').trim());
 }
 
-/** A log of PostgreSQL's that has grown to this becomes FILE.1, and FILE begins anew. */
+/** When PostgreSQL's log reaches this size, it is renamed to FILE.1 and a new FILE is started. */
 const ROTATE_BYTES = 64 * 1024 * 1024;
 
 /**
- * PostgreSQL's log file. PostgreSQL writes to us, so that its last errors are known here, and so that the file
- * cannot grow for ever. A file that cannot be written loses those lines, and nothing else.
+ * PostgreSQL's log file. PostgreSQL writes through us, so that we know its last errors and the file cannot
+ * grow without limit. If the file cannot be written, only those lines are lost.
  */
 class ServerLog {
   /** Why the log is not written, if it is not. */

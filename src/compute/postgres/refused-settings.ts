@@ -1,6 +1,6 @@
 /**
- * PostgreSQL's settings that this design decides, and values that it cannot live with: one list for the command
- * line, for ALTER SYSTEM, and for settings files. Values that a volume has stored already do not prevent a
+ * The PostgreSQL settings that OpenAurora fixes, and the values that it cannot work with. One list serves the
+ * command line, ALTER SYSTEM and settings files. Values that a volume has already stored do not prevent a
  * start (`insteadOfRefused` in settings.ts).
  */
 import { DbError } from '../../engine/errors.js';
@@ -39,14 +39,14 @@ export interface RefusedSetting {
   readonly hint: string;
 }
 
-/** Values that are refused aloud: a user would notice too late that they do not do what they say. */
+/** Values that are refused explicitly, because a user would notice too late that they do not work. */
 export const REFUSED_SETTINGS: readonly RefusedSetting[] = [
   {
     name: 'archive_mode',
     refuses: (value) => !['off', 'false', 'no', '0'].includes(value),
     instead: 'off',
-    why: 'a compute is not the place where the log is kept: segments that it had not archived when it ended would be missing from the archive, and log that no write quorum has would be in it',
-    hint: 'The storage nodes keep the log. Backups are made with pg_basebackup -X stream, or pg_dump.',
+    why: 'a compute does not keep the WAL: segments that it had not archived when it ended would be missing from the archive, and WAL that no write quorum has would be in it',
+    hint: 'The storage nodes keep the WAL. Backups are made with pg_basebackup -X stream, or pg_dump.',
   },
   {
     name: 'io_method',
@@ -59,14 +59,14 @@ export const REFUSED_SETTINGS: readonly RefusedSetting[] = [
     name: 'wal_level',
     refuses: (value) => value === 'minimal',
     instead: 'replica',
-    why: 'storage makes all pages from the log, so every change must be in it',
+    why: 'storage builds all pages from the WAL, so every change must be in it',
     hint: 'Use replica, or logical to publish changes.',
   },
   {
     name: 'max_slot_wal_keep_size',
     refuses: (value) => megabytes(value) >= 0 && megabytes(value) < SLOT_MEGABYTES_MIN,
     instead: '10GB',
-    why: `below ${SLOT_MEGABYTES_MIN}MB it could invalidate the slot through which the log goes to storage`,
+    why: `below ${SLOT_MEGABYTES_MIN}MB it could invalidate the slot through which the WAL goes to storage`,
     hint: `Use ${SLOT_MEGABYTES_MIN}MB or more, or -1 for no limit.`,
   },
 ];
@@ -93,7 +93,9 @@ export function refusal(code: string, { name, why, hint }: RefusedSetting, value
   return new DbError(code, `"${name}" cannot be "${value}" here: ${why}`, { reaction: 'usage', hint });
 }
 
-/** All refused values that hold in a settings file: a later line goes before an earlier one. */
+/**
+ * Returns the refused values that are in effect in a settings file. A later line overrides an earlier one.
+ */
 export function refusedInFile(text: string): { setting: RefusedSetting; value: string }[] {
   const last = new Map(settingsIn(text).map(({ name, value }) => [name.toLowerCase(), value]));
   return [...last].flatMap(([name, value]) => {
@@ -103,9 +105,9 @@ export function refusedInFile(text: string): { setting: RefusedSetting; value: s
 }
 
 /**
- * Throws COMPUTE_BAD_SETTINGS when a settings file asks for something refused that `before`, the file as the
- * volume has it, did not ask for: a value that an older release stored is ignored, and does not keep the rest
- * of the file from being changed.
+ * Throws COMPUTE_BAD_SETTINGS if a settings file has a refused value that `before`, the volume's version, did
+ * not have. A value stored by an older release is ignored, and does not prevent changes to the rest of the
+ * file.
  */
 export function refuseNewInFile(text: string, before: string): void {
   const known = new Set(refusedInFile(before).map(({ setting }) => setting));
@@ -114,8 +116,8 @@ export function refuseNewInFile(text: string, before: string): void {
 }
 
 /**
- * Settings in the order of their lines, by the rules of guc-file.l: NAME
- * [=] VALUE, with '' and backslashes in quotes, and # for comments.
+ * Settings in the order of their lines, by the rules of guc-file.l: NAME [=] VALUE, with '' and backslashes
+ * in quotes, and # for comments.
  */
 export function settingsIn(text: string): SettingValue[] {
   const line =

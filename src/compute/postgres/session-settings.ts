@@ -1,6 +1,6 @@
 /**
- * Settings of a session that a role, a database or the whole server may have been given, and that must not keep our
- * own from their work. Any role may set these.
+ * Overrides for session settings that a role, a database or the whole server may have changed, and that must
+ * not interfere with our own sessions. Any role may set these.
  */
 export const OUR_SESSION_SETTINGS: readonly string[] = [
   'search_path=pg_catalog',

@@ -1,8 +1,8 @@
 /**
- * Sessions of the daemon's own with its PostgreSQL, open only while they are used: they would be in the way
- * of DROP DATABASE and of a smart shutdown. They are those of a WAL sender, for which PostgreSQL keeps places
- * apart from max_connections: "too many clients already" can be answered with ALTER SYSTEM, and no library of
- * session_preload_libraries is in the way. An ordinary one is the second choice.
+ * The daemon's own sessions with its PostgreSQL. They are open only while in use, because they would block
+ * DROP DATABASE and a smart shutdown. They connect as WAL senders, whose slots are separate from
+ * max_connections. So ALTER SYSTEM can still fix "too many clients already", and no library in
+ * session_preload_libraries can interfere. An ordinary session is the fallback.
  */
 import pg from 'pg';
 import type { Logger } from 'pino';
@@ -15,8 +15,8 @@ const CONNECT_MS = 30_000;
 /** Settings of our sessions, which override those of a role or database. */
 const SESSION_SETTINGS = [
   ...SUPERUSER_SESSION_SETTINGS,
-  // A user who can write a file's signed content into the log again can bring the file back: no log and no view
-  // is to show it.
+  // A user who could replay a file's signed content into the WAL could restore that file, so no log or view
+  // may show it.
   'log_statement=none',
   'log_min_duration_statement=-1',
   'log_min_duration_sample=-1',
@@ -54,8 +54,8 @@ export class VolumeSessions {
   }
 
   /**
-   * Logs a message that no replication slot decodes (pagein/library/wal/messages.h), and returns its end once a
-   * write quorum has it. Throws as run().
+   * Logs a message that no replication slot decodes (pagein/library/wal/messages.h), and returns its end once
+   * a write quorum has it. Throws as run().
    */
   logMessage(prefix: `aurora.${string}`, content: Buffer): Promise<Lsn> {
     return this.inSession(async (client) => {

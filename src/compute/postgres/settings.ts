@@ -12,8 +12,8 @@ import { roomSettings, type Room } from './standby-limits.js';
 /** Name under which the shipper is PostgreSQL's synchronous standby, and of its slot. */
 export const SHIPPER_NAME = 'aurora';
 /**
- * Blocks that replay asks for ahead of their records. On a new replica nearly every one is absent,
- * and takes a way over the network: with PostgreSQL's 16 a busy primary is faster than that.
+ * Blocks that replay prefetches. On a new replica nearly every block is absent and needs a network round
+ * trip, so with PostgreSQL's default of 16 it could not keep up with a busy primary.
  */
 const REPLAY_PREFETCH = '128';
 /** pg_ident map that lets the daemon's own sessions in. */
@@ -40,8 +40,8 @@ export const STANDBY_VALUES: Readonly<Record<string, string>> = {
   wal_receiver_status_interval: '1s',
   wal_retrieve_retry_interval: '200ms',
   recovery_target_timeline: 'latest',
-  // Whatever the volume's settings say, it replays for ever: at a target
-  // it would stop, or become a primary that the volume does not know.
+  // A replica replays forever, whatever the volume's settings say. At a target it would stop, or become a
+  // primary that the volume does not know.
   recovery_target: '',
   recovery_target_lsn: '',
   recovery_target_name: '',
@@ -52,11 +52,10 @@ export const STANDBY_VALUES: Readonly<Record<string, string>> = {
 };
 
 /**
- * Settings on PostgreSQL's command line: those that the design rests on, out of reach of postgresql.conf and
- * ALTER SYSTEM. The local disk is a cache, so nothing is synced to it and no full pages are logged; COMMIT
- * waits for the shipper, that is for the write quorum; a crash is answered with a new data directory, never
- * with crash recovery of this one. Throws USAGE_CONFIG for a value in the configuration that this design
- * refuses.
+ * Returns the settings for PostgreSQL's command line: those that the design depends on, out of reach of
+ * postgresql.conf and ALTER SYSTEM. The local disk is a cache, so nothing is synced to it and no full pages
+ * are logged. COMMIT waits for the shipper, and so for the write quorum. After a crash a new data directory
+ * is created, and this one is never recovered. Throws USAGE_CONFIG if the configuration has a refused value.
  */
 export function postgresSettings(config: ComputeConfig, dirs: ComputeDirs): Record<string, string> {
   return {
@@ -80,9 +79,9 @@ function acceptable(settings: Record<string, string>): Record<string, string> {
 }
 
 /**
- * The settings of a replica: those of a primary, but it receives its log from `relay`, and
- * has room for as many connections and the like as the primary, without which a hot standby
- * refuses to start. It has no shipper: were it ever to write, no commit would be answered.
+ * Returns a replica's settings. They are a primary's, except that it receives WAL from `relay`, and has
+ * limits such as max_connections at least as high as the primary's, without which a hot standby refuses to
+ * start. It has no shipper, so if it ever wrote, no commit would be acknowledged.
  */
 export function standbySettings(
   config: ComputeConfig,
@@ -104,7 +103,7 @@ export function standbySettings(
   return {
     hot_standby_feedback: 'on',
     maintenance_io_concurrency: REPLAY_PREFETCH,
-    // All tablespaces of a volume are folders, imported ones too; recovery would panic at them.
+    // All tablespaces of a volume are directories, imported ones too; recovery would panic at them.
     allow_in_place_tablespaces: 'on',
     ...settings,
     ...fixed,
@@ -117,22 +116,22 @@ export function standbySettings(
 }
 
 /**
- * Writes the pg_hba and pg_ident files that PostgreSQL is started with: one
- * rule for the daemon's own sessions, so that no edit can lock it out (and
- * with it the log), then the user's files from the data directory, included.
+ * Writes the pg_hba and pg_ident files that PostgreSQL starts with. One rule admits the daemon's own
+ * sessions, so that no edit can lock it out and stop WAL shipping. The user's files from the data directory
+ * are included after that.
  */
 export function writeManagedFiles(config: ComputeConfig, dirs: RunDirs, install: PgInstall): void {
   mkdirSync(dirs.managed, { recursive: true, mode: 0o755 });
   const accounts = new Set([os.userInfo().username, ...(install.runAs ? [install.runAs.name] : [])]);
   const role = `"${config.superuser.replaceAll('"', '""')}"`;
   const hba = [
-    '# Managed by OpenAurora; edits here are lost. Yours belong into the included file.',
+    '# Managed by OpenAurora; edits here are lost. Put yours in the included file.',
     `local all ${role} peer map=${IDENT_MAP}`,
     `local replication ${role} peer map=${IDENT_MAP}`,
     `include "${path.join(dirs.data, 'pg_hba.conf')}"`,
   ];
   const ident = [
-    '# Managed by OpenAurora; edits here are lost. Yours belong into the included file.',
+    '# Managed by OpenAurora; edits here are lost. Put yours in the included file.',
     ...[...accounts].map((account) => `${IDENT_MAP} "${account}" ${role}`),
     `include "${path.join(dirs.data, 'pg_ident.conf')}"`,
   ];
@@ -147,9 +146,9 @@ export function writeManagedFiles(config: ComputeConfig, dirs: RunDirs, install:
 }
 
 /**
- * Returns the settings that go on the command line in the place of values that this design refuses, and that
- * the settings files ask for all the same: an older release took them, the cluster was imported, or the file is
- * outside of the data directory. Each is logged.
+ * Returns command-line settings that override refused values in the settings files, and logs each one. Such
+ * values occur if an older release accepted them, the cluster was imported, or the file is outside the data
+ * directory.
  */
 export function insteadOfRefused(
   values: ReadonlyMap<string, { value: string; where: string }>,

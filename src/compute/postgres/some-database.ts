@@ -1,12 +1,16 @@
-/** The choice of a database for a session that needs none in particular. A user may drop, rename or close any. */
+/**
+ * The choice of a database for a session that needs none in particular. A user may drop, rename or close any.
+ */
 import type pg from 'pg';
 import { OUR_SESSION_SETTINGS, sessionOptions } from './session-settings.js';
 
-/** template1 comes second, because a CREATE DATABASE that copies it waits while a session is connected to it. */
+/**
+ * template1 comes second, because a CREATE DATABASE that copies it waits while a session is connected to it.
+ */
 const USUAL = ['postgres', 'template1'];
 /**
- * SQLSTATEs of a database that is not there (invalid_catalog_name)
- * or takes no connections (object_not_in_prerequisite_state).
+ * SQLSTATEs of a database that is not there (invalid_catalog_name) or takes no connections
+ * (object_not_in_prerequisite_state).
  */
 const NOT_THIS_DATABASE = new Set(['3D000', '55000']);
 
@@ -17,7 +21,10 @@ export function sqlstateOf(err: unknown): string | null {
   return severity !== undefined && code !== undefined ? code : sqlstateOf(err.cause);
 }
 
-/** Connects to the first database that accepts it. `lookUp` names one if the usual ones do not. Throws as `connect`. */
+/**
+ * Connects to the first database that accepts it. `lookUp` names one if the usual ones do not. Throws as
+ * `connect`.
+ */
 export async function inSomeDatabase<T>(
   connect: (database: string) => Promise<T>,
   lookUp: () => Promise<string>,

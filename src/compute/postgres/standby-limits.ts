@@ -26,24 +26,24 @@ export type Room = Readonly<Record<Name, number>>;
 /** The highest value of each setting. */
 export function roomForAll(first: Room, ...others: Room[]): Room {
   return Object.fromEntries(
-    NAMES.map((name) => [name, Math.max(first[name], ...others.map((room) => room[name]))]),
+    NAMES.map((name) => [name, Math.max(first[name], ...others.map((limits) => limits[name]))]),
   ) as Record<Name, number>;
 }
 
-/** Settings of which `room` has less than `needed`. */
-export function lacking(room: Room, needed: Room): string[] {
-  return NAMES.filter((name) => room[name] < needed[name]).map((name) => SETTINGS[name]);
+/** Returns the settings in which `limits` is lower than `needed`. */
+export function lacking(limits: Room, needed: Room): string[] {
+  return NAMES.filter((name) => limits[name] < needed[name]).map((name) => SETTINGS[name]);
 }
 
-/** The room of a replica that was given settings of its own, which may ask for more. */
-export function roomWith(room: Room, own: Readonly<Record<string, string>>): Room {
+/** Returns the limits of a replica whose own settings may ask for more. */
+export function roomWith(limits: Room, own: Readonly<Record<string, string>>): Room {
   const given = (name: Name): number => Number(own[SETTINGS[name]]) || 0;
-  return roomForAll(room, Object.fromEntries(NAMES.map((name) => [name, given(name)])) as Room);
+  return roomForAll(limits, Object.fromEntries(NAMES.map((name) => [name, given(name)])) as Room);
 }
 
-/** The room as PostgreSQL's settings. */
-export function roomSettings(room: Room): Record<string, string> {
-  return Object.fromEntries(NAMES.map((name) => [SETTINGS[name], String(room[name])]));
+/** Returns the limits as PostgreSQL settings. */
+export function roomSettings(limits: Room): Record<string, string> {
+  return Object.fromEntries(NAMES.map((name) => [SETTINGS[name], String(limits[name])]));
 }
 
 /**
@@ -59,18 +59,18 @@ export function readControlFile(dataDir: string): ControlFile | null {
 }
 
 /**
- * The limits that standbys of this compute were found to need. A primary may have raised a setting and lowered
- * it again since the checkpoint that a replica begins at: only replay meets that, each time anew, and so the
- * next life must know it from the start.
+ * The limits that this compute's standbys have turned out to need. A primary may have raised a setting and
+ * lowered it again since the checkpoint that a replica starts from. Only replay discovers that, and would do
+ * so every time, so the next run must know it from the start.
  */
 export class StandbyLimits {
   private known: Room | null = null;
 
-  need(room: Room): void {
-    this.known = roomForAll(room, ...(this.known ? [this.known] : []));
+  need(limits: Room): void {
+    this.known = roomForAll(limits, ...(this.known ? [this.known] : []));
   }
 
-  with(room: Room): Room {
-    return roomForAll(room, ...(this.known ? [this.known] : []));
+  with(limits: Room): Room {
+    return roomForAll(limits, ...(this.known ? [this.known] : []));
   }
 }

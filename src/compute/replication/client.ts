@@ -31,7 +31,7 @@ export interface StreamHandlers {
   onWal(begin: Lsn, bytes: Buffer, serverEnd: Lsn): void;
   /** All messages of one read of the socket have been passed on. */
   onRead?(): void;
-  /** The server lives: it wants our position at once, or answers a status that asked for it. */
+  /** The server wants our position now, or is answering a status message that asked for a reply. */
   onKeepalive(): void;
   /** The stream ended: null after the server's orderly end, otherwise why. */
   onEnd(reason: DbError | null): void;
@@ -39,7 +39,7 @@ export interface StreamHandlers {
 
 const PROTOCOL_3_0 = 196608;
 const STATUS_BYTES = 34;
-/** A WAL message carries at most 128 KiB of WAL; anything far above that is not PostgreSQL talking. */
+/** A WAL message carries at most 128 KiB of WAL, so anything much larger does not come from PostgreSQL. */
 const MAX_MESSAGE = 64 * 1024 * 1024;
 const WAL_HEADER = 25;
 const KEEPALIVE_BYTES = 18;
@@ -119,8 +119,8 @@ export class ReplicationClient {
       'true',
       'application_name',
       options.applicationName,
-      // While it is paused the client cannot receive PostgreSQL's question whether it is alive; a dead one
-      // closes the socket anyway.
+      // While paused, the client cannot answer PostgreSQL's keepalives. A dead client closes the socket
+      // anyway.
       'wal_sender_timeout',
       '0',
       'options',
@@ -141,8 +141,8 @@ export class ReplicationClient {
   }
 
   /**
-   * Runs one replication command; rows of text columns. Throws
-   * NET_PG_REFUSED with the server's words and SQLSTATE.
+   * Runs one replication command; rows of text columns. Throws NET_PG_REFUSED with the server's words and
+   * SQLSTATE.
    */
   async query(text: string): Promise<(string | null)[][]> {
     return this.request(queryMessage(text), false);
@@ -323,7 +323,7 @@ export class ReplicationClient {
   private end(reason: DbError | null): void {
     const handlers = this.handlers;
     this.handlers = null;
-    // After an error PostgreSQL would go on listening for commands; an owner that streams has none.
+    // After an error PostgreSQL would keep listening for commands; an owner that streams has none.
     if (handlers && reason) this.socket.destroy();
     handlers?.onEnd(reason);
   }

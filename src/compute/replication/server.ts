@@ -1,4 +1,4 @@
-/** The replication server in a replica's daemon, from which its PostgreSQL receives the log. */
+/** The replication server in a replica's daemon, from which its PostgreSQL receives the WAL. */
 import { promises as fs } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
@@ -23,19 +23,16 @@ import type { FileOwner } from '../pagein/files.js';
  * WAL bytes of one XLogData message, as PostgreSQL's own walsender has it. A multiple of the WAL page size.
  */
 const WAL_BYTES_MAX = 128 * 1024;
-/** How soon a standby that has not replayed all is asked again how far it is. */
+/** The interval at which a standby that is still replaying is asked for its position. */
 const ASK_MS = 100;
 const KEEPALIVE_MS = 1000;
 const STARTUP_MS = 10_000;
 
-/** The source of the log that the server sends. */
+/** The source of the WAL that the server sends. */
 export interface CommittedSource {
   /** Highest commit LSN known. */
   readonly commitLsn: Lsn;
-  /**
-   * Committed log from `begin` on, without end; ends with
-   * the signal, throws when there is no such log any more.
-   */
+  /** Yields committed WAL from `begin` on until the signal aborts. Throws if that WAL no longer exists. */
   read(begin: Lsn, signal: AbortSignal): AsyncIterable<{ begin: Lsn; bytes: Buffer; commitLsn: Lsn }>;
 }
 
@@ -56,14 +53,14 @@ export interface ReplicationServerOptions {
 interface ReplicationServerEvents {
   status: [StandbyStatus];
   feedback: [HotStandbyFeedback];
-  /** The log that the standby wants cannot be had any more. */
+  /** The WAL that the standby wants is no longer available. */
   lost: [DbError];
 }
 
 /**
- * The WAL sender of a replica's PostgreSQL: speaks the replication protocol to its
- * walreceiver, and relays committed log. One standby, one connection: a new one replaces
- * the old. The socket lies in the cluster's 0700 folder, which is the authority to use it.
+ * The WAL sender for a replica's PostgreSQL, which speaks the replication protocol to its walreceiver and
+ * relays committed WAL. It serves one standby, and a new connection replaces the old one. The socket is in
+ * the cluster's 0700 directory, which is its only access control.
  */
 export class ReplicationServer extends EventEmitter<ReplicationServerEvents> {
   private readonly server: net.Server;
@@ -227,7 +224,7 @@ class Sender {
     this.options.log.info({ lsn: formatLsn(begin) }, 'the standby streams');
     this.relay(begin).catch((err: unknown) => {
       if (this.ended.signal.aborted) return;
-      this.options.log.error({ err: errorMessage(err) }, 'no log for the standby');
+      this.options.log.error({ err: errorMessage(err) }, 'no WAL for the standby');
       this.end();
       this.events.emit(
         'lost',

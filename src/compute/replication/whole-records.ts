@@ -10,15 +10,18 @@ const LENGTH_BYTES = 4;
 
 /**
  * Holds back the end of a stream that stops inside both a record and a page. A standby that has a record's
- * header takes the record's other bytes on that page for received: it would find a wrong checksum, and stream
- * the segment again. A storage node that is behind the commit LSN has log that ends at any byte.
+ * header assumes that the record's other bytes on that page have arrived, so it would find a wrong checksum
+ * and stream the segment again. This is needed because the WAL of a storage node that is behind the commit
+ * LSN can end at any byte.
  */
 export class WholeRecords {
   private held: Buffer = Buffer.alloc(0);
   /** End of the last page whose records cannot be followed: its bytes pass as they come. */
   private unknownUntil: number;
 
-  /** `begin` is where the stream begins; later, the first byte that is held: a page's start or a record's end. */
+  /**
+   * `begin` is where the stream begins; later, the first byte that is held: a page's start or a record's end.
+   */
   constructor(
     private begin: number,
     private readonly segmentSize: number,

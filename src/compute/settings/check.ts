@@ -11,13 +11,13 @@ import { trySettings, type Trial, type TriedServer } from './trial.js';
 import { CONFIG_FILES, isConf } from '../files/volume-files.js';
 
 const CHECK_MS = 10_000;
-/** The place of an access rule in a trial's words. */
+/** Matches the location of an access rule in a trial's message. */
 const RULE_PLACE = /, line \d+: /;
 const HINT = 'The volume keeps the last good version of the file. Correct it, then: aurora reload';
 
 /**
- * The value that a PostgreSQL started with this data directory
- * would have of a setting. Throws COMPUTE_BAD_SETTINGS.
+ * The value that a PostgreSQL started with this data directory would have of a setting. Throws
+ * COMPUTE_BAD_SETTINGS.
  */
 export async function settingAtStart(
   install: PgInstall,
@@ -57,8 +57,8 @@ export async function readSettings(
 }
 
 /**
- * Whether a PostgreSQL could be started with these settings, by its own judgement, where only those files are
- * that the volume keeps. Throws COMPUTE_BAD_SETTINGS with PostgreSQL's message, COMPUTE_CUSTOM_RMGR.
+ * Asks PostgreSQL whether it could start with these settings, given only the files that the volume keeps.
+ * Throws COMPUTE_BAD_SETTINGS with PostgreSQL's message, COMPUTE_CUSTOM_RMGR.
  */
 export async function checkSettings(
   server: Omit<TriedServer, 'files'>,
@@ -71,7 +71,7 @@ export async function checkSettings(
   if (failure === undefined) return;
   const faults = [withLines(failure, named)];
   if (!RULE_PLACE.test(failure)) {
-    // PostgreSQL has not come as far as the access rules: their faults are reported in the same error.
+    // PostgreSQL did not get as far as the access rules, so report their errors as well.
     const rules = config.map((file) => (isConf(file.name) ? { ...file, content: Buffer.alloc(0) } : file));
     const further = faultOf(await trySettings({ ...server, files: [...rules, ...named.files] }));
     if (further !== undefined && RULE_PLACE.test(further)) faults.push(further);
@@ -84,7 +84,9 @@ function faultOf({ failure, complaints }: Trial): string | undefined {
   return failure ?? complaints.find((words) => !/record cannot match because SSL is disabled/.test(words));
 }
 
-/** Adds file and line to complaints about values: PostgreSQL gives them only for unknown names and bad syntax. */
+/**
+ * Adds file and line to complaints about values: PostgreSQL gives them only for unknown names and bad syntax.
+ */
 function withLines(failure: string, { values }: NamedFiles): string {
   const placed = failure.split('; ').map((words) => {
     const name = /parameter "([^"]+)"(?! in file)/.exec(words)?.[1];

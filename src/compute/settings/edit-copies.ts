@@ -1,4 +1,7 @@
-/** Copies of edits that could not be taken. They stay in the compute's folder until the user removes them. */
+/**
+ * Copies of edits that could not be applied. They stay in the compute's directory until the user removes
+ * them.
+ */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { isAbsent } from '../../engine/errors.js';
@@ -14,7 +17,10 @@ export interface EditCopy {
   readonly text: string;
 }
 
-/** Copies edits durably, since their data directory is about to go. A start that is repeated makes no second copy. */
+/**
+ * Copies edits durably, since their data directory is about to go. A start that is repeated makes no second
+ * copy.
+ */
 export async function copyEdits(root: string, edits: readonly Edit[], why: string): Promise<void> {
   const directory = path.join(root, `edit-${digest(listed(edits)).slice(0, 8)}`);
   const names = edits.map(({ name, content }) => (content === null ? `${name} (removed)` : name));

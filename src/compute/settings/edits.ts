@@ -1,6 +1,7 @@
 /**
- * Edits of settings files that the volume does not have: made while the compute was stopped, or refused while it
- * ran. A baseline beside each data directory tells them from files that are merely older than the volume's.
+ * Edits of settings files that the volume does not have: made while the compute was stopped, or refused while
+ * it ran. A baseline beside each data directory tells them from files that are merely older than the
+ * volume's.
  */
 import { createHash } from 'node:crypto';
 import { promises as fs } from 'node:fs';
@@ -12,7 +13,7 @@ import { namedFiles, type NamedFile } from '../files/named-files.js';
 import { readInside } from '../files/read-inside.js';
 import { ALTERED_FILE, CONFIG_FILES } from '../files/volume-files.js';
 
-/** A file's name, and the digest of a content that is no edit. A file may have several. */
+/** A file's name, and the digest of a content that does not count as an edit. A file may have several. */
 export type KnownContent = readonly [name: string, digest: string];
 
 export interface Baseline {
@@ -22,7 +23,7 @@ export interface Baseline {
 
 export interface Edit {
   readonly name: string;
-  /** As readInside() gives it; null: the file was removed. */
+  /** As readInside() returns it; null if the file was removed. */
   readonly content: Buffer | string | null;
 }
 
@@ -31,7 +32,7 @@ export interface Edits {
   /** Null after an earlier release or a power failure: every file may be an edit then. */
   readonly baseline: Baseline | null;
   readonly files: readonly Edit[];
-  /** Folders that the settings name. PostgreSQL wants them even when they are empty. */
+  /** Directories that the settings name. PostgreSQL wants them even when they are empty. */
   readonly directories: readonly NamedFile[];
 }
 

@@ -1,6 +1,7 @@
 /**
- * postgresql.conf with the text of its included files in their places. When PostgreSQL does not start with a line of
- * an included file, it runs with such a copy, less that line: the file may be one that the compute must not change.
+ * A copy of postgresql.conf with its included files inlined. If a line of an included file prevents
+ * PostgreSQL from starting, it runs with such a copy minus that line, because the compute may not be allowed
+ * to change the file itself.
  */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
@@ -79,7 +80,9 @@ export async function writeFallback(
   return isNeeded;
 }
 
-/** A daemon that is root must not copy a file for PostgreSQL's account that this could not read. Null: it cannot. */
+/**
+ * A daemon running as root must not copy a file that PostgreSQL's account cannot read. Returns null for one.
+ */
 function readAsServer({ runAs }: PgInstall, file: string): Promise<string | null> {
   const options = {
     timeout: READ_MS,

@@ -1,6 +1,6 @@
 /**
- * Settings that `aurora config reset` took back while nothing ran. They are noted in the cluster's
- * folder; the next primary starts without them, puts that into the volume, and removes the note.
+ * Settings that `aurora config reset` reset while nothing was running. They are listed in a file in the
+ * cluster's directory. The next primary starts without them, stores that in the volume, and removes the file.
  */
 import {
   closeSync,
@@ -19,7 +19,7 @@ import { writeFiles } from '../files/file-bundle.js';
 import type { FileOwner } from '../pagein/files.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
 
-/** In lower case; none when there is no note. Throws COMPUTE_RESETS. */
+/** Returns the names in lower case, or none if the file does not exist. Throws COMPUTE_RESETS. */
 export function readResets(file: string): string[] {
   let text: string;
   try {
@@ -35,18 +35,18 @@ export function readResets(file: string): string[] {
   } catch (cause) {
     throw new DbError('COMPUTE_RESETS', `could not read "${file}": ${errorMessage(cause)}`, {
       reaction: 'usage',
-      hint: 'It lists settings that "aurora config reset" took back while nothing ran. Remove it, and reset them again.',
+      hint: 'It lists settings that "aurora config reset" reset while nothing was running. Remove it, and reset them again.',
       cause,
     });
   }
 }
 
-/** Adds names to the note, durably. Throws COMPUTE_RESETS. */
+/** Durably adds names to the file. Throws COMPUTE_RESETS. */
 export function noteResets(file: string, names: readonly string[]): void {
   writeNote(file, [...new Set([...readResets(file), ...names.map((name) => name.toLowerCase())])]);
 }
 
-/** Takes these names out of the note, once the volume has the resets. Throws COMPUTE_RESETS. */
+/** Removes these names from the file, once the volume has the resets. Throws COMPUTE_RESETS. */
 export function forgetResets(file: string, names: readonly string[]): void {
   const rest = readResets(file).filter((name) => !names.includes(name));
   if (rest.length > 0) writeNote(file, rest);
@@ -54,8 +54,8 @@ export function forgetResets(file: string, names: readonly string[]): void {
 }
 
 /**
- * Takes settings out of a new data directory, before PostgreSQL starts. Returns the file that the volume is to
- * get, null when nothing was set there.
+ * Takes settings out of a new data directory, before PostgreSQL starts. Returns the file that the volume is
+ * to get, null when nothing was set there.
  */
 export async function applyResets(
   dataDir: string,

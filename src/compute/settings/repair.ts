@@ -1,8 +1,8 @@
 /**
- * Finds out which stored settings keep PostgreSQL from starting, by trying. A faulty setting is left out, or
- * gets its value of the last good start; all else stays as the user wants it. Of pg_hba.conf the rules from the
- * first wrong one on are left out: it is unknown which connections that one was to refuse, and a later one must
- * not let them in.
+ * Finds by trial which stored settings prevent PostgreSQL from starting. A faulty setting is left out, or
+ * gets its value from the last good start; everything else stays as the user wrote it. In pg_hba.conf the
+ * first faulty rule and all later ones are left out, because we cannot know which connections it was meant to
+ * reject, and a later rule must not admit them.
  */
 import { confEntries, quotedValue, saysSomething } from '../files/named-files.js';
 import { customRmgrError } from '../postgres/custom-rmgr.js';
@@ -26,8 +26,8 @@ export interface Repair {
 }
 
 /**
- * `lastGood`: values by name. Null when the settings are not at
- * fault, or not the stored ones. Throws COMPUTE_BAD_SETTINGS.
+ * `lastGood`: values by name. Null when the settings are not at fault, or not the stored ones. Throws
+ * COMPUTE_BAD_SETTINGS.
  */
 export async function repairSettings(
   server: Omit<TriedServer, 'files'>,
@@ -143,8 +143,8 @@ class Texts {
 }
 
 /**
- * Finds a line without which PostgreSQL starts, trying lines that changed since the last good start first; when
- * no single one will do, one of several.
+ * Finds a line without which PostgreSQL starts, trying first the lines that changed since the last good
+ * start. If no single line is enough, returns one of several faulty ones.
  */
 async function findFault(
   texts: Texts,
@@ -171,8 +171,8 @@ async function findFault(
 }
 
 /**
- * Index of the first line of pg_hba.conf that PostgreSQL
- * does not start with; null when the file is not at fault.
+ * Index of the first line of pg_hba.conf that PostgreSQL does not start with; null when the file is not at
+ * fault.
  */
 async function firstWrongRule(
   texts: Texts,

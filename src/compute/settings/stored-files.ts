@@ -1,4 +1,4 @@
-/** The storing of changed settings files in the volume, so that the next data directory has them. */
+/** Stores changed settings files in the volume, so that the next data directory has them. */
 import { statSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
@@ -18,8 +18,8 @@ import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';
 import { ALTERED_FILE, CONFIG_FILES, isConf, NAMED_FILES } from '../files/volume-files.js';
 
 /**
- * How often the files are checked. The system's own notices of changes are limited in number on some machines,
- * and do not cover subfolders.
+ * How often the files are checked. File system notifications are limited in number on some machines, and do
+ * not cover subdirectories.
  */
 const CHECK_MS = 1000;
 /** Settings files are small; something larger under their name is a mistake. */
@@ -28,7 +28,7 @@ const CONFIG_FILE_BYTES_MAX = 16 * 1024 * 1024;
 export interface ConfigFilesOptions extends SessionServer {
   install: PgInstall;
   dataDir: string;
-  /** The compute's folder, which holds this data directory and will hold the next. */
+  /** The compute's directory, which holds this data directory and will hold the next. */
   root: string;
   /** On PostgreSQL's command line. */
   settings: Readonly<Record<string, string>>;
@@ -48,10 +48,10 @@ interface Read {
 }
 
 /**
- * Keeps the settings files of the data directory, and the files in it that they name, in the volume: each
- * change is written into the log by PostgreSQL itself, which answers when the write quorum
- * has it. ALTER SYSTEM comes through the page agent before it takes effect; files that a person or a program
- * changes are noticed by polling, on reload, and before a stop.
+ * Keeps the data directory's settings files, and the files in it that they refer to, in the volume.
+ * PostgreSQL itself writes each change to the WAL, and replies once the write quorum has it. ALTER SYSTEM
+ * passes through the page agent before it takes effect. Files changed by a person or a program are noticed by
+ * polling, on reload, and before a stop.
  */
 export class ConfigFiles {
   /** Digests of the volume's files. */
@@ -59,13 +59,13 @@ export class ConfigFiles {
   /** The files that settings name, as the volume has them. */
   private named: readonly KnownContent[] = [];
   /**
-   * Settings as the volume has them. Refused ones among them are
-   * ignored, and are no reason to refuse a file that still has them.
+   * Settings as the volume has them. Refused ones among them are ignored, and are no reason to refuse a file
+   * that still has them.
    */
   private readonly texts = new Map<string, string>();
   /**
-   * Digest of the file that ALTER SYSTEM is about to replace: for a moment it is still there, and older than
-   * the volume's. A check just then must not take it for a change.
+   * The digest of the file that ALTER SYSTEM is about to replace. For a moment it still exists and is older
+   * than the volume's, and a check at that moment must not mistake it for a change.
    */
   private outgoing = '';
   /** Digest of all files together, when PostgreSQL last checked them. */
@@ -85,8 +85,8 @@ export class ConfigFiles {
   }
 
   /**
-   * `known`: the files as they came from the volume. `edited`: the files with the edits
-   * that this start has taken, which are stored now. Throws COMPUTE_STORE_FILE.
+   * `known`: the files as they came from the volume. `edited`: the files with the edits that this start has
+   * taken, which are stored now. Throws COMPUTE_STORE_FILE.
    */
   async start(
     known: readonly { name: string; content: Buffer }[],
@@ -103,7 +103,7 @@ export class ConfigFiles {
             this.named = knownContents(files);
           },
           (err: unknown) =>
-            log.warn({ err: errorMessage(err) }, 'files that settings name will be stored anew'),
+            log.warn({ err: errorMessage(err) }, 'files that settings name will be stored again'),
         );
     }
     if (edited) {
@@ -111,14 +111,14 @@ export class ConfigFiles {
       for (const { name, content } of edited.config) await this.storeBegun(name, content);
     }
     const begun = await this.read();
-    await this.noteBaseline();
+    await this.saveBaseline();
     if (begun.changed.length === 0 && !begun.isNew) this.judged = begun.all; // it has just started with them
     this.checkSoon();
   }
 
   /**
-   * Stores every file that differs from the volume's and that PostgreSQL could start with: a file with an error
-   * in it would keep every later data directory from starting. Throws COMPUTE_BAD_SETTINGS,
+   * Stores every file that differs from the volume's and that PostgreSQL could start with: a file with an
+   * error in it would keep every later data directory from starting. Throws COMPUTE_BAD_SETTINGS,
    * COMPUTE_CUSTOM_RMGR, COMPUTE_STORE_FILE.
    */
   sync(): Promise<void> {
@@ -130,8 +130,8 @@ export class ConfigFiles {
   }
 
   /**
-   * Stores the file that ALTER SYSTEM is about to write, and before it the files that it names, which may be as
-   * new. Throws COMPUTE_STORE_FILE, COMPUTE_BAD_SETTINGS, COMPUTE_CUSTOM_RMGR.
+   * Stores the file that ALTER SYSTEM is about to write, and before it the files that it names, which may be
+   * as new. Throws COMPUTE_STORE_FILE, COMPUTE_BAD_SETTINGS, COMPUTE_CUSTOM_RMGR.
    */
   async alter(name: string, content: Buffer): Promise<void> {
     const { dataDir, settings, root, notes } = this.options;
@@ -146,27 +146,27 @@ export class ConfigFiles {
     if (wanted.equals(content)) return this.store(name, content);
     await this.storeBegun(name, wanted);
     notes.rewritten.set(name, content);
-    await this.noteBaseline();
+    await this.saveBaseline();
   }
 
   /**
-   * Returns once the file, as PostgreSQL is to use it from now
-   * on, is durable in the volume. Throws COMPUTE_STORE_FILE.
+   * Returns once the file, as PostgreSQL is to use it from now on, is durable in the volume. Throws
+   * COMPUTE_STORE_FILE.
    */
   async store(name: string, content: Buffer): Promise<void> {
     await this.storeAs(name, digest(content), () => Promise.resolve(content));
     const { notes } = this.options;
     if (notes.rewritten.delete(name)) notes.dropIgnored();
-    await this.noteBaseline();
+    await this.saveBaseline();
   }
 
   /**
-   * As store(), for a file that this start began with, or would have begun
-   * with, had PostgreSQL started with it. Throws COMPUTE_STORE_FILE.
+   * As store(), for a file that this start began with, or would have begun with, had PostgreSQL started with
+   * it. Throws COMPUTE_STORE_FILE.
    */
   async storeBegun(name: string, content: Buffer): Promise<void> {
     await this.storeAs(name, digest(content), () => Promise.resolve(content));
-    await this.noteBaseline();
+    await this.saveBaseline();
   }
 
   /** Whether the volume has a file of this name. */
@@ -203,14 +203,15 @@ export class ConfigFiles {
     if (!this.isOther(bundle)) return;
     await this.storeAs(NAMED_FILES, bundle, () => packFiles(this.options.secret, NAMED_FILES, files));
     this.named = knownContents(files);
-    await this.noteBaseline();
+    await this.saveBaseline();
   }
 
   /**
-   * Writes down for the next start which contents are no edits, as isKnown() has it. A failure, on a full disk
-   * say, does not undo the storing: with an old baseline that start copies an edit aside instead of taking it.
+   * Records for the next start which contents are not edits, as in isKnown(). A failure, for example on a
+   * full disk, does not undo the store: with an old baseline that start only copies an edit aside instead of
+   * applying it.
    */
-  private noteBaseline(): Promise<void> {
+  private saveBaseline(): Promise<void> {
     const { dataDir, notes, log } = this.options;
     const known: KnownContent[] = [
       ...[...this.stored].filter(([name]) => (CONFIG_FILES as readonly string[]).includes(name)),
@@ -261,7 +262,7 @@ export class ConfigFiles {
     const { notes } = this.options;
     const { found, all, changed, isNew } = await this.read();
     if (all === this.judged && changed.length === 0) {
-      notes.set('unstored', null); // a bad edit may have been taken back
+      notes.set('unstored', null); // a bad edit may have been reverted
       return;
     }
     const { files } = found.named;
@@ -284,7 +285,7 @@ export class ConfigFiles {
     const altered = config.find(({ name }) => name === ALTERED_FILE);
     if (altered && this.outgoing !== '' && digest(altered.content) !== this.outgoing) {
       this.outgoing = '';
-      await this.noteBaseline();
+      await this.saveBaseline();
     }
     const inVain = withoutEffect(named.values, settings);
     if (notes.set('fixed', inVain) && inVain !== null) log.warn({ code: 'COMPUTE_SETTINGS_IGNORED' }, inVain);
@@ -302,8 +303,8 @@ export class ConfigFiles {
   }
 
   /**
-   * Whether the content need not be stored: the volume has it, or a newer
-   * one already, or a start has made it from the volume's file.
+   * Whether the content need not be stored: the volume has it, or a newer one already, or a start has made it
+   * from the volume's file.
    */
   private isKnown(name: string, content: Buffer): boolean {
     const key = digest(content);
@@ -316,8 +317,8 @@ export class ConfigFiles {
 
   /**
    * Asks PostgreSQL whether it could start with the files. The values of ALTER SYSTEM are in the volume
-   * already, since PostgreSQL took them: when they keep it from starting, that is reported, and does not block
-   * other changes. Throws COMPUTE_BAD_SETTINGS, COMPUTE_CUSTOM_RMGR.
+   * already, since PostgreSQL took them: when they keep it from starting, that is reported, and does not
+   * block other changes. Throws COMPUTE_BAD_SETTINGS, COMPUTE_CUSTOM_RMGR.
    */
   private async isGood(found: SettingsOnDisk, changed: boolean, isNew: boolean): Promise<boolean> {
     const { install, dataDir, settings, notes, log } = this.options;

@@ -30,8 +30,8 @@ type Dirs = Pick<RunDirs, 'root' | 'current' | 'data'>;
 type Settings = Readonly<Record<string, string>>;
 
 /**
- * Puts the edits into a primary's new data directory, all or none, as a reload stores them.
- * Returns the settings with them, which the volume is to get; null when none was taken.
+ * Applies the edits to a primary's new data directory, all or none, as a reload would store them. Returns the
+ * resulting settings, which the volume should get, or null if no edit was applied.
  */
 export async function takeEdits(
   context: Context,
@@ -82,7 +82,7 @@ async function newEdits(dirs: Dirs, settings: Settings): Promise<NewEdits | null
   return files.length === 0 ? null : { ...edits, files, stored: stored.filter(differs) };
 }
 
-/** Says why edits must not replace the volume's files, however good PostgreSQL finds them. */
+/** Returns why the edits must not replace the volume's files, even if PostgreSQL accepts them. */
 async function doubtAbout({ dataDir, baseline, files, stored }: NewEdits): Promise<string | null> {
   if (baseline === null) return 'the volume has another version, and it is not known which is newer';
   if (baseline.role !== 'primary') return NOT_PRIMARY;

@@ -1,8 +1,8 @@
 /**
- * Tries settings by starting a PostgreSQL with them, in a folder that has the settings files of the next data
- * directory and the files that they name, and nothing else. It loads libraries, certificates and access rules
- * as every start does, then ends, because it finds no log. Also the settings that a start had to go without,
- * and the notes on settings for the status.
+ * Tests settings by starting a PostgreSQL in a directory that holds only the next data directory's settings
+ * files and the files that they refer to. It loads libraries, certificates and access rules like any start,
+ * and then exits because it finds no WAL. This file also tracks the settings that a start had to omit, and
+ * the status messages about settings.
  */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -26,9 +26,12 @@ export interface TriedServer {
   readonly files: readonly NamedFile[];
   /** Another PostgreSQL runs with the same settings: no memory is taken for buffers. */
   readonly beside: boolean;
-  /** A start has failed: background workers and the socket's file, which a trial goes without, may be the cause. */
+  /**
+   * A start has failed: background workers and the socket's file, which a trial goes without, may be the
+   * cause.
+   */
   readonly isThorough?: boolean;
-  /** Where to make the folder for it; default: beside the data directory. */
+  /** Where to make the directory for it; default: beside the data directory. */
   readonly scratch?: string;
 }
 
@@ -42,9 +45,9 @@ export interface Trial {
 
 const TRIAL_MS = 30_000;
 const ACCESS_FILE = 'trial_hba.conf';
-/** PostgreSQL's message when it has come as far as its log. */
+/** PostgreSQL's message once it has got as far as reading its WAL. */
 const STARTED = /^FATAL: +required WAL directory "pg_wal"/m;
-/** Folders that it wants before that. */
+/** Directories that it wants before that. */
 const DIRECTORIES = ['global', 'pg_notify', 'pg_dynshmem'];
 
 export async function trySettings(server: TriedServer): Promise<Trial> {
@@ -82,8 +85,8 @@ function runPostgres(
     hba_file: path.join(directory, ACCESS_FILE),
     ident_file: path.join(directory, 'pg_ident.conf'),
     external_pid_file: path.join(directory, 'external.pid'),
-    // A name in Linux's own space for sockets: nothing of
-    // it is left behind, and no folder's path is too long.
+    // A name in Linux's abstract socket namespace leaves nothing behind, and works however long the
+    // directory's path is.
     unix_socket_directories: isThorough ? '.' : `@aurora-trial-${randomBytes(6).toString('hex')}`,
     listen_addresses: '',
     // Nothing that a library registers is to do its work here.
@@ -150,10 +153,9 @@ function parse(said: string): Said[] {
   return lines;
 }
 
-// Settings of ALTER SYSTEM that a start had to go without stay in the volume until a user changes or resets
-// them. PostgreSQL writes its file anew with every ALTER SYSTEM, from the file's own values: in the place of
-// each such setting it has the value that is in use, and so the new file shows which setting the statement
-// changed.
+// ALTER SYSTEM settings that a start had to omit stay in the volume until a user changes or resets them.
+// PostgreSQL rewrites its file with every ALTER SYSTEM, from the file's own values. Each omitted setting is
+// replaced there by the value in use, so the new file shows which setting the statement changed.
 
 /**
  * `started` with a value for each setting that `volume` has and it lacks; `inUse` throws for an unknown
@@ -211,8 +213,8 @@ function values(text: string): Map<string, string> {
 }
 
 /**
- * Subjects of the notes in a compute's status. ignored: this start went without it; next: the next one would
- * have to; unstored: a changed file is not in the volume; fixed, given: the files, or the compute's
+ * The subjects of the messages in a compute's status. ignored: this start omitted a setting; next: the next
+ * one would have to; unstored: a changed file is not in the volume; fixed, given: the files, or the compute's
  * configuration, ask for a value that has no effect; raised: a value is too small to start with.
  */
 type Subject = 'ignored' | 'next' | 'unstored' | 'fixed' | 'given' | 'raised';
@@ -221,15 +223,15 @@ export class SettingsNotes {
   /** Edits that were not taken. Each is reported for as long as its copy is there. */
   copies: readonly EditCopy[] = [];
   /**
-   * Settings files that a start has changed, because PostgreSQL does
-   * not start with those of the volume: by name, as they are on disk.
+   * Settings files that a start has changed, because PostgreSQL does not start with those of the volume: by
+   * name, as they are on disk.
    */
   readonly rewritten = new Map<string, Buffer>();
   /** The lines that PostgreSQL runs without, if some are in included files (flattened.ts). */
   fallback: Replacements | null = null;
   private readonly notes = new Map<Subject, string>();
 
-  /** Sets or clears a note. Returns whether it has changed. */
+  /** Sets or clears a message. Returns whether it has changed. */
   set(about: Subject, text: string | null): boolean {
     const before = this.notes.get(about) ?? null;
     if (text === null) this.notes.delete(about);
@@ -243,7 +245,7 @@ export class SettingsNotes {
     this.dropIgnored();
   }
 
-  /** Clears the note on ignored settings once no file has any. */
+  /** Clears the message about ignored settings once no file has any. */
   dropIgnored(): void {
     if (this.rewritten.size === 0 && !this.fallback) this.set('ignored', null);
   }

@@ -1,4 +1,4 @@
-/** Settings that users ask for in vain, because the compute gives PostgreSQL its own value on the command line. */
+/** Settings that have no effect, because the compute passes its own value on PostgreSQL's command line. */
 import { DbError } from '../../engine/errors.js';
 import { confEntries, type PlacedValue } from '../files/named-files.js';
 import { FIXED_SETTINGS, refusedSetting } from '../postgres/refused-settings.js';

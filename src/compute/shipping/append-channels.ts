@@ -1,6 +1,7 @@
 /**
- * A busy writer's lanes to the storage nodes (net/lane.ts), and the choice of the nodes that get each round at once.
- * A lane is only the quicker way: without one, and after its loss, appends go by the node's session.
+ * A busy writer's append channels to the storage nodes (net/append-channel.ts), and the choice of the nodes
+ * that get each round immediately. A channel is only an optimization: without one, or after it is lost,
+ * appends use the node's session.
  */
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
@@ -9,24 +10,28 @@ import type { WriterCore } from '../../engine/quorum/writer.js';
 import type { AppendChannel } from '../../net/append-channel.js';
 import type { AckEvent, StorageClient } from '../../net/storage-client.js';
 
-/** A writer asks for lanes after this many rounds, so that a volume with a few commits costs no node a thread. */
+/**
+ * A writer opens channels after this many rounds, so that a volume with few commits costs no node a thread.
+ */
 export const ROUNDS_BEFORE_CHANNELS = 32;
 const REOPEN_MS = 10_000;
-/** A lane whose appends have no answer for this long is given up: the session has a keep-alive, and tells of gaps. */
+/**
+ * A channel is closed if its appends go unanswered this long. The session has a keep-alive and reports gaps.
+ */
 const SILENT_MS = 2000;
-/** Spare nodes get the log this often. */
+/** Spare nodes get the WAL this often. */
 const SPARE_MS = 8;
 
-/** The writer's way to one connected node. */
-export class Way {
-  /** The lane that appends take; null: the session. */
-  lane: AppendChannel | null = null;
-  /** An open lane that waits until the session has no append under way, which it would overtake. */
+/** The writer's link to one connected node. */
+export class NodeLink {
+  /** The channel that carries appends; null if the session does. */
+  channel: AppendChannel | null = null;
+  /** An open channel that is not used until the session's appends are acknowledged, lest it overtake them. */
   opened: AppendChannel | null = null;
   openAfterMs = 0;
-  /** The node is not needed for the quorum at present, and gets several rounds in one append. */
+  /** The quorum does not need this node at present, so it gets several rounds in one append. */
   isSpare = false;
-  /** The end of the append that is being timed; 0: none is under way. */
+  /** The end of the append that is being timed; 0 if none is in flight. */
   private awaited = 0;
   private awaitedSinceMs = 0;
   /** The newest append, which is timed next. */
@@ -55,7 +60,7 @@ export class Way {
     this.awaitedSinceMs = this.lastAtMs;
   }
 
-  /** The time for which appends have been under way while the node's log has not grown. */
+  /** How long appends have been in flight without the node's WAL growing. */
   silentForMs(nowMs: number): number {
     return Math.min(this.owesForMs(nowMs), nowMs - this.movedAtMs);
   }
@@ -71,24 +76,25 @@ export class Way {
   }
 
   closeChannel(): void {
-    (this.lane ?? this.opened)?.close();
-    this.lane = this.opened = null;
+    (this.channel ?? this.opened)?.close();
+    this.channel = this.opened = null;
     this.isSpare = false;
   }
 }
 
 export interface ChannelHooks {
-  onAck(way: Way, ack: AckEvent): void;
-  /** The lane is gone, and perhaps some appends with it. */
-  onLost(way: Way): void;
-  /** Spare nodes are due, and no round has come to take them along. */
+  onAck(link: NodeLink, ack: AckEvent): void;
+  /** The channel is lost, and perhaps some appends with it. */
+  onLost(link: NodeLink): void;
+  /** The spare nodes are due for an append, and no round has come to include them. */
   onSparesDue(): void;
 }
 
 /**
- * A commit needs a write quorum only, and a small append costs a node as much as a large one. So while rounds follow
- * each other closely, the quickest quorum gets each of them, and the other nodes get them together every few
- * milliseconds. If a node of that quorum stalls, the same timer brings the spare ones in, and the quorum is chosen anew.
+ * A commit needs only a write quorum, and a small append costs a node as much as a large one. So while rounds
+ * follow each other closely, the fastest quorum gets every round, and the other nodes get them in batches
+ * every few milliseconds. If a node of that quorum stalls, the same timer brings in the spare nodes, and the
+ * quorum is chosen again.
  */
 export class AppendChannels {
   private rounds = 0;
@@ -98,37 +104,41 @@ export class AppendChannels {
 
   constructor(
     private readonly core: WriterCore,
-    private readonly ways: ReadonlyMap<string, Way>,
+    private readonly nodeLinks: ReadonlyMap<string, NodeLink>,
     private readonly hooks: ChannelHooks,
     private readonly log: Logger,
   ) {}
 
-  /** Begins a round. True: it goes to spare nodes, too. `newsMs`: readers want new log on every node within this time. */
-  beginRound(nowMs: number, newsMs: number): boolean {
+  /**
+   * Begins a round, and returns whether it also goes to the spare nodes. `notifyMs`: readers want new WAL on
+   * every node within this time.
+   */
+  beginRound(nowMs: number, notifyMs: number): boolean {
     this.rounds++;
-    const spareMs = Math.min(SPARE_MS, newsMs);
+    const spareMs = Math.min(SPARE_MS, notifyMs);
     if (nowMs - this.allAtMs < spareMs) {
-      // A little later than the round that would take them along, so that it rarely fires under a load.
+      // Slightly later than the round that would include them, so that it rarely fires under load.
       this.timer ??= setTimeout(() => this.sparesDue(), Math.ceil(this.allAtMs + spareMs - nowMs) + 1);
       return false;
     }
     this.chooseAgain(nowMs);
     if (this.rounds >= ROUNDS_BEFORE_CHANNELS)
-      for (const way of this.ways.values()) if (nowMs >= way.openAfterMs) void this.open(way);
+      for (const link of this.nodeLinks.values()) if (nowMs >= link.openAfterMs) void this.open(link);
     return true;
   }
 
-  /** Gives up lanes that are silent. Called now and then. */
+  /** Closes channels that are silent. Call it periodically. */
   check(nowMs: number): void {
-    for (const way of this.ways.values())
-      if (way.lane && way.silentForMs(nowMs) > SILENT_MS) this.lost(way, `no answer within ${SILENT_MS} ms`);
+    for (const link of this.nodeLinks.values())
+      if (link.channel && link.silentForMs(nowMs) > SILENT_MS)
+        this.lost(link, `no answer within ${SILENT_MS} ms`);
   }
 
-  /** Closes all lanes. The sessions get the log that they may not have delivered. */
+  /** Closes all channels. WAL that they may not have delivered is resent over the sessions. */
   close(): void {
     this.closed = true;
     if (this.timer) clearTimeout(this.timer);
-    for (const way of this.ways.values()) this.giveUp(way);
+    for (const link of this.nodeLinks.values()) this.dropChannel(link);
   }
 
   private sparesDue(): void {
@@ -141,42 +151,45 @@ export class AppendChannels {
     this.timer = null;
     this.allAtMs = nowMs;
     const { core } = this;
-    const quickest: Way[] = [];
-    for (const way of this.ways.values()) {
-      const { started, votes } = core.progress(way.client.nodeId);
-      if (started && votes && way.lane) quickest.push(way);
+    const quickest: NodeLink[] = [];
+    for (const link of this.nodeLinks.values()) {
+      const { started, votes } = core.progress(link.client.nodeId);
+      if (started && votes && link.channel) quickest.push(link);
     }
     const { writeQuorum } = core.quorum;
     const hasQuorum = quickest.length >= writeQuorum;
     quickest.sort((a, b) => a.expectedMs(nowMs) - b.expectedMs(nowMs));
     quickest.length = Math.min(quickest.length, writeQuorum);
-    for (const way of this.ways.values()) way.isSpare = hasQuorum && !quickest.includes(way);
+    for (const link of this.nodeLinks.values()) link.isSpare = hasQuorum && !quickest.includes(link);
   }
 
-  private async open(way: Way): Promise<void> {
-    const { client } = way;
-    way.openAfterMs = Infinity;
+  private async open(link: NodeLink): Promise<void> {
+    const { client } = link;
+    link.openAfterMs = Infinity;
     try {
-      const lane = await client.openChannel({
-        onAck: (ack) => this.hooks.onAck(way, ack),
-        onClose: (reason) => this.lost(way, reason.message),
+      const channel = await client.openChannel({
+        onAck: (ack) => this.hooks.onAck(link, ack),
+        onClose: (reason) => this.lost(link, reason.message),
       });
-      if (this.closed || this.ways.get(client.nodeId) !== way) lane?.close();
-      else way.opened = lane;
+      if (this.closed || this.nodeLinks.get(client.nodeId) !== link) channel?.close();
+      else link.opened = channel;
     } catch (err) {
-      if (!this.closed && client.isOpen) this.lost(way, errorMessage(err));
+      if (!this.closed && client.isOpen) this.lost(link, errorMessage(err));
     }
   }
 
-  private lost(way: Way, reason: string): void {
-    this.log.info({ node: way.client.nodeId, reason }, 'appends go by the session instead of a lane');
-    way.openAfterMs = performance.now() + REOPEN_MS;
-    this.giveUp(way);
+  private lost(link: NodeLink, reason: string): void {
+    this.log.info(
+      { node: link.client.nodeId, reason },
+      'append channel lost; sending appends over the session',
+    );
+    link.openAfterMs = performance.now() + REOPEN_MS;
+    this.dropChannel(link);
   }
 
-  private giveUp(way: Way): void {
-    const wasUsed = way.lane !== null || way.isSpare;
-    way.closeChannel();
-    if (wasUsed) this.hooks.onLost(way);
+  private dropChannel(link: NodeLink): void {
+    const wasUsed = link.channel !== null || link.isSpare;
+    link.closeChannel();
+    if (wasUsed) this.hooks.onLost(link);
   }
 }

@@ -1,10 +1,11 @@
 /**
- * Back-pressure: three limits on how fast PostgreSQL's log may grow. Two things must stay short: log that no
- * write quorum has yet, for every commit waits behind it, and log that the nodes have not made pages of.
+ * Back-pressure: three limits on how fast PostgreSQL's WAL may grow. Two backlogs must stay short: the WAL
+ * that no write quorum has yet, because every commit waits behind it, and the WAL that the nodes have not yet
+ * applied to pages.
  *
- * BulkLoadLimit acts first: the page-in library holds bulk loads to its window and its rate
- * (pagein/library/wal/bulk-load-limit.c), at places where they hold up no other session. StreamLimit slows the
- * whole WAL stream when that was not enough. WalGate stops PostgreSQL's writes when it is too far ahead of the
+ * BulkLoadLimit acts first. The page-in library holds bulk loads to its window and rate
+ * (pagein/library/wal/bulk-load-limit.c), at points where they block no other session. If that is not enough,
+ * StreamLimit slows the whole WAL stream. WalGate stops PostgreSQL's writes when it is too far ahead of the
  * stream.
  */
 import { closeSync, openSync, writeSync } from 'node:fs';
@@ -21,20 +22,23 @@ const UPDATE_MS_MAX = 500;
 
 /** The two bounds on bulk loads, as the WAL gate takes them. */
 export interface BulkLoadBounds {
-  /** Bytes a second that bulk loads may write together; Infinity: as much as they like. */
+  /** Bytes per second that all bulk loads together may write; Infinity means no limit. */
   setBulkLoadRate(bytesPerSecond: number): void;
-  /** Bytes by which the log of a bulk load may be ahead of the write quorum. */
+  /** Bytes by which the WAL of a bulk load may be ahead of the write quorum. */
   setBulkLoadWindow(bytes: number): void;
 }
 
-/** The limit on bulk loads: a window by the quorum's progress with the log, a rate by the nodes' with pages. */
+/**
+ * The bulk load limit: a window based on the quorum's progress with WAL, and a rate based on the nodes'
+ * progress with pages.
+ */
 export class BulkLoadLimit {
   private readonly byPages: RateByLag;
   private readonly window = new QuorumWindow();
   private publishedRate = Infinity;
   private publishedWindow = this.window.bytes;
   private updatedAtMs = -Infinity;
-  /** How long bulk loads were slowed because of pages. */
+  /** How long bulk loads were slowed because the nodes were behind with their pages. */
   slowedMs = 0;
 
   constructor(
@@ -45,7 +49,7 @@ export class BulkLoadLimit {
     bounds.setBulkLoadWindow(this.publishedWindow);
   }
 
-  /** Bytes a second that pages allow; Infinity: no limit. */
+  /** Bytes per second that the nodes' progress with pages allows; Infinity means no limit. */
   get rate(): number {
     return this.byPages.rate;
   }
@@ -55,7 +59,7 @@ export class BulkLoadLimit {
     return this.rate !== Infinity && nowMs - this.updatedAtMs < UPDATE_MS_MAX;
   }
 
-  /** Updates both bounds. It may be called for each change of the log, or every few milliseconds while there are any. */
+  /** Updates both bounds. Call it for each change of the WAL, or every few milliseconds while it changes. */
   update(pages: Applied | null, quorum: Applied, nowMs: number): void {
     if (this.isActive(nowMs)) this.slowedMs += nowMs - this.updatedAtMs;
     this.updatedAtMs = nowMs;
@@ -73,9 +77,9 @@ function hasMoved(published: number, value: number): boolean {
 
 /** The nodes' progress at one moment. */
 export interface Applied {
-  /** The LSN up to which pages are made. */
+  /** The LSN up to which WAL has been applied to pages. */
   readonly applied: number;
-  /** Bytes of committed log beyond. */
+  /** Bytes of committed WAL after that. */
   readonly lag: number;
 }
 
@@ -89,10 +93,11 @@ const BURST_MS = 20;
 const WAIT_MS_MAX = 100;
 
 /**
- * The rate at which the log may grow, given its lag. There is no limit up to half of the wanted lag. From there
- * on the log may grow at the rate at which it is applied, divided by (2 x lag / wanted - 1): faster below the
- * wanted lag, just as fast at it, slower beyond. So a load that is too much for the nodes settles near the
- * wanted lag, without steps to swing between. The rate has a minimum, because slow nodes must not stop writers.
+ * The rate at which the WAL may grow, given its lag. There is no limit up to half of the target lag. Above
+ * that, the WAL may grow at the rate at which it is applied, divided by (2 x lag / target - 1): faster below
+ * the target, equally fast at it, and slower above it. So a load that is too much for the nodes settles near
+ * the target lag, with no steps to oscillate between. The rate has a minimum, because slow nodes must not
+ * stop writers.
  */
 class RateByLag {
   lag = 0;
@@ -103,7 +108,7 @@ class RateByLag {
 
   constructor(private readonly options: BackPressureOptions) {}
 
-  /** Bytes a second that have been applied of late, while there was enough to do; else 0. */
+  /** Bytes per second applied recently, while the nodes had enough to do; otherwise 0. */
   get appliedPerSecond(): number {
     return this.applyRate ?? 0;
   }
@@ -113,7 +118,7 @@ class RateByLag {
     const { lagBytes, bytesPerSecondMin } = this.options;
     this.lag = now?.lag ?? 0;
     if (!now || this.lag < lagBytes / 4) {
-      this.sample = null; // they may have had nothing to do: that says nothing about how fast they are
+      this.sample = null; // they may have been idle, which says nothing about their speed
       return (this.rate = Infinity);
     }
     this.sample ??= { atMs: nowMs, applied: now.applied };
@@ -132,7 +137,7 @@ class RateByLag {
   }
 }
 
-/** The limit on PostgreSQL's whole WAL stream, which the shipper keeps by pausing. */
+/** The limit on PostgreSQL's whole WAL stream, which the shipper enforces by pausing. */
 export class StreamLimit extends RateByLag {
   throttledMs = 0;
   private debt = 0;
@@ -144,14 +149,12 @@ export class StreamLimit extends RateByLag {
     return nowMs - this.waitedAtMs < 2 * SAMPLE_MS + WAIT_MS_MAX;
   }
 
-  /** Counts bytes of log that have come. */
+  /** Counts bytes of WAL received. */
   passed(bytes: number): void {
     if (this.rate !== Infinity) this.debt += bytes;
   }
 
-  /**
-   * Returns how long to take no more log; 0: it may come. `now` is null while nothing is known of the nodes.
-   */
+  /** Returns how long to pause the stream, or 0. `now` is null while nothing is known about the nodes. */
   waitMs(now: Applied | null, nowMs: number): number {
     this.update(now, nowMs);
     const elapsedMs = Math.max(0, nowMs - this.paidAtMs);
@@ -168,7 +171,7 @@ export class StreamLimit extends RateByLag {
   }
 }
 
-/** Bytes that PostgreSQL may be ahead besides two WAL segments: a generous bound of one write. */
+/** Bytes that PostgreSQL may be ahead in addition to two WAL segments: a generous bound on one write. */
 const AHEAD_BYTES = 16 * 1024 * 1024;
 /** The limit is written again when it has moved by one part in this many of the allowed distance. */
 const STEPS = 16;
@@ -180,11 +183,11 @@ const DURABLE_AT = 32;
 
 /**
  * The WAL gate: a small file with the LSN up to which PostgreSQL may write WAL, some distance ahead of the
- * received stream. The page-in library waits at that limit (pagein/library/wal/walgate.c). It bounds the local
- * log of a bulk load that no commit holds up.
+ * received stream. The page-in library waits at that limit (pagein/library/wal/walgate.c). It bounds the
+ * local WAL of a bulk load that no commit holds up.
  *
- * Only flushed WAL can be received, and that reaches at least to the beginning of the segment being written. So
- * the limit must be more than a segment ahead, or each side would wait for the other.
+ * Only flushed WAL can be received, and that reaches at least to the beginning of the segment being written.
+ * So the limit must be more than a segment ahead, or each side would wait for the other.
  */
 export class WalGate implements BulkLoadBounds {
   private readonly field = Buffer.alloc(16);
@@ -202,8 +205,8 @@ export class WalGate implements BulkLoadBounds {
   }
 
   /**
-   * Makes the file that `AURORA_PAGEIN_WALGATE` names: it is world-readable, for PostgreSQL may run as another
-   * user.
+   * Creates the file named by `AURORA_PAGEIN_WALGATE`. It is world-readable, because PostgreSQL may run as
+   * another user.
    */
   static create(file: string, segmentSize: number, received: Lsn): WalGate {
     const gate = new WalGate(openSync(file, 'w', 0o644), segmentSize);
@@ -215,7 +218,7 @@ export class WalGate implements BulkLoadBounds {
     return gate;
   }
 
-  /** All WAL up to here has come. */
+  /** Records that all WAL up to `end` has been received. */
   received(end: Lsn): void {
     if (this.lifted || end - this.published < this.aheadBytes / STEPS) return;
     this.published = end;
@@ -223,13 +226,13 @@ export class WalGate implements BulkLoadBounds {
   }
 
   /**
-   * A write quorum has all records that end up to here: WAL senders to others than the daemon may go so far
-   * (pagein/library/wal/senders.c), and the window of bulk loads begins there.
+   * Records that a write quorum has all records that end at or before `end`. WAL senders to other clients may
+   * send that far (pagein/library/wal/senders.c), and the window of bulk loads starts there.
    */
   durable(end: Lsn): void {
     if (this.closed || end <= this.durableEnd) return;
     this.durableEnd = end;
-    // Twice, so that a reader can tell a value that is half written.
+    // Written twice, so that a reader can detect a half-written value.
     writeLsn(this.field, end, 0);
     writeLsn(this.field, end, 8);
     writeSync(this.fd, this.field, 0, 16, DURABLE_AT);
@@ -244,8 +247,8 @@ export class WalGate implements BulkLoadBounds {
   }
 
   /**
-   * No limit from now on: PostgreSQL is being stopped. Its WAL senders still need the durable LSN, or it would
-   * wait for them.
+   * Removes the limit, because PostgreSQL is stopping. Its WAL senders still need the durable LSN, or it
+   * would wait for them.
    */
   lift(): void {
     if (this.lifted) return;
@@ -275,7 +278,7 @@ export class WalGate implements BulkLoadBounds {
  */
 const STUCK_MS = 10_000;
 
-/** Tracks how far storage nodes have made pages of the log, from their acknowledgements. */
+/** Tracks how far the storage nodes have applied the WAL to pages, from their acknowledgements. */
 export class PageProgress {
   private readonly applied = new Map<string, { lsn: Lsn; movedAtMs: number }>();
 
@@ -295,9 +298,9 @@ export class PageProgress {
   }
 
   /**
-   * How far a write quorum of nodes has made pages, so that the next start finds
-   * one that is not far behind even if it loses some; null while too little is
-   * known. Nodes that are away, or do not get on at all, do not count.
+   * How far a write quorum has applied the WAL; null while too little is known. With a quorum, the next start
+   * finds a node that is not far behind even if some are lost. Nodes that are disconnected or stuck do not
+   * count.
    */
   get ofQuorum(): { applied: Lsn; lag: number } | null {
     const { commitLsn } = this.core;

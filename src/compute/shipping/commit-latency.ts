@@ -1,6 +1,7 @@
 /**
- * The histogram of commit latency: from the time that PostgreSQL puts into a commit record until a write quorum holds
- * the record. So it includes each queue on the way, also those in PostgreSQL while back-pressure pauses the stream.
+ * The histogram of commit latency, measured from the timestamp in a commit record until a write quorum holds
+ * the record. It therefore includes every queue in between, even those inside PostgreSQL while back-pressure
+ * pauses the stream.
  */
 import type { Lsn } from '../../engine/lsn.js';
 
@@ -34,7 +35,7 @@ export class CommitLatency {
 
   constructor(private readonly clockMs: () => number = fineClock()) {}
 
-  /** Notes a commit record that ends at `end`, and has the time `atMs` (since 1970) in it. */
+  /** Records a commit record that ends at `end` and has the timestamp `atMs` (Unix time). */
   received(end: Lsn, atMs: number): void {
     this.waiting.push({ end, atMs });
   }
@@ -52,14 +53,17 @@ export class CommitLatency {
       this.counts[COMMIT_BUCKETS_SECONDS.findIndex((bound) => seconds <= bound)]!++;
       this.sumSeconds += seconds;
     }
-    // Only once half is done with, so that a long queue is not copied for each round.
+    // Compact only when half is consumed, so that a long queue is not copied in every round.
     if (this.first * 2 <= this.waiting.length) return;
     this.waiting = this.waiting.slice(this.first);
     this.first = 0;
   }
 }
 
-/** Makes a wall clock with fractions of milliseconds: Date.now() has none, and performance.now() misses a clock's steps. */
+/**
+ * Returns a wall clock with sub-millisecond resolution. Date.now() lacks that, and performance.now() misses
+ * clock adjustments.
+ */
 function fineClock(): () => number {
   let originMs = performance.timeOrigin;
   return () => {

@@ -1,5 +1,5 @@
 /**
- * Commits of a writer: sending the commit LSN when no append has carried it in time, and waiting until log is
+ * A writer's commits: sending the commit LSN when no append has carried it in time, and waiting until WAL is
  * committed.
  */
 import type { EventEmitter } from 'node:events';
@@ -12,9 +12,8 @@ const WITHIN_MS = 20;
 export const COMMIT_NOTIFY_REPLICAS_MS = 2;
 
 /**
- * Each append carries the commit LSN, so under a load the next one brings the news in time, and a message for
- * that alone would cost every node as much as an append. It is sent only for a commit that has waited long
- * enough.
+ * Every append carries the commit LSN, so under load the next one delivers it in time, and a separate message
+ * would cost each node as much as an append. One is sent only for a commit that has waited long enough.
  */
 export class CommitNotifier {
   withinMs = WITHIN_MS;
@@ -30,7 +29,7 @@ export class CommitNotifier {
     this.timer ??= setTimeout(this.check, this.withinMs);
   }
 
-  /** The commit LSN as it is now is on its way. */
+  /** The current commit LSN has been sent. */
   told(): void {
     this.sinceMs = null;
   }
@@ -43,7 +42,7 @@ export class CommitNotifier {
     this.timer = null;
     if (this.sinceMs === null) return;
     const leftMs = this.withinMs - (performance.now() - this.sinceMs);
-    // A timer is no more exact than that.
+    // Timers are no more precise than that.
     if (leftMs >= 1) this.timer = setTimeout(this.check, leftMs);
     else this.tell();
   };
@@ -55,9 +54,9 @@ const ORPHANED_CHECK_MS = 100;
 const HINT = 'Start the missing storage nodes; check them with: aurora status';
 
 export interface VolumeWriterEvents {
-  /** The log is committed up to here. */
+  /** The WAL is committed up to here. */
   commit: [Lsn];
-  /** Another writer has a newer epoch: nothing of ours will ever be acknowledged again. */
+  /** Another writer has a newer epoch, so none of our appends will be acknowledged again. */
   fenced: [DbError];
   closed: [];
 }
@@ -74,8 +73,8 @@ export interface Committing extends EventEmitter<VolumeWriterEvents> {
 }
 
 /**
- * Resolves once the log is committed up to `target`. Rejects with
- * EPOCH_FENCED, COMPUTE_STOPPED, or QUORUM_LOST after the timeout.
+ * Resolves once the WAL is committed up to `target`. Rejects with EPOCH_FENCED, COMPUTE_STOPPED, or
+ * QUORUM_LOST after the timeout.
  */
 export async function committed(writer: Committing, target: Lsn, timeoutMs: number): Promise<void> {
   if (writer.commitLsn >= target) return;
@@ -110,21 +109,21 @@ function quorumLost({ quorum: { voters, connected, needed } }: Committing): DbEr
 }
 
 /**
- * As committed(), for the first record of the epoch. Rejects with EPOCH_ORPHANED
- * when a new election should be tried instead (WriterCore.isOrphaned()).
+ * As committed(), for the first record of the epoch. Rejects with EPOCH_ORPHANED when a new election should
+ * be tried instead (WriterCore.isOrphaned()).
  */
 export async function begun(writer: Committing, target: Lsn, timeoutMs: number): Promise<void> {
   let sinceMs: number | null = null;
-  let look: NodeJS.Timeout | undefined;
+  let poll: NodeJS.Timeout | undefined;
   const orphaned = new Promise<never>((_, reject) => {
-    look = setInterval(() => {
+    poll = setInterval(() => {
       const now = performance.now();
       if (!writer.isOrphaned) sinceMs = null;
       else if (now - (sinceMs ??= now) >= ORPHANED_MS)
         reject(
           new DbError(
             'EPOCH_ORPHANED',
-            `epoch ${writer.epoch} cannot begin: no storage node that is connected has the log up to ${formatLsn(writer.startLsn)}`,
+            `epoch ${writer.epoch} cannot begin: no connected storage node has the WAL up to ${formatLsn(writer.startLsn)}`,
             { reaction: 'retry', hint: HINT },
           ),
         );
@@ -133,6 +132,6 @@ export async function begun(writer: Committing, target: Lsn, timeoutMs: number):
   try {
     await Promise.race([committed(writer, target, timeoutMs), orphaned]);
   } finally {
-    clearInterval(look);
+    clearInterval(poll);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The writer's sources of log for nodes that are behind: the newest log in its memory, and older log from other
+ * Where the writer gets WAL for nodes that are behind: recent WAL from its memory, and older WAL from other
  * nodes.
  */
 import type { Logger } from 'pino';
@@ -12,12 +12,14 @@ import type { StorageLinks } from '../nodes/links.js';
 const TRIMMED = { begin: -1, bytes: Buffer.alloc(0) };
 
 /**
- * The newest part of the log, kept until every node that is connected has it, so that a node can be sent the
- * bytes that it missed. Chunks are kept as they came; nothing is copied until a range crosses chunks.
+ * The newest part of the WAL, kept until every connected node has it, so that a node can be sent what it
+ * missed. Chunks are kept as they arrived, and nothing is copied unless a range spans several.
  */
 export class LogBuffer {
   private chunks: { begin: number; bytes: Buffer }[] = [];
-  /** First chunk in use: trimmed ones are dropped in bulk, for shifting an array costs its length. */
+  /**
+   * The first chunk in use. Trimmed ones are dropped in bulk, because shifting an array takes linear time.
+   */
   private head = 0;
 
   constructor(private first: Lsn) {
@@ -68,7 +70,7 @@ export class LogBuffer {
     return parts;
   }
 
-  /** Drops the log below `lsn`, in whole chunks. */
+  /** Drops the WAL below `lsn`, in whole chunks. */
   trim(lsn: Lsn): void {
     while (this.head < this.chunks.length) {
       const { begin, bytes } = this.chunks[this.head]!;
@@ -96,8 +98,8 @@ export class LogBuffer {
 }
 
 /**
- * Reads durable log of an epoch's history, only from nodes that have adopted the epoch: the log of any other
- * may have been written by a writer that never committed it.
+ * Reads durable WAL of an epoch's history, but only from nodes that have adopted the epoch. Any other node
+ * may hold WAL from a writer that never committed it.
  */
 
 export class HistoryReader {
@@ -117,7 +119,7 @@ export class HistoryReader {
       if (!bytes)
         throw new DbError(
           'NODE_NONE_READABLE',
-          `no storage node could serve the log from ${formatLsn(at)} on`,
+          `no storage node could serve the WAL from ${formatLsn(at)} on`,
           { hint: 'Check the storage nodes with: aurora status' },
         );
       parts.push(bytes);
@@ -127,7 +129,8 @@ export class HistoryReader {
   }
 
   /**
-   * Some log from `begin` on, from the first node that has it, but for `except`; null if none can be asked.
+   * Reads some WAL from `begin` on, from the first node other than `except` that has it. Null if there is
+   * none.
    */
   async piece(begin: Lsn, end: Lsn, except: string | null): Promise<Buffer | null> {
     for (const nodeId of this.core.sources(begin)) {
@@ -144,7 +147,7 @@ export class HistoryReader {
       } catch (err) {
         this.log.warn(
           { node: nodeId, lsn: formatLsn(begin), err: errorMessage(err) },
-          'log cannot be read from a storage node',
+          'could not read WAL from a storage node',
         );
       }
     }

@@ -1,49 +1,49 @@
 /**
- * The window of bulk loads: how much of their log may be on its way to the write quorum. Every commit waits
- * behind that log, so the window is a time at the quorum's present rate; and it is long enough to keep the
- * nodes busy.
+ * The window of bulk loads: how much of their WAL may be in flight to the write quorum. Every commit waits
+ * behind that WAL, so the window is sized as a duration at the quorum's current rate, just long enough to
+ * keep the nodes busy.
  */
 
 const KIB = 1024;
-/** The time that log may take: this many round trips of a lone append, within the two bounds below. */
+/** The target duration: this many round trips of a lone append, within the two bounds below. */
 const ROUND_TRIPS = 2.5;
 const DELAY_MS_MIN = 8;
 /** The most that a commit waits beyond its own round trip. */
 const QUEUE_MS_MAX = 250;
 /**
- * This window is allowed whenever it passes within QUEUE_MS_MAX. Below it delays come from busy processors
- * rather than from the log, and a smaller one would only slow the load. It holds one of the records of 32
- * pages that index builds write.
+ * This window is always allowed if it passes within QUEUE_MS_MAX. Below it, delays come from busy processors
+ * rather than from the WAL, and a smaller window would only slow the load. It holds one of the 32-page
+ * records that index builds write.
  */
 const BYTES_HARMLESS = 320 * KIB;
-/** The window grows to at most this many times the log that was seen on the way. */
+/** The window grows to at most this multiple of the WAL that was seen in flight. */
 const GROWTH = 2.5;
 const BYTES_MIN = 32 * KIB;
 const BYTES_MAX = 8192 * KIB;
-/** The window while the rate is unknown: at first, and when no load has tried it for FORGET_MS. */
+/** The window while the rate is unknown: initially, and when no load has tested it for FORGET_MS. */
 const BYTES_UNTRIED = 256 * KIB;
 const FORGET_MS = 5000;
-/** The queue is drained for a moment once in a period, or the round trip could not be told from it. */
+/** The queue is drained briefly once per period, to measure the round trip without queueing. */
 const PERIOD_MS_MIN = 1000;
 const PERIOD_DELAYS = 16;
-/** The log of one window is timed at this many places at most. */
+/** The maximum number of positions that are timed within one window. */
 const PROBES_OF_WINDOW = 16;
 
-/** A place in the log, which is timed from its arrival until the quorum has it. */
+/** A WAL position that is timed from its arrival until the quorum has it. */
 interface Probe {
   readonly end: number;
-  /** Log that was on the way with it. */
+  /** Bytes of WAL that were in flight with it. */
   readonly bytes: number;
   readonly cameAtMs: number;
 }
 
-/** Sizes the window by the time that log takes to the quorum. */
+/** Sizes the window by the time that WAL takes to reach the quorum. */
 export class QuorumWindow {
   private size = BYTES_UNTRIED;
   /** The window that the quorum's rate allows; `size` is less after a drain. */
   private allowed = BYTES_UNTRIED;
   private readonly probes: Probe[] = [];
-  /** The log's durable part and its end, as of the last update. */
+  /** The WAL's durable part and its end, as of the last update. */
   private durable = Infinity;
   private end = 0;
   private updatedAtMs = -Infinity;
@@ -59,7 +59,7 @@ export class QuorumWindow {
     return this.drainedEnd === null ? this.size : BYTES_MIN;
   }
 
-  /** Takes how far the quorum has the log, and the bytes that it lacks. Returns the window. */
+  /** Updates the window from the quorum's durable LSN and the bytes that it lacks, and returns it. */
   update(durable: number, lacking: number, nowMs: number): number {
     const { probes } = this;
     const end = durable + lacking;
@@ -69,19 +69,22 @@ export class QuorumWindow {
     this.end = end;
     while (probes.length > 0 && probes[0]!.end <= durable) this.passed(probes.shift()!, nowMs);
     this.updatedAtMs = nowMs;
-    if (nowMs - this.triedAtMs > FORGET_MS) this.rest();
+    if (nowMs - this.triedAtMs > FORGET_MS) this.undoDrain();
     return this.bytes;
   }
 
-  /** Undoes a drain: sessions take a narrow window for a slow quorum, and then set a timer at each wait. */
-  private rest(): void {
+  /**
+   * Undoes a drain. Sessions interpret a narrow window as a slow quorum, and would set a timer at every wait.
+   */
+  private undoDrain(): void {
     this.drainedEnd = null;
     this.size = Math.min(this.allowed, BYTES_UNTRIED);
   }
 
   private passed({ end, bytes, cameAtMs }: Probe, nowMs: number): void {
     const tookMs = nowMs - cameAtMs;
-    // Log that came and became durable between two updates has met no queue, and took less than their interval.
+    // WAL that arrived and became durable between two updates met no queue, and took less than their
+    // interval.
     this.quickestMs = Math.min(this.quickestMs, tookMs > 0 ? tookMs : nowMs - this.updatedAtMs);
     if (this.drainedEnd !== null) {
       if (end - bytes >= this.drainedEnd) this.endDrain();
@@ -100,7 +103,7 @@ export class QuorumWindow {
     const perMs = bytes / tookMs;
     const wanted = Math.max(perMs * wantedMs, Math.min(BYTES_HARMLESS, perMs * longestMs), BYTES_MIN);
     if (tookMs > wantedMs) this.allowed = wanted;
-    // A burst passes faster than a stream would, so its rate is not taken at its word.
+    // A burst passes faster than a stream would, so its rate is discounted.
     if (tookMs <= wantedMs || wanted > this.size) this.grow(Math.min(wanted, GROWTH * bytes));
     else this.size = wanted;
     if (nowMs >= this.periodEndMs) this.beginPeriod(wantedMs, nowMs);

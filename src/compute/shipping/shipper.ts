@@ -1,6 +1,4 @@
-/**
- * The shipper: receives the WAL of the primary's PostgreSQL, and reports to it how far the log is committed.
- */
+/** The shipper receives WAL from the primary's PostgreSQL, and reports back how far it is committed. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
@@ -25,7 +23,7 @@ const QUIET_ANSWERS = 2;
 const IS_STREAMING = `select from pg_catalog.pg_stat_replication r join pg_catalog.pg_replication_slots s on s.active_pid = r.pid
   where s.slot_name = '${SHIPPER_NAME}' and r.state = 'streaming'`;
 const STREAMING_MS = 50;
-/** A session may have to wait for the WAL gate, which waits for us. */
+/** A session may have to wait for the WAL gate, which in turn waits for us. */
 const SESSION_MS = 2000;
 
 export interface ShipperOptions extends Omit<ReplicationOptions, 'applicationName'> {
@@ -37,39 +35,39 @@ export interface ShipperOptions extends Omit<ReplicationOptions, 'applicationNam
   streamLimit?: StreamLimit;
   /** Follows the received WAL. */
   gate?: WalGate;
-  /** To ask the same PostgreSQL whether the stream has caught up. Closed with the shipper. */
+  /** For asking the same PostgreSQL whether the stream has caught up. Closed with the shipper. */
   sessions?: Pick<VolumeSessions, 'run' | 'close'>;
   /** How long a running PostgreSQL may refuse the stream. */
   reconnectTimeoutMs?: number;
 }
 
 /**
- * Carries PostgreSQL's WAL to the volume: receives it as a synchronous standby does, appends it, and reports as
- * flushed what a write quorum holds. It only ever asks for WAL that the log lacks, so it can start anew at any
- * time.
+ * Carries PostgreSQL's WAL to the volume. It receives the WAL like a synchronous standby, appends it, and
+ * reports as flushed whatever a write quorum holds. It asks only for WAL that the volume lacks, so it can
+ * restart at any time.
  */
 export class Shipper {
   walBytes = 0;
   private client: ReplicationClient | null = null;
   private readonly timer: NodeJS.Timeout;
   private closed = false;
-  /** To ask for the slot again takes a lock, whose holder may be waiting at the WAL gate for this stream. */
+  /** Creating the slot again takes a lock, whose holder may be waiting at the WAL gate for this stream. */
   private hasSlot = false;
   private paused = false;
-  /** More is waiting for the write quorum than is good. */
+  /** Too much WAL is waiting for the write quorum. */
   private clogged = false;
   private throttled: NodeJS.Timeout | null = null;
   private throttledSinceMs = 0;
   /**
-   * PostgreSQL lets no commit go on the report of a standby that has not caught up since it connected. Under a
-   * load that is slowed down that would never be: so at first the stream is taken as fast as it comes, and the
-   * WAL gate lets no more be written than it did before.
+   * PostgreSQL releases no commit on the report of a standby that has not caught up since it connected. Under
+   * a throttled load that would never happen. So at first the stream is read at full speed, while the WAL
+   * gate stays where it was.
    */
   private caughtUp = false;
-  /** Answers that came in a row without WAL in between: then there was nothing left to send. */
+  /** Consecutive keepalives with no WAL in between, which suggest that there is nothing left to send. */
   private quietAnswers = 0;
   private asked = false;
-  /** For which connection PostgreSQL is being asked whether it has caught up. */
+  /** The connection for which PostgreSQL is being asked whether it has caught up. */
   private confirming: ReplicationClient | null = null;
   private reported = 0;
   private regulatedAtMs = 0;
@@ -79,7 +77,7 @@ export class Shipper {
   constructor(
     private readonly writer: VolumeWriter,
     private readonly options: ShipperOptions,
-    /** The stream cannot be had any more although PostgreSQL runs. */
+    /** Called when the stream cannot be restored although PostgreSQL is running. */
     private readonly onLost: (err: DbError) => void,
   ) {
     writer.on('commit', this.onCommit);
@@ -87,12 +85,12 @@ export class Shipper {
     this.timer = setInterval(() => this.report(true), STATUS_MS);
   }
 
-  /** The process of PostgreSQL that sends the stream. */
+  /** The pid of PostgreSQL's WAL sender. */
   get senderPid(): number | null {
     return this.client?.serverPid ?? null;
   }
 
-  /** Connects and streams from the log's end. Throws NET_PG_*, COMPUTE_WRONG_SYSTEM. */
+  /** Connects and streams from the WAL's end. Throws NET_PG_*, COMPUTE_WRONG_SYSTEM. */
   async start(systemId: string): Promise<void> {
     const { timeline } = this.options;
     const client = await ReplicationClient.connect({
@@ -131,10 +129,7 @@ export class Shipper {
     }
   }
 
-  /**
-   * Passes on the oldest transactions that the replicas' queries need: PostgreSQL's vacuum leaves their rows
-   * from now on.
-   */
+  /** Forwards the oldest transactions that the replicas' queries need, so that VACUUM keeps their rows. */
   setFeedback(feedback: HotStandbyFeedback): void {
     const { xmin, catalogXmin } = this.feedback;
     if (feedback.xmin === xmin && feedback.catalogXmin === catalogXmin) return;
@@ -158,25 +153,28 @@ export class Shipper {
       this.options.gate?.received(this.writer.endLsn);
       this.options.streamLimit?.passed(bytes.length);
     } else {
-      this.quietAnswers = -1; // the next answer may have been on its way already
+      this.quietAnswers = -1; // the next answer may already be in flight
       if (this.writer.endLsn >= serverEnd) this.requestKeepalive();
     }
   }
 
   private onRead(): void {
     this.writer.sendRound();
-    this.lookAfter();
+    this.updateLimits();
   }
 
   private readonly onCommit = (): void => {
     // The gate first: when COMMIT returns, pg_current_wal_flush_lsn() must include it.
     this.options.gate?.durable(this.writer.commitLsn);
     this.report(false);
-    this.lookAfter();
+    this.updateLimits();
   };
 
-  /** Does the work beside the stream. The brakes need not see each small commit. */
-  private lookAfter(): void {
+  /**
+   * Publishes the durable LSN and, now and then, updates back-pressure, which need not see every small
+   * commit.
+   */
+  private updateLimits(): void {
     const nowMs = performance.now();
     const isLittle = this.walBytes - this.regulatedAtBytes < REGULATE_BYTES;
     if (!this.paused && isLittle && nowMs - this.regulatedAtMs < REGULATE_MS) return;
@@ -194,9 +192,9 @@ export class Shipper {
   }
 
   /**
-   * On a busy machine any number of answers may come from a WAL sender that got no time to check for more
-   * between them: only PostgreSQL knows. Taken for caught up too early, the stream would be slowed down, never
-   * catch up, and hold every commit for as long as the load lasts.
+   * On a busy machine a WAL sender may answer many times without getting to check for more WAL, so only
+   * PostgreSQL knows whether it has caught up. If we assumed so too early, the stream would be throttled,
+   * never catch up, and block every commit for as long as the load lasts.
    */
   private async confirm(): Promise<void> {
     const { client } = this;
@@ -220,14 +218,14 @@ export class Shipper {
     this.regulate();
   }
 
-  /** Has PostgreSQL answer behind all that it has sent. */
+  /** Asks PostgreSQL for a keepalive, which arrives after everything it has sent so far. */
   private requestKeepalive(): void {
     if (this.asked) return;
     this.asked = true;
     this.report(true, true);
   }
 
-  /** Pauses or resumes PostgreSQL's stream, by the log that waits for the quorum and by the nodes' lag. */
+  /** Pauses or resumes the stream, depending on the WAL that waits for the quorum and on the nodes' lag. */
   private regulate(): void {
     const { backlogBytes, commitLsn, progressOfPages } = this.writer;
     this.options.bulkLoadLimit?.update(
@@ -282,7 +280,9 @@ export class Shipper {
     void this.reconnect(systemId);
   }
 
-  /** PostgreSQL ended our walsender (an administrator may do that): connect again while it runs. */
+  /**
+   * Reconnects while PostgreSQL is running, after it has ended our WAL sender (an administrator may do that).
+   */
   private async reconnect(systemId: string): Promise<void> {
     let last: unknown;
     const deadline = performance.now() + (this.options.reconnectTimeoutMs ?? RECONNECT_TIMEOUT_MS);
@@ -305,13 +305,13 @@ export class Shipper {
   }
 }
 
-/** Refusals that a setting is to blame for, with the setting's name and the way out. */
+/** Adds a hint to refusals that a setting has caused. */
 function explained(err: unknown): unknown {
   if (!(err instanceof DbError) || err.code !== 'NET_PG_REFUSED' || err.hint) return err;
   const sqlstate = err.details?.['sqlstate'];
   const hint =
     sqlstate === '53300' || sqlstate === '55000' || sqlstate === '53400'
-      ? 'The log leaves through one WAL sender and one replication slot: max_wal_senders and max_replication_slots must leave room for them. To override a stored setting: aurora start -o "-c max_wal_senders=10 -c max_replication_slots=10"'
+      ? 'Shipping WAL to storage needs one WAL sender and one replication slot: max_wal_senders and max_replication_slots must allow for them. To override a stored setting: aurora start -o "-c max_wal_senders=10 -c max_replication_slots=10"'
       : sqlstate === '28000'
         ? 'The cluster works through the superuser that "aurora initdb" made; that role must keep its LOGIN and SUPERUSER attributes. If it was renamed: aurora start -U NAME'
         : undefined;

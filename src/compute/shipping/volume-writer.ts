@@ -1,4 +1,4 @@
-/** The primary's sending of log to every storage node, and the commit LSN that follows from their answers. */
+/** Sends the primary's WAL to every storage node, and derives the commit LSN from their answers. */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
@@ -10,27 +10,27 @@ import { encodeChannelAppend } from '../../net/append-channel.js';
 import { encodeAppend, type AckEvent, type StorageClient } from '../../net/storage-client.js';
 import { CommitLatency } from './commit-latency.js';
 import { begun, CommitNotifier, committed, type VolumeWriterEvents } from './commits.js';
-import { AppendChannels, Way } from './append-channels.js';
+import { AppendChannels, NodeLink } from './append-channels.js';
 import { HistoryReader, LogBuffer } from './log-source.js';
 import { PageProgress } from './back-pressure.js';
 import type { StorageLinks } from '../nodes/links.js';
 
 /** Bytes sent in one append when a node is behind. */
 const CATCH_UP_BYTES = 1024 * 1024;
-/** Most bytes that are held back until a write quorum has those before them. */
+/** The maximum number of bytes held back until a write quorum has the preceding ones. */
 const HELD_BACK_BYTES = 256 * 1024;
 /** A node with more than this in its socket is not sent more for now. */
 const SOCKET_BYTES_MAX = 16 * 1024 * 1024;
-/** Nor is a node that has yet to acknowledge this much: beats and requests for pages take the same way. */
+/** Nor is a node with this much unacknowledged: heartbeats and page requests use the same connection. */
 const UNACKNOWLEDGED_BYTES_MAX = 8 * 1024 * 1024;
-/** Log kept for nodes that are behind; one that needs older log fetches it from its peers. */
+/** WAL kept for nodes that are behind; one that needs older WAL fetches it from its peers. */
 const KEEP_BYTES = 64 * 1024 * 1024;
 /** Whole records that are not yet committed: above this PostgreSQL's stream is paused. */
 export const BACKLOG_BYTES_MAX = 32 * 1024 * 1024;
 /** The buffer is trimmed each time that this much more is committed. */
 const TRIM_BYTES = 64 * 1024;
 const HEARTBEAT_MS = 1000;
-/** At rest no node has news for the writer, and all know its commit LSN. */
+/** In idle mode no node has updates for the writer, and all know its commit LSN. */
 const HEARTBEAT_IDLE_MS = 30_000;
 
 function isBehind(client: StorageClient, unacknowledgedBytes: number): boolean {
@@ -38,7 +38,7 @@ function isBehind(client: StorageClient, unacknowledgedBytes: number): boolean {
 }
 
 /**
- * The elected writer of a volume: sends its log to all nodes and learns how far it is committed. Made by
+ * The elected writer of a volume, which sends WAL to all nodes and learns how far it is committed. Created by
  * elect() (election.ts).
  */
 export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
@@ -47,15 +47,15 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   private readonly pumping = new Set<StorageClient>();
   private readonly starting = new Set<StorageClient>();
   /** The connected nodes, by id. */
-  private readonly ways = new Map<string, Way>();
-  private readonly lanes: AppendChannels;
-  /** Takes our listeners off a client again: connections outlive this writer. */
+  private readonly nodeLinks = new Map<string, NodeLink>();
+  private readonly channels: AppendChannels;
+  /** Removes our listeners from a client, because connections outlive this writer. */
   private readonly detach = new Map<StorageClient, () => void>();
-  /** Why a node did not start the epoch, so that the log says it once. */
+  /** Why a node did not start the epoch, so that it is logged only once. */
   private readonly startFailures = new Map<string, string>();
-  /** Generation that is settled, as last announced to each node (membership.ts). */
+  /** The settled generation last announced to each node (membership.ts). */
   private readonly announced = new Map<string, number>();
-  /** The same, as last announced to any. Nodes that were not reached then get it with a heartbeat. */
+  /** The one last announced to any node. Nodes that were unreachable then get it with a heartbeat. */
   private settled = -1;
   /** Generation of the configuration that all nodes have been asked to start the epoch in. */
   private generation: number;
@@ -91,14 +91,14 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     this.scanner = new RecordBoundaryScanner(core.startLsn, segmentSize, (end, atMs) =>
       this.latency.received(end, atMs),
     );
-    this.lanes = new AppendChannels(
+    this.channels = new AppendChannels(
       core,
-      this.ways,
+      this.nodeLinks,
       {
-        onAck: (way, ack) => this.acknowledged(way, ack),
-        onLost: (way) => {
-          core.resend(way.client.nodeId);
-          this.sendNew(way, performance.now());
+        onAck: (link, ack) => this.acknowledged(link, ack),
+        onLost: (link) => {
+          core.resend(link.client.nodeId);
+          this.sendNew(link, performance.now());
         },
         onSparesDue: () => this.sendToAll(performance.now(), true),
       },
@@ -127,8 +127,8 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   }
 
   /**
-   * The last complete record of the log; its end is endLsn
-   * unless PostgreSQL's stream broke off within a record.
+   * The last complete record of the WAL; its end is endLsn unless PostgreSQL's stream broke off within a
+   * record.
    */
   get lastRecord(): { start: Lsn; end: Lsn } {
     return { start: this.scanner.recordStart, end: this.scanner.recordEnd };
@@ -140,8 +140,8 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   }
 
   /**
-   * Bytes of whole records that no write quorum holds yet. Back-pressure goes by this: a record longer than any
-   * limit can only be committed after all of it has come.
+   * Bytes of whole records that no write quorum holds yet. Back-pressure uses this, because a record longer
+   * than the limit can be committed only after all of it has arrived.
    */
   get backlogBytes(): number {
     return this.scanner.recordEnd - this.committedEnd;
@@ -156,7 +156,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     return this.core.phase === 'fenced';
   }
 
-  /** Why this writer is over, once it is fenced. */
+  /** The error that fenced this writer, if any. */
   get fencedBy(): DbError | null {
     return this.fencedError;
   }
@@ -170,7 +170,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     return this.core.isOrphaned(this.links.connected().map(({ nodeId }) => nodeId));
   }
 
-  /** Voters, how many of them are connected, and how many must hold the log. */
+  /** Voters, how many of them are connected, and how many must hold the WAL. */
   get quorum(): { voters: number; connected: number; needed: number } {
     const { voters, writeQuorum } = this.core.quorum;
     const connected = this.links.connected().filter(({ nodeId }) => voters.includes(nodeId)).length;
@@ -197,19 +197,21 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     return this.pages.ofQuorum;
   }
 
-  /** Takes bytes at the log's end, and sends them. The buffer must not change afterwards. */
+  /** Appends bytes to the WAL and sends them. The buffer must not change afterwards. */
   sendLog(begin: Lsn, bytes: Buffer): void {
     this.addLog(begin, bytes);
     this.sendRound();
   }
 
-  /** As sendLog(), but the bytes wait for sendRound(): one read of PostgreSQL's socket may hold many pieces. */
+  /**
+   * As sendLog(), but the bytes wait for sendRound(): one read of PostgreSQL's socket may hold many pieces.
+   */
   addLog(begin: Lsn, bytes: Buffer): void {
     if (this.closed || this.isFenced) return;
     if (begin !== this.buffer.end) {
       throw new DbError(
         'BUG_LOG_GAP',
-        `WAL at ${formatLsn(begin)} does not follow the log's end ${formatLsn(this.buffer.end)}`,
+        `WAL at ${formatLsn(begin)} does not follow the previous end ${formatLsn(this.buffer.end)}`,
       );
     }
     if (this.backlogBytes === 0) this.waitingSinceMs = performance.now();
@@ -219,9 +221,9 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   }
 
   /**
-   * Sends each node the log that it has not been sent yet. Until a write quorum has the last round, more is
-   * held back (or until there is much of it): under load the commits of one round make the next, by themselves,
-   * the same one for all nodes, and a lone commit waits for nothing.
+   * Sends each node the WAL that it has not been sent yet. Further WAL is held back until a write quorum has
+   * the previous round, or until there is a lot of it. So under load the commits that arrive during one round
+   * form the next, which is the same for all nodes, while a lone commit is not delayed.
    */
   sendRound(): void {
     const { end } = this.buffer;
@@ -229,23 +231,24 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     if (end === this.roundEnd || this.closed) return;
     this.roundEnd = end;
     const nowMs = performance.now();
-    this.sendToAll(nowMs, this.lanes.beginRound(nowMs, this.news.withinMs));
+    this.sendToAll(nowMs, this.channels.beginRound(nowMs, this.news.withinMs));
   }
 
-  /** The quorum first: each write to a socket takes its time. */
+  /** The quorum comes first, because each write to a socket takes time. */
   private sendToAll(nowMs: number, withSpares: boolean): void {
-    // At rest the heartbeat, which notices appends that got lost, is rare.
+    // In idle mode the heartbeat, which detects lost appends, is infrequent.
     if (withSpares) this.links.pace.markActive();
     let allSent = true;
-    for (const way of this.ways.values()) if (!way.isSpare) allSent = this.sendNew(way, nowMs) && allSent;
-    for (const way of this.ways.values())
-      if (way.isSpare) allSent = withSpares && this.sendNew(way, nowMs) && allSent;
+    for (const link of this.nodeLinks.values())
+      if (!link.isSpare) allSent = this.sendNew(link, nowMs) && allSent;
+    for (const link of this.nodeLinks.values())
+      if (link.isSpare) allSent = withSpares && this.sendNew(link, nowMs) && allSent;
     if (allSent) this.news.told();
   }
 
-  /** True: an append went out, and with it the commit LSN as it is now. */
-  private sendNew(way: Way, nowMs: number): boolean {
-    const { client } = way;
+  /** Returns whether an append was sent, and with it the current commit LSN. */
+  private sendNew(link: NodeLink, nowMs: number): boolean {
+    const { client } = link;
     if (this.closed || this.isFenced || this.pumping.has(client)) return false;
     const { started, nextLsn, scl } = this.core.progress(client.nodeId);
     const pending = this.buffer.end - nextLsn;
@@ -254,16 +257,16 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
       this.startPump(client);
       return false;
     }
-    if (way.opened && nextLsn === scl) [way.lane, way.opened] = [way.opened, null];
+    if (link.opened && nextLsn === scl) [link.channel, link.opened] = [link.opened, null];
     const append = this.core.nextAppend(client.nodeId, pending)!;
-    this.sendFrame(way, append, this.encode(append, way.lane !== null), nowMs);
+    this.sendFrame(link, append, this.encode(append, link.channel !== null), nowMs);
     return true;
   }
 
-  private sendFrame(way: Way, { end }: Append, frame: Buffer, nowMs: number): void {
-    if (way.lane) way.lane.send(frame);
-    else way.client.sendEncodedLog(frame);
-    way.sent(end, nowMs);
+  private sendFrame(link: NodeLink, { end }: Append, frame: Buffer, nowMs: number): void {
+    if (link.channel) link.channel.send(frame);
+    else link.client.sendEncodedLog(frame);
+    link.sent(end, nowMs);
     this.sentBytes += frame.length;
   }
 
@@ -284,22 +287,22 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   }
 
   /**
-   * Resolves once the log is committed up to `target`. Rejects with
-   * EPOCH_FENCED, COMPUTE_STOPPED, or QUORUM_LOST after the timeout.
+   * Resolves once the WAL is committed up to `target`. Rejects with EPOCH_FENCED, COMPUTE_STOPPED, or
+   * QUORUM_LOST after the timeout.
    */
   committed(target: Lsn, timeoutMs: number): Promise<void> {
     return committed(this, target, timeoutMs);
   }
 
   /**
-   * As committed(), for the first record of the epoch. Rejects with
-   * EPOCH_ORPHANED when a new election should be tried instead.
+   * As committed(), for the first record of the epoch. Rejects with EPOCH_ORPHANED when a new election should
+   * be tried instead.
    */
   begun(target: Lsn, timeoutMs: number): Promise<void> {
     return begun(this, target, timeoutMs);
   }
 
-  /** Durable log [begin, end) of this epoch's history. Throws NODE_NONE_READABLE. */
+  /** Durable WAL [begin, end) of this epoch's history. Throws NODE_NONE_READABLE. */
   readLog(begin: Lsn, end: Lsn): Promise<Buffer> {
     return this.history.read(begin, end);
   }
@@ -307,7 +310,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   /** Ends all sending. Safe to repeat. */
   close(): void {
     if (this.closed) return;
-    this.lanes.close();
+    this.channels.close();
     // Without this message nodes would not apply the last commits until the next writer starts.
     if (this.core.phase === 'leading') this.sendCommitLsn();
     this.closed = true;
@@ -322,19 +325,19 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
 
   private readonly nodeUp = (client: StorageClient): void => {
     if (this.detach.has(client)) return;
-    const way = new Way(client);
-    this.ways.get(client.nodeId)?.closeChannel();
-    this.ways.set(client.nodeId, way);
+    const link = new NodeLink(client);
+    this.nodeLinks.get(client.nodeId)?.closeChannel();
+    this.nodeLinks.set(client.nodeId, link);
     const answered = (answer: AppendAnswer): void => this.answered(client, answer);
-    const onAck = (ack: AckEvent): void => this.acknowledged(way, ack);
+    const onAck = (ack: AckEvent): void => this.acknowledged(link, ack);
     const onGap = (gap: AppendAnswer): void => {
       answered(gap);
       this.startPump(client);
     };
     client.on('ack', onAck).on('refused', answered).on('gap', onGap).on('notStarted', answered);
     this.detach.set(client, () => {
-      way.closeChannel();
-      if (this.ways.get(client.nodeId) === way) this.ways.delete(client.nodeId);
+      link.closeChannel();
+      if (this.nodeLinks.get(client.nodeId) === link) this.nodeLinks.delete(client.nodeId);
       client.off('ack', onAck).off('refused', answered).off('gap', onGap).off('notStarted', answered);
     });
     this.core.reconnected(client.nodeId);
@@ -358,20 +361,20 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     if (wasStarted && !core.isStarted(client.nodeId)) void this.start(client);
   }
 
-  private acknowledged(way: Way, ack: AckEvent): void {
-    const { client } = way;
+  private acknowledged(link: NodeLink, ack: AckEvent): void {
+    const { client } = link;
     const nowMs = performance.now();
     this.pages.note(client.nodeId, ack.appliedLsn);
     this.answered(client, ack);
-    way.acknowledged(ack.scl, nowMs);
+    link.acknowledged(ack.scl, nowMs);
     const left = this.roundEnd - this.core.progress(client.nodeId).nextLsn;
-    // It was left behind, by a full socket say, and can go on now.
-    if (left > (way.isSpare ? HELD_BACK_BYTES : 0)) this.sendNew(way, nowMs);
+    // It fell behind, perhaps because its socket was full, and can continue now.
+    if (left > (link.isSpare ? HELD_BACK_BYTES : 0)) this.sendNew(link, nowMs);
     this.sendRound();
   }
 
   /**
-   * Sends a node the epoch's history, then the log that it lacks. A node that cannot start it is asked again
+   * Sends a node the epoch's history, then the WAL that it lacks. A node that cannot start it is asked again
    * with each heartbeat.
    */
   private async start(client: StorageClient): Promise<void> {
@@ -393,15 +396,15 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     } finally {
       this.starting.delete(client);
     }
-    // Another configuration, or another life of the node, came meanwhile: the request is out of date.
+    // The configuration or the node's disk generation has changed meanwhile, so the request is stale.
     const now = this.core.startEpoch(client.nodeId);
     if (now && now.handshake !== message.handshake && client.isOpen) void this.start(client);
     else this.startPump(client);
   }
 
   /**
-   * The core follows a newer configuration: so do the
-   * connections, and every node is to start the epoch in it.
+   * After the core adopts a newer configuration, updates the connections and has every node start the epoch
+   * in it.
    */
   private followConfiguration(): void {
     const { configuration } = this.core.quorum;
@@ -412,20 +415,20 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   }
 
   /**
-   * Announces to the nodes, until each has answered, that the configuration is settled: then the next change
-   * may begin.
+   * Tells the nodes that the configuration is settled, until each has answered. Then the next change may
+   * begin.
    */
   private announceSettled(): void {
     const { settled, quorum } = this.core;
     const { configuration } = quorum;
     this.settled = settled;
     if (!configuration || settled !== configuration.generation) return;
-    for (const { client } of this.ways.values()) {
+    for (const { client } of this.nodeLinks.values()) {
       const { nodeId } = client;
       if ((this.announced.get(nodeId) ?? 0) >= settled) continue;
       this.announced.set(nodeId, settled);
       client.configure({ configuration, settled }).catch((err: unknown) => {
-        this.announced.delete(nodeId); // with the next heartbeat again
+        this.announced.delete(nodeId); // retried with the next heartbeat
         this.log.debug(
           { node: nodeId, err: errorMessage(err) },
           'could not announce the settled configuration to a node',
@@ -434,7 +437,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     }
   }
 
-  /** Acts on what a node's answer has changed in the core. `before`: the commit LSN until then. */
+  /** Acts on the changes that a node's answer made in the core. `before` is the previous commit LSN. */
   private changed(client: StorageClient, before: Lsn): void {
     if (this.core.phase === 'fenced') {
       if (this.fencedError) return;
@@ -456,18 +459,18 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     }
   }
 
-  /** Sends empty appends: they carry the commit LSN, and their answers show that the node lives. */
+  /** Sends empty appends, which carry the commit LSN and whose answers show that the node is alive. */
   private sendCommitLsn(): void {
     this.announceSettled();
     this.news.told();
-    this.lanes.check(performance.now());
-    for (const { client, lane } of this.ways.values()) {
+    this.channels.check(performance.now());
+    for (const { client, channel } of this.nodeLinks.values()) {
       const progress = this.core.progress(client.nodeId);
       if (!progress.started) void this.start(client);
       if (!progress.started || this.pumping.has(client)) continue;
       client.sendLog({
         epoch: this.core.epoch,
-        begin: lane ? progress.scl : progress.nextLsn, // it may overtake the lane, and would seem to leave a gap
+        begin: channel ? progress.scl : progress.nextLsn, // it may overtake the channel, and would seem to leave a gap
         commitLsn: this.core.commitLsn,
         bytes: Buffer.alloc(0),
       });
@@ -483,16 +486,13 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     this.pump(client).catch((err: unknown) => {
       this.log.warn(
         { node: client.nodeId, err: errorMessage(err) },
-        'could not send a storage node the log that it lacks',
+        'could not send a storage node the WAL that it lacks',
       );
       this.core.resend(client.nodeId);
     });
   }
 
-  /**
-   * Sends a node all that it lacks: from the buffer, or (log
-   * of before this epoch, or long gone) from another node.
-   */
+  /** Sends a node all the WAL that it lacks: from the buffer or, if it is older, from another node. */
   private async pump(client: StorageClient): Promise<void> {
     const { nodeId } = client;
     try {
@@ -503,7 +503,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
         if (nextLsn < this.buffer.begin) {
           const bytes = await this.history.piece(nextLsn, this.buffer.begin, nodeId);
           if (!bytes) return; // it fetches from its peers by itself; its acknowledgements will show it
-          // While we waited it may have been connected anew, or have got these bytes from a peer.
+          // While we waited it may have reconnected, or received these bytes from a peer.
           const now = this.core.progress(nodeId);
           if (!client.isOpen || !now.started || now.nextLsn !== nextLsn) continue;
           this.core.nextAppend(nodeId, bytes.length);
@@ -515,23 +515,25 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
         }
       }
     } finally {
-      this.pumping.delete(client); // at once: an append that came a moment later would wait for the next heartbeat
+      this.pumping.delete(client); // at once, or an append a moment later would wait for the next heartbeat
     }
   }
 
   private send(client: StorageClient, begin: Lsn, bytes: Buffer): void {
-    const way = this.ways.get(client.nodeId);
-    if (way?.client !== client) return;
+    const link = this.nodeLinks.get(client.nodeId);
+    if (link?.client !== client) return;
     const append = { epoch: this.epoch, begin, end: lsn(begin + bytes.length), commitLsn: this.commitLsn };
-    const frame = (way.lane ? encodeChannelAppend : encodeAppend)(append, [bytes]);
-    this.sendFrame(way, append, frame, performance.now());
+    const frame = (link.channel ? encodeChannelAppend : encodeAppend)(append, [bytes]);
+    this.sendFrame(link, append, frame, performance.now());
   }
 
-  /** Keeps the log that a connected node still lacks, within bounds; never drops log that is not committed. */
+  /**
+   * Keeps the WAL that a connected node still lacks, within bounds; never drops WAL that is not committed.
+   */
   private trim(): void {
     let keepFrom: number = (this.trimmedAt = this.core.commitLsn);
     for (const p of this.core.allProgress())
-      if (this.ways.has(p.nodeId) && p.started) keepFrom = Math.min(keepFrom, p.scl);
+      if (this.nodeLinks.has(p.nodeId) && p.started) keepFrom = Math.min(keepFrom, p.scl);
     this.buffer.trim(lsn(Math.min(this.core.commitLsn, Math.max(keepFrom, this.buffer.end - KEEP_BYTES))));
   }
 }

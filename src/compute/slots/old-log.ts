@@ -1,4 +1,7 @@
-/** WAL segments that only replication slots need: they leave the compute's disk, and come back from storage when read. */
+/**
+ * WAL segments that only replication slots need. They are removed from the compute's disk, and fetched from
+ * storage when read.
+ */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError } from '../../engine/errors.js';
@@ -12,12 +15,15 @@ import type { VolumeWriter } from '../shipping/volume-writer.js';
 
 const ASK_MS = 5000;
 const PIECE_BYTES = 1024 * 1024;
-/** Fetched segments that stay: a reader has its own open, so these only serve slots that follow each other. */
+/**
+ * The number of fetched segments to keep. A reader holds its own open, so these help only slots that follow
+ * each other closely.
+ */
 const FETCHED_MAX = 4;
 
 export interface NodeLog {
   readonly logStart: Lsn;
-  /** False for a release that removes log without regard to slots. */
+  /** False for a release that removes WAL without regard to slots. */
   readonly keepsForSlots: boolean;
 }
 
@@ -34,7 +40,7 @@ export function nodeLogs(links: Pick<StorageLinks, 'connected'>): Promise<NodeLo
 
 export interface OldLogOptions {
   readonly dataDir: string;
-  /** A folder on the same file system, for segments that are not whole yet. */
+  /** A directory on the same file system, for incomplete segments. */
   readonly scratchDir: string;
   readonly owner: FileOwner | null;
   readonly timeline: number;
@@ -51,14 +57,18 @@ export class OldLog {
 
   constructor(private readonly options: OldLogOptions) {}
 
-  /** Puts an absent segment into pg_wal. Throws LOG_GONE when storage has none such, NODE_NONE_READABLE. */
+  /**
+   * Fetches an absent segment into pg_wal. Throws LOG_GONE if storage does not have it, NODE_NONE_READABLE.
+   */
   fetch(name: string): Promise<void> {
     const running = this.fetching.get(name) ?? this.fetchNow(name).finally(() => this.fetching.delete(name));
     this.fetching.set(name, running);
     return running;
   }
 
-  /** Removes the local segments within [from, to) that a write quorum of storage nodes keeps for the slots. */
+  /**
+   * Removes the local segments within [from, to) that a write quorum of storage nodes keeps for the slots.
+   */
   async giveUp(from: Lsn, to: Lsn): Promise<void> {
     const { dataDir, links, segmentSize, writer } = this.options;
     const end = Math.min(to, writer.commitLsn);
@@ -100,7 +110,7 @@ export class OldLog {
     await fs.rm(path.join(this.options.dataDir, 'pg_wal', name), { force: true });
   }
 
-  /** Null for a name that is no segment of this timeline. */
+  /** Returns null if the name is not a segment of this timeline. */
   private beginOf(name: string): Lsn | null {
     const { segmentSize, timeline } = this.options;
     const segment = parseSegmentFileName(name, segmentSize);

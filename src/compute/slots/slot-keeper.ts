@@ -1,7 +1,8 @@
 /**
- * Keeps a primary's replication slots in the volume. The page-in library reports each save and drop of a slot
- * before it takes effect (library/wal/slots.c), gets log records from here, and writes them into PostgreSQL's log
- * itself: so they are in order with all that depends on them, and no session is needed.
+ * Stores a primary's replication slots in the volume. The page-in library reports every save and drop of a
+ * slot before it takes effect (library/wal/slots.c), gets WAL records from here, and writes them to
+ * PostgreSQL's WAL itself. So they are ordered with everything that depends on them, and no session is
+ * needed.
  */
 import { EventEmitter } from 'node:events';
 import { promises as fs } from 'node:fs';
@@ -30,7 +31,10 @@ import type { SlotsAtStart } from './slots-at-start.js';
 const MAPPINGS_DIR = 'pg_logical/mappings';
 /** LOGICAL_REWRITE_FORMAT: database, relation, the LSN at which the rewrite began, two transactions. */
 const MAPPING_NAME = /^map-[0-9a-f]+-[0-9a-f]+-([0-9A-F]+)_([0-9A-F]+)-[0-9a-f]+-[0-9a-f]+$/;
-/** Compressed. Every start fetches them; this is room for some ten million rewritten catalog rows. */
+/**
+ * The limit after compression, since every start fetches them. It allows some ten million rewritten catalog
+ * rows.
+ */
 const MAPPINGS_BYTES_MAX = 64 * 1024 * 1024;
 
 export interface SlotKeeperOptions {
@@ -42,9 +46,9 @@ export interface SlotKeeperOptions {
 
 export class SlotKeeper extends EventEmitter<{ changed: [] }> {
   private readonly byName: Map<string, StoredSlot>;
-  /** The slots as the log has them. */
+  /** The slots as the WAL has them. */
   private logged: readonly StoredSlot[];
-  /** Files by their paths, as the log has them. */
+  /** Files by their paths, as the WAL has them. */
   private mappings: ReadonlyMap<string, Buffer>;
   /** The positions that storage is to hold for wal_keep_size, and those that the WAL has. */
   private forSize: readonly number[];
@@ -75,7 +79,10 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
     await writeFiles(this.options.dataDir, [...files, ...filesOf(this.mappings)], owner, true);
   }
 
-  /** Notes a change, and returns the main data of the log records that store it. Throws SLOT_BAD, SLOT_MAPPINGS. */
+  /**
+   * Applies a change, and returns the main data of the WAL records that store it. Throws SLOT_BAD,
+   * SLOT_MAPPINGS.
+   */
   change(change: SlotChange): Promise<Buffer[]> {
     return this.inTurn(async () => {
       const { name, state, isShutdown } = change;
@@ -84,7 +91,7 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
       if (state) await this.save(name, state);
       else this.byName.delete(name);
       try {
-        return isShutdown ? [] : await this.news();
+        return isShutdown ? [] : await this.pendingRecords();
       } catch (err) {
         // PostgreSQL's own change fails with this.
         if (before) this.byName.set(name, before);
@@ -97,11 +104,12 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
   }
 
   /**
-   * Returns the records for all that the log lacks: mappings of a transaction that is about to commit, and the
-   * states of a shutdown checkpoint, during which PostgreSQL may write no log. Throws SLOT_MAPPINGS.
+   * Returns the records for everything that the WAL lacks: the mappings of a transaction that is about to
+   * commit, and the states saved by a shutdown checkpoint, during which PostgreSQL may write no WAL. Throws
+   * SLOT_MAPPINGS.
    */
   unlogged(): Promise<Buffer[]> {
-    return this.inTurn(() => this.news());
+    return this.inTurn(() => this.pendingRecords());
   }
 
   /** At a checkpoint. `content`: the end of the WAL, and wal_keep_size in bytes. */
@@ -111,7 +119,7 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
       Number(content.readBigUInt64LE(8)),
       this.options.segmentSize,
     );
-    return isShutdown || isDeepStrictEqual(this.forSize, this.loggedForSize) ? [] : this.news();
+    return isShutdown || isDeepStrictEqual(this.forSize, this.loggedForSize) ? [] : this.pendingRecords();
   }
 
   private async save(name: string, bytes: Buffer): Promise<void> {
@@ -127,8 +135,11 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
     this.byName.set(name, { ...state, snapshot });
   }
 
-  /** The log may end between two records, so mappings come before the states that need them, and go after. */
-  private async news(): Promise<Buffer[]> {
+  /**
+   * The WAL may end between two records, so mappings are added before the states that need them, and removed
+   * after.
+   */
+  private async pendingRecords(): Promise<Buffer[]> {
     const { volumeId, segmentSize } = this.options;
     const { slots, logged, forSize } = this;
     const both = await this.mappingsFrom(oldestRestart([...logged, ...slots]));
@@ -160,7 +171,8 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
   }
 
   private async mappingsRecord(mappings: ReadonlyMap<string, Buffer>): Promise<Buffer> {
-    // Not sealed: they are only places of rows, and a restored backup, which has another secret, inherits the file.
+    // Not sealed: they hold only row positions, and a restored backup, which has another secret, inherits the
+    // file.
     const packed = await zipFiles(filesOf(mappings));
     if (packed.length > MAPPINGS_BYTES_MAX)
       throw new DbError(
@@ -186,7 +198,9 @@ export class SlotKeeper extends EventEmitter<{ changed: [] }> {
   }
 }
 
-/** The main data of a record that stores a file of the volume. It names no database, so no slot decodes it. */
+/**
+ * The main data of a record that stores a file of the volume. It names no database, so no slot decodes it.
+ */
 export function fileRecord(secret: Buffer, name: string, content: Buffer): Buffer {
   return encodeLogicalMessage({
     prefix: FILE_MESSAGE_PREFIX,
@@ -198,7 +212,7 @@ function snapshotPath(at: Lsn): string {
   return `pg_logical/snapshots/${formatLsn(at).replace('/', '-')}.snap`;
 }
 
-/** NaN for a file that is no mapping. */
+/** Returns NaN if the file is not a mapping. */
 function rewriteLsn(name: string): number {
   const [, high, low] = MAPPING_NAME.exec(path.basename(name)) ?? [];
   return parseInt(high ?? '', 16) * 2 ** 32 + parseInt(low ?? '', 16);

@@ -1,4 +1,7 @@
-/** Asks PostgreSQL how its replication slots stand, for status and metrics, and frees the disk of the log that they hold. */
+/**
+ * Polls PostgreSQL for the state of its replication slots, for status and metrics, and removes the WAL that
+ * they hold from the local disk.
+ */
 import type { Logger } from 'pino';
 import { firstNeeded } from '../../engine/control/slots.js';
 import { errorMessage } from '../../engine/errors.js';
@@ -16,7 +19,7 @@ const WARN_SHARE = 0.75;
 
 const WAL_END = `case when pg_catalog.pg_is_in_recovery() then pg_catalog.pg_last_wal_replay_lsn()
   else pg_catalog.pg_current_wal_flush_lsn() end`;
-/** `spare`: PostgreSQL itself needs no log before it, and wal_keep_size keeps none. */
+/** `spare`: PostgreSQL itself needs no WAL before it, and wal_keep_size keeps none. */
 const QUERY = `select
     (select redo_lsn - '0/0' from pg_catalog.pg_control_checkpoint())
       - pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_keep_size')) as spare,
@@ -32,7 +35,7 @@ const QUERY = `select
       where s.slot_name <> '${SHIPPER_NAME}') one) as slots`;
 
 const LOSSES: Readonly<Record<string, string>> = {
-  wal_removed: 'its log is gone (max_slot_wal_keep_size, or a short disk)',
+  wal_removed: 'its WAL is gone (max_slot_wal_keep_size, or a nearly full disk)',
   idle_timeout: 'it was unused for idle_replication_slot_timeout',
   wal_level_insufficient: 'a primary ran without wal_level = logical',
 };
@@ -48,13 +51,13 @@ export interface SlotStatus {
   consumer: string;
   /** ISO 8601. A start of the primary counts as a use. */
   inactiveSince: string | null;
-  /** Log that the consumer has not confirmed. */
+  /** WAL that the consumer has not confirmed. */
   behindBytes: number;
-  /** Log that the storage nodes keep for the slot. */
+  /** WAL that the storage nodes keep for the slot. */
   heldBytes: number;
-  /** Log that may still be written before the slot is lost; null: no limit, or it is lost. */
+  /** WAL that may still be written before the slot is lost; null: no limit, or it is lost. */
   safeBytes: number | null;
-  /** Transactions since the oldest one whose dead rows the slot keeps from vacuum. */
+  /** The age, in transactions, of the oldest one whose dead rows the slot protects from VACUUM. */
   heldTransactions: number;
   /** PostgreSQL's invalidation_reason; null while the slot can be used. */
   lost: string | null;
@@ -63,12 +66,12 @@ export interface SlotStatus {
 export interface SlotWatchOptions {
   readonly sessions: Pick<VolumeSessions, 'run' | 'close'>;
   readonly log: Logger;
-  /** A primary's. The slots of a replica are in its data directory alone. */
+  /** Set on a primary. A replica's slots exist only in its data directory. */
   readonly stored?: {
     readonly keeper: SlotKeeper;
     readonly oldLog: OldLog;
     readonly segmentSize: number;
-    /** Settings that this start has raised for the slots, in words. */
+    /** Descriptions of the settings that this start has raised for the slots. */
     readonly raised: readonly string[];
   };
 }
@@ -95,7 +98,7 @@ export class SlotWatch {
     if (this.storedCount > 0) this.schedule(0);
   }
 
-  /** Has the slots checked soon, and from then on for as long as there are any. */
+  /** Schedules a check of the slots, which then repeats for as long as there are any. */
   changed(): void {
     if (!this.isChangeDue) this.schedule(AFTER_CHANGE_MS);
     this.isChangeDue = true;

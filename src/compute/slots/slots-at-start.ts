@@ -29,7 +29,7 @@ export interface SlotsAtStart {
   readonly isChanged: boolean;
 }
 
-/** Leaves out temporary slots, and marks those lost that cannot go on. Throws SLOT_BAD. */
+/** Omits temporary slots, and marks those that cannot continue as lost. Throws SLOT_BAD. */
 export async function slotsAtStart(
   { config, links }: Pick<RunContext, 'config' | 'links'>,
   { files }: DataDirFrame,
@@ -40,13 +40,13 @@ export async function slotsAtStart(
   const forSize = decodeKept(file(SLOTS_FILE), config.volumeId);
   if (stored.length === 0) return { slots: [], mappings: [], forSize, isChanged: false };
   const logs = await nodeLogs(links);
-  // A node that is away may still have the log.
+  // A node that is away may still have the WAL.
   const isAllKnown = logs.length >= links.endpoints.length;
   const slots = stored
     .filter(({ isPersistent }) => isPersistent)
     .map((slot) => {
       if (slot.restartLsn === INVALID_LSN) return slot;
-      // A release that knows no slots has run since, and its log cannot be decoded.
+      // A release without slot support has run since, and its WAL cannot be decoded.
       if (slot.isLogical && parameters.walLevel < WAL_LEVEL_LOGICAL) return lostSlot(slot, SlotLoss.walLevel);
       const isGone = isAllKnown && logs.every(({ logStart }) => logStart > firstNeeded(slot, segmentSize));
       return isGone ? lostSlot(slot, SlotLoss.logRemoved) : slot;
@@ -61,8 +61,8 @@ export async function slotsAtStart(
 }
 
 /**
- * Settings for the command line that keep the slots, with the reasons in words. A plain PostgreSQL refuses to start
- * instead; here that would also stop a failover. Throws COMPUTE_BAD_SETTINGS.
+ * Returns the command-line settings that preserve the slots, with the reasons. Plain PostgreSQL refuses to
+ * start instead, which here would also block a failover. Throws COMPUTE_BAD_SETTINGS.
  */
 export async function settingsForSlots(
   { install }: Pick<RunContext, 'install'>,
