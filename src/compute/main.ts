@@ -19,7 +19,6 @@ const EXIT_FAILED = 1;
 const EXIT_FENCED = 3;
 
 /** Runs until it is stopped, and returns the exit status. */
-/** Runs until it is stopped, and returns the exit status. */
 export async function run(args: readonly string[]): Promise<number> {
   process.umask(0o022); // PostgreSQL's account must read some of our files; no other account may write them
   cleanOwnEnvironment();
