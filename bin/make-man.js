@@ -1,8 +1,8 @@
 #!/usr/bin/env node
 /**
- * Writes the man pages in man/ from the commands' own definitions (the same that
- * --help prints). They are checked in, because the package ships them; a test
- * runs this with --check, which only compares and fails when one is out of date.
+ * Writes the man pages in man/ and docs/COMMANDS.md from the commands' own definitions, which --help prints
+ * too. They are checked in, because the package ships them. A test runs this with --check, which only
+ * compares, and fails when one is out of date.
  *
  *   node bin/make-man.js [--check]      (after npm run build)
  */
@@ -10,6 +10,8 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'nod
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Config } from '@oclif/core';
+import { commandsPage, flagSentences, valueName, visibleFlags } from './reference/commands.js';
+import { writePage } from './reference/markdown.js';
 
 const ROOT = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const DIR = path.join(ROOT, 'man');
@@ -43,23 +45,13 @@ function paragraphs(value) {
 }
 
 function flagTitle(flag) {
-  const value =
-    flag.type === 'option'
-      ? ` \\fI${text(flag.helpValue ?? ((flag.options ?? []).join('|') || 'VALUE'))}\\fR`
-      : '';
+  const value = valueName(flag) === null ? '' : ` \\fI${text(valueName(flag))}\\fR`;
   const long = `\\fB\\-\\-${flag.allowNo ? '[no\\-]' : ''}${text(flag.name)}\\fR`;
   return (flag.char ? `\\fB\\-${flag.char}\\fR, ${long}` : long) + value;
 }
 
 function flagText(flag) {
-  const parts = [flag.summary ?? flag.description ?? ''];
-  if (flag.options) parts.push(`One of: ${flag.options.join(', ')}.`);
-  if (flag.default !== undefined && flag.type === 'option') parts.push(`Default: ${String(flag.default)}.`);
-  if (flag.env) parts.push(`Environment: ${flag.env}.`);
-  const sentences = parts
-    .filter((part) => part !== '')
-    .map((part) => (/[.)]$/.test(part) ? part : `${part}.`));
-  return text(sentences.map((s) => s[0].toUpperCase() + s.slice(1)).join(' ')) || 'As in PostgreSQL.';
+  return text(flagSentences(flag));
 }
 
 function argName(arg) {
@@ -77,8 +69,7 @@ function page(name, title, sections) {
 function commandPage(command, seeAlso) {
   const words = command.id.replaceAll(':', ' ');
   const args = Object.values(command.args ?? {});
-  const flags = Object.values(command.flags ?? {}).filter((flag) => !flag.hidden);
-  flags.sort((a, b) => a.name.localeCompare(b.name));
+  const flags = visibleFlags(command);
   const options = [
     ...args.map((arg) => `.TP\n${argName(arg)}\n${flagText(arg)}`),
     ...flags.map((flag) => `.TP\n${flagTitle(flag)}\n${flagText(flag)}`),
@@ -139,6 +130,8 @@ for (const command of commands) {
     .map(({ id }) => `aurora-${id.replaceAll(':', '-')}`);
   pages.set(`aurora-${name}.1`, commandPage(command, ['aurora', ...others]));
 }
+
+writePage('docs/COMMANDS.md', 'bin/make-man.js', commandsPage(commands));
 
 mkdirSync(DIR, { recursive: true });
 const stale = [];
