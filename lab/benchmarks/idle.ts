@@ -81,7 +81,7 @@ async function addBranches({ root }: AuroraCluster): Promise<void> {
 /** Counts the branches that each node holds. */
 function branchesHeld({ root }: AuroraCluster): Promise<number[]> {
   return withNodes(root, 'benchmark', async (nodes) =>
-    (await nodes.look((client) => client.branches())).map(({ value }) => value?.length ?? 0),
+    (await nodes.askAllSettled((client) => client.branches())).map(({ value }) => value?.length ?? 0),
   );
 }
 

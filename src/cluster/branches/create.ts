@@ -97,7 +97,7 @@ async function makeFrom(home: string, parent: string, options: CreateBranchOptio
     try {
       const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
       const place = makeDirectory(home, volumeId, found, port);
-      const made = await nodes.look((client) =>
+      const made = await nodes.askAllSettled((client) =>
         client.makeBranch({ volumeId, at: lsn, configuration: found.configuration }, MAKE_MS),
       );
       const { port: taken } = await place;
@@ -107,7 +107,7 @@ async function makeFrom(home: string, parent: string, options: CreateBranchOptio
       if (made.length - missing.length < found.configuration.writeQuorum) throw missing[0]!.cause;
       for (const { id, problem } of missing)
         options.progress(`warning: storage node ${id} has no part of the branch yet: ${problem}`);
-      await nodes.look(async (client) => {
+      await nodes.askAllSettled(async (client) => {
         await client.releaseLease(lease, ASK_TIMEOUT_MS);
         // Without it the server opens the branch, a moment later.
         if (isAwaited) client.openBranch(volumeId, ASK_TIMEOUT_MS).catch(() => undefined);

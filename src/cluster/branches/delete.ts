@@ -159,7 +159,7 @@ export async function discardBranch(home: string, branch: Branch, nodes: NodeCli
   const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
   await stopComputes(root);
   const { writeQuorum } = nodes.members().volume;
-  const answers = await nodes.look((client) => client.dropBranch(branch.volumeId, DROP_MS));
+  const answers = await nodes.askAllSettled((client) => client.dropBranch(branch.volumeId, DROP_MS));
   const failed = answers.filter(({ problem }) => problem !== null);
   // The other nodes learn of it from these.
   if (answers.length - failed.length < writeQuorum) throw failed[0]!.cause;

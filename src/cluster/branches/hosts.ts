@@ -57,7 +57,7 @@ export async function followMain(root: string): Promise<void> {
   const follower = new MainFollower(volume.volumeId, 'agreed');
   await withNodes(root, { clientId: 'main branch', volumeId: firstId }, async (nodes) => {
     const asked = nodes.members().nodes.map(async ({ id }) => {
-      const [answer] = await nodes.look(
+      const [answer] = await nodes.askAllSettled(
         (client) => client.status(ASK_TIMEOUT_MS),
         (node) => node.id === id,
       );

@@ -68,7 +68,7 @@ async function showMain(home: string): Promise<ListedBranch> {
     parent: all.find(({ volumeId }) => volumeId === main.parentId)?.name ?? null,
   }));
   const answers = await withNodes(home, 'branch get', (nodes) =>
-    nodes.look((client) => client.status(ASK_TIMEOUT_MS)),
+    nodes.askAllSettled((client) => client.status(ASK_TIMEOUT_MS)),
   );
   const sizes = answers.flatMap(({ value }) =>
     value?.vacuum.disk ? value.vacuum.disk.logBytes + value.vacuum.disk.pagesBytes : [],
@@ -95,7 +95,7 @@ async function primaryOf(directory: string): Promise<Pick<ListedBranch, keyof ty
 
 async function sizesOf(home: string): Promise<Map<string, number>> {
   return withNodes(home, 'branch list', async (nodes) => {
-    const answers = await nodes.look((client) => client.branches(ASK_TIMEOUT_MS));
+    const answers = await nodes.askAllSettled((client) => client.branches(ASK_TIMEOUT_MS));
     const sizes = new Map<string, number>();
     const states: BranchStatus[] = answers.flatMap(({ value }) => value ?? []);
     for (const { volumeId, bytes } of states) sizes.set(volumeId, Math.max(bytes, sizes.get(volumeId) ?? 0));

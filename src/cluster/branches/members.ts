@@ -68,7 +68,7 @@ async function assertAllKnown(home: string, node: string): Promise<void> {
   );
   await withNodes(home, 'storage', async (nodes) => {
     // Nodes of older releases have none.
-    const answers = await nodes.look((client) => client.branches(ASK_TIMEOUT_MS));
+    const answers = await nodes.askAllSettled((client) => client.branches(ASK_TIMEOUT_MS));
     const others = new Set(
       answers
         .flatMap(({ value }) => value ?? [])

@@ -196,7 +196,7 @@ class Attempt {
   /** Sends all nodes the configuration in which they are asked, and gets their statuses. */
   private async statuses(): Promise<NodeStatus[]> {
     const { configuration, membership } = this.access.record;
-    const answers = await this.access.nodes.look(async (client) => {
+    const answers = await this.access.nodes.askAllSettled(async (client) => {
       await client.configure({ configuration, settled: membership.settled }, ASK_TIMEOUT_MS);
       return client.status(ASK_TIMEOUT_MS);
     });
@@ -208,7 +208,7 @@ class Attempt {
     able: readonly string[],
     question: (client: StorageClient) => Promise<RegisterState>,
   ): Promise<Map<string, RegisterState>> {
-    const answers = await this.access.nodes.look(question, ({ id }) => able.includes(id));
+    const answers = await this.access.nodes.askAllSettled(question, ({ id }) => able.includes(id));
     this.note(answers);
     const states = new Map(answers.flatMap(({ id, value }) => (value ? [[id, value] as const] : [])));
     for (const [id, { votes }] of states)

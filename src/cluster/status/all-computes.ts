@@ -127,7 +127,7 @@ export class Computes {
   }
 
   private async reported(): Promise<ReturnType<typeof mergeReports>> {
-    const answers = await this.nodes.look((client) => client.computes(ASK_TIMEOUT_MS));
+    const answers = await this.nodes.askAllSettled((client) => client.computes(ASK_TIMEOUT_MS));
     return mergeReports(
       answers.flatMap(({ id: nodeId, value: view }) =>
         view ? [{ nodeId, sinceMs: 0, heardForMs: 0, view }] : [],

@@ -56,5 +56,7 @@ export async function followMembers(
   nodes: NodeClients,
 ): Promise<void> {
   const record = manifest.cluster.volume(nodes.members().volume.volumeId);
-  while (takeOverMembers(layout, record, await nodes.look((client) => client.status(ASK_TIMEOUT_MS))));
+  while (
+    takeOverMembers(layout, record, await nodes.askAllSettled((client) => client.status(ASK_TIMEOUT_MS)))
+  );
 }

@@ -76,7 +76,7 @@ export class NodeClients {
    * INSPECT_NO_NODE, or the client's own fault (`usage`), such as NET_AUTH.
    */
   async ask<T>(question: (client: StorageClient) => Promise<T>): Promise<NodeAnswer<T>[]> {
-    const answers = await this.look(question);
+    const answers = await this.askAllSettled(question);
     if (answers.some(({ value }) => value !== null)) return answers;
     const [first] = answers;
     if (isDbError(first?.cause) && first.cause.reaction === 'usage') throw first.cause;
@@ -95,7 +95,7 @@ export class NodeClients {
   }
 
   /** As ask(), but does not throw when no node answers, so that a live view can continue. */
-  look<T>(
+  askAllSettled<T>(
     question: (client: StorageClient) => Promise<T>,
     isWanted: (node: StorageNodeInfo) => boolean = () => true,
   ): Promise<NodeAnswer<T>[]> {

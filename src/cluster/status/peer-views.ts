@@ -17,12 +17,12 @@ interface NodeReport {
 /** Adds the view of one node that did answer to the problem of each unreachable node. */
 export async function addPeerViews(
   reports: readonly NodeReport[],
-  nodes: Pick<NodeClients, 'look'>,
+  nodes: Pick<NodeClients, 'askAllSettled'>,
 ): Promise<void> {
   const unreachable = reports.filter(({ state }) => state === 'unreachable');
   const viewer = reports.find(({ voter }) => voter !== null);
   if (unreachable.length === 0 || !viewer) return;
-  const [answer] = await nodes.look(
+  const [answer] = await nodes.askAllSettled(
     (client) => client.gossipView(ASK_TIMEOUT_MS),
     ({ id }) => id === viewer.id,
   );

@@ -298,7 +298,7 @@ type AskedNode = NodeAnswer<NodeStatus & Pick<StorageNodeReport, 'clockAheadMs'>
 
 /** Asks the nodes that run on this host, and all nodes on other hosts. */
 async function askNodes(layout: ClusterLayout, nodes: NodeClients): Promise<Map<string, AskedNode>> {
-  const answers = await nodes.look(
+  const answers = await nodes.askAllSettled(
     (client) => withClock(() => client.status(ASK_TIMEOUT_MS)),
     ({ id, dir }) => dir === '' || storagePid(layout, id) !== null,
   );

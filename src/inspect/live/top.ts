@@ -146,7 +146,7 @@ export class TopTool {
 
   private async lookAt(volume: VolumeInfo, computes: Computes, all: readonly Asked[]): Promise<TopReport> {
     const [nodes, sampled] = await Promise.all([
-      this.nodes.look((client) => client.status(ASK_TIMEOUT_MS)),
+      this.nodes.askAllSettled((client) => client.status(ASK_TIMEOUT_MS)),
       Promise.all(all.map((compute) => this.askCompute(volume, computes, compute))),
     ]);
     const sample: Sample = { atMs: performance.now(), nodes, computes: sampled };

@@ -126,7 +126,7 @@ async function makeDirectory(
 /** A token is for one host: the nodes that were not asked forget it, too. */
 async function withdraw(root: string, id: string): Promise<void> {
   await withNodes(root, 'join', async (nodes) => {
-    await nodes.look((client) =>
+    await nodes.askAllSettled((client) =>
       client.offerInvitation({ id, ttlMs: 0, sealed: Buffer.alloc(0) }, ASK_TIMEOUT_MS),
     );
   });

@@ -435,7 +435,7 @@ class Change {
   }
 
   private async ask(before?: (client: StorageClient) => Promise<unknown>): Promise<Map<string, NodeStatus>> {
-    const answers = await this.nodes.look(async (client) => {
+    const answers = await this.nodes.askAllSettled(async (client) => {
       await before?.(client);
       return client.status(ASK_TIMEOUT_MS);
     });
