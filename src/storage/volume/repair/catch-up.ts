@@ -247,7 +247,7 @@ export interface RegistrationParts {
 
 /**
  * Registers the new disk generation of a node that lost its memory with the voters, until enough of them know
- * it (engine/quorum/lives.ts). It is a step on the way to voting again.
+ * it (engine/quorum/disk-generations.ts). It is a step on the way to voting again.
  */
 export class Registration {
   private running = false;
