@@ -305,7 +305,7 @@ export class ComputeDaemon {
       case 'serve-primary':
         return this.servePrimary(this.primary!);
       case 'save-prefetch-list':
-        await this.primary!.parts.source.enough();
+        await this.primary!.parts.source.savePrefetchList();
         return DONE;
       case 'check-main':
         await this.follow();

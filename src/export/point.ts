@@ -2,7 +2,7 @@
  * The start point of an exported PostgreSQL: a synthesized clean shutdown, or a checkpoint to replay from.
  */
 import { makeStartPoint, endsWithStatistics } from '../compute/primary/start-point.js';
-import { roomForAll, roomSettings } from '../compute/postgres/standby-limits.js';
+import { highestLimits, limitSettings } from '../compute/postgres/standby-limits.js';
 import { redoRecordEnd } from '../compute/replica/start-point.js';
 import type { FrameInput } from '../compute/run/data-dir.js';
 import { buildControlFile, DbState, withChecksums, type ControlState } from '../engine/control/index.js';
@@ -91,7 +91,7 @@ export async function recoveringPoint(
     dbState: DbState.shutdownedInRecovery,
     minRecoveryPoint: at,
   });
-  const settings = Object.entries(roomSettings(roomForAll(state.parameters, then.parameters)));
+  const settings = Object.entries(limitSettings(highestLimits(state.parameters, then.parameters)));
   return {
     lsn: at,
     state,

@@ -76,7 +76,7 @@ export interface PageinEnvironment {
   /** See disk-cache.ts. Without it no block is evicted. */
   sweeps?: string;
   /** The socket of the compute's activator, if it ever gets one (sleep/activator.ts). */
-  door?: string;
+  activatorSocket?: string;
   /** The role of the daemon's sessions. */
   superuser?: string;
   /** Timeout of one fetch. */
@@ -262,7 +262,7 @@ export function pageinEnvironment(settings: PageinEnvironment): Record<string, s
     AURORA_PAGEIN_TIMEOUT_MS: String(settings.timeoutMs),
     ...(settings.walGate === undefined ? {} : { AURORA_PAGEIN_WALGATE: settings.walGate }),
     ...(settings.sweeps === undefined ? {} : { AURORA_PAGEIN_SWEEPS: settings.sweeps }),
-    ...(settings.door === undefined ? {} : { AURORA_PAGEIN_DOOR: settings.door }),
+    ...(settings.activatorSocket === undefined ? {} : { AURORA_PAGEIN_DOOR: settings.activatorSocket }),
     ...(settings.superuser === undefined ? {} : { AURORA_PAGEIN_SUPERUSER: settings.superuser }),
     AURORA_PDEATHSIG: '1',
     AURORA_PARENT_PID: String(process.pid),

@@ -45,7 +45,7 @@ export class PrimarySource extends VolumeSource {
       noteMs: RECORD_MS,
       ...(!isWoken && { isNoted: isCatalog, keepsLonger: true }),
     });
-    this.timer = setTimeout(() => void this.enough(), RECORD_MS).unref();
+    this.timer = setTimeout(() => void this.savePrefetchList(), RECORD_MS).unref();
   }
 
   get firstFiles(): string[] {
@@ -62,14 +62,14 @@ export class PrimarySource extends VolumeSource {
 
   /** From now on changed blocks may be evicted, so prefetched blocks may be stale. */
   override moveTo(lsn: Lsn): void {
-    void this.enough();
+    void this.savePrefetchList();
     super.moveTo(lsn);
     for (const [database, from] of this.copies)
       if (from !== null && from <= lsn) this.copies.delete(database);
   }
 
   copied(database: number, from: Lsn | null): boolean {
-    void this.enough();
+    void this.savePrefetchList();
     this.copies.set(database, from);
     return true;
   }
@@ -89,7 +89,7 @@ export class PrimarySource extends VolumeSource {
   }
 
   /** Stops prefetching, and saves the list of first reads once. Never rejects. */
-  enough(): Promise<void> {
+  savePrefetchList(): Promise<void> {
     this.close();
     return (this.noting ??= this.first
       .end()

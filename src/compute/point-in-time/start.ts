@@ -27,7 +27,7 @@ import type { PageAgent, PageSource } from '../pagein/page-agent.js';
 import { VolumeSource } from '../pagein/volume-source.js';
 import type { PostgresProcess } from '../postgres/process.js';
 import { postgresSettings, standbySettings, writeManagedFiles } from '../postgres/settings.js';
-import { roomWith, type Room } from '../postgres/standby-limits.js';
+import { limitsWith, type Limits } from '../postgres/standby-limits.js';
 import { writeBareLog } from '../primary/write-on.js';
 import { makeStartPoint, type StartPoint } from '../primary/start-point.js';
 import type { RunContext } from '../run/context.js';
@@ -113,7 +113,7 @@ export async function startPointInTime(
     const prepared = contents.frame.twoPhase.length;
     const settings = past.scratch
       ? scratchSettings(config, dirs, prepared && Math.max(prepared, state.parameters.maxPreparedXacts))
-      : readOnlySettings(config, dirs, roomWith(state.parameters, config.settings));
+      : readOnlySettings(config, dirs, limitsWith(state.parameters, config.settings));
     const cache = await makeDiskCache(context, dirs, source, onFailure);
     const agent = await startAgent(context, dirs, { source: cache ?? source, directories }, onFailure);
     directories.makeAhead(source.firstFiles);
@@ -251,7 +251,7 @@ function forBoth({ past, host }: ComputeConfig): Record<string, string> {
  * The settings of a hot standby without a primary. It accepts readers at once and can write nothing, not even
  * a transaction id.
  */
-function readOnlySettings(config: ComputeConfig, dirs: ComputeDirs, room: Room): Record<string, string> {
+function readOnlySettings(config: ComputeConfig, dirs: ComputeDirs, room: Limits): Record<string, string> {
   return {
     ...standbySettings(config, dirs, { socketDir: config.socketDir, port: config.port }, room),
     ...forBoth(config),

@@ -7,7 +7,7 @@ import type { ComputeDirs, RunDirs } from '../dirs.js';
 import type { ComputeConfig } from '../config.js';
 import type { PgInstall } from './install.js';
 import { refusal, refusedSetting } from './refused-settings.js';
-import { roomSettings, type Room } from './standby-limits.js';
+import { limitSettings, type Limits } from './standby-limits.js';
 
 /** Name under which the shipper is PostgreSQL's synchronous standby, and of its slot. */
 export const SHIPPER_NAME = 'aurora';
@@ -87,7 +87,7 @@ export function standbySettings(
   config: ComputeConfig,
   dirs: ComputeDirs,
   relay: { socketDir: string; port: number },
-  room: Room,
+  room: Limits,
 ): Record<string, string> {
   const quoted = (text: string): string => `'${text.replaceAll('\\', '\\\\').replaceAll("'", "\\'")}'`;
   const conninfo = {
@@ -107,7 +107,7 @@ export function standbySettings(
     allow_in_place_tablespaces: 'on',
     ...settings,
     ...fixed,
-    ...roomSettings(room),
+    ...limitSettings(room),
     primary_conninfo: Object.entries(conninfo)
       .map(([name, value]) => `${name}=${quoted(value)}`)
       .join(' '),

@@ -21,28 +21,28 @@ const SETTINGS = {
 type Name = keyof typeof SETTINGS;
 const NAMES = Object.keys(SETTINGS) as Name[];
 
-export type Room = Readonly<Record<Name, number>>;
+export type Limits = Readonly<Record<Name, number>>;
 
 /** The highest value of each setting. */
-export function roomForAll(first: Room, ...others: Room[]): Room {
+export function highestLimits(first: Limits, ...others: Limits[]): Limits {
   return Object.fromEntries(
     NAMES.map((name) => [name, Math.max(first[name], ...others.map((limits) => limits[name]))]),
   ) as Record<Name, number>;
 }
 
 /** Returns the settings in which `limits` is lower than `needed`. */
-export function lacking(limits: Room, needed: Room): string[] {
+export function lacking(limits: Limits, needed: Limits): string[] {
   return NAMES.filter((name) => limits[name] < needed[name]).map((name) => SETTINGS[name]);
 }
 
 /** Returns the limits of a replica whose own settings may ask for more. */
-export function roomWith(limits: Room, own: Readonly<Record<string, string>>): Room {
+export function limitsWith(limits: Limits, own: Readonly<Record<string, string>>): Limits {
   const given = (name: Name): number => Number(own[SETTINGS[name]]) || 0;
-  return roomForAll(limits, Object.fromEntries(NAMES.map((name) => [name, given(name)])) as Room);
+  return highestLimits(limits, Object.fromEntries(NAMES.map((name) => [name, given(name)])) as Limits);
 }
 
 /** Returns the limits as PostgreSQL settings. */
-export function roomSettings(limits: Room): Record<string, string> {
+export function limitSettings(limits: Limits): Record<string, string> {
   return Object.fromEntries(NAMES.map((name) => [SETTINGS[name], String(limits[name])]));
 }
 
@@ -64,13 +64,13 @@ export function readControlFile(dataDir: string): ControlFile | null {
  * so every time, so the next run must know it from the start.
  */
 export class StandbyLimits {
-  private known: Room | null = null;
+  private known: Limits | null = null;
 
-  need(limits: Room): void {
-    this.known = roomForAll(limits, ...(this.known ? [this.known] : []));
+  need(limits: Limits): void {
+    this.known = highestLimits(limits, ...(this.known ? [this.known] : []));
   }
 
-  with(limits: Room): Room {
-    return roomForAll(limits, ...(this.known ? [this.known] : []));
+  with(limits: Limits): Limits {
+    return highestLimits(limits, ...(this.known ? [this.known] : []));
   }
 }

@@ -39,7 +39,7 @@ export class PrimaryDuties {
       xmin: oldest(replicas, (c) => c.xmin),
       catalogXmin: oldest(replicas, (c) => c.catalogXmin),
     });
-    if (replicas.length > 0) this.run.parts.writer.news.withinMs = COMMIT_NOTIFY_REPLICAS_MS;
+    if (replicas.length > 0) this.run.parts.writer.commitNotifier.withinMs = COMMIT_NOTIFY_REPLICAS_MS;
     const asking = replicas.find((c) => c.checkpointAfter !== 0);
     if (asking && !this.busy && performance.now() >= this.nextCheckpointMs) void this.checkpoint(asking.name);
   };

@@ -9,7 +9,7 @@ import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import { LeaseKeeper } from '../nodes/lease.js';
 import type { ReadRouter } from '../nodes/read-router.js';
-import { roomForAll, type Room } from '../postgres/standby-limits.js';
+import { highestLimits, type Limits } from '../postgres/standby-limits.js';
 import type { StorageLinks } from '../nodes/links.js';
 import { enoughAnswers, untilStopped } from '../../net/time/waiting.js';
 
@@ -47,7 +47,7 @@ export interface ReplicaPoint {
   readonly checkpointLsn: Lsn;
   readonly controlFile: Buffer;
   /** The limits that PostgreSQL needs to replay all the WAL that storage has reported so far. */
-  readonly room: Room;
+  readonly room: Limits;
 }
 
 export interface ReplicaPointParts {
@@ -101,7 +101,7 @@ interface CheckpointAt {
   online: boolean;
   redo: Lsn;
   /** The limits that PostgreSQL needs as of the newest applied WAL. */
-  room: Room;
+  room: Limits;
   found: NonNullable<ControlState['lastCheckpoint']>['checkpoint'];
 }
 
@@ -163,7 +163,7 @@ async function tryPoint(
       dbState: DbState.shutdownedInRecovery,
       minRecoveryPoint: at,
     });
-    const room = roomForAll(state.parameters, checkpoint.room);
+    const room = highestLimits(state.parameters, checkpoint.room);
     return { point: { state, lsn: at, checkpointLsn: checkpoint.lsn, controlFile, room }, lease };
   } catch (err) {
     lease.close();

@@ -15,7 +15,7 @@ import { standbySettings, writeManagedFiles } from '../postgres/settings.js';
 import { newestFiles, noteSettingsFiles } from './settings-files.js';
 import { findReplicaPoint, type ReplicaPoint } from './start-point.js';
 import { ReplicationServer } from '../replication/server.js';
-import { readControlFile, roomWith, type Room } from '../postgres/standby-limits.js';
+import { readControlFile, limitsWith, type Limits } from '../postgres/standby-limits.js';
 import { adoptDirectories, directoriesOfStart, onDisk, undoing } from '../run/start-steps.js';
 import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
@@ -34,7 +34,7 @@ export interface ReplicaParts {
   lease: LeaseKeeper;
   point: ReplicaPoint;
   /** The limits that PostgreSQL was started with. */
-  room: Room;
+  room: Limits;
   /** PostgreSQL's command line. */
   settings: Readonly<Record<string, string>>;
   relay: LogRelay;
@@ -77,7 +77,7 @@ export async function startReplica(
     );
     onFailure(() => lease.close());
     const { systemIdentifier, segmentSize, checkpoint } = point.state;
-    const room = roomWith(context.standbyLimits.with(point.room), config.settings);
+    const room = limitsWith(context.standbyLimits.with(point.room), config.settings);
     const socketDir = relaySocketDir(config.socketDir);
     const settings = standbySettings(config, dirs, { socketDir, port: config.port }, room);
     const directories = await makeStandbyDir(context, dirs, point, lease, stop);

@@ -34,7 +34,7 @@ export async function startPostgres(
     superuser: config.superuser,
     ...(walGate === undefined ? {} : { walGate }),
     ...(cache === null ? {} : { sweeps: cache.sweeps }),
-    ...(config.past ? {} : { door: activatorSocketPath(config.socketDir, config.name) }),
+    ...(config.past ? {} : { activatorSocket: activatorSocketPath(config.socketDir, config.name) }),
   });
   const logFile = config.postgresLog ?? dirs.postgresLog;
   const settings = { ...insteadOfRefused(await settingValues(dirs.data), context.log), ...wanted };

@@ -63,7 +63,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   private readonly history: HistoryReader;
   private readonly stopHeartbeat: () => void;
   /** Sends a new commit LSN when no append carries it in time. */
-  readonly news = new CommitNotifier(() => this.sendCommitLsn());
+  readonly commitNotifier = new CommitNotifier(() => this.sendCommitLsn());
   /** End of the last round that was sent to the connected nodes. */
   private roundEnd: Lsn;
   private lastFrame: (Append & { isForChannel: boolean; frame: Buffer }) | null = null;
@@ -231,7 +231,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     if (end === this.roundEnd || this.closed) return;
     this.roundEnd = end;
     const nowMs = performance.now();
-    this.sendToAll(nowMs, this.channels.beginRound(nowMs, this.news.withinMs));
+    this.sendToAll(nowMs, this.channels.beginRound(nowMs, this.commitNotifier.withinMs));
   }
 
   /** The quorum comes first, because each write to a socket takes time. */
@@ -243,7 +243,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
       if (!link.isSpare) allSent = this.sendNew(link, nowMs) && allSent;
     for (const link of this.nodeLinks.values())
       if (link.isSpare) allSent = withSpares && this.sendNew(link, nowMs) && allSent;
-    if (allSent) this.news.told();
+    if (allSent) this.commitNotifier.told();
   }
 
   /** Returns whether an append was sent, and with it the current commit LSN. */
@@ -318,7 +318,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     this.detach.clear();
     this.emit('closed');
     this.stopHeartbeat();
-    this.news.close();
+    this.commitNotifier.close();
     this.links.off('up', this.nodeUp);
     this.links.off('down', this.nodeDown);
   }
@@ -455,14 +455,14 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
       this.emit('commit', this.core.commitLsn);
       if (this.core.commitLsn - this.trimmedAt >= TRIM_BYTES) this.trim();
       this.latency.durable(this.core.commitLsn);
-      this.news.moved();
+      this.commitNotifier.moved();
     }
   }
 
   /** Sends empty appends, which carry the commit LSN and whose answers show that the node is alive. */
   private sendCommitLsn(): void {
     this.announceSettled();
-    this.news.told();
+    this.commitNotifier.told();
     this.channels.check(performance.now());
     for (const { client, channel } of this.nodeLinks.values()) {
       const progress = this.core.progress(client.nodeId);
