@@ -51,7 +51,7 @@ export default class BranchCreate extends ClusterCommand {
       expiresAt: flags.expires,
       port: flags.port,
       suspendAfterMs: flags['suspend-after']?.ms ?? undefined,
-      start: flags.compute || flags.psql,
+      start: flags.compute || flags.psql === true,
       timeoutMs: flags.timeout * 1000,
       warn: this.printWarning,
       onDirectory: (root) => this.hintAt(root),
