@@ -1,4 +1,7 @@
-/** docs/STATE.md against the product: each operation once, in an order that the seed chooses. `npm run soak:states` runs for an hour. */
+/**
+ * docs/STATE.md against the product: some operations once each, in an order that the seed chooses. THOROUGH runs all of
+ * them, and `npm run soak:states` continues for an hour.
+ */
 import assert from 'node:assert/strict';
 import { Random } from '../chaos/random.js';
 import { THOROUGH } from '../helpers/thorough.js';
@@ -9,6 +12,9 @@ import { StateTable, WORDS } from './table.js';
 import { Walk } from './walk.js';
 
 const SEED = Number(process.env['SEED'] ?? 1);
+/** One restart, rewind or copy of each kind. */
+const FEW = ['promote', 'reboot', 'restore --to', 'branch reset', 'branch create'];
+const TRIED = THOROUGH ? Object.keys(OPERATIONS) : FEW;
 
 describe('the table of states and operations', () => {
   it('has the rows, columns and words that the test knows, and no others', () => {
@@ -22,10 +28,10 @@ describe('the table of states and operations', () => {
   it('holds after each of a random sequence of operations', async function () {
     this.timeout(900_000);
     const site = await Site.place();
-    const walk = new Walk(site, new Random(SEED));
+    const walk = new Walk(site, new Random(SEED), TRIED);
     try {
       await walk.begin(THOROUGH ? 3 : 1);
-      while (walk.steps.length < Object.keys(OPERATIONS).length) await walk.step();
+      while (walk.steps.length < TRIED.length) await walk.step();
     } catch (cause) {
       console.error(await site.logs());
       throw new Error(`SEED=${SEED} fails at the last of these steps: ${walk.steps.join('; ')}`, { cause });
