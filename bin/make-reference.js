@@ -48,9 +48,9 @@ const ENVIRONMENT = [
       'AURORA_DOOR_METRICS_PORT',
       'AURORA_WOKEN',
     ],
-    'Set by a compute that sleeps, for its door and for the daemons that this starts.',
+    'Set by a compute that sleeps, for its activator and for the daemons that the activator starts.',
   ],
-  [['AURORA_LOG_FILE'], 'Set by the commands: the log that such a daemon opens anew after a rotation.'],
+  [['AURORA_LOG_FILE'], 'Set by the commands: the log that such a daemon opens again after a rotation.'],
   [
     [
       'AURORA_PAGEIN_DATA',

@@ -69,7 +69,7 @@ const JOBS = availableParallelism() + 1;
 /**
  * Node.js's options of the workers, in place of those in .mocharc.json:
  * they run what `npm run typecheck` compiled, which spares them tsx's wrapper around each
- * function, and have room for what tests make by the million and drop at once, buffers too.
+ * function, and have enough memory for what tests make by the million and drop at once, buffers too.
  */
 const WORKERS = [
   'import=./bin/compiled-tests.js',
@@ -211,7 +211,7 @@ if (chosen.length > 0) {
   rmSync(TIMES, { force: true });
   // Not a directory of the run's own: in a longer path the sockets of branches would not fit.
   const memory = usesMemory() ? MEMORY : undefined;
-  console.log(`== temporary folders in ${memory ?? tmpdir()}`);
+  console.log(`== temporary directories in ${memory ?? tmpdir()}`);
   const hooks = ['--require', './bin/test-workers.js', '--require', './bin/test-directories.js'];
   const tests = step(
     'tests',

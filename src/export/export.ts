@@ -112,16 +112,19 @@ async function fill(
     writer.mkdir(directoryOf);
   const { secret } = source;
   await writeBundles(dir, { files: manifest.files, secret, install, isClean: point.keepStatistics, warn });
-  const room = {
-    ...point.room,
-    max_prepared_transactions: Math.max(manifest.twoPhase.length, point.room.max_prepared_transactions ?? 0),
+  const limits = {
+    ...point.limits,
+    max_prepared_transactions: Math.max(
+      manifest.twoPhase.length,
+      point.limits.max_prepared_transactions ?? 0,
+    ),
   };
   // Without it PostgreSQL treats them as damaged during recovery.
   const inPlace = manifest.tablespaces.length === 0 ? '' : 'allow_in_place_tablespaces = on\n';
   const noWorkers = mayEnable ? 'max_logical_replication_workers = 0\n' : '';
   await fs.appendFile(
     path.join(dir, ALTERED_FILE),
-    inPlace + noWorkers + (await settingsForLimits(install, dir, room)),
+    inPlace + noWorkers + (await settingsForLimits(install, dir, limits)),
   );
   await sync(dir, true);
 

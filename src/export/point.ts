@@ -20,7 +20,7 @@ export interface ExportPoint extends Omit<FrameInput, 'manifest'> {
   readonly lsn: Lsn;
   readonly controlFile: Buffer;
   /** Minimum values of settings. */
-  readonly room: Readonly<Record<string, number>>;
+  readonly limits: Readonly<Record<string, number>>;
   /** See Exported. */
   readonly replayFrom: string | null;
   /** The moment that was asked for, if replay has to reach it. */
@@ -56,7 +56,7 @@ export async function stoppedPoint(
     controlFile,
     walSegments,
     keepStatistics,
-    room: {},
+    limits: {},
     replayFrom: null,
     wanted: null,
   };
@@ -98,7 +98,7 @@ export async function recoveringPoint(
     controlFile,
     walSegments: [],
     keepStatistics: false,
-    room: Object.fromEntries(settings.map(([name, value]) => [name, Number(value)])),
+    limits: Object.fromEntries(settings.map(([name, value]) => [name, Number(value)])),
     replayFrom: segmentAt(state, redo),
     wanted,
   };

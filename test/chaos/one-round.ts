@@ -127,7 +127,7 @@ async function hit(context: FaultContext, load: Workload, fault: Fault, group: s
       if (worksDuring(group, fault)) await Promise.all([fault.hold(context, group), load.progress(50)]);
       else await fault.hold(context, group);
     },
-    async mend() {
+    async repair() {
       for (const party of group) await fault.end(context, party);
     },
   });
@@ -141,15 +141,15 @@ export async function watched(
   load: Workload,
   parties: string[],
   { endsSessions, namedBy }: Pick<Fault, 'endsSessions' | 'namedBy'>,
-  { harm, mend }: { harm(): Promise<void>; mend(): Promise<void> },
+  { harm, repair }: { harm(): Promise<void>; repair(): Promise<void> },
 ): Promise<Hit> {
   const watch = new Watch(cluster, parties, namedBy);
   const over = endsSessions && parties.includes(PRIMARY) ? load.outage() : null;
   try {
     await harm();
-    tell('mended');
+    tell('repaired');
     const ended = performance.now();
-    await mend();
+    await repair();
     await healed(cluster, HEAL_MS);
     const healMs = performance.now() - ended;
     tell(`healed after ${Math.round(healMs)} ms`);

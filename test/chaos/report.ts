@@ -15,7 +15,7 @@ export const MATRIX_LEGEND = `How to read the table:
 
 - **Time to detect** runs from the fault to its first report in \`aurora status\`, in a node's gossip or in the
   compute's status. The source of the report is in brackets.
-- **Time to heal** runs from the end of the fault (process restarted, link mended, disk emptied) until every
+- **Time to heal** runs from the end of the fault (process restarted, link restored, disk emptied) until every
   node votes, has applied all commits and reports no problem.
 - "Two nodes in turn" and "all at once" show the slowest.
 - "Not named" need not be a fault of the product. A clock jump and a slow or half-cut network are tolerated

@@ -57,7 +57,7 @@ function network(
             cluster.net.hasBitten(before),
           ]);
         },
-        mend: () => Promise.resolve(cluster.net.heal()),
+        repair: () => Promise.resolve(cluster.net.heal()),
       });
     },
   });
@@ -110,7 +110,7 @@ export const COMBINED: readonly Combined[] = [
           }
           await cluster.net.hasBitten(before + 15);
         },
-        mend: () => Promise.resolve(context.cluster.net.heal()),
+        repair: () => Promise.resolve(context.cluster.net.heal()),
       }),
   }),
 
@@ -143,7 +143,7 @@ export const COMBINED: readonly Combined[] = [
             await kill(context, victim);
             await starting;
           },
-          mend: () => cluster.startNode(victim),
+          repair: () => cluster.startNode(victim),
         },
       );
     },
@@ -170,7 +170,7 @@ export const COMBINED: readonly Combined[] = [
           tell(`kill -9: ${lost}`);
           await kill(context, lost);
         },
-        async mend() {
+        async repair() {
           await cluster.startNode(lost);
           await cluster.startNode(source);
         },
@@ -197,7 +197,7 @@ export const COMBINED: readonly Combined[] = [
             await client.query('select pg_switch_wal()');
             await load.progress(50);
           },
-          mend: () => cluster.startNode(victim),
+          repair: () => cluster.startNode(victim),
         });
       } finally {
         await client.end();
@@ -225,7 +225,7 @@ export const COMBINED: readonly Combined[] = [
           tell(`on a full disk ${started}`);
           await load.progress(50);
         },
-        async mend() {
+        async repair() {
           cluster.faultsOf(victim).setRoom(null);
           if (cluster.base.storagePid(victim) === null) await cluster.startNode(victim);
         },

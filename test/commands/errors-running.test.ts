@@ -118,7 +118,7 @@ describe('commands on a running cluster, given invalid input or interrupted,', f
       computes.map(({ name, state }) => [name, state]),
       [['primary', 'running']],
     );
-    assert.deepEqual(readdirSync(dir), [], 'folder of the node that could not start');
+    assert.deepEqual(readdirSync(dir), [], 'directory of the node that could not start');
   });
 
   it('remove a replica whose start is interrupted by ^C', async () => {

@@ -106,7 +106,7 @@ describe('invalid input to a command', function () {
       status: 1,
       says: /directory ".*link": it is a symbolic link to "\/nonexistent\/disk", which is .* does not exist/,
     }),
-    'initdb where no folder can be': () => ({
+    'initdb where no directory can be': () => ({
       args: ['initdb', '-D', '/proc/x/y'],
       status: 1,
       says: /could not create directory "\/proc\/x\/y": No such file or directory/,
@@ -183,7 +183,7 @@ describe('invalid input to a command', function () {
       status: 1,
       says: /could not open ".*none": No such file or directory/,
     }),
-    'inspect wal of a folder without WAL': () => ({
+    'inspect wal of a directory without WAL': () => ({
       args: ['inspect', 'wal', at('no-wal')],
       status: 1,
       says: /no WAL segment files in/,
@@ -290,7 +290,7 @@ describe('invalid input to a command', function () {
       status: 1,
       says: /"work_mem" is not NAME=VALUE/,
     }),
-    'import of a folder that is no data directory': () => ({
+    'import of a directory that is no data directory': () => ({
       args: ['import', at('full'), '-D', fresh()],
       status: 1,
       says: /full is not a PostgreSQL data directory/,
@@ -343,7 +343,7 @@ describe('invalid input to a command', function () {
       status: 1,
       says: /--failover-priority.*less than or equal to 100/,
     }),
-    'cert issue without a folder': () => ({
+    'cert issue without a directory': () => ({
       args: ['cert', 'issue', 'node:4'],
       status: 1,
       says: /Missing required flag output/,
@@ -364,7 +364,7 @@ describe('invalid input to a command', function () {
       says: /invalid address "zz"/,
       hint: /HOST:PORT/,
     }),
-    'a node alone in a folder with other files': () => ({
+    'a node alone in a directory with other files': () => ({
       args: loneNode({ '-D': at('full') }),
       status: 1,
       says: /full" exists but is not empty/,

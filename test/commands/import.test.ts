@@ -176,7 +176,7 @@ describe('aurora import', function () {
       'boss',
       'insert into item (name) values (1) returning id; select count(*) from scratch',
     );
-    assert.equal(written, '5001\n0\n', 'it goes on where it was; an unlogged table begins empty');
+    assert.equal(written, '5001\n0\n', 'it continues where it was; an unlogged table begins empty');
     assert.equal(
       await psql(
         status.socketDir,

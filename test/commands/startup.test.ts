@@ -223,9 +223,9 @@ describe("V8's compiled code of the bundle", function () {
     const [whole] = await kept();
     await fs.truncate(path.join(cli, whole!.name), Math.floor(whole!.size / 2));
     await version();
-    const [mended] = await kept();
-    assert.notEqual(mended!.ino, whole!.ino);
-    assert.ok(mended!.size > whole!.size / 2);
+    const [repaired] = await kept();
+    assert.notEqual(repaired!.ino, whole!.ino);
+    assert.ok(repaired!.size > whole!.size / 2);
   });
 
   it('is regenerated when a block in its middle is lost, as by a power failure', async () => {

@@ -155,7 +155,7 @@ describe('a record that cannot be replayed', function () {
       assert.match(message, new RegExp(`^cannot replay the record at ${at}: .*resource manager 128`));
       assert.match(node.problem!, /^ingest stopped at /);
       assert.equal(node.applied, applied, 'nothing beyond it is applied');
-      assert.ok(parseLsn(node.commit!) > broken.applied, 'the log goes on');
+      assert.ok(parseLsn(node.commit!) > broken.applied, 'the log continues');
     }
   });
 

@@ -340,7 +340,7 @@ describe('on a running cluster,', function () {
               child.kill('SIGINT');
           }),
       });
-      renameSync(`${file}.1`, file); // PostgreSQL's lines go on into this one
+      renameSync(`${file}.1`, file); // PostgreSQL's lines continue into this one
       assert.deepEqual([seen.status, seen.stderr], [0, '']);
       assert.match(seen.stdout, /before the rotation\n.*into the old file\n.*into the new file\n$/s);
     });

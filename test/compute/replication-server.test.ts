@@ -181,7 +181,7 @@ describe('the replication server', () => {
       await once(socket, 'close');
     }
     const client = await connect();
-    assert.equal((await client.identifySystem()).timeline, 1, 'and goes on serving');
+    assert.equal((await client.identifySystem()).timeline, 1, 'and keeps serving');
     client.destroy();
   });
 

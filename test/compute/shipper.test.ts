@@ -104,7 +104,7 @@ describe('Shipper', function () {
     streams[0]!.socket.destroy(); // PostgreSQL ends the walsender while nothing is read from it
     allUp();
     await eventually('a part is committed', () => writer.backlogBytes === 0);
-    await eventually('it has connected anew', () => streams.length === 2);
+    await eventually('it has connected again', () => streams.length === 2);
     assert.ok(streams[1]!.from > 0, 'what the log has is not asked for again');
     down();
     await new Promise((resolve) => setTimeout(resolve, 300)); // time in which it could read on

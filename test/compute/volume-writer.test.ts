@@ -161,7 +161,7 @@ describe('VolumeWriter', () => {
       writer.sendLog(lsn(X + at), much.subarray(at, at + MIB / 4));
       await settle();
     }
-    assert.equal(writer.commitLsn, X + much.length, 'the others go on');
+    assert.equal(writer.commitLsn, X + much.length, 'the others continue');
     const sent = (): number => slow.scl - X;
     assert.ok(sent() > 8 * MIB && sent() <= 10 * MIB, `${sent()} bytes`);
     slow.autoAck = true;
@@ -303,7 +303,7 @@ describe('VolumeWriter', () => {
     const before = node('3').scl;
     links.client('3')!.ack(); // any sign of life
     await settle(5);
-    assert.ok(node('3').scl > before, 'it goes on at once, not with the next heartbeat or commit');
+    assert.ok(node('3').scl > before, 'it continues at once, not with the next heartbeat or commit');
     for (let i = 0; i < 400 && node('3').scl < writer.endLsn; i++) await settle(5);
     assert.equal(node('3').scl, writer.endLsn);
     assert.ok(

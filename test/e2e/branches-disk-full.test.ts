@@ -48,7 +48,7 @@ describe('branches on a full disk', function () {
     busy = [];
   });
 
-  thorough('wait, are read, and go on with all their committed data', async () => {
+  thorough('wait, are read, and continue with all their committed data', async () => {
     const all = [cluster, ...busy];
     const acknowledged = all.map(() => 0);
     let running = true;
@@ -63,7 +63,7 @@ describe('branches on a full disk', function () {
       (await each.sql('select count(*)::int as n from item'))[0]!['n'] as number;
     const grows = async (by: number): Promise<void> => {
       const before = [...acknowledged];
-      await eventually('all writers go on', () => acknowledged.every((n, i) => n >= before[i]! + by));
+      await eventually('all writers continue', () => acknowledged.every((n, i) => n >= before[i]! + by));
     };
     await grows(20);
     for (const disk of disks) disk.fill();

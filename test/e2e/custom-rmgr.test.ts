@@ -72,7 +72,7 @@ describe('e2e: custom resource managers', function () {
     assert.match(node.problem!, /ingest stopped at [0-9A-F]+\/[0-9A-F]+: .*custom resource manager 129/);
     const stoppedAt = parseLsn(/stopped at (\S+):/.exec(node.problem!)![1]!);
     assert.ok(parseLsn(node.applied!) <= stoppedAt && stoppedAt < Number(end), `${node.problem} ${end}`);
-    await eventually('the log goes on', async () => {
+    await eventually('the log continues', async () => {
       const [now] = (await cluster.status()).storage;
       return parseLsn(now!.commit!) > Number(end) && now!.applied === node.applied;
     });

@@ -280,7 +280,7 @@ describe('e2e: under faults,', function () {
       const now = (await cluster.status()).computes[0]!;
       return now.state === 'running' && now.epoch! > before.epoch! && now.postgresPid !== before.postgresPid;
     });
-    assert.equal(cluster.computePid(), before.pid, 'the daemon itself goes on');
+    assert.equal(cluster.computePid(), before.pid, 'the daemon itself continues');
     await auditBank(await cluster.client(), acknowledged, unknown);
   });
 

@@ -167,7 +167,7 @@ describe('e2e: garbage collection', function () {
     const wal = (await position()) - from;
     assert.ok(
       last < highest * 1.3 + 8 * MIB,
-      `disk use goes on growing: ${mib(highest)} MiB, then ${mib(last)} MiB`,
+      `disk use keeps growing: ${mib(highest)} MiB, then ${mib(last)} MiB`,
     );
     assert.ok(last < wal, `${mib(last)} MiB on disk after ${mib(wal)} MiB of log`);
 

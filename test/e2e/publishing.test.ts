@@ -233,7 +233,7 @@ describe('publishing', function () {
     }
     await waiting;
     assert.deepEqual(await changes('kept'), inserted('durable', 'doubtful'));
-    await eventually('the WAL sender goes on', () => streamed.includes('doubtful'));
+    await eventually('the WAL sender continues', () => streamed.includes('doubtful'));
     stream.kill();
     await streamEnded;
     await eventually(

@@ -68,7 +68,7 @@ describe('read replicas', function () {
       for (const id of result.acknowledged) acknowledged.add(id);
       for (const id of result.unknown) unknown.add(id);
       nextId += result.acknowledged.size + result.unknown.size + 100;
-      assert.deepEqual(result.errors, [], 'the primary goes on whatever its replicas do');
+      assert.deepEqual(result.errors, [], 'the primary continues whatever its replicas do');
       await Promise.all(clients.map((client) => client.end()));
     }
   }

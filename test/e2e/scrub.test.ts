@@ -167,7 +167,7 @@ describe('e2e: the scrub', function () {
    * a peer, and ends with the same ones and nothing set aside.
    */
   async function rebuilt(id: string, why: RegExp): Promise<void> {
-    await untilStatus(id, 'pages made anew', ({ voter, rebuild, metrics, appliedLsn }) => {
+    await untilStatus(id, 'pages made again', ({ voter, rebuild, metrics, appliedLsn }) => {
       assert.ok(voter, 'it does not vote');
       return metrics['rebuildBytes']! > 0 && rebuild === null && appliedLsn > 0;
     });

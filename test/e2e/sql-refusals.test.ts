@@ -104,7 +104,7 @@ describe('e2e: among unsupported operations,', function () {
     assert.deepEqual(rows, [{ before: true }], 'it must have stopped before a record that exists');
     await client.query(`insert into after select g, 'v' || g from generate_series(1, 1000) g`);
     assert.equal((await client.query('select count(*)::int as n from after')).rows[0].n, 1001);
-    const later = await eventually('the log goes on', async () => {
+    const later = await eventually('the log continues', async () => {
       const [now] = (await cluster.status()).storage;
       return parseLsn(now!.commit!) > parseLsn(node.commit!) ? now! : null;
     });

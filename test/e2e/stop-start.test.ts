@@ -235,7 +235,7 @@ describe('e2e: on stop and start,', function () {
       await audit();
     }
     await eventually(
-      'folders of the starts that failed are gone',
+      'directories of the starts that failed are gone',
       () => readdirSync(cluster.computeDir).filter((name) => name.startsWith('term-')).length === 1,
     );
   });
@@ -306,7 +306,7 @@ describe('e2e: on stop and start,', function () {
     const before = cluster.postgresPid()!;
     const victim = (await cluster.client()) as pg.Client & { processID: number };
     process.kill(victim.processID, 'SIGKILL'); // a crash, which is no reason to do without the database
-    await eventually('it goes on', async () => {
+    await eventually('it continues', async () => {
       const [compute] = (await cluster.status()).computes;
       return compute!.state === 'running' && compute!.postgresPid !== before;
     });
@@ -508,7 +508,7 @@ describe('e2e: on stop and start,', function () {
         stop('fast', 1500),
         (err) => isDbError(err, 'CLUSTER_TIMEOUT') && /-m immediate/.test(err.hint ?? ''),
       );
-      assert.ok(cluster.computePid() !== null, 'a stop that timed out goes on');
+      assert.ok(cluster.computePid() !== null, 'a stop that timed out continues');
       const begun = Date.now();
       await stop('immediate');
       const tookMs = Date.now() - begun;

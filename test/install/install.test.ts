@@ -54,7 +54,7 @@ describe('installed by npm', function () {
   });
   after(() => remove());
 
-  /** Runs npm install in a folder of its own. Returns the program that it installed there. */
+  /** Runs npm install in a directory of its own. Returns the program that it installed there. */
   async function install(directory: string, args: readonly string[]): Promise<string> {
     const prefix = path.join(dir, directory);
     await fs.mkdir(prefix, { recursive: true });

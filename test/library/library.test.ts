@@ -87,7 +87,7 @@ describe('the package as a library', function () {
     assert.deepEqual(
       (await program(text, ...given)).trim().split('\n'),
       versions,
-      'the store goes on where it was',
+      'the store continues where it was',
     );
   });
 

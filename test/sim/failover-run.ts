@@ -284,7 +284,7 @@ export class FailoverSim {
   promotions: { at: number; name: string }[] = [];
   /** The time since which `compute node` cannot talk; absent: it can. */
   private readonly cuts = new Map<string, number>();
-  private readonly mended = new Map<string, number>();
+  private readonly repaired = new Map<string, number>();
 
   constructor(options: FailoverSimOptions) {
     this.world = new World(options.seed, { dropRate: 0, duplicateRate: 0, delayMin: 1, delayTail: 1 });
@@ -308,7 +308,7 @@ export class FailoverSim {
       node.upSince,
       compute.aliveSince,
       compute.connections.get(node.id)!.openedAt,
-      this.mended.get(`${compute.name} ${node.id}`) ?? 0,
+      this.repaired.get(`${compute.name} ${node.id}`) ?? 0,
     );
     return this.world.now - since;
   }
@@ -325,9 +325,9 @@ export class FailoverSim {
     node.registry.disconnected(connection);
   }
 
-  mend(compute: SimCompute, node: SimStorage): void {
+  repair(compute: SimCompute, node: SimStorage): void {
     if (this.cuts.delete(`${compute.name} ${node.id}`))
-      this.mended.set(`${compute.name} ${node.id}`, this.world.now);
+      this.repaired.set(`${compute.name} ${node.id}`, this.world.now);
   }
 
   restartNode(node: SimStorage, afterMs: number): void {

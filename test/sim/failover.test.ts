@@ -65,7 +65,7 @@ function fault(sim: FailoverSim): void {
     case 3: {
       const silently = world.chance(0.5);
       for (const node of some) sim.cut(compute, node, silently);
-      world.after(world.between(500, 20_000), () => some.forEach((node) => sim.mend(compute, node)));
+      world.after(world.between(500, 20_000), () => some.forEach((node) => sim.repair(compute, node)));
       return;
     }
     case 4:
@@ -87,7 +87,7 @@ function repairAll(sim: FailoverSim): void {
   const { world } = sim;
   for (const compute of sim.computes)
     for (const node of sim.nodes) {
-      sim.mend(compute, node);
+      sim.repair(compute, node);
       if (compute.paused) Object.assign(compute, { paused: false, aliveSince: world.now });
     }
   // A compute that is down comes back as a replica: the restart must not be what makes a primary.

@@ -278,7 +278,7 @@ describe('storage: branches', function () {
         writeFileSync(path.join(dir, 'branches', name, 'log', 'some.log'), 'x');
       }
     });
-    await until('it goes on', async () => (await has(2, 'noted')) && (await has(2, 'half')));
+    await until('it continues', async () => (await has(2, 'noted')) && (await has(2, 'half')));
     for (const volumeId of ['noted', 'half']) {
       await until('the others hear of it', async () => (await has(0, volumeId)) && (await has(1, volumeId)));
       await whole(volumeId, at(0.4));
@@ -303,7 +303,7 @@ describe('storage: branches', function () {
       identity.branches.save({ ...row('keep', 'ready'), inRepair: true });
       identity.close();
     });
-    await until('n3 goes on with the repair by itself', () => directories('n3').includes('keep'));
+    await until('n3 continues with the repair by itself', () => directories('n3').includes('keep'));
     const lost = await keep.client('n3');
     assert.equal((await lost.status()).learnerReason, 'amnesia');
     await votes(mine, lost);
@@ -357,7 +357,7 @@ describe('storage: branches', function () {
       const pages = path.join(dir, 'pages');
       for (const name of readdirSync(pages)) if (name.endsWith('.sst')) rmSync(path.join(pages, name));
     });
-    await until('its pages are made anew', () => {
+    await until('its pages are made again', () => {
       try {
         return directory() !== before;
       } catch (err) {

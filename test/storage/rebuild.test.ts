@@ -342,7 +342,7 @@ describe('storage: the rebuild', function () {
       for (const id of ids)
         await volume.until(
           await volume.client(id),
-          'made anew',
+          'made again',
           ({ voter, rebuild, metrics, appliedLsn }) => {
             assert.ok(voter, `node ${id} does not vote`);
             return metrics['rebuildBytes']! > 0 && rebuild === null && appliedLsn >= writer.core.commitLsn;

@@ -50,7 +50,7 @@ const none = (what: string): Proof => ({ kind: 'none', what });
 /** By type, else by resource manager. */
 const PROOFS: Readonly<Record<string, Proof>> = {
   XLOG: files('pg_control'),
-  'XLOG/SWITCH': none('the reader goes on with the next segment'),
+  'XLOG/SWITCH': none('the reader continues with the next segment'),
   'XLOG/BACKUP_END': none('for recovery from a base backup'),
   'XLOG/RESTORE_POINT': none('for recovery to stop at'),
   'XLOG/FPI': image,

@@ -21,9 +21,9 @@ export async function controlRequest<T>(
   try {
     return await ask<T>(socketPath, method, path, timeoutMs);
   } catch (err) {
-    const door = activatorBeside(socketPath);
-    if (!isDbError(err, 'NET_CONTROL') || !existsSync(door)) throw err;
-    return ask<T>(door, method, path, timeoutMs);
+    const activator = activatorBeside(socketPath);
+    if (!isDbError(err, 'NET_CONTROL') || !existsSync(activator)) throw err;
+    return ask<T>(activator, method, path, timeoutMs);
   }
 }
 

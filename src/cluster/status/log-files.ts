@@ -97,7 +97,7 @@ class LogFileTail {
 
   constructor(readonly log: LogFile) {}
 
-  /** The last `count` lines; reading goes on from there. */
+  /** The last `count` lines; reading continues from there. */
   async last(count: number): Promise<string[]> {
     if (!(await this.open())) return [];
     const { size } = await this.handle!.stat();

@@ -69,7 +69,7 @@ export interface StorageNodeReport {
   retention: { timeMs: number; bytes: number } | null;
   /** The history that there is: computes can start from `lsn` on. */
   history: HistoryReport | null;
-  /** Room that the node takes up, and that is left where it is, in bytes. */
+  /** The disk space that the node uses, and the free space on its file system, in bytes. */
   disk: DiskUse | null;
   /**
    * As /healthz has it: ok, degraded, or unavailable, when it accepts no WAL; null when it cannot be asked.

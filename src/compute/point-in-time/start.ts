@@ -152,10 +152,10 @@ async function holdPages(
 ): Promise<{ horizon: Lsn; ttlMs: number }> {
   if (!(await features.has(node, MOMENTS_FEATURE))) return node.renewLease(lease, ASK_MS);
   const purpose = session
-    ? 'a session with the past'
+    ? 'a point-in-time session'
     : scratch
       ? 'a scratch compute'
-      : 'a compute in the past';
+      : 'a point-in-time compute';
   return node.holdPointInTime({ ...lease, purpose, leftMs: Math.max(1, expiresAt - Date.now()) }, ASK_MS);
 }
 
@@ -251,9 +251,9 @@ function forBoth({ past, host }: ComputeConfig): Record<string, string> {
  * The settings of a hot standby without a primary. It accepts readers at once and can write nothing, not even
  * a transaction id.
  */
-function readOnlySettings(config: ComputeConfig, dirs: ComputeDirs, room: Limits): Record<string, string> {
+function readOnlySettings(config: ComputeConfig, dirs: ComputeDirs, limits: Limits): Record<string, string> {
   return {
-    ...standbySettings(config, dirs, { socketDir: config.socketDir, port: config.port }, room),
+    ...standbySettings(config, dirs, { socketDir: config.socketDir, port: config.port }, limits),
     ...forBoth(config),
     primary_conninfo: '',
     // It writes no WAL.

@@ -87,7 +87,7 @@ export function standbySettings(
   config: ComputeConfig,
   dirs: ComputeDirs,
   relay: { socketDir: string; port: number },
-  room: Limits,
+  limits: Limits,
 ): Record<string, string> {
   const quoted = (text: string): string => `'${text.replaceAll('\\', '\\\\').replaceAll("'", "\\'")}'`;
   const conninfo = {
@@ -107,7 +107,7 @@ export function standbySettings(
     allow_in_place_tablespaces: 'on',
     ...settings,
     ...fixed,
-    ...limitSettings(room),
+    ...limitSettings(limits),
     primary_conninfo: Object.entries(conninfo)
       .map(([name, value]) => `${name}=${quoted(value)}`)
       .join(' '),

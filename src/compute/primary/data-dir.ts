@@ -131,10 +131,10 @@ async function limitForPrepared(
   // Files with an error are repaired later in the start, which may change any value.
   const own = Number(await settingAtStart(install, dirs.data, settings, name).catch(() => 0));
   if (own >= twoPhase.length) return {};
-  const room = Math.max(logged, twoPhase.length);
+  const capacity = Math.max(logged, twoPhase.length);
   log.warn(
-    { prepared: twoPhase.length, own, room },
+    { prepared: twoPhase.length, own, capacity },
     `${name} is raised to the former primary's value, because it left prepared transactions`,
   );
-  return { [name]: String(room) };
+  return { [name]: String(capacity) };
 }

@@ -186,7 +186,7 @@ export class ReplicaRun extends PostgresRun {
       );
       return;
     }
-    const raised = lacking(this.parts.room, found.parameters);
+    const raised = lacking(this.parts.limits, found.parameters);
     if (raised.length === 0) return;
     const what = `the primary has raised ${raised.join(', ')}: the replica restarts with the higher limits`;
     void this.abandon(new DbError('REPLICA_SETTINGS', what, { reaction: 'retry' }));

@@ -47,7 +47,7 @@ export interface ReplicaPoint {
   readonly checkpointLsn: Lsn;
   readonly controlFile: Buffer;
   /** The limits that PostgreSQL needs to replay all the WAL that storage has reported so far. */
-  readonly room: Limits;
+  readonly limits: Limits;
 }
 
 export interface ReplicaPointParts {
@@ -101,7 +101,7 @@ interface CheckpointAt {
   online: boolean;
   redo: Lsn;
   /** The limits that PostgreSQL needs as of the newest applied WAL. */
-  room: Limits;
+  limits: Limits;
   found: NonNullable<ControlState['lastCheckpoint']>['checkpoint'];
 }
 
@@ -129,7 +129,7 @@ async function lastCheckpoint({
       lsn: at,
       online,
       redo: found.redo,
-      room: state.parameters,
+      limits: state.parameters,
       found,
     },
     commitLsn,
@@ -163,8 +163,8 @@ async function tryPoint(
       dbState: DbState.shutdownedInRecovery,
       minRecoveryPoint: at,
     });
-    const room = highestLimits(state.parameters, checkpoint.room);
-    return { point: { state, lsn: at, checkpointLsn: checkpoint.lsn, controlFile, room }, lease };
+    const limits = highestLimits(state.parameters, checkpoint.limits);
+    return { point: { state, lsn: at, checkpointLsn: checkpoint.lsn, controlFile, limits }, lease };
   } catch (err) {
     lease.close();
     if (

@@ -34,7 +34,7 @@ export interface ReplicaParts {
   lease: LeaseKeeper;
   point: ReplicaPoint;
   /** The limits that PostgreSQL was started with. */
-  room: Limits;
+  limits: Limits;
   /** PostgreSQL's command line. */
   settings: Readonly<Record<string, string>>;
   relay: LogRelay;
@@ -77,9 +77,9 @@ export async function startReplica(
     );
     onFailure(() => lease.close());
     const { systemIdentifier, segmentSize, checkpoint } = point.state;
-    const room = limitsWith(context.standbyLimits.with(point.room), config.settings);
+    const limits = limitsWith(context.standbyLimits.with(point.limits), config.settings);
     const socketDir = relaySocketDir(config.socketDir);
-    const settings = standbySettings(config, dirs, { socketDir, port: config.port }, room);
+    const settings = standbySettings(config, dirs, { socketDir, port: config.port }, limits);
     const directories = await makeStandbyDir(context, dirs, point, lease, stop);
     const madeMs = performance.now() - begun;
     await onDisk(context, () => setEditsAside(context, dirs, settings, 'start'));
@@ -127,7 +127,7 @@ export async function startReplica(
       },
       'the replica is ready',
     );
-    return { dirs, lease, point, room, settings, relay, server, agent, cache, postgres };
+    return { dirs, lease, point, limits, settings, relay, server, agent, cache, postgres };
   });
 }
 

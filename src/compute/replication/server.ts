@@ -37,7 +37,7 @@ export interface CommittedSource {
 }
 
 export interface ReplicationServerOptions {
-  /** libpq's name for the socket: FOLDER/.s.PGSQL.PORT. */
+  /** libpq's name for the socket: DIRECTORY/.s.PGSQL.PORT. */
   socketPath: string;
   /** The account that postgres runs as, when that is not us. */
   owner: FileOwner | null;

@@ -30,14 +30,14 @@ export function knock(compute: Address): Promise<void> {
 
 /** Wakes the other computes of the volume: those of this host, and those in the roster. A failure is only logged. */
 export async function wakeOthers({ socketDir, name }: ComputeConfig, log: Logger): Promise<void> {
-  const doors = readdirSync(socketDir)
+  const activators = readdirSync(socketDir)
     .map((file) => path.join(socketDir, file))
     .filter(
       (file) =>
         file.startsWith(activatorSocketPath(socketDir, '')) && file !== activatorSocketPath(socketDir, name),
     );
   const knocks = [
-    ...doors.map((door) => exchange({ path: door }, WAKE_REQUEST)),
+    ...activators.map((activator) => exchange({ path: activator }, WAKE_REQUEST)),
     ...readRoster(socketDir).flatMap((other) => (other.name === name ? [] : knock(other))),
   ];
   for (const result of await Promise.allSettled(knocks))

@@ -75,7 +75,7 @@ export async function settingsForSlots(
   const own = (name: string): Promise<string | null> =>
     // Files with an error are repaired later in the start, which may change any value.
     settingAtStart(install, dataDir, settings, name).catch(() => null);
-  const [level, room] = await Promise.all([own('wal_level'), own('max_replication_slots')]);
+  const [level, capacity] = await Promise.all([own('wal_level'), own('max_replication_slots')]);
   const logical = slots.filter(({ isLogical }) => isLogical).map(({ name }) => name);
   if (logical.length > 0 && level !== 'logical') {
     result.settings['wal_level'] = 'logical';
@@ -84,7 +84,7 @@ export async function settingsForSlots(
     );
   }
   const needed = slots.length + 1; // with the shipper's
-  if (Number(room) < needed) {
+  if (Number(capacity) < needed) {
     result.settings['max_replication_slots'] = String(needed);
     result.raised.push(`max_replication_slots is raised to ${needed} for the slots that exist`);
   }

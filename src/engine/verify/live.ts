@@ -45,7 +45,7 @@ export class LiveVerifier {
           'REDO_MISMATCH',
           `the replayed page is not PostgreSQL's: ${mismatchTitle(mismatch)}`,
           {
-            hint: "The node's log shows both pages. With redo_verify off, ingest would go on from the wrong one.",
+            hint: "The node's log shows both pages. With redo_verify off, ingest would continue from the wrong one.",
           },
         );
       },

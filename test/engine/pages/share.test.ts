@@ -200,7 +200,7 @@ describe('stores that share pages', function () {
     for (const [what, happens] of [
       ['is emptied', (store: PageStore) => void store.reset(assert.ifError)],
       ['is set aside', (store: PageStore) => store.openAgain(`${store.dir}-aside`)],
-      ['is filled anew', (store: PageStore) => (store.reset(assert.ifError), importNothing(store))],
+      ['is filled again', (store: PageStore) => (store.reset(assert.ifError), importNothing(store))],
       ['gives up the point', (store: PageStore) => releasePoint(store, NAME)],
     ] as const)
       it(`${what}, a branch says so and returns no other page`, async () => {

@@ -233,7 +233,7 @@ describe('the page store, on hand-written histories,', () => {
     const key = { ...rel, fork: ForkNumber.main, blkno: 0 };
     const rows = store.parts.db.keys(Buffer.from([0x10]), Buffer.from([0x11]), 1e6);
     const runs = rows.filter((row) => versionKind(row) === Kind.run && row[17] === ForkNumber.main);
-    assert.equal(runs.length, 21, 'one for each time that the page begins anew, and one upon the image');
+    assert.equal(runs.length, 21, 'one for each time that the page begins again, and one upon the image');
     // Backwards, so that the cache is of no use; then forwards, so that it is, from the middle of each delta
     // run.
     for (const order of [[...ends].reverse(), ends])
@@ -341,7 +341,7 @@ describe('the page store, on hand-written histories,', () => {
     assert.equal(store.stats.imagesCoalesced, 2);
     log.insert(rel, 0, 7, 'tuple 7.');
     log.flush();
-    assert.equal(asked.at(-1), `${relNumber} 0 0 1`, 'an image begins the count anew');
+    assert.equal(asked.at(-1), `${relNumber} 0 0 1`, 'an image begins the count again');
     assert.ok(holds(0, store.appliedLsn, 'tuple 7.') && holds(1, before, 'elsewhere, too'));
   });
 

@@ -5,7 +5,7 @@
  * In each step the present configuration is settled; the next is written into the document that the storage
  * nodes keep (hosts/document.ts), so that no two hosts take the same generation, then into the volume's
  * record; all nodes receive it; a writer settles it. All progress is in the record and on the nodes: a
- * command that dies is run again, and goes on where it was. ^C ends it between two steps.
+ * command that dies continues where it was when it is run again. ^C ends it between two steps.
  */
 import { mkdirSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
