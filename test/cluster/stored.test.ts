@@ -116,7 +116,8 @@ for (const name of storedClusters)
             (each) => [each.volume, each.computeOptions(primary)] as const,
           );
           assert.equal(options.suspendAfterMs, 3_600_000);
-          assert.notEqual(await asleepSince(volume, primary), null);
+          // The activator reports it once it has noticed the daemon's end.
+          await eventually('the branch is asleep', () => asleepSince(volume, primary));
         }
         assert.equal(await sql(dev, 'select count(*), min(id) from item'), '1901|101');
         for (const index of Object.keys(BY_INDEX))

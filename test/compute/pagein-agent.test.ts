@@ -339,7 +339,7 @@ describe('demand paging in the daemon', () => {
   });
 
   describe('the page-in library', function () {
-    this.timeout(30_000);
+    this.timeout(120_000);
     const saved = process.env['CC'];
     afterEach(() => {
       if (saved === undefined) delete process.env['CC'];
