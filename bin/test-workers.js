@@ -33,43 +33,43 @@ function memoryAfter(file) {
 
 class Workers {
   #waiting = [];
-  #lanes;
+  #slots;
 
   constructor(count) {
-    const lane = (takes, detached) => ({ takes, detached, pool: null, isBusy: false, mib: 0 });
-    this.#lanes = [lane(COMPUTES, true), ...Array.from({ length: count }, () => lane(/./, false))];
+    const slot = (takes, detached) => ({ takes, detached, pool: null, isBusy: false, mib: 0 });
+    this.#slots = [slot(COMPUTES, true), ...Array.from({ length: count }, () => slot(/./, false))];
   }
 
   run(file, options) {
     return new Promise((resolve, reject) => {
       this.#waiting.push({ file, name: path.relative('.', file), options, resolve, reject });
-      for (const lane of this.#lanes) if (!lane.isBusy) void this.#work(lane);
+      for (const slot of this.#slots) if (!slot.isBusy) void this.#work(slot);
     });
   }
 
-  async #work(lane) {
-    lane.isBusy = true;
+  async #work(slot) {
+    slot.isBusy = true;
     for (;;) {
-      const next = this.#waiting.findIndex(({ name }) => lane.takes.test(name));
+      const next = this.#waiting.findIndex(({ name }) => slot.takes.test(name));
       if (next < 0) break;
       const [task] = this.#waiting.splice(next, 1);
-      await this.#runIn(lane, task).then(task.resolve, task.reject);
+      await this.#runIn(slot, task).then(task.resolve, task.reject);
     }
-    lane.isBusy = false;
+    slot.isBusy = false;
   }
 
-  async #runIn(lane, { file, name, options }) {
-    const grown = lane.mib > GROWN_MIB && STARTS_PROCESSES.test(name) ? lane.pool : null;
-    const forkOpts = { execArgv: process.execArgv, detached: lane.detached };
-    if (grown || !lane.pool) lane.pool = new BufferedWorkerPool({ maxWorkers: 1, forkOpts });
-    const [result] = await Promise.all([lane.pool.run(file, options), grown?.terminate()]);
-    lane.mib = memoryAfter(name);
+  async #runIn(slot, { file, name, options }) {
+    const grown = slot.mib > GROWN_MIB && STARTS_PROCESSES.test(name) ? slot.pool : null;
+    const forkOpts = { execArgv: process.execArgv, detached: slot.detached };
+    if (grown || !slot.pool) slot.pool = new BufferedWorkerPool({ maxWorkers: 1, forkOpts });
+    const [result] = await Promise.all([slot.pool.run(file, options), grown?.terminate()]);
+    slot.mib = memoryAfter(name);
     return result;
   }
 
   async terminate(force) {
     for (const { reject } of this.#waiting.splice(0)) reject(new Error('the run has ended'));
-    await Promise.all(this.#lanes.map(({ pool }) => pool?.terminate(force)));
+    await Promise.all(this.#slots.map(({ pool }) => pool?.terminate(force)));
   }
 
   stats() {

@@ -65,7 +65,7 @@ With --for-recovery, PostgreSQL first replays the cluster's WAL from that point,
       );
     const root = this.requireCluster(named);
     const say = (line: string): void => {
-      if (!flags.silent) this.note(line);
+      if (!flags.silent) this.printNotice(line);
     };
     const progress = terminalProgress(say);
     const interrupt = new Interrupt();
@@ -79,14 +79,14 @@ With --for-recovery, PostgreSQL first replays the cluster's WAL from that point,
         stop: interrupt.signal,
         warn: (line) => {
           progress.end();
-          this.note(`warning: ${line}`);
+          this.printNotice(`warning: ${line}`);
         },
         onPages: (done, total) => {
           if (!flags.silent) progress.report({ what: 'exporting', done, total, unit: 'pages' });
         },
       });
       progress.end();
-      for (const line of exported.notice) this.note(line);
+      for (const line of exported.notice) this.printNotice(line);
       if (!flags.silent) this.log(nextStep(exported));
       return exported;
     } finally {

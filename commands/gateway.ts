@@ -9,7 +9,7 @@ import { volumeFlags } from '../src/cli/storage-flags.js';
 import { loadPolicy } from '../src/engine/lab/own-policy.js';
 import type { BalancingPolicy } from '../src/gateway/routing.js';
 import { runGateway } from '../src/gateway/run.js';
-import { GatewayNote } from '../src/gateway/note.js';
+import { GatewayRecord } from '../src/gateway/record.js';
 import { superviseGateway, workerRestarts } from '../src/gateway/supervisor.js';
 import { isRestartOn } from '../src/net/restart-policy.js';
 import { FollowedBranch } from '../src/cluster/branches/follow.js';
@@ -102,14 +102,15 @@ It asks the storage nodes where the computes are: the nodes of a cluster's direc
   async run(): Promise<void> {
     const { flags } = await this.parse(Gateway);
     if (workerRestarts() === null && isRestartOn()) {
-      const warn = (line: string): void => this.note(timed(`warning: ${line}`));
+      const warn = (line: string): void => this.printNotice(timed(`warning: ${line}`));
       const dir = flags.join === undefined ? this.requireCluster(flags.pgdata) : null;
       const branch = dir !== null && existsSync(clusterLayout(dir).manifest) ? FollowedBranch.at(dir) : null;
       const dirNow = (): string => branch?.current?.root ?? dir!;
       const address = { host: flags.listen, port: flags.port };
-      const note = dir === null ? null : new GatewayNote(() => clusterLayout(dirNow()).run, address, warn);
+      const record =
+        dir === null ? null : new GatewayRecord(() => clusterLayout(dirNow()).run, address, warn);
       const args = (): string[] => ['gateway', ...(branch ? withDirectory(this.argv, dirNow()) : this.argv)];
-      process.exitCode = await superviseGateway(args, note, warn);
+      process.exitCode = await superviseGateway(args, record, warn);
       return;
     }
     const access =

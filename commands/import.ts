@@ -62,22 +62,22 @@ while pages are read, and are off in the new cluster: storage nodes have their o
     const root = this.requireCluster(flags.pgdata);
     const options: AdoptOptions = {
       ...clusterOptions(root, flags, (line) => this.log(line)),
-      warn: (line) => this.note(line),
+      warn: (line) => this.printNotice(line),
       superuser: flags.username,
       pgdata: path.resolve(args.pgdata),
     };
     const created = await this.cluster(root).createFromDataDirectory(options);
     if (created.slots.length > 0)
-      this.note(`replication slots that were left behind: ${created.slots.join(', ')}`);
+      this.printNotice(`replication slots that were left behind: ${created.slots.join(', ')}`);
     if (created.unlogged?.length) {
-      this.note(
+      this.printNotice(
         `warning: unlogged tables and sequences whose contents were left behind: ${created.unlogged.join(', ')}`,
       );
-      this.note(
+      this.printNotice(
         'hint: Every start resets them. To keep one, run ALTER TABLE ... SET LOGGED in the original and import again.',
       );
     }
-    for (const line of await importNotice(options.pgdata)) this.note(line);
+    for (const line of await importNotice(options.pgdata)) this.printNotice(line);
     this.log(
       `\nSuccess. You can now start the database server using:\n\n    aurora start -D ${shellWord(root)}\n`,
     );

@@ -140,7 +140,7 @@ export default class Initdb extends ClusterCommand {
     const password = await this.password(flags);
     const options: CreateOptions = {
       ...clusterOptions(root, flags, (line) => this.log(line)),
-      warn: (line) => this.note(line),
+      warn: (line) => this.printNotice(line),
       superuser: flags.username,
       authLocal: flags['auth-local'] ?? flags.auth ?? 'trust',
       authHost: flags['auth-host'] ?? flags.auth ?? 'scram-sha-256',

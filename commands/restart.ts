@@ -45,7 +45,7 @@ export default class Restart extends ClusterCommand {
       warn: this.printWarning,
       meter: terminalProgress(say),
       onCancelled: () =>
-        this.note('the restart is finished without waiting for it; another ^C breaks it off'),
+        this.printNotice('the restart is finished without waiting for it; another ^C breaks it off'),
     });
     say(wait ? `server started on port ${started.port}` : 'server starting');
   }

@@ -123,14 +123,14 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       base: flags.base,
     };
     const made = await this.cluster(root).createFromBackup(options);
-    for (const { problem } of made.broken) this.note(`warning: ${problem}`);
+    for (const { problem } of made.broken) this.printNotice(`warning: ${problem}`);
     this.log(`\nThe cluster is made from base ${made.base}.`);
     const newest = made.committedAt === null ? '' : `; the newest commit is of ${made.committedAt}`;
-    if (made.clockWarning !== null) this.note(`warning: ${made.clockWarning}`);
-    if (!made.reached) this.note(`note: the backups end before that time, and so does the cluster`);
+    if (made.clockWarning !== null) this.printNotice(`warning: ${made.clockWarning}`);
+    if (!made.reached) this.printNotice(`note: the backups end before that time, and so does the cluster`);
     this.log(`\nRestored up to ${made.lsn}${newest}.`);
     this.log(timelineNotice(made.timeline));
-    for (const line of made.notice) this.note(line);
+    for (const line of made.notice) this.printNotice(line);
     this.log(
       `\nSuccess. You can now start the database server using:\n\n    aurora start -D ${shellWord(root)}\n`,
     );

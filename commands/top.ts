@@ -49,8 +49,8 @@ On a terminal the screen is redrawn every --interval seconds until q or ^C. If t
   private async watch(tool: TopTool, refreshMs: number): Promise<void> {
     const { showLive } = await import('../src/terminal/live.js');
     const history = new TopHistory();
-    const look = async (): Promise<Awaited<ReturnType<TopTool['look']>>> => {
-      const report = await tool.look();
+    const poll = async (): Promise<Awaited<ReturnType<TopTool['poll']>>> => {
+      const report = await tool.poll();
       history.add(report);
       return report;
     };
@@ -58,7 +58,7 @@ On a terminal the screen is redrawn every --interval seconds until q or ^C. If t
       {
         title: `aurora top, every ${refreshMs / 1000} s`,
         refreshMs,
-        look,
+        poll,
         lines: (report, size) => topLines(report, size, history),
       },
       'full',
@@ -75,7 +75,7 @@ On a terminal the screen is redrawn every --interval seconds until q or ^C. If t
       for (let isRead = true; isRead && !signal.aborted;) {
         await sleep(intervalMs, undefined, { signal }).catch(() => undefined); // interrupted: the loop ends
         if (signal.aborted) return;
-        const report = await tool.look();
+        const report = await tool.poll();
         isRead = await write(
           json ? `${JSON.stringify(report)}\n` : `${report.at}\n${paintLines(topLines(report, PLAIN))}\n\n`,
         );

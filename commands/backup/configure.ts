@@ -54,7 +54,7 @@ Encrypted backups (--encrypt) cannot be restored without the passphrase, so keep
       encrypt: flags.encrypt,
       passphrase: passphrase() ?? (flags.encrypt ? await asked() : null),
     });
-    for (const note of notes) this.note(`note: ${note}`);
+    for (const note of notes) this.printNotice(`note: ${note}`);
     this.log(
       `backups go to ${url}${settings.key === null ? '' : ', encrypted'}; check them with: aurora status`,
     );

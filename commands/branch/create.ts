@@ -57,7 +57,7 @@ export default class BranchCreate extends ClusterCommand {
       onDirectory: (root) => this.hintAt(root),
     });
     say(`branch "${name}" made of "${flags.parent}" as of ${made.branch.lsn}`);
-    for (const line of made.notice) this.note(line);
+    for (const line of made.notice) this.printNotice(line);
     if (flags.psql) {
       for (const variable of SERVER_VARIABLES) delete process.env[variable];
       this.exit(

@@ -31,10 +31,10 @@ export default class BranchSchemaDiff extends AuroraCommand {
       root,
       [sideOf(args.from), sideOf(args.to)],
       flags.database ?? null,
-      (line) => this.note(`warning: ${line}`),
+      (line) => this.printNotice(`warning: ${line}`),
     );
     const patches = databases.map(({ patch }) => patch).join('');
-    if (patches === '') this.note('The schemas are the same.');
+    if (patches === '') this.printNotice('The schemas are the same.');
     else this.log(patches.trimEnd());
     return { databases };
   }

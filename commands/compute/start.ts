@@ -73,7 +73,7 @@ With --as-of, a new compute shows the databases, whatever their size, as they we
       const { past, port: taken, notice } = await computes.startAsOf(name, asOf, wanted);
       progress(`compute "${name}" started on port ${taken}`);
       [...aboutMoment(past), ...warningsOf(past)].forEach(progress);
-      for (const line of notice) this.note(line);
+      for (const line of notice) this.printNotice(line);
       return progress(`It ends at ${localTime(past.expiresAt)}, or with: aurora compute stop ${name}`);
     }
     if (scratch || expiresMs !== undefined)

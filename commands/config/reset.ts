@@ -1,6 +1,6 @@
 import { Args } from '@oclif/core';
 import { ConfigCommand, configFlags } from '../../src/cli/config-command.js';
-import { noteSettings } from '../../src/cluster/branches/settings.js';
+import { recordSettings } from '../../src/cluster/branches/settings.js';
 import { resetAtNextStart } from '../../src/cluster/computes/settings.js';
 
 export default class ConfigReset extends ConfigCommand {
@@ -25,7 +25,7 @@ export default class ConfigReset extends ConfigCommand {
     const stopped = await this.stoppedCluster(flags);
     if (stopped !== null) {
       await resetAtNextStart(stopped, names);
-      await noteSettings(stopped, changes);
+      await recordSettings(stopped, changes);
       this.log(`the cluster is stopped: ${names.join(', ')} will be reset with its next start`);
       return { changed: names, restart: [] };
     }

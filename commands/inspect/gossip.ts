@@ -35,10 +35,10 @@ With --watch the views are redrawn every second until q or ^C. If the output is 
       } else if (!flags.json && process.stdout.isTTY && process.stdin.isTTY) {
         await tool.ask(); // a cluster that does not run is an error, not a picture
         const { showLive } = await import('../../src/terminal/live.js');
-        const look = async (): Promise<ReturnType<typeof gossipLines>> => gossipLines(await tool.look());
+        const poll = async (): Promise<ReturnType<typeof gossipLines>> => gossipLines(await tool.poll());
         const moreHint = '--node N shows one node';
         await showLive(
-          { title: root, refreshMs: REFRESH_MS, look, lines: (lines) => lines, moreHint },
+          { title: root, refreshMs: REFRESH_MS, poll, lines: (lines) => lines, moreHint },
           'inline',
         );
       } else {
@@ -54,7 +54,7 @@ With --watch the views are redrawn every second until q or ^C. If the output is 
     await tool.ask();
     await untilInterrupted(async (signal) => {
       while (!signal.aborted) {
-        const nodes = await tool.look();
+        const nodes = await tool.poll();
         const at = new Date().toISOString();
         const text = json ? JSON.stringify({ at, ...gossipJson(nodes) }) : `${at}\n${gossipText(nodes)}\n`;
         if (signal.aborted || !(await write(`${text}\n`))) return;

@@ -128,7 +128,7 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
           matches,
           signal,
           write: outputWriter(process.stdout),
-          note: (line: string): void => this.note(line),
+          printNotice: (line: string): void => this.printNotice(line),
         };
         if (flags.verify) return verify(input, given);
         const stats = flags.stats as 'rmgr' | 'record' | undefined;
@@ -140,14 +140,17 @@ Exit status: 0 at the requested end or the end of the committed WAL, 1 if the WA
   }
 }
 
-type Given = Pick<DumpOptions, 'start' | 'end' | 'matches' | 'quiet' | 'json' | 'signal' | 'write' | 'note'>;
+type Given = Pick<
+  DumpOptions,
+  'start' | 'end' | 'matches' | 'quiet' | 'json' | 'signal' | 'write' | 'printNotice'
+>;
 
 /** Runs --verify. Its modules are loaded only here: redo and the page store are most of the program. */
 async function verify(input: WalInput, given: Given & { base?: string | undefined }): Promise<void> {
   const { isVerified, verifyWal } = await import('../../src/inspect/verify/verify.js');
   const { verifyJson, verifyText } = await import('../../src/inspect/verify/print.js');
   const { terminalProgress } = await import('../../src/terminal/progress.js');
-  const progress = terminalProgress(given.note);
+  const progress = terminalProgress(given.printNotice);
   const onProgress = (done: number, total: number | null): void =>
     progress.report({ what: 'verifying', done: kB(done), total: total && kB(total), unit: 'kB of WAL' });
   const report = await verifyWal(input, { ...given, onProgress }).finally(() => progress.end());

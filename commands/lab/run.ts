@@ -59,7 +59,7 @@ The --out directory receives report.html with the charts, each chart as a file, 
     const experiments = chosenExperiments(args.name);
     const out = path.resolve(flags.out ?? `lab-${new Date().toISOString().slice(0, 19).replaceAll(':', '')}`);
     const interrupt = new Interrupt();
-    const watcher = labWatcher((line) => this.note(line));
+    const watcher = labWatcher((line) => this.printNotice(line));
     try {
       await removeLeftovers(watcher.say);
       if (isInMemory())

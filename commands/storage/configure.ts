@@ -27,9 +27,9 @@ The setting applies at once to all nodes of the cluster, and to those added late
       `history is kept for ${longAge(historyWindowMs)}, but no more than ${shortBytes(historyBytes)} of WAL`,
     );
     for (const { id, problem, ...own } of nodes)
-      if (problem !== null) this.note(`warning: storage ${id}: ${printable(problem)}`);
+      if (problem !== null) this.printNotice(`warning: storage ${id}: ${printable(problem)}`);
       else if (own.historyWindowMs !== historyWindowMs || own.historyBytes !== historyBytes)
-        this.note(
+        this.printNotice(
           `warning: storage ${id} keeps ${longAge(own.historyWindowMs!)}, at most ${shortBytes(own.historyBytes)}`,
         );
     return setting;

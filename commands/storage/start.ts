@@ -85,7 +85,7 @@ With --join, starts a standalone node in its own directory (-D). It gets the lis
       const { pid } = await joinLoneNode(path.resolve(dir), node, flags.timeout * 1000);
       say(`storage node started (PID: ${pid})`);
       if (!(await hasJoined(path.resolve(dir), JOIN_MS)))
-        this.note(`warning: no member answers at ${flags.join} yet; the node keeps trying`);
+        this.printNotice(`warning: no member answers at ${flags.join} yet; the node keeps trying`);
       return;
     }
     if (isLoneNode(dir)) {

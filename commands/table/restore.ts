@@ -44,12 +44,12 @@ export default class TableRestore extends AuroraCommand {
       asOf,
       as: flags.as,
       timeoutMs: flags.timeout * 1000,
-      warn: (line) => this.note(`warning: ${line}`),
+      warn: (line) => this.printNotice(`warning: ${line}`),
     });
     const { table, rows, past, leftOut, publications } = restored;
-    if (past.clockWarning !== undefined) this.note(`warning: ${past.clockWarning}`);
+    if (past.clockWarning !== undefined) this.printNotice(`warning: ${past.clockWarning}`);
     if (publications.length > 0)
-      this.note(
+      this.printNotice(
         `warning: publication ${publications.join(', ')} includes ${table}. Its rows were not sent, but a change to it stops subscribers that lack the table, and REFRESH PUBLICATION fails there until it is dropped.`,
       );
     if (flags.silent) return restored;

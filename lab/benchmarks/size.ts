@@ -77,7 +77,7 @@ async function fill(cluster: AuroraCluster, { data, relations, databases }: Size
  * Waits until garbage collection has passed `lsn`, and returns the time of its passes up to there, from a
  * node's log.
  */
-function vacuumMs(cluster: AuroraCluster, lsn: string, signal: AbortSignal): Promise<{ ms: number }> {
+function gcMs(cluster: AuroraCluster, lsn: string, signal: AbortSignal): Promise<{ ms: number }> {
   const log = path.join(cluster.root, 'log/storage-1.log');
   return until(
     () => {
@@ -119,7 +119,7 @@ async function measure(bench: LabBench, name: string, size: Size): Promise<strin
   const applied = await cluster.caughtUp();
   // The horizon only advances with the WAL.
   await sql(cluster, 'create table after_the_load ()');
-  const vacuum = await vacuumMs(cluster, applied, signal);
+  const vacuum = await gcMs(cluster, applied, signal);
   await cluster.stopPrimary();
   const startMs = await timed(async () => {
     await cluster.startPrimary();

@@ -34,7 +34,7 @@ import {
 const branchCount = numberSetting('BRANCHES', 50);
 const wakes = numberSetting('WAKES', 100);
 const seconds = numberSetting('SECONDS', 60);
-const restSeconds = numberSetting('REST', 210);
+const idleSeconds = numberSetting('REST', 210);
 const BRANCH_IDLE_MS = 5000;
 const PRIMARY = 'primary';
 const TIMEOUT_MS = 120_000;
@@ -67,8 +67,8 @@ await onBench(async (bench) => {
     await suspendCompute(made.root, PRIMARY, TIMEOUT_MS);
     branches.push(made);
   }
-  say(`${branchCount} branches are asleep; waiting for ${restSeconds} s, then measuring for ${seconds} s`);
-  await sleep(restSeconds * 1000);
+  say(`${branchCount} branches are asleep; waiting for ${idleSeconds} s, then measuring for ${seconds} s`);
+  await sleep(idleSeconds * 1000);
   const activators = [{ root }, ...branches].map((one) => computePid(clusterLayout(one.root), PRIMARY)!);
   const nodes = (await cluster.status()).storage.map(({ pid }) => pid!);
   const groups = [
@@ -77,7 +77,7 @@ await onBench(async (bench) => {
   ] as const;
   const before = groups.map(([, pids]) => useOf(pids).ms);
   await sleep(seconds * 1000);
-  const atRest = groups.map(([name, pids], i) => ({
+  const untilIdle = groups.map(([name, pids], i) => ({
     name,
     mib: sum(pids.map(memoryMib)),
     msPerMinute: ((useOf(pids).ms - before[i]!) * 60) / seconds,
@@ -100,7 +100,7 @@ await onBench(async (bench) => {
     machine,
     table(
       ['', 'Memory, MiB', 'Processor time a minute, s'],
-      atRest.map(({ name, mib, msPerMinute }) => [name, mib.toFixed(1), secondsText(msPerMinute, 3)]),
+      untilIdle.map(({ name, mib, msPerMinute }) => [name, mib.toFixed(1), secondsText(msPerMinute, 3)]),
     ),
     table(
       ['Connect to first answer', 'p50, s', 'p99, s', 'longest, s'],
@@ -109,7 +109,7 @@ await onBench(async (bench) => {
     judge([
       ['a wake takes at most 0.7 s at p50', p50 <= 700],
       ['a wake takes at most 1.5 s at p99', p99 <= 1500],
-      ['the storage nodes take under 0.2 s of processor time a minute', atRest[1]!.msPerMinute < 200],
+      ['the storage nodes take under 0.2 s of processor time a minute', untilIdle[1]!.msPerMinute < 200],
     ]),
   );
 });

@@ -51,8 +51,8 @@ export function readResults(place: string): Results {
     });
   let value: unknown;
   try {
-    const isFolder = statSync(place).isDirectory();
-    value = JSON.parse(readFileSync(isFolder ? path.join(place, RESULTS) : place, 'utf8'));
+    const isDirectory = statSync(place).isDirectory();
+    value = JSON.parse(readFileSync(isDirectory ? path.join(place, RESULTS) : place, 'utf8'));
   } catch (cause) {
     throw bad(
       cause instanceof SyntaxError ? `it is not JSON: ${errorMessage(cause)}` : errnoWords(cause),

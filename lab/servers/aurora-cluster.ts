@@ -35,7 +35,7 @@ import type {
 import { diskBytes, SHARED_SETTINGS } from './postgres-instance.js';
 import { postgresMs, processorMs, withEndedChildrenMs } from './processor-time.js';
 import { Sessions, sql } from './sessions.js';
-import { atRest, until } from './waiting.js';
+import { untilIdle, until } from './waiting.js';
 
 const PRIMARY = 'primary';
 const TIMEOUT_MS = 120_000;
@@ -113,7 +113,7 @@ export class AuroraCluster implements AuroraServer {
   /** Waits for the background work, as `settle` does, but without a checkpoint. */
   async rest(): Promise<void> {
     await this.caughtUp();
-    await atRest(() => this.processorMs(), this.signal, this.say);
+    await untilIdle(() => this.processorMs(), this.signal, this.say);
   }
 
   /** Waits until every storage node has applied all committed WAL. Returns the commit LSN. */

@@ -8,7 +8,7 @@ import type { Address } from './fault-net.js';
 import { diskBytes, newInstance, standbyOf, type Instance } from './postgres-instance.js';
 import { postgresMs } from './processor-time.js';
 import { Sessions, sql } from './sessions.js';
-import { atRest } from './waiting.js';
+import { untilIdle } from './waiting.js';
 
 const PORT = 5432;
 const USER = 'postgres';
@@ -79,7 +79,7 @@ export class PlainPostgres implements Server {
 
   /** Waits for the background work, as `settle` does, but without a checkpoint. */
   rest(): Promise<void> {
-    return atRest(() => this.processorMs(), this.signal, this.say);
+    return untilIdle(() => this.processorMs(), this.signal, this.say);
   }
 
   async counters(): Promise<Counters> {

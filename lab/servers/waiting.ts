@@ -27,7 +27,7 @@ export async function until<T>(
  * Waits for background work that no status reports (compaction, autovacuum, writing back): until the server's
  * own processes are idle. A server that is still busy after a minute is reported to `say`, and measured as it is.
  */
-export async function atRest(
+export async function untilIdle(
   processorMs: () => number,
   signal: AbortSignal,
   say: (text: string) => void,

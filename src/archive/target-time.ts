@@ -44,7 +44,7 @@ export async function placeTarget(
   let unread: string | null = null;
   try {
     await followEnds(catalog, base, (stamp, before) => {
-      clock.note(stamp, before);
+      clock.observe(stamp, before);
       return stamp - time < BEYOND_MICROS || stamp > now || clock.leaps.some(({ from }) => from <= time);
     });
   } catch (err) {

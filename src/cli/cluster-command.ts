@@ -4,7 +4,7 @@ import { AuroraCommand } from './command.js';
 
 export abstract class ClusterCommand extends AuroraCommand {
   /** Prints warnings and notices to standard error, even with --silent. */
-  protected readonly printWarning = (line: string): void => this.note(line);
+  protected readonly printWarning = (line: string): void => this.printNotice(line);
 
   /**
    * Returns the manager for the value of -D. ^C cancels its operations. Throws USAGE_NO_CLUSTER,

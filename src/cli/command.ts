@@ -147,7 +147,7 @@ export abstract class AuroraCommand extends Command {
   }
 
   /** Writes a line to standard error, so that standard output has only the result that scripts read. */
-  protected note(line: string): void {
+  protected printNotice(line: string): void {
     process.stderr.write(`${this.forBranch(line)}\n`);
   }
 

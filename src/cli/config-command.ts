@@ -10,7 +10,7 @@ import { errorMessage, isDbError } from '../engine/errors.js';
 import { resolveConnection } from '../psql/connection/options.js';
 import { clientFlags, connectWith } from './client-flags.js';
 import { AuroraCommand, clusterFlag } from './command.js';
-import { noteSettings } from '../cluster/branches/settings.js';
+import { recordSettings } from '../cluster/branches/settings.js';
 import { defaultServer } from '../cluster/default-server.js';
 import {
   assertPrimary,
@@ -58,7 +58,7 @@ export abstract class ConfigCommand extends AuroraCommand {
         Promise.reject(sqlstateOf(again) === INSUFFICIENT_PRIVILEGE ? err : again),
       );
       if (settings.length === 0)
-        this.note(
+        this.printNotice(
           `note: settings whose source is "client" are overridden in this session, because of: ${errorMessage(err)}`,
         );
       return result;
@@ -86,12 +86,12 @@ export abstract class ConfigCommand extends AuroraCommand {
       return { ...(await changeSettings(client, changes)), root };
     };
     const { restart, unchecked, lsn, root } = await this.inSession(flags, change, OUR_SESSION_SETTINGS);
-    if (root !== null) await noteSettings(root, changes);
-    if (root !== null) await reloadReplicas(root, lsn, (line) => this.note(line));
+    if (root !== null) await recordSettings(root, changes);
+    if (root !== null) await reloadReplicas(root, lsn, (line) => this.printNotice(line));
     if (unchecked.length > 0)
-      this.note(`note: no loaded library defines ${unchecked.join(', ')}: set without a check`);
+      this.printNotice(`note: no loaded library defines ${unchecked.join(', ')}: set without a check`);
     if (changes.some(({ name, value }) => name === 'wal_level' && value?.toLowerCase() === 'logical'))
-      this.note(
+      this.printNotice(
         'note: with wal_level=logical an UPDATE logs the whole new row: several times as much WAL for wide rows',
       );
     if (restart.length > 0)

@@ -224,7 +224,7 @@ export function loadComputeConfig(file: string): ComputeConfig {
     if (!path.isAbsolute(config[field])) throw bad(field, 'an absolute path');
   }
   if (!COMPUTE_ROLES.includes(config.role)) throw bad('role', COMPUTE_ROLES.join(' or '));
-  if (config.past !== null && !isPast(config.past))
+  if (config.past !== null && !isPointInTimeConfig(config.past))
     throw bad('past', '{ moment, scratch, expiresAt, session }, or null');
   if (typeof config.yields !== 'boolean' || typeof config.failover.enabled !== 'boolean')
     throw bad('yields and failover.enabled', 'true or false');
@@ -295,7 +295,7 @@ export function isIdleTime(ms: number): boolean {
   return Number.isSafeInteger(ms) && ms > 0;
 }
 
-function isPast({ moment, scratch, expiresAt, session }: PointInTimeConfig): boolean {
+function isPointInTimeConfig({ moment, scratch, expiresAt, session }: PointInTimeConfig): boolean {
   if (typeof scratch !== 'boolean' || typeof session !== 'boolean') return false;
   return typeof moment === 'string' && Number.isInteger(expiresAt);
 }

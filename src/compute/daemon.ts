@@ -32,7 +32,7 @@ import { FailoverWatch } from './failover/watch.js';
 import { OtherComputes } from './failover/other-computes.js';
 import { computeMetrics } from './control/metrics.js';
 import { PrimaryDuties } from './primary/duties.js';
-import { removePrimaryNote, writePrimaryNote } from './failover/last-primary.js';
+import { removeLastPrimary, writeLastPrimary } from './failover/last-primary.js';
 import { exchangeReleases } from './failover/releases.js';
 import { removeFromRoster, RosterKeeper } from './failover/roster.js';
 import { ReplicaRun } from './replica/run.js';
@@ -184,7 +184,7 @@ export class ComputeDaemon {
     }
     if (!this.lifecycle.followsMain) return null;
     // The epochs of the old volume say nothing about the new one.
-    removePrimaryNote(config.socketDir);
+    removeLastPrimary(config.socketDir);
     return this.nextConfig;
   }
 
@@ -194,7 +194,7 @@ export class ComputeDaemon {
 
   /** Checks whether another branch has become main, and if so switches to it. */
   async follow(): Promise<void> {
-    await this.main?.look();
+    await this.main?.poll();
   }
 
   /** Returns the LSN as of which the volume has the settings. Throws COMPUTE_*, NODE_NONE_READABLE. */
@@ -347,7 +347,7 @@ export class ComputeDaemon {
       case 'log':
         return log[effect.level](effect.fields, effect.message);
       case 'heartbeat':
-        return this.beacon.beat();
+        return this.beacon.heartbeat();
       case 'broadcast':
         return void this.beacon.broadcast();
       case 'update-activator':
@@ -394,7 +394,7 @@ export class ComputeDaemon {
     if (this.main === null || this.context.config.advertise === '') return;
     if (this.lifecycle.role === 'primary') await this.others.reachable(this.stopping.signal);
     else await this.others.answered(this.stopping.signal);
-    await this.main.look();
+    await this.main.poll();
   }
 
   private async servePrimary(run: PrimaryRun): Promise<Outcome> {
@@ -410,7 +410,7 @@ export class ComputeDaemon {
   private recordPrimary(epoch: number): void {
     const { config, log } = this.context;
     try {
-      writePrimaryNote(config.socketDir, { name: config.name, epoch });
+      writeLastPrimary(config.socketDir, { name: config.name, epoch });
     } catch (err) {
       log.warn({ err: errorMessage(err) }, 'could not write the name of the primary for the commands');
     }
@@ -424,7 +424,7 @@ export class ComputeDaemon {
       {
         name: config.name,
         quorum: () => knownQuorum(this.context),
-        updateMembers: (done) => void this.members!.look().then(done),
+        updateMembers: (done) => void this.members!.poll().then(done),
         times: config.failover,
         log,
       },
@@ -435,6 +435,6 @@ export class ComputeDaemon {
   private askCheckpoint(after: Lsn): void {
     if (this.checkpointAfter === after) return;
     this.checkpointAfter = after;
-    this.beacon.beat();
+    this.beacon.heartbeat();
   }
 }

@@ -10,7 +10,7 @@ import { controlSocketPath, type ComputeState, type ComputeStatus } from './cont
 import { statusReport, type PresentPointInTime } from './control/report.js';
 import { ControlServer } from './control/server.js';
 import { ConfigurationWatch } from './nodes/watches.js';
-import { endNoteOf, type EndNote } from './point-in-time/end-note.js';
+import { endReasonFile, type EndReason } from './point-in-time/end-reason.js';
 import { PointInTimeRun } from './point-in-time/run.js';
 import type { StopMode } from './postgres/process.js';
 import type { RunContext } from './run/context.js';
@@ -165,8 +165,8 @@ export class PointInTimeDaemon {
   private async leave(reason: DbError | null): Promise<void> {
     const { config, dirs } = this.context;
     if (reason && !this.past.session) {
-      const ended: EndNote = { at: new Date().toISOString(), code: reason.code, message: reason.message };
-      await fs.writeFile(endNoteOf(this.configFile), JSON.stringify(ended), { mode: 0o600 });
+      const ended: EndReason = { at: new Date().toISOString(), code: reason.code, message: reason.message };
+      await fs.writeFile(endReasonFile(this.configFile), JSON.stringify(ended), { mode: 0o600 });
     } else await fs.rm(this.configFile, { force: true });
     const pidFile = this.configFile.replace(/\.json$/, '.pid');
     for (const file of [controlSocketPath(config.socketDir, config.name), dirs.agentSocket, pidFile])

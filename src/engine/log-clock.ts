@@ -40,7 +40,7 @@ export class LogClock {
   ) {}
 
   /** Records the time of the record after `lsn`, and returns the step that it causes, if any. */
-  note(time: Micros, lsn: Lsn): ClockStep | null {
+  observe(time: Micros, lsn: Lsn): ClockStep | null {
     if (this.latest - time > STEP_MICROS) return this.stepBack(time, lsn);
     if (time <= this.latest) return null;
     if (this.latest > 0 && time - this.latest > STEP_MICROS) {

@@ -13,7 +13,7 @@ import {
   restartAfter,
   type Restarts,
 } from '../net/restart-policy.js';
-import type { GatewayNote } from './note.js';
+import type { GatewayRecord } from './record.js';
 
 const WORKER_VARIABLE = 'AURORA_GATEWAY_WORKER';
 export const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const;
@@ -33,7 +33,7 @@ export function workerRestarts(): Restarts | null {
  */
 export async function superviseGateway(
   args: () => readonly string[],
-  note: GatewayNote | null,
+  record: GatewayRecord | null,
   warn: (line: string) => void,
 ): Promise<number> {
   const stop = new AbortController();
@@ -46,7 +46,7 @@ export async function superviseGateway(
     else worker?.kill(signal);
   };
   for (const name of STOP_SIGNALS) process.on(name, onSignal);
-  let restarts = note?.inherited() ?? NO_RESTARTS;
+  let restarts = record?.inherited() ?? NO_RESTARTS;
   try {
     for (let deaths = 1; !stop.signal.aborted; deaths++) {
       const begun = performance.now();
@@ -54,7 +54,7 @@ export async function superviseGateway(
       worker = fork(process.argv[1]!, args(), { env });
       worker.on('message', (message: WorkerMessage) => {
         state = message;
-        if (message === 'listening') note?.write(worker!.pid!, restarts);
+        if (message === 'listening') record?.write(worker!.pid!, restarts);
       });
       const [status, signal] = (await once(worker, 'close')) as [number | null, NodeJS.Signals | null];
       if (status === 0 || STOP_SIGNALS.some((name) => name === signal)) return 0;
@@ -67,13 +67,13 @@ export async function superviseGateway(
       }
       warn(`${died}: restarting it in ${pauseSeconds(deaths)} s`);
       state = undefined;
-      note?.write(null, restarts);
+      record?.write(null, restarts);
       await sleep(pauseSeconds(deaths) * 1000, undefined, { signal: stop.signal }).catch(() => undefined); // the loop ends
       restarts = restartAfter(restarts.count);
     }
     return 0;
   } finally {
-    note?.remove();
+    record?.remove();
     for (const name of STOP_SIGNALS) process.off(name, onSignal);
   }
 }

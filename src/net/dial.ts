@@ -30,7 +30,7 @@ export interface DialOptions {
   connectTimeoutMs?: number;
   keepAlive?: KeepAlive;
   /** An added delay for messages in each direction; null or absent: none. */
-  way?: DelayLine | null | undefined;
+  delay?: DelayLine | null | undefined;
   /** Cancels the connection attempt; has no effect once connected. */
   signal?: AbortSignal;
 }
@@ -58,8 +58,8 @@ export async function dial(
     ...tlsOptions(options),
   });
   const [peerName, keepAlive] = [`storage node ${where}`, options.keepAlive ?? DEFAULT_KEEP_ALIVE];
-  const connection = options.way
-    ? new DistantConnection(ws, peerName, keepAlive, options.way)
+  const connection = options.delay
+    ? new DistantConnection(ws, peerName, keepAlive, options.delay)
     : new Connection(ws, peerName, keepAlive);
   let socket: TLSSocket | null = null;
   ws.once('upgrade', (response) => {

@@ -15,7 +15,7 @@ export class DistantConnection extends Connection {
     peerName: string,
     keepAlive: KeepAlive,
     /** The one-way delay. Connections may share a delay line. */
-    readonly way: DelayLine,
+    readonly delay: DelayLine,
   ) {
     super(ws, peerName, keepAlive);
   }
@@ -28,7 +28,7 @@ export class DistantConnection extends Connection {
     if (!this.isOpen) return;
     this.leaving.push(frame);
     this.leavingBytes += frame.length;
-    this.way.after(() => this.sendNext());
+    this.delay.after(() => this.sendNext());
   }
 
   /** Frames already sent are still delivered, as they would be without a delay. */
@@ -38,7 +38,7 @@ export class DistantConnection extends Connection {
   }
 
   protected override receive(data: RawData, isBinary: boolean): void {
-    this.way.after(() => super.receive(data, isBinary));
+    this.delay.after(() => super.receive(data, isBinary));
   }
 
   private sendNext(): void {

@@ -30,7 +30,7 @@ export function writeOwnPid(): void {
 }
 
 /** Returns the name of the pid file of the watchdog, the process that stands by to restart a daemon. */
-export function successorFile(pidFile: string): string {
+export function watchdogFile(pidFile: string): string {
   return `${pidFile.replace(/\.pid$/, '')}.next`;
 }
 

@@ -144,7 +144,7 @@ export class StorageClient extends RequestClient {
       endpoint,
       ticket,
       handlers,
-      connection instanceof DistantConnection ? connection.way : null,
+      connection instanceof DistantConnection ? connection.delay : null,
     );
   }
 
@@ -320,7 +320,7 @@ export class StorageClient extends RequestClient {
   }
 
   /** Reports that this compute is alive. The answer is the node's list of computes. */
-  beat(beat: ComputeHeartbeat, timeoutMs?: number): Promise<ComputesView> {
+  heartbeat(beat: ComputeHeartbeat, timeoutMs?: number): Promise<ComputesView> {
     return this.request(m.Heartbeat, beat, m.ComputesKnown, timeoutMs);
   }
 

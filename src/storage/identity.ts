@@ -206,7 +206,7 @@ export class Identity {
   }
 
   /** Durable on return. */
-  notePagesGivenUp(givenUp: boolean): void {
+  recordPagesGivenUp(givenUp: boolean): void {
     if (givenUp) this.write('pagesGivenUp', true);
     else this.remove('pagesGivenUp');
   }

@@ -22,7 +22,7 @@ export interface LiveView<T> {
   /** In the footer. */
   title: string;
   refreshMs: number;
-  look(): Promise<T>;
+  poll(): Promise<T>;
   /** The picture, ideally of no more than `rows` lines. */
   lines(value: T, size: { columns: number; rows: number }): ToneLine[];
   /** Advice for a picture that does not fit, shown beside the count of hidden lines. */
@@ -46,7 +46,7 @@ export async function showLive<T>(view: LiveView<T>, screen: 'full' | 'inline'):
   }
 }
 
-function Live<T>({ title, refreshMs, look, lines, moreHint }: LiveView<T>): ReactNode {
+function Live<T>({ title, refreshMs, poll, lines, moreHint }: LiveView<T>): ReactNode {
   const { exit } = useApp();
   const { columns, rows } = useTerminalSize();
   const [seen, setSeen] = useState<{ value: T; at: Date } | null>(null);
@@ -58,7 +58,7 @@ function Live<T>({ title, refreshMs, look, lines, moreHint }: LiveView<T>): Reac
     let timer: NodeJS.Timeout | undefined;
     const refresh = async (): Promise<void> => {
       try {
-        const value = await look();
+        const value = await poll();
         if (ended) return;
         setSeen({ value, at: new Date() });
         timer = setTimeout(() => void refresh(), refreshMs);
@@ -71,7 +71,7 @@ function Live<T>({ title, refreshMs, look, lines, moreHint }: LiveView<T>): Reac
       ended = true;
       clearTimeout(timer);
     };
-  }, [look, refreshMs, exit]);
+  }, [poll, refreshMs, exit]);
   const height = Math.max(1, rows - ROWS_KEPT);
   const all = seen === null ? [] : lines(seen.value, { columns, rows: height });
   const shown = all.length > height ? all.slice(0, height - 1) : all;

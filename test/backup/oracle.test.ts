@@ -119,7 +119,7 @@ describe("restores, compared with PostgreSQL's recovery,", function () {
         const catalog = await openCatalog(backups, null);
         const port = (copy.port = await freePort());
         await restoreCluster({ root: copy.layout.root, port, storageNodes: 1, catalog, target });
-        copy.look();
+        copy.poll();
         await startCluster({ root: copy.layout.root, timeoutMs: PATIENCE_MS, wait: true, settings: {} });
         const ours = await copy.sql(ROWS);
         assert.deepEqual(ours, await theirs.sql(ROWS), time);

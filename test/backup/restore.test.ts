@@ -62,7 +62,7 @@ describe('backups of a cluster', function () {
       catalog: await openCatalog(url, passphrase),
       target,
     });
-    copy.look();
+    copy.poll();
     await startCluster({ root: copy.layout.root, timeoutMs: PATIENCE_MS, wait: true, settings: {} });
     return { copy, made };
   }

@@ -111,7 +111,7 @@ describe('when backups run into trouble,', function () {
     const root = copy.layout.root;
     copy.port = await freePort();
     await restoreCluster({ root, port: copy.port, storageNodes: 1, catalog, target: { kind: 'latest' } });
-    copy.look();
+    copy.poll();
     await startCluster({ root, timeoutMs: PATIENCE_MS, wait: true, settings: {} });
     assert.deepEqual(await copy.sql('select count(*)::int as n from item'), rows);
     await copy.amcheck();

@@ -38,10 +38,10 @@ export interface RoundResult {
   healMs: number;
 }
 
-/** Creates the tables and the load of the rounds, once for each cluster. `restMs`: see Workload. */
-export async function openBooks(cluster: ChaosCluster, seed: number, restMs = 0): Promise<Workload> {
+/** Creates the tables and the load of the rounds, once for each cluster. `idleMs`: see Workload. */
+export async function openBooks(cluster: ChaosCluster, seed: number, idleMs = 0): Promise<Workload> {
   await cluster.base.sql(SCHEMA);
-  return new Workload(() => cluster.base.client(), CLIENTS, seed, restMs);
+  return new Workload(() => cluster.base.client(), CLIENTS, seed, idleMs);
 }
 
 /** Logs a round's events with their times, for finding out why it failed. */

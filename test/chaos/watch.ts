@@ -84,7 +84,7 @@ export class Watch {
     const tool = new GossipTool(this.cluster.base.layout.root, undefined);
     try {
       await this.loop(async () => {
-        for (const { id, view } of await tool.look())
+        for (const { id, view } of await tool.poll())
           for (const member of view?.members ?? [])
             if (
               member.id !== id &&

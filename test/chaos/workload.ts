@@ -86,7 +86,7 @@ export class Workload {
     clients: number,
     private readonly seed: number,
     /** The longest pause of a session after each transaction. */
-    private readonly restMs = 0,
+    private readonly idleMs = 0,
   ) {
     this.books = Array.from({ length: clients }, (_, client) => ({
       client,
@@ -204,7 +204,7 @@ export class Workload {
       try {
         client ??= await this.connected(name);
         await work(client, random);
-        if (this.restMs > 0) await new Promise((resolve) => setTimeout(resolve, random.below(this.restMs)));
+        if (this.idleMs > 0) await new Promise((resolve) => setTimeout(resolve, random.below(this.idleMs)));
       } catch (err) {
         this.errors.push({
           atMs: performance.now(),

@@ -20,14 +20,14 @@ describe('heartbeats', () => {
     };
     const links = Object.assign(new EventEmitter(), { pace: new Pace(), connected: () => [client] });
     const beacon = new Beacon(links as unknown as StorageLinks, silent, () => ({}) as ComputeHeartbeat);
-    for (let i = 0; i < 3; i++) beacon.beat();
+    for (let i = 0; i < 3; i++) beacon.heartbeat();
     assert.equal(answers.length, 3);
-    for (let i = 0; i < 100; i++) beacon.beat();
+    for (let i = 0; i < 100; i++) beacon.heartbeat();
     assert.equal(answers.length, 8, 'as many as come in the time for which an answer is waited for');
     for (const answer of answers.splice(0)) answer();
     await new Promise((resolve) => setImmediate(resolve));
     assert.equal(beacon.reports().length, 1);
-    beacon.beat();
+    beacon.heartbeat();
     assert.equal(answers.length, 1);
     beacon.close();
   });

@@ -17,7 +17,7 @@ import {
 } from '../../src/compute/dirs.js';
 import { writeFiles } from '../../src/compute/files/file-bundle.js';
 import { knownContents, readEach, writeBaseline } from '../../src/compute/settings/edits.js';
-import { SettingsNotes } from '../../src/compute/settings/trial.js';
+import { SettingsWarnings } from '../../src/compute/settings/trial.js';
 import { setEditsAside, takeEdits } from '../../src/compute/settings/take-edits.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 
@@ -67,7 +67,7 @@ describe('a start with edits that the volume does not have', () => {
     }
     await writeBaseline(former.data, { role: 'primary', known: knownContents(files(VOLUME)) });
     publishRun(former);
-    context = { install: server.install, notes: new SettingsNotes(), log: pino({ level: 'silent' }) };
+    context = { install: server.install, warnings: new SettingsWarnings(), log: pino({ level: 'silent' }) };
   });
   afterEach(() => fs.rm(next.root, { recursive: true }));
 
@@ -75,7 +75,7 @@ describe('a start with edits that the volume does not have', () => {
     const stored = await read(next.data, name);
     assert.equal(await takeEdits(context, next, {}), null);
     assert.equal(await read(next.data, name), stored);
-    const { copies, text } = context.notes;
+    const { copies, text } = context.warnings;
     assert.equal(copies.length, 1);
     assert.match(text!, why);
     assert.ok(text!.includes(copies[0]!.directory));
@@ -91,7 +91,7 @@ describe('a start with edits that the volume does not have', () => {
     assert.equal(await read(next.data, HBA), 'local all all reject\n');
     assert.equal(await read(next.data, ALTERED), '');
     assert.deepEqual(await fs.readdir(path.join(next.data, 'conf.d')), ['new.conf']);
-    assert.equal(context.notes.text, null);
+    assert.equal(context.warnings.text, null);
   });
 
   it('applies an edit next to a stored value that the start will leave out', async () => {
@@ -105,7 +105,7 @@ describe('a start with edits that the volume does not have', () => {
     await put(former, { [HBA]: '# stored\n' });
     for (const name of [CONF, 'conf.d/old.conf']) await fs.rm(path.join(former.data, name));
     assert.equal(await takeEdits(context, next, {}), null);
-    assert.equal(context.notes.text, null);
+    assert.equal(context.warnings.text, null);
   });
 
   it('names the bad line of each file, until the one copy is removed', async () => {
@@ -115,8 +115,8 @@ describe('a start with edits that the volume does not have', () => {
     });
     for (const name of [CONF, HBA])
       await assertCopied(name, /"lots" \(postgresql\.conf, line 3\); pg_hba\.conf, line 2: .*"hots"/);
-    await fs.rm(context.notes.copies[0]!.directory, { recursive: true });
-    assert.equal(context.notes.text, null);
+    await fs.rm(context.warnings.copies[0]!.directory, { recursive: true });
+    assert.equal(context.warnings.text, null);
   });
 
   it('copies an edit with a refused value', async () => {
@@ -146,7 +146,7 @@ describe('a start with edits that the volume does not have', () => {
     await writeBaseline(former.data, { role: 'replica', known: knownContents(files(VOLUME)) });
     await put(former, { [HBA]: '# mine\n' });
     await setEditsAside(context, next, {}, 'start');
-    assert.equal(context.notes.copies.length, 1);
+    assert.equal(context.warnings.copies.length, 1);
     await assertCopied(HBA, /only the primary's files count/);
   });
 });

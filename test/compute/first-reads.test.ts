@@ -55,10 +55,10 @@ describe('the first reads of a point-in-time session', () => {
     await first.end();
     assert.equal(await (await session('base/5/1259')).take('base/5/1259', 0, 1), null);
 
-    const [note] = await fs.readdir(dir);
+    const [observe] = await fs.readdir(dir);
     for (const text of ['', '{}', '[null, ["x"], ["x", -1, 1], ["x", 0, 1e9]]']) {
       asked = [];
-      await fs.writeFile(path.join(dir, note!), text);
+      await fs.writeFile(path.join(dir, observe!), text);
       await (await session()).end();
       assert.deepEqual(asked, [], text);
     }

@@ -34,7 +34,7 @@ describe('the main branch', () => {
       readQuorum: () => 2,
       onOther: (main) => moved.push(main),
     });
-    await watch.look();
+    await watch.poll();
     watch.close();
     return moved;
   };

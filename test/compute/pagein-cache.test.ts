@@ -186,7 +186,7 @@ describe('disk cache', function () {
       pagein,
       source: storage,
       limitBytes: 400 * BLOCK,
-      restMs: 0,
+      idleMs: 0,
       pace: new Pace(),
       log,
     });

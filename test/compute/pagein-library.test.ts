@@ -371,18 +371,18 @@ describe('the page-in library', function () {
 
   it('records writes to free space maps and init forks, and to nothing else', async () => {
     const d = drive();
-    const notes = path.join(root, 'maps', 'written');
+    const warnings = path.join(root, 'maps', 'written');
     const writeTo = async (file: string): Promise<void> => {
       const fd = await d.call(`open ${file} wc`);
       assert.equal(await d.call(`pwrite ${fd} ${2 * BLOCK} ${3 * BLOCK} 7`), String(2 * BLOCK));
       assert.equal(await d.call(`close ${fd}`), '0');
     };
     await writeTo('base/5/200_fsm'); // no file of notes exists yet
-    assert.equal(existsSync(notes), false);
-    writeFileSync(notes, '');
+    assert.equal(existsSync(warnings), false);
+    writeFileSync(warnings, '');
     for (const file of ['200_fsm', '200_init', '200_fsm.1', '200_vm', '200', 't3_200_fsm'])
       await writeTo(`base/5/${file}`);
     const noted = ['200_fsm', '200_init', '200_fsm.1'].map((file) => `base/5/${file} 3 2\n`);
-    assert.equal(readFileSync(notes, 'utf8'), noted.join(''));
+    assert.equal(readFileSync(warnings, 'utf8'), noted.join(''));
   });
 });

@@ -58,7 +58,7 @@ describe('the blocks that a primary reads first', () => {
     sources.push(source);
     return source;
   };
-  const note = async (): Promise<void> => {
+  const observe = async (): Promise<void> => {
     const source = start();
     for (const [file, block] of [
       [CATALOG, 0],
@@ -73,7 +73,7 @@ describe('the blocks that a primary reads first', () => {
   };
 
   it('are prefetched with the first request, each once, if they belong to catalogs', async () => {
-    await note();
+    await observe();
     const source = start();
     assert.deepEqual(asked, [], 'PostgreSQL does not run yet');
     assert.equal((await source.fetch(CATALOG, 0, 1))[0], 1);
@@ -86,7 +86,7 @@ describe('the blocks that a primary reads first', () => {
   });
 
   it('are requested again once changed blocks may be evicted', async () => {
-    await note();
+    await observe();
     const source = start();
     await source.fetch(CATALOG, 0, 1);
     await eventually('the others are asked for', () => asked.length >= 2);

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { pino } from 'pino';
 import { CONFIG_FILES } from '../../src/compute/files/volume-files.js';
 import { ConfigFiles } from '../../src/compute/settings/stored-files.js';
-import { SettingsNotes } from '../../src/compute/settings/trial.js';
+import { SettingsWarnings } from '../../src/compute/settings/trial.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 
 const ALTERED = 'postgresql.auto.conf';
@@ -14,7 +14,7 @@ describe('changes to settings files', function () {
   this.timeout(60_000);
   let server: PlainPostgres;
   let files: ConfigFiles;
-  const notes = new SettingsNotes();
+  const warnings = new SettingsWarnings();
 
   before(async () => {
     // Without the page-in library nothing is logged, and nothing sets this.
@@ -29,7 +29,7 @@ describe('changes to settings files', function () {
       settings: {},
       superuser: 'postgres',
       secret: Buffer.alloc(32, 1),
-      notes,
+      warnings,
       log: pino({ level: 'silent' }),
     });
   });
@@ -44,8 +44,8 @@ describe('changes to settings files', function () {
     await fs.writeFile(file, started);
     // The start has left out what the volume has.
     const volume = `work_mem = '5MB'\nshared_buffers = '3000GB'\n`;
-    notes.rewritten.set(ALTERED, Buffer.from(started));
-    notes.set('ignored', 'shared_buffers');
+    warnings.rewritten.set(ALTERED, Buffer.from(started));
+    warnings.set('ignored', 'shared_buffers');
     const others = await Promise.all(
       CONFIG_FILES.filter((name) => name !== ALTERED).map(async (name) => ({
         name,
@@ -57,14 +57,14 @@ describe('changes to settings files', function () {
       const next = `work_mem = '${size}MB'\nshared_buffers = '16384'\n`;
       await files.alter(ALTERED, Buffer.from(next));
       await files.sync(); // the old file is still there
-      assert.equal(notes.rewritten.get(ALTERED)?.toString(), next);
+      assert.equal(warnings.rewritten.get(ALTERED)?.toString(), next);
       await fs.writeFile(file, next);
       await files.sync();
     }
-    assert.equal(notes.text, 'shared_buffers', 'the next start tries again what this one went without');
+    assert.equal(warnings.text, 'shared_buffers', 'the next start tries again what this one went without');
     // By hand, and as it was before.
     await fs.writeFile(file, `work_mem = '6MB'\n`);
     await files.sync();
-    assert.equal(notes.text, null);
+    assert.equal(warnings.text, null);
   });
 });

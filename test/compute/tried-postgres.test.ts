@@ -76,8 +76,8 @@ describe("the cached check of the last start's PostgreSQL", function () {
   it('is ignored when another account could have written it', async function () {
     if (process.getuid?.() !== 0) return this.skip();
     await triedPostgres(wishes('sockets'), log);
-    const [note] = await fs.readdir(wishes('sockets').socketDir);
-    chownSync(path.join(wishes('sockets').socketDir, note!), NOBODY, NOBODY);
+    const [observe] = await fs.readdir(wishes('sockets').socketDir);
+    chownSync(path.join(wishes('sockets').socketDir, observe!), NOBODY, NOBODY);
     assert.equal(lastInstall(wishes('sockets')), null);
   });
 

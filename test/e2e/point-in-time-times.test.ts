@@ -168,7 +168,7 @@ describe('the LSN of a time', function () {
     const clock = new LogClock(0);
     for (const [i, rec] of records.entries()) {
       const stamp = endTimeOf(rec);
-      if (stamp !== null) clock.note(stamp, rec.startLsn);
+      if (stamp !== null) clock.observe(stamp, rec.startLsn);
       if (clock.latest === 0 || (i % 97 !== 0 && stamp === null)) continue;
       const time = newestTime(clock.steps, clock.latest, LATER);
       assert.deepEqual(await times.upTo(rec.endLsn), { lsn: rec.endLsn, time });

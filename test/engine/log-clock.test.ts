@@ -14,7 +14,7 @@ const MINUTE = 60_000_000;
 function asOf(stamps: number[], time: number, now = 9000): [number, number, string?] {
   const clockAfter = (count: number): LogClock => {
     const clock = new LogClock(0);
-    stamps.slice(0, count).forEach((stamp, i) => clock.note(stamp * MINUTE, lsn(i)));
+    stamps.slice(0, count).forEach((stamp, i) => clock.observe(stamp * MINUTE, lsn(i)));
     return clock;
   };
   const clock = clockAfter(stamps.length);
@@ -56,7 +56,7 @@ describe('the clock of the WAL', () => {
 
   it('gives no warning for a step back from a time in the future', () => {
     const clock = new LogClock(750 * MINUTE);
-    clock.note(641 * MINUTE, lsn(8));
+    clock.observe(641 * MINUTE, lsn(8));
     assert.equal(clockWarning(clock, 645 * MINUTE, 650 * MINUTE, true), null);
     assert.match(clockWarning(clock, 645 * MINUTE, 800 * MINUTE, true)!, /went back from .* at 0\/8/);
   });

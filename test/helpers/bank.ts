@@ -44,7 +44,7 @@ export async function runBank(
   clients: readonly pg.Client[],
   firstId: number,
   stop: AbortSignal,
-  restMs = REST_MS,
+  idleMs = REST_MS,
 ): Promise<BankResult> {
   const result: BankResult = { acknowledged: new Set(), unknown: new Set(), errors: [] };
   let next = firstId;
@@ -67,7 +67,7 @@ export async function runBank(
         result.errors.push((err as Error).message);
         return; // the connection is gone, or the server said no: either way this session is over
       }
-      if (restMs > 0) await sleep(random(restMs));
+      if (idleMs > 0) await sleep(random(idleMs));
     }
   };
   await Promise.all(clients.map(worker));

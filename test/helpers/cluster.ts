@@ -119,7 +119,7 @@ export class TestCluster {
           tls: options.tls ? 'own' : null,
           initdbArgs: [...INITDB_ARGS, ...(options.initdbArgs ?? [])],
         });
-      cluster.look();
+      cluster.poll();
       return cluster;
     } catch (err) {
       await fs.rm(root, { recursive: true, force: true });
@@ -127,7 +127,7 @@ export class TestCluster {
     }
   }
 
-  look(): void {
+  poll(): void {
     this.withManifest((manifest) => {
       this.socketDir = manifest.volume.socketDir;
       this.superuser = manifest.volume.superuser;
@@ -172,7 +172,7 @@ export class TestCluster {
     const made = await createBranch({ root: home, name, from, expiresAt: null, progress: () => undefined });
     const branch = new TestCluster(this.root, this.options, made.root);
     branch.port = made.port;
-    branch.look();
+    branch.poll();
     await branch.start();
     return branch;
   }

@@ -48,7 +48,7 @@ export class DocumentNode {
           requestId,
         );
       } else if (m.isFrameOf(frame, m.GetDocument))
-        connection.send(m.DocumentState, this.register.look(), requestId);
+        connection.send(m.DocumentState, this.register.peek(), requestId);
       else if (m.isFrameOf(frame, m.PrepareDocument))
         connection.send(m.DocumentState, this.register.prepare(frame.body), requestId);
       else if (m.isFrameOf(frame, m.AcceptDocument))

@@ -40,7 +40,7 @@ describe('inspect wal', () => {
             shown += text;
             return Promise.resolve(true);
           },
-          note: () => undefined,
+          printNotice: () => undefined,
         },
       );
       const at = formatLsn(log.records[2]!.startLsn);

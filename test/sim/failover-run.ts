@@ -160,7 +160,7 @@ export class SimCompute {
       connection.arrivesAt = Math.max(connection.arrivesAt, world.now + world.between(1, 30));
       world.after(connection.arrivesAt - world.now, () => {
         if (!this.sim.linked(this, node) || this.connections.get(node.id) !== connection) return;
-        node.registry.beat(beat, connection, world.now);
+        node.registry.heartbeat(beat, connection, world.now);
         const view = this.sim.viewOf(node);
         world.after(world.between(1, 30), () => {
           if (life === this.life && this.sim.linked(this, node)) this.heard(node, connection, view);

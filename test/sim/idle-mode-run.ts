@@ -85,7 +85,7 @@ class SimNode extends SimProcess {
         nodeId: id,
         generation: 1,
         intervalMs: ROUND,
-        restMs: IDLE_INTERVALS.home * ROUND,
+        idleMs: IDLE_INTERVALS.home * ROUND,
         pace: this.pace,
         state: () => stateAt(this.progress),
         isBusy: () => false,
@@ -129,7 +129,7 @@ export class SimCompute extends SimProcess {
     const beat = (body: ComputeHeartbeat): Promise<ComputesView> => {
       if (node.id === IDS[0]) this.beats += 1;
       return ask(() => {
-        if (node.computes.beat(body, this, node.now())) node.pace.markActive();
+        if (node.computes.heartbeat(body, this, node.now())) node.pace.markActive();
         return {
           promisedEpoch: 3,
           promisedTo: '',

@@ -132,8 +132,8 @@ export class RegisterNode {
     return this.told(this.acceptor.accept(request));
   }
 
-  look(): Told {
-    return this.told(this.acceptor.look());
+  peek(): Told {
+    return this.told(this.acceptor.peek());
   }
 
   register(request: RegisterRequest): RegisterAnswer {
@@ -209,7 +209,7 @@ export class RegisterNode {
     const peer = this.world.pick(this.peers());
     this.question(
       peer,
-      (node) => node.look(),
+      (node) => node.peek(),
       ({ configuration, settled }) => this.configure(configuration, settled),
     );
   }
@@ -258,7 +258,7 @@ export class RegisterNode {
         peer,
         (node) => {
           node.register({ nodeId: this.id, life, token: '' });
-          return node.look().state;
+          return node.peek().state;
         },
         (state) => {
           told.set(peer.id, state);

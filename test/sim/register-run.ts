@@ -168,7 +168,7 @@ class RegisterRun {
 
   /** As a writer of the WAL: commits in a configuration once enough voters hold it. */
   private settle(): void {
-    const known = [...this.nodes.values()].flatMap((node) => node.ask((n) => n.look())?.configuration ?? []);
+    const known = [...this.nodes.values()].flatMap((node) => node.ask((n) => n.peek())?.configuration ?? []);
     const newest = known.reduce((a, b) => (b.generation > a.generation ? b : a), this.proposed[0]!);
     const { generation } = newest;
     const { writeQuorum, electQuorum } = quorumOf(newest);

@@ -369,10 +369,10 @@ class Run {
   private progress(before: number, more: (writer: SimWriter) => boolean): SimWriter {
     let last = this.newWriter();
     let timeout = this.world.now + 1_000;
-    let lookAt = 0;
+    let checkHostHint = 0;
     const done = (): boolean => {
-      if (this.world.now < lookAt) return false;
-      lookAt = this.world.now + CHECK_EVERY;
+      if (this.world.now < checkHostHint) return false;
+      checkHostHint = this.world.now + CHECK_EVERY;
       const stuck = last.core.phase === 'electing' && this.world.now > timeout;
       if (last.core.phase === 'fenced' || stuck) {
         last.stopped = true;

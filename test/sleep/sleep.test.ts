@@ -21,7 +21,7 @@ import { computePid } from '../../src/cluster/directory/running.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { controlSocketPath, type Activity } from '../../src/compute/control/status.js';
 import { activatorSocketPath } from '../../src/compute/dirs.js';
-import { removePrimaryNote } from '../../src/compute/failover/last-primary.js';
+import { removeLastPrimary } from '../../src/compute/failover/last-primary.js';
 import { ExportSource } from '../../src/export/source.js';
 import { Gateway } from '../../src/gateway/gateway.js';
 import { isAlive } from '../../src/net/pid-file.js';
@@ -295,7 +295,7 @@ describe('a compute that sleeps', function () {
     await stopComputeNamed({ root, name: 'primary', mode: 'fast', timeoutMs: PATIENCE_MS });
     await suspend('r1');
     // The records of a host that has missed the switchover.
-    removePrimaryNote(cluster.socketDir);
+    removeLastPrimary(cluster.socketDir);
     await Cluster.use(root, async ({ manifest }) => manifest.setPrimary('primary'));
     const computes = new Computes(cluster);
     await computes.start('primary');

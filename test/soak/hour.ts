@@ -131,7 +131,7 @@ try {
   const root = copy.layout.root;
   copy.port = await freePort();
   await restoreCluster({ root, port: copy.port, storageNodes: 1, catalog, target: { kind: 'latest' } });
-  copy.look();
+  copy.poll();
   await startCluster({ root, timeoutMs: PATIENCE_MS, wait: true, settings: {} });
   const [theirs] = await copy.sql(sums);
   await copy.amcheck();

@@ -18,7 +18,7 @@ describe('a storage node without work', function () {
     const [compute, tool] = [await volume.client('n1', 'compute'), await volume.client('n1')];
 
     await eventually('the node rests', async () => {
-      await compute.beat(knownCompute('p', { role: 'primary' }));
+      await compute.heartbeat(knownCompute('p', { role: 'primary' }));
       await compute.renewLease({ name: 'p', lsn: (await compute.status()).appliedLsn });
       await compute.configuration();
       await tool.computes();

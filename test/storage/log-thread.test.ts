@@ -35,8 +35,8 @@ class ChannelWriter {
     start: Lsn,
   ) {
     this.sent = start;
-    client.on('ack', ({ scl }) => this.note(() => (this.acked = Math.max(this.acked, scl))));
-    client.on('refused', () => this.note(() => (this.isRefused = true)));
+    client.on('ack', ({ scl }) => this.observe(() => (this.acked = Math.max(this.acked, scl))));
+    client.on('refused', () => this.observe(() => (this.isRefused = true)));
   }
 
   /** Begins the next epoch at the WAL's end. Resolves once the log thread acknowledges. */
@@ -52,8 +52,8 @@ class ChannelWriter {
     const writer = new ChannelWriter(volume, client, epoch, scl);
     writer.lane = (await client.openChannel({
       onAck: ({ scl }) =>
-        writer.note(() => (writer.acked = Math.max(writer.acked, (writer.ackedByThread = scl)))),
-      onClose: () => writer.note(() => (writer.isClosed = true)),
+        writer.observe(() => (writer.acked = Math.max(writer.acked, (writer.ackedByThread = scl)))),
+      onClose: () => writer.observe(() => (writer.isClosed = true)),
     }))!;
     while (writer.ackedByThread === 0) await writer.append();
     return writer;
@@ -83,7 +83,7 @@ class ChannelWriter {
     await this.until(() => this.isClosed);
   }
 
-  private note(change: () => void): void {
+  private observe(change: () => void): void {
     change();
     this.changed();
   }

@@ -328,7 +328,7 @@ describe('storage: the rebuild', function () {
         for (const id of ids) {
           const { dir } = volume.node(id);
           const identity = Identity.open(dir, { nodeId: id, volumeId: volume.config(id).volumeId! })!;
-          identity.notePagesGivenUp(true);
+          identity.recordPagesGivenUp(true);
           identity.close();
           await fs.rename(path.join(dir, 'pages'), path.join(dir, 'pages.damaged'));
         }

@@ -352,13 +352,13 @@ export class MiniWriter {
 
   when(condition: () => boolean): Promise<void> {
     return new Promise((resolve) => {
-      const look = (): void => {
+      const poll = (): void => {
         if (!condition()) return;
-        this.changed.delete(look);
+        this.changed.delete(poll);
         resolve();
       };
-      this.changed.add(look);
-      look();
+      this.changed.add(poll);
+      poll();
     });
   }
 
@@ -374,7 +374,7 @@ export class MiniWriter {
   private feed(id: string, step: () => void): void {
     step();
     this.pump(id);
-    for (const look of [...this.changed]) look();
+    for (const poll of [...this.changed]) poll();
   }
 
   private pump(id: string, heartbeat = false): void {

@@ -75,7 +75,7 @@ async function verify(workloads: readonly string[], fullPageWrites: 'on' | 'off'
       const begun = performance.now();
       const report = await verifyWal(
         { source, place: { kind: 'directory', dir: source.dir } },
-        { base, matches: () => true, signal: new AbortController().signal, note: console.error },
+        { base, matches: () => true, signal: new AbortController().signal, printNotice: console.error },
       );
       console.log(`\n${verifyText(report)}in ${((performance.now() - begun) / 1000).toFixed(1)} s`);
       return isVerified(report);

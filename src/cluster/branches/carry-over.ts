@@ -3,7 +3,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { moveGatewayNotes } from '../../gateway/note.js';
+import { moveGatewayRecords } from '../../gateway/record.js';
 import { Cluster } from '../directory/cluster.js';
 import { unassignedPort } from '../directory/cluster-ports.js';
 import { computesDirectory } from '../directory/compute-directories.js';
@@ -37,5 +37,5 @@ export async function retireComputes(previous: string, next: string): Promise<vo
     return others;
   });
   for (const { dir } of replicas) await fs.rm(dir, { recursive: true, force: true });
-  moveGatewayNotes(clusterLayout(previous).run, clusterLayout(next).run);
+  moveGatewayRecords(clusterLayout(previous).run, clusterLayout(next).run);
 }

@@ -24,7 +24,7 @@ import { assertHere, withComputes } from '../status/all-computes.js';
 import { withNodes, type NodeClients } from '../status/node-clients.js';
 import { memberTls } from '../tls/access.js';
 import { homeOf, removeDirectory, stopComputes } from './branch-directory.js';
-import { expiring, noteNextExpiry } from './expiry.js';
+import { expiring, recordNextExpiry } from './expiry.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, MAIN, type Branch } from './registry.js';
 
@@ -70,7 +70,7 @@ export async function deleteExpired(home: string, warn: (line: string) => void):
     if (expired(home).length > 0)
       await whileChanging(layout, () => removeExpired(home, warn), EXPIRY_WAIT_MS);
     // Older releases keep no marker.
-    await whileNaming(layout, async () => noteNextExpiry(home));
+    await whileNaming(layout, async () => recordNextExpiry(home));
   } catch (err) {
     warn(`warning: expired branches are not deleted: ${errorMessage(err)}`);
   }

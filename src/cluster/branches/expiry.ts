@@ -1,5 +1,5 @@
 /** Which branches are due for deletion, and the file from which storage nodes learn when the next one is. */
-import { writeExpiryNote } from '../../storage/node/expiry-alarm.js';
+import { writeExpiryFile } from '../../storage/node/expiry-alarm.js';
 import { clusterLayout } from '../directory/layout.js';
 import { BranchRegistry, type Branch } from './registry.js';
 
@@ -14,7 +14,7 @@ export function expiring(registry: BranchRegistry): (Branch & { readonly expires
 }
 
 /** To be called after each change of the registry. */
-export function noteNextExpiry(home: string): void {
+export function recordNextExpiry(home: string): void {
   const [next] = BranchRegistry.use(home, expiring);
-  writeExpiryNote(clusterLayout(home).run, next?.expiresAt ?? null);
+  writeExpiryFile(clusterLayout(home).run, next?.expiresAt ?? null);
 }

@@ -17,7 +17,7 @@ export async function inHistory<T>(
   root: string,
   moment: Moment,
   work: (root: string) => Promise<T>,
-  note?: (line: string) => void,
+  printNotice?: (line: string) => void,
 ): Promise<T> {
   try {
     return await work(root);
@@ -27,7 +27,7 @@ export async function inHistory<T>(
     for (const name of formerNames(root, moment))
       try {
         const result = await work(rootOfBranch(root, name));
-        note?.(`that moment is of before a restore, and is taken from branch "${name}"`);
+        printNotice?.(`that moment is of before a restore, and is taken from branch "${name}"`);
         return result;
       } catch (other) {
         if (!isDbError(other, 'MOMENT_TOO_OLD')) throw other;

@@ -16,7 +16,7 @@ import { sameMembers } from '../directory/members-document.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import { ensureDirectory, removeDirectory, stopComputes } from './branch-directory.js';
 import { copyComputes, retireComputes } from './carry-over.js';
-import { noteNextExpiry } from './expiry.js';
+import { recordNextExpiry } from './expiry.js';
 import { BranchRegistry, identityOf, MAIN, type Branch, type Difference } from './registry.js';
 
 interface WithBranches extends MembersDocument {
@@ -87,7 +87,7 @@ async function changeEverywhere(home: string, work: (registry: BranchRegistry) =
     BranchRegistry.use(home, (registry) => registry.apply(differenceOf(after, before)));
     throw err;
   }
-  noteNextExpiry(home);
+  recordNextExpiry(home);
 }
 
 function isCurrent(home: string, announced: readonly Branch[]): boolean {
@@ -138,32 +138,32 @@ async function takeOver(home: string, access: DocumentAccess, announced: readonl
   const change = differenceOf(here, [...announced.map((branch) => ({ ...branch, isTold: true })), ...own]);
   if (change.put.length + change.gone.length > 0)
     BranchRegistry.use(home, (registry) => registry.apply(change));
-  noteNextExpiry(home);
+  recordNextExpiry(home);
   await announce(home, access, { put: own, gone: [] });
 }
 
 async function announce(home: string, access: DocumentAccess, { put, gone }: Difference): Promise<void> {
   // Branches that are still being created are not announced.
-  const news = put.filter(({ state }) => state !== 'creating').map(({ isTold: _, ...branch }) => branch);
-  if (news.length + gone.length === 0) return;
+  const changed = put.filter(({ state }) => state !== 'creating').map(({ isTold: _, ...branch }) => branch);
+  if (changed.length + gone.length === 0) return;
   const { isKept } = await changeDocument(access, (now) => {
     const before = branchesIn(now);
     const others = before.filter(
-      ({ volumeId }) => !gone.includes(volumeId) && !news.some((branch) => branch.volumeId === volumeId),
+      ({ volumeId }) => !gone.includes(volumeId) && !changed.some((branch) => branch.volumeId === volumeId),
     );
-    const taken = news.find(({ name }) => others.some((other) => other.name === name));
+    const taken = changed.find(({ name }) => others.some((other) => other.name === name));
     if (taken)
       throw new DbError('BRANCH_EXISTS', `another host has made a branch "${taken.name}"`, {
         reaction: 'usage',
       });
     return {
       ...sameMembers(access.layout, access.record, now),
-      branches: [...others, ...news],
+      branches: [...others, ...changed],
     } as WithBranches;
   });
   if (!isKept) {
     // Computes follow the storage nodes, which would keep naming the former main.
-    if (news.some(({ name }) => name === MAIN))
+    if (changed.some(({ name }) => name === MAIN))
       throw new DbError(
         'RESTORE_TOO_FEW',
         'most storage nodes must take part when another branch becomes the main one',
@@ -174,7 +174,7 @@ async function announce(home: string, access: DocumentAccess, { put, gone }: Dif
       );
     return;
   }
-  const isUpdate = ({ volumeId }: Branch): boolean => news.some((branch) => branch.volumeId === volumeId);
+  const isUpdate = ({ volumeId }: Branch): boolean => changed.some((branch) => branch.volumeId === volumeId);
   BranchRegistry.use(home, (registry) => {
     const put = registry.volumes.filter(isUpdate).map((branch) => ({ ...branch, isTold: true }));
     registry.apply({ put, gone: [] });

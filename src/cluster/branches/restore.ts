@@ -79,13 +79,13 @@ async function exchange(
       reaction: 'usage',
       hint: 'Restore it with: aurora restore --to MOMENT',
     });
-  const { old, from, oldRoot, isOwnPast } = BranchRegistry.use(home, (registry) => {
+  const { old, from, oldRoot, isOwnHistory } = BranchRegistry.use(home, (registry) => {
     const branch = registry.get(name);
     if (preserveAs !== null) registry.assertFree(preserveAs);
     const origin = sourceOf(registry, branch, mainId, source);
     const other = registry.find(origin.name);
-    const isOwnPast = origin.name === name || (other !== undefined && isOfLine(branch, other));
-    return { old: branch, from: origin, oldRoot: registry.directory(branch), isOwnPast };
+    const isOwnHistory = origin.name === name || (other !== undefined && isOfLine(branch, other));
+    return { old: branch, from: origin, oldRoot: registry.directory(branch), isOwnHistory };
   });
   // The new one would share pages with it.
   const isKept = preserveAs !== null || options.keeps === true || from.name === name;
@@ -116,7 +116,7 @@ async function exchange(
     expiresAt: old.expiresAt === null ? null : new Date(old.expiresAt),
     progress,
   });
-  const lineId = isOwnPast ? (old.lineId ?? old.volumeId) : undefined;
+  const lineId = isOwnHistory ? (old.lineId ?? old.volumeId) : undefined;
   const oldName = preserveAs ?? freeName(home, name, 'old');
   // The source's history may have led to the old one, whose pages are shared then.
   const keptAs = isKept || made.branch.parentId === old.volumeId ? oldName : null;

@@ -22,7 +22,7 @@ import type { Branch } from './registry.js';
  * Notes changes that were made in the branch of the directory `root`. Does nothing for main. Throws
  * DOCUMENT_*.
  */
-export async function noteSettings(root: string, changes: readonly SettingChange[]): Promise<void> {
+export async function recordSettings(root: string, changes: readonly SettingChange[]): Promise<void> {
   const home = homeOf(root);
   const dir = clusterLayout(root).root;
   if (home === dir) return;

@@ -8,7 +8,7 @@ import path from 'node:path';
 import type pg from 'pg';
 import { findPostgres, giveTo } from '../../compute/postgres/install.js';
 import { settingAtStart } from '../../compute/settings/check.js';
-import { noteResets } from '../../compute/settings/pending-resets.js';
+import { recordResets } from '../../compute/settings/pending-resets.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { Cluster } from '../directory/cluster.js';
 import { computePid } from '../directory/running.js';
@@ -248,6 +248,6 @@ export function resetAtNextStart(root: string, names: readonly string[]): Promis
     } finally {
       await fs.rm(directory, { recursive: true, force: true });
     }
-    noteResets(layout.resets, names);
+    recordResets(layout.resets, names);
   });
 }

@@ -5,7 +5,7 @@
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { activatorSocketPath } from '../../compute/dirs.js';
-import { knock } from '../../compute/sleep/wake.js';
+import { wakeByConnecting } from '../../compute/sleep/wake.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { gone } from '../../net/pid-file.js';
 import { computeStatus, controlRequest } from '../daemons/control-client.js';
@@ -159,7 +159,7 @@ export async function wakeComputes(
   const woken = wanted.map(async (compute) => {
     if (compute.isHere) return wakeHere(manifest.volume, compute.name);
     if (!(await computes.sleepsElsewhere(compute))) return false;
-    await knock(compute);
+    await wakeByConnecting(compute);
     return true;
   });
   return (await Promise.all(woken)).includes(true);

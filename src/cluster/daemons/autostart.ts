@@ -66,7 +66,7 @@ function suspendIfIdle(root: string): Promise<void> {
 }
 
 /** Notes how a branch that stops with its cluster is to come back. */
-export async function noteAutostart(manifest: Manifest): Promise<void> {
+export async function recordAutostart(manifest: Manifest): Promise<void> {
   const { volume, computes } = manifest;
   const status = await computeStatus(volume, computes[0]!.name).catch((err: unknown) => {
     if (!isDbError(err)) throw err;

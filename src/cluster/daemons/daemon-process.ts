@@ -7,7 +7,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { PointInTimeStatus } from '../../compute/control/status.js';
 import { packageRoot } from '../../engine/package-root.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { LOG_FILE_VARIABLE, PID_FILE_VARIABLE, writePid, gone, successorFile } from '../../net/pid-file.js';
+import { LOG_FILE_VARIABLE, PID_FILE_VARIABLE, writePid, gone, watchdogFile } from '../../net/pid-file.js';
 import { serverEnvironment } from '../../net/environment.js';
 import { pidFile, configFile, readPid, runningPid, successorPid } from '../directory/running.js';
 
@@ -192,7 +192,7 @@ export async function startDaemon(
 /** Ends the daemon's watchdog: the daemon stays down once it has ended. */
 export async function cancelRestart(runDir: string, name: string): Promise<void> {
   const pid = successorPid(runDir, name);
-  rmSync(successorFile(pidFile(runDir, name)), { force: true });
+  rmSync(watchdogFile(pidFile(runDir, name)), { force: true });
   // Without /proc a pid from before a boot may be any process's; the watchdog ends by itself when it misses its file.
   if (pid === null || process.platform !== 'linux') return;
   signalTo(-pid, 'SIGKILL');

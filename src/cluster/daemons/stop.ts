@@ -4,7 +4,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
-import { noteAutostart } from './autostart.js';
+import { recordAutostart } from './autostart.js';
 import { controlRequest } from './control-client.js';
 import { endDaemon, signalTo } from './daemon-process.js';
 import { clusterLayout, type ClusterLayout } from '../directory/layout.js';
@@ -49,7 +49,7 @@ export function stopCluster(options: StopOptions): Promise<void> {
 async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promise<void> {
   return Cluster.use(options.root, async ({ layout, manifest }) => {
     const volume = manifest.volume;
-    if (isWithCluster) await noteAutostart(manifest);
+    if (isWithCluster) await recordAutostart(manifest);
     else manifest.setAutostart(undefined);
     // They are waited for in any case: the storage nodes, which end next, must outlive them.
     for (const branch of runningBranches(layout.root))

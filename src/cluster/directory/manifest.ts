@@ -4,7 +4,7 @@
  * cluster's directory serve main.
  */
 import path from 'node:path';
-import { readPrimaryNote } from '../../compute/failover/last-primary.js';
+import { readLastPrimary } from '../../compute/failover/last-primary.js';
 import type { Configuration } from '../../engine/quorum/index.js';
 import { isDiskFull } from '../../engine/sqlite.js';
 import type { Network } from '../network.js';
@@ -281,8 +281,8 @@ export class Manifest {
 
   /** Stores which compute is the primary: a failover or a switchover happens without any command. */
   private followFailover(): void {
-    const note = readPrimaryNote(this.socketDir);
-    const named = this.computes.find((compute) => compute.name === note?.name);
+    const last = readLastPrimary(this.socketDir);
+    const named = this.computes.find((compute) => compute.name === last?.name);
     try {
       if (named?.role === 'replica') this.setPrimary(named.name);
     } catch (err) {

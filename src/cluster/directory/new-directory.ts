@@ -37,7 +37,7 @@ export function makeDirectories(dir: string, mode: number): string[] {
       mkdirSync(directory, { mode });
       made.push(directory);
     } catch (err) {
-      if ((err as NodeJS.ErrnoException).code !== 'EEXIST' || !isFolder(directory)) throw err;
+      if ((err as NodeJS.ErrnoException).code !== 'EEXIST' || !isDirectory(directory)) throw err;
     }
   };
   try {
@@ -154,7 +154,7 @@ function busy(root: string, maker: number | null): DbError {
   return new DbError('CLUSTER_BUSY', `${who} is creating a cluster in "${root}"`);
 }
 
-function isFolder(file: string): boolean {
+function isDirectory(file: string): boolean {
   try {
     readdirSync(file);
     return true;
@@ -166,6 +166,6 @@ function isFolder(file: string): boolean {
 /** Explains a dangling symbolic link, which looks like a missing file but is in the way. */
 function whyNot(file: string): string | null {
   const link = lstatSync(file, { throwIfNoEntry: false })?.isSymbolicLink() ? readlinkSync(file) : null;
-  if (link === null || isFolder(file)) return null;
+  if (link === null || isDirectory(file)) return null;
   return `it is a symbolic link to "${link}", which is not a directory or does not exist (perhaps not mounted)`;
 }

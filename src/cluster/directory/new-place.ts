@@ -23,7 +23,7 @@ import {
 import path from 'node:path';
 import { computeDirs, type ComputeDirs } from '../../compute/dirs.js';
 import { findPostgres, type PgInstall } from '../../compute/postgres/install.js';
-import { noteCopied } from '../../compute/primary/copied-note.js';
+import { markCopied } from '../../compute/primary/copied-marker.js';
 import { COPY_NAME } from '../../compute/settings/edit-copies.js';
 import { findEdits } from '../../compute/settings/edits.js';
 import { DbError, isDbError } from '../../engine/errors.js';
@@ -105,7 +105,7 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
     }
     // With other hosts the volume may still be the original's own.
     if (original !== null && !volume.network) {
-      await noteCopied(layout.copied);
+      await markCopied(layout.copied);
       say(
         'the original is still there, so any subscriptions and pg_cron jobs start disabled here: ALTER SUBSCRIPTION name ENABLE starts one, and the compute logs them all',
       );
@@ -219,11 +219,11 @@ function isInside(layout: ClusterLayout, socketDir: string): boolean {
 async function spareEdits({ root, current }: ComputeDirs): Promise<string[]> {
   const copies = (await fs.readdir(root)).filter((name) => COPY_NAME.test(name));
   const edits = await findEdits(current, {});
-  const term = edits && path.dirname(edits.dataDir);
-  if (!edits || !term || path.dirname(term) !== realPath(root)) return copies;
+  const runDirectory = edits && path.dirname(edits.dataDir);
+  if (!edits || !runDirectory || path.dirname(runDirectory) !== realPath(root)) return copies;
   // It may name the original's PostgreSQL, which a start would end as a leftover.
   await fs.rm(path.join(edits.dataDir, 'postmaster.pid'), { force: true });
-  return [...copies, path.basename(current), path.basename(term)];
+  return [...copies, path.basename(current), path.basename(runDirectory)];
 }
 
 async function emptyBut(dir: string, kept: readonly string[]): Promise<void> {

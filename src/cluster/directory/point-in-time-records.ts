@@ -5,7 +5,7 @@
  */
 import { existsSync, promises as fs, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { endNoteOf, type EndNote } from '../../compute/point-in-time/end-note.js';
+import { endReasonFile, type EndReason } from '../../compute/point-in-time/end-reason.js';
 import type { ComputeConfig } from '../../compute/config.js';
 import { computeDirs } from '../../compute/dirs.js';
 import { evictFormerPostgres } from '../../compute/postgres/former.js';
@@ -26,7 +26,7 @@ export interface PointInTimeCompute {
   /** Lives with a session of psql or another command. */
   readonly session: boolean;
   /** The reason for its end, if no command had asked for that. */
-  readonly ended: EndNote | null;
+  readonly ended: EndReason | null;
 }
 
 /** A compute without a pid file counts as starting for this time. */
@@ -43,7 +43,7 @@ export function pointInTimeComputes(layout: ClusterLayout): PointInTimeCompute[]
     if (!config?.past || realPath(config.secretFile) !== realPath(layout.secret)) return [];
     const { port, dir, socketDir, past } = config;
     const pid = computePid(layout, name);
-    const ended = pid === null ? parsed<EndNote>(readIfThere(endNoteOf(file))) : null;
+    const ended = pid === null ? parsed<EndReason>(readIfThere(endReasonFile(file))) : null;
     return [{ name, role: 'past', port, dir, socketDir, pid, session: past.session, ended }];
   });
 }
@@ -66,7 +66,7 @@ export async function forgetPointInTime(
   const { current } = computeDirs(dir, socketDir, name);
   await evictFormerPostgres(current, socketDir, port, { info: () => undefined });
   await fs.rm(dir, { recursive: true, force: true });
-  await fs.rm(endNoteOf(configFile(layout.run, computeDaemonName(name))), { force: true });
+  await fs.rm(endReasonFile(configFile(layout.run, computeDaemonName(name))), { force: true });
   forgetDaemon(layout.run, computeDaemonName(name));
 }
 

@@ -1,7 +1,7 @@
 /** Running daemons, found by their files in a directory: NAME.pid, and NAME.json with their configuration. */
 import { rmSync } from 'node:fs';
 import path from 'node:path';
-import { pidIn, runsWith, successorFile } from '../../net/pid-file.js';
+import { pidIn, runsWith, watchdogFile } from '../../net/pid-file.js';
 import { realPath } from './place.js';
 import type { ClusterLayout } from './layout.js';
 
@@ -29,7 +29,7 @@ export function runningPid(runDir: string, name: string): number | null {
 
 /** Returns the pid of the process that restarts the daemon after its death; null when there is none. */
 export function successorPid(runDir: string, name: string): number | null {
-  return ifRunning(pidIn(successorFile(pidFile(runDir, name))), configFile(runDir, name));
+  return ifRunning(pidIn(watchdogFile(pidFile(runDir, name))), configFile(runDir, name));
 }
 
 function ifRunning(pid: number | null, config: string): number | null {

@@ -200,7 +200,7 @@ class Attempt {
       await client.configure({ configuration, settled: membership.settled }, ASK_TIMEOUT_MS);
       return client.status(ASK_TIMEOUT_MS);
     });
-    this.note(answers);
+    this.observe(answers);
     return answers.flatMap(({ value }) => value ?? []);
   }
 
@@ -209,14 +209,14 @@ class Attempt {
     question: (client: StorageClient) => Promise<RegisterState>,
   ): Promise<Map<string, RegisterState>> {
     const answers = await this.access.nodes.askAllSettled(question, ({ id }) => able.includes(id));
-    this.note(answers);
+    this.observe(answers);
     const states = new Map(answers.flatMap(({ id, value }) => (value ? [[id, value] as const] : [])));
     for (const [id, { votes }] of states)
       if (!votes) this.problems.set(id, 'has lost its state, and has not recovered it from the others yet');
     return states;
   }
 
-  private note(answers: readonly NodeAnswer<unknown>[]): void {
+  private observe(answers: readonly NodeAnswer<unknown>[]): void {
     for (const { id, problem } of answers) if (problem !== null) this.problems.set(id, problem);
   }
 

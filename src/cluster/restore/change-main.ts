@@ -3,7 +3,7 @@
  * name to another branch, start them again. They keep their ports, sockets and logs; the former main stays as
  * an ordinary branch.
  */
-import { removePrimaryNote } from '../../compute/failover/last-primary.js';
+import { removeLastPrimary } from '../../compute/failover/last-primary.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { ensureDirectory, stopComputes } from '../branches/branch-directory.js';
 import { assertUnused } from '../branches/delete.js';
@@ -65,7 +65,7 @@ export async function changeMain(
     throw err;
   }
   // Epochs of the former volume say nothing about this one's.
-  removePrimaryNote(volume.socketDir);
+  removeLastPrimary(volume.socketDir);
   progress(`the previous state is kept as branch "${aside}"`);
 
   try {

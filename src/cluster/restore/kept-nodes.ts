@@ -4,7 +4,7 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { removePrimaryNote } from '../../compute/failover/last-primary.js';
+import { removeLastPrimary } from '../../compute/failover/last-primary.js';
 import { startCluster } from '../daemons/start.js';
 import { stopCluster } from '../daemons/stop.js';
 import type { Cluster } from '../directory/cluster.js';
@@ -51,7 +51,7 @@ export async function bringBack(
   }
   KeptVolumes.use(root, (kept) => kept.exchange(next, keptName));
   // Epochs of the other volume say nothing about this one's.
-  removePrimaryNote(manifest.volume.socketDir);
+  removeLastPrimary(manifest.volume.socketDir);
   progress(`the previous state is kept as "${keptName}"`);
   if (ran) await startCluster({ root, timeoutMs, wait: true, settings: {}, progress });
   return ran;

@@ -46,7 +46,7 @@ export class ServerSampler {
   /**
    * Takes a sample. Null while PostgreSQL refuses connections: callers still show the rest of their report.
    */
-  async look(server: { host: string; port: number; user: string }): Promise<ServerSample | null> {
+  async poll(server: { host: string; port: number; user: string }): Promise<ServerSample | null> {
     try {
       this.client ??= await this.connect(server);
       if (this.closed) throw new Error('closed meanwhile');
@@ -105,7 +105,7 @@ export async function askCacheHits(
 ): Promise<void> {
   const ask = async (compute: ComputeReport): Promise<void> => {
     const sampler = new ServerSampler('aurora status');
-    const counted = await sampler.look({ host: socketDir, port: compute.port, user: superuser });
+    const counted = await sampler.poll({ host: socketDir, port: compute.port, user: superuser });
     await sampler.close();
     const { blocksHit = 0, blocksRead = 0 } = counted ?? {};
     if (blocksHit + blocksRead > 0) compute.cacheHitRatio = blocksHit / (blocksHit + blocksRead);

@@ -10,7 +10,7 @@ import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { electQuorumOf } from '../../engine/quorum/index.js';
 import { clientSocketDir } from '../directory/socket-links.js';
 import { addressText } from '../../net/routes.js';
-import { runningGateways, type GatewayReport } from '../../gateway/note.js';
+import { runningGateways, type GatewayReport } from '../../gateway/record.js';
 import { nodeHealth, nodeProblems, problemText, type NodeHealth } from '../../net/node-problems.js';
 import type { DiskUse, NodeStatus, ScrubFinding, ScrubStatus } from '../../net/node-status.js';
 import type { Restarts } from '../../net/restart-policy.js';

@@ -50,7 +50,7 @@ export function missingCopies(nodes: readonly Node[]): string[] {
   return nodes.filter(({ member, health }) => member === 'voter' && health !== 'ok').map(({ id }) => id);
 }
 
-const lookAt = (host: string): string => `Check the network to ${host}, and run "aurora start" there.`;
+const checkHostHint = (host: string): string => `Check the network to ${host}, and run "aurora start" there.`;
 
 /**
  * Returns the command that helps a storage node; null when it needs none. `home`: null for a node of another
@@ -68,8 +68,8 @@ export function nodeHint(
   if (state !== 'down' && state !== 'unreachable') return null;
   if (home === null)
     return isCutOff
-      ? lookAt(host)
-      : `${lookAt(host)} If that host is lost for good, let another join, then: aurora storage remove ${id}`;
+      ? checkHostHint(host)
+      : `${checkHostHint(host)} If that host is lost for good, let another join, then: aurora storage remove ${id}`;
   const where = `${id} -D ${shellWord(home)}`;
   return state === 'down'
     ? `Start it: aurora storage start ${where}`
@@ -119,7 +119,7 @@ export function computeHint(
       : `If it stays silent, let a replica take over: aurora promote --force ${successor} ${directory}`;
   if (state !== 'stopped') return null;
   if (!elsewhere) return `Start it: aurora compute start ${name} ${directory}`;
-  const start = lookAt(host);
+  const start = checkHostHint(host);
   if (isCutOff) return start;
   return role === 'primary'
     ? `${start} Or let a replica take over: aurora promote ${successor} ${directory}`

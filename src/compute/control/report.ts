@@ -92,7 +92,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
       : throttled
         ? `the storage nodes are ${mib(lag)} behind with their pages: the WAL grows by ${mib(rate)} a second at most`
         : (present.problem ??
-          ([agent?.unreadable, parts?.slotWatch.problem, context.notes.text].filter(Boolean).join('; ') ||
+          ([agent?.unreadable, parts?.slotWatch.problem, context.warnings.text].filter(Boolean).join('; ') ||
             null)),
   };
 }

@@ -71,11 +71,11 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     const idleMs = Math.max(HEARTBEAT_MS, Math.min(IDLE_MS_MAX, times.silentMs / HEARTBEATS_PER_SILENCE));
     this.stopHeartbeats ??= this.links.pace.every(HEARTBEAT_MS, idleMs, () => this.tick(name, times));
     this.links.on('up', this.onUp);
-    this.beat();
+    this.heartbeat();
   }
 
   /** Sends a heartbeat to all connected nodes now. */
-  beat(): void {
+  heartbeat(): void {
     for (const client of this.links.connected())
       if ((this.asked.get(client) ?? 0) < UNANSWERED_MAX) void this.send(client);
   }
@@ -87,7 +87,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
   async broadcast(): Promise<void> {
     await Promise.all(
       this.links.connected().map((client) =>
-        client.beat(this.compose(), LAST_WORDS_MS).then(
+        client.heartbeat(this.compose(), LAST_WORDS_MS).then(
           (view) => this.record(client, view),
           (err: unknown) =>
             this.log.debug({ node: client.nodeId, err: errorMessage(err) }, 'a heartbeat was not delivered'),
@@ -155,7 +155,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     const isLate = this.asked.size > 0;
     if (isLate) this.alert();
     if (isLate || !mayEnterIdleMode(this.computes(), name, times)) pace.markActive();
-    this.beat();
+    this.heartbeat();
     this.stopWaiting?.();
     this.stopWaiting = pace.isIdleMode ? pace.markActiveAfter(HEARTBEAT_MS) : null;
   }
@@ -180,7 +180,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
   private async send(client: StorageClient): Promise<void> {
     this.asked.set(client, (this.asked.get(client) ?? 0) + 1);
     try {
-      this.record(client, await client.beat(this.compose(), ANSWER_MS));
+      this.record(client, await client.heartbeat(this.compose(), ANSWER_MS));
       this.failing.delete(client.nodeId);
     } catch (err) {
       if (!this.failing.has(client.nodeId) && client.isOpen)

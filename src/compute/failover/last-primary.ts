@@ -7,42 +7,42 @@ import { closeSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, write
 import path from 'node:path';
 import { isAbsent } from '../../engine/errors.js';
 
-export interface PrimaryNote {
+export interface LastPrimary {
   readonly name: string;
   readonly epoch: number;
 }
 
-const noteFile = (socketDir: string): string => path.join(socketDir, 'primary.json');
+const lastPrimaryFile = (socketDir: string): string => path.join(socketDir, 'primary.json');
 
 /** Null when there is none, or it cannot be read. */
-export function readPrimaryNote(socketDir: string): PrimaryNote | null {
-  let note: unknown;
+export function readLastPrimary(socketDir: string): LastPrimary | null {
+  let last: unknown;
   try {
-    note = JSON.parse(readFileSync(noteFile(socketDir), 'utf8'));
+    last = JSON.parse(readFileSync(lastPrimaryFile(socketDir), 'utf8'));
   } catch (err) {
     if (isAbsent(err) || err instanceof SyntaxError) return null;
     throw err;
   }
-  const { name, epoch } = (note ?? {}) as Partial<PrimaryNote>;
+  const { name, epoch } = (last ?? {}) as Partial<LastPrimary>;
   return typeof name === 'string' && Number.isSafeInteger(epoch) ? { name, epoch: epoch! } : null;
 }
 
 /** Replaces the record of an older epoch. */
-export function writePrimaryNote(socketDir: string, note: PrimaryNote): void {
-  const known = readPrimaryNote(socketDir);
-  if (known && known.epoch >= note.epoch) return;
-  const file = noteFile(socketDir);
-  const fd = openSync(`${file}.${note.name}`, 'w', 0o600);
+export function writeLastPrimary(socketDir: string, last: LastPrimary): void {
+  const known = readLastPrimary(socketDir);
+  if (known && known.epoch >= last.epoch) return;
+  const file = lastPrimaryFile(socketDir);
+  const fd = openSync(`${file}.${last.name}`, 'w', 0o600);
   try {
-    writeSync(fd, JSON.stringify(note));
+    writeSync(fd, JSON.stringify(last));
     fsyncSync(fd);
   } finally {
     closeSync(fd);
   }
-  renameSync(`${file}.${note.name}`, file);
+  renameSync(`${file}.${last.name}`, file);
 }
 
 /** Removes the file when the compute switches to another volume, whose epochs may be lower. */
-export function removePrimaryNote(socketDir: string): void {
-  rmSync(noteFile(socketDir), { force: true });
+export function removeLastPrimary(socketDir: string): void {
+  rmSync(lastPrimaryFile(socketDir), { force: true });
 }

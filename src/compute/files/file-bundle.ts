@@ -81,8 +81,8 @@ export async function writeFiles(
       await own(path.join(dataDir, name));
     } catch (err) {
       // A link in its place may lead anywhere, and this process may be root.
-      const isFolder = (await fs.lstat(path.join(dataDir, name)).catch(() => null))?.isDirectory();
-      if ((err as NodeJS.ErrnoException).code !== 'EEXIST' || !isFolder) throw err;
+      const isDirectory = (await fs.lstat(path.join(dataDir, name)).catch(() => null))?.isDirectory();
+      if ((err as NodeJS.ErrnoException).code !== 'EEXIST' || !isDirectory) throw err;
     }
   };
   for (const { name, content } of files) {

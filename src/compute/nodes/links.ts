@@ -23,7 +23,7 @@ export interface LinkOptions {
   role?: 'compute' | 'tool';
   routes?: Routes;
   /** See DialOptions.way. */
-  wayTo?: (nodeId: string) => DelayLine | null;
+  delayTo?: (nodeId: string) => DelayLine | null;
   log: Logger;
 }
 
@@ -97,11 +97,11 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
   }
 
   private keep(node: StorageNodeEndpoint): void {
-    const { secret, tls, volumeId, clientId, role = 'compute', routes = {}, wayTo, log } = this.options;
+    const { secret, tls, volumeId, clientId, role = 'compute', routes = {}, delayTo, log } = this.options;
     let current: StorageClient | null = null;
     const keeper = new ConnectionKeeper(
       routed([node], routes)[0]!,
-      { secret, tls, volumeId, role, clientId, nodeId: node.id, way: wayTo?.(node.id) },
+      { secret, tls, volumeId, role, clientId, nodeId: node.id, delay: delayTo?.(node.id) },
       {
         onOpen: (client) => {
           log.info({ node: node.id }, 'storage node connected');

@@ -40,7 +40,7 @@ export class ConfigurationWatch {
   }
 
   /** Asks all connected nodes now. */
-  async look(): Promise<void> {
+  async poll(): Promise<void> {
     await enoughAnswers(this.links.connected().map((client) => this.ask(client)));
   }
 
@@ -97,7 +97,7 @@ export class MainWatch {
   }
 
   /** Asks all nodes. */
-  async look(): Promise<void> {
+  async poll(): Promise<void> {
     const { links, volumeId, readQuorum, onOther } = this.parts;
     const follower = new MainFollower(volumeId, 'agreed');
     await enoughAnswers(
@@ -111,7 +111,7 @@ export class MainWatch {
   /** Asks one node, and the others only when it names another volume. */
   private readonly askOne = (client: StorageClient): void => {
     const follower = new MainFollower(this.parts.volumeId, 'agreed');
-    void this.ask(client, follower).then(() => (follower.successor(1) ? this.look() : undefined));
+    void this.ask(client, follower).then(() => (follower.successor(1) ? this.poll() : undefined));
   };
 
   private async ask(client: StorageClient, follower: MainFollower): Promise<void> {

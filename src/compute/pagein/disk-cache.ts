@@ -89,7 +89,7 @@ export interface DiskCacheOptions {
    * For this long after the start, the files are measured only if the file system's free space has dropped by
    * a good part of the limit.
    */
-  restMs: number;
+  idleMs: number;
   pace: Pace;
   log: Logger;
 }
@@ -181,7 +181,7 @@ export class DiskCache implements PageSource {
 
   /** A short-lived or lightly used compute needs no extra process. */
   private get isInIdleMode(): boolean {
-    if (this.sweeper !== null || performance.now() - this.startedMs > this.options.restMs) return false;
+    if (this.sweeper !== null || performance.now() - this.startedMs > this.options.idleMs) return false;
     return this.freeAtStart - this.free < this.limit * SAFE_SHARE;
   }
 
@@ -245,7 +245,7 @@ export class DiskCache implements PageSource {
   }
 
   private isWorthIt(file: string, firstBlock: number, count: number, isScan: boolean): boolean {
-    if (this.scarce && (isScan || !this.lately.note(file, firstBlock, count))) return false;
+    if (this.scarce && (isScan || !this.lately.observe(file, firstBlock, count))) return false;
     return this.used + this.fetched + count * BLCKSZ <= this.limit;
   }
 

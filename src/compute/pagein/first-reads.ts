@@ -27,9 +27,9 @@ const LIST_FILE = 'first-reads.json';
 
 export interface FirstReadsOptions {
   /** How long after the first read further ones are recorded. */
-  readonly noteMs?: number;
+  readonly recordMs?: number;
   /** Selects the files whose reads are recorded. Default: all. */
-  readonly isNoted?: (file: string) => boolean;
+  readonly isRecorded?: (file: string) => boolean;
   /** Keeps a longer list from an earlier run, since perhaps no client has connected this time. */
   readonly keepsLonger?: boolean;
 }
@@ -112,10 +112,10 @@ export class FirstReads {
   }
 
   private record(read: Read): void {
-    const { noteMs = FIRST_MS, isNoted } = this.options;
+    const { recordMs = FIRST_MS, isRecorded } = this.options;
     this.firstMs = Math.min(this.firstMs, performance.now());
-    if (performance.now() - this.firstMs > noteMs || this.blocks + read[2] > BLOCKS_MAX) return;
-    if (isNoted && !isNoted(read[0])) return;
+    if (performance.now() - this.firstMs > recordMs || this.blocks + read[2] > BLOCKS_MAX) return;
+    if (isRecorded && !isRecorded(read[0])) return;
     this.blocks += read[2];
     this.recorded.push(read);
   }

@@ -42,8 +42,8 @@ export class PrimarySource extends VolumeSource {
     super(reader, lsn, storeFile, position);
     const fetch = (...blocks: Parameters<VolumeSource['fetch']>): Promise<Buffer> => super.fetch(...blocks);
     this.first = new FirstReads(listDir, fetch, {
-      noteMs: RECORD_MS,
-      ...(!isWoken && { isNoted: isCatalog, keepsLonger: true }),
+      recordMs: RECORD_MS,
+      ...(!isWoken && { isRecorded: isCatalog, keepsLonger: true }),
     });
     this.timer = setTimeout(() => void this.savePrefetchList(), RECORD_MS).unref();
   }

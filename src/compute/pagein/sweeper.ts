@@ -165,7 +165,7 @@ export class LatelyAsked {
   }
 
   /** Records a request for blocks of a file. Returns whether any of them was requested recently. */
-  note(path: string, first: number, count: number): boolean {
+  observe(path: string, first: number, count: number): boolean {
     let file = 0;
     for (let i = 0; i < path.length; i++) file = Math.imul(file ^ path.charCodeAt(i), 0x01000193);
     let known = false;

@@ -96,8 +96,8 @@ export async function startPointInTime(
     const readMs = sinceMs();
     const point = makeStartPoint(state, lsn, Math.floor(Date.now() / 1000));
     const subscriptions = relationPath(subscriptionCatalog(contents.frame.relmaps), ForkNumber.main);
-    const noteDir = past.session ? config.socketDir : null;
-    const source = new PointInTimeSource(reader, lsn, past.scratch, subscriptions, onGone, noteDir);
+    const readsDir = past.session ? config.socketDir : null;
+    const source = new PointInTimeSource(reader, lsn, past.scratch, subscriptions, onGone, readsDir);
     const kept: VolumeContents = {
       frame: contents.frame,
       relations: (place) => source.whileKept(() => contents.relations(place)),
@@ -118,7 +118,7 @@ export async function startPointInTime(
     const agent = await startAgent(context, dirs, { source: cache ?? source, directories }, onFailure);
     directories.makeAhead(source.firstFiles);
     const postgres = await startPostgres(context, dirs, settings, onFailure, { cache, stop });
-    cache?.start(cachedPast(reader, lsn, past.scratch));
+    cache?.start(cachedPointInTime(reader, lsn, past.scratch));
     adoptDirectories(dirs, context);
     if (past.session)
       addOtherWorkers(dirs.data, postgres, (err) =>
@@ -192,7 +192,7 @@ async function makeDataDir(
  * The volume as the disk cache sees it. Reading changes only hint bits, so storage has every block of a
  * read-only compute. A scratch compute's own changes exist nowhere else, so they are never evicted.
  */
-function cachedPast(reader: ReadRouter, lsn: Lsn, scratch: boolean): CachedVolume {
+function cachedPointInTime(reader: ReadRouter, lsn: Lsn, scratch: boolean): CachedVolume {
   const size = (rel: Parameters<CachedVolume['size']>[0]): Promise<number | null> =>
     reader.read('the size of a relation', (node) =>
       node.relationSize({ ...rel, fork: ForkNumber.main, lsn }),
@@ -277,7 +277,7 @@ class PointInTimeSource implements PageSource {
   private readonly first: FirstReads | null;
 
   /**
-   * `onGone` is called when the history is no longer kept, so that no absent block can be fetched. `noteDir`
+   * `onGone` is called when the history is no longer kept, so that no absent block can be fetched. `readsDir`
    * is the directory for the list of first reads; null unless this is the compute of a session.
    */
   constructor(
@@ -287,11 +287,11 @@ class PointInTimeSource implements PageSource {
     /** The file of pg_subscription: no copy runs the original's subscriptions. */
     private readonly subscriptions: string,
     private readonly onGone: (err: DbError) => void,
-    noteDir: string | null,
+    readsDir: string | null,
   ) {
     this.volume = new VolumeSource(reader, lsn, () => Promise.resolve());
     const fetch: PageSource['fetch'] = (...blocks) => this.volume.fetch(...blocks);
-    this.first = noteDir === null ? null : new FirstReads(noteDir, fetch);
+    this.first = readsDir === null ? null : new FirstReads(readsDir, fetch);
     void this.first?.begin();
   }
 

@@ -64,7 +64,7 @@ export async function prepareDataDir(
     settings,
     secret,
     install,
-    notes: context.notes,
+    warnings: context.warnings,
   });
   onFailure(() => files.close());
   const directories = await makeDataDir(context, dirs, beginning, stop);

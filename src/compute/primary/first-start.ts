@@ -18,7 +18,7 @@ import { Rmgr, type WalRecord } from '../../engine/wal/types.js';
 import { catalogsAt } from '../nodes/catalogs.js';
 import { nodeLogs } from '../slots/old-log.js';
 import type { RunContext } from '../run/context.js';
-import { forgetCopied } from './copied-note.js';
+import { forgetCopied } from './copied-marker.js';
 import type { EndOfCrash } from './end-of-crash.js';
 import type { BegunEpoch } from './epoch.js';
 import { writeOn } from './write-on.js';
@@ -41,18 +41,18 @@ export async function disableInherited(
 ): Promise<EndOfCrash> {
   const { config, reader, secret, log } = context;
   const { core, writer, state, point, recoveryLsn } = epoch;
-  const note = config.copiedFile !== null && existsSync(config.copiedFile) ? config.copiedFile : null;
+  const marker = config.copiedFile !== null && existsSync(config.copiedFile) ? config.copiedFile : null;
   let next: EndOfCrash = { point, recoveryLsn };
-  if (note === null && recoveryLsn - ownWalBegin(core.history) > UNUSED_BYTES_MAX) return next;
+  if (marker === null && recoveryLsn - ownWalBegin(core.history) > UNUSED_BYTES_MAX) return next;
   const copy = { catalogs: catalogsAt(reader, frame), files: frame.files, state };
   const records = await isolatingRecords(copy, secret);
-  if (records.length > 0 && (note !== null || (await isUnused(context, epoch)))) {
+  if (records.length > 0 && (marker !== null || (await isUnused(context, epoch)))) {
     const notice = await inheritedNotice(copy);
     next = writeOn(epoch, records);
     await writer.committed(next.point.lsn, config.electTimeoutMs);
     for (const line of notice) log.warn(line.trim());
   }
-  if (note !== null) await forgetCopied(note);
+  if (marker !== null) await forgetCopied(marker);
   return next;
 }
 

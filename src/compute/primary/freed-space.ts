@@ -69,7 +69,7 @@ export async function mapFreedSpace(dir: NewDataDir, freed: FreedBlocks): Promis
     const map = new SpaceMap(dir, rel, rel[ForkNumber.fsm] ?? 0);
     for (const group of byMapPage([...blocks].filter((block) => block < nblocks))) {
       if (performance.now() > deadline) break;
-      await map.set(await roomOn(dir, rel, group));
+      await map.set(await freeSpaceOn(dir, rel, group));
     }
     const directory = databaseDir(rel.spcOid, rel.dbOid);
     await dir.directories.make(directory);
@@ -119,7 +119,7 @@ function byMapPage(blocks: number[]): number[][] {
 }
 
 /** Returns the free space categories of the blocks, reading only a sample. */
-async function roomOn(
+async function freeSpaceOn(
   { reader, lsn }: NewDataDir,
   rel: RelFileLocator,
   blocks: readonly number[],

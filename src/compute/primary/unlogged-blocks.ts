@@ -53,7 +53,7 @@ export class UnloggedBlocks {
   /** The files of all sequences that PostgreSQL has written. */
   private readonly sequences = new Set<string>();
   private readonly sessions: VolumeSessions;
-  private readonly notes: string;
+  private readonly writtenFile: string;
   private stopChecks: Cancel | null = null;
   private work: Promise<void> = Promise.resolve();
   private seenBytes = 0;
@@ -62,14 +62,14 @@ export class UnloggedBlocks {
   private warnedOf = '';
 
   private constructor(private readonly options: UnloggedBlocksOptions) {
-    this.notes = path.join(options.mapsDir, 'written');
+    this.writtenFile = path.join(options.mapsDir, 'written');
     this.sessions = new VolumeSessions(options);
   }
 
   /** Must be called before PostgreSQL starts. From then on, writes are recorded. */
   static create(options: UnloggedBlocksOptions): UnloggedBlocks {
     const blocks = new UnloggedBlocks(options);
-    blocks.newNotes(blocks.notes);
+    blocks.startWrittenFile(blocks.writtenFile);
     return blocks;
   }
 
@@ -98,7 +98,7 @@ export class UnloggedBlocks {
    * one is requested. A block that keeps changing is yielded again.
    */
   async *messages(): AsyncGenerator<Message> {
-    await this.takeNotes();
+    await this.takeWritten();
     if (this.written.size === 0 || !(await this.allKnow())) return;
     const { secret, use } = this.options;
     const first = use.pendingFile();
@@ -124,12 +124,12 @@ export class UnloggedBlocks {
 
   /** Lists the files of the sequences that were written in this run. PostgreSQL must have exited. */
   async writtenSequences(): Promise<ReadonlySet<string>> {
-    await this.takeNotes();
+    await this.takeWritten();
     return this.sequences;
   }
 
   private check(): void {
-    const size = statSync(this.notes, { throwIfNoEntry: false })?.size ?? 0;
+    const size = statSync(this.writtenFile, { throwIfNoEntry: false })?.size ?? 0;
     const now = performance.now();
     if ((size === 0 && this.written.size === 0) || now < this.notBefore) return;
     if (this.seenBytes === 0) this.seenSince = now;
@@ -199,13 +199,13 @@ export class UnloggedBlocks {
   }
 
   /** Atomically replaces the list of writes with an empty file, and reads it. */
-  private async takeNotes(): Promise<void> {
-    if (statSync(this.notes).size === 0) return;
-    const [taken, next] = [`${this.notes}.taken`, `${this.notes}.next`];
+  private async takeWritten(): Promise<void> {
+    if (statSync(this.writtenFile).size === 0) return;
+    const [taken, next] = [`${this.writtenFile}.taken`, `${this.writtenFile}.next`];
     await fs.rm(taken, { force: true });
-    linkSync(this.notes, taken);
-    this.newNotes(next);
-    renameSync(next, this.notes);
+    linkSync(this.writtenFile, taken);
+    this.startWrittenFile(next);
+    renameSync(next, this.writtenFile);
     const lines = (await fs.readFile(taken, 'latin1')).split('\n');
     await fs.rm(taken);
     for (const line of lines) {
@@ -221,7 +221,7 @@ export class UnloggedBlocks {
     }
   }
 
-  private newNotes(file: string): void {
+  private startWrittenFile(file: string): void {
     const { owner } = this.options;
     writeFileSync(file, '', { mode: 0o600 });
     if (owner) chownSync(file, owner.uid, owner.gid);

@@ -7,7 +7,7 @@ import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { LagMeter } from './lag-meter.js';
 import { PostgresRun } from '../run/postgres-run.js';
 import { setEditsAside } from '../settings/take-edits.js';
-import { newestFiles, noteSettingsFiles, replaceSettingsFiles } from './settings-files.js';
+import { newestFiles, checkSettingsFiles, replaceSettingsFiles } from './settings-files.js';
 import type { ReplicaPoint } from './start-point.js';
 import { startReplica, type ReplicaParts } from './start.js';
 import type { HotStandbyFeedback } from '../replication/codec.js';
@@ -117,8 +117,8 @@ export class ReplicaRun extends PostgresRun {
     await setEditsAside(this.context, dirs, settings, 'reload');
     const changed = await replaceSettingsFiles(dirs.data, files, install.runAs);
     await addBundle(this.context, dirs.data, files, NAMED_FILES, { replace: true });
-    await noteSettingsFiles(this.context, dirs.data, settings);
-    await this.context.notes.updateFallback(install, dirs.data);
+    await checkSettingsFiles(this.context, dirs.data, settings);
+    await this.context.warnings.updateFallback(install, dirs.data);
     log.info({ changed }, 'updated the settings files from the volume');
     postgres.signal('SIGHUP');
   }

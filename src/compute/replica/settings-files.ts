@@ -50,8 +50,8 @@ export async function replaceSettingsFiles(
  * Marks the files that have just come from the volume as unedited, and records which of their settings have
  * no effect here.
  */
-export async function noteSettingsFiles(
-  { notes }: Pick<RunContext, 'notes'>,
+export async function checkSettingsFiles(
+  { warnings }: Pick<RunContext, 'warnings'>,
   dataDir: string,
   settings: Readonly<Record<string, string>>,
 ): Promise<void> {
@@ -61,7 +61,7 @@ export async function noteSettingsFiles(
   });
   const { values } = await namedFiles(dataDir, settings);
   // A port in the files can only be the primary's.
-  notes.set(
+  warnings.set(
     'fixed',
     withoutEffect(
       [...values].filter(([name]) => name !== 'port'),

@@ -12,7 +12,7 @@ import type { DiskCache } from '../pagein/disk-cache.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import type { PageAgent } from '../pagein/page-agent.js';
 import { standbySettings, writeManagedFiles } from '../postgres/settings.js';
-import { newestFiles, noteSettingsFiles } from './settings-files.js';
+import { newestFiles, checkSettingsFiles } from './settings-files.js';
 import { findReplicaPoint, type ReplicaPoint } from './start-point.js';
 import { ReplicationServer } from '../replication/server.js';
 import { readControlFile, limitsWith, type Limits } from '../postgres/standby-limits.js';
@@ -115,7 +115,7 @@ export async function startReplica(
       },
     );
     cache?.start(cachedVolume(context, source, agent, progressOfReplay));
-    await onDisk(context, () => noteSettingsFiles(context, dirs.data, settings));
+    await onDisk(context, () => checkSettingsFiles(context, dirs.data, settings));
     adoptDirectories(dirs, context);
     log.info(
       {

@@ -8,7 +8,7 @@ import type { StorageLinks } from '../nodes/links.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import type { StandbyLimits } from '../postgres/standby-limits.js';
 import type { MemberFeatures } from '../nodes/member-features.js';
-import type { SettingsNotes } from '../settings/trial.js';
+import type { SettingsWarnings } from '../settings/trial.js';
 import { QuorumConfig } from '../../engine/quorum/config.js';
 import { quorumOf } from '../../engine/quorum/membership.js';
 export interface RunContext {
@@ -25,7 +25,7 @@ export interface RunContext {
   standbyLimits: StandbyLimits;
   /** The features of the storage nodes, which decide the requests and WAL formats that may be used. */
   features: MemberFeatures;
-  notes: SettingsNotes;
+  warnings: SettingsWarnings;
   /** An activator held the compute's sockets before this daemon started (sleep/activator.ts). */
   hasActivator: boolean;
 }

@@ -13,7 +13,7 @@ import { MemberFeatures } from '../nodes/member-features.js';
 import { ReadRouter } from '../nodes/read-router.js';
 import { evictFormerPostgres } from '../postgres/former.js';
 import { StandbyLimits } from '../postgres/standby-limits.js';
-import { SettingsNotes } from '../settings/trial.js';
+import { SettingsWarnings } from '../settings/trial.js';
 import { knownQuorum, type RunContext } from './context.js';
 import { triedPostgres } from './tried-postgres.js';
 
@@ -34,7 +34,7 @@ export async function makeContext(
   const distances = new Distances(switches.roundTripUs);
   const links = new StorageLinks(
     config.storage,
-    { secret, tls, volumeId, role, clientId, routes, wayTo: (id) => distances.to(id), log },
+    { secret, tls, volumeId, role, clientId, routes, delayTo: (id) => distances.to(id), log },
     configuration,
   );
   const copies = (): number => knownQuorum({ config, links }).voters.length;
@@ -68,7 +68,7 @@ export async function makeContext(
     log,
     standbyLimits: new StandbyLimits(),
     features: new MemberFeatures(links, log),
-    notes: new SettingsNotes(),
+    warnings: new SettingsWarnings(),
     hasActivator,
   };
   return { context, tls };

@@ -14,8 +14,8 @@ import { onDisk, type OnFailure } from './start-steps.js';
 
 /** Timeout for one page: longer than a storage node's restart, shorter than a user would wait. */
 const PAGE_TIMEOUT_MS = 60_000;
-/** DiskCacheOptions.restMs when the user has not set a limit. */
-const CACHE_REST_MS = 60_000;
+/** DiskCacheOptions.idleMs when the user has not set a limit. */
+const CACHE_IDLE_MS = 60_000;
 /** Blocks per request when a whole fork is read. */
 const FORK_READ_BLOCKS = 1024;
 
@@ -45,13 +45,13 @@ export async function makeDiskCache(
   const { config, install, log } = context;
   const limitBytes = config.cacheBytes ?? (await defaultLimit(dirs.root));
   if (limitBytes === 0) return null;
-  const restMs = config.cacheBytes === null ? CACHE_REST_MS : 0;
+  const idleMs = config.cacheBytes === null ? CACHE_IDLE_MS : 0;
   const options = {
     install,
     pagein: pageinOf(context, dirs),
     source,
     limitBytes,
-    restMs,
+    idleMs,
     pace: context.links.pace,
     log,
   };

@@ -40,7 +40,7 @@ export async function startPostgres(
   const settings = { ...insteadOfRefused(await settingValues(dirs.data), context.log), ...wanted };
   const where = "the compute's configuration";
   const given = Object.entries(config.settings).map(([name, value]) => [name, { value, where }] as const);
-  context.notes.set('given', withoutEffect(given, settings));
+  context.warnings.set('given', withoutEffect(given, settings));
   const postgres = await withSettings(context, dirs, settings, async (inUse) => {
     const server = { install, dataDir: dirs.data, settings: inUse };
     // The WAL of a point-in-time compute never reaches storage.

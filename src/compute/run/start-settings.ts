@@ -13,7 +13,7 @@ import { withPlaces } from '../settings/trial.js';
 import type { RunContext } from './context.js';
 
 type Settings = Readonly<Record<string, string>>;
-type Context = Pick<RunContext, 'install' | 'log' | 'notes'>;
+type Context = Pick<RunContext, 'install' | 'log' | 'warnings'>;
 
 /**
  * The values at the last successful start, in the compute's directory. Only a hint: the file may be missing.
@@ -37,23 +37,23 @@ export async function withSettings<T>(
   given: Settings,
   start: (settings: Settings) => Promise<T>,
 ): Promise<T> {
-  const { notes, log, install } = context;
-  notes.set('ignored', null);
-  notes.set('next', null);
-  notes.set('unstored', null);
-  notes.rewritten.clear();
-  notes.fallback = null;
+  const { warnings, log, install } = context;
+  warnings.set('ignored', null);
+  warnings.set('next', null);
+  warnings.set('unstored', null);
+  warnings.rewritten.clear();
+  warnings.fallback = null;
   let settings = given;
   const ignored: string[] = [];
   const without = async (repair: Repair): Promise<void> => {
     if (repair.fallback) {
-      notes.fallback = repair.fallback;
+      warnings.fallback = repair.fallback;
       await writeFallback(install, dirs.data, repair.fallback);
       settings = { ...settings, config_file: path.join(dirs.data, FALLBACK_FILE) };
     }
     await use(context, dirs, settings, repair);
     ignored.push(...repair.said);
-    notes.set('ignored', ignored.join('; '));
+    warnings.set('ignored', ignored.join('; '));
   };
   const tooSmall = await withoutTooSmall(dirs, settings);
   if (tooSmall) await without(tooSmall);
@@ -79,7 +79,7 @@ export async function withSettings<T>(
 }
 
 async function use(
-  { install, log, notes }: Context,
+  { install, log, warnings }: Context,
   dirs: RunDirs,
   settings: Settings,
   { files, said }: Repair,
@@ -87,7 +87,7 @@ async function use(
   const before = new Map(await texts(dirs)).get(ALTERED_FILE)!;
   const write = async (name: string, content: Buffer): Promise<void> => {
     await writeFiles(dirs.data, [{ name, content }], install.runAs, true);
-    notes.rewritten.set(name, content);
+    warnings.rewritten.set(name, content);
   };
   for (const [name, content] of files) await write(name, content);
   const altered = files.get(ALTERED_FILE);
@@ -103,7 +103,7 @@ async function use(
  * not detect.
  */
 async function raiseTooSmall(
-  { notes, log }: Context,
+  { warnings, log }: Context,
   dirs: RunDirs,
   values: NamedFiles['values'],
   given: Settings,
@@ -121,7 +121,7 @@ async function raiseTooSmall(
     raised[name] = String(Math.max(needed, DEFAULT_COUNT));
     said.push(`"${name}" is ${value} (${where}) and is raised to ${raised[name]}: the start needs ${needed}`);
   }
-  notes.set('raised', said.join('; ') || null);
+  warnings.set('raised', said.join('; ') || null);
   for (const line of said) log.error({ code: 'COMPUTE_SETTINGS_IGNORED' }, line);
   return raised;
 }

@@ -27,15 +27,15 @@ type Wishes = Pick<ComputeConfig, 'pgBindir' | 'runAs' | 'socketDir'>;
 
 const NOTE = 'postgres.json';
 
-const noteIn = (socketDir: string): string => path.join(socketDir, NOTE);
+const trialFile = (socketDir: string): string => path.join(socketDir, NOTE);
 
 /** Throws as findPostgres() and usablePagein(). */
 export async function triedPostgres(
   config: Wishes,
   log: Logger,
 ): Promise<{ install: PgInstall; pageinLibrary: string }> {
-  const note = noteIn(config.socketDir);
-  const tried = read(note);
+  const trialPath = trialFile(config.socketDir);
+  const tried = read(trialPath);
   const by = [identity(fileURLToPath(import.meta.url)), ...asked(config)];
   const unchanged = tried && isDeepStrictEqual(tried.by, by) ? installOf(tried) : null;
   if (tried && unchanged && isBuilt(tried.library))
@@ -56,7 +56,7 @@ export async function triedPostgres(
     library: pageinLibrary,
   };
   if (!isDeepStrictEqual(tried, now))
-    await write(note, now).catch((err: unknown) =>
+    await write(trialPath, now).catch((err: unknown) =>
       log.warn({ err: errorMessage(err) }, 'could not record which PostgreSQL was tested'),
     );
   return { install, pageinLibrary };
@@ -67,7 +67,7 @@ export async function triedPostgres(
  * since.
  */
 export function lastInstall(config: Wishes): PgInstall | null {
-  const tried = read(noteIn(config.socketDir));
+  const tried = read(trialFile(config.socketDir));
   return tried && isDeepStrictEqual(tried.by?.slice(1), asked(config)) ? installOf(tried) : null;
 }
 
@@ -79,13 +79,13 @@ export async function currentInstall(config: Wishes, { bindir, runAs }: PgInstal
 
 /** Copies the file to another socket directory, for a compute that is to use the same PostgreSQL. */
 export async function copyTried(from: string, to: string): Promise<void> {
-  const tried = read(noteIn(from));
-  if (tried) await write(noteIn(to), tried);
+  const tried = read(trialFile(from));
+  if (tried) await write(trialFile(to), tried);
 }
 
 /** Makes the next start test everything again. */
 export async function forgetTried({ socketDir }: Pick<Wishes, 'socketDir'>): Promise<void> {
-  await fs.rm(noteIn(socketDir), { force: true });
+  await fs.rm(trialFile(socketDir), { force: true });
 }
 
 /** Lists the inputs that decide which PostgreSQL is chosen. */
@@ -108,10 +108,10 @@ function identity(program: string): string {
  * Reads the file only if we own it. PostgreSQL's account may write to that directory, and must not be able to
  * choose which program runs, or under which account.
  */
-function read(note: string): Tried | null {
+function read(trialPath: string): Tried | null {
   let fd: number | null = null;
   try {
-    fd = openSync(note, constants.O_RDONLY | constants.O_NOFOLLOW);
+    fd = openSync(trialPath, constants.O_RDONLY | constants.O_NOFOLLOW);
     const { uid } = fstatSync(fd);
     return uid === (process.getuid?.() ?? uid) ? (JSON.parse(readFileSync(fd, 'utf8')) as Tried) : null;
   } catch (err) {
@@ -124,8 +124,8 @@ function read(note: string): Tried | null {
 }
 
 /** Two computes may start at once. */
-async function write(note: string, tried: Tried): Promise<void> {
-  const fresh = `${note}.${process.pid}`;
+async function write(trialPath: string, tried: Tried): Promise<void> {
+  const fresh = `${trialPath}.${process.pid}`;
   await fs.writeFile(fresh, JSON.stringify(tried), { mode: 0o600 });
-  await fs.rename(fresh, note);
+  await fs.rename(fresh, trialPath);
 }

@@ -42,14 +42,14 @@ export function readResets(file: string): string[] {
 }
 
 /** Durably adds names to the file. Throws COMPUTE_RESETS. */
-export function noteResets(file: string, names: readonly string[]): void {
-  writeNote(file, [...new Set([...readResets(file), ...names.map((name) => name.toLowerCase())])]);
+export function recordResets(file: string, names: readonly string[]): void {
+  writeResets(file, [...new Set([...readResets(file), ...names.map((name) => name.toLowerCase())])]);
 }
 
 /** Removes these names from the file, once the volume has the resets. Throws COMPUTE_RESETS. */
 export function forgetResets(file: string, names: readonly string[]): void {
   const rest = readResets(file).filter((name) => !names.includes(name));
-  if (rest.length > 0) writeNote(file, rest);
+  if (rest.length > 0) writeResets(file, rest);
   else rmSync(file, { force: true });
 }
 
@@ -72,7 +72,7 @@ export async function applyResets(
   return content;
 }
 
-function writeNote(file: string, names: readonly string[]): void {
+function writeResets(file: string, names: readonly string[]): void {
   const fd = openSync(`${file}.new`, 'w', 0o600);
   try {
     writeSync(fd, JSON.stringify(names));

@@ -67,9 +67,9 @@ export async function repairSettings(
       if ((await failure(noRules(texts.lines))) === null) instead = 'it is as at the last good start';
       else texts.lines = before;
     }
-    const wayOut = file === CONF_FILES[1] && entry ? ` (aurora config reset ${entry.name})` : '';
+    const remedy = file === CONF_FILES[1] && entry ? ` (aurora config reset ${entry.name})` : '';
     said.push(
-      `PostgreSQL does not start with ${name} in ${origin.file}, ${instead}${wayOut}: ${withOrigins(why, flat)}`,
+      `PostgreSQL does not start with ${name} in ${origin.file}, ${instead}${remedy}: ${withOrigins(why, flat)}`,
     );
   }
   const why = await failure(texts.lines);

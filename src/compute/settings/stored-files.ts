@@ -13,7 +13,7 @@ import { refuseNewInFile } from '../postgres/refused-settings.js';
 import { checkSettings, readSettings, type SettingsOnDisk } from './check.js';
 import { digest, knownContents, writeBaseline, type KnownContent } from './edits.js';
 import { refuseWithoutEffect, withoutEffect } from './without-effect.js';
-import { withLeftOut, type SettingsNotes } from './trial.js';
+import { withLeftOut, type SettingsWarnings } from './trial.js';
 import { VolumeSessions, type SessionServer } from '../postgres/sessions.js';
 import { ALTERED_FILE, CONFIG_FILES, isConf, NAMED_FILES } from '../files/volume-files.js';
 
@@ -33,7 +33,7 @@ export interface ConfigFilesOptions extends SessionServer {
   /** On PostgreSQL's command line. */
   settings: Readonly<Record<string, string>>;
   secret: Buffer;
-  notes: SettingsNotes;
+  warnings: SettingsWarnings;
 }
 
 /** The files as they are on disk. */
@@ -122,11 +122,11 @@ export class ConfigFiles {
    * COMPUTE_CUSTOM_RMGR, COMPUTE_STORE_FILE.
    */
   sync(): Promise<void> {
-    const { install, dataDir, notes } = this.options;
+    const { install, dataDir, warnings } = this.options;
     return (this.syncing = this.syncing
       .catch(() => undefined)
       .then(() => this.syncNow())
-      .then(() => notes.updateFallback(install, dataDir)));
+      .then(() => warnings.updateFallback(install, dataDir)));
   }
 
   /**
@@ -134,18 +134,18 @@ export class ConfigFiles {
    * as new. Throws COMPUTE_STORE_FILE, COMPUTE_BAD_SETTINGS, COMPUTE_CUSTOM_RMGR.
    */
   async alter(name: string, content: Buffer): Promise<void> {
-    const { dataDir, settings, root, notes } = this.options;
+    const { dataDir, settings, root, warnings } = this.options;
     const before = (await readInside(dataDir, name)) ?? '';
     await this.refuseAltered(content.toString(), before.toString());
     this.outgoing = digest(before);
     const { files } = await namedFiles(dataDir, settings, root, content.toString());
     await this.storeNamed(files);
-    const [volume, started] = [this.texts.get(name), notes.rewritten.get(name)];
+    const [volume, started] = [this.texts.get(name), warnings.rewritten.get(name)];
     if (volume === undefined || !started) return this.store(name, content);
     const wanted = Buffer.from(withLeftOut(volume, started.toString(), content.toString()));
     if (wanted.equals(content)) return this.store(name, content);
     await this.storeBegun(name, wanted);
-    notes.rewritten.set(name, content);
+    warnings.rewritten.set(name, content);
     await this.saveBaseline();
   }
 
@@ -155,8 +155,8 @@ export class ConfigFiles {
    */
   async store(name: string, content: Buffer): Promise<void> {
     await this.storeAs(name, digest(content), () => Promise.resolve(content));
-    const { notes } = this.options;
-    if (notes.rewritten.delete(name)) notes.dropIgnored();
+    const { warnings } = this.options;
+    if (warnings.rewritten.delete(name)) warnings.dropIgnored();
     await this.saveBaseline();
   }
 
@@ -212,10 +212,10 @@ export class ConfigFiles {
    * applying it.
    */
   private saveBaseline(): Promise<void> {
-    const { dataDir, notes, log } = this.options;
+    const { dataDir, warnings, log } = this.options;
     const known: KnownContent[] = [
       ...[...this.stored].filter(([name]) => (CONFIG_FILES as readonly string[]).includes(name)),
-      ...knownContents([...notes.rewritten].map(([name, content]) => ({ name, content }))),
+      ...knownContents([...warnings.rewritten].map(([name, content]) => ({ name, content }))),
       ...this.named,
     ];
     if (this.outgoing !== '') known.push([ALTERED_FILE, this.outgoing]);
@@ -227,14 +227,14 @@ export class ConfigFiles {
   }
 
   private async check(): Promise<void> {
-    const { log, notes } = this.options;
+    const { log, warnings } = this.options;
     try {
       if (this.appearance() !== this.seen) await this.sync();
     } catch (err) {
       const why = errorMessage(err);
       // Without a write quorum, say: the next check tries again.
       if (isDbError(err) && err.reaction === 'retry') this.seen = '';
-      if (!this.isClosed && notes.set('unstored', `changed settings are not in the volume: ${why}`))
+      if (!this.isClosed && warnings.set('unstored', `changed settings are not in the volume: ${why}`))
         log.error({ err: why }, 'a changed settings file could not be stored in the volume');
     }
     this.checkSoon();
@@ -259,22 +259,22 @@ export class ConfigFiles {
   }
 
   private async syncNow(): Promise<void> {
-    const { notes } = this.options;
+    const { warnings } = this.options;
     const { found, all, changed, isNew } = await this.read();
     if (all === this.judged && changed.length === 0) {
-      notes.set('unstored', null); // a bad edit may have been reverted
+      warnings.set('unstored', null); // a bad edit may have been reverted
       return;
     }
     const { files } = found.named;
-    if (await this.isGood(found, changed.length > 0, isNew)) notes.set('next', null);
+    if (await this.isGood(found, changed.length > 0, isNew)) warnings.set('next', null);
     if (isNew) await this.storeNamed(files);
     for (const { name, content } of changed) await this.store(name, content);
-    notes.set('unstored', null);
+    warnings.set('unstored', null);
     this.judged = all;
   }
 
   private async read(): Promise<Read> {
-    const { dataDir, settings, root, notes, log } = this.options;
+    const { dataDir, settings, root, warnings, log } = this.options;
     this.seen = this.appearance();
     const found = await readSettings(dataDir, settings, root);
     const { config, named } = found;
@@ -288,7 +288,8 @@ export class ConfigFiles {
       await this.saveBaseline();
     }
     const inVain = withoutEffect(named.values, settings);
-    if (notes.set('fixed', inVain) && inVain !== null) log.warn({ code: 'COMPUTE_SETTINGS_IGNORED' }, inVain);
+    if (warnings.set('fixed', inVain) && inVain !== null)
+      log.warn({ code: 'COMPUTE_SETTINGS_IGNORED' }, inVain);
     const bundle = digest(listed(named.files));
     return {
       found,
@@ -311,7 +312,7 @@ export class ConfigFiles {
     return (
       this.stored.get(name) === key ||
       (name === ALTERED_FILE && this.outgoing === key) ||
-      (this.options.notes.rewritten.get(name)?.equals(content) ?? false)
+      (this.options.warnings.rewritten.get(name)?.equals(content) ?? false)
     );
   }
 
@@ -321,7 +322,7 @@ export class ConfigFiles {
    * block other changes. Throws COMPUTE_BAD_SETTINGS, COMPUTE_CUSTOM_RMGR.
    */
   private async isGood(found: SettingsOnDisk, changed: boolean, isNew: boolean): Promise<boolean> {
-    const { install, dataDir, settings, notes, log } = this.options;
+    const { install, dataDir, settings, warnings, log } = this.options;
     const server = { install, dataDir, settings, beside: true };
     try {
       await checkSettings(server, found);
@@ -334,7 +335,7 @@ export class ConfigFiles {
         await checkSettings(server, { ...found, config: found.config.filter((file) => file !== altered) });
       }
       const why = errorMessage(err);
-      notes.set('next', `PostgreSQL would not start with what ALTER SYSTEM has set: ${why}`);
+      warnings.set('next', `PostgreSQL would not start with what ALTER SYSTEM has set: ${why}`);
       log.warn(
         { err: why },
         'PostgreSQL would not start with what ALTER SYSTEM has set; the next start goes without',

@@ -15,14 +15,14 @@ import { refuseNewInFile } from '../postgres/refused-settings.js';
 import { checkSettings, readSettings, type SettingsOnDisk } from './check.js';
 import { copyEdits, editCopies } from './edit-copies.js';
 import { digest, findEdits, isInBaseline, readEach, type Edit, type Edits } from './edits.js';
-import type { SettingsNotes } from './trial.js';
+import type { SettingsWarnings } from './trial.js';
 
 const SECTOR_BYTES = 512;
 const NOT_PRIMARY = "only the primary's files count, and a replica has those of the volume";
 
 interface Context {
   readonly install: PgInstall;
-  readonly notes: SettingsNotes;
+  readonly warnings: SettingsWarnings;
   readonly log: Pick<Logger, 'warn'>;
 }
 
@@ -42,7 +42,7 @@ export async function takeEdits(
   const outcome = edits && ((await doubtAbout(edits)) ?? (await tryEdits(context, dirs, settings, edits)));
   const isRefused = typeof outcome === 'string';
   if (edits && isRefused) await copyEdits(dirs.root, edits.files, outcome);
-  await noteCopies(context, dirs);
+  await listEditCopies(context, dirs);
   return isRefused ? null : outcome;
 }
 
@@ -55,12 +55,12 @@ export async function setEditsAside(
 ): Promise<void> {
   const edits = await (at === 'start' ? newEdits(dirs, settings) : findEdits(dirs.data, settings));
   if (edits) await copyEdits(dirs.root, edits.files, NOT_PRIMARY);
-  await noteCopies(context, dirs);
+  await listEditCopies(context, dirs);
 }
 
-async function noteCopies({ notes, log }: Context, { root }: Dirs): Promise<void> {
-  notes.copies = await editCopies(root);
-  for (const { text } of notes.copies) log.warn({ code: 'COMPUTE_SETTINGS_IGNORED' }, text);
+async function listEditCopies({ warnings, log }: Context, { root }: Dirs): Promise<void> {
+  warnings.copies = await editCopies(root);
+  for (const { text } of warnings.copies) log.warn({ code: 'COMPUTE_SETTINGS_IGNORED' }, text);
 }
 
 interface NewEdits extends Edits {

@@ -219,7 +219,7 @@ function values(text: string): Map<string, string> {
  */
 type Subject = 'ignored' | 'next' | 'unstored' | 'fixed' | 'given' | 'raised';
 
-export class SettingsNotes {
+export class SettingsWarnings {
   /** Edits that were not taken. Each is reported for as long as its copy is there. */
   copies: readonly EditCopy[] = [];
   /**
@@ -229,13 +229,13 @@ export class SettingsNotes {
   readonly rewritten = new Map<string, Buffer>();
   /** The lines that PostgreSQL runs without, if some are in included files (flattened.ts). */
   fallback: Replacements | null = null;
-  private readonly notes = new Map<Subject, string>();
+  private readonly warnings = new Map<Subject, string>();
 
   /** Sets or clears a message. Returns whether it has changed. */
   set(about: Subject, text: string | null): boolean {
-    const before = this.notes.get(about) ?? null;
-    if (text === null) this.notes.delete(about);
-    else this.notes.set(about, text);
+    const before = this.warnings.get(about) ?? null;
+    if (text === null) this.warnings.delete(about);
+    else this.warnings.set(about, text);
     return before !== text;
   }
 
@@ -252,6 +252,6 @@ export class SettingsNotes {
 
   get text(): string | null {
     const copies = this.copies.filter(({ directory }) => existsSync(directory)).map(({ text }) => text);
-    return [...this.notes.values(), ...copies].join('; ') || null;
+    return [...this.warnings.values(), ...copies].join('; ') || null;
   }
 }

@@ -287,7 +287,7 @@ export class PageProgress {
     private readonly links: StorageLinks,
   ) {}
 
-  note(nodeId: string, at: Lsn): void {
+  observe(nodeId: string, at: Lsn): void {
     const known = this.applied.get(nodeId);
     const moved = !known || at > known.lsn || at >= this.core.commitLsn;
     this.applied.set(nodeId, { lsn: at, movedAtMs: moved ? performance.now() : known.movedAtMs });

@@ -364,7 +364,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   private acknowledged(link: NodeLink, ack: AckEvent): void {
     const { client } = link;
     const nowMs = performance.now();
-    this.pages.note(client.nodeId, ack.appliedLsn);
+    this.pages.observe(client.nodeId, ack.appliedLsn);
     this.answered(client, ack);
     link.acknowledged(ack.scl, nowMs);
     const left = this.roundEnd - this.core.progress(client.nodeId).nextLsn;

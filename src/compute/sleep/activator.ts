@@ -16,7 +16,7 @@ import { controlSocketPath, type ComputeStatus } from '../control/status.js';
 import { activatorSocketPath } from '../dirs.js';
 import { activatorProgram } from '../pagein/build.js';
 
-/** Set by the activator for the daemons that it starts: the previous daemon's WakeNote. */
+/** Set by the activator for the daemons that it starts: the previous daemon's WakeState. */
 const WOKEN_VARIABLE = 'AURORA_WOKEN';
 const LINK_FD = 3;
 const ANSWER_MS = 30_000;
@@ -25,7 +25,7 @@ const REASON_CHARACTERS_MAX = 900;
 const GREETING = 0;
 
 /** The parts of the configuration that change while a compute runs. */
-export type WakeNote = Pick<ComputeConfig, 'role' | 'volumeId' | 'configuration'>;
+export type WakeState = Pick<ComputeConfig, 'role' | 'volumeId' | 'configuration'>;
 
 export class Activator {
   private link: net.Socket | null = null;
@@ -35,12 +35,12 @@ export class Activator {
   private readonly awaited = new Map<number, () => void>();
   private orders = GREETING;
   private readonly pidFile = process.env[PID_FILE_VARIABLE];
-  private readonly note = process.env[WOKEN_VARIABLE];
+  private readonly wakeState = process.env[WOKEN_VARIABLE];
 
   /** Must be created before the daemon removes the name of its pid file from the environment. */
   constructor(private readonly log: Logger) {
     delete process.env[WOKEN_VARIABLE];
-    if (this.note === undefined) return;
+    if (this.wakeState === undefined) return;
     this.link = this.listenTo(new net.Socket({ fd: LINK_FD, readable: true, writable: true }));
   }
 
@@ -50,22 +50,22 @@ export class Activator {
 
   /** Whether the activator started this daemon. */
   get hasWoken(): boolean {
-    return this.note !== undefined;
+    return this.wakeState !== undefined;
   }
 
   /**
-   * Applies the previous daemon's WakeNote to the configuration. Another compute may be the primary by now.
+   * Applies the previous daemon's WakeState to the configuration. Another compute may be the primary by now.
    */
   resumed(config: ComputeConfig): ComputeConfig {
-    if (this.note === undefined) return config;
-    const { role, volumeId, configuration } = JSON.parse(this.note) as WakeNote;
+    if (this.wakeState === undefined) return config;
+    const { role, volumeId, configuration } = JSON.parse(this.wakeState) as WakeState;
     return { ...config, role, volumeId, yields: true, ...(configuration && heldBy(configuration)) };
   }
 
   /** Starts the activator, unless there is one. Throws COMPUTE_DOOR. */
-  async ensure(config: ComputeConfig, library: string, note: WakeNote): Promise<void> {
+  async ensure(config: ComputeConfig, library: string, wakeState: WakeState): Promise<void> {
     if (this.exists) return;
-    this.starting ??= this.start(config, library, note).finally(() => (this.starting = null));
+    this.starting ??= this.start(config, library, wakeState).finally(() => (this.starting = null));
     await this.starting;
   }
 
@@ -79,8 +79,8 @@ export class Activator {
     return this.order('shut', postmaster);
   }
 
-  remember(note: WakeNote): void {
-    this.send(`note ${JSON.stringify(note)}`);
+  remember(wakeState: WakeState): void {
+    this.send(`note ${JSON.stringify(wakeState)}`);
   }
 
   /** Sends the status and metrics that the activator reports while there is no daemon. */
@@ -127,7 +127,7 @@ export class Activator {
     if (this.link) await new Promise<void>((resolve) => this.send(words, () => resolve()));
   }
 
-  private async start(config: ComputeConfig, library: string, note: WakeNote): Promise<void> {
+  private async start(config: ComputeConfig, library: string, wakeState: WakeState): Promise<void> {
     const { socketDir, name, metricsHost, metricsPort } = config;
     const daemon = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
     const child = spawn(activatorProgram(library), daemon, {
@@ -140,7 +140,7 @@ export class Activator {
         AURORA_DOOR_CONTROL: controlSocketPath(socketDir, name),
         AURORA_DOOR_METRICS_HOST: metricsHost,
         AURORA_DOOR_METRICS_PORT: metricsPort?.toString(),
-        [WOKEN_VARIABLE]: JSON.stringify(note),
+        [WOKEN_VARIABLE]: JSON.stringify(wakeState),
       },
     });
     const ended = new Promise<never>((_, reject) => {

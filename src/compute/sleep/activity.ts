@@ -71,7 +71,7 @@ export class ActivityProbe {
    * Autovacuum workers that start after `lastVacuumMs` are not waited for, because they may follow each other
    * forever. Throws PostgreSQL's error, COMPUTE_STOPPED.
    */
-  async look(lastVacuumMs = Infinity): Promise<Activity> {
+  async poll(lastVacuumMs = Infinity): Promise<Activity> {
     const [{ holder, vacuum_since: vacuumSince, served, changed, settled }] = (await this.sessions.run(
       QUERY,
     )) as [Row];

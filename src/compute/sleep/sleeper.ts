@@ -16,8 +16,8 @@ import { VolumeSessions } from '../postgres/sessions.js';
 import type { RunContext } from '../run/context.js';
 import { ActivityProbe } from './activity.js';
 import { DatabaseProbe } from './databases.js';
-import type { Activator, WakeNote } from './activator.js';
-import { addressOf, knock, wakeOthers } from './wake.js';
+import type { Activator, WakeState } from './activator.js';
+import { addressOf, wakeByConnecting, wakeOthers } from './wake.js';
 import { copyUnderWay, replicasActivity } from './volume-use.js';
 
 /** Checks per idle period, and the limits of their interval. */
@@ -124,7 +124,7 @@ export class Sleeper {
   /** Tells the activator how to start the next daemon. */
   updateActivator(): void {
     if (!this.activator.exists) return;
-    this.activator.remember(this.note);
+    this.activator.remember(this.wakeState);
     this.activator.needs(this.context.config);
     this.activator.describe(this.daemon.status());
   }
@@ -177,13 +177,13 @@ export class Sleeper {
     return (await ping({ ...addressOf(primary), user, database: 'postgres' }, PING_MS)) === ASLEEP;
   }
 
-  private get note(): WakeNote {
+  private get wakeState(): WakeState {
     const { config, links } = this.context;
     return { role: this.daemon.role(), volumeId: config.volumeId, configuration: links.configuration };
   }
 
   private ensureActivator(): Promise<void> {
-    return this.activator.ensure(this.context.config, this.context.pageinLibrary, this.note);
+    return this.activator.ensure(this.context.config, this.context.pageinLibrary, this.wakeState);
   }
 
   private running(): Server {
@@ -246,7 +246,7 @@ export class Sleeper {
       log.info({ why: holder }, 'waking the primary');
       // The primary must not mistake this compute for another primary that is starting.
       await this.beacon.broadcast();
-      await knock(primary);
+      await wakeByConnecting(primary);
     };
     follow().catch((err: unknown) => log.warn(errorMessage(err)));
   }
@@ -299,7 +299,7 @@ export class Sleeper {
   }
 
   private activityOf({ probe }: Server): Promise<Activity> {
-    return untilStopped(probe.look(this.quiet.lastVacuumMs), AbortSignal.timeout(CHECK_TIMEOUT_MS));
+    return untilStopped(probe.poll(this.quiet.lastVacuumMs), AbortSignal.timeout(CHECK_TIMEOUT_MS));
   }
 
   private async activityOfAll(server: Server): Promise<Activity> {

@@ -24,7 +24,7 @@ export function addressOf({ host, port }: Address): Address {
 }
 
 /** Wakes a compute as a client does, and returns when it answers. Throws COMPUTE_WAKE. */
-export function knock(compute: Address): Promise<void> {
+export function wakeByConnecting(compute: Address): Promise<void> {
   return exchange(addressOf(compute), FIRST_PACKET);
 }
 
@@ -36,11 +36,11 @@ export async function wakeOthers({ socketDir, name }: ComputeConfig, log: Logger
       (file) =>
         file.startsWith(activatorSocketPath(socketDir, '')) && file !== activatorSocketPath(socketDir, name),
     );
-  const knocks = [
+  const attempts = [
     ...activators.map((activator) => exchange({ path: activator }, WAKE_REQUEST)),
-    ...readRoster(socketDir).flatMap((other) => (other.name === name ? [] : knock(other))),
+    ...readRoster(socketDir).flatMap((other) => (other.name === name ? [] : wakeByConnecting(other))),
   ];
-  for (const result of await Promise.allSettled(knocks))
+  for (const result of await Promise.allSettled(attempts))
     if (result.status === 'rejected') log.info(errorMessage(result.reason));
 }
 

@@ -33,7 +33,7 @@ export class ComputeRegistry {
   private readonly known = new Map<string, Known>();
 
   /** Returns whether the heartbeat reports a change that other computes act on. Throws NODE_BUSY. */
-  beat(heartbeat: ComputeHeartbeat, via: unknown, nowMs: number): boolean {
+  heartbeat(heartbeat: ComputeHeartbeat, via: unknown, nowMs: number): boolean {
     this.forget(nowMs);
     if (this.known.size >= COMPUTES_MAX && !this.known.has(heartbeat.name))
       throw new DbError('NODE_BUSY', `${COMPUTES_MAX} computes are already registered`);

@@ -23,7 +23,7 @@ export interface OpenEnd {
 }
 
 /** Everything that a borrower needs. It can be posted to a thread. */
-export interface LoanTerms extends OpenEnd {
+export interface LoanState extends OpenEnd {
   readonly control: SharedArrayBuffer;
   /** Created by newRing(). Successive loans to the same borrower may reuse it. */
   readonly ring: SharedArrayBuffer;
@@ -85,7 +85,7 @@ function following(position: number, length: number): number {
 
 /** The owner's side. */
 export class Loan {
-  readonly terms: LoanTerms;
+  readonly terms: LoanState;
   private readonly words: Int32Array;
   private readonly lsns: BigInt64Array;
   private readonly ring: Buffer;
@@ -164,7 +164,7 @@ export class BorrowedEnd {
   private readonly ring: Buffer;
 
   constructor(
-    private readonly terms: LoanTerms,
+    private readonly terms: LoanState,
     private readonly disk: LoanDisk,
   ) {
     this.end = terms.end;

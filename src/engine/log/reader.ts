@@ -76,8 +76,8 @@ export class LogReader {
       });
       if (buf) this.check(buf, range, () => undefined);
       bytesChecked += range.to - range.from;
-      const restMs = (performance.now() - begun) * (100 / dutyPercent - 1);
-      if (restMs > 0) await sleep(restMs, undefined, { signal: stop }).catch(() => undefined);
+      const idleMs = (performance.now() - begun) * (100 / dutyPercent - 1);
+      if (idleMs > 0) await sleep(idleMs, undefined, { signal: stop }).catch(() => undefined);
     }
     return { bytesChecked, found: this.extents.damages.filter((d) => !before.has(d)) };
   }

@@ -352,7 +352,7 @@ export class Ingester {
     this.pages.endRecord(rec.endLsn);
     advance(control, rec);
     const time = endTimeOf(record);
-    if (time !== null) this.ends.note(time, this.endLsn, this.lastRecordLsn);
+    if (time !== null) this.ends.observe(time, this.endLsn, this.lastRecordLsn);
     this.lastRecordLsn = rec.startLsn;
     this.endLsn = rec.endLsn;
     this.store.parts.counters.recordsIngested++;

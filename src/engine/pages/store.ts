@@ -36,7 +36,13 @@ import { ChangeList } from './rows/changes.js';
 import { finish } from './rows/scan.js';
 import type { StoreParts } from './parts.js';
 import { Points } from './rows/points.js';
-import { pastFork, pastForksInSteps, pastPageIsBeyond, pastSize, pastSlruPageExists } from './past.js';
+import {
+  forkBeforeHorizon,
+  forksBeforeHorizonInSteps,
+  isBeyondEndBeforeHorizon,
+  sizeBeforeHorizon,
+  slruPageExistsBeforeHorizon,
+} from './before-horizon.js';
 import { Rocks, type RocksBatch } from './rows/rocks.js';
 import { CommitTimes } from './rows/times.js';
 import {
@@ -185,7 +191,7 @@ export class PageStore implements PageReader {
   /** @deprecated Leave `branch` out. */
   getPage(key: PageKey, lsn: Lsn, branch: number | undefined): Buffer;
   getPage(key: PageKey, lsn: Lsn): Buffer {
-    if (this.isPast(lsn)) return this.getPages(key, key.fork, key.blkno, 1, lsn);
+    if (this.isBeforeHorizon(lsn)) return this.getPages(key, key.fork, key.blkno, 1, lsn);
     const out = Buffer.allocUnsafeSlow(BLCKSZ);
     this.copyPage(this.forkAt(key, key.fork, lsn), key, lsn, out, 0);
     return out;
@@ -215,11 +221,11 @@ export class PageStore implements PageReader {
     const given = typeof outOrBranch === 'object' ? outOrBranch : outAfterBranch;
     const out = given ?? Buffer.allocUnsafeSlow(BLCKSZ * count);
     const key = { spcOid: rel.spcOid, dbOid: rel.dbOid, relNumber: rel.relNumber, fork, blkno: first };
-    if (this.isPast(lsn)) {
-      const past = pastFork(this.parts, rel, fork, lsn, this.kept);
+    if (this.isBeforeHorizon(lsn)) {
+      const past = forkBeforeHorizon(this.parts, rel, fork, lsn, this.kept);
       for (let i = 0; i < count; i++, key.blkno++) {
         const pageKey = this.pageKey.setPage(key, fork, key.blkno);
-        if (pastPageIsBeyond(this.parts, past, key, pageKey, lsn, this.kept))
+        if (isBeyondEndBeforeHorizon(this.parts, past, key, pageKey, lsn, this.kept))
           out.fill(0, i * BLCKSZ, (i + 1) * BLCKSZ);
         else this.copyPage(past.version, key, this.kept, out, i * BLCKSZ);
       }
@@ -271,7 +277,7 @@ export class PageStore implements PageReader {
   relationSize(rel: RelFileLocator, fork: number, lsn: Lsn, branch: number | undefined): number | null;
   relationSize(rel: RelFileLocator, fork: number, lsn: Lsn): number | null {
     this.assertApplied(lsn);
-    if (this.isPast(lsn)) return pastSize(this.parts, rel, fork, lsn, this.kept);
+    if (this.isBeforeHorizon(lsn)) return sizeBeforeHorizon(this.parts, rel, fork, lsn, this.kept);
     return this.parts.forks.asOf(rel, fork, lsn)?.nblocks ?? null;
   }
 
@@ -281,12 +287,12 @@ export class PageStore implements PageReader {
   getSlruPage(slru: SlruName, pageno: number, lsn: Lsn): Buffer | null {
     this.assertApplied(lsn);
     const key = this.slruKey.setPage(slru, pageno);
-    const isPast = this.isPast(lsn);
-    if (isPast) {
-      if (!pastSlruPageExists(this.parts, slru, pageno, key, lsn, this.kept)) return null;
+    const isBeforeHorizon = this.isBeforeHorizon(lsn);
+    if (isBeforeHorizon) {
+      if (!slruPageExistsBeforeHorizon(this.parts, slru, pageno, key, lsn, this.kept)) return null;
     } else if (!rangesHave(this.parts.facts.slruPages(slru, lsn), pageno)) return null;
     this.parts.counters.pagesRead++;
-    const at = isPast ? this.kept : lsn;
+    const at = isBeforeHorizon ? this.kept : lsn;
     const { page } = this.parts.builder.build(key, null, at, OLDEST);
     return Buffer.from(page as Buffer);
   }
@@ -326,8 +332,10 @@ export class PageStore implements PageReader {
 
   *relationsInSteps(lsn: Lsn, spcOid: number, dbOid: number): Generator<void, Buffer> {
     this.assertApplied(lsn);
-    if (this.isPast(lsn))
-      return yield* packForksInSteps(yield* pastForksInSteps(this.parts, spcOid, dbOid, lsn, this.kept));
+    if (this.isBeforeHorizon(lsn))
+      return yield* packForksInSteps(
+        yield* forksBeforeHorizonInSteps(this.parts, spcOid, dbOid, lsn, this.kept),
+      );
     const relations = yield* this.parts.relations.listInSteps(lsn, () => this.appliedLsn, spcOid, dbOid);
     this.assertApplied(lsn);
     this.assertKept('the list of relations', lsn);
@@ -394,7 +402,7 @@ export class PageStore implements PageReader {
   }
 
   /** @deprecated Use openAgain(). */
-  openAnew(setAside: string | null = null): Promise<void> {
+  reopen(setAside: string | null = null): Promise<void> {
     return this.openAgain(setAside);
   }
 
@@ -488,12 +496,12 @@ export class PageStore implements PageReader {
    * Whether history at `lsn` may be incomplete: it is before the horizon, and no point keeps exactly this
    * LSN.
    */
-  isPast(lsn: Lsn): boolean {
+  isBeforeHorizon(lsn: Lsn): boolean {
     return lsn < this.kept && !this.parts.points.keep(lsn);
   }
 
   private assertKept(what: string, lsn: Lsn): void {
-    if (this.isPast(lsn)) throw goneError(what, lsn, this.kept);
+    if (this.isBeforeHorizon(lsn)) throw goneError(what, lsn, this.kept);
   }
 
   private forkAt(rel: RelFileLocator, fork: number, lsn: Lsn): ForkVersion {

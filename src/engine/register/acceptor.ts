@@ -82,7 +82,7 @@ export class RegisterAcceptor {
   }
 
   /** Returns the state without promising anything. */
-  look(): RegisterState {
+  peek(): RegisterState {
     return this.state(false);
   }
 

@@ -27,7 +27,7 @@ export class GossipTool {
   }
 
   /** Like ask(), but does not throw when no node answers: the live view keeps waiting. */
-  async look(): Promise<NodeGossip[]> {
+  async poll(): Promise<NodeGossip[]> {
     return (await this.nodes.askAllSettled(viewOf)).map(({ value, ...rest }) => ({ ...rest, view: value }));
   }
 

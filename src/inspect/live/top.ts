@@ -134,17 +134,21 @@ export class TopTool {
   /**
    * Takes a sample. Nodes and computes that do not answer are reported as such; it does not throw for them.
    */
-  async look(): Promise<TopReport> {
+  async poll(): Promise<TopReport> {
     return Cluster.use(this.nodes.layout.root, (cluster) =>
       withComputes(cluster, (computes, all) => {
         const past = pointInTimeComputes(cluster.layout).filter(({ pid }) => pid !== null);
         const asked = [...all, ...past.map((compute) => ({ ...compute, isHere: true }))];
-        return this.lookAt(cluster.manifest.volume, computes, asked);
+        return this.checkHostHint(cluster.manifest.volume, computes, asked);
       }),
     );
   }
 
-  private async lookAt(volume: VolumeInfo, computes: Computes, all: readonly Asked[]): Promise<TopReport> {
+  private async checkHostHint(
+    volume: VolumeInfo,
+    computes: Computes,
+    all: readonly Asked[],
+  ): Promise<TopReport> {
     const [nodes, sampled] = await Promise.all([
       this.nodes.askAllSettled((client) => client.status(ASK_TIMEOUT_MS)),
       Promise.all(all.map((compute) => this.askCompute(volume, computes, compute))),
@@ -158,7 +162,7 @@ export class TopTool {
   /** As look(). Throws INSPECT_NO_NODE when nothing of the cluster runs. */
   async first(): Promise<TopReport> {
     await this.nodes.ask((client) => client.status(ASK_TIMEOUT_MS));
-    return this.look();
+    return this.poll();
   }
 
   async close(): Promise<void> {
@@ -177,7 +181,7 @@ export class TopTool {
         status,
         problem: null,
         // PostgreSQL's counters are read over its Unix socket, so only for computes of this host.
-        server: status.postgresPid === null || !info.isHere ? null : await server.look(at),
+        server: status.postgresPid === null || !info.isHere ? null : await server.poll(at),
       };
     } catch (err) {
       if (!isDbError(err)) throw err;

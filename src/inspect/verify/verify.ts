@@ -27,7 +27,7 @@ export interface VerifyOptions {
   base?: string | undefined;
   signal: AbortSignal;
   /** Standard error. */
-  note(line: string): void;
+  printNotice(line: string): void;
   /**
    * Called after each batch of records with the bytes of WAL replayed; `total` is null when the end is
    * unknown.
@@ -86,7 +86,7 @@ async function openBase(input: WalInput, options: VerifyOptions): Promise<Verify
       ? await openNodeBase(place.dir, source, options.start)
       : await openVolumeBase(place.volume, source, options.start);
   if (typeof base !== 'string') return base;
-  options.note(`verifying without a base: ${base}`);
+  options.printNotice(`verifying without a base: ${base}`);
   return null;
 }
 
@@ -106,7 +106,7 @@ function checkBase(base: VerifyBase, { source, end: inputEnd }: WalInput, option
       'Replay begins where the base was stopped: keep the WAL from there on (wal_keep_size), and copy the base before the WAL is written.',
     );
   if (options.start !== undefined && options.start < base.from)
-    options.note(`the base is as of ${formatLsn(base.from)}: records before it cannot be verified`);
+    options.printNotice(`the base is as of ${formatLsn(base.from)}: records before it cannot be verified`);
 }
 
 class VerifyRun {

@@ -31,7 +31,7 @@ export interface DumpOptions {
   /** Standard output; resolves when more may be written, to false when the reader has gone. */
   write(text: string): Promise<boolean>;
   /** Standard error. */
-  note(line: string): void;
+  printNotice(line: string): void;
 }
 
 /**
@@ -123,9 +123,9 @@ async function show(reader: WalReader, options: DumpOptions): Promise<Shown> {
 }
 
 /** Says, as pg_waldump does, that the first record comes later than asked for. */
-function reportSkipped(first: WalRecord, { start, note }: DumpOptions): Lsn {
+function reportSkipped(first: WalRecord, { start, printNotice }: DumpOptions): Lsn {
   if (start !== undefined && first.startLsn > start)
-    note(
+    printNotice(
       `first record is after ${formatLsn(start)}, at ${formatLsn(first.startLsn)}, skipping over ${first.startLsn - start} bytes`,
     );
   return first.startLsn;

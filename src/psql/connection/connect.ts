@@ -85,11 +85,11 @@ class Round {
   }
 
   private async tryServer(server: ServerAddress, wish: SessionWish): Promise<pg.Client | null> {
-    const ways = tlsAttempts(this.target.ssl, server.host);
-    for (const [i, tls] of ways.entries()) {
+    const attempts = tlsAttempts(this.target.ssl, server.host);
+    for (const [i, tls] of attempts.entries()) {
       const attempt = await this.tryOnce(server, tls);
       if ('error' in attempt) {
-        if (this.mayHelp(tls, attempt.error) && i + 1 < ways.length) {
+        if (this.mayHelp(tls, attempt.error) && i + 1 < attempts.length) {
           if (severityOf(attempt.error) !== undefined)
             this.failures.push(connectFailure(server, attempt.error));
           continue;

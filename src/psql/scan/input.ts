@@ -32,13 +32,13 @@ export class ScanInput {
 
   /** Tries a sticky pattern at the current position, and advances past what it matches. */
   match(pattern: RegExp): string | null {
-    const token = this.look(pattern);
+    const token = this.peek(pattern);
     if (token !== null) this.skip(token.length);
     return token;
   }
 
   /** The same without moving. */
-  look(pattern: RegExp): string | null {
+  peek(pattern: RegExp): string | null {
     const { text, at } = this.top;
     pattern.lastIndex = at;
     return pattern.exec(text)?.[0] ?? null;

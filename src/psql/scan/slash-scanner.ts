@@ -41,7 +41,7 @@ export class SlashScanner {
   argument(kind: ArgumentKind = 'normal', stripSemicolon = false): SlashArgument | null {
     if (kind === 'line') return this.restOfLine(stripSemicolon);
     if (!this.input.atEnd) this.input.match(SPACE);
-    if (kind === 'file-or-pipe' && !this.input.atEnd && this.input.look(/\|/y) !== null)
+    if (kind === 'file-or-pipe' && !this.input.atEnd && this.input.peek(/\|/y) !== null)
       return this.restOfLine(stripSemicolon);
     return this.word(kind, stripSemicolon);
   }
@@ -65,7 +65,7 @@ export class SlashScanner {
     let quote = '';
     let unquoted = 0; // characters at the end that stood outside of quotes
     while (!input.atEnd) {
-      if (input.look(/[\s\\]/y) !== null) break;
+      if (input.peek(/[\s\\]/y) !== null) break;
       const opening = input.match(/['"`]/y);
       if (opening !== null) {
         quote = opening;
@@ -86,7 +86,7 @@ export class SlashScanner {
         unquoted = 0;
         continue;
       }
-      const isTest = input.look(/:\{\?/y) !== null;
+      const isTest = input.peek(/:\{\?/y) !== null;
       const expanded = expandQuoted(input, this.host);
       if (expanded !== null) {
         text += expanded;

@@ -150,7 +150,7 @@ export class SqlScanner {
       buffer.text += token;
       return null;
     }
-    if ((token = input.look(OPERATOR)) !== null) {
+    if ((token = input.peek(OPERATOR)) !== null) {
       const cut = token.slice(1).search(/\/\*|--/); // comments end an operator
       if (cut >= 0) token = token.slice(0, cut + 1);
       input.skip(token.length);
@@ -193,7 +193,7 @@ export class SqlScanner {
 
   /** Variables: :name, :'name', :"name", :{?name}. */
   private expands(input: ScanInput, buffer: QueryBuffer): boolean {
-    if (input.look(CAST) !== null) return false;
+    if (input.peek(CAST) !== null) return false;
     let token = input.match(VARIABLE);
     if (token !== null) {
       const name = token.slice(1);
@@ -254,7 +254,7 @@ export class SqlScanner {
         break;
       case 'dollar': {
         if (take(/[^$]+/y) !== null) break;
-        const tag = input.look(DOLLAR_QUOTE);
+        const tag = input.peek(DOLLAR_QUOTE);
         if (tag === this.dollarTag) {
           input.skip(tag.length);
           buffer.text += tag;

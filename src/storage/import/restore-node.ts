@@ -254,7 +254,7 @@ class Replay {
     const time = endTimeOf(rec);
     if (time === null) return false;
     if (this.target.kind === 'time' && BigInt(time) > this.target.micros) return true;
-    this.clock.note(time, rec.startLsn);
+    this.clock.observe(time, rec.startLsn);
     return false;
   }
 

@@ -29,7 +29,7 @@ const expiryFile = (runDir: string): string => path.join(runDir, 'next-expiry');
  * `at`: ISO 8601; null: no branch expires. The file is not synced: a node runs the command once if it cannot
  * read it.
  */
-export function writeExpiryNote(runDir: string, at: string | null): void {
+export function writeExpiryFile(runDir: string, at: string | null): void {
   const file = expiryFile(runDir);
   if (readIfThere(file) === (at ?? NEVER)) return;
   writeFileSync(`${file}.${process.pid}`, at ?? NEVER, { mode: 0o600 });
@@ -40,7 +40,7 @@ export class ExpiryAlarm {
   private timer: NodeJS.Timeout | undefined;
   private command: ChildProcess | undefined;
   /** The file's content at the last run, and the pause before the same content causes another run. */
-  private last: { readonly note: string | null; readonly atMs: number; readonly pauseMs: number } | null =
+  private last: { readonly expiry: string | null; readonly atMs: number; readonly pauseMs: number } | null =
     null;
 
   /** `runDir`: of the cluster whose command started this node. */
@@ -74,16 +74,16 @@ export class ExpiryAlarm {
   private check(): void {
     const home = path.dirname(this.runDir);
     if (this.command || !existsSync(path.join(home, 'branches'))) return;
-    const note = readIfThere(expiryFile(this.runDir));
-    if (note === NEVER || Date.parse(note ?? '') > Date.now()) return;
-    const last = this.last?.note === note ? this.last : null;
+    const expiry = readIfThere(expiryFile(this.runDir));
+    if (expiry === NEVER || Date.parse(expiry ?? '') > Date.now()) return;
+    const last = this.last?.expiry === expiry ? this.last : null;
     if (last && performance.now() - last.atMs < last.pauseMs) return;
     this.last = {
-      note,
+      expiry,
       atMs: performance.now(),
       pauseMs: last ? Math.min(last.pauseMs * 2, RETRY_MS_MAX) : RETRY_MS_MIN,
     };
-    this.logger.info({ due: note }, 'deleting expired branches');
+    this.logger.info({ due: expiry }, 'deleting expired branches');
     const args = [path.join(packageRoot(), 'bin', 'run.js'), 'branch', 'list', '-D', home];
     this.command = execFile(process.execPath, args, { timeout: COMMAND_MS }, (err, _, stderr) => {
       this.command = undefined;

@@ -10,7 +10,7 @@ import { once } from 'node:events';
 import { renameSync, rmSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
-import { PID_FILE_VARIABLE, pidIn, successorFile, writePid } from '../../net/pid-file.js';
+import { PID_FILE_VARIABLE, pidIn, watchdogFile, writePid } from '../../net/pid-file.js';
 import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../net/restart-policy.js';
 
 const DEATHS_VARIABLE = 'AURORA_DEATHS';
@@ -32,7 +32,7 @@ export function deathsBefore(): number {
  * gone.
  */
 export function takeOver(pidFile: string): boolean {
-  const file = successorFile(pidFile);
+  const file = watchdogFile(pidFile);
   if (pidIn(file) !== process.pid) return false;
   try {
     renameSync(file, pidFile);
@@ -53,7 +53,7 @@ export class Watchdog {
     private readonly pidFile: string,
     private readonly logger: Logger,
   ) {
-    this.file = successorFile(pidFile);
+    this.file = watchdogFile(pidFile);
     if (this.deaths < DEATHS_MAX) this.start();
     else logger.error(`died ${this.deaths} times in a row: this is the last restart unless it succeeds`);
   }

@@ -266,7 +266,7 @@ function computeRoutes({ computes, questions, logService, pace }: RequestParts):
   };
   return [
     route(m.Heartbeat, COMPUTES, (beat, reply) => {
-      if (computes.beat(beat, reply.via, performance.now())) pace.markActive();
+      if (computes.heartbeat(beat, reply.via, performance.now())) pace.markActive();
       known(reply);
     }),
     route(m.GetComputes, ALL_ROLES, (_, reply) => known(reply)),

@@ -145,7 +145,7 @@ async function openPages(
       `the pages of this node are damaged, and are rebuilt from its peers: ${err.message}`,
     );
     const identity = Identity.open(dir, { nodeId, volumeId });
-    identity?.notePagesGivenUp(true);
+    identity?.recordPagesGivenUp(true);
     identity?.close();
     const aside = path.join(dir, DAMAGED_PAGES_DIRECTORY);
     rmSync(aside, { recursive: true, force: true });

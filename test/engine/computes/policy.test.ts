@@ -189,8 +189,8 @@ describe('the compute registry', () => {
   it('remembers the primary until it has a successor, and forgets silent replicas', () => {
     const registry = new ComputeRegistry();
     const connection = {};
-    registry.beat(beat, connection, 0);
-    registry.beat(primary(), {}, 0);
+    registry.heartbeat(beat, connection, 0);
+    registry.heartbeat(primary(), {}, 0);
     registry.disconnected(connection);
     assert.deepEqual(
       registry.list(1000).map(({ name, ageMs, connected }) => [name, ageMs, connected]),
@@ -203,7 +203,7 @@ describe('the compute registry', () => {
       registry.list(3_600_000).map((c) => c.name),
       ['p'],
     );
-    registry.beat(compute('b', { role: 'primary', epoch: 4 }), {}, 3_600_000);
+    registry.heartbeat(compute('b', { role: 'primary', epoch: 4 }), {}, 3_600_000);
     assert.deepEqual(
       registry.list(3_600_000).map((c) => c.name),
       ['b'],
@@ -212,9 +212,9 @@ describe('the compute registry', () => {
 
   it('limits the number of computes', () => {
     const registry = new ComputeRegistry();
-    for (let i = 0; i < 200; i++) registry.beat(compute(`c${i}`), {}, 0);
-    assert.throws(() => registry.beat(compute('one more'), {}, 0), { code: 'NODE_BUSY' });
-    registry.beat(compute('c7'), {}, 0);
+    for (let i = 0; i < 200; i++) registry.heartbeat(compute(`c${i}`), {}, 0);
+    assert.throws(() => registry.heartbeat(compute('one more'), {}, 0), { code: 'NODE_BUSY' });
+    registry.heartbeat(compute('c7'), {}, 0);
   });
 
   it('names the compute in a writer id', () => {

@@ -59,7 +59,7 @@ describe('register: a node', () => {
     assert.ok(!node.it.accept({ ballot: ballot(4, 'z'), generation: 1, value: value(1) }).granted);
     assert.ok(!node.it.prepare({ ballot: ballot(5, 'w'), generation: 1 }).granted);
     assert.ok(node.it.accept({ ballot: ballot(5), generation: 1, value: value(1) }).granted);
-    assert.deepEqual(node.start().look().accepted, { ballot: ballot(5), value: value(1) });
+    assert.deepEqual(node.start().peek().accepted, { ballot: ballot(5), value: value(1) });
   });
 
   it('grants nothing in another generation than its own', () => {
@@ -80,7 +80,7 @@ describe('register: a node', () => {
     };
     const acceptor = new RegisterAcceptor(refuses, () => new Node().standing);
     assert.throws(() => acceptor.prepare({ ballot: ballot(1), generation: 1 }), /full/);
-    assert.equal(acceptor.look().promised, null);
+    assert.equal(acceptor.peek().promised, null);
   });
 
   it('has no vote in a new disk generation until it was refilled', () => {

@@ -85,7 +85,7 @@ export class TransactionEnds {
    */
   readonly ends: number[] = [];
 
-  note(time: Micros, before: Lsn, lastRecordLsn: Lsn): void {
+  observe(time: Micros, before: Lsn, lastRecordLsn: Lsn): void {
     this.ends.push(time, before, lastRecordLsn);
   }
 
@@ -151,7 +151,7 @@ export class CommitTimes {
     const clock = new LogClock(latest - shift, head.leaps, steps);
     for (let i = 0; i < ends.length; i += 3) {
       const [stamp, lsn, lastRecordLsn] = ends.slice(i, i + 3) as [Micros, Lsn, Lsn];
-      const step = latest - stamp > SHIFT_MAX ? null : clock.note(stamp, lsn);
+      const step = latest - stamp > SHIFT_MAX ? null : clock.observe(stamp, lsn);
       if (step) {
         shift += shiftBy(step);
         steps = this.putSteps(batch, [...steps, { ...step, shift }]);

@@ -46,7 +46,7 @@ export class RunningTime {
   }
 
   /** Records the applied LSN, if a sample is due. */
-  note(nowMs: number): void {
+  observe(nowMs: number): void {
     const runMs = nowMs - this.begunAt;
     const last = this.samples.at(-1);
     const lsn = this.store.appliedLsn;
@@ -75,7 +75,7 @@ const TRIM_MAX = 1000;
  * Searches and upkeep of the index of commit times (rows/times.ts): WAL that came without samples is indexed,
  * and samples are removed with their history.
  */
-export class PastTimes {
+export class LsnSamples {
   readonly samples: Pick<CommitTimes, 'around' | 'upTo' | 'head'>;
   private readonly times: CommitTimes;
 

@@ -189,7 +189,7 @@ export class GcService {
   private async round(): Promise<void> {
     const { pages, now } = this.parts;
     if (pages.appliedLsn === 0) return; // a learner without pages
-    this.time.note(now());
+    this.time.observe(now());
     this.updatingTimes ??= this.watched('times', () => this.updateTimes()).finally(
       () => (this.updatingTimes = null),
     );

@@ -14,7 +14,7 @@ import { XLOG_BLCKSZ } from '../../../engine/page/constants.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageReader } from '../../../engine/pages/types.js';
 import {
-  PastTimes,
+  LsnSamples,
   SAMPLE_BYTES,
   shiftAfter,
   TransactionEnds,
@@ -206,12 +206,12 @@ const PAUSE_FACTOR = 3;
  * without samples, by an older release or before a rebuild, is read again in the background.
  */
 export class LogTimes {
-  private readonly past: PastTimes;
+  private readonly past: LsnSamples;
   private takingUp: Promise<void> | null = null;
   private readonly stopping = new AbortController();
 
   constructor(private readonly parts: LogTimesParts) {
-    this.past = new PastTimes(parts.pages);
+    this.past = new LsnSamples(parts.pages);
   }
 
   /** Resolves when all applied WAL has samples. Throws the errors of reading the WAL, NODE_STOPPING. */
@@ -365,7 +365,7 @@ export class LogTimes {
     let to = from;
     await logReader.records(from.lsn, from.lastRecordLsn, pages.appliedLsn, (rec) => {
       const time = endTimeOf(rec);
-      if (time !== null) ends.note(time, to.lsn, to.lastRecordLsn);
+      if (time !== null) ends.observe(time, to.lsn, to.lastRecordLsn);
       to = { lsn: rec.endLsn, lastRecordLsn: rec.startLsn };
       return to.lsn - from.lsn < PASS_BYTES;
     });

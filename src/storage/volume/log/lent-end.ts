@@ -2,14 +2,14 @@
  * The main thread's side of a loan (engine/log/loan.ts): decides when to collect the WAL that the log thread
  * has written. See README.md in this directory.
  */
-import type { Loan, LoanTerms, Written } from '../../../engine/log/loan.js';
+import type { Loan, LoanState, Written } from '../../../engine/log/loan.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import type { Standing } from '../../../net/append-channel.js';
 
 /** An append channel on the log thread. */
 export interface Borrower {
   readonly ring: SharedArrayBuffer;
-  lend(terms: LoanTerms, standing: Standing): void;
+  lend(terms: LoanState, standing: Standing): void;
 }
 
 export interface LentEndHooks {

@@ -394,7 +394,7 @@ export class LogService {
     this.appendedBytes += bytes.length;
     this.syncs += syncs;
     this.threadSyncs += syncs;
-    this.pace.note(lastSyncMs);
+    this.pace.observe(lastSyncMs);
     this.hooks.onWrite(bytes.length);
     this.hooks.onReadable();
   }
@@ -484,12 +484,12 @@ export class SyncPace {
   }
 
   end(): void {
-    if (this.begunMs !== null) this.note(this.now() - this.begunMs);
+    if (this.begunMs !== null) this.observe(this.now() - this.begunMs);
     this.begunMs = null;
   }
 
   /** Counts a sync that has just ended. */
-  note(tookMs: number): void {
+  observe(tookMs: number): void {
     this.ended.push({ atMs: this.now(), tookMs });
     if (this.ended.length > SYNCS) this.ended.shift();
   }

@@ -35,12 +35,12 @@ export class DocumentService {
 
   read(): RegisterState {
     this.wake(); // the reader may be about to need this node's vote
-    return this.register.look();
+    return this.register.peek();
   }
 
   /** The text that this node accepted last; null: none. */
   get text(): string | null {
-    return this.register.look().accepted?.value.text ?? null;
+    return this.register.peek().accepted?.value.text ?? null;
   }
 
   prepare(request: Prepare): RegisterState {

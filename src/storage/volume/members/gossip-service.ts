@@ -50,7 +50,7 @@ export interface GossipServiceOptions {
   generation: number;
   intervalMs: number;
   /** Time between two rounds in idle mode. */
-  restMs: number;
+  idleMs: number;
   pace: Pace;
   /** Uniform in [0, 1). */
   random(): number;
@@ -112,7 +112,7 @@ export class GossipService {
 
   /** `address`: host:port that others reach this node at. */
   start(address: string): void {
-    const { nodeId, generation, intervalMs, restMs, pace, random } = this.options;
+    const { nodeId, generation, intervalMs, idleMs, pace, random } = this.options;
     this.gossip = new Gossip({
       id: nodeId,
       address,
@@ -123,7 +123,7 @@ export class GossipService {
       nowMs: this.now,
     });
     this.markActive();
-    this.stopTicks = pace.every(intervalMs / TICKS_PER_ROUND, restMs, () => this.tick());
+    this.stopTicks = pace.every(intervalMs / TICKS_PER_ROUND, idleMs, () => this.tick());
   }
 
   /** Announces that this node leaves. Connections must still be open. Idempotent. */

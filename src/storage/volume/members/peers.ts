@@ -128,10 +128,10 @@ export class Peers extends EventEmitter<PeersEvents> {
   /** Processes the latest gossip about each peer. */
   absorb(updateOf: (id: string) => MemberUpdate | undefined): void {
     for (const peer of this.peers) {
-      const news = updateOf(peer.id);
-      if (!news) continue;
-      const { vector } = news;
-      peer.isSuspected = news.status !== 'alive';
+      const update = updateOf(peer.id);
+      if (!update) continue;
+      const { vector } = update;
+      peer.isSuspected = update.status !== 'alive';
       if (vector === peer.vector) continue;
       peer.vector = vector;
       // A node of an older release strips the details from the vectors that it passes on.

@@ -66,7 +66,7 @@ export interface RebuildParts {
    * Records that the pages were discarded as damaged, so that their absence is no sign of amnesia. Durable on
    * return.
    */
-  notePagesGivenUp(givenUp: boolean): void;
+  recordPagesGivenUp(givenUp: boolean): void;
   /** The parent's pages to share; null: all pages are copied. Throws while the parent has none itself. */
   sharedParent(): SharedParent | null;
   /** The directory that keeps damaged pages during the rebuild. */
@@ -285,7 +285,7 @@ export class Rebuild {
 
   /** Sets the damaged pages aside once there is a peer to copy from; see RebuildSource. */
   private async setPagesAside(): Promise<void> {
-    const { pages, ingest, notePagesGivenUp, asideDirectory } = this.parts;
+    const { pages, ingest, recordPagesGivenUp, asideDirectory } = this.parts;
     const peer = this.source.candidates()[0];
     if (!peer) {
       ingest().reset(); // as far as it gets: the damage may be elsewhere
@@ -295,7 +295,7 @@ export class Rebuild {
       { peer: peer.id, aside: asideDirectory },
       `the pages of this node are damaged, and are rebuilt from node ${peer.id}: ${this.damage}`,
     );
-    notePagesGivenUp(true);
+    recordPagesGivenUp(true);
     this.pagesMissing = true;
     this.asideIsLost = false;
     ingest().suspend();
@@ -305,7 +305,7 @@ export class Rebuild {
 
   /** Puts the damaged pages back into service until a peer is intact, if they can still be opened. */
   private async takeBack(why: string): Promise<void> {
-    const { pages, ingest, notePagesGivenUp, asideDirectory } = this.parts;
+    const { pages, ingest, recordPagesGivenUp, asideDirectory } = this.parts;
     if (!this.pagesMissing || this.asideIsLost || !existsSync(asideDirectory)) return;
     this.current = null;
     try {
@@ -317,7 +317,7 @@ export class Rebuild {
     }
     this.damage ??= why;
     this.pagesMissing = false;
-    notePagesGivenUp(false);
+    recordPagesGivenUp(false);
     ingest().reset();
     this.logger.warn(
       { applied: formatLsn(pages.appliedLsn) },
@@ -389,7 +389,7 @@ export class Rebuild {
     for (const steps = current.finishInSteps(); !steps.next().done; await turn())
       if (this.stopping.signal.aborted) throw new DbError('NODE_STOPPING', 'this node is stopping');
     this.current = null;
-    this.parts.notePagesGivenUp(false);
+    this.parts.recordPagesGivenUp(false);
     await rm(this.parts.asideDirectory, { recursive: true, force: true });
     this.pagesMissing = false;
     this.damage = null;

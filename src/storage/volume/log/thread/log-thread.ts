@@ -11,7 +11,7 @@ import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../../../engine/errors.js';
-import type { LoanTerms } from '../../../../engine/log/loan.js';
+import type { LoanState } from '../../../../engine/log/loan.js';
 import { packageRoot } from '../../../../engine/package-root.js';
 import {
   TICKET_ID_BYTES,
@@ -35,7 +35,7 @@ export interface ChannelOwner {
 
 export interface OpenedChannel {
   readonly ticket: ChannelTicket;
-  lend(terms: LoanTerms, standing: Standing): void;
+  lend(terms: LoanState, standing: Standing): void;
   /** Closes the channel, or cancels its ticket. The owner gets no further calls. Idempotent. */
   close(): void;
 }

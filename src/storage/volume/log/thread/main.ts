@@ -11,7 +11,7 @@ import { Socket, type OnReadOpts, type SocketConstructorOpts } from 'node:net';
 import { createSecureContext, TLSSocket, type TLSSocketOptions } from 'node:tls';
 import { parentPort } from 'node:worker_threads';
 import { errorMessage } from '../../../../engine/errors.js';
-import { BorrowedEnd, type LoanDisk, type LoanTerms } from '../../../../engine/log/loan.js';
+import { BorrowedEnd, type LoanDisk, type LoanState } from '../../../../engine/log/loan.js';
 import type { Lsn } from '../../../../engine/lsn.js';
 import {
   newChannelAck,
@@ -79,7 +79,7 @@ class ServedChannel implements LoanDisk {
     });
   }
 
-  borrow(terms: LoanTerms, standing: Standing): void {
+  borrow(terms: LoanState, standing: Standing): void {
     this.useFile(terms.file);
     this.loan = { end: new BorrowedEnd(terms, this), epoch: standing.epoch, ack: newChannelAck(standing) };
   }

@@ -5,7 +5,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 
-export async function noteCopied(file: string): Promise<void> {
+export async function markCopied(file: string): Promise<void> {
   await fs.writeFile(file, '', { mode: 0o600, flush: true });
   await syncDirectory(path.dirname(file));
 }

@@ -25,7 +25,7 @@ import type { PageKey, RelationFork } from './types.js';
 import type { SlruName } from '../page/slru.js';
 
 /** A fork as of the horizon, for reads before it. */
-interface PastFork {
+interface ForkBeforeHorizon {
   readonly version: ForkVersion;
   /** LSN of the fork's last change. */
   readonly changedAt: Lsn;
@@ -35,21 +35,21 @@ interface PastFork {
  * Returns the fork for a read at `at` < `horizon`. Throws PAGE_GONE_BY_GC if it may have been dropped or
  * created in between.
  */
-export function pastFork(
+export function forkBeforeHorizon(
   parts: StoreParts,
 
   rel: RelFileLocator,
   fork: number,
   at: Lsn,
   horizon: Lsn,
-): PastFork {
+): ForkBeforeHorizon {
   const row = parts.forks.rowAt(rel, fork, horizon);
   if (row && row.version.exists && row.version.since <= at) return row;
   throw goneError(forkText(rel, fork), at, horizon);
 }
 
 /** Number of blocks at `at`, null if the fork did not exist. Throws PAGE_GONE_BY_GC. */
-export function pastSize(
+export function sizeBeforeHorizon(
   parts: StoreParts,
 
   rel: RelFileLocator,
@@ -66,7 +66,7 @@ export function pastSize(
  * The forks of one database in one tablespace at `at`, provided that none has changed since; the caller knows
  * that none was dropped. Throws PAGE_GONE_BY_GC.
  */
-export function* pastForksInSteps(
+export function* forksBeforeHorizonInSteps(
   parts: StoreParts,
   spcOid: number,
   dbOid: number,
@@ -85,9 +85,9 @@ export function* pastForksInSteps(
  * Whether the block lies beyond the fork's end, so that it reads as zeros. Returns only if the page at `at`
  * is the page at `horizon`.
  */
-export function pastPageIsBeyond(
+export function isBeyondEndBeforeHorizon(
   parts: StoreParts,
-  fork: PastFork,
+  fork: ForkBeforeHorizon,
   key: PageKey,
   pageKey: PageVersionKey,
   at: Lsn,
@@ -106,7 +106,7 @@ export function pastPageIsBeyond(
 }
 
 /** Whether the SLRU page exists. Returns only if the page at `at` is the page at `horizon`. */
-export function pastSlruPageExists(
+export function slruPageExistsBeforeHorizon(
   parts: StoreParts,
 
   slru: SlruName,

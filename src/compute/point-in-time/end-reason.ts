@@ -1,5 +1,5 @@
 /** The file that a point-in-time compute leaves when it ends by itself, for `aurora status` to show. */
-export interface EndNote {
+export interface EndReason {
   /** ISO 8601. */
   at: string;
   code: string;
@@ -7,6 +7,6 @@ export interface EndNote {
 }
 
 /** Beside the daemon's configuration file. */
-export function endNoteOf(configFile: string): string {
+export function endReasonFile(configFile: string): string {
   return configFile.replace(/\.json$/, '.ended');
 }

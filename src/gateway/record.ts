@@ -15,7 +15,7 @@ export interface GatewayReport {
   readonly restarts: Restarts;
 }
 
-export class GatewayNote {
+export class GatewayRecord {
   constructor(
     /** Changes when the branch is reset. */
     private readonly runDir: () => string,
@@ -57,7 +57,7 @@ export function runningGateways(runDir: string): GatewayReport[] {
 }
 
 /** Moves all gateway files to the new directory of a branch. */
-export function moveGatewayNotes(from: string, to: string): void {
+export function moveGatewayRecords(from: string, to: string): void {
   for (const name of filesIn(from)) renameSync(path.join(from, name), path.join(to, name));
 }
 
