@@ -34,6 +34,10 @@ const ENVIRONMENT = [
     ['AURORA_COMPILED_DAEMONS'],
     '`1`: commands that run from the TypeScript sources start the daemons as they were built. For tests.',
   ],
+  [
+    ['AURORA_PORT_CLAIMS'],
+    'A directory in which automatically chosen ports are recorded, so that programs that create many clusters never get one port twice.',
+  ],
   [['AURORA_RESTART'], '`off`: storage nodes and gateways that are started now stay down when they die.'],
   [
     ['AURORA_DEATHS', 'AURORA_GATEWAY_WORKER'],

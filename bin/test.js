@@ -123,10 +123,10 @@ function allTests() {
   return found.sort(bySize).map((name) => path.join('test', name));
 }
 
-/** Makes the directory that the test files of a run share (test/helpers/cluster-template.ts). It goes with this process. */
-function templates(parent) {
-  const directory = mkdtempSync(path.join(parent, 'oa-templates-'));
-  chmodSync(directory, 0o711); // PostgreSQL's account passes through
+/** Makes a directory that the test files of a run share. It is removed when this process ends. */
+function sharedDirectory(parent, name, mode) {
+  const directory = mkdtempSync(path.join(parent, `oa-${name}-`));
+  chmodSync(directory, mode);
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
   // The tests get the signal as well, and this process ends after them.
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => (process.exitCode = 1));
@@ -220,7 +220,10 @@ if (chosen.length > 0) {
     {
       ...WITHOUT_AUTHORITIES,
       OA_TEST_MEMORY: memory,
-      OA_TEST_TEMPLATES: templates(memory ?? tmpdir()),
+      // For test/helpers/cluster-template.ts. PostgreSQL's account passes through.
+      OA_TEST_TEMPLATES: sharedDirectory(memory ?? tmpdir(), 'templates', 0o711),
+      // No test gets the port of a server that another one has stopped. Some run as an ordinary user.
+      AURORA_PORT_CLAIMS: sharedDirectory(memory ?? tmpdir(), 'ports', 0o1777),
       OA_TEST_TIMES: TIMES,
     },
   );

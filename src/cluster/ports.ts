@@ -1,7 +1,9 @@
 /** Free TCP ports. */
 import { randomInt } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
 import net from 'node:net';
-import { DbError } from '../engine/errors.js';
+import path from 'node:path';
+import { DbError, errorMessage } from '../engine/errors.js';
 
 /**
  * Range of ports to choose from: below those that systems give to outgoing connections (from 32768 or 49152
@@ -19,9 +21,28 @@ export async function freePort(host = '127.0.0.1', taken: Iterable<number> = [])
   const others = new Set(taken);
   for (let i = 0; i < TRIES; i++) {
     const port = randomInt(PORT_MIN, PORT_MAX + 1);
-    if (!others.has(port) && (await portIsFree(port, host))) return port;
+    if (!others.has(port) && (await portIsFree(port, host)) && claim(port)) return port;
   }
   throw new DbError('CLUSTER_PORT', `no free port was found on ${host} between ${PORT_MIN} and ${PORT_MAX}`);
+}
+
+/**
+ * The port of a stopped server looks free. Programs that create many clusters at once therefore share a
+ * directory, AURORA_PORT_CLAIMS, with a file for each port that was chosen. Returns false if it has this one.
+ */
+function claim(port: number): boolean {
+  const directory = process.env['AURORA_PORT_CLAIMS'];
+  if (!directory) return true;
+  try {
+    writeFileSync(path.join(directory, String(port)), '', { flag: 'wx' });
+    return true;
+  } catch (err) {
+    if ((err as NodeJS.ErrnoException).code === 'EEXIST') return false;
+    throw new DbError('CLUSTER_PORT', `could not claim port ${port}: ${errorMessage(err)}`, {
+      hint: 'AURORA_PORT_CLAIMS must name a directory that you can write to.',
+      cause: err,
+    });
+  }
 }
 
 export async function portIsFree(port: number, host = '127.0.0.1'): Promise<boolean> {

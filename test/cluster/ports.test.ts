@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import net from 'node:net';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
+import { tempDirectory } from '../commands/cli.js';
 
 describe('ports that are chosen automatically', () => {
   it('are free, and not among those that the system gives to outgoing connections', async function () {
@@ -17,6 +18,24 @@ describe('ports that are chosen automatically', () => {
       await once(server, 'listening');
       assert.equal(await portIsFree(port), false);
       server.close();
+    }
+  });
+
+  it('are chosen only once among programs that share a directory of claims', async () => {
+    const { dir, remove } = await tempDirectory();
+    const before = process.env['AURORA_PORT_CLAIMS'];
+    process.env['AURORA_PORT_CLAIMS'] = dir;
+    try {
+      // Without claims, 600 of 16,384 ports would all differ once in 60,000 runs.
+      const ports: number[] = [];
+      for (let i = 0; i < 600; i++) ports.push(await freePort());
+      assert.equal(new Set(ports).size, ports.length);
+      await remove();
+      await assert.rejects(freePort(), { code: 'CLUSTER_PORT', hint: /AURORA_PORT_CLAIMS/ });
+    } finally {
+      if (before === undefined) delete process.env['AURORA_PORT_CLAIMS'];
+      else process.env['AURORA_PORT_CLAIMS'] = before;
+      await remove();
     }
   });
 });
