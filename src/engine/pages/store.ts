@@ -191,7 +191,7 @@ export class PageStore implements PageReader {
   /** @deprecated Leave `branch` out. */
   getPage(key: PageKey, lsn: Lsn, branch: number | undefined): Buffer;
   getPage(key: PageKey, lsn: Lsn): Buffer {
-    if (this.isBeforeHorizon(lsn)) return this.getPages(key, key.fork, key.blkno, 1, lsn);
+    if (this.isPast(lsn)) return this.getPages(key, key.fork, key.blkno, 1, lsn);
     const out = Buffer.allocUnsafeSlow(BLCKSZ);
     this.copyPage(this.forkAt(key, key.fork, lsn), key, lsn, out, 0);
     return out;
@@ -221,7 +221,7 @@ export class PageStore implements PageReader {
     const given = typeof outOrBranch === 'object' ? outOrBranch : outAfterBranch;
     const out = given ?? Buffer.allocUnsafeSlow(BLCKSZ * count);
     const key = { spcOid: rel.spcOid, dbOid: rel.dbOid, relNumber: rel.relNumber, fork, blkno: first };
-    if (this.isBeforeHorizon(lsn)) {
+    if (this.isPast(lsn)) {
       const past = forkBeforeHorizon(this.parts, rel, fork, lsn, this.kept);
       for (let i = 0; i < count; i++, key.blkno++) {
         const pageKey = this.pageKey.setPage(key, fork, key.blkno);
@@ -277,7 +277,7 @@ export class PageStore implements PageReader {
   relationSize(rel: RelFileLocator, fork: number, lsn: Lsn, branch: number | undefined): number | null;
   relationSize(rel: RelFileLocator, fork: number, lsn: Lsn): number | null {
     this.assertApplied(lsn);
-    if (this.isBeforeHorizon(lsn)) return sizeBeforeHorizon(this.parts, rel, fork, lsn, this.kept);
+    if (this.isPast(lsn)) return sizeBeforeHorizon(this.parts, rel, fork, lsn, this.kept);
     return this.parts.forks.asOf(rel, fork, lsn)?.nblocks ?? null;
   }
 
@@ -287,12 +287,12 @@ export class PageStore implements PageReader {
   getSlruPage(slru: SlruName, pageno: number, lsn: Lsn): Buffer | null {
     this.assertApplied(lsn);
     const key = this.slruKey.setPage(slru, pageno);
-    const isBeforeHorizon = this.isBeforeHorizon(lsn);
-    if (isBeforeHorizon) {
+    const isPast = this.isPast(lsn);
+    if (isPast) {
       if (!slruPageExistsBeforeHorizon(this.parts, slru, pageno, key, lsn, this.kept)) return null;
     } else if (!rangesHave(this.parts.facts.slruPages(slru, lsn), pageno)) return null;
     this.parts.counters.pagesRead++;
-    const at = isBeforeHorizon ? this.kept : lsn;
+    const at = isPast ? this.kept : lsn;
     const { page } = this.parts.builder.build(key, null, at, OLDEST);
     return Buffer.from(page as Buffer);
   }
@@ -332,7 +332,7 @@ export class PageStore implements PageReader {
 
   *relationsInSteps(lsn: Lsn, spcOid: number, dbOid: number): Generator<void, Buffer> {
     this.assertApplied(lsn);
-    if (this.isBeforeHorizon(lsn))
+    if (this.isPast(lsn))
       return yield* packForksInSteps(
         yield* forksBeforeHorizonInSteps(this.parts, spcOid, dbOid, lsn, this.kept),
       );
@@ -402,7 +402,7 @@ export class PageStore implements PageReader {
   }
 
   /** @deprecated Use openAgain(). */
-  reopen(setAside: string | null = null): Promise<void> {
+  openAnew(setAside: string | null = null): Promise<void> {
     return this.openAgain(setAside);
   }
 
@@ -496,12 +496,12 @@ export class PageStore implements PageReader {
    * Whether history at `lsn` may be incomplete: it is before the horizon, and no point keeps exactly this
    * LSN.
    */
-  isBeforeHorizon(lsn: Lsn): boolean {
+  isPast(lsn: Lsn): boolean {
     return lsn < this.kept && !this.parts.points.keep(lsn);
   }
 
   private assertKept(what: string, lsn: Lsn): void {
-    if (this.isBeforeHorizon(lsn)) throw goneError(what, lsn, this.kept);
+    if (this.isPast(lsn)) throw goneError(what, lsn, this.kept);
   }
 
   private forkAt(rel: RelFileLocator, fork: number, lsn: Lsn): ForkVersion {

@@ -203,6 +203,6 @@ export function isControl(key: Buffer): boolean {
 function assertReadable(store: PageStore, at: Lsn): void {
   if (at > store.appliedLsn)
     throw new DbError('PAGE_NOT_APPLIED', `${formatLsn(at)} is not applied yet`, { reaction: 'retry' });
-  if (store.isBeforeHorizon(at)) throw goneError('a base', at, store.horizon);
+  if (store.isPast(at)) throw goneError('a base', at, store.horizon);
   store.parts.forks.trim();
 }

@@ -52,7 +52,7 @@ export function retainPoint(store: PageStore, name: string, at: Lsn, control: Co
     );
   if (at > store.appliedLsn)
     throw new DbError('PAGE_NOT_APPLIED', `${formatLsn(at)} is not applied yet`, { reaction: 'retry' });
-  if (store.isBeforeHorizon(at)) throw goneError('a point', at, store.horizon);
+  if (store.isPast(at)) throw goneError('a point', at, store.horizon);
   if (control.lastRecordEnd !== at)
     throw new DbError(
       'PAGE_BAD_IMPORT',
