@@ -38,6 +38,10 @@ const ENVIRONMENT = [
     ['AURORA_PORT_CLAIMS'],
     'A directory in which automatically chosen ports are recorded, so that programs that create many clusters never get one port twice.',
   ],
+  [
+    ['AURORA_WARM_START'],
+    '`off`: computes that are started now always start cold; `keepCache` defaults to false, and `prewarmBytes` to 0.',
+  ],
   [['AURORA_RESTART'], '`off`: storage nodes and gateways that are started now stay down when they die.'],
   [
     ['AURORA_DEATHS', 'AURORA_GATEWAY_WORKER'],

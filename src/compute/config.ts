@@ -140,6 +140,16 @@ export interface ComputeConfig {
    * half of the free space in `dir` when PostgreSQL starts. 0: no limit.
    */
   cacheBytes: number | null;
+  /**
+   * Whether a start adopts the blocks that the last run left on the disk, if they are known to be right. If
+   * false, every start is cold.
+   */
+  keepCache: boolean;
+  /**
+   * After a cold start, up to this many bytes of the blocks that were in use before are fetched in the
+   * background. 0: none are.
+   */
+  prewarmBytes: number;
   /** A primary that has been idle for this long sleeps until the next client connects. null: never. */
   suspendAfterMs: number | null;
   /** Writers are throttled when the storage nodes fall behind in applying WAL to pages. */
@@ -174,6 +184,8 @@ const DEFAULTS = {
   logLevel: 'info',
   electTimeoutMs: 30_000,
   cacheBytes: null,
+  keepCache: true,
+  prewarmBytes: 1024 * 1024 * 1024,
   suspendAfterMs: null,
   // A node applies this much in a few seconds, which is how long the next start may have to wait after a
   // crash.
@@ -199,6 +211,7 @@ export function loadComputeConfig(file: string): ComputeConfig {
   if (typeof raw !== 'object' || raw === null || Array.isArray(raw)) throw bad('(root)', 'an object');
   const config = {
     ...DEFAULTS,
+    ...warmStartDefaults(),
     ...raw,
     ...environmentSettings('AURORA_COMPUTE_SETTINGS'),
   } as ComputeConfig;
@@ -266,6 +279,9 @@ export function loadComputeConfig(file: string): ComputeConfig {
   config.electTimeoutMs = timerMs(config.electTimeoutMs);
   if (config.cacheBytes !== null && !isCacheSize(config.cacheBytes))
     throw bad('cacheBytes', `a number of bytes, ${CACHE_BYTES_MIN} or more, or 0, or null`);
+  if (typeof config.keepCache !== 'boolean') throw bad('keepCache', 'true or false');
+  if (!Number.isSafeInteger(config.prewarmBytes) || config.prewarmBytes < 0)
+    throw bad('prewarmBytes', 'a number of bytes, or 0');
   if (config.suspendAfterMs !== null && !isIdleTime(config.suspendAfterMs))
     throw bad('suspendAfterMs', 'a number of milliseconds above 0, or null');
   for (const field of ['lagBytes', 'bytesPerSecondMin'] as const) {
@@ -280,6 +296,17 @@ export function loadComputeConfig(file: string): ComputeConfig {
   )
     throw bad('settings', 'an object of strings');
   return config;
+}
+
+/** Reads AURORA_WARM_START. Throws USAGE_CONFIG. */
+function warmStartDefaults(): Partial<ComputeConfig> {
+  const value = process.env['AURORA_WARM_START'] || 'on';
+  if (value === 'on') return {};
+  if (value === 'off') return { keepCache: false, prewarmBytes: 0 };
+  throw new DbError(
+    'USAGE_CONFIG',
+    `environment variable AURORA_WARM_START must be on or off, not "${value}"`,
+  );
 }
 
 /** Extracts the storage nodes and quorums from a volume's configuration. */
