@@ -12,7 +12,7 @@ export interface ClusterLayout {
   readonly run: string;
   /** Settings that are taken back at the next start (pending-resets.ts). */
   readonly resets: string;
-  /** Exists from a copy of the directory until its first primary starts (copied-note.ts). */
+  /** Exists from a copy of the directory until its first primary starts (copied-marker.ts). */
   readonly copied: string;
   /** Certificates, when the cluster has its own CA (certificates.ts). */
   readonly tls: string;

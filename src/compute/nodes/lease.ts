@@ -23,7 +23,7 @@ const GRACE_MS = 50;
  * A writer needs the lease while it starts, because its data directory is built from reads at its start LSN.
  * Afterwards it moves the lease to the commit LSN. From then on it reads only blocks that are still absent.
  * Nothing has changed, truncated or dropped those since the start, or they would be present or their file
- * gone. The nodes serve such a page at the start LSN wherever the horizon is (engine/pages/past.ts), or else
+ * gone. The nodes serve such a page at the start LSN wherever the horizon is (engine/pages/before-horizon.ts), or else
  * at the lease's LSN (unchanged.ts).
  */
 export class LeaseKeeper {

@@ -64,7 +64,7 @@ export function putLentForksFormat(batch: RocksBatch): void {
 }
 
 // The horizon: history before it is no longer kept. Garbage collection removes the versions that no read at
-// or after it can see; the remaining older ones still answer some reads, see past.ts. It is written before
+// or after it can see; the remaining older ones still answer some reads, see before-horizon.ts. It is written before
 // the first removal that it allows, so the store stays correct if a crash loses its latest unsynced writes.
 // Never beyond the applied LSN. Value: u64.
 

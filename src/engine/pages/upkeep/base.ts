@@ -1,6 +1,6 @@
 /**
  * A store's state as of one LSN, from which another node builds its copy: the versions that remain when all
- * earlier history is removed (past.ts). Each keeps its original LSN, so that a read at an earlier LSN, say by
+ * earlier history is removed (before-horizon.ts). Each keeps its original LSN, so that a read at an earlier LSN, say by
  * a compute with an older data directory, gets the same answers from the copy.
  */
 import { DbError } from '../../errors.js';

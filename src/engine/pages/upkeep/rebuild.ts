@@ -7,7 +7,7 @@
  * A store that shares the pages of another one on this node gets only those that differ (share.ts).
  *
  * Each version keeps its original LSN, and the horizon is the LSN of the copy: reads before it are answered
- * as after garbage collection (past.ts).
+ * as after garbage collection (before-horizon.ts).
  *
  *   rebuild 04 zero:4 00     the plan: JSON of the copy's LSN and control state
  *   rebuild 04 zero:4 01     the cursor: JSON of the next position
