@@ -1,5 +1,5 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
+import { AuroraCommand, clusterFlag, managerOf } from '../src/cli/command.js';
 import { clientFlags } from '../src/cli/client-flags.js';
 import { defaultServer } from '../src/cluster/default-server.js';
 import { resolveConnection, type ServerAddress } from '../src/psql/connection/options.js';
@@ -19,8 +19,7 @@ interface ReadyReport {
 
 /** The sleeping compute knows nothing of the storage nodes, without which it cannot wake. */
 async function canWake(root: string): Promise<boolean> {
-  const { clusterStatus } = await import('../src/cluster/status/status.js');
-  return (await clusterStatus(root)).cannotCommit === null;
+  return (await (await managerOf(root)).status()).cannotCommit === null;
 }
 
 export default class Isready extends AuroraCommand {

@@ -1,12 +1,13 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../src/cli/command.js';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { directoryFlag } from '../src/cli/command.js';
 import { silentFlag, timeoutFlag } from '../src/cli/flags.js';
 import { newClusterFlags } from '../src/cli/new-cluster-flags.js';
 import { networkFlags } from '../src/cli/storage-flags.js';
-import { joinCluster, type Joined } from '../src/cluster/hosts/join/join.js';
+import type { Joined } from '../src/cluster/hosts/join/join.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 
-export default class Join extends AuroraCommand {
+export default class Join extends ClusterCommand {
   static override summary = 'Make this host a member of a cluster that runs on others.';
   static override description = `"aurora token create" prints this command on a host of the cluster. The directory must not exist, or be empty. All commands work on this host from then on; "aurora start" and
 "aurora stop" start and stop the daemons of this host.`;
@@ -40,13 +41,9 @@ export default class Join extends AuroraCommand {
 
   async run(): Promise<Joined> {
     const { args, flags } = await this.parse(Join);
-    const root = this.requireCluster(flags.pgdata);
-    const say = (line: string): void => {
-      if (!flags.silent) this.log(line);
-    };
-    const joined = await joinCluster({
-      root,
-      token: args.token,
+    const cluster = this.cluster(flags.pgdata);
+    const say = this.printer(flags);
+    const joined = await cluster.hosts.join(args.token, {
       listen: flags.listen,
       advertise: flags.advertise,
       port: flags.port,
@@ -60,7 +57,7 @@ export default class Join extends AuroraCommand {
     const { compute, storageNode } = joined;
     if (compute) say(`replica "${compute.name}" started on port ${compute.port}`);
     if (storageNode !== null) say(`storage node ${storageNode} added`);
-    say(`this host has joined; look at all of them with: aurora status -D ${shellWord(root)}`);
+    say(`this host has joined; look at all of them with: aurora status -D ${shellWord(cluster.root)}`);
     return joined;
   }
 }

@@ -1,10 +1,10 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
-import { chooseLogs, logFiles, readLogs } from '../src/cluster/status/log-files.js';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { clusterFlag } from '../src/cli/command.js';
 import { logJson, logText } from '../src/cli/log-print.js';
 import { outputWriter, untilInterrupted } from '../src/cli/inspect-flags.js';
 
-export default class Logs extends AuroraCommand {
+export default class Logs extends ClusterCommand {
   static override summary = "Show the logs of a cluster's processes.";
   static override description = `The last lines of each log, by time: of the storage nodes, of the compute's daemon, and of PostgreSQL. NAME is storage-1, compute-compute1,
 postgresql-compute1, or storage, compute, postgresql for all of a kind; more may follow. The daemons log JSON, which is shown in a readable form; --json gives
@@ -31,11 +31,12 @@ it as it is, with "log" added. With --follow new lines come as they are written;
 
   async run(): Promise<void> {
     const { argv, flags } = await this.parse(Logs);
-    const logs = chooseLogs(logFiles(this.requireCluster(flags.pgdata)), this.words(argv));
+    const cluster = this.cluster(flags.pgdata);
+    const logs = await cluster.logs.list(this.words(argv));
     const width = Math.max(...logs.map(({ name }) => name.length));
     const write = outputWriter(process.stdout);
     await untilInterrupted((signal) =>
-      readLogs(logs, {
+      cluster.logs.read(logs, {
         count: flags.lines,
         follow: flags.follow,
         signal,

@@ -106,10 +106,7 @@ export default class Psql extends AuroraCommand {
     const argv = rawArguments(this.argv);
     const branch = await branchIn(argv);
     let root = process.env['AURORA_HOME'];
-    if (root && branch !== undefined) {
-      const { ensureRunning } = await import('../src/cluster/branches/start.js');
-      root = await ensureRunning(root, branch, (found) => this.hintAt(found));
-    }
+    if (root && branch !== undefined) root = await this.startBranch(root, branch);
     const status = await runPsqlOn(root, argv, (line) => this.forBranch(line));
     process.stdin.destroy(); // an open pipe would keep the process waiting
     if (status !== 0) this.exit(status);

@@ -1,8 +1,9 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
-import { schemaDiff, type DiffedDatabase, type Side } from '../../src/cluster/schema/schema-diff.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
+import type { DiffedDatabase } from '../../src/cluster/schema/schema-diff.js';
 
-export default class BranchSchemaDiff extends AuroraCommand {
+export default class BranchSchemaDiff extends ClusterCommand {
   static override summary = 'Show how the schemas of two branches differ.';
   static override description =
     'Prints a patch from the first schema to the second, covering everything that "pg_dump --schema-only --create" shows. Rows and roles are not compared.';
@@ -26,21 +27,13 @@ export default class BranchSchemaDiff extends AuroraCommand {
 
   async run(): Promise<{ databases: DiffedDatabase[] }> {
     const { args, flags } = await this.parse(BranchSchemaDiff);
-    const root = this.requireCluster(flags.pgdata);
-    const databases = await schemaDiff(
-      root,
-      [sideOf(args.from), sideOf(args.to)],
-      flags.database ?? null,
-      (line) => this.printNotice(`warning: ${line}`),
-    );
+    const { databases } = await this.cluster(flags.pgdata).databases.diffSchemas(args.from, args.to, {
+      database: flags.database,
+      warn: this.printWarning,
+    });
     const patches = databases.map(({ patch }) => patch).join('');
     if (patches === '') this.printNotice('The schemas are the same.');
     else this.log(patches.trimEnd());
     return { databases };
   }
-}
-
-function sideOf(text: string): Side {
-  const at = text.indexOf('@');
-  return at < 0 ? { name: text, asOf: null } : { name: text.slice(0, at), asOf: text.slice(at + 1) };
 }

@@ -1,9 +1,9 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
-import { identityArgument, issueCertificate } from '../../src/cluster/tls/tool.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import type { TlsFiles } from '../../src/net/tls.js';
 
-export default class CertIssue extends AuroraCommand {
+export default class CertIssue extends ClusterCommand {
   static override summary = 'Issue a certificate for a storage node, compute or tool on another machine.';
   static override description =
     'Writes two files into a directory: ca.crt, and one with the certificate and its private key. Copy both to the other machine over a secure channel. There, set caFile to the first, and both certFile and keyFile to the second.';
@@ -37,8 +37,7 @@ export default class CertIssue extends AuroraCommand {
 
   async run(): Promise<TlsFiles> {
     const { args, flags } = await this.parse(CertIssue);
-    const root = this.requireCluster(flags.pgdata);
-    const files = await issueCertificate(root, identityArgument(args.member), flags.host ?? [], flags.output);
+    const files = await this.cluster(flags.pgdata).certificates.issue(args.member, flags.output, flags.host);
     this.log(`${files.caFile}\n${files.certFile}`);
     return files;
   }

@@ -1,8 +1,9 @@
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
-import { certificateTable, listCertificates } from '../../src/cluster/tls/tool.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
+import { certificateTable } from '../../src/cli/certificate-table.js';
 import type { MemberCertificate } from '../../src/cluster/tls/certificates.js';
 
-export default class CertList extends AuroraCommand {
+export default class CertList extends ClusterCommand {
   static override summary = "Show the cluster's TLS certificates: member, addresses and expiry of each.";
   static override examples = ['<%= config.bin %> cert list -D ./aurora-data'];
   static override flags = { ...directoryFlag };
@@ -10,7 +11,7 @@ export default class CertList extends AuroraCommand {
 
   async run(): Promise<MemberCertificate[]> {
     const { flags } = await this.parse(CertList);
-    const certificates = listCertificates(this.requireCluster(flags.pgdata));
+    const certificates = await this.cluster(flags.pgdata).certificates.list();
     this.log(certificateTable(certificates));
     return certificates;
   }

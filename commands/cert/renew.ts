@@ -1,8 +1,9 @@
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
-import { certificateTable, renewCertificates } from '../../src/cluster/tls/tool.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
+import { certificateTable } from '../../src/cli/certificate-table.js';
 import type { MemberCertificate } from '../../src/cluster/tls/certificates.js';
 
-export default class CertRenew extends AuroraCommand {
+export default class CertRenew extends ClusterCommand {
   static override summary =
     "Give every member of the cluster a new key and certificate, signed by the cluster's own CA.";
   static override description =
@@ -13,7 +14,7 @@ export default class CertRenew extends AuroraCommand {
 
   async run(): Promise<MemberCertificate[]> {
     const { flags } = await this.parse(CertRenew);
-    const certificates = await renewCertificates(this.requireCluster(flags.pgdata));
+    const certificates = await this.cluster(flags.pgdata).certificates.renew();
     this.log(certificateTable(certificates));
     return certificates;
   }

@@ -1,6 +1,6 @@
 import { Args } from '@oclif/core';
 import { ConfigCommand, configFlags } from '../../src/cli/config-command.js';
-import { getSettings, type Setting } from '../../src/cluster/computes/settings.js';
+import type { Setting } from '../../src/cluster/computes/settings.js';
 import { printable } from '../../src/engine/printable.js';
 
 export default class ConfigGet extends ConfigCommand {
@@ -23,7 +23,7 @@ export default class ConfigGet extends ConfigCommand {
 
   async run(): Promise<Setting[]> {
     const { argv, flags } = await this.parse(ConfigGet);
-    const settings = await this.inSession(flags, (client) => getSettings(client, this.words(argv)));
+    const settings = await this.settings(flags).get(this.words(argv), this.settingsOptions(flags));
     // A script gets each value as it is; on a terminal it stays text.
     for (const { value } of settings) this.log(process.stdout.isTTY ? printable(value) : value);
     return settings;

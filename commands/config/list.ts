@@ -1,7 +1,6 @@
 import { Args, Flags } from '@oclif/core';
-import { clusterOf, ConfigCommand, configFlags } from '../../src/cli/config-command.js';
-import { restartAdvice } from '../../src/cluster/computes/restart-advice.js';
-import { listSettings, type Setting } from '../../src/cluster/computes/settings.js';
+import { ConfigCommand, configFlags } from '../../src/cli/config-command.js';
+import type { Setting } from '../../src/cluster/computes/settings.js';
 import { paintLines, piece, tableLines } from '../../src/terminal/table.js';
 
 /** Width of the table when the output is not a terminal. */
@@ -25,11 +24,8 @@ export default class ConfigList extends ConfigCommand {
 
   async run(): Promise<Setting[]> {
     const { args, flags } = await this.parse(ConfigList);
-    const which = { pattern: args.pattern, changedOnly: !flags.all };
-    const { settings, root } = await this.inSession(flags, async (client) => ({
-      settings: await listSettings(client, which),
-      root: clusterOf(flags, client),
-    }));
+    const options = { ...this.settingsOptions(flags), pattern: args.pattern, all: flags.all };
+    const { settings, restartAdvice } = await this.settings(flags).list(options);
     if (settings.length > 0)
       this.log(
         paintLines(
@@ -49,8 +45,7 @@ export default class ConfigList extends ConfigCommand {
           ),
         ),
       );
-    if (settings.some(({ pendingRestart }) => pendingRestart))
-      this.log(`\n* waits for a restart: ${await restartAdvice(root)}`);
+    if (restartAdvice !== null) this.log(`\n* waits for a restart: ${restartAdvice}`);
     return settings;
   }
 }

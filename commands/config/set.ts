@@ -20,8 +20,7 @@ export default class ConfigSet extends ConfigCommand {
   async run(): Promise<{ changed: string[]; restart: string[] }> {
     const { argv, flags } = await this.parse(ConfigSet);
     const changes = changesIn(this.words(argv));
-    const { restart } = await this.change(flags, changes);
-    return { changed: changes.map(({ name }) => name), restart };
+    return this.report(await this.settings(flags).set(changes, this.settingsOptions(flags)));
   }
 }
 

@@ -2,19 +2,11 @@ import path from 'node:path';
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import {
-  hasJoined,
-  isLoneNode,
-  joinLoneNode,
-  startLoneNode,
-} from '../../src/cluster/hosts/members/standalone-node.js';
+import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
 import { givenTls } from '../../src/cli/new-cluster-flags.js';
 import { addressOf, volumeFlags } from '../../src/cli/storage-flags.js';
 import { DbError } from '../../src/engine/errors.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
-
-/** Members answer at once where they can be reached. */
-const JOIN_MS = 5000;
 
 export default class StorageStart extends ClusterCommand {
   static override summary = 'Start storage nodes of a cluster, or a standalone node on another host.';
@@ -65,6 +57,8 @@ With --join, starts a standalone node in its own directory (-D). It gets the lis
     const { args, flags } = await this.parse(StorageStart);
     const dir = this.requireCluster(flags.pgdata);
     const say = this.printer(flags);
+    const timeoutMs = flags.timeout * 1000;
+    const standalone = new StandaloneNode(dir, { handleSignals: true });
     if (flags.join !== undefined) {
       const needed = (name: 'listen' | 'secret-file' | 'volume' | 'node'): string => {
         const value = flags[name];
@@ -82,21 +76,18 @@ With --join, starts a standalone node in its own directory (-D). It gets the lis
         secretFile: path.resolve(needed('secret-file')),
         tls: givenTls(flags['tls-ca'], flags['tls-cert'], flags['tls-key']),
       };
-      const { pid } = await joinLoneNode(path.resolve(dir), node, flags.timeout * 1000);
+      const { pid } = await standalone.join(node, { timeoutMs });
       say(`storage node started (PID: ${pid})`);
-      if (!(await hasJoined(path.resolve(dir), JOIN_MS)))
+      if (!(await standalone.hasJoined()))
         this.printNotice(`warning: no member answers at ${flags.join} yet; the node keeps trying`);
       return;
     }
-    if (isLoneNode(dir)) {
-      const { pid } = await startLoneNode(path.resolve(dir), flags.timeout * 1000);
+    if (await standalone.exists()) {
+      const { pid } = await standalone.start({ timeoutMs });
       say(`storage node started (PID: ${pid})`);
       return;
     }
-    const started = await this.cluster(dir).storage.start(args.id, {
-      timeoutMs: flags.timeout * 1000,
-      progress: say,
-    });
+    const started = await this.cluster(dir).storage.start(args.id, { timeoutMs, progress: say });
     if (started.length === 0) say('nothing to start: it runs already');
   }
 }

@@ -1,8 +1,7 @@
-import path from 'node:path';
 import { Args } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { clusterFlag } from '../../src/cli/command.js';
-import { isLoneNode, loneNodeStatus, readLoneNode } from '../../src/cluster/hosts/members/standalone-node.js';
+import { StandaloneNode, type StandaloneReport } from '../../src/cluster/manager/standalone-node.js';
 import type { StorageNodeReport } from '../../src/cluster/status/status.js';
 import { formatLsn } from '../../src/engine/lsn.js';
 import { printable } from '../../src/engine/printable.js';
@@ -28,7 +27,8 @@ export default class StorageStatus extends ClusterCommand {
   async run(): Promise<StorageNodeReport[] | NodeStatus | null> {
     const { args, flags } = await this.parse(StorageStatus);
     const dir = this.requireCluster(flags.pgdata);
-    if (isLoneNode(dir)) return this.lone(path.resolve(dir));
+    const standalone = new StandaloneNode(dir);
+    if (await standalone.exists()) return this.printStandalone(await standalone.status());
     const chosen = await this.cluster(dir).storage.status(args.id);
     for (const node of chosen) {
       const zone = node.zone === '' ? '' : `, zone ${node.zone}`;
@@ -42,9 +42,7 @@ export default class StorageStatus extends ClusterCommand {
     return chosen;
   }
 
-  private async lone(dir: string): Promise<NodeStatus | null> {
-    const { nodeId, advertise } = readLoneNode(dir);
-    const status = await loneNodeStatus(dir);
+  private printStandalone({ nodeId, advertise, status }: StandaloneReport): NodeStatus | null {
     this.log(
       `storage ${nodeId}: ${status?.state ?? 'down'}${status ? `, ${status.membership.state}` : ''}, ${advertise}`,
     );

@@ -1,8 +1,7 @@
-import path from 'node:path';
 import { Args } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { isLoneNode, stopLoneNode } from '../../src/cluster/hosts/members/standalone-node.js';
+import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
 import { DbError } from '../../src/engine/errors.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
 
@@ -25,10 +24,11 @@ export default class StorageStop extends ClusterCommand {
     const { args, flags } = await this.parse(StorageStop);
     const dir = this.requireCluster(flags.pgdata);
     const say = this.printer(flags);
-    const stopped = isLoneNode(dir)
-      ? await stopLoneNode(path.resolve(dir), flags.timeout * 1000)
-      : (await this.cluster(dir).storage.stop(args.id, { timeoutMs: flags.timeout * 1000, progress: say }))
-          .length > 0;
+    const options = { timeoutMs: flags.timeout * 1000, progress: say };
+    const standalone = new StandaloneNode(dir);
+    const stopped = (await standalone.exists())
+      ? await standalone.stop(options)
+      : (await this.cluster(dir).storage.stop(args.id, options)).length > 0;
     if (!stopped) throw new DbError('CLUSTER_NOT_RUNNING', 'no storage node to stop is running');
     say('storage node stopped');
   }

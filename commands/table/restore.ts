@@ -1,11 +1,12 @@
 import { Args, Flags } from '@oclif/core';
-import { AuroraCommand, clusterFlag } from '../../src/cli/command.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { clusterFlag } from '../../src/cli/command.js';
 import { asOfFlag, silentFlag, timeoutFlag } from '../../src/cli/flags.js';
-import { restoreTable, type RestoredTable } from '../../src/cluster/point-in-time/restore-table.js';
+import type { RestoredTable } from '../../src/cluster/point-in-time/restore-table.js';
 import { localTime } from '../../src/cluster/point-in-time/start.js';
 import { DbError } from '../../src/engine/errors.js';
 
-export default class TableRestore extends AuroraCommand {
+export default class TableRestore extends ClusterCommand {
   static override summary = 'Restore a table as it was at a point in time, next to the current one.';
   static override description =
     'The new table has the columns, defaults, constraints, indexes, comments, owner and rows of that time, and its own sequences. It is created completely or not at all, and never replaces another table. Objects that refer to other tables or to code are not copied, and are listed at the end: foreign keys, triggers, policies, rules and privileges.';
@@ -37,14 +38,11 @@ export default class TableRestore extends AuroraCommand {
       throw new DbError('USAGE_MOMENT', 'no moment is given', {
         hint: 'Give it with --as-of "10 minutes ago".',
       });
-    const restored = await restoreTable({
-      root: this.requireCluster(flags.pgdata),
-      database: args.dbname,
-      table: args.table,
-      asOf,
+    const { databases } = this.cluster(flags.pgdata);
+    const restored = await databases.restoreTable(args.dbname, args.table, asOf, {
       as: flags.as,
       timeoutMs: flags.timeout * 1000,
-      warn: (line) => this.printNotice(`warning: ${line}`),
+      warn: this.printWarning,
     });
     const { table, rows, past, leftOut, publications } = restored;
     if (past.clockWarning !== undefined) this.printNotice(`warning: ${past.clockWarning}`);

@@ -1,9 +1,9 @@
 import { Flags } from '@oclif/core';
-import { AuroraCommand, directoryFlag } from '../../src/cli/command.js';
-import { createToken } from '../../src/cluster/hosts/join/invite.js';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
 import { HOST_PARTS } from '../../src/cluster/hosts/join/token.js';
 
-export default class TokenCreate extends AuroraCommand {
+export default class TokenCreate extends ClusterCommand {
   static override summary = 'Print the command with which another host joins the cluster.';
   static override description = `The token is valid for one host and a limited time. Any host that has it can become a full member of the cluster, and receives its secret and its CA, so treat it like a password. Storage nodes forget it when they are restarted.
 
@@ -32,10 +32,9 @@ Without --storage or --compute the host gets both: a storage node with a copy of
   async run(): Promise<void> {
     const { flags } = await this.parse(TokenCreate);
     const chosen = HOST_PARTS.filter((part) => flags[part]);
-    const token = await createToken({
-      root: this.requireCluster(flags.pgdata),
-      parts: chosen.length > 0 ? chosen : HOST_PARTS,
-      name: flags.name ?? null,
+    const token = await this.cluster(flags.pgdata).hosts.createToken({
+      parts: chosen.length > 0 ? chosen : undefined,
+      name: flags.name,
       ttlMs: flags.ttl * 1000,
     });
     this.log(`aurora join ${token}`);

@@ -1,7 +1,7 @@
 /** Connection flags of the commands that are clients of PostgreSQL, and the connection that they lead to. */
 import { Flags } from '@oclif/core';
 import type pg from 'pg';
-import { resolveConnection } from '../psql/connection/options.js';
+import { resolveConnection, type ConnectionOptions } from '../psql/connection/options.js';
 import { isDbError } from '../engine/errors.js';
 import { defaultServer } from '../cluster/default-server.js';
 import { branchFlag } from './command.js';
@@ -28,7 +28,7 @@ export const clientFlags = {
   password: Flags.boolean({ char: 'W', description: 'force password prompt' }),
 };
 
-interface ClientFlagValues {
+export interface ClientFlagValues {
   /** The cluster to connect to when no server is named; default: AURORA_HOME. */
   pgdata?: string | undefined;
   host?: string | undefined;
@@ -38,25 +38,26 @@ interface ClientFlagValues {
   password: boolean;
 }
 
-/** Connects as the flags and the environment say. `sessionOptions`: see ConnectionOptions. */
+/** Returns the server, role and password prompt that the flags ask for. */
+export function connectionOptions(flags: ClientFlagValues): ConnectionOptions {
+  return {
+    host: flags.host,
+    port: flags.port,
+    user: flags.username,
+    forcePassword: flags.password,
+    neverPassword: flags['no-password'],
+    askPassword: () => promptPassword('Password: '),
+    warn: (message) => void process.stderr.write(`${message}\n`),
+  };
+}
+
+/** Connects as the flags and the environment say. */
 export async function connectWith(
   flags: ClientFlagValues,
   dbname: string | undefined,
   applicationName: string,
-  sessionOptions?: string,
 ): Promise<pg.Client> {
-  const options = {
-    host: flags.host,
-    port: flags.port,
-    user: flags.username,
-    dbname,
-    forcePassword: flags.password,
-    neverPassword: flags['no-password'],
-    askPassword: () => promptPassword('Password: '),
-    applicationName,
-    ...(sessionOptions !== undefined && { sessionOptions }),
-    warn: (message: string): void => void process.stderr.write(`${message}\n`),
-  };
+  const options = { ...connectionOptions(flags), dbname, applicationName };
   const server = defaultServer(flags.pgdata ?? process.env['AURORA_HOME']);
   return connect(resolveConnection(options, process.env, server), options);
 }

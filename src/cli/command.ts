@@ -103,6 +103,12 @@ export abstract class AuroraCommand extends Command {
     return root;
   }
 
+  /** Starts a branch's server unless it is running, and returns the branch's directory. */
+  protected async startBranch(dir: string, name: string): Promise<string> {
+    const cluster = await managerOf(dir);
+    return (await cluster.forRunningBranch(name, { onDirectory: (root) => this.hintAt(root) })).root;
+  }
+
   /** From now on, hints name the branch of this directory. */
   protected async hintAt(dir: string): Promise<void> {
     this.hinted = await (await managerOf(dir)).branchLocation();
@@ -216,8 +222,8 @@ function assertOurs(dir: string): string {
 }
 
 /** Loaded on demand, because many commands need no cluster. */
-async function managerOf(dir: string): Promise<ClusterManager> {
-  return new (await import('../cluster/manager/manager.js')).ClusterManager(dir);
+export async function managerOf(dir: string): Promise<ClusterManager> {
+  return new (await import('../cluster/manager/manager.js')).ClusterManager(dir, { handleSignals: true });
 }
 
 /**

@@ -55,7 +55,7 @@ export abstract class PostgresProgram extends AuroraCommand {
 
   /**
    * Returns the branch's directory, and starts its server as psql does. Throws USAGE_CONNECTION, and as
-   * ensureRunning.
+   * ClusterManager.forRunningBranch.
    */
   private async runningBranch(
     home: string | undefined,
@@ -71,7 +71,7 @@ export abstract class PostgresProgram extends AuroraCommand {
         },
       );
     const root = await this.enterBranch(this.clusterOf(home, this.id!), branch);
-    return (await import('../cluster/branches/start.js')).ensureRunning(root, branch);
+    return this.startBranch(root, branch);
   }
 
   /**

@@ -4,6 +4,7 @@
  */
 
 import { withHintFields } from './branch-hints.js';
+import { managerOf } from './command.js';
 
 /**
  * `root`: the cluster or branch to use when no server is named; empty: none. `forBranch`: rewrites hints.
@@ -22,8 +23,7 @@ export async function runPsqlOn(
   const { processIo } = await import('../psql/io.js');
   if (!root) return runPsql(argv, processIo(), () => null);
   const { defaultServer } = await import('../cluster/default-server.js');
-  const cluster = async () =>
-    withHintFields(await (await import('../cluster/status/status.js')).clusterStatus(root), forBranch);
+  const cluster = async () => withHintFields(await (await managerOf(root)).status(), forBranch);
   return runPsql(argv, processIo(), () => defaultServer(root), cluster, past);
 }
 

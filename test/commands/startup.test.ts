@@ -145,7 +145,7 @@ describe('the modules that a command loads', function () {
       args: () => ['controldata', '-D', path.join(dir, 'none')],
       unused: but('manifest', 'network'),
       files: 19, // SQLite has 13 or 15, by its release
-      modules: 220,
+      modules: 240,
       status: 1,
       says: /not an OpenAurora cluster/,
     },

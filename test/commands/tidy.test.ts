@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { circles, importsOf } from '../helpers/imports.js';
+import { circles, importsOf, valueImportsOf } from '../helpers/imports.js';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 /**
@@ -20,6 +20,22 @@ const FLOORS = [
   ['lab'],
   ['commands'],
 ];
+
+/**
+ * What commands may use of src/cluster besides its facade, src/cluster/manager. Nothing here may change a
+ * cluster: an operation that does belongs in the facade.
+ */
+const BESIDE_FACADE = new Set([
+  // Parsing and printing.
+  ...['HOST_PARTS', 'MAIN', 'networkOf', 'shellWord', 'localTime', 'aboutMoment', 'warningsOf'],
+  ...['clusterDenied', 'Interrupt'],
+  // Commands that are clients of PostgreSQL.
+  ...['defaultServer', 'findProgram', 'ownSession', 'runSql', 'pointInTimeStarter'],
+  // Reading a plain PostgreSQL before an import.
+  ...['surveyDirectory', 'surveyServer', 'surveyLines', 'importNotice'],
+]);
+/** The gateway is a daemon that runs in the foreground. It reads the cluster's directory as other daemons do. */
+const isGateway = (file: string): boolean => /^(commands|src\/cli)\/gateway\b/.test(file);
 
 describe('the sources', () => {
   const imports = importsOf(ROOT, ['src', 'commands', 'lab']);
@@ -58,6 +74,24 @@ describe('the sources', () => {
     );
     assert.deepEqual(
       upwards.map(([from, to]) => `${from} -> ${to}`),
+      [],
+    );
+  });
+
+  it('manage a cluster only through the facade, in commands', () => {
+    const used = files
+      .filter((file) => /^(commands|src\/cli)\//.test(file) && !isGateway(file))
+      .flatMap((file) =>
+        valueImportsOf(path.join(ROOT, file))
+          .filter(({ from }) => /\/cluster\/(?!manager\/)/.test(from))
+          .map(({ name }) => ({ file, name })),
+      );
+    assert.ok(
+      used.some(({ name }) => name === 'pointInTimeStarter'),
+      'dynamic imports are found',
+    );
+    assert.deepEqual(
+      used.filter(({ name }) => !BESIDE_FACADE.has(name)),
       [],
     );
   });

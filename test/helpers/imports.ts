@@ -27,6 +27,42 @@ export function importsOf(root: string, directories: readonly string[]): Map<str
   );
 }
 
+/**
+ * Lists the values that a file imports by name, statically or with import(). The name is "*" where the file
+ * takes a whole module.
+ */
+export function valueImportsOf(file: string): { from: string; name: string }[] {
+  const found: { from: string; name: string }[] = [];
+  const add = (from: ts.Node | undefined, names: readonly string[]): void => {
+    if (from && ts.isStringLiteral(from)) found.push(...names.map((name) => ({ from: from.text, name })));
+  };
+  const visit = (node: ts.Node): void => {
+    if (ts.isImportDeclaration(node) && !node.importClause?.isTypeOnly) {
+      const bindings = node.importClause?.namedBindings;
+      const named = bindings && ts.isNamedImports(bindings) ? bindings.elements : null;
+      add(node.moduleSpecifier, named?.filter((one) => !one.isTypeOnly).map(importedName) ?? ['*']);
+    } else if (ts.isCallExpression(node) && node.expression.kind === ts.SyntaxKind.ImportKeyword)
+      add(node.arguments[0], namesTakenFrom(node));
+    ts.forEachChild(node, visit);
+  };
+  visit(ts.createSourceFile(file, readFileSync(file, 'utf8'), ts.ScriptTarget.Latest, true));
+  return found;
+}
+
+function importedName({ propertyName, name }: ts.ImportSpecifier | ts.BindingElement): string {
+  return (propertyName ?? name).getText();
+}
+
+/** Understands `(await import(...)).name` and `const { name } = await import(...)`. */
+function namesTakenFrom(call: ts.CallExpression): string[] {
+  let user = call.parent;
+  while (ts.isAwaitExpression(user) || ts.isParenthesizedExpression(user)) user = user.parent;
+  if (ts.isPropertyAccessExpression(user)) return [user.name.text];
+  if (ts.isVariableDeclaration(user) && ts.isObjectBindingPattern(user.name))
+    return user.name.elements.map(importedName);
+  return ['*'];
+}
+
 /** Returns one cycle for each import that closes one: "a -> b -> a". */
 export function circles(imports: ReadonlyMap<string, Iterable<string>>): string[] {
   const found: string[] = [];

@@ -4,7 +4,7 @@ import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileResetting } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
-import { startOrUndo } from '../daemons/interrupt.js';
+import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { followBranches } from './hosts.js';
 import { homeOf, rootOfBranch } from './branch-directory.js';
 
@@ -18,6 +18,7 @@ export async function ensureRunning(
   home: string,
   name: string,
   onFound?: (root: string) => Promise<void>,
+  cancellation?: Cancellation,
 ): Promise<string> {
   await followBranches(homeOf(home));
   let found = lookUp(home, name);
@@ -27,7 +28,7 @@ export async function ensureRunning(
   await onFound?.(root);
   if (!isDown) return root;
   try {
-    await startOrUndo({ root, timeoutMs: START_MS, wait: true, settings });
+    await startOrUndo({ root, timeoutMs: START_MS, wait: true, settings }, cancellation);
   } catch (err) {
     // Another session was faster.
     if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;

@@ -37,6 +37,8 @@ export interface DaemonSpec {
   readonly config: Record<string, unknown>;
   /** It keeps its channel to us, and so notices when we end, however that comes. */
   readonly isTied?: boolean;
+  /** Closes the channel of a tied daemon, which then stops as if this process had ended. */
+  readonly done?: AbortSignal;
   /** Called when its process is there: from now on it has much to do by itself. */
   readonly onSpawned?: (() => void) | undefined;
 }
@@ -183,8 +185,13 @@ export async function startDaemon(
   } finally {
     clearTimeout(timer);
     enough?.removeEventListener('abort', onEnough);
-    if (isUp && spec.isTied) child.channel?.unref();
-    else if (child.connected) child.disconnect();
+    const untie = (): void => {
+      if (child.connected) child.disconnect();
+    };
+    if (isUp && spec.isTied && !spec.done?.aborted) {
+      child.channel?.unref();
+      spec.done?.addEventListener('abort', untie, { once: true });
+    } else untie();
     child.unref();
   }
 }

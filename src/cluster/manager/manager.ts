@@ -25,9 +25,14 @@ import type { VolumeInfo } from '../directory/manifest.js';
 import type { KeptState, RestoredInPlace } from '../restore/in-place.js';
 import type { ClusterReport } from '../status/status.js';
 import { Backups } from './backups.js';
-import { Branches } from './branches.js';
+import { Branches, type BranchOptions } from './branches.js';
+import { Certificates } from './certificates.js';
 import { Computes } from './computes.js';
+import { Databases } from './databases.js';
+import { Hosts } from './hosts.js';
+import { Logs } from './logs.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
+import { Settings } from './settings.js';
 import { Storage } from './storage.js';
 
 export interface ManagerOptions {
@@ -70,6 +75,11 @@ export class ClusterManager {
   readonly computes: Computes;
   readonly storage: Storage;
   readonly backups: Backups;
+  readonly databases: Databases;
+  readonly settings: Settings;
+  readonly hosts: Hosts;
+  readonly certificates: Certificates;
+  readonly logs: Logs;
   private readonly scope: Scope;
 
   /** `root` is the directory of a cluster or of one of its branches. It need not exist yet. */
@@ -82,6 +92,11 @@ export class ClusterManager {
     this.computes = new Computes(this.scope);
     this.storage = new Storage(this.scope);
     this.backups = new Backups(this.scope);
+    this.databases = new Databases(this.scope);
+    this.settings = new Settings(root);
+    this.hosts = new Hosts(this.scope);
+    this.certificates = new Certificates(this.scope);
+    this.logs = new Logs(this.scope);
   }
 
   /**
@@ -93,6 +108,19 @@ export class ClusterManager {
     const { followBranches } = await import('../branches/hosts.js');
     await followBranches(homeOf(this.root));
     return new ClusterManager(rootOfBranch(this.root, name), this.scope);
+  }
+
+  /**
+   * As forBranch(), but first starts the branch's server if it is stopped; cancelling undoes that. Main is never
+   * started this way.
+   */
+  async forRunningBranch(
+    name: string,
+    options: Pick<BranchOptions, 'onDirectory' | 'signal'> = {},
+  ): Promise<ClusterManager> {
+    const { root, cancellation } = begin(this.scope, options);
+    const { ensureRunning } = await import('../branches/start.js');
+    return new ClusterManager(await ensureRunning(root, name, options.onDirectory, cancellation), this.scope);
   }
 
   /** Whether `root` is the directory of a branch other than main. False if it is no readable cluster. */

@@ -46,6 +46,7 @@ export interface RestoredTable {
 export async function restoreTable(options: RestoreTableOptions): Promise<RestoredTable> {
   const { root, database, asOf, timeoutMs, progress, warn } = options;
   const sessions: Wire[] = [];
+  const done = new AbortController();
   const open = async (...where: Parameters<typeof ownSession>): Promise<Wire> => {
     const wire = await ownSession(...where);
     sessions.push(wire);
@@ -60,6 +61,7 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
       timeoutMs,
       expiresMs: DEFAULT_EXPIRES_MS,
       warn,
+      done: done.signal,
     });
     const from = await open(server, database);
     const table = await readTable(from, options.table);
@@ -79,7 +81,7 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
     return { table: as, rows, past: server.past, leftOut: leftOut(table), publications };
   } finally {
     // The end of a session rolls back its open transaction.
-    await Promise.all(sessions.map((wire) => wire.close()));
+    await Promise.all(sessions.map((wire) => wire.close())).finally(() => done.abort());
   }
 }
 

@@ -53,6 +53,8 @@ export interface PointInTimeOptions {
   warn?: (line: string) => void;
   /** See DaemonSpec. */
   onSpawned?: () => void;
+  /** Stops a session's compute before this process ends. */
+  done?: AbortSignal;
 }
 
 export interface StartedPointInTime {
@@ -154,7 +156,7 @@ async function start(
   { layout, manifest }: Cluster,
   compute: { name: string; port: number; dir: string; moment: Moment },
   kind: Pick<PointInTimeConfig, 'scratch' | 'session'>,
-  { timeoutMs, expiresMs, settings, cacheBytes, hooks, onSpawned }: PointInTimeOptions,
+  { timeoutMs, expiresMs, settings, cacheBytes, hooks, onSpawned, done }: PointInTimeOptions,
 ): Promise<StartedPointInTime> {
   const { name, port, dir, moment } = compute;
   const { volume } = manifest;
@@ -177,7 +179,16 @@ async function start(
     };
     const logFile = kind.session ? path.join(dir, 'daemon.log') : daemonLogFile(layout, daemon);
     const started = await startDaemon(
-      { kind: 'compute', name: daemon, runDir: layout.run, logFile, config, isTied: kind.session, onSpawned },
+      {
+        kind: 'compute',
+        name: daemon,
+        runDir: layout.run,
+        logFile,
+        config,
+        isTied: kind.session,
+        done,
+        onSpawned,
+      },
       timeoutMs,
       'ready',
       hooks?.signal,

@@ -10,6 +10,7 @@ import { followBranches } from '../branches/hosts.js';
 import { homeOf, rootOfBranch } from '../branches/branch-directory.js';
 import { ensureRunning } from '../branches/start.js';
 import { findProgram } from '../client-program.js';
+import type { Cancellation } from '../daemons/interrupt.js';
 import { defaultServer } from '../default-server.js';
 import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from '../point-in-time/start.js';
 import { ownSession, sql } from '../point-in-time/wire-sql.js';
@@ -21,26 +22,40 @@ export interface DiffedDatabase {
   readonly patch: string;
 }
 
-/** A branch, and a point in time as users write it. */
-export interface Side {
+export interface DiffOptions {
+  readonly root: string;
+  /** BRANCH, BRANCH@TIME or BRANCH@LSN. */
+  readonly from: string;
+  readonly to: string;
+  /** Null: all databases. */
+  readonly database: string | null;
+  readonly cancellation: Cancellation;
+  readonly warn: (line: string) => void;
+}
+
+/** A branch, and a point in time as the user wrote it. */
+interface Side {
   readonly name: string;
   readonly asOf: string | null;
 }
 
 const START_MS = 60_000;
 
-/**
- * `database`: null for all. Throws BRANCH_UNKNOWN, SQL_FAILED, MOMENT_*, CLUSTER_NOT_RUNNING,
- * CLUSTER_NO_PROGRAM.
- */
-export async function schemaDiff(
-  home: string,
-  sides: readonly [Side, Side],
-  database: string | null,
-  warn: (line: string) => void,
-): Promise<DiffedDatabase[]> {
-  const pgDump = await findProgram('pg_dump', home);
-  const servers = await Promise.all(sides.map((side) => serverOf(home, side, warn)));
+/** Throws BRANCH_UNKNOWN, SQL_FAILED, MOMENT_*, CLUSTER_NOT_RUNNING, CLUSTER_NO_PROGRAM. */
+export async function schemaDiff(options: DiffOptions): Promise<DiffedDatabase[]> {
+  const done = new AbortController();
+  try {
+    return await compare(options, done.signal);
+  } finally {
+    done.abort();
+  }
+}
+
+async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedDatabase[]> {
+  const { root, from, to, database } = options;
+  const sides = [sideOf(from), sideOf(to)];
+  const pgDump = await findProgram('pg_dump', root);
+  const servers = await Promise.all(sides.map((side) => serverOf(side, options, done)));
   const lists = await Promise.all(servers.map((server) => withSession(server, databasesOf)));
   const names = database === null ? [...new Set(lists.flat())].sort() : [database];
   const diffs: DiffedDatabase[] = [];
@@ -60,13 +75,18 @@ export async function schemaDiff(
   return diffs;
 }
 
-/** Returns a running server of that side. A point-in-time compute ends with this process. */
+function sideOf(text: string): Side {
+  const at = text.indexOf('@');
+  return at < 0 ? { name: text, asOf: null } : { name: text.slice(0, at), asOf: text.slice(at + 1) };
+}
+
+/** Returns a running server for one side. If that is a point-in-time compute, it stops when `done` fires. */
 async function serverOf(
-  home: string,
   { name, asOf }: Side,
-  warn: (line: string) => void,
+  { root: home, cancellation, warn }: DiffOptions,
+  done: AbortSignal,
 ): Promise<DefaultServer> {
-  if (asOf === null) return defaultServer(await ensureRunning(home, name))!;
+  if (asOf === null) return defaultServer(await ensureRunning(home, name, undefined, cancellation))!;
   await followBranches(homeOf(home));
   const server = await startSessionPointInTime({
     root: rootOfBranch(home, name),
@@ -74,6 +94,7 @@ async function serverOf(
     timeoutMs: START_MS,
     expiresMs: DEFAULT_EXPIRES_MS,
     warn,
+    done,
   });
   if (server.past.clockWarning !== undefined) warn(server.past.clockWarning);
   return server;

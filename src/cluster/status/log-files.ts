@@ -169,14 +169,18 @@ class LogFileTail {
   }
 }
 
-/**
- * The last `count` lines of each log, by time; then, with `follow`, those that are added until the signal
- * fires.
- */
-export async function readLogs(
-  logs: readonly LogFile[],
-  options: { count: number; follow: boolean; signal: AbortSignal; show(lines: LogLine[]): Promise<boolean> },
-): Promise<void> {
+export interface ReadLogsOptions {
+  /** The number of lines to read from the end of each log. */
+  readonly count: number;
+  /** Continue with new lines, until `signal` fires. */
+  readonly follow: boolean;
+  readonly signal: AbortSignal;
+  /** Returns false if no more lines are wanted. */
+  readonly show: (lines: LogLine[]) => Promise<boolean>;
+}
+
+/** Passes the lines of several logs to `show`, merged in order of time. */
+export async function readLogs(logs: readonly LogFile[], options: ReadLogsOptions): Promise<void> {
   const { count, follow, signal, show } = options;
   const tails = logs.map((log) => new LogFileTail(log));
   try {

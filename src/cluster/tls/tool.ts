@@ -92,16 +92,3 @@ export function identityArgument(text: string): TlsIdentity {
   if (text === 'tool' || /^(node|compute):[A-Za-z0-9_-]{1,32}$/.test(text)) return text as TlsIdentity;
   throw new DbError('USAGE_TLS', `"${text}" is neither node:ID nor compute:NAME nor tool`);
 }
-
-/** One line a certificate. */
-export function certificateTable(certificates: readonly MemberCertificate[]): string {
-  const rows = certificates.map(({ identity, notAfter, hosts, file }) => [
-    identity === '' ? 'authority' : identity,
-    notAfter.toISOString().slice(0, 10),
-    hosts.join(' ') || '-',
-    file,
-  ]);
-  const all = [['member', 'valid until', 'addresses', 'file'], ...rows];
-  const widths = [0, 1, 2].map((column) => Math.max(...all.map((row) => row[column]!.length)));
-  return all.map((row) => row.map((cell, i) => cell.padEnd(widths[i] ?? 0)).join('  ')).join('\n');
-}

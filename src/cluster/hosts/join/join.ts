@@ -10,6 +10,7 @@ import { findPostgres } from '../../../compute/postgres/install.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import { parseConfiguration, votersOf } from '../../../engine/quorum/index.js';
 import { addReplica } from '../../computes/computes.js';
+import type { Cancellation } from '../../daemons/interrupt.js';
 import { makeComputeDirectories } from '../../directory/compute-directories.js';
 import { Cluster } from '../../directory/cluster.js';
 import { clusterLayout, type ClusterLayout } from '../../directory/layout.js';
@@ -37,6 +38,7 @@ export interface JoinOptions {
   readonly pgBindir?: string | undefined;
   readonly runAs?: string | undefined;
   readonly timeoutMs: number;
+  readonly cancellation?: Cancellation;
   readonly progress: (line: string) => void;
 }
 
@@ -137,7 +139,7 @@ const IN_THE_WAY: ReadonlySet<string> = new Set(['CLUSTER_CHANGED', 'DOCUMENT_BU
 const PAUSE_MS = 1000;
 
 /** Adds this host's storage node. It waits for other hosts, because members change one at a time. */
-async function addOwnNode({ root, zone, timeoutMs, progress }: JoinOptions): Promise<string> {
+async function addOwnNode({ root, zone, timeoutMs, progress, cancellation }: JoinOptions): Promise<string> {
   const deadline = Date.now() + timeoutMs;
   for (let isRetry = false; ; isRetry = true) {
     try {
@@ -149,6 +151,7 @@ async function addOwnNode({ root, zone, timeoutMs, progress }: JoinOptions): Pro
           zone,
           timeoutMs: remainingMs,
           force: false,
+          cancellation,
           progress,
         })
       ).id;

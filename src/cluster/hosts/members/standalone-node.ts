@@ -13,7 +13,7 @@ import { TlsCredentials, type TlsFiles } from '../../../net/tls.js';
 import { StorageClient } from '../../../net/storage-client.js';
 import { endpointOf } from '../../../storage/config.js';
 import { endDaemon, signalTo, startDaemon } from '../../daemons/daemon-process.js';
-import { Interrupt } from '../../daemons/interrupt.js';
+import { Interrupt, type Cancellation } from '../../daemons/interrupt.js';
 import { makeDirectories, removeEmpty } from '../../directory/new-directory.js';
 import { storageDaemonName, runningPid, isStorageActive } from '../../directory/running.js';
 
@@ -57,14 +57,19 @@ export function readLoneNode(dir: string): LoneNode {
  * When a new one does not start, or a signal comes meanwhile, nothing is left of it. Throws
  * USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE for another node's directory, INTERRUPTED, and as startLoneNode.
  */
-export async function joinLoneNode(dir: string, node: LoneNode, timeoutMs: number): Promise<{ pid: number }> {
+export async function joinLoneNode(
+  dir: string,
+  node: LoneNode,
+  timeoutMs: number,
+  cancellation?: Cancellation,
+): Promise<{ pid: number }> {
   const isNew = !isLoneNode(dir);
   const made = prepareLoneNode(dir, node);
   const name = storageDaemonName(node.nodeId);
   const interrupt = new Interrupt(() => {
     const pid = runningPid(runDirOf(dir), name);
     if (pid !== null) signalTo(pid, 'SIGTERM');
-  });
+  }, cancellation);
   try {
     const started = await startLoneNode(dir, timeoutMs);
     interrupt.check();

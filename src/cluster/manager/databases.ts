@@ -1,0 +1,58 @@
+/**
+ * The operations of a ClusterManager on the contents of databases. Those that read an earlier state start a
+ * point-in-time compute, which is stopped when they return.
+ */
+import type { RestoredTable } from '../point-in-time/restore-table.js';
+import type { DiffedDatabase } from '../schema/schema-diff.js';
+import { begin, type OperationOptions, type Scope } from './operation.js';
+
+export interface SchemaDiffOptions extends Omit<OperationOptions, 'timeoutMs'> {
+  /** Default: all databases that accept connections, except templates. */
+  readonly database?: string;
+}
+
+export interface SchemaDiff {
+  /** One entry for each database that was compared, whether or not it differs. */
+  readonly databases: DiffedDatabase[];
+}
+
+export interface TableRestoreOptions extends OperationOptions {
+  /** The name of the new table. Default: the old name, followed by `_restored`. */
+  readonly as?: string;
+}
+
+export class Databases {
+  constructor(private readonly scope: Scope) {}
+
+  /**
+   * Compares the schemas of two branches, each given as BRANCH, BRANCH@TIME or BRANCH@LSN. A stopped branch is
+   * started; cancelling undoes only that start. Throws BRANCH_UNKNOWN, CLUSTER_NOT_RUNNING, MOMENT_*,
+   * SQL_FAILED, CLUSTER_NO_PROGRAM.
+   */
+  async diffSchemas(from: string, to: string, options: SchemaDiffOptions = {}): Promise<SchemaDiff> {
+    const { root, warn, cancellation } = begin(this.scope, options);
+    const { schemaDiff } = await import('../schema/schema-diff.js');
+    const { database = null } = options;
+    return { databases: await schemaDiff({ root, from, to, database, cancellation, warn: prefixed(warn) }) };
+  }
+
+  /**
+   * Copies a table as of a time or an LSN into a new table of the same database, in one transaction. Throws
+   * CLUSTER_NO_TABLE, CLUSTER_TABLE_EXISTS, USAGE_TABLE, MOMENT_*, SQL_FAILED.
+   */
+  async restoreTable(
+    database: string,
+    table: string,
+    asOf: string,
+    options: TableRestoreOptions = {},
+  ): Promise<RestoredTable> {
+    const { root, timeoutMs, progress, warn } = begin(this.scope, options);
+    const { restoreTable } = await import('../point-in-time/restore-table.js');
+    const { as } = options;
+    return restoreTable({ root, database, table, asOf, as, timeoutMs, progress, warn: prefixed(warn) });
+  }
+}
+
+function prefixed(warn: (line: string) => void): (line: string) => void {
+  return (line) => warn(`warning: ${line}`);
+}

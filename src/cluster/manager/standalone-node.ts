@@ -1,0 +1,63 @@
+/**
+ * Manages a standalone storage node: one that has a directory of its own, on a host without a cluster
+ * directory. It follows the conventions of ClusterManager in manager.ts.
+ */
+import path from 'node:path';
+import type { NodeStatus } from '../../net/node-status.js';
+import type { LoneNode } from '../hosts/members/standalone-node.js';
+import { begin, type OperationOptions, type Scope } from './operation.js';
+
+/** A member that can be reached answers at once. */
+const JOIN_MS = 5000;
+
+const implementation = () => import('../hosts/members/standalone-node.js');
+
+export interface StandaloneReport extends Pick<LoneNode, 'nodeId' | 'advertise'> {
+  /** Null if the node is not running. */
+  readonly status: NodeStatus | null;
+}
+
+export class StandaloneNode {
+  private readonly scope: Scope;
+
+  constructor(directory: string, { handleSignals = false }: Partial<Pick<Scope, 'handleSignals'>> = {}) {
+    this.scope = { root: path.resolve(directory), handleSignals };
+  }
+
+  /** Whether the directory belongs to a standalone node. */
+  async exists(): Promise<boolean> {
+    return (await implementation()).isLoneNode(this.scope.root);
+  }
+
+  /**
+   * Creates the node, or changes its addresses, and starts it. If a new node fails to start or the call is
+   * cancelled, its files are removed. Throws USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE, CLUSTER_RUNNING.
+   */
+  async join(node: LoneNode, options: OperationOptions = {}): Promise<{ pid: number }> {
+    const { root, timeoutMs, cancellation } = begin(this.scope, options);
+    return (await implementation()).joinLoneNode(root, node, timeoutMs, cancellation);
+  }
+
+  /** Waits a few seconds for a member to answer the node. Returns false if none has; the node keeps trying. */
+  async hasJoined(): Promise<boolean> {
+    return (await implementation()).hasJoined(this.scope.root, JOIN_MS);
+  }
+
+  /** Throws CLUSTER_RUNNING. */
+  async start(options: OperationOptions = {}): Promise<{ pid: number }> {
+    const { root, timeoutMs } = begin(this.scope, options);
+    return (await implementation()).startLoneNode(root, timeoutMs);
+  }
+
+  /** Returns false if the node was not running. Throws CLUSTER_TIMEOUT. */
+  async stop(options: OperationOptions = {}): Promise<boolean> {
+    const { root, timeoutMs } = begin(this.scope, options);
+    return (await implementation()).stopLoneNode(root, timeoutMs);
+  }
+
+  async status(): Promise<StandaloneReport> {
+    const { loneNodeStatus, readLoneNode } = await implementation();
+    const { nodeId, advertise } = readLoneNode(this.scope.root);
+    return { nodeId, advertise, status: await loneNodeStatus(this.scope.root) };
+  }
+}
