@@ -1,12 +1,12 @@
-import { readFileSync } from 'node:fs';
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { directoryFlag } from '../src/cli/command.js';
 import type { CreatedCluster, CreateOptions } from '../src/cluster/create/create.js';
+import { passwordIn } from '../src/cli/input-files.js';
 import { clusterOptions, newClusterFlags } from '../src/cli/new-cluster-flags.js';
 import { promptPasswords } from '../src/terminal/progress.js';
 import { shellWord } from '../src/cluster/shell-word.js';
-import { DbError, errnoWords } from '../src/engine/errors.js';
+import { DbError } from '../src/engine/errors.js';
 
 /** Flags that PostgreSQL's initdb takes and that go through to it as they are. */
 const PASS_THROUGH = [
@@ -177,19 +177,4 @@ export default class Initdb extends ClusterCommand {
     if (first !== again) throw new DbError('USAGE_PASSWORD', "Passwords didn't match.");
     return first!;
   }
-}
-
-/** The first line. Throws USAGE_PASSWORD. */
-function passwordIn(file: string): string {
-  let text: string;
-  try {
-    text = readFileSync(file, 'utf8');
-  } catch (cause) {
-    throw new DbError('USAGE_PASSWORD', `could not open file "${file}" for reading: ${errnoWords(cause)}`, {
-      cause,
-    });
-  }
-  const line = text.split(/\r?\n/)[0];
-  if (!line) throw new DbError('USAGE_PASSWORD', `password file "${file}" is empty`);
-  return line;
 }

@@ -1,23 +1,34 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
-import { branchArg, lifetimeFlag } from '../../src/cli/branch-flags.js';
+import { branchArg, initSqlFlag, lifetimeFlag } from '../../src/cli/branch-flags.js';
+import { initSqlIn, passwordIn } from '../../src/cli/input-files.js';
 import { newPortFlag, silentFlag, suspendAfterFlag, timeoutFlag } from '../../src/cli/flags.js';
-import { MAIN, type Branch } from '../../src/cluster/branches/registry.js';
+import type { Access } from '../../src/cluster/branches/access.js';
+import { MAIN } from '../../src/cluster/branches/registry.js';
+import type { ShownBranch } from '../../src/cluster/branches/shown.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
-import { ownSession } from '../../src/cluster/point-in-time/wire-sql.js';
+import { ownSession } from '../../src/cluster/computes/wire-sql.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { SERVER_VARIABLES } from '../../src/psql/as-of.js';
 import { shellWord } from '../../src/cluster/shell-word.js';
 
+interface CreatedBranchReport extends ShownBranch, Access {
+  readonly directory: string;
+  readonly port: number;
+  /** False: it existed already, and --if-not-exists was given. */
+  readonly isNew: boolean;
+}
+
 export default class BranchCreate extends ClusterCommand {
   static override summary = 'Make a writable copy of the whole database, within a second.';
   static override description =
-    'Nothing is copied: the branch shares pages with its parent on the storage nodes, and uses disk space only for pages that either of them changes later. It has its own server, history, replicas and backups; every command takes it with --branch NAME. It inherits the passwords and settings of the point in time that it is created from.';
+    'Nothing is copied: the branch shares pages with its parent on the storage nodes, and uses disk space only for pages that either of them changes later. It has its own server, history, replicas and backups; every command takes it with --branch NAME. It inherits the settings of the point in time that it is created from, and the passwords too unless it gets one of its own. The command prints a URL for libpq, pg and postgres.js, and one for JDBC.';
   static override examples = [
     '<%= config.bin %> branch create dev',
     '<%= config.bin %> branch create pr-42 --expires 7d --suspend-after 5m --psql',
+    '<%= config.bin %> branch create "fix/#42" --if-not-exists -d shop --password --role app --init-sql mask.sql --json',
     '<%= config.bin %> branch create before-delete --parent "main@10 minutes ago"',
   ];
   static override args = branchArg;
@@ -28,6 +39,22 @@ export default class BranchCreate extends ClusterCommand {
       default: MAIN,
       helpValue: 'BRANCH[@MOMENT]',
     }),
+    'if-not-exists': Flags.boolean({ description: 'if the branch exists, start it and print its URL' }),
+    database: Flags.string({
+      char: 'd',
+      description: 'database of its URL, in which the init SQL begins (default: postgres)',
+      helpValue: 'DBNAME',
+    }),
+    password: Flags.boolean({
+      description: 'give it a random password of its own, and remove all those of its parent',
+      exclusive: ['pwfile'],
+    }),
+    pwfile: Flags.string({ description: 'as --password, but read it from a file', helpValue: 'FILE' }),
+    role: Flags.string({
+      description: 'role that gets the password (default: the superuser)',
+      helpValue: 'ROLE',
+    }),
+    'init-sql': initSqlFlag('SQL to run before any client can connect, and again at each reset'),
     expires: lifetimeFlag(),
     'suspend-after': suspendAfterFlag(),
     compute: Flags.boolean({
@@ -42,12 +69,17 @@ export default class BranchCreate extends ClusterCommand {
   };
   static override enableJsonFlag = true;
 
-  async run(): Promise<Branch & { directory: string; port: number }> {
+  async run(): Promise<CreatedBranchReport> {
     const { args, flags } = await this.parse(BranchCreate);
     const { name } = args;
     const say = this.printer(flags);
     const made = await this.cluster(flags.pgdata).branches.create(name, {
       parent: flags.parent,
+      ifNotExists: flags['if-not-exists'],
+      database: flags.database,
+      password: flags.pwfile === undefined ? flags.password : passwordIn(flags.pwfile),
+      role: flags.role,
+      initSql: await initSqlIn(flags['init-sql']),
       expiresAt: flags.expires,
       port: flags.port,
       suspendAfterMs: flags['suspend-after']?.ms ?? undefined,
@@ -56,18 +88,20 @@ export default class BranchCreate extends ClusterCommand {
       warn: this.printWarning,
       onDirectory: (root) => this.hintAt(root),
     });
-    say(`branch "${name}" made of "${flags.parent}" as of ${made.branch.lsn}`);
+    const { branch, root, port, isNew, url, jdbcUrl, connection } = made;
+    say(`branch "${name}" ${isNew ? `made of "${flags.parent}" as of ${branch.lsn}` : 'exists already'}`);
     for (const line of made.notice) this.printNotice(line);
     if (flags.psql) {
       for (const variable of SERVER_VARIABLES) delete process.env[variable];
-      this.exit(
-        await runPsqlOn(made.root, await databaseArguments(made.root), (line) => this.forBranch(line)),
-      );
+      if (flags.database !== undefined) process.env['PGDATABASE'] = flags.database;
+      this.exit(await runPsqlOn(root, await databaseArguments(root), (line) => this.forBranch(line)));
     }
-    const database =
-      process.env['PGDATABASE'] || defaultServer(made.root)!.user === 'postgres' ? '' : ' postgres';
-    say(`connect: aurora psql --branch ${shellWord(name)}${database}, or port ${made.port}`);
-    return { ...made.branch, directory: made.root, port: made.port };
+    const hasDefault = process.env['PGDATABASE'] || defaultServer(root)!.user === 'postgres';
+    const database = branch.database === undefined && hasDefault ? '' : ` ${shellWord(connection.database)}`;
+    say(`connect: aurora psql --branch ${shellWord(name)}${database}, or port ${port}`);
+    say(`url: ${url}`);
+    say(`jdbc: ${jdbcUrl}`);
+    return { ...branch, directory: root, port, isNew, url, jdbcUrl, connection };
   }
 }
 

@@ -1,3 +1,4 @@
+import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
 import { branchArg } from '../../src/cli/branch-flags.js';
@@ -9,12 +10,19 @@ export default class BranchDelete extends ClusterCommand {
     'Its sessions are terminated. If other branches were created from it, delete those first.';
   static override examples = ['<%= config.bin %> branch delete dev -D ./aurora-data'];
   static override args = branchArg;
-  static override flags = { ...directoryFlag, ...silentFlag };
+  static override flags = {
+    ...directoryFlag,
+    'if-exists': Flags.boolean({ description: 'do not fail if there is no such branch' }),
+    ...silentFlag,
+  };
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchDelete);
     const { name } = args;
-    await this.cluster(flags.pgdata).branches.delete(name, { warn: this.printWarning });
-    if (!flags.silent) this.log(`branch "${name}" deleted`);
+    const deleted = await this.cluster(flags.pgdata).branches.delete(name, {
+      ifExists: flags['if-exists'],
+      warn: this.printWarning,
+    });
+    if (!flags.silent) this.log(`branch "${name}" ${deleted ? 'deleted' : 'does not exist, skipping'}`);
   }
 }

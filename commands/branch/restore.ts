@@ -2,6 +2,7 @@ import { Args } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
 import { branchArg, setBackFlags } from '../../src/cli/branch-flags.js';
+import { initSqlIn } from '../../src/cli/input-files.js';
 
 export default class BranchRestore extends ClusterCommand {
   static override summary = 'Restore a branch to a point in time of itself, its parent or another branch.';
@@ -28,6 +29,7 @@ export default class BranchRestore extends ClusterCommand {
     const say = this.printer(flags);
     const { branch } = await this.cluster(flags.pgdata).branches.restore(args.name, args.source, {
       preserveAs: flags['preserve-under-name'],
+      initSql: await initSqlIn(flags['init-sql']),
       timeoutMs: flags.timeout * 1000,
       progress: say,
       onDirectory: (root) => this.hintAt(root),

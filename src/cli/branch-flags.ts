@@ -55,12 +55,15 @@ function timeOf(text: string, now: Date): number {
   }
 }
 
+export const initSqlFlag = (description: string) => Flags.string({ description, helpValue: 'FILE' });
+
 /** Flags of the commands that set a branch back. */
 export const setBackFlags = {
   'preserve-under-name': Flags.string({
     description: 'keep its previous state as a branch of this name',
     helpValue: 'NAME',
   }),
+  'init-sql': initSqlFlag("SQL that replaces the branch's init SQL, now and at later resets"),
   ...timeoutFlag('seconds to wait for its server'),
   ...silentFlag,
 };

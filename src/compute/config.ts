@@ -81,6 +81,8 @@ export interface ComputeConfig {
   socketDir: string;
   /** Where PostgreSQL listens for clients, as in its listen_addresses. */
   host: string;
+  /** Whether PostgreSQL listens on `host` at all. If not, it has only its unix socket. */
+  tcp: boolean;
   /** The host name by which remote clients reach it; '' means `host`. */
   advertise: string;
   /** PostgreSQL's port. */
@@ -165,6 +167,7 @@ const DEFAULT_FAILOVER = { enabled: false, priority: 50, ...DEFAULT_FAILOVER_TIM
 const DEFAULTS = {
   role: 'primary',
   past: null,
+  tcp: true,
   yields: false,
   ofBranch: false,
   host: '127.0.0.1',
@@ -241,6 +244,7 @@ export function loadComputeConfig(file: string): ComputeConfig {
     throw bad('past', '{ moment, scratch, expiresAt, session }, or null');
   if (typeof config.yields !== 'boolean' || typeof config.failover.enabled !== 'boolean')
     throw bad('yields and failover.enabled', 'true or false');
+  if (typeof config.tcp !== 'boolean') throw bad('tcp', 'true or false');
   if (typeof config.ofBranch !== 'boolean') throw bad('ofBranch', 'true or false');
   const { priority, silentMs, cutOffMs, turnMs, aloneMs } = config.failover;
   if (!Number.isInteger(priority) || priority < 0 || priority > 100)

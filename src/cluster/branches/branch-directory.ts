@@ -9,7 +9,7 @@ import { copyFirstReads } from '../../compute/pagein/first-reads.js';
 import { findPostgres } from '../../compute/postgres/install.js';
 import { copyTried, lastInstall } from '../../compute/run/tried-postgres.js';
 import { DbError } from '../../engine/errors.js';
-import { parseMoment, type Moment } from '../../engine/moment.js';
+import type { Moment } from '../../engine/moment.js';
 import type { Configuration } from '../../engine/quorum/index.js';
 import { stopCluster } from '../daemons/stop.js';
 import { Cluster } from '../directory/cluster.js';
@@ -168,22 +168,7 @@ export function homeOf(root: string): string {
 export function rootOfBranch(root: string, name: string): string {
   const home = homeOf(root);
   if (name === MAIN) return home;
-  return BranchRegistry.use(home, (registry) => {
-    const branch = registry.get(name);
-    if (branch.state === 'ready') return registry.directory(branch);
-    throw new DbError('BRANCH_UNFINISHED', `branch "${name}" was not made or deleted to its end`, {
-      reaction: 'usage',
-      hint: `Remove its remains with: aurora branch delete ${name}`,
-    });
-  });
-}
-
-/** NAME, NAME@TIME or NAME@LSN. Throws USAGE_MOMENT. */
-export function parseBranchAt(text: string): BranchAt {
-  const at = text.indexOf('@');
-  return at < 0
-    ? { name: text, moment: null }
-    : { name: text.slice(0, at), moment: parseMoment(text.slice(at + 1), new Date()) };
+  return BranchRegistry.use(home, (registry) => registry.directory(registry.getReady(name)));
 }
 
 /** The name of the branch whose directory `root` is. */

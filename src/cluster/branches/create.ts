@@ -11,12 +11,13 @@ import { Cluster } from '../directory/cluster.js';
 import { assertUnassigned } from '../directory/cluster-ports.js';
 import { whileChanging } from '../directory/lock.js';
 import { assertPortFree } from '../ports.js';
+import { shellWord } from '../shell-word.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
 import { homeOf, makeDirectory, originOf, rootOfBranch, type BranchAt } from './branch-directory.js';
-import { discardBranch, removeExpired } from './delete.js';
+import { discardBranch, removeExpired, removeRemains } from './delete.js';
 import { inHistory } from './former.js';
 import { changeBranches, followBranches } from './hosts.js';
-import { BranchRegistry, type Branch } from './registry.js';
+import { BranchRegistry, type Branch, type Lasting } from './registry.js';
 
 /** Nodes wait until they have applied the WAL up to the moment. */
 const MAKE_MS = 60_000;
@@ -29,6 +30,9 @@ export interface CreateBranchOptions {
   readonly expiresAt: Date | null;
   /** Default: any that is free. */
   readonly port?: number | undefined;
+  readonly lasting?: Lasting;
+  /** Is called in place of the last step, so the branch stays in the state "creating". */
+  readonly leaveUnfinished?: (root: string) => Promise<void>;
   /** The idle time after which its compute sleeps. Default: never. */
   readonly suspendAfterMs?: number | undefined;
   /** A server is about to start in it: storage nodes open it at once, and not when that connects. */
@@ -56,6 +60,7 @@ export async function createBranch(options: CreateBranchOptions): Promise<Create
     whileChanging(layout, async () => {
       const { name, port, isAwaited } = options;
       await removeExpired(home, options.progress);
+      await removeRemains(home, name);
       BranchRegistry.use(home, (registry) => registry.assertFree(name));
       if (port !== undefined) assertUnassigned(home, port);
       if (port !== undefined && isAwaited) await assertPortFree(port, 'Choose another one with -p.');
@@ -72,11 +77,15 @@ export function makeBranch(home: string, options: CreateBranchOptions): Promise<
   return moment === null ? make(root) : inHistory(root, moment, make, options.progress);
 }
 
-/** `parent`: the directory of the branch whose pages it shares. */
-async function makeFrom(home: string, parent: string, options: CreateBranchOptions): Promise<CreatedBranch> {
+/** As makeBranch. `parent`: the directory of the branch whose pages it shares. */
+export async function makeFrom(
+  home: string,
+  parent: string,
+  options: CreateBranchOptions,
+): Promise<CreatedBranch> {
   const { name, from, expiresAt, port, isAwaited, suspendAfterMs } = options;
   const volumeId = randomUUID();
-  return withNodes(parent, `branch ${name}`, async (nodes) => {
+  return withNodes(parent, 'branch create', async (nodes) => {
     await assertAble(nodes);
     const lease = `branch ${volumeId}`;
     const { lsn, committedAt, clockWarning } = await momentOf(nodes, from.moment, lease);
@@ -92,6 +101,7 @@ async function makeFrom(home: string, parent: string, options: CreateBranchOptio
       expiresAt: expiresAt?.toISOString() ?? null,
       isProtected: false,
       state: 'creating',
+      ...options.lasting,
     };
     await changeBranches(home, (registry) => registry.add(branch));
     try {
@@ -112,12 +122,16 @@ async function makeFrom(home: string, parent: string, options: CreateBranchOptio
         // Without it the server opens the branch, a moment later.
         if (isAwaited) client.openBranch(volumeId, ASK_TIMEOUT_MS).catch(() => undefined);
       });
+      if (options.leaveUnfinished) {
+        await options.leaveUnfinished(root);
+        return { branch, root, port: taken, clockWarning };
+      }
       await changeBranches(home, (registry) => registry.change([{ volumeId, state: 'ready' }]));
       return { branch: { ...branch, state: 'ready' }, root, port: taken, clockWarning };
     } catch (err) {
       await discardBranch(home, branch, nodes).catch((left: unknown) =>
         options.progress(
-          `warning: "aurora branch delete ${name}" removes its remains: ${errorMessage(left)}`,
+          `warning: "aurora branch delete ${shellWord(name)}" removes its remains: ${errorMessage(left)}`,
         ),
       );
       throw err;

@@ -16,17 +16,19 @@ import { loadSecret } from '../../net/secret.js';
 import { TlsCredentials } from '../../net/tls.js';
 import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
-import { whileChanging, whileNaming } from '../directory/lock.js';
+import { isBeingSetUp, whileChanging, whileNaming } from '../directory/lock.js';
 import { whileAwake } from '../computes/sleep.js';
 import { computePid } from '../directory/running.js';
 import { configureHistory } from '../hosts/members/history-window.js';
+import { shellWord } from '../shell-word.js';
 import { assertHere, withComputes } from '../status/all-computes.js';
 import { withNodes, type NodeClients } from '../status/node-clients.js';
 import { memberTls } from '../tls/access.js';
 import { homeOf, removeDirectory, stopComputes } from './branch-directory.js';
-import { expiring, recordNextExpiry } from './expiry.js';
+import { expiring, recordNextExpiry, settingUp } from './expiry.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, MAIN, type Branch } from './registry.js';
+import { shownBranch, type ShownBranch } from './shown.js';
 
 const DROP_MS = 30_000;
 /** A list is not worth a long wait for another command. */
@@ -43,7 +45,7 @@ export interface DeleteBranchOptions {
  * state that a restore has kept is deleted even while others share its pages, as main does. Throws
  * BRANCH_UNKNOWN, BRANCH_PROTECTED, BRANCH_HAS_CHILDREN, CLUSTER_BUSY, INSPECT_NO_NODE.
  */
-export async function deleteBranch({ root, name, progress }: DeleteBranchOptions): Promise<Branch> {
+export async function deleteBranch({ root, name, progress }: DeleteBranchOptions): Promise<ShownBranch> {
   const home = homeOf(root);
   await followBranches(home);
   return Cluster.use(home, ({ layout }) =>
@@ -56,9 +58,10 @@ export async function deleteBranch({ root, name, progress }: DeleteBranchOptions
         return { branch: kept ? assertUnprotected(found) : assertGivenUp(registry, found), isShared: kept };
       });
       await assertUnused(BranchRegistry.use(home, (registry) => registry.directory(branch)));
+      const shown = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, branch));
       await (isShared ? emptyBranch(home, branch) : removeBranch(home, branch));
       await removeExpired(home, progress);
-      return branch;
+      return shown;
     }),
   );
 }
@@ -90,9 +93,24 @@ export async function removeExpired(home: string, warn: (line: string) => void):
   }
 }
 
+/** Also lists the branches whose creator was killed during their set-up. */
 function expired(home: string): Branch[] {
   const now = new Date().toISOString();
-  return BranchRegistry.use(home, expiring).filter(({ expiresAt }) => expiresAt <= now);
+  return BranchRegistry.use(home, (registry) =>
+    [...settingUp(registry), ...expiring(registry).filter(({ expiresAt }) => expiresAt <= now)].filter(
+      (branch) => !isBeingSetUp(clusterLayout(registry.directory(branch))),
+    ),
+  );
+}
+
+/** Frees a name that a killed creation or deletion still holds. The caller holds the lock of changes. */
+export async function removeRemains(home: string, name: string): Promise<void> {
+  const remains = BranchRegistry.use(home, (registry) => {
+    const branch = registry.find(name);
+    if (!branch || branch.state === 'ready' || registry.sharing(branch.volumeId).length > 0) return null;
+    return isBeingSetUp(clusterLayout(registry.directory(branch))) ? null : branch;
+  });
+  if (remains && remains.keptAt === undefined) await removeBranch(home, remains);
 }
 
 /** Throws CLUSTER_ELSEWHERE when another host has a compute of it that runs or sleeps. */
@@ -108,12 +126,12 @@ export async function assertUnused(root: string): Promise<void> {
 }
 
 /**
- * Checks that it is not protected, and that no other branch shares its pages. Throws BRANCH_PROTECTED,
+ * Checks that it is not protected, and that no branch shares its pages but the one named `except`. Throws BRANCH_PROTECTED,
  * BRANCH_HAS_CHILDREN.
  */
-export function assertGivenUp(registry: BranchRegistry, branch: Branch): Branch {
+export function assertGivenUp(registry: BranchRegistry, branch: Branch, except?: string): Branch {
   const { name, volumeId } = assertUnprotected(branch);
-  const others = registry.sharing(volumeId);
+  const others = registry.sharing(volumeId).filter((other) => other !== except);
   if (others.length > 0)
     throw new DbError(
       'BRANCH_HAS_CHILDREN',
@@ -128,7 +146,7 @@ function assertUnprotected(branch: Branch): Branch {
   if (!isProtected) return branch;
   throw new DbError('BRANCH_PROTECTED', `branch "${name}" is protected`, {
     reaction: 'usage',
-    hint: `Remove the protection with: aurora branch protect ${name} --off`,
+    hint: `Remove the protection with: aurora branch protect ${shellWord(name)} --off`,
   });
 }
 
@@ -136,10 +154,12 @@ function assertUnprotected(branch: Branch): Branch {
  * Removes a branch; the caller holds the lock of changes. The next removal resumes one that was interrupted.
  */
 export async function removeBranch(home: string, branch: Branch): Promise<void> {
-  await changeBranches(home, (registry) =>
-    registry.change([{ volumeId: branch.volumeId, state: 'deleting' }]),
-  );
-  await withNodes(home, `branch ${branch.name}`, async (nodes) => {
+  // Other hosts do not know an unfinished branch, and would learn of it by this change.
+  if (branch.state !== 'creating')
+    await changeBranches(home, (registry) =>
+      registry.change([{ volumeId: branch.volumeId, state: 'deleting' }]),
+    );
+  await withNodes(home, 'branch delete', async (nodes) => {
     await discardBranch(home, branch, nodes);
   });
   const parent = BranchRegistry.use(home, (registry) => abandoned(registry, branch.parentId));
@@ -194,7 +214,7 @@ async function change(root: string, name: string, wanted: Partial<Branch>): Prom
   await Cluster.use(home, ({ layout }) =>
     whileChanging(layout, () =>
       changeBranches(home, (registry) =>
-        registry.change([{ volumeId: registry.get(name).volumeId, ...wanted }]),
+        registry.change([{ volumeId: registry.getReady(name).volumeId, ...wanted }]),
       ),
     ),
   );

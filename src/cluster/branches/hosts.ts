@@ -17,6 +17,7 @@ import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import { ensureDirectory, removeDirectory, stopComputes } from './branch-directory.js';
 import { copyComputes, retireComputes } from './carry-over.js';
 import { recordNextExpiry } from './expiry.js';
+import { withSuffix } from './names.js';
 import { BranchRegistry, identityOf, MAIN, type Branch, type Difference } from './registry.js';
 
 interface WithBranches extends MembersDocument {
@@ -112,7 +113,7 @@ async function takeOver(home: string, access: DocumentAccess, announced: readonl
     // Another host may have made one of the same name, before either knew of the other's.
     .map((branch) =>
       announced.some(({ name }) => name === branch.name)
-        ? { ...branch, name: `${branch.name.slice(0, 54)}_${branch.volumeId.slice(0, 8)}` }
+        ? { ...branch, name: withSuffix(branch.name, `_${branch.volumeId.slice(0, 8)}`) }
         : branch,
     );
   for (const branch of announced) {

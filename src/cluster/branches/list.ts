@@ -5,12 +5,15 @@ import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { computePid } from '../directory/running.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
+import { accessAt, addressElsewhere, addressHere, type AccessOptions } from './access.js';
 import { deleteExpired } from './delete.js';
 import { followBranches } from './hosts.js';
 import { homeOf } from './branch-directory.js';
-import { BranchRegistry, MAIN, type Branch } from './registry.js';
+import { BranchRegistry, MAIN } from './registry.js';
+import { shownBranch, type ShownBranch } from './shown.js';
+import type { Connection } from './url.js';
 
-export interface ListedBranch extends Branch {
+export interface ListedBranch extends ShownBranch {
   /** Name of the branch that it was made from; null when that is gone. */
   readonly parent: string | null;
   /** For every command's -D. */
@@ -24,14 +27,27 @@ export interface ListedBranch extends Branch {
   readonly bytes: number | null;
 }
 
+/** The three fields are null for an unfinished branch, and on a host that knows no server of the branch. */
+export interface BranchDetails extends ListedBranch {
+  /** For libpq, pg and postgres.js. It includes the branch's own password, if it has one. */
+  readonly url: string | null;
+  /** The same for JDBC. */
+  readonly jdbcUrl: string | null;
+  readonly connection: Connection | null;
+}
+
 /** Lists the branches by name, after deleting expired ones. Throws CLUSTER_MISSING. */
 export async function listBranches(root: string, warn: (line: string) => void): Promise<ListedBranch[]> {
   const home = homeOf(root);
   await followBranches(home);
   await deleteExpired(home, warn);
-  const all = BranchRegistry.use(home, (registry) =>
-    registry.all.map((branch) => ({ branch, directory: registry.directory(branch) })),
-  );
+  const all = BranchRegistry.use(home, (registry) => {
+    const { volumes } = registry;
+    return registry.all.map((entry) => ({
+      branch: shownBranch(volumes, entry),
+      directory: registry.directory(entry),
+    }));
+  });
   if (all.length === 0) return [];
   const sizes = await sizesOf(home);
   const mainId = Cluster.use(home, ({ manifest }) => manifest.volume.volumeId);
@@ -54,7 +70,18 @@ export async function showBranch(
   root: string,
   name: string,
   warn: (line: string) => void,
-): Promise<ListedBranch> {
+  wanted: AccessOptions = {},
+): Promise<BranchDetails> {
+  const branch = await findListed(root, name, warn);
+  const { directory, state } = branch;
+  const address = state === 'ready' ? ((await addressElsewhere(directory)) ?? addressHere(directory)) : null;
+  const access = address
+    ? accessAt(directory, address, wanted)
+    : { url: null, jdbcUrl: null, connection: null };
+  return { ...branch, ...access };
+}
+
+async function findListed(root: string, name: string, warn: (line: string) => void): Promise<ListedBranch> {
   if (name === MAIN) return showMain(homeOf(root));
   const found = (await listBranches(root, warn)).find((branch) => branch.name === name);
   if (found) return found;
@@ -63,10 +90,10 @@ export async function showBranch(
 
 async function showMain(home: string): Promise<ListedBranch> {
   await followBranches(home);
-  const { main, parent } = BranchRegistry.use(home, ({ main, all }) => ({
-    main,
-    parent: all.find(({ volumeId }) => volumeId === main.parentId)?.name ?? null,
-  }));
+  const { main, parent } = BranchRegistry.use(home, (registry) => {
+    const main = shownBranch(registry.volumes, registry.main);
+    return { main, parent: registry.all.find(({ volumeId }) => volumeId === main.parentId)?.name ?? null };
+  });
   const answers = await withNodes(home, 'branch get', (nodes) =>
     nodes.askAllSettled((client) => client.status(ASK_TIMEOUT_MS)),
   );

@@ -7,12 +7,31 @@ import { DbError } from '../../engine/errors.js';
 import { openSqlite } from '../../engine/sqlite.js';
 import { MAIN } from '../../storage/branch-row.js';
 import type { VolumeInfo } from '../directory/cluster-info.js';
-import { FORMAT_MAIN } from '../directory/format.js';
+import { FORMAT_MAIN, FORMAT_SET_UP } from '../directory/format.js';
 import { branchDirectory, clusterLayout, type ClusterLayout } from '../directory/layout.js';
+import { shellWord } from '../shell-word.js';
+import { assertBranchName } from './names.js';
 
 export { MAIN };
 
-export interface Branch {
+/** See own-password.ts. */
+export interface OwnPassword {
+  readonly role: string;
+  /** The encrypted password, in base64. */
+  readonly sealed: string;
+}
+
+/** The options of `branch create` that hold again after each reset or restore. */
+export interface Lasting {
+  /** The database of its URL, in which its init SQL begins; absent: postgres. */
+  readonly database?: string | undefined;
+  /** Absent: it has the passwords of its source. */
+  readonly password?: OwnPassword | undefined;
+  /** SHA-256 of its init SQL; absent: it has none. */
+  readonly initSqlDigest?: string | undefined;
+}
+
+export interface Branch extends Lasting {
   readonly name: string;
   readonly volumeId: string;
   /** The volume that it was made from; empty for the cluster's first volume. */
@@ -40,6 +59,8 @@ export interface Branch {
   readonly settings?: Readonly<Record<string, string | null>> | undefined;
   /** It has no name any more, and is there for the branches alone that share its pages (delete.ts). */
   readonly isGivenUp?: boolean;
+  /** It was given up after its only child's init SQL had run in it (set-up.ts). */
+  readonly isInitVolume?: boolean;
 }
 
 export interface Difference {
@@ -50,9 +71,7 @@ export interface Difference {
 
 type Change = Partial<Omit<Branch, 'volumeId'>>;
 
-export const NAME_LENGTH_MAX = 63;
-/** 1 to 63 characters; names of branches in Git can be taken over. */
-const NAME = /^[A-Za-z0-9_](?:[A-Za-z0-9_./-]{0,61}[A-Za-z0-9_])?$/;
+const NOTHING_LASTING: Lasting = { database: undefined, password: undefined, initSqlDigest: undefined };
 
 export class BranchRegistry {
   private constructor(
@@ -93,6 +112,16 @@ export class BranchRegistry {
     const branch = this.find(name);
     if (branch) return branch;
     throw this.unknown(name);
+  }
+
+  /** Throws BRANCH_UNKNOWN, BRANCH_UNFINISHED. */
+  getReady(name: string): Branch {
+    const branch = this.get(name);
+    if (branch.state === 'ready') return branch;
+    throw new DbError('BRANCH_UNFINISHED', `branch "${name}" was not made or deleted to its end`, {
+      reaction: 'usage',
+      hint: `Unless a command is still at work on it, remove its remains with: aurora branch delete ${shellWord(name)}`,
+    });
   }
 
   unknown(name: string): DbError {
@@ -136,7 +165,7 @@ export class BranchRegistry {
     this.atOnce(() => {
       this.assertFree(aside);
       this.put({ ...this.main, name: aside, keptAt: new Date().toISOString() });
-      this.put({ ...next, name: MAIN, expiresAt: null, keptAt: undefined });
+      this.put({ ...next, ...NOTHING_LASTING, name: MAIN, expiresAt: null, keptAt: undefined });
       this.serveMain();
     });
   }
@@ -174,6 +203,7 @@ export class BranchRegistry {
         'insert into branch values (?, ?, ?) on conflict (volume_id) do update set name = excluded.name, info = excluded.info',
       )
       .run(branch.volumeId, branch.name, JSON.stringify(branch));
+    if (needsSetUp(branch)) this.db.prepare('update volume set format = max(format, ?)').run(FORMAT_SET_UP);
   }
 
   /** All changes or none. Throws USAGE_BRANCH_NAME, BRANCH_EXISTS for a new name. */
@@ -197,18 +227,28 @@ export class BranchRegistry {
   }
 
   /** Marks a branch as given up, which frees its name. */
-  giveUp(volumeId: string): void {
+  giveUp(volumeId: string, more: Change = {}): void {
     this.atOnce(() => {
       const branch = this.volumes.find((one) => one.volumeId === volumeId)!;
       // No branch can be called that.
       this.put({
         ...branch,
+        ...NOTHING_LASTING,
+        ...more,
         name: `given up: ${volumeId}`,
         state: 'ready',
         keptAt: undefined,
         expiresAt: null,
         isGivenUp: true,
       });
+    });
+  }
+
+  /** Gives up an init volume and stores its finished child, in one transaction. Throws BRANCH_EXISTS. */
+  finishAfterInit(initVolumeId: string, child: Branch): void {
+    this.atOnce(() => {
+      this.giveUp(initVolumeId, { isInitVolume: true });
+      this.change([child]);
     });
   }
 
@@ -228,11 +268,7 @@ export class BranchRegistry {
 
   /** Throws USAGE_BRANCH_NAME, BRANCH_EXISTS. */
   assertFree(name: string, except: readonly string[] = []): void {
-    if (!NAME.test(name) || name.includes('..') || name.includes('//'))
-      throw new DbError('USAGE_BRANCH_NAME', `invalid branch name "${name}"`, {
-        reaction: 'usage',
-        hint: 'Use 1 to 63 letters, digits, "_", "-", "." or "/"; a letter, digit or "_" first and last.',
-      });
+    assertBranchName(name);
     const taken = this.all.some((other) => other.name === name && !except.includes(other.volumeId));
     if (name === MAIN || taken)
       throw new DbError('BRANCH_EXISTS', `branch "${name}" already exists`, { reaction: 'usage' });
@@ -248,7 +284,8 @@ export class BranchRegistry {
  * back to its own past shares pages with its former state, but keeps the parent that it always had. A branch
  * of main keeps main as its parent, also after a restore in place.
  */
-export function parentOf(volumes: readonly Branch[], branch: Branch, mainId: string): string | null {
+export function parentOf(volumes: readonly Branch[], entry: Branch, mainId: string): string | null {
+  const branch = withoutInitVolume(volumes, entry);
   if (branch.parentId === mainId) return MAIN;
   const parent = volumes.find(({ volumeId }) => volumeId === branch.parentId);
   if (!parent) return null;
@@ -257,8 +294,27 @@ export function parentOf(volumes: readonly Branch[], branch: Branch, mainId: str
   return parent.isGivenUp ? null : parent.name;
 }
 
+/** Returns the entry with the origin that its creator chose, which for init SQL is that of the init volume. */
+export function withoutInitVolume(volumes: readonly Branch[], branch: Branch): Branch {
+  const init = volumes.find(({ volumeId, isInitVolume }) => isInitVolume && volumeId === branch.parentId);
+  if (!init) return branch;
+  const { parentId, lsn, committedAt, createdAt } = init;
+  return { ...branch, parentId, lsn, committedAt, createdAt };
+}
+
+/** Whether a new volume of this branch needs statements before clients may use it (set-up.ts). */
+export function needsSetUp({ password, initSqlDigest }: Lasting): boolean {
+  return password !== undefined || initSqlDigest !== undefined;
+}
+
+/** Returns a DNS label that names a branch, whatever its name is and becomes. Neon calls it the endpoint's id. */
+export function labelOf(branch: Pick<Branch, 'name' | 'identity' | 'volumeId'>): string {
+  // A restore in place gives main the identity of another volume.
+  return `ep-${branch.name === MAIN ? MAIN : identityOf(branch).slice(0, 13)}`;
+}
+
 /** Identifies a branch across renames, resets and restores. */
-export function identityOf({ identity, volumeId }: Branch): string {
+export function identityOf({ identity, volumeId }: Pick<Branch, 'identity' | 'volumeId'>): string {
   return identity ?? volumeId;
 }
 

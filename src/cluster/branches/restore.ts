@@ -1,31 +1,37 @@
 /**
  * Restore of a branch to a moment of itself, its parent or another branch. The result is a new volume, which
- * takes over all that is not data: name, computes, ports, settings, history window and backups. The previous
+ * takes over all that is not data: name, computes, ports, settings, password, history window and backups. The previous
  * state is deleted, or kept under another name so that a wrong restore can be undone.
  */
 import { randomUUID } from 'node:crypto';
-import { DbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { Cluster } from '../directory/cluster.js';
+import { clusterLayout } from '../directory/layout.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
 import { copyNodeSettings } from '../hosts/members/node-settings.js';
+import { shellWord } from '../shell-word.js';
 import { putAside, takeOver, type TakenOver } from './take-over.js';
-import { makeBranch } from './create.js';
+import { makeBranch, type CreateBranchOptions, type CreatedBranch } from './create.js';
 import { homeOf, stopComputes, type BranchAt } from './branch-directory.js';
 import { copyComputes, retireComputes } from './carry-over.js';
-import { assertGivenUp, assertUnused, removeBranch } from './delete.js';
+import { assertGivenUp, assertUnused, deleteBranch, removeBranch } from './delete.js';
 import { changeBranches, followBranches } from './hosts.js';
+import { assertInitSql, digestOf, storedInitSql, storeInitSql } from './init-sql-file.js';
+import { withSuffix } from './names.js';
 import {
   BranchRegistry,
   identityOf,
   isOfLine,
   MAIN,
-  NAME_LENGTH_MAX,
+  needsSetUp,
   parentOf,
   type Branch,
+  type Lasting,
 } from './registry.js';
 import { applySettings } from './settings.js';
+import { shownBranch, type ShownBranch } from './shown.js';
 
 export interface RestoreBranchOptions {
   readonly root: string;
@@ -36,6 +42,8 @@ export interface RestoreBranchOptions {
   readonly preserveAs: string | null;
   /** Keep it also without `preserveAs`, under a name that is chosen here. */
   readonly keeps?: boolean;
+  /** Init SQL that replaces the branch's, now and for later resets. */
+  readonly initSql?: string | undefined;
   /** For each start of its server. */
   readonly timeoutMs: number;
   readonly progress: (line: string) => void;
@@ -46,7 +54,7 @@ export interface RestoreBranchOptions {
 }
 
 export interface RestoredBranch {
-  readonly branch: Branch;
+  readonly branch: ShownBranch;
   /** The name of the branch that it was restored from. */
   readonly from: string;
   /** The name of the previous state; null: it was deleted. */
@@ -57,41 +65,135 @@ export interface RestoredBranch {
   readonly ran: boolean;
 }
 
-/** Throws BRANCH_*, MOMENT_*, and as createBranch. */
-export async function restoreBranch(options: RestoreBranchOptions): Promise<RestoredBranch> {
-  const home = homeOf(options.root);
-  await followBranches(home);
-  return Cluster.use(home, ({ layout, manifest }) =>
-    whileChanging(layout, () =>
-      whileResetting(layout, () => exchange(home, manifest.volume.volumeId, options)),
-    ),
-  );
+/** What a restore is going to do, by the registry as it is now. */
+interface Plan {
+  readonly old: Branch;
+  readonly oldRoot: string;
+  readonly from: BranchAt;
+  readonly isOwnHistory: boolean;
+  readonly isKept: boolean;
 }
 
-async function exchange(
-  home: string,
-  mainId: string,
-  options: RestoreBranchOptions,
-): Promise<RestoredBranch> {
-  const { name, source, preserveAs, timeoutMs, progress } = options;
+/** Throws BRANCH_*, MOMENT_*, USAGE_INIT_SQL, and as createBranch. */
+export async function restoreBranch(options: RestoreBranchOptions): Promise<RestoredBranch> {
+  const home = homeOf(options.root);
+  const layout = clusterLayout(home);
+  await followBranches(home);
+  const first = planOf(home, options);
+  await options.onDirectory?.(first.oldRoot);
+  const prepared = await prepare(home, first, options);
+  try {
+    return await whileChanging(layout, () =>
+      whileResetting(layout, async () => {
+        const plan = planOf(home, options, prepared?.branch.name);
+        assertSameBranch(first, plan);
+        await assertUnused(plan.oldRoot);
+        return exchange(
+          home,
+          plan,
+          prepared ?? (await makeBranch(home, wishesOf(home, plan, options))),
+          options,
+        );
+      }),
+    );
+  } catch (err) {
+    if (prepared)
+      await deleteBranch({ ...options, name: prepared.branch.name }).catch((left: unknown) => {
+        if (!isDbError(left, 'BRANCH_UNKNOWN'))
+          options.progress(`warning: branch "${prepared.branch.name}" is left over: ${errorMessage(left)}`);
+      });
+    throw err;
+  }
+}
+
+/** `replacement`: the name of the new volume, if it exists already. */
+function planOf(home: string, options: RestoreBranchOptions, replacement?: string): Plan {
+  const { name, source, preserveAs } = options;
   if (name === MAIN)
     throw new DbError('BRANCH_PROTECTED', `"${MAIN}" is the cluster itself`, {
       reaction: 'usage',
       hint: 'Restore it with: aurora restore --to MOMENT',
     });
-  const { old, from, oldRoot, isOwnHistory } = BranchRegistry.use(home, (registry) => {
-    const branch = registry.get(name);
+  return BranchRegistry.use(home, (registry) => {
+    const old = registry.getReady(name);
     if (preserveAs !== null) registry.assertFree(preserveAs);
-    const origin = sourceOf(registry, branch, mainId, source);
-    const other = registry.find(origin.name);
-    const isOwnHistory = origin.name === name || (other !== undefined && isOfLine(branch, other));
-    return { old: branch, from: origin, oldRoot: registry.directory(branch), isOwnHistory };
+    const from = sourceOf(registry, old, registry.main.volumeId, source);
+    const other = registry.find(from.name);
+    const isOwnHistory = from.name === name || (other !== undefined && isOfLine(old, other));
+    // The new one would share pages with it.
+    const isKept = preserveAs !== null || options.keeps === true || from.name === name;
+    if (!isKept || old.isProtected) assertGivenUp(registry, old, replacement);
+    return { old, oldRoot: registry.directory(old), from, isOwnHistory, isKept };
   });
-  // The new one would share pages with it.
-  const isKept = preserveAs !== null || options.keeps === true || from.name === name;
-  if (!isKept || old.isProtected) BranchRegistry.use(home, (registry) => assertGivenUp(registry, old));
-  await options.onDirectory?.(oldRoot);
-  await assertUnused(oldRoot);
+}
+
+/** The set-up was chosen by the first plan, without the lock. Throws CLUSTER_CHANGED. */
+function assertSameBranch(first: Plan, now: Plan): void {
+  const essence = ({ old, isOwnHistory }: Plan): string =>
+    JSON.stringify([identityOf(old), old.initSqlDigest, needsSetUp(old) && isOwnHistory]);
+  if (essence(first) !== essence(now))
+    throw new DbError('CLUSTER_CHANGED', `another command has changed branch "${now.old.name}" meanwhile`, {
+      hint: 'Run the command again.',
+    });
+}
+
+function wishesOf(home: string, { old, from }: Plan, options: RestoreBranchOptions): CreateBranchOptions {
+  const { database, password } = old;
+  const initSqlDigest = options.initSql === undefined ? old.initSqlDigest : digestOf(options.initSql);
+  const lasting: Lasting = { database, password, initSqlDigest };
+  return {
+    root: home,
+    name: withSuffix(old.name, `_new_${randomUUID().slice(0, 8)}`),
+    from,
+    expiresAt: old.expiresAt === null ? null : new Date(old.expiresAt),
+    lasting,
+    progress: options.progress,
+  };
+}
+
+/**
+ * Makes the new volume if it needs a password or init SQL. That may take long, so it comes before the locks,
+ * and the branch serves its clients meanwhile. Null: it needs neither.
+ */
+async function prepare(
+  home: string,
+  plan: Plan,
+  options: RestoreBranchOptions,
+): Promise<CreatedBranch | null> {
+  const initSql = initSqlFor(plan, options.initSql);
+  if (initSql === null && !plan.old.password) return null;
+  await assertUnused(plan.oldRoot);
+  const { createAndSetUp } = await import('./set-up.js');
+  const { timeoutMs, cancellation } = options;
+  return createAndSetUp({ ...wishesOf(home, plan, options), initSql, timeoutMs, cancellation });
+}
+
+/**
+ * Returns the script to run; null: none. The branch's own history has been through its script already. Throws
+ * USAGE_INIT_SQL, BRANCH_NO_INIT_SQL.
+ */
+function initSqlFor({ old, oldRoot, isOwnHistory }: Plan, given: string | undefined): string | null {
+  if (given !== undefined) {
+    assertInitSql(given);
+    if (!isOwnHistory) return given;
+    throw new DbError('USAGE_INIT_SQL', 'a restore from the history of the branch itself takes no init SQL');
+  }
+  if (isOwnHistory || old.initSqlDigest === undefined) return null;
+  const stored = storedInitSql(oldRoot, old.initSqlDigest);
+  if (stored !== null) return stored;
+  throw new DbError('BRANCH_NO_INIT_SQL', `this host does not have the init SQL of branch "${old.name}"`, {
+    reaction: 'usage',
+    hint: `Without it the data would not be masked. Give it again, as in: aurora branch reset ${shellWord(old.name)} --init-sql FILE`,
+  });
+}
+
+async function exchange(
+  home: string,
+  { old, oldRoot, from, isOwnHistory, isKept }: Plan,
+  made: CreatedBranch,
+  options: RestoreBranchOptions,
+): Promise<RestoredBranch> {
+  const { name, preserveAs, timeoutMs, progress } = options;
   const { autostart, ran } = Cluster.use(oldRoot, ({ layout, manifest: { volume, computes } }) => ({
     autostart: volume.autostart,
     ran: computes.some((compute) => computePid(layout, compute.name) !== null),
@@ -109,21 +211,19 @@ async function exchange(
         options.cancellation,
       );
   };
-  const made = await makeBranch(home, {
-    root: home,
-    name: freeName(home, name, 'new'),
-    from,
-    expiresAt: old.expiresAt === null ? null : new Date(old.expiresAt),
-    progress,
-  });
   const lineId = isOwnHistory ? (old.lineId ?? old.volumeId) : undefined;
-  const oldName = preserveAs ?? freeName(home, name, 'old');
+  const oldName = preserveAs ?? freeName(home, name);
   // The source's history may have led to the old one, whose pages are shared then.
-  const keptAs = isKept || made.branch.parentId === old.volumeId ? oldName : null;
+  const isShared = BranchRegistry.use(home, (registry) => registry.sharing(old.volumeId).length > 0);
+  const keptAs = isKept || isShared ? oldName : null;
+  const { settings, expiresAt } = old;
+  const takenOver = { name, lineId, identity: identityOf(old), settings, expiresAt };
   let isStopped = false;
   let taken: TakenOver;
   try {
     taken = await takeOver({ home, next: made.branch, replacedId: old.volumeId, timeoutMs });
+    const script = isOwnHistory && old.initSqlDigest ? storedInitSql(oldRoot, old.initSqlDigest) : null;
+    if (script !== null) await storeInitSql(made.root, script);
     await copyComputes(oldRoot, made.root);
     await applySettings(made.root, old.settings, options);
     await copyNodeSettings(made.root, old.volumeId);
@@ -135,7 +235,7 @@ async function exchange(
     await changeBranches(home, (registry) =>
       registry.change([
         { volumeId: old.volumeId, name: oldName, lineId: lineId ?? old.lineId, identity: randomUUID() },
-        { volumeId: made.branch.volumeId, name, lineId, identity: identityOf(old), settings: old.settings },
+        { volumeId: made.branch.volumeId, ...takenOver },
       ]),
     );
   } catch (err) {
@@ -155,7 +255,10 @@ async function exchange(
     if (keptAs === null) await removeBranch(home, { ...old, name: oldName });
     else progress(`the previous state is kept as branch "${oldName}"`);
   }
-  return { branch: { ...made.branch, name }, from: from.name, keptAs, root: made.root, ran };
+  const branch = BranchRegistry.use(home, ({ volumes }) =>
+    shownBranch(volumes, { ...made.branch, ...takenOver }),
+  );
+  return { branch, from: from.name, keptAs, root: made.root, ran };
 }
 
 /** Passes on only the warnings of a start, such as that of a replica that failed. */
@@ -182,12 +285,11 @@ function sourceOf(
 }
 
 /** Returns an unused name with the present time: dev_old_20261221_101503. */
-function freeName(home: string, name: string, label: 'old' | 'new'): string {
+function freeName(home: string, name: string): string {
   const stamp = new Date().toISOString().replace(/\..*/, '').replace(/[-:]/g, '').replace('T', '_');
   const taken = new Set(BranchRegistry.use(home, ({ all }) => all.map((branch) => branch.name)));
   for (let n = 1; ; n++) {
-    const suffix = `_${label}_${stamp}${n === 1 ? '' : `_${n}`}`;
-    const candidate = name.slice(0, NAME_LENGTH_MAX - suffix.length) + suffix;
+    const candidate = withSuffix(name, `_old_${stamp}${n === 1 ? '' : `_${n}`}`);
     if (!taken.has(candidate)) return candidate;
   }
 }

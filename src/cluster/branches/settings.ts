@@ -9,13 +9,10 @@ import { errorMessage, isDbError } from '../../engine/errors.js';
 import { connect } from '../../psql/connection/connect.js';
 import { resolveConnection } from '../../psql/connection/options.js';
 import { changeSettings, type SettingChange } from '../computes/settings.js';
-import { startCompute } from '../daemons/start.js';
-import { stopCompute } from '../daemons/stop.js';
-import { Cluster } from '../directory/cluster.js';
-import { unassignedPort } from '../directory/cluster-ports.js';
 import { clusterLayout } from '../directory/layout.js';
 import { homeOf } from './branch-directory.js';
 import { changeBranches } from './hosts.js';
+import { withPrivateServer } from './private-server.js';
 import type { Branch } from './registry.js';
 
 /**
@@ -35,7 +32,7 @@ export async function recordSettings(root: string, changes: readonly SettingChan
 }
 
 /**
- * Stores settings in the stopped branch of `root`. Its primary runs for this on a port that no client knows,
+ * Stores settings in the stopped branch of `root`. Its primary runs for this where no client reaches it,
  * so that the first client finds all of them in effect. A setting that PostgreSQL refuses is a warning.
  * Throws as startCompute.
  */
@@ -46,11 +43,7 @@ export async function applySettings(
 ): Promise<void> {
   const changes = Object.entries(settings ?? {}).map(([name, value]) => ({ name, value }));
   if (changes.length === 0) return;
-  await Cluster.use(root, async ({ layout, manifest }) => {
-    const { volume } = manifest;
-    const compute = { ...manifest.computes[0]!, port: await unassignedPort(root) };
-    await startCompute(layout, manifest, volume, compute, { timeoutMs, wait: true });
-    const server = { host: volume.socketDir, port: compute.port, user: volume.superuser };
+  await withPrivateServer(root, { timeoutMs }, async (server) => {
     const options = {
       ...server,
       applicationName: 'aurora config',
@@ -70,6 +63,5 @@ export async function applySettings(
     } finally {
       await client.end();
     }
-    await stopCompute(layout, volume, compute, { mode: 'fast', timeoutMs, wait: true });
   });
 }

@@ -219,21 +219,31 @@ async function startReplicas(
   return results.some((result) => result.status === 'fulfilled');
 }
 
-/** Starts one compute of the cluster. Throws CLUSTER_PORT_IN_USE, and its daemon's error. */
+/**
+ * Starts one compute of the cluster. `isPrivate`: it has no TCP port and no link to its socket, and does not
+ * sleep. Throws CLUSTER_PORT_IN_USE, and its daemon's error.
+ */
 export async function startCompute(
   layout: ClusterLayout,
   manifest: Manifest,
   volume: VolumeInfo,
   compute: ComputeInfo,
-  options: Pick<StartOptions, 'timeoutMs' | 'wait' | 'enough' | 'logFile' | 'settings'>,
+  options: Pick<StartOptions, 'timeoutMs' | 'wait' | 'enough' | 'logFile' | 'settings'> & {
+    isPrivate?: boolean;
+  },
 ): Promise<number> {
   const { current } = computeDirs(compute.dir, volume.socketDir, compute.name);
   await evictFormerPostgres(current, volume.socketDir, compute.port, { info: () => undefined });
-  await assertPortFree(compute.port, `Stop the server that uses it; compute "${compute.name}" needs it.`);
-  linkSocket(layout, volume, compute.port);
+  if (!options.isPrivate) {
+    await assertPortFree(compute.port, `Stop the server that uses it; compute "${compute.name}" needs it.`);
+    linkSocket(layout, volume, compute.port);
+  }
   const name = computeDaemonName(compute.name);
   const tls = await memberTls(layout, volume, `compute:${compute.name}`);
-  const config = computeConfig(layout, manifest, volume, compute, tls, options);
+  const config = {
+    ...computeConfig(layout, manifest, volume, compute, tls, options),
+    ...(options.isPrivate && { tcp: false, suspendAfterMs: null }),
+  };
   const { pid } = await startDaemon(
     { kind: 'compute', name, runDir: layout.run, logFile: daemonLogFile(layout, name), config },
     options.timeoutMs,

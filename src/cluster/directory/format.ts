@@ -6,7 +6,8 @@
  * moved. 3: a host that joined a cluster, and may have no compute, which older releases count on. 4: a
  * branch, which has no storage nodes of its own. 5: a restore has made another volume main; an older release
  * would keep using the former one. 6: a volume with backups has changed its timeline; an older release's
- * "backup configure" would change the names of its segments.
+ * "backup configure" would change the names of its segments. 7: a branch has a password of its own or init
+ * SQL; an older release would reset it without them.
  */
 export const FORMAT = 1;
 export const FORMAT_SECRETS = 2;
@@ -14,6 +15,7 @@ export const FORMAT_HOSTS = 3;
 export const FORMAT_BRANCH = 4;
 export const FORMAT_MAIN = 5;
 export const FORMAT_TIMELINE = 6;
+export const FORMAT_SET_UP = 7;
 export const FORMATS: readonly (number | undefined)[] = [
   FORMAT,
   FORMAT_SECRETS,
@@ -21,4 +23,5 @@ export const FORMATS: readonly (number | undefined)[] = [
   FORMAT_BRANCH,
   FORMAT_MAIN,
   FORMAT_TIMELINE,
+  FORMAT_SET_UP,
 ];

@@ -1,4 +1,5 @@
 /** Locks of a cluster's directory: one start at a time, one change of members or branches at a time. */
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type Database from 'better-sqlite3';
@@ -104,6 +105,29 @@ export function whileResetting<T>(layout: ClusterLayout, work: () => Promise<T>)
   );
 }
 
+const SET_UP_LOCK = 'set-up.lock';
+
+/** Takes the lock that shows that a command is setting a branch up. Returns the function that releases it. */
+export async function lockSetUp(branch: ClusterLayout): Promise<() => void> {
+  const db = await lock(branch, SET_UP_LOCK, 'is being set up by another command', retryFor(CHANGE_WAIT_MS));
+  return () => db.close();
+}
+
+export function isBeingSetUp(branch: ClusterLayout): boolean {
+  const file = path.join(branch.run, SET_UP_LOCK);
+  let db: Database.Database | undefined;
+  try {
+    if (!existsSync(file)) return false;
+    db = openSqlite(file, { timeout: 0, fileMustExist: true });
+    return tryLock(db) !== null;
+  } catch (err) {
+    if (existsSync(file)) throw err;
+    return false; // the branch was deleted just now
+  } finally {
+    db?.close();
+  }
+}
+
 function retryFor(waitMs: number): () => Promise<boolean> {
   const deadline = performance.now() + waitMs;
   return async () => performance.now() < deadline && setTimeout(RETRY_MS, true);
@@ -116,20 +140,35 @@ async function whileAlone<T>(
   work: () => Promise<T>,
   mayRetry: () => Promise<boolean>,
 ): Promise<T> {
+  const db = await lock(layout, file, otherwise, mayRetry);
+  try {
+    return await work();
+  } finally {
+    db.close();
+  }
+}
+
+/** The lock is held until the returned database is closed. */
+async function lock(
+  layout: ClusterLayout,
+  file: string,
+  otherwise: string,
+  mayRetry: () => Promise<boolean>,
+): Promise<Database.Database> {
   const db = openSqlite(path.join(layout.run, file), { timeout: 0 });
   try {
     for (;;) {
       const cause = tryLock(db);
-      if (cause === null) break;
+      if (cause === null) return db;
       if (await mayRetry()) continue;
       throw new DbError('CLUSTER_BUSY', `cluster "${layout.root}" ${otherwise}`, {
         hint: `Check it with: aurora status -D ${shellWord(layout.root)}`,
         cause,
       });
     }
-    return await work();
-  } finally {
+  } catch (err) {
     db.close();
+    throw err;
   }
 }
 

@@ -1,11 +1,14 @@
 /** The operations of a ClusterManager on branches. Those that name a branch can throw BRANCH_UNKNOWN. */
-import { errorMessage, isDbError } from '../../engine/errors.js';
-import type { CreatedBranch } from '../branches/create.js';
-import type { ListedBranch } from '../branches/list.js';
-import type { Branch } from '../branches/registry.js';
+import { isDbError } from '../../engine/errors.js';
+import type { AccessOptions } from '../branches/access.js';
+import type { BranchDetails, ListedBranch } from '../branches/list.js';
+import type { NewBranch } from '../branches/new-branch.js';
 import type { RestoreBranchOptions, RestoredBranch } from '../branches/restore.js';
 import type { RestoredInPlace } from '../restore/in-place.js';
-import { begin, type Operation, type OperationOptions, type Scope } from './operation.js';
+import type { ShownBranch } from '../branches/shown.js';
+import { begin, type OperationOptions, type Scope } from './operation.js';
+
+export type { BranchDetails, NewBranch };
 
 export interface BranchOptions extends OperationOptions {
   /** Called with the branch's directory as soon as that is known, and again if it changes. */
@@ -23,16 +26,31 @@ export interface NewBranchOptions extends BranchOptions {
   readonly suspendAfterMs?: number;
   /** Whether to start its server. Default: true. */
   readonly start?: boolean;
-}
-
-export interface NewBranch extends CreatedBranch {
-  /** Lines about the subscriptions and jobs that are disabled in the branch. */
-  readonly notice: readonly string[];
+  /**
+   * Return an existing branch of this name, other than main, and start it if `start` says so. It must have the
+   * password and init SQL that are asked for; the other options are not compared.
+   */
+  readonly ifNotExists?: boolean;
+  /** The database of its URL, in which its init SQL begins. Default: postgres. */
+  readonly database?: string;
+  /** A password of its own, or true for a random one. All passwords that it would inherit are removed. */
+  readonly password?: boolean | string;
+  /** The role that gets that password. Default: the superuser. */
+  readonly role?: string;
+  /** The text of a script that runs before any client can connect, and again at each reset. */
+  readonly initSql?: string;
 }
 
 export interface ResetOptions extends BranchOptions {
   /** Keep the previous state as a branch with this name. */
   readonly preserveAs?: string;
+  /** The text of a script that replaces the branch's init SQL. Default: the present one runs again. */
+  readonly initSql?: string;
+}
+
+export interface DeleteOptions extends OperationOptions {
+  /** Return null if there is no such branch. */
+  readonly ifExists?: boolean;
 }
 
 export class Branches {
@@ -40,32 +58,35 @@ export class Branches {
 
   /**
    * Creates a branch and starts its server. If that fails or is cancelled, the branch is deleted, so that the
-   * call can be repeated; after CLUSTER_TIMEOUT it stays, and its server continues to start. Throws
-   * BRANCH_EXISTS, USAGE_BRANCH_NAME, MOMENT_TOO_OLD, MOMENT_AHEAD.
+   * call can be repeated; after CLUSTER_TIMEOUT it may stay, and its server then continues to start. Throws
+   * BRANCH_EXISTS, BRANCH_DIFFERS, USAGE_BRANCH_NAME, USAGE_INIT_SQL, USAGE_PASSWORD, MOMENT_TOO_OLD,
+   * MOMENT_AHEAD.
    */
   async create(name: string, options: NewBranchOptions = {}): Promise<NewBranch> {
-    const operation = begin(this.scope, options);
-    const { parseLsn } = await import('../../engine/lsn.js');
-    const { parseBranchAt } = await import('../branches/branch-directory.js');
-    const { copyNotice } = await import('../branches/copy-notice.js');
-    const { createBranch } = await import('../branches/create.js');
+    const { root, timeoutMs, warn, cancellation } = begin(this.scope, options);
+    const { parseBranchAt } = await import('../branches/branch-at.js');
+    const { newBranch } = await import('../branches/new-branch.js');
     const { MAIN } = await import('../branches/registry.js');
-    const { parent = MAIN, expiresAt = null, port, suspendAfterMs, start = true } = options;
-    const created = await createBranch({
-      root: operation.root,
+    const { parent = MAIN, expiresAt = null, port, suspendAfterMs, start = true, onDirectory } = options;
+    const { ifNotExists = false, database, password = false, role, initSql = null } = options;
+    return newBranch({
+      root,
       name,
-      from: parseBranchAt(parent),
+      from: await parseBranchAt(root, parent),
       expiresAt,
       port,
       suspendAfterMs,
-      isAwaited: start,
-      progress: operation.warn,
+      start,
+      ifNotExists,
+      database,
+      password,
+      role,
+      initSql,
+      timeoutMs,
+      warn,
+      cancellation,
+      onDirectory,
     });
-    // Read while the server starts.
-    const notice = copyNotice(created.root, parseLsn(created.branch.lsn));
-    await options.onDirectory?.(created.root);
-    if (start) await startOrDelete(created, operation);
-    return { ...created, notice: await notice };
   }
 
   /** Lists all branches except main, after deleting those that have expired. */
@@ -74,9 +95,10 @@ export class Branches {
     return (await import('../branches/list.js')).listBranches(root, warn);
   }
 
-  async get(name: string, options: OperationOptions = {}): Promise<ListedBranch> {
+  /** Returns a branch, or main, with its URL. */
+  async get(name: string, options: OperationOptions & AccessOptions = {}): Promise<BranchDetails> {
     const { root, warn } = begin(this.scope, options);
-    return (await import('../branches/list.js')).showBranch(root, name, warn);
+    return (await import('../branches/list.js')).showBranch(root, name, warn, options);
   }
 
   /** As restore(), to the current state of the branch's parent. Throws BRANCH_NO_PARENT. */
@@ -86,13 +108,14 @@ export class Branches {
 
   /**
    * Replaces a branch's data with that of `source`: BRANCH, ^self or ^parent, optionally followed by @TIME or
-   * @LSN. Its server is restarted if it was running; cancelling undoes only that start. Throws
-   * BRANCH_PROTECTED, BRANCH_HAS_CHILDREN.
+   * @LSN. Its server is restarted if it was running. Cancelling during its init SQL leaves it as it was,
+   * and later undoes only that start. Throws BRANCH_PROTECTED, BRANCH_HAS_CHILDREN, BRANCH_NO_INIT_SQL.
    */
   async restore(name: string, source: string, options: ResetOptions = {}): Promise<RestoredBranch> {
-    const { parseBranchAt } = await import('../branches/branch-directory.js');
-    const preserveAs = options.preserveAs ?? null;
-    return this.replaceData({ name, source: parseBranchAt(source), preserveAs }, options);
+    const { parseBranchAt } = await import('../branches/branch-at.js');
+    const { preserveAs = null, initSql } = options;
+    const from = await parseBranchAt(this.scope.root, source);
+    return this.replaceData({ name, source: from, preserveAs, initSql }, options);
   }
 
   /**
@@ -130,37 +153,24 @@ export class Branches {
   }
 
   /** Stops a branch's computes and deletes its data. Throws BRANCH_PROTECTED, BRANCH_HAS_CHILDREN. */
-  async delete(name: string, options: OperationOptions = {}): Promise<Branch> {
+  async delete(name: string, options: DeleteOptions = {}): Promise<ShownBranch | null> {
     const { root, warn } = begin(this.scope, options);
-    return (await import('../branches/delete.js')).deleteBranch({ root, name, progress: warn });
+    const { deleteBranch } = await import('../branches/delete.js');
+    try {
+      return await deleteBranch({ root, name, progress: warn });
+    } catch (err) {
+      if (options.ifExists && isDbError(err, 'BRANCH_UNKNOWN')) return null;
+      throw err;
+    }
   }
 
   private async replaceData(
-    wanted: Pick<RestoreBranchOptions, 'name' | 'source' | 'preserveAs' | 'keeps'>,
+    wanted: Pick<RestoreBranchOptions, 'name' | 'source' | 'preserveAs' | 'keeps' | 'initSql'>,
     options: BranchOptions,
   ): Promise<RestoredBranch> {
     const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
     const { onDirectory } = options;
     const { restoreBranch } = await import('../branches/restore.js');
     return restoreBranch({ ...wanted, root, timeoutMs, progress, cancellation, onDirectory });
-  }
-}
-
-async function startOrDelete(
-  { root, branch: { name } }: CreatedBranch,
-  { timeoutMs, warn, cancellation }: Operation,
-): Promise<void> {
-  const { startOrUndo } = await import('../daemons/interrupt.js');
-  const { deleteBranch } = await import('../branches/delete.js');
-  try {
-    await startOrUndo({ root, timeoutMs, wait: true, settings: {} }, cancellation);
-  } catch (err) {
-    // A session may have started it first.
-    if (isDbError(err, 'CLUSTER_RUNNING')) return;
-    if (!isDbError(err, 'CLUSTER_TIMEOUT'))
-      await deleteBranch({ root, name, progress: warn }).catch((left: unknown) =>
-        warn(`warning: "aurora branch delete ${name}" removes its remains: ${errorMessage(left)}`),
-      );
-    throw err;
   }
 }

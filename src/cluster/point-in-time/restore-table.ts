@@ -7,7 +7,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import { defaultServer } from '../default-server.js';
 import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from './start.js';
-import { copyBetween, ownSession, sql } from './wire-sql.js';
+import { copyBetween, ownSession, sql } from '../computes/wire-sql.js';
 
 const SUFFIX = '_restored';
 

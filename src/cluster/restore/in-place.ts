@@ -11,6 +11,7 @@ import { Cluster } from '../directory/cluster.js';
 import { KeptVolumes } from '../directory/kept-volumes.js';
 import { whileChanging } from '../directory/lock.js';
 import { localTime } from '../point-in-time/start.js';
+import { shellWord } from '../shell-word.js';
 import { withComputes } from '../status/all-computes.js';
 import { DbError } from '../../engine/errors.js';
 import type { Moment } from '../../engine/moment.js';
@@ -129,8 +130,12 @@ async function branchAt(
 
 function branchOf(home: string, name: string): Branch {
   const branch = BranchRegistry.use(home, (registry) => registry.find(name));
-  if (branch?.state === 'ready') return branch;
-  throw unknown(home, name);
+  if (branch?.state !== 'ready') throw unknown(home, name);
+  if (!branch.password) return branch;
+  throw new DbError('RESTORE_OWN_PASSWORD', `the password of branch "${name}" would then open main`, {
+    reaction: 'usage',
+    hint: `Make a branch of it, set main's passwords there, and restore to that one: aurora branch create NAME --parent ${shellWord(name)}`,
+  });
 }
 
 function unknown(root: string, name: string): DbError {

@@ -6,6 +6,7 @@ import { createTwoFilesPatch } from 'diff';
 import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
 import type { Wire } from '../../psql/connection/wire.js';
+import { splitBranchAt } from '../branches/branch-at.js';
 import { followBranches } from '../branches/hosts.js';
 import { homeOf, rootOfBranch } from '../branches/branch-directory.js';
 import { ensureRunning } from '../branches/start.js';
@@ -13,7 +14,7 @@ import { findProgram } from '../client-program.js';
 import type { Cancellation } from '../daemons/interrupt.js';
 import { defaultServer } from '../default-server.js';
 import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from '../point-in-time/start.js';
-import { ownSession, sql } from '../point-in-time/wire-sql.js';
+import { ownSession, sql } from '../computes/wire-sql.js';
 import { dumpSchema } from './schema-dump.js';
 
 export interface DiffedDatabase {
@@ -53,7 +54,7 @@ export async function schemaDiff(options: DiffOptions): Promise<DiffedDatabase[]
 
 async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedDatabase[]> {
   const { root, from, to, database } = options;
-  const sides = [sideOf(from), sideOf(to)];
+  const sides = [await splitBranchAt(root, from), await splitBranchAt(root, to)];
   const pgDump = await findProgram('pg_dump', root);
   const servers = await Promise.all(sides.map((side) => serverOf(side, options, done)));
   const lists = await Promise.all(servers.map((server) => withSession(server, databasesOf)));
@@ -73,11 +74,6 @@ async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedD
     diffs.push({ database: name, patch });
   }
   return diffs;
-}
-
-function sideOf(text: string): Side {
-  const at = text.indexOf('@');
-  return at < 0 ? { name: text, asOf: null } : { name: text.slice(0, at), asOf: text.slice(at + 1) };
 }
 
 /** Returns a running server for one side. If that is a point-in-time compute, it stops when `done` fires. */

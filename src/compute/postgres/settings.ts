@@ -60,7 +60,7 @@ export const STANDBY_VALUES: Readonly<Record<string, string>> = {
 export function postgresSettings(config: ComputeConfig, dirs: ComputeDirs): Record<string, string> {
   return {
     ...acceptable(config.settings),
-    listen_addresses: config.host,
+    listen_addresses: config.tcp ? config.host : '',
     port: String(config.port),
     unix_socket_directories: config.socketDir,
     hba_file: path.join(dirs.managed, 'pg_hba.conf'),

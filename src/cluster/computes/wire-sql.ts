@@ -21,8 +21,11 @@ const SETTINGS = [
 ];
 
 /** A session of the cluster's owner, by the unix socket. Throws PSQL_CONNECT. */
-export async function ownSession({ host, port, user }: DefaultServer, dbname: string): Promise<Wire> {
-  const applicationName = 'aurora table restore';
+export async function ownSession(
+  { host, port, user }: DefaultServer,
+  dbname: string,
+  applicationName = 'aurora table restore',
+): Promise<Wire> {
   const options = {
     host,
     port,

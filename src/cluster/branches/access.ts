@@ -1,0 +1,66 @@
+/** How clients reach a branch: the address of its primary, and the role, password and database of its URL. */
+import { Cluster } from '../directory/cluster.js';
+import { computePid } from '../directory/running.js';
+import { withComputes } from '../status/all-computes.js';
+import { homeOf } from './branch-directory.js';
+import { assertIdentifier, openPassword } from './own-password.js';
+import { BranchRegistry, MAIN } from './registry.js';
+import { DEFAULT_DATABASE, urlsOf, type Connection, type Urls } from './url.js';
+
+export interface Access extends Urls {
+  readonly connection: Connection;
+}
+
+export interface AccessOptions {
+  /** Default: the role that has the branch's own password, or else the superuser. */
+  readonly role?: string | undefined;
+  /** Default: the one that the branch was created with, or else "postgres". */
+  readonly database?: string | undefined;
+}
+
+type Address = Pick<Connection, 'host' | 'port'>;
+
+/** Returns the address of the primary on this host, running or not. Null: this host has no compute. */
+export function addressHere(root: string): Address | null {
+  return Cluster.use(root, ({ manifest: { volume, computes } }) =>
+    computes[0] ? { host: volume.network?.advertise ?? '127.0.0.1', port: computes[0].port } : null,
+  );
+}
+
+/** Returns the address of the primary if it runs or sleeps on another host, and otherwise null. */
+export function addressElsewhere(root: string): Promise<Address | null> {
+  return Cluster.use(root, async (cluster) => {
+    if (!cluster.manifest.volume.network) return null;
+    return withComputes(cluster, async (computes, [first]) => {
+      if (!first || first.isHere || first.role !== 'primary') return null;
+      const isUp = first.isRunning || (await computes.sleepsElsewhere(first));
+      return isUp ? { host: first.host, port: first.port } : null;
+    });
+  });
+}
+
+/** Whether a compute of this directory runs or sleeps. */
+export function runsHere(root: string): boolean {
+  return Cluster.use(root, ({ layout, manifest }) =>
+    manifest.computes.some(({ name }) => computePid(layout, name) !== null),
+  );
+}
+
+/** `root`: the directory of the branch or of main. Throws USAGE_NAME, VOLUME_SEALED. */
+export function accessAt(root: string, address: Address, wanted: AccessOptions = {}): Access {
+  if (wanted.role !== undefined) assertIdentifier('role', wanted.role);
+  if (wanted.database !== undefined) assertIdentifier('database', wanted.database);
+  const home = homeOf(root);
+  const { volumeId, superuser } = Cluster.use(root, ({ manifest }) => manifest.volume);
+  const entry = BranchRegistry.use(home, ({ volumes }) =>
+    volumes.find((one) => one.volumeId === volumeId && one.name !== MAIN),
+  );
+  const role = wanted.role ?? entry?.password?.role ?? superuser;
+  const connection = {
+    ...address,
+    role,
+    password: entry?.password?.role === role ? openPassword(home, entry.password) : null,
+    database: wanted.database ?? entry?.database ?? DEFAULT_DATABASE,
+  };
+  return { ...urlsOf(connection), connection };
+}

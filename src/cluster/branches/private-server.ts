@@ -1,0 +1,53 @@
+/** Runs the primary of a stopped branch for a command alone, to change the branch before clients see it. */
+import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
+import type { DefaultServer } from '../../psql/connection/options.js';
+import type { Wire } from '../../psql/connection/wire.js';
+import { ownSession } from '../computes/wire-sql.js';
+import { startCompute } from '../daemons/start.js';
+import { stopCompute } from '../daemons/stop.js';
+import { Cluster } from '../directory/cluster.js';
+
+/**
+ * The server has no TCP port, and its socket is not where connection strings look for it. It is stopped on
+ * return, also after a failure. `signal` ends the wait for its start. Throws as startCompute and as `work`.
+ */
+export function withPrivateServer<T>(
+  root: string,
+  { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal?: AbortSignal },
+  work: (server: DefaultServer) => Promise<T>,
+): Promise<T> {
+  return Cluster.use(root, async ({ layout, manifest }) => {
+    const { volume } = manifest;
+    const compute = manifest.computes[0]!;
+    let mode: 'fast' | 'immediate' = 'immediate';
+    try {
+      const options = { timeoutMs, wait: true, enough: signal, isPrivate: true };
+      await startCompute(layout, manifest, volume, compute, options);
+      const result = await work({ host: volume.socketDir, port: compute.port, user: volume.superuser });
+      mode = 'fast';
+      return result;
+    } finally {
+      await stopCompute(layout, volume, compute, { mode, timeoutMs, wait: true });
+    }
+  });
+}
+
+/** Opens a superuser's session. Null: in any database. Throws PSQL_CONNECT. */
+export function openSession(server: DefaultServer, database: string | null): Promise<Wire> {
+  const open = (name: string): Promise<Wire> => ownSession(server, name, 'aurora branch');
+  return database === null ? inSomeDatabase(open, () => openDatabase(server)) : open(database);
+}
+
+/** Runs `work` in a session of openSession(). */
+export async function inSession<T>(
+  server: DefaultServer,
+  database: string | null,
+  work: (wire: Wire) => Promise<T>,
+): Promise<T> {
+  const wire = await openSession(server, database);
+  try {
+    return await work(wire);
+  } finally {
+    await wire.close();
+  }
+}

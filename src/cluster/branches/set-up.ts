@@ -1,0 +1,170 @@
+/**
+ * Creates a branch that has a password of its own or init SQL. Its entry stays in the state "creating" until
+ * that is done, so nothing can name it. The lock of changes is free meanwhile, because a script may take long;
+ * a lock of the branch's own shows that the command is alive, and delete.ts removes the branch if it is not.
+ *
+ * Init SQL runs in a volume of its own, the init volume, which then loses its name. The branch is a child of
+ * that volume, so its history begins after the script, for every way of reading history.
+ */
+import { promises as fs } from 'node:fs';
+import { DbError, errorMessage } from '../../engine/errors.js';
+import { parseLsn, type Lsn } from '../../engine/lsn.js';
+import type { DefaultServer } from '../../psql/connection/options.js';
+import { Interrupt, startOrUndo, type Cancellation } from '../daemons/interrupt.js';
+import { defaultServer } from '../default-server.js';
+import { Cluster } from '../directory/cluster.js';
+import { assertUnassigned } from '../directory/cluster-ports.js';
+import { clusterLayout } from '../directory/layout.js';
+import { lockSetUp, whileChanging } from '../directory/lock.js';
+import { shellWord } from '../shell-word.js';
+import { homeOf } from './branch-directory.js';
+import { createBranch, makeFrom, type CreateBranchOptions, type CreatedBranch } from './create.js';
+import { removeBranch } from './delete.js';
+import { changeBranches } from './hosts.js';
+import { flushCommits, runInitSql } from './init-sql.js';
+import { storeInitSql } from './init-sql-file.js';
+import { withSuffix } from './names.js';
+import { inSession, withPrivateServer } from './private-server.js';
+import { BranchRegistry, type Branch } from './registry.js';
+import { removeInheritedPasswords, setOwnPassword } from './set-password.js';
+import { DEFAULT_DATABASE } from './url.js';
+
+export interface SetUpOptions extends CreateBranchOptions {
+  /** The script to run; null: none. */
+  readonly initSql: string | null;
+  /** For each start and stop of its server. */
+  readonly timeoutMs: number;
+  readonly cancellation: Cancellation | undefined;
+}
+
+/**
+ * Makes the branch completely or not at all. With `isAwaited` and without init SQL, its server runs on return.
+ * Throws USAGE_INIT_SQL, USAGE_PASSWORD, and as createBranch.
+ */
+export async function createAndSetUp(options: SetUpOptions): Promise<CreatedBranch> {
+  const home = homeOf(options.root);
+  const { initSql } = options;
+  const interrupt = new Interrupt(undefined, options.cancellation);
+  const locks: (() => void)[] = [];
+  let first: CreatedBranch | null = null;
+  try {
+    first = await createBranch({
+      ...options,
+      ...(initSql !== null && { port: undefined, suspendAfterMs: undefined, expiresAt: null }),
+      leaveUnfinished: async (root) => void locks.push(await lockSetUp(clusterLayout(root))),
+    });
+    return initSql === null
+      ? await withPassword(home, first, options, interrupt)
+      : await withInitSql(home, first, { ...options, initSql }, interrupt);
+  } catch (err) {
+    if (first)
+      await discard(home, first.branch.volumeId).catch((left: unknown) =>
+        options.progress(
+          `warning: "aurora branch delete ${shellWord(options.name)}" removes its remains: ${errorMessage(left)}`,
+        ),
+      );
+    interrupt.check();
+    throw err;
+  } finally {
+    for (const release of locks) release();
+    interrupt.release();
+  }
+}
+
+/**
+ * A server that is wanted anyway is started only once. Until it has the password, it shows the parent's data
+ * to those who have the parent's passwords, which gives nothing away.
+ */
+async function withPassword(
+  home: string,
+  made: CreatedBranch,
+  { name, timeoutMs, isAwaited }: SetUpOptions,
+  interrupt: Interrupt,
+): Promise<CreatedBranch> {
+  const { root, branch } = made;
+  const { signal } = interrupt;
+  const setPassword = (server: DefaultServer): Promise<void> =>
+    inSession(server, branch.database ?? null, async (wire) => {
+      await removeInheritedPasswords(wire, branch.password!);
+      await setOwnPassword(wire, home, branch.password!);
+    });
+  if (isAwaited) {
+    await startOrUndo({ root, timeoutMs, wait: true, settings: {} }, signal);
+    await setPassword(defaultServer(root)!);
+  } else await withPrivateServer(root, { timeoutMs, signal }, setPassword);
+  await whileChanging(clusterLayout(home), async () => {
+    interrupt.check();
+    assertUndisturbed(home, made);
+    await changeBranches(home, (registry) =>
+      registry.change([{ volumeId: branch.volumeId, name, state: 'ready' }]),
+    );
+  });
+  return { ...made, branch: { ...branch, state: 'ready' } };
+}
+
+async function withInitSql(
+  home: string,
+  init: CreatedBranch,
+  options: SetUpOptions & { readonly initSql: string },
+  interrupt: Interrupt,
+): Promise<CreatedBranch> {
+  const { name, initSql, timeoutMs, port } = options;
+  const { password, database = DEFAULT_DATABASE } = init.branch;
+  const { signal } = interrupt;
+  const end = await withPrivateServer(init.root, { timeoutMs, signal }, async (server): Promise<Lsn> => {
+    // In this order the script can create the password's role, and give passwords to other roles.
+    if (password) await inSession(server, null, (wire) => removeInheritedPasswords(wire, password));
+    await runInitSql(server, database, initSql, signal);
+    return inSession(server, null, async (wire) => {
+      if (password) await setOwnPassword(wire, home, password);
+      return flushCommits(wire);
+    });
+  });
+  // Its cache has pages from before the script, and its log may quote them.
+  for (const { dir } of Cluster.use(init.root, ({ manifest }) => manifest.computes))
+    await fs.rm(dir, { recursive: true, force: true }).then(() => fs.mkdir(dir, { mode: 0o711 }));
+  return whileChanging(clusterLayout(home), async () => {
+    interrupt.check();
+    assertUndisturbed(home, init);
+    if (port !== undefined) assertUnassigned(home, port);
+    const made = await makeFrom(home, init.root, {
+      ...options,
+      name: withSuffix(name, `_new_${init.branch.volumeId.slice(0, 8)}`),
+      from: { name, moment: null },
+      leaveUnfinished: (root) => storeInitSql(root, initSql),
+    });
+    if (parseLsn(made.branch.lsn) < end)
+      throw new DbError('QUORUM_LOST', 'the storage nodes that answer lack the end of the init SQL', {
+        hint: 'Check them with "aurora storage status", and run the command again.',
+      });
+    const branch: Branch = { ...made.branch, name, state: 'ready' };
+    await changeBranches(home, (registry) => registry.finishAfterInit(init.branch.volumeId, branch));
+    return { ...made, branch, clockWarning: init.clockWarning };
+  });
+}
+
+/**
+ * Other commands may have deleted the branch, or changed the storage nodes, which only finished branches
+ * follow. Throws CLUSTER_CHANGED.
+ */
+function assertUndisturbed(home: string, { branch, root }: CreatedBranch): void {
+  const voters = (dir: string): string =>
+    Cluster.use(dir, ({ manifest }) =>
+      String(manifest.configuration.members.flatMap(({ id, voter }) => (voter ? id : [])).sort()),
+    );
+  const isThere = BranchRegistry.use(home, ({ all }) => all.some((one) => one.volumeId === branch.volumeId));
+  if (isThere && voters(root) === voters(home)) return;
+  const what = isThere ? 'the storage nodes were changed' : 'the branch was deleted';
+  throw new DbError('CLUSTER_CHANGED', `${what} while branch "${branch.name}" was being created`, {
+    hint: 'Run the command again.',
+  });
+}
+
+/** Removes an unfinished volume, after the child that it may have got. */
+function discard(home: string, volumeId: string): Promise<void> {
+  return whileChanging(clusterLayout(home), async () => {
+    const unfinished = BranchRegistry.use(home, ({ all }) => all.filter(({ state }) => state === 'creating'));
+    for (const key of ['parentId', 'volumeId'] as const)
+      for (const branch of unfinished) if (branch[key] === volumeId) await removeBranch(home, branch);
+  });
+}

@@ -1,0 +1,41 @@
+/** Connection URLs in the forms that drivers share. Pure. */
+import { addressText } from '../../net/routes.js';
+
+export const DEFAULT_DATABASE = 'postgres';
+
+/** The parts of a URL. */
+export interface Connection {
+  readonly host: string;
+  readonly port: number;
+  readonly role: string;
+  /** Null unless the branch has a password of its own for this role. */
+  readonly password: string | null;
+  readonly database: string;
+}
+
+export interface Urls {
+  /** For libpq, pg and postgres.js. It includes the branch's own password, if it has one. */
+  readonly url: string;
+  /** The same for JDBC. */
+  readonly jdbcUrl: string;
+}
+
+/**
+ * `label` names the branch to a gateway that serves all branches; `host` and `port` are then the gateway's.
+ * There are no other parameters, because drivers send those that they do not know to the server as settings.
+ */
+export function urlsOf({ role, password, database, ...server }: Connection, label?: string): Urls {
+  const place = `${addressText(server)}/${encoded(database)}`;
+  const options = label === undefined ? [] : [`options=${encoded(`endpoint=${label}`)}`];
+  const [user, ...secret] = [role, ...(password === null ? [] : [password])].map(encoded);
+  const properties = [`user=${user}`, ...secret.map((text) => `password=${text}`), ...options];
+  return {
+    url: [`postgresql://${[user, ...secret].join(':')}@${place}`, ...options].join('?'),
+    jdbcUrl: `jdbc:postgresql://${place}?${properties.join('&')}`,
+  };
+}
+
+/** Also encodes the characters that would end a quoted word in a shell. */
+function encoded(text: string): string {
+  return encodeURIComponent(text).replace(/[!'()*]/g, (one) => `%${one.charCodeAt(0).toString(16)}`);
+}

@@ -1,0 +1,166 @@
+/** A branch for each pull request: repeatable commands, a password of its own, and init SQL. */
+import assert from 'node:assert/strict';
+import type { ChildProcess } from 'node:child_process';
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import pg from 'pg';
+import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { defaultServer } from '../../src/cluster/default-server.js';
+import type { BranchDetails, Branches } from '../../src/cluster/manager/branches.js';
+import { ClusterManager } from '../../src/cluster/manager/manager.js';
+import { portIsFree } from '../../src/cluster/ports.js';
+import { aurora, processesWith } from '../commands/cli.js';
+import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+
+const NAME = `fix/größe#1@'$(x)"/${'long'.repeat(55)}`;
+const MASK = `update person set email = 'masked ' || length(email);\nvacuum person;\n`;
+const EMAILS = `select string_agg(email, ',' order by email) from person`;
+const WRONG_PASSWORD = { code: '28P01' };
+
+async function valueOf(where: string | pg.ClientConfig, text: string): Promise<unknown> {
+  const client = new pg.Client(where);
+  await client.connect();
+  try {
+    return (await client.query<unknown[]>({ text, rowMode: 'array' })).rows[0]?.[0];
+  } finally {
+    await client.end();
+  }
+}
+
+describe('a branch for a pull request', function () {
+  this.timeout(PATIENCE_MS * 3);
+  let cluster: TestCluster;
+  let manager: ClusterManager;
+  let branches: Branches;
+  let preview: BranchDetails;
+
+  const command = (args: string[], started?: (child: ChildProcess) => void): ReturnType<typeof aurora> =>
+    aurora(['branch', ...args], { env: { AURORA_HOME: cluster.layout.root }, ...(started && { started }) });
+  const script = (text: string): string => {
+    const file = path.join(cluster.root, 'init.sql');
+    writeFileSync(file, text);
+    return file;
+  };
+  const volumes = (): number =>
+    BranchRegistry.use(cluster.layout.root, (registry) => registry.volumes.length);
+  const login = (port: number, user: string, password: string): Promise<unknown> =>
+    valueOf({ host: '127.0.0.1', port, user, password, database: 'postgres' }, 'select 1');
+
+  before(async () => {
+    cluster = await TestCluster.start({ storageNodes: 1, password: 'of main' });
+    manager = new ClusterManager(cluster.layout.root);
+    ({ branches } = manager);
+    await cluster.sql(
+      `create role app login password 'of app'; create role clerk login password 'of clerk';
+       create table person (email text check (email <> '')); grant all on person to app;
+       insert into person values ('ann@example.com')`,
+    );
+  });
+  after(() => cluster?.destroy());
+  afterEach(async function () {
+    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
+  });
+
+  it('is masked, and has a URL whose password opens nothing else', async () => {
+    const flags = ['--password', '--role', 'app', '--init-sql', script(MASK), '--suspend-after', '1h'];
+    const { stdout, stderr } = await command(['create', NAME, ...flags, '--json']);
+    assert.equal(stderr, '');
+    preview = await branches.get(NAME);
+    assert.equal((JSON.parse(stdout) as { url: string }).url, preview.url);
+    assert.equal(preview.parent, 'main');
+    assert.equal(await valueOf(preview.url!, EMAILS), 'masked 15');
+    const { port, password } = preview.connection!;
+    await assert.rejects(login(cluster.port, 'app', password!), WRONG_PASSWORD);
+    await assert.rejects(login(port, 'app', 'of app'), WRONG_PASSWORD);
+    await assert.rejects(login(port, 'clerk', 'of clerk'), WRONG_PASSWORD);
+    assert.ok(!readFileSync(cluster.layout.manifest).includes(password!));
+    assert.ok(!JSON.stringify(await branches.list()).includes(password!));
+    await assert.rejects(manager.restore(NAME), { code: 'RESTORE_OWN_PASSWORD' });
+  });
+
+  it('has no history from before its init SQL', () =>
+    assert.rejects(branches.create('earlier', { parent: `${NAME}@${preview.lsn}` }), {
+      code: 'MOMENT_TOO_OLD',
+    }));
+
+  it('is found again by a repeated command, unless that asks for more', async () => {
+    const wanted = { ifNotExists: true, password: true, role: 'app', initSql: MASK };
+    const { isNew, url } = await branches.create(NAME, wanted);
+    assert.deepEqual([isNew, url], [false, preview.url]);
+    for (const other of [{ initSql: 'select' }, { password: 'other' }, { role: 'clerk' }])
+      await assert.rejects(branches.create(NAME, { ...wanted, ...other }), { code: 'BRANCH_DIFFERS' });
+    await assert.rejects(branches.create('main', { ifNotExists: true }), { code: 'BRANCH_EXISTS' });
+  });
+
+  it('stays as it is when a reset cannot mask the new data', async () => {
+    await cluster.sql(`insert into person values ('bo@example.com')`);
+    const before = volumes();
+    await assert.rejects(branches.reset(NAME, { initSql: `begin;\n${MASK.split('\n')[0]}` }), {
+      code: 'USAGE_INIT_SQL',
+      message: /line 2: a transaction is still open/,
+    });
+    const file = path.join(preview.directory, 'init.sql');
+    rmSync(file);
+    await assert.rejects(branches.reset(NAME), { code: 'BRANCH_NO_INIT_SQL' });
+    writeFileSync(file, MASK);
+    assert.equal(await valueOf(preview.url!, EMAILS), 'masked 15');
+    assert.equal(volumes(), before);
+  });
+
+  it('is masked again by a reset, and keeps its URL and label', async () => {
+    const { branch, from } = await branches.reset(NAME);
+    assert.deepEqual([branch.label, from], [preview.label, 'main']);
+    assert.equal(await valueOf(preview.url!, EMAILS), 'masked 14,masked 15');
+    await assert.rejects(login(preview.port!, 'clerk', 'of clerk'), WRONG_PASSWORD);
+  });
+
+  it('cannot be reached during its init SQL, and is gone when its command is killed', async () => {
+    const before = volumes();
+    let child!: ChildProcess;
+    const file = script('select pg_sleep(600)');
+    const ended = command(['create', 'slow', '--init-sql', file], (started) => (child = started));
+    const { directory } = await eventually('it is listed', async () =>
+      (await branches.list()).find(({ name }) => name === 'slow'),
+    );
+    const server = await eventually('the script runs', async () => {
+      const own = existsSync(path.join(directory, 'run', 'set-up.lock')) ? defaultServer(directory) : null;
+      const sleeps = `select count(*)::int from pg_stat_activity where wait_event = 'PgSleep'`;
+      return own && (await valueOf({ ...own, database: 'postgres' }, sleeps).catch(() => 0)) === 1 && own;
+    });
+    assert.ok(await portIsFree(server.port, '127.0.0.1'));
+    assert.ok(!readdirSync(cluster.socketDir).includes(`.s.PGSQL.${server.port}`));
+    for (const attempt of [
+      () => manager.forBranch('slow'),
+      () => branches.create('child', { parent: 'slow' }),
+      () => branches.reset('slow'),
+    ])
+      await assert.rejects(attempt(), { code: 'BRANCH_UNFINISHED' });
+    child.kill('SIGKILL');
+    await ended;
+    await assert.rejects(branches.get('slow'), { code: 'BRANCH_UNKNOWN' });
+    assert.equal(volumes(), before);
+    assert.deepEqual(await processesWith(directory), []);
+  });
+
+  it('keeps its password, and those that were set in it, over a restore from its own history', async () => {
+    const password = `p:/?#&+ '%é`;
+    const create = (): ReturnType<Branches['create']> =>
+      branches.create('plain', { password, ifNotExists: true });
+    const [one, other] = await Promise.all([create(), create()]);
+    assert.deepEqual([one.url, one.isNew], [other.url, !other.isNew]);
+    await assert.rejects(login(one.port, cluster.superuser, 'of main'), WRONG_PASSWORD);
+    await valueOf(one.url, `alter role clerk password 'of the branch'`);
+    const lsn = String(await valueOf(one.url, 'select pg_current_wal_flush_lsn()'));
+    const { keptAs } = await branches.restore('plain', `^self@${lsn}`);
+    assert.equal(await valueOf(one.url, 'select 1'), 1);
+    assert.equal(await login(one.port, 'clerk', 'of the branch'), 1);
+    for (const name of ['plain', keptAs!]) await branches.delete(name);
+  });
+
+  it('leaves nothing when it is deleted, which can be repeated', async () => {
+    await branches.delete(NAME);
+    assert.equal((await command(['delete', NAME, '--if-exists'])).status, 0);
+    assert.equal(volumes(), 0);
+    assert.deepEqual(readdirSync(path.join(cluster.layout.root, 'branches')), []);
+  });
+});
