@@ -4,9 +4,11 @@ import type { TLSSocket } from 'node:tls';
 import { WebSocket } from 'ws';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { NONCE_BYTES, handshakeMac, newNonce, sameMac, type Handshake } from './auth.js';
-import { Connection, type KeepAlive } from './connection.js';
+import type { Connection, KeepAlive } from './connection.js';
 import type { DelayLine } from './time/delay-line.js';
+import { DialedConnection } from './dialed-connection.js';
 import { DistantConnection } from './distant-connection.js';
+import { FrameReader } from './frame-reader.js';
 import * as m from './messages.js';
 import type { Role } from './node-status.js';
 import { channelOf, identityError, serverIdentityCheck, tlsFailure, type TlsCredentials } from './tls.js';
@@ -48,6 +50,7 @@ export async function dial(
 ): Promise<{ connection: Connection; nodeId: string }> {
   const where = `${endpoint.host}:${endpoint.port}`;
   const timeoutMs = options.connectTimeoutMs ?? 5000;
+  const reader = new FrameReader(m.FRAME_BYTES_MAX);
   const ws = new WebSocket(urlOf(endpoint, options.tls ? 'wss' : 'ws'), {
     perMessageDeflate: false,
     maxPayload: m.FRAME_BYTES_MAX,
@@ -55,12 +58,14 @@ export async function dial(
     // Masks protect proxies from browsers. Between daemons they would cost a copy of every WAL byte; all zero
     // is legal.
     generateMask: (mask) => mask.fill(0),
-    ...tlsOptions(options),
+    finishRequest: (request) => void request.once('socket', (socket) => reader.attach(socket)).end(),
+    ...socketOptions(reader, options),
   });
+  ws.once('open', () => reader.begin());
   const [peerName, keepAlive] = [`storage node ${where}`, options.keepAlive ?? DEFAULT_KEEP_ALIVE];
   const connection = options.delay
     ? new DistantConnection(ws, peerName, keepAlive, options.delay)
-    : new Connection(ws, peerName, keepAlive);
+    : new DialedConnection(ws, peerName, keepAlive);
   let socket: TLSSocket | null = null;
   ws.once('upgrade', (response) => {
     if (options.tls) socket = response.socket as TLSSocket;
@@ -97,11 +102,16 @@ function urlOf({ host, port }: Endpoint, scheme: string): string {
   return `${scheme}://${host.includes(':') ? `[${host}]` : host}:${port}/`;
 }
 
-/** Options that ws passes on to tls.connect. */
-function tlsOptions({ tls, nodeId }: DialOptions): object {
-  if (!tls) return {};
+/** Options that ws passes on to net.connect or tls.connect. */
+function socketOptions({ onread }: FrameReader, { tls, nodeId }: DialOptions): object {
+  if (!tls) return { onread };
   tls.refresh();
-  return { ...tls.context, rejectUnauthorized: true, checkServerIdentity: serverIdentityCheck(nodeId) };
+  return {
+    onread,
+    ...tls.context,
+    rejectUnauthorized: true,
+    checkServerIdentity: serverIdentityCheck(nodeId),
+  };
 }
 
 /** Returns the error for an HTTP refusal, whose code is in a header. */

@@ -11,6 +11,7 @@ import { errorOf, type Connection } from './connection.js';
 import type { Endpoint } from './dial.js';
 import { gossipIn, learnerOf } from './codecs.js';
 import * as m from './messages.js';
+import { Deadline } from './time/deadline.js';
 import type { Pace } from './time/pace.js';
 import type { Of, Shape } from './wire.js';
 
@@ -20,7 +21,7 @@ interface Waiting {
   partBytes: number;
   resolve(body: unknown): void;
   reject(err: DbError): void;
-  timer: NodeJS.Timeout | undefined;
+  deadline: Deadline;
 }
 
 /** The base of StorageClient: request ids, timeouts, and answers in parts. */
@@ -88,25 +89,22 @@ export class RequestClient extends EventEmitter<StorageClientEvents> {
       }
       const id = this.nextRequestId;
       this.nextRequestId = id === 0xffff_ffff ? 1 : id + 1;
-      const what = `${question.name} to node ${this.nodeId}`;
-      const late = (): void => {
-        const entry = this.waiting.get(id);
+      const deadline = new Deadline(() => {
         const { silentMs } = this.connection;
-        if (whileHeard && entry && silentMs < timeoutMs) {
-          entry.timer = setTimeout(late, timeoutMs - silentMs);
-          return;
-        }
+        if (whileHeard && silentMs < timeoutMs) return deadline.set(timeoutMs - silentMs);
         this.waiting.delete(id);
+        const what = `${question.name} to node ${this.nodeId}`;
         reject(new DbError('NET_TIMEOUT', `${what}: no answer within ${timeoutMs} ms`));
-      };
+      });
       this.waiting.set(id, {
         answer: answer as unknown as m.Message<Shape>,
         parts: answer.code === m.Part.code ? [] : null,
         partBytes: 0,
-        resolve: (value) => resolve(value as Of<A>),
+        resolve: resolve as (body: unknown) => void,
         reject,
-        timer: timeoutMs > 0 ? setTimeout(late, timeoutMs) : undefined,
+        deadline,
       });
+      if (timeoutMs > 0) deadline.set(timeoutMs);
       this.connection.send(question, body, id);
     });
   }
@@ -147,7 +145,7 @@ export class RequestClient extends EventEmitter<StorageClientEvents> {
   }
 
   private settle(id: number, entry: Waiting): void {
-    clearTimeout(entry.timer);
+    entry.deadline.clear();
     this.waiting.delete(id);
   }
 

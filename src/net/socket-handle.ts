@@ -1,6 +1,7 @@
 /**
  * All our uses of a socket's private `_handle`. Node.js 20 has no public way to get a socket's file descriptor
- * or to move a socket to a worker thread, and the log thread needs both (storage/volume/log/README.md).
+ * or to move a socket to a worker thread, and the log thread needs both (storage/volume/log/README.md). Nor can a server's
+ * sockets have the option `onread`, which the page agent needs.
  *
  * The handle is Node's wrapper of a libuv stream. It owns the descriptor, and closes it when it is freed. The
  * worker wraps the same descriptor in a socket of its own, which closes it too. So the first handle must be
@@ -9,7 +10,7 @@
  * test/net/socket-handle.test.ts checks each of these assumptions on the Node.js that runs it.
  */
 import { closeSync, openSync } from 'node:fs';
-import type { Socket } from 'node:net';
+import { Socket, type SocketConstructorOpts } from 'node:net';
 
 /** The members of the handle that we use. */
 interface Handle {
@@ -27,6 +28,22 @@ interface SocketInternals {
 /** Returns a socket's file descriptor, or null if the socket is closed. */
 export function descriptorOf(socket: Socket): number | null {
   return (socket as unknown as SocketInternals)._handle?.fd ?? null;
+}
+
+/**
+ * Replaces a socket that a server with `pauseOnConnect` has just accepted by one that reads into `buffer`, as the
+ * option `onread` of net.connect() does. The server no longer counts the connection.
+ */
+export function readingInto(accepted: Socket, buffer: Buffer, onRead: (length: number) => void): Socket {
+  const internals = accepted as unknown as SocketInternals;
+  const handle = internals._handle;
+  internals._handle = null; // so that destroy() leaves it open
+  accepted.destroy();
+  const callback = (length: number): boolean => {
+    onRead(length);
+    return true;
+  };
+  return new Socket({ handle, onread: { buffer, callback } } as SocketConstructorOpts);
 }
 
 /** A connection that this thread no longer serves, so that another thread can take over its descriptor. */

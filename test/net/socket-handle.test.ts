@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { closeSync, fstatSync, openSync, writeSync } from 'node:fs';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { Worker } from 'node:worker_threads';
-import { descriptorOf, DetachedSocket } from '../../src/net/socket-handle.js';
+import { descriptorOf, DetachedSocket, readingInto } from '../../src/net/socket-handle.js';
 
 const broken = (what: string): string =>
   `src/net/socket-handle.ts does not work on Node.js ${process.version}: ${what}`;
@@ -109,5 +109,29 @@ describe('the private handle of a socket', () => {
       for (const fd of files) closeSync(fd);
     }
     assert.ok(detached.release(), broken('a free descriptor number cannot be reclaimed'));
+  });
+});
+
+describe('a socket that a server has accepted', () => {
+  it('can read into a given buffer, write, and close with its peer', async () => {
+    const server = createServer({ pauseOnConnect: true }).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const client = connect((server.address() as AddressInfo).port, '127.0.0.1');
+    client.write('hello');
+    const [accepted] = (await once(server, 'connection')) as [Socket];
+    server.close();
+    const buffer = Buffer.alloc(16);
+    const socket: Socket = readingInto(accepted, buffer, (length) =>
+      socket.write(buffer.toString('latin1', 0, length)),
+    );
+    try {
+      assert.equal(
+        String(await event(client, 'data', 'a handle cannot move to a socket with onread')),
+        'hello',
+      );
+    } finally {
+      client.end();
+    }
+    await event(socket, 'close', 'a socket with a moved handle does not close');
   });
 });
