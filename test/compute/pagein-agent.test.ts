@@ -124,6 +124,19 @@ describe('demand paging in the daemon', () => {
       assert.deepEqual(source.put, Array(3).fill('postgresql.auto.conf=a = 1'));
     });
 
+    it('answers more requests than it queues, with more pages than a socket takes at once', async () => {
+      const firsts = range(0, 100).map((i) => 1000 + 128 * i);
+      const counts = firsts.map((_, i) => (i % 10 === 0 ? 128 : 1));
+      const got = await exchange(
+        Buffer.concat(firsts.map((first, i) => request(1, FILE, first, counts[i]!))),
+        100,
+      );
+      assert.deepEqual(
+        got.map(({ payload }) => numbersIn([payload])),
+        firsts.map((first, i) => range(first, counts[i]!)),
+      );
+    });
+
     it('fails a read at once, and reports it, only if most nodes can never serve it', async () => {
       const router = new ReadRouter({ copies: () => 3 });
       const codes = new Map<string, string | null>();

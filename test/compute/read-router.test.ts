@@ -157,6 +157,18 @@ describe('ReadRouter', () => {
     assert.equal(await both.readPages(), 'late');
   });
 
+  it('does not take a long read for a stalled one because short reads are quick', async () => {
+    const { now, taking } = clock();
+    const nodes = [new FakeClient('a', taking(1)), new FakeClient('b', taking(1))];
+    const { router, readPages } = setWith(now, ...nodes);
+    for (let i = 0; i < 64; i++) await readPages();
+    let asked = 0;
+    await router.readPages('a test', () => sleep(20, asked++), 128);
+    assert.equal(asked, 1);
+    const stallsOnce = (): Promise<string> => (asked++ === 1 ? never() : Promise.resolve('the second'));
+    assert.equal(await router.readPages('a test', stallsOnce, 128), 'the second');
+  });
+
   it('does not hedge reads of unknown size', async () => {
     const slow = async (): Promise<string> => {
       await sleep(100);

@@ -2,6 +2,7 @@
 import { DbError, isDbError } from '../../engine/errors.js';
 import { LOAD_MAX, type GossipView } from '../../engine/gossip/types.js';
 import type { StorageClient } from '../../net/storage-client.js';
+import { Deadline } from '../../net/time/deadline.js';
 
 /** Weight of the newest sample in a node's latency average. */
 const EWMA_ALPHA = 0.2;
@@ -23,6 +24,12 @@ const HEDGE_SHARE = 0.05;
 const HEDGES_SAVED = 32;
 /** A read that has waited this long gets a second request in any case. */
 const HEDGE_MS_MAX = 250;
+/**
+ * Reads of more pages than this are compared with each other, not with short ones. Repeating one costs more, so
+ * it must take this many times their 95th percentile.
+ */
+const SHORT_READ_PAGES = 16;
+const LONG_READ_PATIENCE = 2;
 /** While there are reads, one node is asked this often for its gossip about all of them. */
 const GOSSIP_EVERY_MS = 1000;
 /** Gossip that is older than this does not count. */
@@ -44,13 +51,27 @@ interface Candidate {
   gossip: { readonly load: number; readonly isDoubtful: boolean; readonly untilMs: number } | null;
 }
 
-type Outcome<T> = { ok: true; value: T } | { ok: false; error: unknown; attempt: Attempt };
-
 /** One node's part in a read. */
 interface Attempt {
   readonly node: Candidate;
   readonly begunMs: number;
-  state: 'running' | 'ended' | 'beaten';
+  isRunning: boolean;
+}
+
+/** A read, from its first request to its answer. */
+interface Read<T> {
+  readonly what: string;
+  readonly ask: (client: StorageClient) => Promise<T>;
+  /** The latencies of reads like it; null: it is not hedged. */
+  readonly recent: RecentLatencies | null;
+  readonly begunMs: number;
+  /** At most one for each node. */
+  readonly attempts: Attempt[];
+  readonly failures: unknown[];
+  readonly hedge: Deadline;
+  readonly resolve: (value: T) => void;
+  readonly reject: (err: unknown) => void;
+  isOver: boolean;
 }
 
 export interface ReadRouterOptions {
@@ -89,7 +110,8 @@ export interface ReadShare {
  */
 export class ReadRouter {
   private readonly nodes = new Map<string, Candidate>();
-  private readonly recent = new RecentLatencies();
+  private readonly shortReads = new RecentLatencies();
+  private readonly longReads = new RecentLatencies();
   private hedgesLeft = HEDGES_SAVED;
   private readonly random: () => number;
   private readonly now: () => number;
@@ -147,107 +169,115 @@ export class ReadRouter {
    * Runs a read of unknown cost on one node after the other, until one answers. Throws NODE_NONE_READABLE.
    */
   read<T>(what: string, read: (client: StorageClient) => Promise<T>): Promise<T> {
-    return this.run(what, read, false);
+    return this.run(what, read, null);
   }
 
   /**
-   * Runs a hedged read of a few pages, whose cost is predictable. Throws NODE_NONE_READABLE with the last
+   * Runs a hedged read of `count` pages, whose cost is predictable. Throws NODE_NONE_READABLE with the last
    * node's reason.
    */
-  readPages<T>(what: string, read: (client: StorageClient) => Promise<T>): Promise<T> {
-    return this.run(what, read, this.hedges);
+  readPages<T>(what: string, read: (client: StorageClient) => Promise<T>, count = 1): Promise<T> {
+    const recent = count > SHORT_READ_PAGES ? this.longReads : this.shortReads;
+    return this.run(what, read, this.hedges ? recent : null);
   }
 
-  private async run<T>(
-    what: string,
-    read: (client: StorageClient) => Promise<T>,
-    hedged: boolean,
-  ): Promise<T> {
-    const tried = new Set<Candidate>();
-    const running = new Map<Attempt, Promise<Outcome<T>>>();
-    let timer: NodeJS.Timeout | undefined;
-    const failures: unknown[] = [];
-    const begunMs = this.now();
-    if (begunMs >= this.gossipDueMs) void this.fetchGossip();
-    if (hedged) this.hedgesLeft = Math.min(HEDGES_SAVED, this.hedgesLeft + HEDGE_SHARE);
-    const ask = (hedge: boolean): boolean => {
-      const node = this.pick(tried);
-      if (!node) return false;
-      tried.add(node);
-      if (hedge) node.hedges++;
-      const attempt: Attempt = { node, begunMs: this.now(), state: 'running' };
-      running.set(attempt, this.attempt(attempt, read, hedged));
-      return true;
-    };
-    try {
-      for (;;) {
-        if (running.size === 0 && !ask(false)) throw noneReadable(what, failures, this.copies());
-        const contenders: Promise<Outcome<T> | null>[] = [...running.values()];
-        if (hedged && running.size === 1 && this.hasOther(tried)) {
-          const afterMs = this.hedgeAfterMs();
-          clearTimeout(timer);
-          // No abort signal: creating and discarding an error for each page read costs more than the request
-          // itself.
-          contenders.push(new Promise((resolve) => (timer = setTimeout(resolve, afterMs, null))));
-        }
-        const outcome = await Promise.race(contenders);
-        if (outcome === null) {
-          // The first request stays in the race: the first answer wins.
-          if (this.hedgesLeft < 1 && this.now() - begunMs < HEDGE_MS_MAX) continue;
-          if (ask(true)) this.hedgesLeft = Math.max(0, this.hedgesLeft - 1);
-        } else if (outcome.ok) {
-          return outcome.value;
-        } else {
-          // The caller's own mistake would fail on every node alike.
-          if (isDbError(outcome.error) && outcome.error.reaction === 'usage') throw outcome.error;
-          running.delete(outcome.attempt);
-          failures.push(outcome.error);
-        }
-      }
-    } finally {
-      clearTimeout(timer);
-      for (const attempt of running.keys()) this.recordOvertaken(attempt);
+  private run<T>(what: string, ask: Read<T>['ask'], recent: RecentLatencies | null): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const begunMs = this.now();
+      const hedge = new Deadline(() => this.hedge(read));
+      const read: Read<T> = {
+        what,
+        ask,
+        recent,
+        begunMs,
+        attempts: [],
+        failures: [],
+        hedge,
+        resolve,
+        reject,
+        isOver: false,
+      };
+      if (begunMs >= this.gossipDueMs) void this.fetchGossip();
+      if (recent) this.hedgesLeft = Math.min(HEDGES_SAVED, this.hedgesLeft + HEDGE_SHARE);
+      this.askNext(read);
+    });
+  }
+
+  /** Continues a read that has no request running. */
+  private askNext<T>(read: Read<T>): void {
+    const node = this.pick(read.attempts);
+    if (!node) {
+      this.end(read);
+      return read.reject(noneReadable(read.what, read.failures, this.copies()));
     }
+    this.planHedge(read);
+    void this.attempt(read, node);
+  }
+
+  private planHedge<T>({ recent, hedge }: Read<T>): void {
+    if (!recent || this.nodes.size < 2) return;
+    const p95 = recent.p95();
+    if (recent === this.shortReads) hedge.set(Math.max(HEDGE_MS_MIN, p95 ?? HEDGE_MS_UNKNOWN));
+    else hedge.set(p95 === null ? HEDGE_MS_MAX : Math.max(HEDGE_MS_MIN, LONG_READ_PATIENCE * p95));
+  }
+
+  /** Asks a second node. The first request stays in the race: the first answer wins. */
+  private hedge<T>(read: Read<T>): void {
+    if (this.hedgesLeft < 1 && this.now() - read.begunMs < HEDGE_MS_MAX) return this.planHedge(read);
+    const node = this.pick(read.attempts);
+    if (!node) return;
+    node.hedges++;
+    this.hedgesLeft = Math.max(0, this.hedgesLeft - 1);
+    void this.attempt(read, node);
   }
 
   /** Never rejects: a loser's result only goes into the node's record. */
-  private async attempt<T>(
-    attempt: Attempt,
-    read: (client: StorageClient) => Promise<T>,
-    counts: boolean,
-  ): Promise<Outcome<T>> {
-    const { node, begunMs } = attempt;
+  private async attempt<T>(read: Read<T>, node: Candidate): Promise<void> {
     const { client } = node;
+    const attempt: Attempt = { node, begunMs: this.now(), isRunning: true };
+    read.attempts.push(attempt);
     node.reads++;
     node.inFlight++;
     try {
-      const value = await read(client);
-      if (attempt.state === 'running') {
-        const tookMs = this.now() - begunMs;
-        this.sample(node, tookMs);
-        if (counts) this.recent.add(tookMs);
-      }
-      return { ok: true, value };
+      const value = await read.ask(client);
+      if (read.isOver) return;
+      attempt.isRunning = false;
+      const tookMs = this.now() - attempt.begunMs;
+      this.sample(node, tookMs);
+      read.recent?.add(tookMs);
+      this.end(read);
+      read.resolve(value);
     } catch (error) {
-      if (!(isDbError(error) && error.reaction === 'usage')) {
-        node.failures++;
-        node.shunnedUntilMs = this.now() + FAILURE_PENALTY_MS;
-      }
-      return { ok: false, error, attempt };
+      attempt.isRunning = false;
+      this.failed(read, node, error);
     } finally {
-      if (attempt.state === 'running') attempt.state = 'ended';
       if (node.client === client) node.inFlight--;
     }
   }
 
-  /**
-   * Records that another node was faster. The time so far becomes a sample now, because the answer may never
-   * come.
-   */
-  private recordOvertaken(attempt: Attempt): void {
-    if (attempt.state !== 'running') return;
-    attempt.state = 'beaten';
-    this.sample(attempt.node, this.now() - attempt.begunMs);
+  private failed<T>(read: Read<T>, node: Candidate, error: unknown): void {
+    // The caller's own mistake would fail on every node alike.
+    const isMistake = isDbError(error) && error.reaction === 'usage';
+    if (!isMistake) {
+      node.failures++;
+      node.shunnedUntilMs = this.now() + FAILURE_PENALTY_MS;
+    }
+    if (read.isOver) return;
+    if (isMistake) {
+      this.end(read);
+      return read.reject(error);
+    }
+    read.failures.push(error);
+    if (read.attempts.some(({ isRunning }) => isRunning)) this.planHedge(read);
+    else this.askNext(read);
+  }
+
+  /** The time so far of a node that was overtaken becomes a sample now, because its answer may never come. */
+  private end<T>(read: Read<T>): void {
+    read.isOver = true;
+    read.hedge.clear();
+    for (const { node, begunMs, isRunning } of read.attempts)
+      if (isRunning) this.sample(node, this.now() - begunMs);
   }
 
   private sample(node: Candidate, tookMs: number): void {
@@ -278,34 +308,39 @@ export class ReadRouter {
     }
   }
 
-  private hedgeAfterMs(): number {
-    return Math.max(HEDGE_MS_MIN, this.recent.p95() ?? HEDGE_MS_UNKNOWN);
-  }
-
-  private hasOther(tried: ReadonlySet<Candidate>): boolean {
-    for (const node of this.nodes.values()) if (node.client.isOpen && !tried.has(node)) return true;
-    return false;
-  }
-
   /**
    * Picks one of two nodes. Nodes that gossip doubts come after the others, and those that just failed come
    * last.
    */
-  private pick(tried: ReadonlySet<Candidate>): Candidate | null {
+  private pick(tried: readonly Attempt[]): Candidate | null {
     const now = this.now();
-    const open = [...this.nodes.values()].filter((node) => node.client.isOpen && !tried.has(node));
-    const good = open.filter((node) => node.shunnedUntilMs <= now && !(node.client.silentMs > SILENT_MS));
-    const trusted = good.filter((node) => !gossipOf(node, now)?.isDoubtful);
-    const choice = trusted.length > 0 ? trusted : good.length > 0 ? good : open;
+    let choice: Candidate[] = [];
+    let best = Infinity;
+    for (const node of this.nodes.values()) {
+      if (!node.client.isOpen || (tried.length > 0 && tried.some((attempt) => attempt.node === node)))
+        continue;
+      const rank = rankOf(node, now);
+      if (rank < best) choice = [node];
+      else if (rank === best) choice.push(node);
+      best = Math.min(best, rank);
+    }
     if (choice.length <= 1) return choice[0] ?? null;
     const first = Math.floor(this.random() * choice.length);
     const second = (first + 1 + Math.floor(this.random() * (choice.length - 1))) % choice.length;
-    const [a, b] = [choice[first]!, choice[second]!];
-    const [forA, forB] = [expectedWait(b, now) ** 2, expectedWait(a, now) ** 2];
+    const a = choice[first]!;
+    const b = choice[second]!;
+    const forA = expectedWait(b, now) ** 2;
+    const forB = expectedWait(a, now) ** 2;
     // Neither has a latency yet.
     if (forA + forB === 0) return loadOf(b, now) < loadOf(a, now) ? b : a;
     return this.random() * (forA + forB) < forA ? a : b;
   }
+}
+
+/** Only the nodes of the lowest rank are candidates. */
+function rankOf(node: Candidate, now: number): number {
+  if (node.shunnedUntilMs > now || node.client.silentMs > SILENT_MS) return 2;
+  return gossipOf(node, now)?.isDoubtful ? 1 : 0;
 }
 
 function expectedWait(node: Candidate, now: number): number {

@@ -19,6 +19,7 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { isLasting } from '../nodes/read-router.js';
+import { AgentConnection, OP, STATUS, type AgentHandlers, type Request } from './agent-connection.js';
 import type { DatabaseDirectories } from './database-directories.js';
 import { parseDataPath } from './page-path.js';
 import { ReadAhead, type ReadAheadCounters, type ReadAheadOptions } from './readahead.js';
@@ -97,41 +98,21 @@ export interface PageAgentCounters extends ReadAheadCounters {
   serveMicrosMax: number;
 }
 
-const REQUEST_MAGIC = 0x4950414f;
-const REPLY_MAGIC = 0x5250414f;
-const VERSION = 1;
-const HEADER_BYTES = 16;
-const OP = { fetch: 1, hint: 2, putFile: 3, directory: 4, copied: 5, slot: 6, segment: 7 } as const;
 const SLOT = { save: 1, saveAtShutdown: 2, drop: 3, mappings: 4, dropAtShutdown: 5 } as const;
-const STATUS = { ok: 0, retry: 1, failed: 2, readOnly: 3, gone: 4 } as const;
 /** A reply flag: the pages are only for the reader, and must not be cached. */
 const PASS = 1;
 const RUN_MAX = 128;
-const NAME_BYTES_MAX = 255;
-const CONTENT_BYTES_MAX = 16 * 1024 * 1024;
 const MESSAGE_BYTES_MAX = 400;
-/** Requests of one connection that wait for their turn; the library has one at a time, and hints. */
-const PENDING_MAX = 64;
-/** Answers that a reader has not taken yet; its next request waits until it has. */
-const UNSENT_BYTES_MAX = 4 * 1024 * 1024;
 /** Errors that say that the request was wrong, so that a retry would not help. */
 const REFUSALS: ReadonlySet<string> = new Set(['COMPUTE_AGENT_REQUEST', 'COMPUTE_BAD_PATH']);
 /** How long a permanently failed read is reported unless it recurs. Its table may have been dropped. */
 const UNREADABLE_MS = 3_600_000;
 const SETTINGS_FILE = 'postgresql.auto.conf';
 
-interface Request {
-  op: number;
-  name: string;
-  first: number;
-  count: number;
-  content: Buffer;
-}
-
 /** Serves absent blocks to the page-in library inside PostgreSQL's processes (pagein/PROTOCOL.md). */
 export class PageAgent {
   private readonly server: net.Server;
-  private readonly sockets = new Set<net.Socket>();
+  private readonly connections = new Set<AgentConnection>();
   private readonly readAhead: ReadAhead;
   /** The most recent read that failed permanently. */
   private failed: { name: string; first: number; text: string; atMs: number } | null = null;
@@ -154,11 +135,22 @@ export class PageAgent {
       options.maps ?? null,
       options.readAhead,
     );
-    this.server = net.createServer((socket) => this.accept(socket));
+    const handlers: AgentHandlers = {
+      onRequest: (request, connection) => void this.answer(request, connection),
+      onHint: (request) => this.hint(request),
+      onInvalid: (err) => {
+        this.own.errors++;
+        options.onRefused?.(err);
+      },
+      onClose: (connection) => this.connections.delete(connection),
+    };
+    this.server = net.createServer({ pauseOnConnect: true }, (socket) =>
+      this.connections.add(new AgentConnection(socket, handlers)),
+    );
   }
 
   get counters(): PageAgentCounters {
-    return { connections: this.sockets.size, ...this.own, ...this.readAhead.counters };
+    return { connections: this.connections.size, ...this.own, ...this.readAhead.counters };
   }
 
   /** Describes a read that storage cannot serve, until the same read succeeds; null: there is none. */
@@ -201,43 +193,13 @@ export class PageAgent {
 
   /** Stops listening and ends all connections; requests under way are not answered. May be repeated. */
   async close(): Promise<void> {
-    for (const socket of this.sockets) socket.destroy();
+    for (const connection of this.connections) connection.destroy();
+    this.forget();
     if (!this.server.listening) return;
     await new Promise<void>((resolve) => this.server.close(() => resolve()));
   }
 
-  private accept(socket: net.Socket): void {
-    this.sockets.add(socket);
-    const reader = new RequestReader();
-    let turn: Promise<void> = Promise.resolve();
-    let pending = 0;
-    const answered = (): void => {
-      pending -= 1;
-      if (pending < PENDING_MAX) socket.resume();
-    };
-    socket.on('close', () => this.sockets.delete(socket));
-    socket.on('error', () => socket.destroy()); // the process at the other end is gone
-    socket.on('data', (bytes) => {
-      reader.push(bytes);
-      try {
-        for (let request = reader.next(); request; request = reader.next()) {
-          const r = request;
-          if (r.op === OP.hint) this.hint(r);
-          else {
-            pending += 1;
-            turn = turn.then(() => this.answer(socket, r)).then(answered);
-          }
-        }
-        if (pending >= PENDING_MAX) socket.pause();
-      } catch (err) {
-        this.own.errors++;
-        if (isDbError(err)) this.options.onRefused?.(err);
-        socket.destroy(err instanceof Error ? err : undefined);
-      }
-    });
-  }
-
-  private async answer(socket: net.Socket, request: Request): Promise<void> {
+  private async answer(request: Request, connection: AgentConnection): Promise<void> {
     const begin = performance.now();
     let status: number = STATUS.ok;
     let parts: Buffer[];
@@ -246,7 +208,9 @@ export class PageAgent {
     try {
       if (request.op === OP.fetch) {
         flags = this.keeps(request) ? 0 : PASS;
-        parts = await this.pages(request);
+        this.own.requests++;
+        parts = await this.readAhead.read(name, first, request.count);
+        this.own.blocksServed += request.count;
       } else if (request.op === OP.directory) parts = await this.makeDirectory(request);
       else if (request.op === OP.copied) parts = this.copied(request);
       else if (request.op === OP.putFile) parts = await this.putFile(request);
@@ -260,8 +224,7 @@ export class PageAgent {
       status = statusOf(err);
       parts = [Buffer.from(errorMessage(err)).subarray(0, MESSAGE_BYTES_MAX)];
     }
-    if (!socket.destroyed) reply(socket, status, flags, parts);
-    if (!socket.destroyed && socket.writableLength > UNSENT_BYTES_MAX) await drained(socket);
+    connection.reply(status, flags, parts);
     const micros = Math.round((performance.now() - begin) * 1000);
     this.own.serveMicros += micros;
     this.own.serveMicrosMax = Math.max(this.own.serveMicrosMax, micros);
@@ -272,13 +235,6 @@ export class PageAgent {
     checkRange(request);
     const { name, first, count } = request;
     return this.source.keeps?.(name, first, count, this.readAhead.isScan(name, first, count)) ?? true;
-  }
-
-  private async pages(request: Request): Promise<Buffer[]> {
-    this.own.requests++;
-    const parts = await this.readAhead.read(request.name, request.first, request.count);
-    this.own.blocksServed += request.count;
-    return parts;
   }
 
   private async putFile(request: Request): Promise<Buffer[]> {
@@ -350,66 +306,4 @@ function checkRange({ name, first, count }: Request): void {
   const limit = parseDataPath(name).kind === 'slru' ? SLRU_PAGES_PER_SEGMENT : RELSEG_SIZE;
   if (count < 1 || count > RUN_MAX || first + count > limit)
     throw new DbError('COMPUTE_AGENT_REQUEST', `${name}: no blocks ${first}..${first + count - 1}`);
-}
-
-/** Returns when the reader has taken its replies, or has gone. */
-async function drained(socket: net.Socket): Promise<void> {
-  await new Promise<void>((resolve) => {
-    socket.once('drain', resolve);
-    socket.once('close', resolve);
-  });
-}
-
-function reply(socket: net.Socket, status: number, flags: number, parts: readonly Buffer[]): void {
-  const size = parts.reduce((sum, part) => sum + part.length, 0);
-  const header = Buffer.alloc(HEADER_BYTES);
-  header.writeUInt32LE(REPLY_MAGIC, 0);
-  header.writeUInt8(VERSION, 4);
-  header.writeUInt8(status, 5);
-  header.writeUInt16LE(flags, 6);
-  header.writeUInt32LE(status === STATUS.ok ? Math.floor(size / BLCKSZ) : 0, 8);
-  header.writeUInt32LE(size, 12);
-  socket.cork();
-  socket.write(header);
-  for (const part of parts) socket.write(part);
-  socket.uncork();
-}
-
-/** Cuts a byte stream into requests. */
-class RequestReader {
-  private pending: Buffer = Buffer.alloc(0);
-
-  push(bytes: Buffer): void {
-    this.pending = this.pending.length === 0 ? bytes : Buffer.concat([this.pending, bytes]);
-  }
-
-  /** Null: needs more bytes. Throws COMPUTE_AGENT_REQUEST when these cannot be a request. */
-  next(): Request | null {
-    const buf = this.pending;
-    if (buf.length < HEADER_BYTES) return null;
-    const op = buf.readUInt8(5);
-    const nameBytes = buf.readUInt16LE(6);
-    const count = buf.readUInt32LE(12);
-    const contentBytes = op === OP.putFile || op === OP.slot ? count : 0;
-    if (
-      buf.readUInt32LE(0) !== REQUEST_MAGIC ||
-      buf.readUInt8(4) !== VERSION ||
-      op < OP.fetch ||
-      op > OP.segment ||
-      nameBytes > NAME_BYTES_MAX ||
-      contentBytes > CONTENT_BYTES_MAX
-    )
-      throw new DbError('COMPUTE_AGENT_REQUEST', 'page agent: not a request');
-    const nameEnd = HEADER_BYTES + nameBytes;
-    const end = nameEnd + contentBytes;
-    if (buf.length < end) return null;
-    this.pending = buf.subarray(end);
-    return {
-      op,
-      name: buf.toString('latin1', HEADER_BYTES, nameEnd),
-      first: buf.readUInt32LE(8),
-      count,
-      content: buf.subarray(nameEnd, end),
-    };
-  }
 }

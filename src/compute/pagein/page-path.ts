@@ -18,9 +18,10 @@ import {
  * The contents of a file of the data directory, in the volume's terms. `firstBlock` is the block (or SLRU
  * page) at its byte 0.
  */
-export type FileContents =
-  | { kind: 'relation'; rel: RelFileLocator; fork: number; firstBlock: number }
-  | { kind: 'slru'; slru: SlruName; firstBlock: number };
+export type FileContents = Readonly<
+  | { kind: 'relation'; rel: Readonly<RelFileLocator>; fork: number; firstBlock: number }
+  | { kind: 'slru'; slru: SlruName; firstBlock: number }
+>;
 
 const RELATION = new RegExp(
   `^(?:global|base/(?<db>\\d+)|pg_tblspc/(?<spc>\\d+)/${TABLESPACE_VERSION_DIR}/(?<spcDb>\\d+))/(?<rel>\\d+)(?:_(?<fork>fsm|vm|init))?(?:\\.(?<seg>\\d+))?$`,
@@ -28,10 +29,22 @@ const RELATION = new RegExp(
 const SLRU =
   /^(?<dir>pg_xact|pg_multixact\/offsets|pg_multixact\/members|pg_commit_ts)\/(?<seg>[0-9A-F]{4,6})$/;
 
+/** Every layer of a page read parses its path, so recent results are kept. */
+const parsed = new Map<string, FileContents>();
+const PARSED_MAX = 1024;
+
 /**
  * Reads a path relative to the data directory. Throws COMPUTE_BAD_PATH for anything that is not a page file.
  */
 export function parseDataPath(relPath: string): FileContents {
+  let contents = parsed.get(relPath);
+  if (contents) return contents;
+  if (parsed.size === PARSED_MAX) parsed.clear();
+  parsed.set(relPath, (contents = parse(relPath)));
+  return contents;
+}
+
+function parse(relPath: string): FileContents {
   const relation = RELATION.exec(relPath)?.groups;
   if (relation) {
     const spcOid = relation['spc']

@@ -1,12 +1,16 @@
 /** The page agent's read-ahead: blocks are fetched from storage before a sequential scan asks for them. */
 import { BLCKSZ } from '../../engine/page/constants.js';
 import type { RemoteMaps } from './files.js';
+import { ScanFetches, type ScanFetch } from './scan-fetches.js';
+import { Scans, type BlockRange } from './scans.js';
 
 export interface ReadAheadOptions {
-  /** Largest distance, in blocks, that a scan is read ahead of; 0 turns reading ahead off. Default 128. */
+  /** Largest distance, in blocks, that a scan is read ahead of; 0 turns reading ahead off. Default 1024. */
   windowMax?: number;
   /** Blocks kept for requests that have not come yet. Default 4096 (32 MiB). */
   cacheBlocks?: number;
+  /** Milliseconds that only grow. Default performance.now. */
+  now?: () => number;
 }
 
 export interface ReadAheadCounters {
@@ -25,43 +29,22 @@ export interface ReadAheadCounters {
 type FetchBlocks = (path: string, first: number, count: number) => Promise<Buffer>;
 
 /** One fetch ahead of time: consecutive blocks of a file, each served at most once. */
-interface Chunk {
+interface Chunk extends ScanFetch {
   readonly path: string;
   readonly first: number;
-  readonly count: number;
-  readonly pages: Promise<Buffer>;
+  /** Null: the fetch failed. */
+  readonly pages: Promise<Buffer | null>;
   unserved: number;
 }
 
-/**
- * A scan of one file. `next`: the block after its last request; `ahead`: the first that was not asked for in
- * advance.
- */
-interface Scan {
-  next: number;
-  window: number;
-  ahead: number;
+/** Blocks of a chunk that have not been served. */
+interface Piece extends BlockRange {
+  readonly chunk: Chunk;
 }
 
-/** The state of a file that is being read. */
-interface FileState {
-  readonly scans: Scan[];
-  /**
-   * The ranges served last. They are being written to the data directory, and the map does not show them yet.
-   */
-  readonly answered: { first: number; end: number }[];
-}
-
-/** Blocks per prefetch: few enough that the first page arrives soon. Several prefetches run at once. */
-const CHUNK_BLOCKS = 32;
-/**
- * Concurrent fetches for scans. More would be no faster, but reads of single pages, and commits, would wait
- * behind all of it at the nodes.
- */
-const SCAN_FETCHES = 3;
-const SCANS_PER_FILE = 16;
-const ANSWERED_PER_FILE = 128;
-const FILES_MAX = 1024;
+/** Blocks per fetch for a hint: few enough that the first page arrives soon. */
+const HINT_BLOCKS = 32;
+const NO_PIECES: readonly Piece[] = [];
 
 /**
  * Reads ahead of sequential scans. A backend asks for short runs of up to 16 blocks, one at a time, and each
@@ -78,65 +61,54 @@ export class ReadAhead {
     prefetchDropped: 0,
     prefetchErrors: 0,
   };
-  private readonly windowMax: number;
   private readonly cacheBlocks: number;
-  /** Most recently used last. */
-  private readonly files = new Map<string, FileState>();
-  private readonly blocks = new Map<string, Map<number, Chunk>>();
+  private readonly now: () => number;
+  /** Null: nothing is read ahead. */
+  private readonly maps: RemoteMaps | null;
+  private readonly scans: Scans;
+  private readonly fetches: ScanFetches;
+  /** By file. They are sorted, and do not overlap. */
+  private readonly pieces = new Map<string, Piece[]>();
   /** Oldest first. */
   private readonly chunks = new Set<Chunk>();
   private held = 0;
-  /** Fetches for scans that wait for their turn, and those under way. */
-  private readonly turns: (() => void)[] = [];
-  private scanning = 0;
 
   constructor(
     private readonly fetch: FetchBlocks,
-    private readonly maps: RemoteMaps | null,
-    options: ReadAheadOptions = {},
+    maps: RemoteMaps | null,
+    { windowMax = 1024, cacheBlocks = 4096, now = (): number => performance.now() }: ReadAheadOptions = {},
   ) {
-    this.windowMax = options.windowMax ?? 128;
-    this.cacheBlocks = options.cacheBlocks ?? 4096;
+    this.cacheBlocks = cacheBlocks;
+    this.now = now;
+    this.maps = windowMax === 0 ? null : maps;
+    this.scans = new Scans({ windowMax, windowsMax: cacheBlocks / 2 });
+    this.fetches = new ScanFetches(now);
   }
 
   /**
    * The pages of blocks [first, first + count), in order, in one or more buffers. Rejects as the source does.
    */
   async read(path: string, first: number, count: number): Promise<Buffer[]> {
-    const parts = this.collect(path, first, count);
-    this.follow(path, first, count);
-    return parts;
+    const parts = this.collect(path, first, first + count);
+    const advance = this.maps && this.scans.follow(path, first, count, this.now(), this.fetches.blocksMax);
+    if (advance) this.fetchRemote(path, advance, advance.fetchBlocks, true);
+    return parts.length === 1 ? [await parts[0]!] : await Promise.all(parts);
   }
 
   /** Fetches the REMOTE blocks of a range that will be wanted soon. */
   prefetch(path: string, first: number, count: number): void {
-    this.fetchRemote(path, first, count, this.fetch);
-  }
-
-  private fetchRemote(path: string, first: number, count: number, fetch: FetchBlocks): void {
-    if (!this.maps || this.windowMax === 0) return;
-    const end = first + count;
-    try {
-      for (let at = first; at < end;) {
-        const run = this.maps.remoteRun(path, at, end - at);
-        if (!run) return;
-        this.fetchAhead(path, run.first, run.first + run.count, fetch);
-        at = run.first + run.count;
-      }
-    } catch {
-      this.counters.prefetchErrors++; // an unreadable map; the library complains about it where it matters
-    }
+    this.fetchRemote(path, { first, end: first + count }, HINT_BLOCKS, false);
   }
 
   /** Whether a read of these blocks would continue where an earlier one ended. */
   isScan(path: string, first: number, count: number): boolean {
-    const state = this.files.get(path);
-    return state !== undefined && scanAt(state.scans, first, count) !== undefined;
+    return this.scans.continues(path, first, count, this.now());
   }
 
   /** Throws away all that was read ahead: from now on the source has newer pages. */
   forget(): void {
     for (const chunk of this.chunks) this.discard(chunk);
+    this.scans.restart();
   }
 
   /** Blocks held or under way. */
@@ -144,18 +116,19 @@ export class ReadAhead {
     return this.held;
   }
 
-  private collect(path: string, first: number, count: number): Promise<Buffer[]> {
-    const index = this.blocks.get(path);
-    const end = first + count;
+  private collect(path: string, first: number, end: number): Promise<Buffer>[] {
     const parts: Promise<Buffer>[] = [];
     for (let at = first; at < end;) {
-      const chunk = index?.get(at);
-      let next = at + 1;
-      while (next < end && index?.get(next) === chunk) next++;
-      parts.push(chunk ? this.take(chunk, at, next - at) : this.demand(path, at, next - at));
+      const pieces = this.pieces.get(path) ?? NO_PIECES;
+      const index = indexAfter(pieces, at);
+      const piece = index < pieces.length ? pieces[index] : undefined;
+      const isHeld = piece !== undefined && piece.first <= at;
+      const next = Math.min(end, isHeld ? piece.end : (piece?.first ?? end));
+      if (isHeld) this.cut(piece, index, at, next);
+      parts.push(isHeld ? this.take(piece.chunk, at, next - at) : this.demand(path, at, next - at));
       at = next;
     }
-    return Promise.all(parts);
+    return parts;
   }
 
   private demand(path: string, first: number, count: number): Promise<Buffer> {
@@ -164,95 +137,70 @@ export class ReadAhead {
   }
 
   private async take(chunk: Chunk, first: number, count: number): Promise<Buffer> {
-    this.drop(chunk, first, count);
-    let pages: Buffer;
-    try {
-      pages = await chunk.pages;
-    } catch {
-      return this.demand(chunk.path, first, count); // the fetch ahead failed; its error is not this reader's answer
-    }
+    this.fetches.hurry(chunk);
+    const pages = await chunk.pages;
+    // The error of a fetch ahead is not this reader's answer.
+    if (!pages) return this.demand(chunk.path, first, count);
     this.counters.prefetchHits += count;
     return pages.subarray((first - chunk.first) * BLCKSZ, (first - chunk.first + count) * BLCKSZ);
   }
 
-  /** Notices scans and keeps ahead of them. */
-  private follow(path: string, first: number, count: number): void {
-    if (!this.maps || this.windowMax === 0) return;
-    const end = first + count;
-    const { scans, answered } = this.stateOf(path);
-    answered.push({ first, end });
-    if (answered.length > ANSWERED_PER_FILE) answered.shift();
-    const scan = scanAt(scans, first, count);
-    if (!scan) {
-      // Single reads are dropped first, or many of them would hide a scan that runs in between.
-      if (scans.length === SCANS_PER_FILE)
-        scans.splice(
-          Math.max(
-            0,
-            scans.findIndex((s) => s.window === 0),
-          ),
-          1,
-        );
-      scans.push({ next: end, window: 0, ahead: end });
-      return;
-    }
-    if (end <= scan.next) return;
-    scan.next = end;
-    scan.window = Math.min(this.windowMax, Math.max(scan.window * 2, count * 2));
-    const from = Math.max(scan.ahead, end);
-    const to = end + scan.window;
-    if (to - from < scan.window / 2) return;
-    scan.ahead = to;
-    this.fetchRemote(path, from, to - from, this.fetchInTurn);
-  }
-
-  private readonly fetchInTurn: FetchBlocks = async (path, first, count) => {
-    if (this.scanning === SCAN_FETCHES) await new Promise<void>((resolve) => this.turns.push(resolve));
-    else this.scanning++;
+  private fetchRemote(path: string, range: BlockRange, fetchBlocks: number, isScan: boolean): void {
+    if (!this.maps) return;
     try {
-      return await this.fetch(path, first, count);
-    } finally {
-      const next = this.turns.shift();
-      if (next) next();
-      else this.scanning--;
-    }
-  };
-
-  private stateOf(path: string): FileState {
-    const state = this.files.get(path) ?? { scans: [], answered: [] };
-    this.files.delete(path);
-    this.files.set(path, state);
-    if (this.files.size > FILES_MAX) this.files.delete(this.files.keys().next().value!);
-    return state;
-  }
-
-  private fetchAhead(path: string, first: number, end: number, fetch: FetchBlocks): void {
-    const index = this.blocks.get(path);
-    const answered = this.files.get(path)?.answered ?? [];
-    const skip = (block: number): boolean =>
-      index?.has(block) === true || answered.some((r) => block >= r.first && block < r.end);
-    for (let at = first; at < end; at++) {
-      let next = at;
-      while (next < end && next - at < CHUNK_BLOCKS && !skip(next)) next++;
-      if (next === at) continue;
-      this.start(path, at, next - at, fetch);
-      at = next - 1;
+      for (let at = range.first; at < range.end;) {
+        const run = this.maps.remoteRun(path, at, range.end - at);
+        if (!run) return;
+        at = run.first + run.count;
+        for (const { first, end } of this.unasked(path, run.first, at))
+          for (let block = first; block < end; block += fetchBlocks)
+            this.add(path, block, Math.min(fetchBlocks, end - block), isScan);
+      }
+    } catch {
+      this.counters.prefetchErrors++; // an unreadable map; the library complains about it where it matters
     }
   }
 
-  private start(path: string, first: number, count: number, fetch: FetchBlocks): void {
-    let index = this.blocks.get(path);
-    if (!index) this.blocks.set(path, (index = new Map<number, Chunk>()));
-    const pages = fetch(path, first, count);
-    const chunk: Chunk = { path, first, count, pages, unserved: count };
-    for (let b = first; b < first + count; b++) index.set(b, chunk);
+  /** The parts of a range that are neither held nor were just served. */
+  private unasked(path: string, first: number, end: number): BlockRange[] {
+    const asked = this.scans.answered(path).filter((range) => range.first < end && range.end > first);
+    const pieces = this.pieces.get(path) ?? NO_PIECES;
+    for (let i = indexAfter(pieces, first); i < pieces.length && pieces[i]!.first < end; i++)
+      asked.push(pieces[i]!);
+    const gaps: BlockRange[] = [];
+    let at = first;
+    for (const range of asked.sort((a, b) => a.first - b.first)) {
+      if (at < range.first) gaps.push({ first: at, end: range.first });
+      at = Math.max(at, range.end);
+    }
+    if (at < end) gaps.push({ first: at, end });
+    return gaps;
+  }
+
+  /** Adds a chunk of blocks that are not held. A scan's chunk waits for its turn. */
+  private add(path: string, first: number, count: number, isScan: boolean): void {
+    let settle: (pages: Buffer | null) => void;
+    const begin = async (): Promise<boolean> => {
+      this.counters.blocksPrefetched += count;
+      try {
+        settle(await this.fetch(path, first, count));
+        return true;
+      } catch {
+        this.counters.prefetchErrors++;
+        this.discard(chunk);
+        settle(null);
+        return false;
+      }
+    };
+    const pages = new Promise<Buffer | null>((resolve) => (settle = resolve));
+    const chunk: Chunk = { path, first, count, pages, unserved: count, begin };
+    const pieces = this.pieces.get(path) ?? [];
+    pieces.splice(indexAfter(pieces, first), 0, { first, end: first + count, chunk });
+    this.pieces.set(path, pieces);
     this.chunks.add(chunk);
     this.held += count;
-    this.counters.blocksPrefetched += count;
-    pages.catch(() => {
-      this.counters.prefetchErrors++;
-      this.discard(chunk);
-    });
+    if (isScan) this.fetches.add(chunk);
+    else void begin();
     for (const oldest of this.chunks) {
       if (this.held <= this.cacheBlocks) break;
       this.discard(oldest);
@@ -260,25 +208,36 @@ export class ReadAhead {
   }
 
   private discard(chunk: Chunk): void {
-    if (!this.chunks.has(chunk)) return;
-    this.counters.prefetchDropped += chunk.unserved;
-    this.drop(chunk, chunk.first, chunk.count);
+    if (!this.fetches.cancel(chunk)) this.counters.prefetchDropped += chunk.unserved;
+    while (chunk.unserved > 0) {
+      const pieces = this.pieces.get(chunk.path)!;
+      let index = indexAfter(pieces, chunk.first);
+      while (pieces[index]!.chunk !== chunk) index++;
+      const piece = pieces[index]!;
+      this.cut(piece, index, piece.first, piece.end);
+    }
   }
 
-  /** Takes blocks of a chunk out of the index; the chunk's memory counts until the last of them is gone. */
-  private drop(chunk: Chunk, first: number, count: number): void {
-    const index = this.blocks.get(chunk.path);
-    for (let b = first; b < first + count; b++) {
-      if (index?.get(b) !== chunk) continue;
-      index.delete(b);
-      chunk.unserved--;
-    }
-    if (index?.size === 0) this.blocks.delete(chunk.path);
+  /** Takes blocks [first, end) out of a piece. Its chunk's memory counts until the last of its blocks is gone. */
+  private cut(piece: Piece, index: number, first: number, end: number): void {
+    const { chunk } = piece;
+    const pieces = this.pieces.get(chunk.path)!;
+    if (end < piece.end) pieces[index] = { first: end, end: piece.end, chunk };
+    else pieces.splice(index, 1);
+    if (piece.first < first) pieces.splice(index, 0, { first: piece.first, end: first, chunk });
+    if (pieces.length === 0) this.pieces.delete(chunk.path);
+    chunk.unserved -= end - first;
     if (chunk.unserved === 0 && this.chunks.delete(chunk)) this.held -= chunk.count;
   }
 }
 
-/** Several readers may share a scan, so their requests arrive a little out of order. */
-function scanAt(scans: readonly Scan[], first: number, count: number): Scan | undefined {
-  return scans.find((s) => Math.abs(first - s.next) <= Math.max(s.window, count - 1));
+/** The index of the first piece that ends after `block`; the length if there is none. */
+function indexAfter(pieces: readonly Piece[], block: number): number {
+  let low = 0;
+  for (let high = pieces.length; low < high;) {
+    const middle = (low + high) >>> 1;
+    if (pieces[middle]!.end > block) high = middle;
+    else low = middle + 1;
+  }
+  return low;
 }

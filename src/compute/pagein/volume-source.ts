@@ -1,8 +1,9 @@
 /** The page agent's source of blocks: paths become page reads, which storage nodes answer. */
 import type { Lsn } from '../../engine/lsn.js';
 import { ForkNumber } from '../../engine/wal/types.js';
+import type { StorageClient } from '../../net/storage-client.js';
 import type { PageSource } from './page-agent.js';
-import { parseDataPath } from './page-path.js';
+import { parseDataPath, type FileContents } from './page-path.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import { readUnchanged, type Position } from '../nodes/unchanged.js';
 
@@ -39,16 +40,24 @@ export class VolumeSource implements PageSource {
     const at = file.firstBlock + firstBlock;
     const since =
       file.kind === 'relation' && file.fork === ForkNumber.main ? this.lsnOf(file.rel.dbOid) : this.lsn;
-    return readUnchanged(since, this.position, (lsn) =>
-      this.reader.readPages(path, (node) =>
-        file.kind === 'slru'
-          ? node.getSlruPages({ slru: file.slru, pageno: at, count, lsn })
-          : node.getPages({ ...file.rel, fork: file.fork, blkno: at, count, lsn }),
-      ),
+    return await readUnchanged(since, this.position, (lsn) =>
+      this.reader.readPages(path, (node) => getPages(node, file, at, count, lsn), count),
     );
   }
 
   putFile(name: string, content: Buffer): Promise<void> {
     return this.storeFile(name, content);
   }
+}
+
+function getPages(
+  node: StorageClient,
+  file: FileContents,
+  first: number,
+  count: number,
+  lsn: Lsn,
+): Promise<Buffer> {
+  if (file.kind === 'slru') return node.getSlruPages({ slru: file.slru, pageno: first, count, lsn });
+  const { spcOid, dbOid, relNumber } = file.rel;
+  return node.getPages({ spcOid, dbOid, relNumber, fork: file.fork, blkno: first, count, lsn });
 }

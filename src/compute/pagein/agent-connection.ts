@@ -1,0 +1,156 @@
+/**
+ * The page agent's end of a connection from the page-in library: the wire format of PROTOCOL.md, and one request
+ * at a time. It bypasses Node.js streams where it can, because they cost more than the system calls.
+ */
+import { writevSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import { DbError } from '../../engine/errors.js';
+import { BLCKSZ } from '../../engine/page/constants.js';
+import { descriptorOf, readingInto } from '../../net/socket-handle.js';
+
+export const OP = { fetch: 1, hint: 2, putFile: 3, directory: 4, copied: 5, slot: 6, segment: 7 } as const;
+export const STATUS = { ok: 0, retry: 1, failed: 2, readOnly: 3, gone: 4 } as const;
+
+const REQUEST_MAGIC = 0x4950414f;
+const REPLY_MAGIC = 0x5250414f;
+const VERSION = 1;
+const HEADER_BYTES = 16;
+const NAME_BYTES_MAX = 255;
+const CONTENT_BYTES_MAX = 16 * 1024 * 1024;
+/** Requests of one connection that wait for their turn; the library has one at a time, and hints. */
+const PENDING_MAX = 64;
+/** Answers that a reader has not taken yet; its next request waits until it has. */
+const UNSENT_BYTES_MAX = 4 * 1024 * 1024;
+/** All connections read into this buffer, and copy what they keep. */
+const SCRATCH = Buffer.allocUnsafeSlow(64 * 1024);
+const NO_BYTES = Buffer.alloc(0);
+
+export interface Request {
+  readonly op: number;
+  readonly name: string;
+  readonly first: number;
+  readonly count: number;
+  readonly content: Buffer;
+}
+
+export interface AgentHandlers {
+  /** Must lead to one call of reply(). */
+  onRequest(request: Request, connection: AgentConnection): void;
+  /** A request that has no reply, and does not wait for its turn. */
+  onHint(request: Request): void;
+  /** The peer sent something other than a request, and is disconnected. */
+  onInvalid(err: DbError): void;
+  onClose(connection: AgentConnection): void;
+}
+
+export class AgentConnection {
+  private readonly socket: Socket;
+  /** The beginning of a request. */
+  private carried: Buffer = NO_BYTES;
+  /** The first one is being answered. */
+  private readonly pending: Request[] = [];
+  private isPaused = false;
+
+  /** `accepted` comes from a server with `pauseOnConnect`. */
+  constructor(
+    accepted: Socket,
+    private readonly handlers: AgentHandlers,
+  ) {
+    this.socket = readingInto(accepted, SCRATCH, (length) => this.receive(length));
+    this.socket.on('close', () => handlers.onClose(this));
+    this.socket.on('error', () => this.destroy()); // the process at the other end is gone
+  }
+
+  /** Requests under way are not answered. */
+  destroy(): void {
+    this.socket.destroy();
+  }
+
+  /** Answers the current request. `parts` must not be modified afterwards. */
+  reply(status: number, flags: number, parts: readonly Buffer[]): void {
+    const { socket } = this;
+    let size = 0;
+    for (const part of parts) size += part.length;
+    const header = Buffer.allocUnsafe(HEADER_BYTES);
+    header.writeUInt32LE(REPLY_MAGIC, 0);
+    header.writeUInt32LE(VERSION | (status << 8) | (flags << 16), 4);
+    header.writeUInt32LE(status === STATUS.ok ? Math.floor(size / BLCKSZ) : 0, 8);
+    header.writeUInt32LE(size, 12);
+    if (socket.writable) this.write([header, ...parts], HEADER_BYTES + size);
+    if (socket.writableLength > UNSENT_BYTES_MAX) socket.once('drain', () => this.next());
+    else this.next();
+  }
+
+  private write(parts: Buffer[], size: number): void {
+    const { socket } = this;
+    let written = 0;
+    try {
+      if (socket.writableLength === 0) written = writevSync(descriptorOf(socket)!, parts);
+    } catch (err) {
+      if ((err as NodeJS.ErrnoException).code !== 'EAGAIN') return this.destroy();
+    }
+    if (written === size) return;
+    socket.cork();
+    for (const part of parts) {
+      if (written < part.length) socket.write(part.subarray(written));
+      written = Math.max(0, written - part.length);
+    }
+    socket.uncork();
+  }
+
+  private next(): void {
+    const { pending } = this;
+    pending.shift();
+    if (this.isPaused && pending.length < PENDING_MAX) {
+      this.isPaused = false;
+      this.socket.resume();
+    }
+    if (pending.length > 0) queueMicrotask(() => this.handlers.onRequest(pending[0]!, this));
+  }
+
+  private receive(length: number): void {
+    const { carried, pending, handlers } = this;
+    const bytes = carried.length === 0 ? SCRATCH : Buffer.concat([carried, SCRATCH.subarray(0, length)]);
+    const end = carried.length + length;
+    let at = 0;
+    while (end - at >= HEADER_BYTES) {
+      const op = bytes[at + 5]!;
+      const nameBytes = bytes.readUInt16LE(at + 6);
+      const count = bytes.readUInt32LE(at + 12);
+      const contentBytes = op === OP.putFile || op === OP.slot ? count : 0;
+      if (
+        bytes.readUInt32LE(at) !== REQUEST_MAGIC ||
+        bytes[at + 4] !== VERSION ||
+        op < OP.fetch ||
+        op > OP.segment ||
+        nameBytes > NAME_BYTES_MAX ||
+        contentBytes > CONTENT_BYTES_MAX
+      ) {
+        handlers.onInvalid(new DbError('COMPUTE_AGENT_REQUEST', 'page agent: not a request'));
+        return this.destroy();
+      }
+      const nameEnd = at + HEADER_BYTES + nameBytes;
+      if (end < nameEnd + contentBytes) break;
+      const request: Request = {
+        op,
+        name: bytes.toString('latin1', at + HEADER_BYTES, nameEnd),
+        first: bytes.readUInt32LE(at + 8),
+        count,
+        content: kept(bytes, nameEnd, nameEnd + contentBytes),
+      };
+      at = nameEnd + contentBytes;
+      if (op === OP.hint) handlers.onHint(request);
+      else if (pending.push(request) === 1) handlers.onRequest(request, this);
+    }
+    this.carried = kept(bytes, at, end);
+    if (pending.length < PENDING_MAX) return;
+    this.isPaused = true;
+    this.socket.pause();
+  }
+}
+
+/** A part of `bytes` that outlasts the next read. */
+function kept(bytes: Buffer, from: number, to: number): Buffer {
+  if (from === to) return NO_BYTES;
+  return bytes === SCRATCH ? Buffer.from(bytes.subarray(from, to)) : bytes.subarray(from, to);
+}

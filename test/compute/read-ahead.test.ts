@@ -1,0 +1,123 @@
+/** How far scans are read ahead, on a simulated network whose time passes only while readers wait. */
+import assert from 'node:assert/strict';
+import { setImmediate as turn } from 'node:timers/promises';
+import { ReadAhead } from '../../src/compute/pagein/readahead.js';
+
+const BLOCK = 8192;
+const FILE_BLOCKS = 20_000;
+/** Every fetch returns a part of this, so the offset of a buffer identifies its blocks. It is never touched. */
+const PAGES = Buffer.allocUnsafeSlow(FILE_BLOCKS * BLOCK);
+
+class Network {
+  nowMs = 0;
+  /** The most blocks under way at once, since it was last reset. */
+  mostBlocks = 0;
+  readonly ahead = new ReadAhead(
+    (_path, first, count) => this.fetch(first, count),
+    {
+      remoteRun: (_path, first, count) =>
+        first < FILE_BLOCKS ? { first, count: Math.min(count, FILE_BLOCKS - first) } : null,
+    },
+    { now: () => this.nowMs },
+  );
+  private readonly flying: { dueMs: number; count: number; arrive(): void }[] = [];
+  private freeMs = 0;
+
+  constructor(
+    private readonly roundTripMs: number,
+    private readonly msPerBlock = 0,
+  ) {}
+
+  /** Reads `count` blocks at every `step`, below `end`. */
+  async scan(path: string, first: number, end: number, count = 16, step = count): Promise<void> {
+    for (let at = first; at < end; at += step) {
+      let offset = PAGES.byteOffset + at * BLOCK;
+      for (const part of await this.ahead.read(path, at, count)) {
+        assert.equal(part.byteOffset, offset);
+        offset += part.length;
+      }
+      assert.equal(offset, PAGES.byteOffset + (at + count) * BLOCK);
+    }
+  }
+
+  async run(...readers: Promise<void>[]): Promise<void> {
+    const all = Promise.all(readers).then(() => true);
+    while (!(await Promise.race([all, turn(false)]))) {
+      const next = this.flying.shift();
+      assert.ok(next, 'a reader waits, and nothing is being fetched');
+      this.nowMs = next.dueMs;
+      next.arrive();
+    }
+  }
+
+  private fetch(first: number, count: number): Promise<Buffer> {
+    return new Promise((resolve) => {
+      this.freeMs = Math.max(this.freeMs, this.nowMs) + count * this.msPerBlock;
+      const arrive = (): void => resolve(PAGES.subarray(first * BLOCK, (first + count) * BLOCK));
+      this.flying.push({ dueMs: this.freeMs + this.roundTripMs, count, arrive });
+      this.mostBlocks = Math.max(
+        this.mostBlocks,
+        this.flying.reduce((sum, one) => sum + one.count, 0),
+      );
+    });
+  }
+}
+
+describe('read-ahead', () => {
+  it('brings a long scan hundreds of blocks in each round trip', async () => {
+    const net = new Network(5);
+    await net.run(net.scan('a', 0, FILE_BLOCKS));
+    assert.ok(net.nowMs / 5 < FILE_BLOCKS / 400, `${net.nowMs / 5} round trips`);
+    const { blocksFetched, blocksPrefetched } = net.ahead.counters;
+    assert.equal(blocksFetched + blocksPrefetched, FILE_BLOCKS);
+  });
+
+  for (const share of [16, 64, 2000])
+    it(`does the same for parallel workers that take ${share} blocks at a time`, async () => {
+      const net = new Network(5);
+      let next = 0;
+      const worker = async (): Promise<void> => {
+        while (next < FILE_BLOCKS) await net.scan('a', next, Math.min(FILE_BLOCKS, (next += share)));
+      };
+      await net.run(worker(), worker(), worker());
+      assert.ok(net.nowMs / 5 < FILE_BLOCKS / 300, `${net.nowMs / 5} round trips`);
+    });
+
+  it('fetches at most half as much again for a scan that stops', async () => {
+    const net = new Network(5);
+    await net.run(net.scan('a', 0, 800));
+    const { blocksFetched, blocksPrefetched } = net.ahead.counters;
+    assert.ok(blocksFetched + blocksPrefetched <= 1200, JSON.stringify(net.ahead.counters));
+  });
+
+  it('shares its memory among many scans, so that none loses its blocks', async () => {
+    const net = new Network(5);
+    await net.run(...Array.from({ length: 12 }, (_, i) => net.scan(`file ${i}`, 0, 4000)));
+    assert.equal(net.ahead.counters.prefetchDropped, 0);
+  });
+
+  it('keeps little under way on a slow network', async () => {
+    const net = new Network(1, 2);
+    await net.run(net.scan('a', 0, 2000));
+    net.mostBlocks = 0;
+    await net.run(net.scan('a', 2000, 4000));
+    assert.ok(net.mostBlocks <= 96, `${net.mostBlocks} blocks at once`);
+  });
+
+  it('stops following a reader that skips most blocks', async () => {
+    const net = new Network(5);
+    await net.run(net.scan('a', 0, 64));
+    await net.run(net.scan('a', 64, FILE_BLOCKS, 1, 40));
+    assert.ok(net.ahead.counters.blocksPrefetched < 1000, JSON.stringify(net.ahead.counters));
+  });
+
+  it('is ahead of a scan again right after it has forgotten everything', async () => {
+    const net = new Network(5);
+    await net.run(net.scan('a', 0, 4000));
+    net.ahead.forget();
+    assert.equal(net.ahead.size, 0);
+    const before = net.ahead.counters.blocksFetched;
+    await net.run(net.scan('a', 4000, 6000));
+    assert.equal(net.ahead.counters.blocksFetched - before, 16);
+  });
+});
