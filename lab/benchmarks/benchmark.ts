@@ -24,6 +24,14 @@ export const listSetting = (name: string, otherwise: string): string[] =>
 export const numbersSetting = (name: string, otherwise: string): number[] =>
   listSetting(name, otherwise).map(Number);
 
+/** Reads a list of some of `names`; default: all. Throws for any other name. */
+export function namesSetting<Name extends string>(name: string, names: readonly Name[]): Name[] {
+  const chosen = listSetting(name, names.join());
+  const unknown = chosen.find((one) => !names.includes(one as Name));
+  if (unknown !== undefined) throw new Error(`${name}: "${unknown}" is not one of ${names.join(', ')}`);
+  return names.filter((one) => chosen.includes(one));
+}
+
 /** Reports progress. Standard output is for the results. */
 export const say = (line: string): void => void process.stderr.write(`${line}\n`);
 

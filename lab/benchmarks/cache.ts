@@ -23,12 +23,14 @@ await onBench(async (bench) => {
   await bench.fill(cluster, scale);
   const sizeMib = (await databaseBytes(cluster)) / MIB;
   const cacheMib = Math.ceil(sizeMib * share);
-  await cluster.reconfigure({ cacheBytes: cacheMib * MIB });
+  // The load has left the whole database on the compute's disk.
+  await cluster.reconfigure({ cacheBytes: cacheMib * MIB }, { erase: true });
   const postgres = await bench.postgres({
     settings: { shared_buffers: `${BUFFERS_MIB + cacheMib}MB`, debug_io_direct: 'data' },
   });
   await bench.fill(postgres, scale);
   const servers = [cluster, postgres];
+  for (const server of servers) await server.settle();
   // This scan and one more round, which does not count, fill the caches.
   for (const server of servers) await sql(server, 'select sum(abalance) from pgbench_accounts');
   const found = await inTurns(servers, 1 + rounds, async (server) => {

@@ -2,21 +2,18 @@
  * npm run bench:commit: the cost of a commit, and where its time goes. OpenAurora and PostgreSQL with two
  * synchronous standbys both run, and are measured in turns, so that their ratio holds on a machine whose speed
  * changes. SECONDS_EACH (8), ROUNDS (3; the median of each figure counts), SCALE (40), CLIENTS ("1,8,32"),
- * BULK_ROWS (1500000; 0: no bulk load), STANDBYS ("on"; "": OpenAurora alone). Prints Markdown for
- * docs/PERFORMANCE.md.
+ * BULK_ROWS (1500000; 0: no bulk load), STANDBYS ("on"; "": OpenAurora alone), RUNS ("local,bandwidth";
+ * bandwidth.ts describes the second). Prints Markdown for docs/PERFORMANCE.md.
  */
-import { promises as fs } from 'node:fs';
-import path from 'node:path';
 import type { Figures, Server } from '../../src/experiment.js';
 import { spreadIn } from '../report/spread.js';
 import type { LabBench } from '../servers/bench.js';
-import { pgbench } from '../servers/pgbench.js';
 import { postgresMs, processorMs } from '../servers/processor-time.js';
-import { sql } from '../servers/sessions.js';
-import { quantile } from '../statistics.js';
 import { inTurns } from '../turns.js';
+import { withLimitedBandwidth } from './bandwidth.js';
 import {
   listSetting,
+  namesSetting,
   numberSetting,
   numbersSetting,
   onBench,
@@ -24,8 +21,8 @@ import {
   say,
   secondsText,
   table,
-  timed,
 } from './benchmark.js';
+import { commitsBesideBulkLoad } from './bulk-load.js';
 
 const seconds = numberSetting('SECONDS_EACH', 8);
 const rounds = numberSetting('ROUNDS', 3);
@@ -33,6 +30,7 @@ const scale = numberSetting('SCALE', 40);
 const clients = numbersSetting('CLIENTS', '1,8,32');
 const bulkRows = numberSetting('BULK_ROWS', 1_500_000);
 const withStandbys = listSetting('STANDBYS', 'on').length > 0;
+const runs = namesSetting('RUNS', ['local', 'bandwidth']);
 
 interface Contender {
   readonly name: string;
@@ -107,36 +105,11 @@ async function throughput(
   );
 }
 
-/** Runs one client's TPC-B, and returns the milliseconds of each transaction. */
-async function latencies(bench: LabBench, server: Server): Promise<number[]> {
-  const directory = await bench.folder();
-  const args = [
-    '-n',
-    '-c',
-    '1',
-    '-T',
-    String(seconds),
-    '-M',
-    'prepared',
-    '-l',
-    `--log-prefix=${path.join(directory, 'latency')}`,
-  ];
-  await pgbench(server, args, { signal: bench.signal });
-  const [log] = await fs.readdir(directory);
-  const lines = (await fs.readFile(path.join(directory, log!), 'utf8')).trim().split('\n');
-  // client, transaction, microseconds, script, time
-  return lines.map((line) => Number(line.split(' ')[2]) / 1000);
-}
-
-/** Measures one client's transactions while another session makes a large table and an index on it. */
 async function besideBulkLoad(bench: LabBench, { name, server, caughtUp }: Contender): Promise<Figures> {
-  await sql(server, 'drop table if exists bulk');
-  await caughtUp();
-  const bulk = `create table bulk as select g as id, md5(g::text) as name from generate_series(1, ${bulkRows}) g;
-    create index on bulk (name)`;
-  const [bulkMs, ms] = await Promise.all([timed(() => sql(server, bulk)), latencies(bench, server)]);
-  await caughtUp(); // the next measurement, of either server, must not share the processors with its ingest
-  const [p50, p99, max] = [quantile(ms, 0.5), quantile(ms, 0.99), quantile(ms, 1)];
+  const { p50, p99, max, bulkMs } = await commitsBesideBulkLoad(bench, server, caughtUp, {
+    bulkRows,
+    seconds,
+  });
   say(
     `   ${name}: beside a bulk load p50 ${p50.toFixed(1)} ms, p99 ${p99.toFixed(1)} ms, longest ${max.toFixed(0)} ms; the load took ${secondsText(bulkMs, 1)} s`,
   );
@@ -183,7 +156,7 @@ function report(ours: Contender, theirs: Contender | undefined): string[] {
   ];
 }
 
-await onBench(async (bench) => {
+async function locally(bench: LabBench): Promise<void> {
   const all = [await aurora(bench), ...(withStandbys ? [await standbys(bench)] : [])];
   for (const { server, caughtUp } of all) {
     await bench.fill(server, scale);
@@ -200,4 +173,7 @@ await onBench(async (bench) => {
     one.measured.push(await measure(one));
   });
   print(...report(all[0]!, all[1]));
-});
+}
+
+if (runs.includes('local')) await onBench(locally);
+if (runs.includes('bandwidth')) print(...(await withLimitedBandwidth()));

@@ -143,10 +143,15 @@ export class AuroraCluster implements AuroraServer {
     await this.startPrimary(settings);
   }
 
-  /** Restarts the primary with these settings for its daemon. They hold for all computes from now on. */
-  async reconfigure(compute: DaemonSettings): Promise<void> {
+  /**
+   * Restarts the primary with these settings for its daemon. They hold for all computes from now on. With
+   * `erase` it starts on an empty disk.
+   */
+  async reconfigure(compute: DaemonSettings, { erase = false } = {}): Promise<void> {
     this.options = { ...this.options, compute };
-    await this.restart({});
+    await this.stopPrimary();
+    if (erase) await this.erasePrimary();
+    await this.startPrimary();
   }
 
   async stopPrimary(): Promise<void> {

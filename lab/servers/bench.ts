@@ -8,7 +8,8 @@ import path from 'node:path';
 import { DbError } from '../../src/engine/errors.js';
 import { writePid } from '../../src/net/pid-file.js';
 import { AuroraCluster } from './aurora-cluster.js';
-import { load, pgbench } from './pgbench.js';
+import { BuildCluster } from './build-cluster.js';
+import { load, pgbench, type PgbenchTarget } from './pgbench.js';
 import { PlainPostgres, type PlainOptions } from './plain-postgres.js';
 import { measurePolicy } from '../replay/measure-policy.js';
 import type { Policy } from '../replay/page-maker.js';
@@ -19,7 +20,7 @@ import type {
   LoadOptions,
   LoadResult,
   Plan,
-  Server,
+  Settings,
 } from '../../src/experiment.js';
 
 /** Prefix of the benches' directories in the system's temporary directory; see leftovers.ts. */
@@ -66,6 +67,12 @@ export class LabBench implements Bench {
     return this.keep(AuroraCluster.start(this.place('c'), options, this.signal, this.say));
   }
 
+  /** Starts a cluster of the OpenAurora that is built in the directory `build`. */
+  async clusterOf(build: string, settings: Settings): Promise<BuildCluster> {
+    this.signal.throwIfAborted();
+    return this.keep(BuildCluster.start(build, this.place('c'), settings, this.signal, this.say));
+  }
+
   async postgres(options: PlainOptions = {}): Promise<PlainPostgres> {
     this.signal.throwIfAborted();
     this.setups.push({ kind: 'postgres', ...options });
@@ -73,11 +80,11 @@ export class LabBench implements Bench {
     return this.keep(PlainPostgres.start(root, options, this.signal, this.say));
   }
 
-  async fill(server: Server, scale: number): Promise<void> {
+  async fill(server: PgbenchTarget, scale: number): Promise<void> {
     await pgbench(server, ['-i', '-q', '-s', String(scale)], { signal: this.signal });
   }
 
-  async load(server: Server, options: LoadOptions): Promise<LoadResult> {
+  async load(server: PgbenchTarget, options: LoadOptions): Promise<LoadResult> {
     const { clients, seconds = this.plan.seconds, kind, rate, script } = options;
     const result = await load(server, {
       clients,

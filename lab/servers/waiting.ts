@@ -8,6 +8,12 @@ const REST_SAMPLE_MS = 250;
 const IDLE_SHARE = 0.1;
 const REST_TIMEOUT_MS = 60_000;
 
+/** A server is idle once it has used at most `share` of one processor over the last `forMs`. */
+export interface Idleness {
+  readonly share: number;
+  readonly forMs: number;
+}
+
 /** Polls until `probe` returns a truthy value, and returns it. Throws LAB_NOT_SETTLED with the text `failure`. */
 export async function until<T>(
   probe: () => Promise<T | null | false> | T | null | false,
@@ -31,14 +37,18 @@ export async function untilIdle(
   processorMs: () => number,
   signal: AbortSignal,
   say: (text: string) => void,
+  { share, forMs }: Idleness = { share: IDLE_SHARE, forMs: 0 },
 ): Promise<void> {
+  const sample = (): { usedMs: number; atMs: number } => ({ usedMs: processorMs(), atMs: performance.now() });
+  const samples = [sample()];
   const deadline = performance.now() + REST_TIMEOUT_MS;
-  for (let before = processorMs(), at = performance.now(); ;) {
+  for (;;) {
     await sleep(REST_SAMPLE_MS, undefined, { signal });
-    const [now, nowAt] = [processorMs(), performance.now()];
-    if (now - before <= IDLE_SHARE * (nowAt - at)) return;
-    if (nowAt > deadline)
+    const now = sample();
+    const then = samples.findLast(({ atMs }) => now.atMs - atMs >= forMs);
+    if (then && now.usedMs - then.usedMs <= share * (now.atMs - then.atMs)) return;
+    if (now.atMs > deadline)
       return say(`a server is still working in the background after ${REST_TIMEOUT_MS / 1000} s`);
-    [before, at] = [now, nowAt];
+    samples.push(now);
   }
 }

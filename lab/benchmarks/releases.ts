@@ -1,0 +1,178 @@
+/**
+ * npm run bench:releases: a short check that this code is no worse than an earlier one at commits, replication,
+ * failover, starts and memory. Both run, and take turns. EARLIER (a directory with a build, or a commit; without
+ * it this code is measured alone), SCALE (10), SECONDS_EACH (4), CLIENTS ("1,8"), BULK_ROWS (700000), ROUNDS (3;
+ * the median counts), STEPS ("tpcb,beside,memory,lag,failover,start,wake"). Prints Markdown.
+ */
+import { readFileSync } from 'node:fs';
+import type { Figures } from '../../src/experiment.js';
+import type { LabBench } from '../servers/bench.js';
+import type { BuildCluster } from '../servers/build-cluster.js';
+import { measureLags, PROBE_TABLE } from '../servers/lag.js';
+import { SHARED_SETTINGS } from '../servers/postgres-instance.js';
+import { sql } from '../servers/sessions.js';
+import { median, quantile } from '../statistics.js';
+import { inTurns } from '../turns.js';
+import {
+  describeMachine,
+  namesSetting,
+  numberSetting,
+  numbersSetting,
+  onBench,
+  print,
+  say,
+  timed,
+} from './benchmark.js';
+import { buildsToCompare } from './builds.js';
+import { commitsBesideBulkLoad } from './bulk-load.js';
+import { Comparison, figuresText } from './comparison.js';
+
+const scale = numberSetting('SCALE', 10);
+const seconds = numberSetting('SECONDS_EACH', 4);
+const clients = numbersSetting('CLIENTS', '1,8');
+const bulkRows = numberSetting('BULK_ROWS', 700_000);
+const rounds = numberSetting('ROUNDS', 3);
+/** Transactions a second, while the lag is measured. */
+const RATE = 400;
+const FIRST_QUERY = 'select abalance from pgbench_accounts where aid = 1';
+/** Autovacuum would run at an arbitrary time, also during the other cluster's turn. */
+const SETTINGS = { ...SHARED_SETTINGS, autovacuum: 'off' };
+
+interface Step {
+  /** Default: ROUNDS. */
+  readonly rounds?: number;
+  /** Runs once, before the rounds. */
+  prepare?(cluster: BuildCluster, bench: LabBench): Promise<unknown>;
+  measure(cluster: BuildCluster, bench: LabBench): Promise<Figures>;
+}
+
+/** The median of a field of /proc/PID/status over the nodes. */
+function nodeMib({ nodePids }: BuildCluster, field: 'VmRSS' | 'VmHWM'): number {
+  const pattern = new RegExp(`^${field}:\\s*(\\d+)`, 'm');
+  return median(
+    nodePids.map((pid) => Number(pattern.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]) / 1024),
+  );
+}
+
+/** Measures the time from the beginning of `start` to the first answer. */
+const untilAnswer = (cluster: BuildCluster, start?: () => Promise<void>): Promise<number> =>
+  timed(async () => {
+    await start?.();
+    await sql(cluster, FIRST_QUERY);
+  });
+
+/** The steps that empty a cache come last. */
+const STEPS = {
+  tpcb: {
+    prepare: (cluster, bench) => bench.load(cluster, { clients: 8, seconds }), // warms up
+    async measure(cluster, bench) {
+      const figures: Record<string, number> = {};
+      for (const count of clients)
+        figures[`TPC-B, ${count} clients, tps`] = (
+          await bench.load(cluster, { clients: count, seconds })
+        ).tps;
+      return figures;
+    },
+  },
+  beside: {
+    async measure(cluster, bench) {
+      const found = await commitsBesideBulkLoad(bench, cluster, () => cluster.rest(), { bulkRows, seconds });
+      return {
+        'one client beside a bulk load, p50, ms': found.p50,
+        'the same, p99, ms': found.p99,
+        'the same, longest, ms': found.max,
+        'that bulk load, s': found.bulkMs / 1000,
+      };
+    },
+  },
+  memory: {
+    rounds: 1,
+    measure: (cluster) =>
+      Promise.resolve({
+        "a node's memory after these loads, MiB": nodeMib(cluster, 'VmRSS'),
+        'its peak, MiB': nodeMib(cluster, 'VmHWM'),
+      }),
+  },
+  lag: {
+    async prepare(cluster) {
+      await cluster.ensureReplica();
+      // Replay would otherwise fetch nearly every block that it changes.
+      const reader = await cluster.replicaClient();
+      await reader.query(`select sum(abalance) from pgbench_accounts;
+        set enable_seqscan = off; select count(aid) from pgbench_accounts`);
+      await reader.end();
+    },
+    async measure(cluster, bench) {
+      const [writing, reading] = [await cluster.client(), await cluster.replicaClient()];
+      const lags = await measureLags(
+        writing,
+        reading,
+        bench.load(cluster, { clients: 8, seconds, rate: RATE }),
+      );
+      await Promise.all([writing.end(), reading.end()]);
+      return {
+        [`a replica's lag at ${RATE} tps, p50, ms`]: quantile(lags, 0.5),
+        'that lag, p99, ms': quantile(lags, 0.99),
+      };
+    },
+  },
+  failover: {
+    async measure(cluster, bench) {
+      await cluster.ensureReplica();
+      // The nodes have WAL to apply when the primary dies.
+      await bench.load(cluster, { clients: 8, seconds: 1 });
+      return {
+        'failover: from kill -9 to a commit, ms': await cluster.failOver('insert into probe default values'),
+      };
+    },
+  },
+  start: {
+    prepare: (cluster) => cluster.removeReplica(),
+    async measure(cluster) {
+      await cluster.stopPrimary();
+      const computeMs = await untilAnswer(cluster, () => cluster.startPrimary());
+      await cluster.stopAll();
+      const clusterMs = await untilAnswer(cluster, () => cluster.startAll());
+      await cluster.findProcesses();
+      return {
+        'start of the compute to an answer, ms': computeMs,
+        'start of the cluster to an answer, ms': clusterMs,
+      };
+    },
+  },
+  wake: {
+    rounds: 2 * rounds,
+    prepare: (cluster) => cluster.removeReplica(),
+    async measure(cluster) {
+      await cluster.suspend();
+      return { 'wake to an answer, ms': await untilAnswer(cluster) };
+    },
+  },
+} satisfies Record<string, Step>;
+
+const chosen = namesSetting('STEPS', Object.keys(STEPS) as (keyof typeof STEPS)[]);
+const builds = buildsToCompare();
+const machine = describeMachine();
+const found = new Comparison(builds.map(({ name }) => name));
+
+await onBench(async (bench) => {
+  const all = await Promise.all(
+    builds.map(async ({ name, directory }) => {
+      const cluster = await bench.clusterOf(directory, SETTINGS);
+      await bench.fill(cluster, scale);
+      await sql(cluster, PROBE_TABLE);
+      return { name, cluster };
+    }),
+  );
+  for (const step of chosen.map((name): Step => STEPS[name])) {
+    await Promise.all(all.map(async ({ cluster }) => step.prepare?.(cluster, bench)));
+    await Promise.all(all.map(({ cluster }) => cluster.rest()));
+    await inTurns(all, step.rounds ?? rounds, async ({ name, cluster }, round) => {
+      const figures = await step.measure(cluster, bench);
+      say(`[${process.uptime().toFixed(0)} s] round ${round + 1}, ${name}: ${figuresText(figures)}`);
+      for (const [title, value] of Object.entries(figures)) found.add(name, title, value);
+      await cluster.rest();
+    });
+  }
+});
+print(`Machine: ${machine} Scale ${scale}, rounds: ${rounds}.`, found.table(''));

@@ -1,0 +1,253 @@
+/**
+ * A three-node cluster of any build of OpenAurora. It is driven through that build's own command line, so
+ * that two releases can be compared by the same code.
+ */
+import { execFile } from 'node:child_process';
+import { existsSync, promises as fs } from 'node:fs';
+import path from 'node:path';
+import { promisify } from 'node:util';
+import type pg from 'pg';
+import { signalTo } from '../../src/cluster/daemons/daemon-process.js';
+import { freePort } from '../../src/cluster/ports.js';
+import type { ClusterReport, ComputeReport } from '../../src/cluster/status/status.js';
+import { findPostgres } from '../../src/compute/postgres/install.js';
+import { DbError } from '../../src/engine/errors.js';
+import type { Settings } from '../../src/experiment.js';
+import { gone } from '../../src/net/pid-file.js';
+import { processorMs, useOf } from './processor-time.js';
+import { Sessions, sql } from './sessions.js';
+import { until, untilIdle } from './waiting.js';
+
+const run = promisify(execFile);
+const TIMEOUT_MS = 300_000;
+const WAIT = ['--timeout', String(TIMEOUT_MS / 1000)];
+/** Of one processor, for all nodes. It is below the tenth that a single node allows its background work. */
+const IDLE_SHARE = 0.06;
+/** The list of the blocks that a compute fetches first, in the socket directory. */
+const FIRST_READS = 'first-reads.json';
+/** No block is fetched in the background, wherever its list is. Releases without the setting ignore it. */
+const NO_PREWARM = { AURORA_COMPUTE_SETTINGS: JSON.stringify({ prewarmBytes: 0 }) };
+
+type Compute = Pick<ComputeReport, 'name' | 'port'>;
+
+export class BuildCluster {
+  readonly user = 'postgres';
+  /** The socket's directory. */
+  host = '';
+  nodePids: number[] = [];
+  private primary: Compute = { name: '', port: 0 };
+  private replica: Compute | null = null;
+  private made = 0;
+  private readonly sessions = new Sessions();
+
+  private constructor(
+    private readonly build: string,
+    private readonly root: string,
+    private readonly signal: AbortSignal,
+    private readonly say: (text: string) => void,
+  ) {}
+
+  /** Creates a cluster in the new directory `root`, and starts it. */
+  static async start(
+    build: string,
+    root: string,
+    settings: Settings,
+    signal: AbortSignal,
+    say: (text: string) => void,
+  ): Promise<BuildCluster> {
+    const cluster = new BuildCluster(build, root, signal, say);
+    try {
+      await cluster.aurora(
+        'initdb',
+        `--port=${await freePort()}`,
+        `--pg-bindir=${(await findPostgres()).bindir}`,
+        `--username=${cluster.user}`,
+        '--auth-local=trust',
+        // Only through the socket, which is in a private directory.
+        '--auth-host=reject',
+        '--encoding=UTF8',
+        '--locale=C',
+        ...Object.entries(settings).map(([name, value]) => `--set=${name}=${value}`),
+      );
+      await cluster.startAll();
+      await cluster.findProcesses();
+      return cluster;
+    } catch (err) {
+      await cluster.close();
+      throw err;
+    }
+  }
+
+  /** The primary's port. */
+  get port(): number {
+    return this.primary.port;
+  }
+
+  client(database?: string): Promise<pg.Client> {
+    return this.sessions.connect(this, database);
+  }
+
+  replicaClient(): Promise<pg.Client> {
+    return this.sessions.connect({ host: this.host, user: this.user, port: this.replica!.port });
+  }
+
+  /** Processor time of the storage nodes so far. */
+  nodesMs(): number {
+    return this.nodePids.reduce((sum, pid) => sum + processorMs(pid), 0);
+  }
+
+  /** Blocks that the primary's PostgreSQL has been given from storage since its start. */
+  async blocksServed(): Promise<number> {
+    return (await this.reportOf(this.primary)).pages?.blocksServed ?? NaN;
+  }
+
+  /** Waits until the nodes have applied all WAL, and have then been idle for `forMs`. */
+  async rest(forMs = 500): Promise<void> {
+    const { signal, say } = this;
+    await until(
+      async () => {
+        // This comes first because it costs the nodes nothing, as asking for their status does.
+        await untilIdle(() => useOf(this.nodePids).ms, signal, say, { share: IDLE_SHARE, forMs });
+        const { storage, volume } = await this.status();
+        return storage.every(({ applied }) => applied === volume.commitLsn);
+      },
+      { failure: 'storage nodes are behind', timeoutMs: TIMEOUT_MS, signal },
+    );
+  }
+
+  async startAll(): Promise<void> {
+    await this.aurora('start', ...WAIT);
+  }
+
+  async stopAll(): Promise<void> {
+    await this.sessions.end();
+    await this.aurora('stop', ...WAIT);
+  }
+
+  /** Learns the pids of the nodes and the primary's address. Call it after `startAll`. */
+  async findProcesses(): Promise<void> {
+    const { socketDir, storage, computes } = await this.status();
+    this.host = socketDir;
+    this.nodePids = storage.map(({ id, pid }) => {
+      if (pid === null) throw new DbError('LAB_NODE', `storage node ${id} does not run`);
+      return pid;
+    });
+    this.primary = computes[0]!;
+  }
+
+  async stopPrimary(): Promise<void> {
+    await this.sessions.end();
+    await this.aurora('compute', 'stop', this.primary.name, ...WAIT);
+  }
+
+  async startPrimary(): Promise<void> {
+    await this.aurora('compute', 'start', this.primary.name, ...WAIT);
+  }
+
+  /** Starts the stopped primary on an empty disk. It fetches only the blocks that are asked for. */
+  async startPrimaryCold(): Promise<void> {
+    const dir = path.join(this.root, 'compute', this.primary.name);
+    const files = [
+      ...(await fs.readdir(dir)).flatMap((name) => (name.endsWith('.log') ? [] : path.join(dir, name))),
+      path.join(this.host, FIRST_READS),
+    ];
+    await run('rm', ['-rf', '--', ...files]);
+    this.signal.throwIfAborted();
+    await this.command(['compute', 'start', this.primary.name, ...WAIT], NO_PREWARM);
+  }
+
+  /** Puts the primary to sleep. The next client wakes it. */
+  async suspend(): Promise<void> {
+    await this.sessions.end();
+    await this.aurora('compute', 'suspend', this.primary.name, ...WAIT);
+  }
+
+  /** Adds a replica, unless there is one. */
+  async ensureReplica(): Promise<void> {
+    if (this.replica) return;
+    // It starts at the last checkpoint that the nodes have applied, and would replay all WAL since.
+    await sql(this, 'checkpoint');
+    await this.rest();
+    const replica = { name: `r${++this.made}`, port: await freePort() };
+    await this.aurora('replica', 'add', replica.name, `--port=${replica.port}`, ...WAIT);
+    this.replica = replica;
+  }
+
+  /** Removes the replica, if there is one. */
+  async removeReplica(): Promise<void> {
+    if (!this.replica) return;
+    await this.aurora('replica', 'remove', this.replica.name, '--mode=immediate', ...WAIT);
+    this.replica = null;
+  }
+
+  /** The primary and the replica exchange their roles. */
+  async switchOver(): Promise<void> {
+    await this.sessions.end();
+    await this.aurora('promote', this.replica!.name, ...WAIT);
+    [this.primary, this.replica] = [this.replica!, this.primary];
+  }
+
+  /**
+   * Kills the primary. Returns the milliseconds until the replica has taken over and committed `statement`. The
+   * cluster then has no replica.
+   */
+  async failOver(statement: string): Promise<number> {
+    await this.sessions.end();
+    const { pid, postgresPid } = await this.reportOf(this.primary);
+    const pids = [pid!, postgresPid!];
+    const begun = performance.now();
+    for (const one of pids) signalTo(one, 'SIGKILL');
+    [this.primary, this.replica] = [this.replica!, this.primary];
+    let refusal: unknown;
+    const commits = async (): Promise<boolean> => {
+      try {
+        await (await this.client()).query(statement);
+        return true;
+      } catch (err) {
+        refusal = err; // it is still a replica, or between its two roles
+        return false;
+      } finally {
+        await this.sessions.end();
+      }
+    };
+    await until(commits, { failure: 'no commit', timeoutMs: TIMEOUT_MS, signal: this.signal }).catch(
+      (cause: unknown) => {
+        throw new DbError('LAB_NOT_SETTLED', `the replica did not take over: ${String(refusal)}`, { cause });
+      },
+    );
+    const ms = performance.now() - begun;
+    for (const one of pids)
+      if (!(await gone(one, TIMEOUT_MS)))
+        throw new DbError('LAB_NODE', `process ${one} of the primary does not end`);
+    await this.removeReplica();
+    return ms;
+  }
+
+  async close(): Promise<void> {
+    await this.sessions.end();
+    // Exit status 3 of `status`: it does not run; 4: it was not fully created.
+    const isDown = (err: unknown): boolean => [3, 4].includes((err as { code: number }).code);
+    if (!existsSync(this.root) || (await this.command(['status']).then(() => false, isDown))) return;
+    await this.command(['stop', '--mode=immediate', ...WAIT]);
+  }
+
+  private async status(): Promise<ClusterReport> {
+    return JSON.parse(await this.aurora('status', '--json')) as ClusterReport;
+  }
+
+  private async reportOf({ name }: Compute): Promise<ComputeReport> {
+    return (await this.status()).computes.find((one) => one.name === name)!;
+  }
+
+  /** Runs a command, unless the benchmark was interrupted. */
+  private aurora(...args: string[]): Promise<string> {
+    this.signal.throwIfAborted();
+    return this.command(args);
+  }
+
+  /** Returns the command's output. The error of a failure has its messages, and its exit status as `code`. */
+  private async command(args: readonly string[], variables: Settings = {}): Promise<string> {
+    const env = { ...process.env, ...variables, AURORA_HOME: this.root };
+    return (await run(process.execPath, [path.join(this.build, 'bin', 'run.js'), ...args], { env })).stdout;
+  }
+}
