@@ -106,6 +106,11 @@ export class Script {
     return levels.length === 0 ? [] : [...levels.flat().map((name) => `fetch all ${name}`), verb];
   }
 
+  /** The session was cut, which has ended its transaction unless that was prepared. */
+  cut(): void {
+    this.levels = [];
+  }
+
   /** Recovers from a statement's error. */
   recover(): string {
     if (this.levels.length > 1) return this.rollBackSavepoint();

@@ -7,6 +7,7 @@ import { assertSame, type Session, type Twins } from './twins.js';
 export const ALL_ROWS = 'select id, k, n, hashtext(pad) from item';
 /** One turn in this many evicts the table, in the middle of its statement if that has a gate. */
 const SQUEEZE_EVERY = 15;
+const TURNS_BEFORE_EVENT = 50;
 
 export interface TrialOptions {
   seed: number;
@@ -56,12 +57,28 @@ export class Trial {
     };
     const rest = async (): Promise<void> => {
       await half();
-      for (const [i, script] of this.scripts.entries())
-        for (const sql of script.end()) await this.sessions[i]!.run(sql);
+      await this.endTransactions();
     };
     await half();
     const option = pick(this.random, ['freeze', 'analyze', 'index_cleanup on']);
     await Promise.all([this.janitor.run(`vacuum (${option}, truncate off) item`), rest()]);
+  }
+
+  /**
+   * Plays a few statements, and has `event` end the primary in the middle of their transactions, or after them.
+   * Prepared transactions may be left; `play` ends them.
+   */
+  async interrupt(event: () => Promise<void>, { needsIdle = false, isCrash = false }): Promise<void> {
+    const { admin, random } = this;
+    for (let turns = random.below(TURNS_BEFORE_EVENT); turns > 0; turns--) await this.turn();
+    if (needsIdle) await this.endTransactions();
+    await event();
+    await this.twins.reconnect([admin, this.janitor, ...this.sessions]);
+    for (const script of this.scripts) script.cut();
+    // A sequence skips values after a crash.
+    if (isCrash) await admin.run(`select setval('ticket', ${random.between(1, 1_000_000)})`);
+    // Otherwise the first use of many blocks is a write.
+    if (random.below(2) === 0) await this.compare();
   }
 
   /** Rewrites, rebuilds or shortens the table or its indexes. */
@@ -77,12 +94,11 @@ export class Trial {
     for (const sql of work) await this.admin.run(sql);
   }
 
-  /** Compares all rows, and each index with a sequential scan. */
+  /** Evicts the table, and then compares all rows, and each index with a sequential scan. */
   async check(): Promise<void> {
     await this.twins.squeeze('item');
-    await this.admin.run(ALL_ROWS);
-    for (const whole of [true, false])
-      for (const search of searches(this.random, whole)) await this.checkIndex(search);
+    await this.compare();
+    for (const search of searches(this.random, false)) await this.checkIndex(search);
   }
 
   /** Holds a VACUUM at a leaf of a B-tree, while leaves ahead of it split into free pages behind it. */
@@ -118,6 +134,17 @@ export class Trial {
     // New rows take the places that forgotten index entries point to.
     await admin.run(`insert into queue select -g, 2 from generate_series(1, ${freed + span}) g`);
     await this.checkIndex({ index: 'queue_btree', sql: `select k, x from queue where k >= ${dead}` });
+  }
+
+  /** Reads the whole table and all its indexes, from wherever their blocks are. */
+  private async compare(): Promise<void> {
+    await this.admin.run(ALL_ROWS);
+    for (const search of searches(this.random, true)) await this.checkIndex(search);
+  }
+
+  private async endTransactions(): Promise<void> {
+    for (const [i, script] of this.scripts.entries())
+      for (const sql of script.end()) await this.sessions[i]!.run(sql);
   }
 
   private async turn(): Promise<void> {

@@ -8,14 +8,33 @@ import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgre
 import { withEnvironment } from '../helpers/storage-settings.js';
 
 const CACHE_BYTES = 8 * 1024 * 1024;
-const SETTINGS = { shared_buffers: '4MB', max_prepared_transactions: '8', autovacuum: 'off', jit: 'off' };
+/** For every compute: each may be the primary or a replica. */
+export const SETTINGS = {
+  shared_buffers: '4MB',
+  max_prepared_transactions: '8',
+  autovacuum: 'off',
+  jit: 'off',
+  // With feedback a replica would decide which dead rows VACUUM may remove, and a seed would not repeat.
+  hot_standby_feedback: 'off',
+  max_standby_streaming_delay: '-1',
+};
+/** For steps that a loaded machine may make very slow. */
+export const SLOW_MS = 600_000;
 /** Errors that statements ask for: a row twice in ON CONFLICT, and a lock on a row that is newer than the snapshot. */
 const ASKED_FOR = new Set(['21000', '40001']);
 /** Tries to evict a table. Some of its pages have to stay, so there is no final state to wait for. */
 const SQUEEZES = 25;
 
-export const withSmallDisk = <T>(start: () => Promise<T>): Promise<T> =>
-  withEnvironment({ AURORA_COMPUTE_SETTINGS: JSON.stringify({ cacheBytes: CACHE_BYTES }) }, start);
+/** A large cache has the default limit, and holds everything. */
+export type Cache = 'tiny' | 'large';
+
+/** Starts computes with this cache. None takes over by itself, however slow the primary is. */
+export function withCache<T>(cache: Cache, start: () => Promise<T>): Promise<T> {
+  const settings = { cacheBytes: cache === 'tiny' ? CACHE_BYTES : null, failover: { enabled: false } };
+  // The computes of other tests start cold.
+  const variables = { AURORA_COMPUTE_SETTINGS: JSON.stringify(settings), AURORA_WARM_START: 'on' };
+  return withEnvironment(variables, start);
+}
 
 /** Runs statements. Returns the command tag and sorted rows of each as lines, or the one line of an error that was asked for. */
 export async function answerOf(client: pg.Client, text: string): Promise<string[]> {
@@ -49,15 +68,17 @@ export interface Session {
 
 export class Twins {
   readonly counters = { statements: 0, rows: 0, blocksAbsent: 0 };
+  /** The cache that the computes run with. */
+  cache: Cache = 'tiny';
 
   private constructor(
     readonly cluster: TestCluster,
-    private readonly plain: PlainPostgres,
-    private readonly stagehand: pg.Client,
+    readonly plain: PlainPostgres,
+    private stagehand: pg.Client,
   ) {}
 
   static async start(): Promise<Twins> {
-    const cluster = await withSmallDisk(() => TestCluster.start({ storageNodes: 1, settings: SETTINGS }));
+    const cluster = await withCache('tiny', () => TestCluster.start({ storageNodes: 1, settings: SETTINGS }));
     try {
       const stagehand = await cluster.client();
       await stagehand.query(`create schema stage;
@@ -78,18 +99,30 @@ export class Twins {
   async session(): Promise<Session> {
     const [ours, theirs] = await Promise.all([this.cluster.client(), this.plain.client()]);
     const run = async (sql: string): Promise<string[]> => {
-      const [found, right] = await Promise.all([answerOf(ours, sql), answerOf(theirs, sql)]);
+      const [found, right] = await Promise.all([answerOf(session.ours, sql), answerOf(theirs, sql)]);
       assertSame(found, right, sql);
       this.counters.statements++;
       this.counters.rows += found.length - 1;
       return found;
     };
-    return { ours, theirs, run };
+    const session = { ours, theirs, run };
+    return session;
   }
 
-  /** Fills a share of the cache with pages that cannot be evicted. */
+  /** Replaces the connections that a primary's end has cut. Their transactions are rolled back on both servers. */
+  async reconnect(sessions: readonly Session[] = []): Promise<void> {
+    await this.stagehand.end();
+    this.stagehand = await this.cluster.client();
+    for (const session of sessions) {
+      await session.ours.end();
+      session.ours = await this.cluster.client();
+      await session.theirs.query('rollback');
+    }
+  }
+
+  /** Fills a share of a tiny cache with pages that cannot be evicted. */
   async setBallast(share: number): Promise<void> {
-    await this.fill('ballast', CACHE_BYTES * share);
+    await this.fill('ballast', this.cache === 'tiny' ? CACHE_BYTES * share : 0);
   }
 
   /** Evicts a table and its indexes from the buffers, and from the disk as far as the cache allows. */
@@ -99,17 +132,22 @@ export class Twins {
        from (select $1::regclass union select indexrelid from pg_index where indrelid = $1::regclass) s (r)`,
       [table],
     );
+    if (this.cache === 'large') return;
     const maps = path.join(realpathSync(path.join(this.cluster.computeDir, 'pgdata')), '..', 'maps');
     const marks = (): Buffer =>
       Buffer.concat(rows.map(({ file, blocks }) => readFileSync(path.join(maps, file)).subarray(0, blocks)));
     const isOnDisk = (mark: number): boolean => mark !== 0;
     let tries = 0;
-    await eventually(`${table} has left the disk`, async () => {
-      // The cache evicts changed blocks only when there are enough of them.
-      if (tries % 8 === 0) await this.fill('churn', CACHE_BYTES / 8);
-      const now = marks();
-      return now.filter(isOnDisk).length <= now.length / 25 || ++tries === most;
-    });
+    await eventually(
+      `${table} has left the disk`,
+      async () => {
+        // The cache evicts changed blocks only when there are enough of them.
+        if (tries % 8 === 0) await this.fill('churn', CACHE_BYTES / 8);
+        const now = marks();
+        return now.filter(isOnDisk).length <= now.length / 25 || ++tries === most;
+      },
+      SLOW_MS,
+    );
     this.counters.blocksAbsent += marks().filter((mark) => !isOnDisk(mark)).length;
   }
 
@@ -121,7 +159,7 @@ export class Twins {
     await eventually(
       `a statement ends or waits for ${event}`,
       async () => ended || (await this.stagehand.query(waiting, [event])).rowCount! > 0,
-      600_000,
+      SLOW_MS,
     );
     return !ended;
   }
