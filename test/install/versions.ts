@@ -1,7 +1,7 @@
 /**
  * npm run test:install [-- NODE:NPM ... FORM ...]: installs the last commit in each way that docs/INSTALL.md offers, with
  * each Node.js from conda-forge and a matching npm, and runs a cluster with SQL as an ordinary user.
- * For example, `npm run test:install -- 24:12 clone global`.
+ * It also follows the hints of incomplete installations. For example, `npm run test:install -- 24:12 clone global`.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -46,6 +46,25 @@ const FORMS: Readonly<Record<string, (machine: Machine) => Promise<string>>> = {
   async git({ dir, sh }) {
     await sh('git', 'npm init --yes && npm install --allow-git=root "git+file://$REPOSITORY"');
     return path.join(dir, 'git/node_modules/.bin');
+  },
+  /** Installations that lack something: each says what to do, and that helps. */
+  async hints({ dir, sh }) {
+    const hintOf = async (where: string, line: string): Promise<string> =>
+      /hint: (.*)/.exec(await sh(where, `! ${line} 2>&1`))?.[1] ?? 'no hint';
+    await sh('unbuilt', 'git clone --quiet "$REPOSITORY" . && npm ci --ignore-scripts --omit=dev');
+    await sh('unbuilt', await hintOf('unbuilt', 'bin/aurora --version'));
+    assert.match(await sh('unbuilt', 'bin/aurora --version'), /^openaurora\//);
+
+    const install = 'npm install ../openaurora-*.tgz';
+    const initdb = 'node_modules/.bin/aurora initdb -D data --storage-nodes 1';
+    await sh('hints', `npm init --yes && ${install} --omit=optional`);
+    assert.match(await hintOf('hints', initdb), /^Install OpenAurora again .* without --omit=optional/);
+    await sh('hints', install);
+    // As in an installation that was copied from another kind of processor.
+    await sh('hints', 'rm -rf node_modules/@nxtedition node_modules/@harperfast');
+    assert.match(await hintOf('hints', initdb), /^Install OpenAurora again with Node.js 22/);
+    await sh('hints', install);
+    return path.join(dir, 'hints/node_modules/.bin');
   },
 };
 
