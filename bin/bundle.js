@@ -24,7 +24,6 @@ const DAEMONS = path.join(ROOT, 'dist', 'daemons');
 const EXTERNAL = [
   // native code, found relative to the package's own files
   '@nxtedition/rocksdb',
-  '@node-rs/crc32',
   // large, and only for making certificates
   '@peculiar/x509',
   'reflect-metadata',

@@ -15,6 +15,8 @@ import { mainJob, ordinaryUser, releaseOf, ROOT, sqliteWithoutCompiling } from '
 const run = promisify(execFile);
 /** Major versions of Node.js and npm. arm64 needs Node.js 22. */
 const PAIRS = [...(process.arch === 'x64' ? ['20:10'] : []), '22:11', '24:12', '26:12'];
+/** The hints are the same for all, and following them takes minutes. */
+const HINTS_PAIR = '24:12';
 
 /** One Node.js with one npm, and a directory to install in. */
 interface Machine {
@@ -109,6 +111,7 @@ async function check(pair: string, forms: readonly string[], dir: string): Promi
   const commit = await sh('.', 'git -C "$REPOSITORY" rev-parse HEAD');
 
   for (const form of forms) {
+    if (form === 'hints' && pair !== HINTS_PAIR) continue;
     const begun = Date.now();
     const user = await ordinaryUser(path.join(dir, `${form}-user`), [
       await FORMS[form]!({ dir, sh }),

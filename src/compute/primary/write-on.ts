@@ -4,7 +4,7 @@
  */
 import { chownSync, closeSync, ftruncateSync, openSync, writeFileSync, writeSync } from 'node:fs';
 import path from 'node:path';
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../engine/native-crc32c.js';
 import { appendRecord, passRecords, type NewRecord } from '../../engine/control/append.js';
 import { walFileName } from '../../engine/control/names.js';
 import { appendSwitch } from '../../engine/copies/timeline.js';

@@ -7,7 +7,7 @@
  *     0 magic u32   4 CRC-32C of the bytes from 8 on   8 version u32   12 length u32   16 name, 64 bytes
  *    80 database u32   84 persistency u32   96 restart_lsn u64   104 invalidated u32
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../native-crc32c.js';
 import { DbError } from '../errors.js';
 import { INVALID_LSN, lsn, readForeignLsn, type Lsn } from '../lsn.js';
 

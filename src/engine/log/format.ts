@@ -45,7 +45,7 @@
  * was complete, perhaps acknowledged, and has been corrupted since. When the file ends with the write, the
  * two can be distinguished.
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../native-crc32c.js';
 import { DbError } from '../errors.js';
 import { readLsn, writeLsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';

@@ -1,5 +1,5 @@
 /** The WAL store of a storage node: appends, syncs, reads, truncation, healing and removal of old WAL. */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../native-crc32c.js';
 import { DbError, errorMessage, isAbsent } from '../errors.js';
 import { formatLsn, INVALID_LSN, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';

@@ -5,7 +5,7 @@
  * There are two implementations, chosen by length. A call into the native module costs about 100 ns whatever
  * it computes; most WAL records are shorter than what the slicing-by-8 tables do in that time.
  */
-import { crc32c as nativeCrc32c } from '@node-rs/crc32';
+import { crc32c as nativeCrc32c } from '../native-crc32c.js';
 
 /** Inputs from this length on go to the native code (measured break-even: about 200 bytes). */
 const NATIVE_FROM = 192;

@@ -2,7 +2,7 @@
  * Compares the pages of several stores, and repairs a page that differs from the majority. Every node replays
  * the same bytes, so a page as of one LSN is the same everywhere bit for bit, and nothing is masked.
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../native-crc32c.js';
 import { isDbError } from '../../errors.js';
 import { lsn, type Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
