@@ -130,6 +130,8 @@ export interface StorageConfig {
     sliceMs: number;
     /** How much WAL is read for replay at a time. */
     readBytes: number;
+    /** How much WAL is indexed in memory before its versions are written, unless a read needs them sooner. */
+    batchBytes: number;
     /**
      * How long an idle ingest waits for more small commits; up to ten times as long while they keep arriving.
      */
@@ -204,7 +206,7 @@ export const STORAGE_DEFAULTS = {
   metricsPort: null,
   quorum: { voters: 3, write: 2, read: 2 },
   pages: {},
-  ingest: { sliceMs: 2, readBytes: 1024 * 1024, lingerMs: 50 },
+  ingest: { sliceMs: 2, readBytes: 1024 * 1024, batchBytes: 4 * 1024 * 1024, lingerMs: 50 },
   readWaitMs: 10_000,
   peerPollMs: 1000,
   rebuild: { bytesPerSecond: 64 * 1024 * 1024, batchPages: 128 },
@@ -329,6 +331,7 @@ export function storageConfig(input: StorageConfigInput, baseDir = process.cwd()
   for (const [key, value] of [
     ['ingest.sliceMs', config.ingest.sliceMs],
     ['ingest.readBytes', config.ingest.readBytes],
+    ['ingest.batchBytes', config.ingest.batchBytes],
     ['readWaitMs', config.readWaitMs],
     ['peerPollMs', config.peerPollMs],
     ['gossip.intervalMs', config.gossip.intervalMs],

@@ -3,14 +3,15 @@ import assert from 'node:assert/strict';
 import { pino } from 'pino';
 import { DbError } from '../../src/engine/errors.js';
 import type { LogStore } from '../../src/engine/log/index.js';
-import { lsn } from '../../src/engine/lsn.js';
+import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { BLCKSZ } from '../../src/engine/page/constants.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import { IngestLoop, type IngestOptions } from '../../src/storage/volume/pages/ingest-loop.js';
 import { PageService } from '../../src/storage/volume/pages/page-service.js';
 import { StoreDirectory } from '../engine/pages/recorded-log.js';
-import { importNothing, rel, WrittenLog } from '../engine/pages/written-log.js';
+import { controlAt, importNothing, rel, START, WrittenLog } from '../engine/pages/written-log.js';
+import { buildLog } from '../engine/wal/log-builder.js';
 import { eventually } from '../helpers/cluster.js';
 
 const LINGER_MS = 5;
@@ -33,20 +34,22 @@ describe('the pace of ingest', () => {
     await directory.destroy();
   });
 
-  /** Starts a loop on WAL that cannot be read: `onDamage` tells of each attempt. */
-  function startLoop(options: Partial<IngestOptions>): void {
-    const read = (): never => {
-      throw new DbError('LOG_DAMAGED', 'no log');
-    };
+  /** Starts a loop on the WAL from START on. Without any, `onDamage` tells of each attempt to read. */
+  function startLoop(options: Partial<IngestOptions>, wal?: Buffer): void {
+    const readPieces = (begin: Lsn, end: Lsn): Promise<Buffer[]> =>
+      wal
+        ? Promise.resolve([wal.subarray(begin - START, end - START)])
+        : Promise.reject(new DbError('LOG_DAMAGED', 'no log'));
     const all: IngestOptions = {
       sliceMs: 2,
       readBytes: 1 << 20,
+      batchBytes: 4 << 20,
       lingerMs: LINGER_MS,
       readable: () => store.appliedLsn,
       onDamage: () => assert.fail('there is no log to read'),
       ...options,
     };
-    const log = { cachedFrom: 0, read } as unknown as LogStore;
+    const log = { cachedFrom: 0, readPieces } as unknown as LogStore;
     loop = new IngestLoop(log, store, ingester, all, pino({ level: 'silent' }));
   }
 
@@ -58,6 +61,73 @@ describe('the pace of ingest', () => {
       loop.kick();
     });
     assert.ok(performance.now() - begun > 4 * LINGER_MS);
+  });
+
+  describe('with WAL that keeps arriving', () => {
+    const READ_BYTES = 4096;
+    const inserts = Array.from({ length: 400 }, (_, i) => ({
+      rmid: 10,
+      info: 0x80,
+      mainData: Buffer.from([1, 0, 0]),
+      blocks: [
+        {
+          ...rel,
+          id: 0,
+          fork: 0,
+          blkno: i,
+          willInit: true,
+          data: Buffer.from(`\x01\0\0\x08\x18\0row ${i}.`),
+        },
+      ],
+    }));
+    const { segmentSize, systemIdentifier, lastRecordLsn } = controlAt(START);
+    const { bytes, records } = buildLog(
+      START,
+      [{ ...inserts[0]!, prevLsn: lastRecordLsn }, ...inserts.slice(1)],
+      {
+        segmentSize,
+        systemId: BigInt(systemIdentifier),
+        timeline: 1,
+      },
+    );
+    let readable: Lsn;
+
+    function startWith(options: Partial<IngestOptions>): void {
+      readable = START;
+      startLoop({ readBytes: READ_BYTES, lingerMs: 60_000, readable: () => readable, ...options }, bytes);
+    }
+
+    /** Lets the first `count` records arrive, and waits until the loop has put them. */
+    async function arrive(count: number): Promise<Lsn> {
+      readable = records[count - 1]!.endLsn;
+      loop.kick();
+      await eventually('the records are put', () => loop.records === count);
+      return readable;
+    }
+
+    it('keeps a batch in memory until a read waits for it, or the loop stops', async () => {
+      startWith({});
+      const first = await arrive(100);
+      assert.equal(store.appliedLsn, START);
+      await loop.waitApplied(first, 10_000);
+      assert.ok(store.getPage({ ...rel, fork: 0, blkno: 99 }, first).includes('row 99.'));
+      const second = await arrive(200);
+      assert.equal(store.appliedLsn, first);
+      await loop.stop();
+      assert.equal(store.appliedLsn, second);
+    });
+
+    it('writes a batch that is full', async () => {
+      startWith({ batchBytes: 2 * READ_BYTES });
+      const end = await arrive(400);
+      assert.ok(end - store.appliedLsn < 3 * READ_BYTES);
+    });
+
+    it('writes a batch when the WAL pauses', async () => {
+      startWith({ lingerMs: LINGER_MS });
+      const end = await arrive(100);
+      await eventually('the batch is written', () => store.appliedLsn === end);
+    });
   });
 
   it("makes images after a compute's read, but not after a tool's; reads at once get their own pages", async () => {

@@ -32,7 +32,7 @@ export function epochOf(fullXid: number): number {
  * at the wrap.
  */
 export function nextXidPast(nextFullXid: number, xid: number): number {
-  const next = nextFullXid % TWO_32;
+  const next = nextFullXid >>> 0; // for every record: several times faster than % TWO_32
   if (xidPrecedes(xid, next)) return nextFullXid;
   const epoch = (nextFullXid - next) / TWO_32;
   const following = xid >= 0xffff_ffff ? FIRST_NORMAL_XID : Math.max(xid + 1, FIRST_NORMAL_XID);

@@ -6,6 +6,9 @@
  * and values. Readers see nothing of a batch until it is written. The larger the batch, the more deltas of
  * one page can share a row (values.ts).
  *
+ * All records take one way, ingest(): they are copied into the batch a WAL page at a time, and each block that
+ * they change gets an entry that points there. Only a record that may do more than that is decoded.
+ *
  * A record that cannot be replayed is never skipped by default. Ingest stops before it; the earlier records
  * are applied, and the same records may be offered again later (by a release that knows them, or after an
  * operator has asked to skip this one).
@@ -14,11 +17,14 @@ import { advance } from '../control/advance.js';
 import type { ControlState } from '../control/state.js';
 import { endTimeOf } from '../control/xact-record.js';
 import { DbError, errorMessage } from '../errors.js';
-import { formatLsn, lsn, maxAlign, type Lsn } from '../lsn.js';
+import { formatLsn, type Lsn } from '../lsn.js';
+import { XLOG_BLCKSZ } from '../page/constants.js';
 import { nextXidPast } from '../page/xid.js';
 import { assertReplayable } from '../redo/index.js';
+import { PlainRecord } from '../redo/plain-record.js';
 import { decodeRecord } from '../wal/decode.js';
-import type { WalStreamDecoder } from '../wal/stream.js';
+import { Memory } from '../wal/memory.js';
+import type { RecordSequence, WalStreamDecoder } from '../wal/stream.js';
 import { Rmgr, type WalRecord } from '../wal/types.js';
 import { BatchBytes } from './versions/pending-versions.js';
 import { CoalesceQueue, type DuePage } from './writing/image-queue.js';
@@ -30,7 +36,8 @@ import { EMPTY_ID, FactClass } from './rows/facts.js';
 import type { RocksBatch } from './rows/rocks.js';
 import { TransactionEnds } from './rows/times.js';
 import type { PageStore } from './store.js';
-import { FastPathWriter } from './writing/fast-path-writer.js';
+import { HeldRecords } from './writing/held-records.js';
+import { clearLinkAndChecksum } from './writing/stored-record.js';
 import { PageWriter } from './writing/writer.js';
 
 /** Checks each record before it is put; see engine/verify/live.ts. */
@@ -74,6 +81,7 @@ const IMAGES_PER_BATCH = 16;
 const RECORDS_PER_IMAGE = 16;
 /** XLOG_NOOP: without effect by definition. */
 const NOOP = 0x20;
+const NO_CRC = { crc: false } as const;
 
 export class Ingester {
   /** Called during a read that makes an image due, to signal that coalesce() has work. */
@@ -86,7 +94,7 @@ export class Ingester {
   private readonly images: RocksBatch;
   private readonly queue: CoalesceQueue;
   private readonly pages: PageWriter;
-  private readonly fastPath: FastPathWriter;
+  private readonly plain = new PlainRecord();
   private readonly effects: EffectWriter;
   private readonly secret: Buffer | null;
   private readonly leavesOut: (rec: WalRecord, reason: unknown) => boolean;
@@ -97,17 +105,16 @@ export class Ingester {
   /** Position after the records put so far. The store's own values lag behind until the batch is written. */
   private lastRecordLsn: Lsn;
   private endLsn: Lsn;
+  /** Start of the record that is being put. */
+  private nextLsn = 0 as Lsn;
   /** Records and values that are put but not yet written. */
   private readonly bytes = new BatchBytes();
-  /**
-   * Four numbers for each unwritten record, or sequence of fast-path records: offset in `bytes`, length,
-   * start LSN, end LSN.
-   */
-  private readonly unwritten: number[] = [];
-  private unwrittenBytes = 0;
+  private readonly held = new HeldRecords(this.bytes);
   private readonly ends = new TransactionEnds();
   /** The work that was begun for the next record. */
   private ahead: LongRecord | null = null;
+  /** The last record has changed forks in the store only. */
+  private forksAreStale = false;
 
   constructor(
     private readonly store: PageStore,
@@ -120,10 +127,6 @@ export class Ingester {
     this.images = store.parts.db.batch();
     this.queue = new CoalesceQueue(store.policy, store.parts.redo);
     this.pages = new PageWriter(store.parts, this.batch, this.queue, this.bytes);
-    this.fastPath = new FastPathWriter(store.parts, this.pages.puts, this.bytes, this.queue, (xid) => {
-      const { checkpoint } = this.loadedControl();
-      checkpoint.nextXid = nextXidPast(checkpoint.nextXid, xid);
-    });
     this.effects = new EffectWriter(store.parts, this.batch, this.pages);
     this.lastRecordLsn = store.lastRecordLsn;
     this.endLsn = store.appliedLsn;
@@ -168,7 +171,7 @@ export class Ingester {
   put(records: readonly WalRecord[]): void {
     let count = 0;
     try {
-      for (; count < records.length; count++) this.ingest(records[count]!);
+      for (; count < records.length; count++) this.ingestDecoded(records[count]!);
     } catch (err) {
       this.rebuildBatch();
       throw stopped(err, records[count]!.startLsn);
@@ -183,45 +186,25 @@ export class Ingester {
    */
   putFrom(decoder: WalStreamDecoder, max: number): PutRecords {
     let count = 0;
-    let rec: WalRecord | null = null;
+    let isDrained = false;
+    let copy: WalRecord | null = null;
     while (count < max) {
-      count += this.putFastPath(decoder);
-      rec = decoder.next();
-      if (rec === null || mayBeLong(rec)) break;
+      const records = decoder.nextSequence(Rmgr.Database);
+      isDrained = records === null;
+      if (records === null) break;
+      this.nextLsn = records.startLsn;
       try {
-        this.ingest(rec);
+        copy = longRecordOf(records);
+        if (copy !== null) break;
+        count += this.ingest(records, null);
       } catch (err) {
+        const at = this.nextLsn;
         this.rebuildBatch();
-        throw stopped(err, rec.startLsn);
+        throw stopped(err, at);
       }
-      count++;
     }
     if (this.check) this.write();
-    return { count, isDrained: rec === null, copy: rec && mayBeLong(rec) ? rec : null };
-  }
-
-  /** Puts the fast-path records that come next; returns their number. */
-  private putFastPath(decoder: WalStreamDecoder): number {
-    const { control, endLsn: begin } = this;
-    const follows = decoder.position === begin && decoder.lastRecordLsn === this.lastRecordLsn;
-    if (this.check || control === null || !follows) return 0;
-    const raw = this.bytes.length;
-    let count: number;
-    try {
-      count = decoder.offer(this.fastPath);
-    } catch (err) {
-      this.rebuildBatch();
-      throw stopped(err, begin);
-    }
-    if (count === 0) return 0;
-    this.store.parts.forks.unwritten = true;
-    this.lastRecordLsn = control.lastRecordLsn = decoder.lastRecordLsn;
-    this.endLsn = control.lastRecordEnd = decoder.position;
-    this.store.parts.counters.recordsIngested += count;
-    const length = this.bytes.length - raw;
-    this.unwritten.push(raw, length, this.endLsn - length, this.endLsn);
-    this.unwrittenBytes += length;
-    return count;
+    return { count, isDrained, copy };
   }
 
   /**
@@ -260,7 +243,7 @@ export class Ingester {
 
   /** Bytes of records that were put and are not written yet. */
   get heldBytes(): number {
-    return this.unwrittenBytes;
+    return this.held.bytes;
   }
 
   /** Writes up to `max` images that are due; returns how many pages are still waiting. For idle moments. */
@@ -297,12 +280,12 @@ export class Ingester {
    * are rare, so the good records are simply put again, which produces the same batch.
    */
   private rebuildBatch(): void {
-    const records = this.unwrittenRecords();
+    const records = this.held.copies(this.endLsn);
     this.forget();
     const { check } = this;
     this.check = null;
     try {
-      for (const rec of records) this.ingest(rec);
+      for (const rec of records) this.ingestDecoded(rec);
       this.writeBatch();
     } catch (err) {
       this.forget();
@@ -312,58 +295,91 @@ export class Ingester {
     }
   }
 
-  /** Returns copies. */
-  private unwrittenRecords(): WalRecord[] {
-    const { unwritten, bytes } = this;
-    const records: WalRecord[] = [];
-    for (let i = 0; i < unwritten.length; i += 4) {
-      const [at, length, start, end] = unwritten.slice(i, i + 4) as [number, number, Lsn, Lsn];
-      for (let done = 0; done < length;) {
-        const raw = Buffer.from(bytes.view(at + done, bytes.buffer.readUInt32LE(at + done)));
-        const next = done + maxAlign(raw.length);
-        const endLsn = next < length ? lsn(start + next) : end;
-        records.push(decodeRecord(raw, lsn(start + done), endLsn, { crc: false }));
-        done = next;
-      }
-    }
-    return records;
+  private ingestDecoded(rec: WalRecord): void {
+    const { raw, prevLsn, startLsn, endLsn } = rec;
+    if (endLsn <= this.endLsn) return;
+    this.loadedControl();
+    if (mayBeLong(rec)) this.writeBatch();
+    this.ingest({ memory: new Memory(raw), at: 0, length: raw.length, prevLsn, startLsn, endLsn }, rec);
   }
 
-  private ingest(record: WalRecord): void {
-    if (record.endLsn <= this.endLsn) return;
-    if (this.lastRecordLsn !== 0 && record.prevLsn !== this.lastRecordLsn) {
-      throw new DbError(
-        'PAGE_LOG_GAP',
-        `the record at ${formatLsn(record.startLsn)} follows one at ${formatLsn(record.prevLsn)}, ` +
-          `but the last one ingested began at ${formatLsn(this.lastRecordLsn)}`,
-      );
-    }
+  /**
+   * Puts records into the batch, and returns their number. `decoded`: the only one of them, if the caller has
+   * decoded it.
+   */
+  private ingest(records: RecordSequence, decoded: WalRecord | null): number {
+    const { at, length, startLsn } = records;
+    const { words } = records.memory;
+    const { plain, pages, bytes } = this;
+    const { counters, forks } = this.store.parts;
     const control = this.loadedControl();
+    /** Where the first record lies in the batch, or would lie. */
+    let copied: number | null = null;
+    let { prevLsn } = records;
+    let lastXid = 0;
+    let count = 0;
+    for (let done = 0, next: number; done < length; done = next, prevLsn = this.nextLsn, count++) {
+      const total = words.getInt32(at + done, true);
+      next = done + ((total + 7) & ~7);
+      const endLsn = next < length ? ((startLsn + next) as Lsn) : records.endLsn;
+      this.nextLsn = (startLsn + done) as Lsn;
+      if (endLsn <= this.endLsn) continue;
+      if (copied === null) {
+        this.assertFollows(prevLsn);
+        copied = this.held.put(records, done, prevLsn) - done;
+        forks.unwritten = true;
+      }
+      clearLinkAndChecksum(bytes, copied + done);
+      let mustWrite = false;
+      if (this.check === null && plain.read(words, at + done, total)) {
+        pages.plainBlocks(plain, copied + done, endLsn);
+        const xid = words.getUint32(at + done + 4, true);
+        if (xid !== lastXid && xid !== 0)
+          control.checkpoint.nextXid = nextXidPast(control.checkpoint.nextXid, xid);
+        lastXid = xid;
+      } else {
+        mustWrite = this.putDecoded(decoded ?? recordIn(records, done, endLsn), copied + done, control);
+      }
+      this.lastRecordLsn = control.lastRecordLsn = this.nextLsn;
+      this.endLsn = control.lastRecordEnd = endLsn;
+      counters.recordsIngested++;
+      if (!mustWrite) continue;
+      this.writeBatch();
+      if (this.forksAreStale) this.forget();
+      copied = null;
+    }
+    return count;
+  }
+
+  private assertFollows(prevLsn: Lsn): void {
+    if (this.lastRecordLsn === 0 || prevLsn === this.lastRecordLsn) return;
+    throw new DbError(
+      'PAGE_LOG_GAP',
+      `the record at ${formatLsn(this.nextLsn)} follows one at ${formatLsn(prevLsn)}, ` +
+        `but the last one ingested began at ${formatLsn(this.lastRecordLsn)}`,
+    );
+  }
+
+  /**
+   * Checks a record that is not plain, and puts its blocks and effects. It lies at `copied` in the batch.
+   * Returns true if the batch must be written before the next record.
+   */
+  private putDecoded(record: WalRecord, copied: number, control: ControlState): boolean {
     const { rec, effects } = this.replayable(record);
-    const writeAfter = this.check?.record(rec) ?? false;
-    const isLong = mayBeLong(rec);
-    if (isLong) this.writeBatch();
-    this.store.parts.forks.unwritten = true;
-    const long = isLong ? this.putLong(effects, rec.endLsn) : null;
-    if (!isLong && effects.length > 0 && rec.blocks.length === 0) this.effects.put(effects, rec.endLsn);
-    const raw = this.bytes.put(rec.raw);
-    this.pages.blocks(rec, raw);
+    const mustWrite = this.check?.record(rec === record ? lasting(rec) : rec) ?? false;
+    if (mayBeLong(rec)) this.putLong(effects, rec.endLsn);
+    else if (effects.length > 0 && rec.blocks.length === 0) this.effects.put(effects, rec.endLsn);
+    this.pages.blocks(rec, copied);
     if (effects.length > 0 && rec.blocks.length > 0) this.effects.put(effects, rec.endLsn);
     this.pages.endRecord(rec.endLsn);
     advance(control, rec);
     const time = endTimeOf(record);
     if (time !== null) this.ends.observe(time, this.endLsn, this.lastRecordLsn);
-    this.lastRecordLsn = rec.startLsn;
-    this.endLsn = rec.endLsn;
-    this.store.parts.counters.recordsIngested++;
-    this.unwritten.push(raw, rec.raw.length, rec.startLsn, rec.endLsn);
-    this.unwrittenBytes += rec.raw.length;
-    if (writeAfter || long?.bypassesMemory) this.writeBatch();
-    if (long?.bypassesMemory) this.forget();
+    return mustWrite || this.forksAreStale;
   }
 
   /** Such records have no blocks. All earlier ones must be written. */
-  private putLong(effects: readonly Effect[], at: Lsn): LongRecord {
+  private putLong(effects: readonly Effect[], at: Lsn): void {
     const long =
       this.ahead?.at === at ? this.ahead : new LongRecord(this.store.parts, effects, this.endLsn, at);
     this.ahead = null;
@@ -372,7 +388,7 @@ export class Ingester {
       effects.filter(({ kind }) => kind !== 'relDrop'),
       at,
     );
-    return long;
+    this.forksAreStale = long.bypassesMemory;
   }
 
   /**
@@ -384,8 +400,9 @@ export class Ingester {
       assertReplayable(rec);
       return { rec, effects: effectsOf(rec, this.context!) };
     } catch (err) {
-      if (!this.leavesOut(rec, err)) throw err;
-      const noop = { ...rec, rmid: Rmgr.XLOG, info: NOOP, mainData: Buffer.alloc(0), blocks: [] };
+      const copy = lasting(rec);
+      if (!this.leavesOut(copy, err)) throw err;
+      const noop = { ...copy, rmid: Rmgr.XLOG, info: NOOP, mainData: Buffer.alloc(0), blocks: [] };
       return { rec: noop, effects: [] };
     }
   }
@@ -408,8 +425,7 @@ export class Ingester {
   private written(): void {
     this.ends.clear();
     this.bytes.clear();
-    this.unwritten.length = 0;
-    this.unwrittenBytes = 0;
+    this.held.clear();
   }
 
   private loadedControl(): ControlState {
@@ -436,9 +452,9 @@ export class Ingester {
   private forget(): void {
     this.batch.clear();
     this.pages.forget();
-    this.fastPath.forget();
     this.effects.forget();
     this.ahead = null;
+    this.forksAreStale = false;
     this.queue.forget();
     this.check?.forget();
     this.store.parts.forks.forget();
@@ -450,6 +466,26 @@ export class Ingester {
     this.lastRecordLsn = this.store.lastRecordLsn;
     this.endLsn = this.store.appliedLsn;
   }
+}
+
+/** Decodes the record `offset` bytes into the sequence. Its buffers are views, which the decoder may reuse. */
+function recordIn({ memory, at, startLsn }: RecordSequence, offset: number, endLsn: Lsn): WalRecord {
+  const begin = at + offset;
+  const raw = memory.bytes.subarray(begin, begin + memory.words.getUint32(begin, true));
+  return decodeRecord(raw, (startLsn + offset) as Lsn, endLsn, NO_CRC);
+}
+
+/** A copy of the record, which the receiver may keep. */
+function lasting({ raw, startLsn, endLsn }: WalRecord): WalRecord {
+  return decodeRecord(Buffer.from(raw), startLsn, endLsn, NO_CRC);
+}
+
+/** The sequence's record, if it may be a long one. Such a record comes alone: see mayBeLong(). */
+function longRecordOf(records: RecordSequence): WalRecord | null {
+  const rmid = records.memory.words.getUint8(records.at + 17);
+  if (rmid !== Rmgr.Database && (rmid !== Rmgr.Transaction || records.length <= XLOG_BLCKSZ)) return null;
+  const rec = recordIn(records, 0, records.endLsn);
+  return mayBeLong(rec) ? lasting(rec) : null;
 }
 
 function stopped(err: unknown, at: Lsn): DbError {

@@ -309,14 +309,15 @@ export function checkRecordCrc(raw: Buffer, startLsn: Lsn): void {
  * Checks what the 24 header bytes alone can tell: length range, resource manager id, flag bits. Throws
  * WAL_BAD_LENGTH, WAL_BAD_RMID or WAL_BAD_HEADER.
  */
-export function checkRecordHeader(header: Buffer, startLsn: Lsn): void {
-  checkRecordLength(u32(header, 0), startLsn);
-  const rmid = header[17]!;
+export function checkRecordHeader(bytes: Buffer, startLsn: Lsn, at = 0): void {
+  checkRecordLength(u32(bytes, at), startLsn);
+  const info = bytes[at + 16]!;
+  const rmid = bytes[at + 17]!;
   if (rmid > LAST_BUILTIN_RMID && rmid < FIRST_CUSTOM_RMID)
     throw bad('WAL_BAD_RMID', startLsn, `has an invalid resource manager id ${rmid}`);
-  if ((header[16]! & XLR_UNUSED_FLAGS) !== 0)
-    throw bad('WAL_BAD_HEADER', startLsn, `has unknown flags in xl_info 0x${header[16]!.toString(16)}`);
-  if (u64(header, 8) > Number.MAX_SAFE_INTEGER)
+  if ((info & XLR_UNUSED_FLAGS) !== 0)
+    throw bad('WAL_BAD_HEADER', startLsn, `has unknown flags in xl_info 0x${info.toString(16)}`);
+  if (u64(bytes, at + 8) > Number.MAX_SAFE_INTEGER)
     throw bad('WAL_BAD_HEADER', startLsn, 'has an impossible xl_prev');
 }
 

@@ -11,11 +11,11 @@
  * pushed. So `position` never runs ahead of the bytes received, and a new decoder can start there.
  */
 import { DbError } from '../errors.js';
-import { formatLsn, INVALID_LSN, type Lsn } from '../lsn.js';
+import { formatLsn, INVALID_LSN, maxAlign, type Lsn } from '../lsn.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
 import { ChunkQueue } from './chunks.js';
 import { recordCrcAt } from './crc32c.js';
-import { bad, checkRecordCrc, checkRecordHeader, checkRecordLength, decodeRecord, EMPTY } from './decode.js';
+import { bad, checkRecordCrc, checkRecordHeader, checkRecordLength, decodeRecord } from './decode.js';
 import {
   isSegmentSize,
   RECORD_HEADER,
@@ -26,8 +26,9 @@ import {
   XLP_FIRST_IS_CONTRECORD,
   XLP_FIRST_IS_OVERWRITE_CONTRECORD,
 } from './format.js';
+import { Memory, NO_MEMORY } from './memory.js';
 import { pageHeaderSize, parsePageHeader } from './page-header.js';
-import type { WalRecord } from './types.js';
+import { Rmgr, type WalRecord } from './types.js';
 
 export interface WalStreamOptions {
   /**
@@ -72,10 +73,26 @@ export interface RecordTaker {
 }
 
 /**
- * Long records that span pages are assembled in slices of one buffer of this size, because allocating one for
- * each costs more than the copy.
+ * Consecutive records whose links and checksums are right, each at a multiple of 8 from the first. They have
+ * not been decoded, and may be invalid otherwise.
  */
-const JOINED_BYTES = 256 * 1024;
+export interface RecordSequence {
+  readonly memory: Memory;
+  readonly at: number;
+  readonly length: number;
+  /** xl_prev and start of the first record. The others follow it without a page header in between. */
+  readonly prevLsn: Lsn;
+  readonly startLsn: Lsn;
+  /** End of the last one. */
+  readonly endLsn: Lsn;
+}
+
+/**
+ * Records that span pages or chunks are assembled in a buffer of at least this size, because allocating one
+ * for each costs more than the copy. A buffer that has grown beyond the second size is not used again.
+ */
+const JOINED_BYTES = 64 * 1024;
+const JOINED_BYTES_KEPT = 1024 * 1024;
 
 const ZEROS: Readonly<Buffer> = Buffer.alloc(64 * 1024);
 
@@ -85,7 +102,6 @@ interface Partial {
   total: number;
   have: number;
   headerChecked: boolean;
-  pieces: Buffer[];
 }
 
 const NO_CRC = { crc: false } as const;
@@ -102,7 +118,7 @@ export class WalStreamDecoder {
   private pageEnd: Lsn;
   private partial: Partial | null = null;
   /** A SWITCH record waiting for the zeros up to its segment's end. */
-  private switching: WalRecord | null = null;
+  private switching: RecordSequence | null = null;
   /**
    * The page just entered promises an OVERWRITE_CONTRECORD; the LSN is the dropped record's, 0 if it was not
    * seen.
@@ -112,15 +128,11 @@ export class WalStreamDecoder {
   private lastStart: Lsn;
   private lastEnd: Lsn;
   private lastTimeline: number;
-  /** The first chunk, for offer(). */
-  private words: {
-    readonly of: Buffer;
-    readonly log: DataView;
-    readonly memory: ArrayBufferLike;
-    readonly at: number;
-  } | null = null;
-  private joined = EMPTY;
-  private joinedBytes = 0;
+  /** The first chunk; see head. */
+  private chunk = NO_MEMORY;
+  /** The partial record is assembled here, from `joinedAt` on. Records before that are in use. */
+  private joined = NO_MEMORY;
+  private joinedAt = 0;
 
   /** Throws WAL_BAD_LSN when startLsn cannot be a record boundary, WAL_BAD_SEGMENT_SIZE. */
   constructor(options: WalStreamOptions) {
@@ -180,7 +192,30 @@ export class WalStreamDecoder {
   next(): WalRecord | null {
     if (this.failure !== null) throw this.failure;
     try {
-      return this.step();
+      const found = this.step();
+      if (found === null) return null;
+      const record = decodeOne(found);
+      if (found.memory === this.joined) this.joinedAt = maxAlign(found.at + found.length);
+      this.passed(found);
+      return record;
+    } catch (err) {
+      this.failure = err;
+      throw err;
+    }
+  }
+
+  /**
+   * Like next(), but returns all records that lie together on a page, and does not decode them. Their bytes are
+   * valid until the decoder is used again. A record of the resource manager `alone` comes by itself. @internal
+   */
+  nextSequence(alone: number): RecordSequence | null {
+    if (this.failure !== null) throw this.failure;
+    try {
+      const whole = this.wholeRecords(alone);
+      if (whole !== null) return whole;
+      const found = this.step();
+      if (found !== null) this.passed(found);
+      return found;
     } catch (err) {
       this.failure = err;
       throw err;
@@ -196,12 +231,7 @@ export class WalStreamDecoder {
     if (this.failure !== null || this.partial || this.switching || this.overwrite) return 0;
     if (this.lastStart === INVALID_LSN) return 0;
     const { head, offset } = this.chunks;
-    if (this.words?.of !== head) {
-      const { buffer: memory, byteOffset: at } = head;
-      this.words = { of: head, log: new DataView(memory, at, head.length), memory, at };
-    }
-    const { words } = this;
-    const { log } = words;
+    const log = this.head.words;
     const available = Math.min(head.length - offset, this.pageEnd - this.at) | 0;
     const first = this.at;
     let last: number = this.lastStart;
@@ -213,58 +243,90 @@ export class WalStreamDecoder {
       if (length < RECORD_HEADER || length > available - done) break;
       const next = done + ((length + 7) & ~7);
       if (next > available || !taker.wants(log, at, length)) break;
-      const prev = log.getUint32(at + 12, true) * 0x1_0000_0000 + log.getUint32(at + 8, true);
+      const prev = u64At(log, at + 8);
       if (prev !== last || recordCrcAt(log, at, length) !== log.getUint32(at + 20, true)) break;
       taker.take(done, length, log.getUint32(at + 4, true), (first + next) as Lsn);
       last = first + done;
       done = next;
     }
     if (count === 0) return 0;
-    taker.taken(new Uint8Array(words.memory, words.at + offset, done));
+    taker.taken(head.subarray(offset, offset + done));
     this.chunks.skip(done);
     this.lastStart = last as Lsn;
     this.at = this.lastEnd = (first + done) as Lsn;
     return count;
   }
 
-  private step(): WalRecord | null {
+  private get head(): Memory {
+    const { head } = this.chunks;
+    return this.chunk.bytes === head ? this.chunk : (this.chunk = new Memory(head));
+  }
+
+  private passed({ startLsn, endLsn }: RecordSequence): void {
+    this.lastStart = startLsn;
+    this.lastEnd = endLsn;
+  }
+
+  /** Consumes the ordinary records that lie whole on this page and in this chunk. step() handles all others. */
+  private wholeRecords(alone: number): RecordSequence | null {
+    if (this.partial || this.switching || this.overwrite || this.lastStart === INVALID_LSN) return null;
+    const memory = this.head;
+    const { words } = memory;
+    const { offset, contiguous } = this.chunks;
+    const { at: startLsn, lastStart: prevLsn } = this;
+    const end = offset + (Math.min(contiguous, this.pageEnd - startLsn) & ~7);
+    let last: number = prevLsn;
+    let at = offset;
+    while (at + RECORD_HEADER <= end) {
+      const total = words.getInt32(at, true);
+      const rmid = words.getUint8(at + 17);
+      if (total < RECORD_HEADER || total > end - at || rmid === Rmgr.XLOG || rmid === alone) break;
+      if (u64At(words, at + 8) !== last || !hasRightCrc(words, at, total)) break;
+      last = startLsn + (at - offset);
+      at += (total + 7) & ~7;
+    }
+    const length = at - offset;
+    if (length === 0) return null;
+    this.chunks.skip(length);
+    this.lastStart = last as Lsn;
+    this.at = this.lastEnd = (startLsn + length) as Lsn;
+    return { memory, at: offset, length, prevLsn, startLsn, endLsn: this.at };
+  }
+
+  /** Consumes the bytes of the next record. Null when more are needed first. */
+  private step(): RecordSequence | null {
     for (;;) {
       if (this.switching !== null) return this.finishSwitch(this.switching);
-      if (this.at === this.pageEnd && !(this.partial !== null && this.partial.have === this.partial.total)) {
+      const { partial } = this;
+      let found: RecordSequence | null = null;
+      if (partial !== null && partial.have === partial.total) {
+        found = this.finishPartial(partial);
+        if (found === null) return null;
+      } else if (this.at === this.pageEnd) {
         if (!this.enterPage()) return null;
-        continue;
-      }
-      if (this.partial === null) {
-        if (this.wanted && this.passOver(this.wanted)) continue;
+      } else if (partial !== null) {
+        if (!this.fillPartial(partial)) return null;
+      } else if (!this.wanted || !this.passOver(this.wanted)) {
         if (this.chunks.length < 4) return null;
-        const record = this.wholeRecord();
-        if (record !== null) return record;
-        if (this.switching !== null) continue;
-        this.beginPartial();
+        found = this.wholeRecord();
+        if (found === null) this.beginPartial();
       }
-      if (!this.fillPartial(this.partial!)) return null;
-      if (this.partial!.have === this.partial!.total) {
-        const record = this.finishPartial(this.partial!);
-        if (record !== null || this.switching === null) return record;
-      }
+      if (found !== null && this.switching === null) return found;
     }
   }
 
-  /** The common case: the record lies in one chunk and on one page, so it is returned as a view. */
-  private wholeRecord(): WalRecord | null {
-    const { head, offset } = this.chunks;
-    const here = head.length - offset;
-    if (here < RECORD_HEADER) return null;
-    const total = u32(head, offset);
-    const padded = Math.ceil(total / 8) * 8;
-    if (padded > here || padded > this.pageEnd - this.at || total < RECORD_HEADER) return null;
-    const raw = head.subarray(offset, offset + total);
+  /** The common case: the record lies in one chunk and on one page, so it stays there. */
+  private wholeRecord(): RecordSequence | null {
+    const { head } = this;
+    const { offset, contiguous } = this.chunks;
+    if (contiguous < RECORD_HEADER) return null;
+    const total = head.words.getInt32(offset, true);
+    if (total < RECORD_HEADER || total > XLOG_BLCKSZ) return null;
+    const padded = (total + 7) & ~7;
     const startLsn = this.at;
-    this.checkHeader(raw, startLsn);
-    checkRecordCrc(raw, startLsn);
-    this.chunks.skip(padded);
-    this.at = (startLsn + padded) as Lsn;
-    return this.emit(raw, startLsn);
+    if (padded > contiguous || padded > this.pageEnd - startLsn) return null;
+    this.checkHeader(head, offset, startLsn);
+    return this.finishRecord(head, offset, total, startLsn, padded);
   }
 
   /** Skips whole unwanted records on this page. False when there are none. */
@@ -289,90 +351,84 @@ export class WalStreamDecoder {
   }
 
   private beginPartial(): void {
-    const total = u32(this.chunks.peek(4), 0);
+    const { chunks } = this;
+    const total = chunks.contiguous >= 4 ? u32(chunks.head, chunks.offset) : u32(chunks.peek(4), 0);
     checkRecordLength(total, this.at);
-    this.partial = { startLsn: this.at, total, have: 0, headerChecked: false, pieces: [] };
+    this.partial = { startLsn: this.at, total, have: 0, headerChecked: false };
+    if (this.joined.bytes.length > JOINED_BYTES_KEPT) this.joined = NO_MEMORY;
   }
 
   /** Takes what this page holds of the record. False when more bytes are needed first. */
   private fillPartial(partial: Partial): boolean {
+    const { chunks } = this;
     while (partial.have < partial.total && this.at < this.pageEnd) {
-      const piece = this.chunks.takeContiguous(
-        Math.min(partial.total - partial.have, this.pageEnd - this.at),
-      );
-      if (piece.length === 0) return false;
-      partial.pieces.push(piece);
-      partial.have += piece.length;
-      this.at = (this.at + piece.length) as Lsn;
+      const size = Math.min(partial.total - partial.have, this.pageEnd - this.at, chunks.contiguous) | 0;
+      if (size === 0) return false;
+      if (this.joinedAt + partial.have + size > this.joined.bytes.length) this.moveJoined(partial);
+      this.joined.copy(this.joinedAt + partial.have, this.head, chunks.offset, size);
+      chunks.skip(size);
+      partial.have += size;
+      this.at = (this.at + size) as Lsn;
     }
     if (!partial.headerChecked && partial.have >= RECORD_HEADER) {
       // Early, so that garbage is noticed before its supposed length has arrived.
-      const header = partial.pieces.length === 1 ? partial.pieces[0]! : Buffer.concat(partial.pieces);
-      this.checkHeader(header, partial.startLsn);
-      partial.pieces = [header];
+      this.checkHeader(this.joined, this.joinedAt, partial.startLsn);
       partial.headerChecked = true;
     }
     return true;
   }
 
-  /**
-   * All bytes are there; null while the padding after them is not, or when a SWITCH has yet to reach its
-   * segment's end.
-   */
-  private finishPartial(partial: Partial): WalRecord | null {
+  /** Continues in a new buffer. It grows with the bytes that arrive, since the length may be garbage. */
+  private moveJoined({ have, total }: Partial): void {
+    const size = Math.max(JOINED_BYTES, Math.min(4 * have, total + JOINED_BYTES));
+    const joined = new Memory(Buffer.allocUnsafeSlow(size));
+    joined.copy(0, this.joined, this.joinedAt, have);
+    this.joined = joined;
+    this.joinedAt = 0;
+  }
+
+  /** All bytes are there; null while the padding after them is not. */
+  private finishPartial({ total, startLsn }: Partial): RecordSequence | null {
     // Continuations begin right after a header, a multiple of 8, so the padded end follows from the position
     // alone.
-    const pad = Math.ceil(this.at / 8) * 8 - this.at;
+    const pad = maxAlign(this.at) - this.at;
     if (this.chunks.length < pad) return null;
-    const raw = partial.pieces.length === 1 ? partial.pieces[0]! : this.join(partial);
-    checkRecordCrc(raw, partial.startLsn);
-    this.chunks.skip(pad);
-    this.at = (this.at + pad) as Lsn;
     this.partial = null;
-    return this.emit(raw, partial.startLsn);
+    return this.finishRecord(this.joined, this.joinedAt, total | 0, startLsn, pad | 0);
   }
 
-  private join({ pieces, total }: Partial): Buffer {
-    if (total < Buffer.poolSize / 2 || total > JOINED_BYTES / 4) return Buffer.concat(pieces, total);
-    if (this.joinedBytes + total > this.joined.length) {
-      this.joined = Buffer.allocUnsafeSlow(JOINED_BYTES);
-      this.joinedBytes = 0;
-    }
-    const begin = this.joinedBytes;
-    for (const piece of pieces) {
-      this.joined.set(piece, this.joinedBytes);
-      this.joinedBytes += piece.length;
-    }
-    return this.joined.subarray(begin, this.joinedBytes);
-  }
-
-  private emit(raw: Buffer, startLsn: Lsn): WalRecord | null {
-    const isSwitch = raw[17] === 0 && (raw[16]! & 0xf0) === XLOG_SWITCH;
+  /** Checks the record at `at` in `memory`, and consumes the `rest` bytes up to its end. */
+  private finishRecord(
+    memory: Memory,
+    at: number,
+    length: number,
+    startLsn: Lsn,
+    rest: number,
+  ): RecordSequence {
+    const { words } = memory;
+    if (!hasRightCrc(words, at, length)) checkRecordCrc(memory.bytes.subarray(at, at + length), startLsn);
+    this.chunks.skip(rest);
+    this.at = (this.at + rest) as Lsn;
+    const isSwitch =
+      words.getUint8(at + 17) === Rmgr.XLOG && (words.getUint8(at + 16) & 0xf0) === XLOG_SWITCH;
     const endLsn = isSwitch ? ((Math.ceil(this.at / this.segmentSize) * this.segmentSize) as Lsn) : this.at;
-    const record = decodeRecord(raw, startLsn, endLsn, NO_CRC);
-    if (this.overwrite !== null) this.checkOverwrite(record, this.overwrite.lsn);
-    if (isSwitch) {
-      this.switching = record;
-      return null;
-    }
-    this.lastStart = startLsn;
-    this.lastEnd = endLsn;
-    return record;
+    const found = { memory, at, length, prevLsn: u64At(words, at + 8) as Lsn, startLsn, endLsn };
+    if (this.overwrite !== null) this.checkOverwrite(decodeOne(found), this.overwrite.lsn);
+    if (isSwitch) this.switching = found;
+    return found;
   }
 
-  private finishSwitch(record: WalRecord): WalRecord | null {
-    const { endLsn } = record;
+  private finishSwitch(record: RecordSequence): RecordSequence | null {
+    const { startLsn, endLsn } = record;
     while (this.at < endLsn && this.chunks.length > 0) {
       const filler = this.chunks.takeContiguous(Math.min(ZEROS.length, endLsn - this.at));
       if (!this.recycledFiles && filler.compare(ZEROS, 0, filler.length) !== 0)
-        throw bad('WAL_BAD_SWITCH', record.startLsn, 'ends its segment, but the rest of that is not empty');
+        throw bad('WAL_BAD_SWITCH', startLsn, 'ends its segment, but the rest of that is not empty');
       this.at = (this.at + filler.length) as Lsn;
     }
     if (this.at < endLsn) return null;
     this.switching = null;
     this.pageEnd = endLsn;
-    this.lastStart = record.startLsn;
-    this.lastEnd = endLsn;
     return record;
   }
 
@@ -414,9 +470,9 @@ export class WalStreamDecoder {
     return true;
   }
 
-  private checkHeader(header: Buffer, startLsn: Lsn): void {
-    checkRecordHeader(header, startLsn);
-    const prev = u64(header, 8);
+  private checkHeader({ bytes, words }: Memory, at: number, startLsn: Lsn): void {
+    checkRecordHeader(bytes, startLsn, at);
+    const prev = u64At(words, at + 8);
     if (this.lastStart !== INVALID_LSN ? prev !== this.lastStart : prev >= startLsn) {
       const expected =
         this.lastStart !== INVALID_LSN ? formatLsn(this.lastStart) : `below ${formatLsn(startLsn)}`;
@@ -439,6 +495,20 @@ export class WalStreamDecoder {
       );
     }
   }
+}
+
+/** Decodes a sequence of one record without padding. Its buffers are views. */
+function decodeOne({ memory, at, length, startLsn, endLsn }: RecordSequence): WalRecord {
+  return decodeRecord(memory.bytes.subarray(at, at + length), startLsn, endLsn, NO_CRC);
+}
+
+function hasRightCrc(words: DataView, at: number, length: number): boolean {
+  return (recordCrcAt(words, at, length) | 0) === words.getInt32(at + 20, true);
+}
+
+/** Like u64(). */
+function u64At(words: DataView, at: number): number {
+  return words.getUint32(at + 4, true) * 0x1_0000_0000 + words.getUint32(at, true);
 }
 
 /** Whether a record may begin or end at `at`: a multiple of 8, and not inside a page header. */

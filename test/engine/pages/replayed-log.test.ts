@@ -153,37 +153,41 @@ describe('the page store, compared with a replay of the same WAL,', function () 
     });
   }
 
-  /** The WAL's bytes, and a decoder for them. */
-  async function stream(): Promise<{ bytes: Buffer; decoder: WalStreamDecoder }> {
+  /** The WAL's bytes. */
+  async function walBytes(): Promise<Buffer> {
     const wal = await openWalDirectory(log.finalDir);
     const end = log.records.at(-1)!.endLsn;
     const pieces: Buffer[] = [];
     for (let at = log.importLsn; at < end; at = lsn(at + pieces.at(-1)!.length))
       pieces.push(await wal.read(at, end));
     await wal.close();
-    const { segmentSize } = samples[0]!.control;
-    const decoder = new WalStreamDecoder({ startLsn: log.importLsn, segmentSize });
-    return { bytes: Buffer.concat(pieces), decoder };
+    return Buffer.concat(pieces);
+  }
+
+  function decoderAt(startLsn: Lsn): WalStreamDecoder {
+    return new WalStreamDecoder({ startLsn, segmentSize: samples[0]!.control.segmentSize });
+  }
+
+  function putAll(ingester: Ingester, decoder: WalStreamDecoder): void {
+    for (let isDrained = false; !isDrained;) {
+      const put = ingester.putFrom(decoder, 300);
+      if (put.copy) ingester.put([put.copy]);
+      ({ isDrained } = put);
+    }
   }
 
   it('returns every page when it ingests WAL in pieces, as a node does, with images on demand', async () => {
     const coalesce = { kind: 'demand', pageDeltas: 4, slruDeltas: 8 } as const;
     const store = await directory.imported('streamed', log.baseDir, { coalesce, pageCachePages: 50 });
     const ingester = new Ingester(store, { secret: null });
-    const { bytes, decoder } = await stream();
-    let decoded = 0;
-    const next = decoder.next.bind(decoder);
-    decoder.next = () => (decoded++, next());
+    const bytes = await walBytes();
+    const decoder = decoderAt(log.importLsn);
     const chance = random(seed + 5);
     for (const sample of samples) {
       while (decoder.pushedLsn < sample.lsn) {
         const end = Math.min(sample.lsn, decoder.pushedLsn + 1 + Math.floor(chance() * 50_000));
         decoder.push(bytes.subarray(decoder.pushedLsn - log.importLsn, end - log.importLsn));
-        for (let isDrained = false; !isDrained;) {
-          const put = ingester.putFrom(decoder, 300);
-          if (put.copy) ingester.put([put.copy]);
-          ({ isDrained } = put);
-        }
+        putAll(ingester, decoder);
         if (chance() < 0.3) ingester.writeOverdue(20);
       }
       ingester.write();
@@ -193,8 +197,44 @@ describe('the page store, compared with a replay of the same WAL,', function () 
     }
     compare(store, samples[0]!, chance);
     assert.equal(store.stats.recordsIngested, log.records.length);
-    assert.ok(decoded < log.records.length * 0.8, 'plain records are not decoded');
     assert.equal(store.stats.coalesceFailures, 0);
+    await directory.close(store);
+  });
+
+  it('returns every page when batches in memory are lost, refused or read a second time', async () => {
+    let store = await directory.imported('interrupted', log.baseDir);
+    let ingester = new Ingester(store, { secret: null });
+    const bytes = await walBytes();
+    const chance = random(seed + 6);
+    const last = samples.at(-1)!;
+    const ingestUpTo = (end: number): void => {
+      const decoder = decoderAt(store.appliedLsn);
+      decoder.push(bytes.subarray(store.appliedLsn - log.importLsn, end - log.importLsn));
+      putAll(ingester, decoder);
+    };
+    for (let end = log.importLsn, round = 0; end < last.lsn; round++) {
+      end = lsn(Math.min(last.lsn, end + 1 + Math.floor((chance() * bytes.length) / 12)));
+      // A new decoder, as after a truncation of the WAL, repeats the records that are in memory.
+      ingestUpTo(end);
+      if (round % 4 === 1) {
+        await directory.close(store);
+        store = await directory.store('interrupted');
+        ingester = new Ingester(store, { secret: null });
+      } else if (round % 4 === 3) {
+        const commit = store.commit.bind(store);
+        store.commit = () => {
+          store.commit = commit;
+          throw new Error('the first write fails');
+        };
+        ingester.write();
+        store.commit = commit;
+        assert.equal(ingester.heldBytes, 0);
+      }
+    }
+    ingestUpTo(last.lsn);
+    ingester.write();
+    assert.deepEqual(store.controlSnapshot(last.lsn), { lsn: last.lsn, state: last.control });
+    for (const sample of [samples[SAMPLES >> 1]!, last]) compare(store, sample, chance);
     await directory.close(store);
   });
 

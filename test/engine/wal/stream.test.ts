@@ -6,8 +6,8 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { isDbError } from '../../../src/engine/errors.js';
-import { formatLsn, lsn, writeLsn, type Lsn } from '../../../src/engine/lsn.js';
-import { WalStreamDecoder } from '../../../src/engine/wal/stream.js';
+import { formatLsn, lsn, maxAlign, writeLsn, type Lsn } from '../../../src/engine/lsn.js';
+import { WalStreamDecoder, type RecordTaker } from '../../../src/engine/wal/stream.js';
 import type { WalRecord } from '../../../src/engine/wal/types.js';
 import { encodeRecord, placeRecord, recordStartAt } from '../../../src/engine/wal/writer.js';
 import { writePageHeader } from '../../../src/engine/wal/page-header.js';
@@ -64,6 +64,83 @@ const starts = fc
   .map((n) => lsn(n));
 
 describe('the WAL stream decoder', () => {
+  it('returns the same records in sequences, to a taker and one by one, whatever the cuts', () => {
+    const contents = fc.array(arbitraryContent, { maxLength: 30 });
+    const ways = fc.infiniteStream(fc.nat(3));
+    fc.assert(
+      fc.property(
+        starts,
+        contents,
+        fc.array(fc.nat(), { maxLength: 8 }),
+        ways,
+        (start, content, cuts, way) => {
+          const { bytes, records } = buildLog(start, content);
+          const decoder = decoderAt(start);
+          const found: { raw: Buffer; endLsn: number }[] = [];
+          const takeSequence = (): boolean => {
+            const sequence = decoder.nextSequence(20);
+            for (let done = 0; sequence && done < sequence.length;) {
+              const at = sequence.at + done;
+              const raw = sequence.memory.bytes.subarray(at, at + sequence.memory.words.getUint32(at, true));
+              assert.equal(sequence.startLsn + done, records[found.length]!.startLsn);
+              assert.ok(raw[17] !== 20 || raw.length === sequence.length, 'it comes alone');
+              done += maxAlign(raw.length);
+              const endLsn = done < sequence.length ? sequence.startLsn + done : sequence.endLsn;
+              found.push({ raw: Buffer.from(raw), endLsn });
+            }
+            return sequence !== null;
+          };
+          const takeOne = (): boolean => {
+            const rec = decoder.next();
+            if (rec) found.push(rec); // not copied: later calls must leave its bytes alone
+            return rec !== null;
+          };
+          const taken: [offset: number, length: number, endLsn: Lsn][] = [];
+          const taker: RecordTaker = {
+            wants: () => true,
+            take: (offset, length, _xid, endLsn) => void taken.push([offset, length, endLsn]),
+            taken: (all) => {
+              for (const [offset, length, endLsn] of taken.splice(0))
+                found.push({ raw: Buffer.from(all.subarray(offset, offset + length)), endLsn });
+            },
+          };
+          for (const piece of cutAt(bytes, cuts)) {
+            decoder.push(piece);
+            for (let more = true; more;) {
+              const chosen = way.next().value as number;
+              if (chosen === 0) decoder.offer(taker);
+              else more = chosen === 1 ? takeOne() : takeSequence();
+            }
+          }
+          const plain = (list: typeof found): unknown[] => list.map(({ raw, endLsn }) => [raw, endLsn]);
+          assert.deepEqual(plain(found), plain(records));
+          assert.equal(decoder.position, records.at(-1)?.endLsn ?? start);
+        },
+      ),
+      { seed: 42, numRuns: 60 },
+    );
+  });
+
+  it('ends a sequence before a record with a wrong checksum or link, and then reports it', () => {
+    for (const [at, code] of [
+      [20, 'WAL_BAD_CRC'],
+      [8, 'WAL_BAD_PREV'],
+    ] as const) {
+      const start = lsn(5 * PAGE + 64);
+      const { bytes, records } = buildLog(start, [{}, {}, {}, {}, {}]);
+      bytes[records[3]!.startLsn - start + at]! ^= 8;
+      const decoder = decoderAt(start);
+      decoder.push(bytes);
+      assert.throws(
+        () => {
+          while (decoder.nextSequence(20));
+        },
+        { code },
+      );
+      assert.equal(decoder.position, records[2]!.endLsn);
+    }
+  });
+
   it("reads back the writer's records, at every alignment around page and segment boundaries", () => {
     for (const base of [3 * PAGE, SEGMENT]) {
       for (let offset = -200; offset <= 200; offset += 8) {

@@ -4,7 +4,8 @@
  *   coalesced, image  8192 bytes as they are; or holeOffset u16, holeLength u16 and the page without
  *                     its hole, which is all zeros; or empty for a page of zeros
  *   zero              empty: the page is zeros from here
- *   init, delta       the WAL record as logged, but without images that only serve wal_consistency_checking
+ *   init, delta       the WAL record, without images that only serve wal_consistency_checking. It may lack
+ *                     its checksum, its link and the data of other blocks (writing/stored-record.ts)
  *   vmClear           n times: heap block u32, bits u8
  *   vmTruncate        heap blocks u32: bits of those at and beyond it are cleared
  *   slruDelta         n times: length u32, bytes for applySlruDelta()
@@ -117,7 +118,8 @@ export function applyMapChange(page: Buffer, kind: number, value: Buffer): void 
 
 /** Whether the record carries images that redo does not use (wal_consistency_checking). */
 export function hasCheckImages(rec: WalRecord): boolean {
-  for (const block of rec.blocks) if (block.hasImage && !block.applyImage) return true;
+  const { blocks } = rec;
+  for (let i = 0; i < blocks.length; i++) if (blocks[i]!.hasImage && !blocks[i]!.applyImage) return true;
   return false;
 }
 
@@ -175,9 +177,9 @@ export function runHeadLength(count: number): number {
   return HEAD + ENTRY * count;
 }
 
-/** Writes the head of a run that begins at offset `run` of `buffer`. */
-export function writeRunHead(buffer: Buffer, run: number, count: number): void {
-  writeU16(buffer, count, run);
+/** Writes the head of a run that begins at offset `run`. */
+export function writeRunHead(words: DataView, run: number, count: number): void {
+  words.setUint16(run, count, true);
 }
 
 /**
@@ -185,7 +187,7 @@ export function writeRunHead(buffer: Buffer, run: number, count: number): void {
  * the caller's to write.
  */
 export function writeRunEntry(
-  buffer: Buffer,
+  words: DataView,
   run: number,
   i: number,
   sinceFirst: number,
@@ -193,9 +195,9 @@ export function writeRunEntry(
   length: number,
 ): void {
   const at = run + HEAD + ENTRY * i;
-  writeU32(buffer, sinceFirst, at);
-  buffer[at + KIND_AT] = kind;
-  writeU16(buffer, length, at + LENGTH_AT);
+  words.setUint32(at, sinceFirst, true);
+  words.setUint8(at + KIND_AT, kind);
+  words.setUint16(at + LENGTH_AT, length, true);
 }
 
 /** Number of deltas in the run. Throws PAGE_BAD_VALUE. */
@@ -260,9 +262,10 @@ export function restOfRun(key: Buffer, value: Buffer, at: Lsn): { first: Lsn; va
   const [oldest] = deltas;
   if (!oldest) return null;
   const head = Buffer.allocUnsafe(runHeadLength(deltas.length));
-  writeRunHead(head, 0, deltas.length);
+  const words = new DataView(head.buffer, head.byteOffset, head.length);
+  writeRunHead(words, 0, deltas.length);
   deltas.forEach((delta, i) =>
-    writeRunEntry(head, 0, i, delta.at - oldest.at, delta.kind, delta.value.length),
+    writeRunEntry(words, 0, i, delta.at - oldest.at, delta.kind, delta.value.length),
   );
   return { first: oldest.at, value: Buffer.concat([head, ...deltas.map((delta) => delta.value)]) };
 }

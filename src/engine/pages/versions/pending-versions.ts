@@ -3,6 +3,7 @@
  * state of their pages.
  */
 import type { Lsn } from '../../lsn.js';
+import { Memory } from '../../wal/memory.js';
 
 /** The index that means "no version". */
 export const NONE = -1;
@@ -96,26 +97,21 @@ const BYTES_KEPT = 32 * 1024 * 1024;
  * batch would be copied by the garbage collector again and again.
  */
 export class BatchBytes {
-  /** Replaced by a larger buffer when it fills up, so do not keep a reference. */
-  buffer = Buffer.allocUnsafeSlow(BYTES);
+  /** Replaced by a larger one when it fills up, so do not keep a reference. */
+  memory = new Memory(Buffer.allocUnsafeSlow(BYTES));
   private end = 0;
 
-  /** The position at which the next bytes are put. */
-  get length(): number {
-    return this.end;
-  }
-
-  /** Copies the bytes, and returns their position in `buffer`. */
+  /** Copies the bytes, and returns their position in `memory`. */
   put(bytes: Uint8Array): number {
     const at = this.reserve(bytes.length);
-    this.buffer.set(bytes, at);
+    this.memory.bytes.set(bytes, at);
     return at;
   }
 
   /** Reserves `length` uninitialised bytes, and returns their position. */
   reserve(length: number): number {
     const at = this.end;
-    if (at + length > this.buffer.length) this.grow(at + length);
+    if (at + length > this.memory.bytes.length) this.grow(at + length);
     this.end = at + length;
     return at;
   }
@@ -127,18 +123,18 @@ export class BatchBytes {
 
   /** Valid until the next call of put() or reserve(). */
   view(at: number, length: number): Buffer {
-    return this.buffer.subarray(at, at + length);
+    return this.memory.bytes.subarray(at, at + length);
   }
 
   clear(): void {
     this.end = 0;
-    if (this.buffer.length > BYTES_KEPT) this.buffer = Buffer.allocUnsafeSlow(BYTES);
+    if (this.memory.bytes.length > BYTES_KEPT) this.memory = new Memory(Buffer.allocUnsafeSlow(BYTES));
   }
 
   private grow(needed: number): void {
-    const grown = Buffer.allocUnsafeSlow(Math.max(needed, this.buffer.length * 2));
-    this.buffer.copy(grown, 0, 0, this.end);
-    this.buffer = grown;
+    const grown = Buffer.allocUnsafeSlow(Math.max(needed, this.memory.bytes.length * 2));
+    this.memory.bytes.copy(grown, 0, 0, this.end);
+    this.memory = new Memory(grown);
   }
 }
 

@@ -180,25 +180,21 @@ export class VersionPuts {
     return settled && deltas < COLD_PAGE_DELTAS;
   }
 
-  /**
-   * Puts the delta run of `span`. It is assembled after its values, in the same memory, where bytes are moved
-   * without an object for each.
-   */
+  /** Puts the delta run of `span`. It is assembled in the same memory as its values, where copying is fastest. */
   private putRun(batch: RocksBatch, key: VersionedKey, newest: number): void {
     const { versions, bytes } = this;
     const { oldest, count, valueBytes } = this.span;
     const first = versions.at(oldest);
     const length = runHeadLength(count) + valueBytes;
     const run = bytes.reserve(length);
-    const { buffer } = bytes;
-    writeRunHead(buffer, run, count);
+    const { memory } = bytes;
+    writeRunHead(memory.words, run, count);
     let end = run + length;
     for (let i = count - 1, version = newest; i >= 0; i--, version = versions.older(version)) {
       const valueLength = versions.length(version);
-      const value = versions.value(version);
-      writeRunEntry(buffer, run, i, versions.at(version) - first, versions.kind(version), valueLength);
+      writeRunEntry(memory.words, run, i, versions.at(version) - first, versions.kind(version), valueLength);
       end -= valueLength;
-      buffer.copyWithin(end, value, value + valueLength);
+      memory.copy(end, memory, versions.value(version), valueLength);
     }
     batch.put(key.set(first, Kind.run), bytes.view(run, length));
     bytes.release(run);

@@ -9,7 +9,7 @@
  * compute that changed it usually still has it, and a read goes to only one of the nodes.
  *
  * Pages that were coalesced recently are kept up to date in memory, SLRU pages too, and each delta is applied
- * as it comes, while its record is decoded anyway: the image that falls due later then costs no reading. Hot
+ * as it comes: the image that falls due later then costs no reading. Hot
  * pages need nothing else. Unless images are made on demand, the same goes for pages that were initialised by
  * a small record or image.
  */
@@ -17,7 +17,7 @@ import type { Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import { applyReplayable } from '../../redo/index.js';
 import type { RedoContext } from '../../redo/types.js';
-import type { BlockRef, WalRecord } from '../../wal/types.js';
+import type { WalRecord } from '../../wal/types.js';
 import { applySlruDelta } from '../effects/slru.js';
 import type { Fork } from '../versions/forks.js';
 import { PageStates, type PageState } from '../versions/pending-versions.js';
@@ -116,29 +116,27 @@ export class CoalesceQueue {
     if (this.known.pages > MAX_KNOWN_PAGES) this.purge();
   }
 
-  /**
-   * Registers a delta: a record that has passed assertReplayable() changed the page, or initialised it if
-   * `block.willInit` is set.
-   */
-  recordDelta(fork: Fork, chain: PageState, rec: WalRecord, block: BlockRef): void {
+  /** Registers a record of `stored` bytes that changed the page, or initialised it. */
+  recordDelta(fork: Fork, chain: PageState, initialises: boolean, stored: number): void {
     if (this.isLazy) return;
-    if (block.willInit) this.base(chain);
+    if (initialises) this.base(chain);
     this.pageDelta(fork, chain);
-    if (block.willInit && this.keepsNew(rec.raw.length)) this.keep(chain, this.blank());
-    if (chain.page === null) return;
+    if (initialises && this.keepsNew(stored)) this.keep(chain, this.blank());
+  }
+
+  /**
+   * Must follow recordDelta() if the page is kept. The record has passed assertReplayable(), and references
+   * the page at `index`.
+   */
+  replay(chain: PageState, rec: WalRecord, index: number): void {
     try {
-      applyReplayable(chain.page, rec, block, this.redo);
+      applyReplayable(chain.page!, rec, rec.blocks[index]!, this.redo);
       chain.version = rec.endLsn;
       chain.used = true;
     } catch {
       // The delta is stored as it came; a read of the page reports why it cannot be rebuilt.
       this.drop(chain);
     }
-  }
-
-  /** Records a delta of a page that is not kept. */
-  fastPathDelta(fork: Fork, chain: PageState): void {
-    if (!this.isLazy) this.pageDelta(fork, chain);
   }
 
   /** Whether a page whose base has this many bytes is kept from then on. */
@@ -273,7 +271,7 @@ export class CoalesceQueue {
     return chain?.page ? { page: chain.page, version: chain.version } : null;
   }
 
-  /** Changes a page that is kept, as recordDelta() does. */
+  /** Changes a page that is kept, as replay() does. */
   private change(chain: PageState, at: Lsn, apply: (page: Buffer) => void): void {
     try {
       apply(chain.page!);

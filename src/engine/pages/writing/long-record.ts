@@ -29,7 +29,7 @@ const FORKS_PER_STEP = 64;
 const ROWS_PER_WRITE = 512;
 const FORKS = Object.values(ForkNumber);
 
-/** Whether the record may be a long one. */
+/** Whether the record may be a long one. It is then of a database, or larger than a WAL page. */
 export function mayBeLong(rec: WalRecord): boolean {
   return (
     rec.rmid === Rmgr.Database || (rec.rmid === Rmgr.Transaction && rec.mainData.length > FEW_DROPS_BYTES)

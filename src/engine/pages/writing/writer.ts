@@ -7,6 +7,8 @@ import type { Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import { vmBlockOf } from '../../page/vm.js';
 import { applyReplayable, changesBlock } from '../../redo/index.js';
+import type { ChangedBlock, PlainRecord } from '../../redo/plain-record.js';
+import { decodeRecord } from '../../wal/decode.js';
 import { ForkNumber, type BlockRef, type RelFileLocator, type WalRecord } from '../../wal/types.js';
 import type { BatchBytes, PageState } from '../versions/pending-versions.js';
 import { COLD_PAGE_DELTAS } from '../rows/changes.js';
@@ -16,6 +18,7 @@ import { Kind } from '../rows/keys.js';
 import type { StoreParts } from '../parts.js';
 import type { RocksBatch } from '../rows/rocks.js';
 import { SlruWriter } from './slru-writer.js';
+import { hasSeparateData, recordLength, withDataOf } from './stored-record.js';
 import { VersionPuts } from '../versions/version-puts.js';
 import {
   appendVmClear,
@@ -42,7 +45,7 @@ interface VmClears {
 
 export class PageWriter {
   readonly slru: SlruWriter;
-  readonly puts: VersionPuts;
+  private readonly puts: VersionPuts;
   private readonly dirty: Fork[] = [];
   private readonly vmClears: VmClears[] = [];
   /** The current image, and its stored form. */
@@ -60,29 +63,27 @@ export class PageWriter {
     this.slru = new SlruWriter(parts, batch, this.puts, bytes, queue);
   }
 
-  /**
-   * Puts the record's changes of the pages that it references. The record lies at `raw` in the batch's bytes.
-   */
-  blocks(rec: WalRecord, raw: number): void {
-    if (rec.blocks.length === 0) return;
-    let value = raw;
-    let { length } = rec.raw;
-    if (hasCheckImages(rec)) {
-      const without = withoutCheckImages(rec);
-      value = this.bytes.put(without);
-      length = without.length;
+  /** Puts a record's changes of the pages that it references. It lies at `record` in the batch's bytes. */
+  blocks(rec: WalRecord, record: number): void {
+    const { blocks } = rec;
+    const { bytes } = this;
+    const whole = hasCheckImages(rec) ? bytes.put(withoutCheckImages(rec)) : record;
+    const isSeparate = hasSeparateData(rec);
+    for (let i = 0; i < blocks.length; i++) {
+      if (!changesBlock(rec, blocks[i]!)) continue;
+      const value = isSeparate ? withDataOf(bytes, record, blocks.length, rec.mainData.length, i) : whole;
+      this.change(blocks[i]!, rec.endLsn, value, rec, i);
     }
-    for (const block of rec.blocks) {
-      if (!changesBlock(rec, block)) continue;
-      const fork = this.grown(block, block.fork, block.blkno, rec.endLsn);
-      if (block.applyImage) {
-        this.image(fork, rec, block);
-        continue;
-      }
-      const page = this.queue.page(fork, block.blkno);
-      this.put(fork, page, rec.endLsn, block.willInit ? Kind.init : Kind.delta, value, length);
-      this.queue.recordDelta(fork, page, rec, block);
+  }
+
+  /** Like blocks() and endRecord(), for a plain record that ends at `at`. */
+  plainBlocks({ blocks, blockCount, mainLength }: PlainRecord, record: number, at: Lsn): void {
+    for (let i = 0; i < blockCount; i++) {
+      // Only the first block has data.
+      const value = i === 0 ? record : withDataOf(this.bytes, record, blockCount, mainLength, i);
+      this.change(blocks[i]!, at, value, null, i);
     }
+    if (this.dirty.length > 0) this.putForks();
   }
 
   vmClear(rel: RelFileLocator, heapBlk: number, bits: number): void {
@@ -167,10 +168,8 @@ export class PageWriter {
 
   /** To be called after each record: puts the changes that were collected by page or fork. */
   endRecord(at: Lsn): void {
-    for (const { fork, blkno, value } of this.vmClears) this.mapChange(fork, blkno, at, Kind.vmClear, value);
-    if (this.vmClears.length > 0) this.vmClears.length = 0;
-    for (const fork of this.dirty) if (fork.dirty) this.parts.forks.put(this.batch, fork);
-    if (this.dirty.length > 0) this.dirty.length = 0;
+    if (this.vmClears.length > 0) this.putVmClears(at);
+    if (this.dirty.length > 0) this.putForks();
     this.slru.endRecord(at);
   }
 
@@ -191,6 +190,16 @@ export class PageWriter {
     this.slru.image(slru, pageno, image, at);
   }
 
+  private putVmClears(at: Lsn): void {
+    for (const { fork, blkno, value } of this.vmClears) this.mapChange(fork, blkno, at, Kind.vmClear, value);
+    this.vmClears.length = 0;
+  }
+
+  private putForks(): void {
+    for (const fork of this.dirty) if (fork.dirty) this.parts.forks.put(this.batch, fork);
+    this.dirty.length = 0;
+  }
+
   private fork(rel: RelFileLocator, fork: number): Fork {
     return this.parts.forks.current(rel, fork);
   }
@@ -203,6 +212,24 @@ export class PageWriter {
     if (blkno >= fork.nblocks) fork.grow(blkno + 1, at);
     this.dirty.push(fork);
     return fork;
+  }
+
+  /**
+   * Every change of a block that a record references is stored here. `value`: the position of the record to
+   * store, in which the block is at `index`. `rec` is null unless the record has been decoded.
+   */
+  private change(block: ChangedBlock, at: Lsn, value: number, rec: WalRecord | null, index: number): void {
+    const fork = this.grown(block, block.fork, block.blkno, at);
+    if (block.applyImage) return this.image(fork, rec!, rec!.blocks[index]!);
+    const page = this.queue.page(fork, block.blkno);
+    const length = recordLength(this.bytes, value);
+    this.put(fork, page, at, block.willInit ? Kind.init : Kind.delta, value, length);
+    this.queue.recordDelta(fork, page, block.willInit, length);
+    if (page.page !== null) this.queue.replay(page, rec ?? this.decoded(value, at), index);
+  }
+
+  private decoded(record: number, at: Lsn): WalRecord {
+    return decodeRecord(this.bytes.view(record, recordLength(this.bytes, record)), at, at, { crc: false });
   }
 
   private image(fork: Fork, rec: WalRecord, block: BlockRef): void {

@@ -75,7 +75,7 @@ function smallLimits({ pages, ingest, vacuum, scrub }: StorageConfig): Partial<S
   return {
     pages: { ...pages, ...SMALL_STORE },
     logCacheBytes: 8 * MIB,
-    ingest: { ...ingest, sliceMs: ingest.sliceMs / 2 },
+    ingest: { ...ingest, sliceMs: ingest.sliceMs / 2, batchBytes: ingest.batchBytes / 2 },
     vacuum: { ...vacuum, dutyPercent: vacuum.dutyPercent / 2 },
     scrub: { ...scrub, dutyPercent: scrub.dutyPercent / 2 },
   };

@@ -20,6 +20,8 @@ import type { StorageConfig } from '../../config.js';
 export interface IngestOptions {
   sliceMs: number;
   readBytes: number;
+  /** The size at which a batch is written; see HOLD_MS. */
+  batchBytes: number;
   /**
    * How long an idle loop lets small commits gather before it starts, if no read waits for them; see
    * LINGERS_MAX.
@@ -43,12 +45,11 @@ const LINGERS_MAX = 10;
 const SLICE_RECORDS_MIN = 64;
 const SLICE_RECORDS_MAX = 4096;
 /**
- * While more WAL is to come and no read waits, slices gather in one batch up to this time or size: deltas of
- * one page in one batch are one row, and rows are ingest's main cost. The size keeps the batch's single write
- * to about ten milliseconds.
+ * While WAL keeps arriving and no read waits, it gathers in one batch up to this time, or `batchBytes`: the
+ * deltas of one page in one batch are one row, and each batch has a fixed cost. The default size keeps the
+ * batch's single write to about ten milliseconds.
  */
-const HOLD_MS = 100;
-const HOLD_BYTES = 4 * 1024 * 1024;
+const HOLD_MS = 500;
 /**
  * Length and number of the pauses while RocksDB lags behind the copy of a database. After them the next write
  * reports the error.
@@ -92,6 +93,8 @@ export class IngestLoop {
   private heldSinceMs = 0;
   /** A record that may be a long one, which comes next. */
   private copying: WalRecord | null = null;
+  /** The batch is written when the loop has caught up, whatever its size. */
+  private mustWrite = false;
   private stopping = false;
   private suspended = false;
 
@@ -107,13 +110,16 @@ export class IngestLoop {
     };
   }
 
-  /** Starts the loop if there is WAL to ingest. */
+  /** Starts the loop, now or after a while, if there is WAL to ingest or a batch to write. */
   kick(): void {
-    if (this.running || this.stopping || this.suspended || this.error) return;
-    const behind = this.options.readable() - this.position;
-    if (behind <= 0) return;
-    if (this.waiters.size > 0 || behind >= this.options.readBytes) this.start();
-    else if (!this.linger) this.gather(LINGERS_MAX);
+    if (this.running || !this.hasWork) return;
+    if (this.waiters.size > 0) return this.start();
+    if (!this.linger) this.gather(LINGERS_MAX);
+    if (this.options.readable() - this.position >= this.options.readBytes) this.launch();
+  }
+
+  private get hasWork(): boolean {
+    return this.active && (this.options.readable() > this.position || this.ingester.heldBytes > 0);
   }
 
   private gather(lingers: number): void {
@@ -124,17 +130,24 @@ export class IngestLoop {
     }, this.options.lingerMs);
   }
 
+  /** Ingests all readable WAL, and writes it. */
   private start(): void {
     clearTimeout(this.linger);
     clearTimeout(this.imagesTimer);
     this.linger = this.imagesTimer = undefined;
-    if (this.running || this.stopping || this.suspended || this.error) return;
+    this.mustWrite = true;
+    this.launch();
+  }
+
+  /** Ingests all readable WAL. Unless start() is called, the last batch stays in memory for more. */
+  private launch(): void {
+    if (this.running || !this.active) return;
     this.running = this.run()
-      .then(() => this.write())
+      .then((isHeld) => (isHeld ? undefined : this.write()))
       .catch((err: unknown) => this.failed(err, this.pages.appliedLsn))
       .finally(() => {
         this.running = null;
-        this.kick(); // for WAL that became readable meanwhile
+        this.kick(); // for WAL that became readable meanwhile, and for a batch that is held
       });
   }
 
@@ -168,7 +181,7 @@ export class IngestLoop {
     if (this.pages.appliedLsn >= lsn) return;
     if (this.error) throw this.stopped();
     const waiting = this.waiters.wait(lsn, timeoutMs, () => this.pages.appliedLsn);
-    if (this.options.readable() > this.position) this.start();
+    if (this.hasWork) this.start();
     await waiting;
   }
 
@@ -178,6 +191,7 @@ export class IngestLoop {
     clearTimeout(this.linger);
     clearTimeout(this.imagesTimer);
     await this.running;
+    this.write();
     this.waiters.close(new DbError('NODE_STOPPING', 'this node is stopping'));
   }
 
@@ -189,18 +203,20 @@ export class IngestLoop {
     return this.decoder ? this.decoder.pushedLsn : this.pages.appliedLsn;
   }
 
-  private async run(): Promise<void> {
+  /** Resolves to true if the batch is to stay in memory. */
+  private async run(): Promise<boolean> {
     while (this.active) {
       const target = this.options.readable();
-      if (target === 0) return; // no pages to apply WAL to: they are being rebuilt
+      if (target === 0) return false; // no pages to apply WAL to: they are being rebuilt
       const decoder = (this.decoder ??= this.newDecoder());
       if (decoder.pushedLsn >= target) {
+        if (!this.mustWrite && this.waiters.size === 0) return true;
+        this.mustWrite = false;
         this.write();
         while (this.ingester.keepsUp && this.active && this.ingester.writeOverdue(IMAGES_AT_ONCE))
           await this.turn();
-        if (!this.active) return;
-        this.writeImages();
-        return;
+        if (this.active) this.writeImages();
+        return false;
       }
       let pieces: Buffer[];
       try {
@@ -208,7 +224,7 @@ export class IngestLoop {
       } catch (err) {
         if (!isDbError(err, 'LOG_DAMAGED')) throw err;
         this.options.onDamage(err);
-        return;
+        return false;
       }
       if (this.decoder !== decoder) continue; // truncated meanwhile
       for (const piece of pieces) decoder.push(piece);
@@ -223,6 +239,7 @@ export class IngestLoop {
         if (more) await this.turn();
       }
     }
+    return false;
   }
 
   /**
@@ -283,17 +300,15 @@ export class IngestLoop {
     let next = begin;
     for (const piece of pieces) next = lsn(next + piece.length);
     if (next < target && next < this.log.cachedFrom) {
-      const following = Promise.resolve(this.readFrom(next, target));
+      const following = this.readFrom(next, target);
       following.catch(() => undefined); // thrown where it is awaited; if it never is, it is read again
       this.ahead = { begin: next, pieces: following };
     }
     return pieces;
   }
 
-  /** Recent WAL is in memory; only older WAL has to wait for the disk. */
-  private readFrom(begin: Lsn, target: Lsn): Buffer[] | Promise<Buffer[]> {
-    const end = lsn(Math.min(target, begin + this.options.readBytes));
-    return begin >= this.log.cachedFrom ? [this.log.read(begin, end)] : this.log.readPieces(begin, end);
+  private readFrom(begin: Lsn, target: Lsn): Promise<Buffer[]> {
+    return this.log.readPieces(begin, lsn(Math.min(target, begin + this.options.readBytes)));
   }
 
   private get active(): boolean {
@@ -330,7 +345,8 @@ export class IngestLoop {
 
   private get isBatchFull(): boolean {
     const { heldBytes } = this.ingester;
-    return heldBytes >= HOLD_BYTES || (heldBytes > 0 && performance.now() - this.heldSinceMs >= HOLD_MS);
+    if (heldBytes === 0) return false;
+    return heldBytes >= this.options.batchBytes || performance.now() - this.heldSinceMs >= HOLD_MS;
   }
 
   /** Writes the batch, which makes its versions readable. */

@@ -1,14 +1,13 @@
 /**
- * Fast-path records: changes to rows and B-tree leaves that are deltas of one or two existing pages and
- * nothing more. They make up most of any WAL, so they are read in place, without allocating an object for
- * each.
+ * Plain records: changes to rows and B-tree leaves that are deltas of one or two pages and
+ * nothing more. They make up most of any WAL, so ingest reads them in place, without allocating an object
+ * for each.
  *
- * Every fast-path record passes decodeRecord() and assertReplayable(), changes all of its blocks, and has no
- * effects (fast-path.test.ts). Any other record, including a damaged one, takes the general path and is
- * checked there.
+ * Every plain record passes decodeRecord() and assertReplayable(), changes all of its blocks, and has no
+ * effects (plain-record.test.ts). Any other record, including a damaged one, must be decoded and checked.
  */
 import { BKPBLOCK_HAS_DATA, BKPBLOCK_SAME_REL, ID_DATA_SHORT, RECORD_HEADER } from '../wal/format.js';
-import { Rmgr, type RelFileLocator } from '../wal/types.js';
+import { ForkNumber, Rmgr, type BlockRef, type RelFileLocator } from '../wal/types.js';
 import { BTREE_LEAF_OP } from './btree.js';
 import {
   DELETE_FLAG,
@@ -20,8 +19,10 @@ import {
   UPDATE_FLAG,
 } from './heap-records.js';
 
-/** The value of `oldBlkno` in a record of one page. */
-export const NO_BLOCK = -1;
+/** What ingest needs to know of a block reference. */
+export type ChangedBlock = RelFileLocator & Pick<BlockRef, 'fork' | 'blkno' | 'willInit' | 'applyImage'>;
+
+const NO_BLOCK = -1;
 
 /** Id, flags, data length, relation, block; the second has no relation. */
 const FIRST_BLOCK_HEADER = 20;
@@ -31,17 +32,25 @@ const SECOND_BLOCK = 1 | (BKPBLOCK_SAME_REL << 8);
 const MAIN_HEADER = 2;
 const SHORTEST = RECORD_HEADER + FIRST_BLOCK_HEADER + MAIN_HEADER;
 
-/** The last fast-path record that was read. Its pages are of the main fork. */
-export class FastPathRecord implements RelFileLocator {
+class PlainBlock implements ChangedBlock {
   spcOid = 0;
   dbOid = 0;
   relNumber = 0;
   blkno = 0;
-  /** The page that holds the old version of an updated row. */
-  oldBlkno = NO_BLOCK;
+  readonly fork = ForkNumber.main;
+  readonly willInit = false;
+  readonly applyImage = false;
+}
+
+/** The last plain record that was read. */
+export class PlainRecord {
+  /** The first `blockCount` are valid. The second holds the old version of an updated row. */
+  readonly blocks: readonly [PlainBlock, PlainBlock] = [new PlainBlock(), new PlainBlock()];
+  blockCount = 0;
+  mainLength = 0;
 
   /**
-   * Reads the record of `length` bytes at `at`. Returns false if it is not a fast-path record. Its checksum
+   * Reads the record of `length` bytes at `at`. Returns false if it is not a plain record. Its checksum
    * and xl_prev are not checked.
    */
   read(log: DataView, at: number, length: number): boolean {
@@ -64,18 +73,27 @@ export class FastPathRecord implements RelFileLocator {
     const rmid = log.getUint8(at + 17);
     const isPlain =
       oldBlkno === NO_BLOCK
-        ? isFastPathOnOnePage(rmid, info, log, main, mainLength)
+        ? isPlainOnOnePage(rmid, info, log, main, mainLength)
         : rmid === Rmgr.Heap &&
           info === HEAP_OP.UPDATE &&
           oldBlkno !== blkno &&
           mainLength === 14 &&
           hasOnly(log, main, UPDATE_FLAG.CONTAINS_NEW_TUPLE);
     if (!isPlain) return false;
-    this.spcOid = log.getUint32(first + 4, true);
-    this.dbOid = log.getUint32(first + 8, true);
-    this.relNumber = log.getUint32(first + 12, true);
-    this.blkno = blkno;
-    this.oldBlkno = oldBlkno;
+    const block = this.blocks[0];
+    block.spcOid = log.getUint32(first + 4, true);
+    block.dbOid = log.getUint32(first + 8, true);
+    block.relNumber = log.getUint32(first + 12, true);
+    block.blkno = blkno;
+    this.mainLength = mainLength;
+    this.blockCount = 1;
+    if (oldBlkno === NO_BLOCK) return true;
+    const old = this.blocks[1];
+    old.spcOid = block.spcOid;
+    old.dbOid = block.dbOid;
+    old.relNumber = block.relNumber;
+    old.blkno = oldBlkno;
+    this.blockCount = 2;
     return true;
   }
 }
@@ -87,13 +105,7 @@ const UPDATE_FLAGS =
   UPDATE_FLAG.CONTAINS_NEW_TUPLE | UPDATE_FLAG.PREFIX_FROM_OLD | UPDATE_FLAG.SUFFIX_FROM_OLD;
 
 /** `main` and `length` locate the main data. Its layouts are documented with each record type's check. */
-function isFastPathOnOnePage(
-  rmid: number,
-  info: number,
-  log: DataView,
-  main: number,
-  length: number,
-): boolean {
+function isPlainOnOnePage(rmid: number, info: number, log: DataView, main: number, length: number): boolean {
   if (rmid === Rmgr.Btree) {
     const { INSERT_LEAF, INSERT_POST, DEDUP } = BTREE_LEAF_OP;
     return length === 2 && (info === INSERT_LEAF || info === INSERT_POST || info === DEDUP);

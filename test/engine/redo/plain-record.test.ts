@@ -1,10 +1,9 @@
-// Ingest neither decodes nor checks a fast-path record, so the general way must find nothing in one but its
-// deltas.
+// Ingest neither decodes nor checks a plain record, so decoding must find nothing in one but its deltas.
 import assert from 'node:assert/strict';
 import { lsn } from '../../../src/engine/lsn.js';
 import { effectsOf } from '../../../src/engine/pages/effects/index.js';
 import { assertReplayable, changesBlock } from '../../../src/engine/redo/index.js';
-import { NO_BLOCK, FastPathRecord } from '../../../src/engine/redo/fast-path.js';
+import { PlainRecord } from '../../../src/engine/redo/plain-record.js';
 import { recordCrc, recordCrcAt } from '../../../src/engine/wal/crc32c.js';
 import { decodeRecord } from '../../../src/engine/wal/decode.js';
 import { ForkNumber, Rmgr } from '../../../src/engine/wal/types.js';
@@ -37,20 +36,21 @@ const RECORDS: Record<string, Buffer> = {
   'insert into a leaf': record(Rmgr.Btree, 0x00, zeros(2), 16),
 };
 
-describe('fast-path records', () => {
-  const plain = new FastPathRecord();
+describe('plain records', () => {
+  const plain = new PlainRecord();
   const context = { control: controlAt(START), secret: null };
 
   function assertOnlyDeltas(raw: Buffer): void {
     const rec = decodeRecord(raw, START, lsn(START + 256), { crc: false });
     assertReplayable(rec);
     assert.equal(effectsOf(rec, context).length, 0);
-    const blknos = plain.oldBlkno === NO_BLOCK ? [plain.blkno] : [plain.blkno, plain.oldBlkno];
-    assert.equal(rec.blocks.length, new Set(blknos).size);
+    assert.equal(rec.blocks.length, plain.blockCount);
+    assert.equal(new Set(rec.blocks.map(({ blkno }) => blkno)).size, plain.blockCount);
+    assert.equal(rec.mainData.length, plain.mainLength);
     rec.blocks.forEach((block, i) => {
-      for (const field of ['spcOid', 'dbOid', 'relNumber'] as const) assert.equal(block[field], plain[field]);
-      assert.equal(block.blkno, blknos[i]);
-      assert.equal(block.fork, ForkNumber.main);
+      for (const field of ['spcOid', 'dbOid', 'relNumber', 'fork', 'blkno'] as const)
+        assert.equal(block[field], plain.blocks[i]![field]);
+      assert.ok(i === 0 || block.data.length === 0);
       assert.ok(!block.willInit && !block.hasImage && changesBlock(rec, block));
     });
   }
