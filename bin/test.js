@@ -102,15 +102,21 @@ const LONG_FIRST = [
 ];
 
 /**
- * Short forms of soaks. A whole run has them only with THOROUGH, since another test takes the same way (named beside each);
- * by name they always run.
+ * Short forms of soaks, and long variants. A whole run includes them only with THOROUGH, because the tests named
+ * beside each take the same path. They always run when they are given by name.
  */
 const LEFT_TO_THOROUGH = new Set([
   'e2e/chaos.test.ts', // e2e/faults, e2e/failover-network
+  'e2e/custom-rmgr.test.ts', // compute/custom-rmgr
+  'e2e/failover-blackout.test.ts', // sim/failover, e2e/failover, e2e/faults
   'e2e/point-in-time-lsn.test.ts', // e2e/point-in-time-computes
   'e2e/rebuild.test.ts', // storage/rebuild, e2e/membership
   'e2e/replicas-load.test.ts', // e2e/replicas
   'e2e/garbage-collection.test.ts', // storage/gc
+  'e2e/two-hosts.test.ts', // e2e/hosts, cluster/document, sim/register
+  'engine/pages/gc-recorded.test.ts', // engine/pages/gc, storage/gc
+  'engine/redo/gin-deep.test.ts', // engine/redo/gin, engine/redo/gin-pages
+  'storage/database-copy.test.ts', // engine/pages/database-copy, e2e/create-database
 ]);
 
 /** Lists the test files of a whole run, in an order that keeps all JOBS busy until the end. */

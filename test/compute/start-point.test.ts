@@ -9,7 +9,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { formatLsn, parseLsn, type Lsn } from '../../src/engine/lsn.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 const PAGE = 8192;
 const SEGMENT = 1024 * 1024;
@@ -146,8 +146,10 @@ describe('PostgreSQL starts from our checkpoint when', function () {
       (from) => nextSegment(from + CHECKPOINT_BYTES) - CHECKPOINT_BYTES,
     ],
   ];
+  // CI has both kinds of boundary: before the checkpoint, within its header, and after it.
+  const isVariant = (what: string): boolean => /^(24|64|just) /.test(what);
   for (const [what, choose] of places) {
-    it(`X is at ${what}`, () => restartAt(() => steer(choose)));
+    (isVariant(what) ? thorough : it)(`X is at ${what}`, () => restartAt(() => steer(choose)));
   }
 
   it('X is the end of a segment that was switched away from', () =>

@@ -4,7 +4,7 @@ import type { ListedBranch } from '../../src/cluster/branches/list.js';
 import { aurora } from '../commands/cli.js';
 import { readIfThere } from '../../src/net/pid-file.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 describe('branches', function () {
   this.timeout(PATIENCE_MS * 3);
@@ -27,7 +27,7 @@ describe('branches', function () {
   const names = async (): Promise<string[]> => (await list()).map(({ name }) => name);
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ storageNodes: THOROUGH ? 3 : 1 });
     await sql(
       'main',
       `create table item (id int primary key, v text); insert into item select g, 'main' from generate_series(1, 2000) g`,
@@ -150,7 +150,8 @@ describe('branches', function () {
     assert.deepEqual(await names(), ['dev', 'emptied', 'rescue']);
   });
 
-  it('follow a storage node that is replaced', async () => {
+  // In CI: e2e/restore-in-place replaces a node of a cluster that has branches.
+  thorough('follow a storage node that is replaced', async () => {
     await run('storage', 'replace', '2', '--delete-data');
     await cluster.killStorage('1');
     assert.equal(await sql('rescue', 'select count(*) from item'), '501');

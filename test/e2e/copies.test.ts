@@ -13,6 +13,7 @@ import { findPostgres } from '../../src/compute/postgres/install.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 const run = promisify(execFile);
 const NAME = '"odd ""name"""';
@@ -64,7 +65,7 @@ describe('on copies and rewinds, the cluster', function () {
     );
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ storageNodes: THOROUGH ? 3 : 1 });
     dir = path.dirname(cluster.layout.root);
     publisher = net.createServer((socket) => connections.push(socket.on('error', () => undefined)));
     const port = await freePort();

@@ -1,7 +1,7 @@
 /**
  * A running primary that is cut off from storage nodes by the network alone: a replica takes over
  * automatically, writes that it could not make durable are nowhere, and once the network is repaired it
- * becomes a replica on its own. Runs two of the faults; all with ROUNDS (npm run soak:failover).
+ * becomes a replica on its own. Runs one of the faults; all with ROUNDS (npm run soak:failover).
  */
 import { strict as assert } from 'node:assert';
 import pg from 'pg';
@@ -85,7 +85,12 @@ describe('failover after a network fault:', function () {
   const FAULTS: Record<string, Fault> = {
     'connections are reset, and refused': { there: 'cut', back: 'cut', nodes: ['1', '2', '3'], soak: true },
     'nothing arrives any more': { there: 'drop', back: 'drop', nodes: ['1', '2', '3'] },
-    'nothing arrives any more at two nodes of three': { there: 'drop', back: 'drop', nodes: ['2', '3'] },
+    'nothing arrives any more at two nodes of three': {
+      there: 'drop',
+      back: 'drop',
+      nodes: ['2', '3'],
+      soak: true,
+    },
     'it receives, but cannot send': { there: 'drop', back: 'pass', nodes: ['1', '2', '3'], soak: true },
     'it sends, but receives nothing': { there: 'pass', back: 'drop', nodes: ['1', '2', '3'], soak: true },
   };

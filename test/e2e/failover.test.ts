@@ -18,7 +18,7 @@ import { bankCluster } from '../helpers/bank-cluster.js';
 import { eventually, type TestCluster } from '../helpers/cluster.js';
 import { caughtUp, PATIENCE_MS, type Computes } from '../helpers/computes.js';
 import type { WatchedBank } from '../helpers/watched-bank.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { freeze } from '../helpers/freeze.js';
 import { isAlive } from '../../src/net/pid-file.js';
 
@@ -225,7 +225,8 @@ describe('failover:', function () {
       await Promise.all([writer.end(), reader.end()]);
     });
 
-  it('only one of several eligible replicas is promoted, the first in line', async () => {
+  // In CI: sim/failover and engine/computes/policy.
+  thorough('only one of several eligible replicas is promoted, the first in line', async () => {
     await computes.add('r3', { failover: true, priority: 90 });
     await computes.add('r4', { failover: true, priority: 85 });
     const line = ['r3', 'r4', 'r1', 'primary'];

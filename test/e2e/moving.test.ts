@@ -9,6 +9,7 @@ import { freePort } from '../../src/cluster/ports.js';
 import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 const run = promisify(execFile);
 const PAGE = readFileSync(new URL('../../docs/MOVING.md', import.meta.url), 'utf8');
@@ -157,7 +158,8 @@ describe('the recipes for moving in and out', function () {
     await work?.remove();
   });
 
-  for (const heading of ['Logical replication', 'Dump and restore'])
+  // In CI, e2e/client-programs dumps and restores.
+  for (const heading of ['Logical replication', ...(THOROUGH ? ['Dump and restore'] : [])])
     it(`"${heading}" moves everything in, and out again`, async () => {
       const empty = ['drop database if exists app', 'drop role if exists app, reader'];
       await execute(cluster, 'postgres', empty);
@@ -165,7 +167,8 @@ describe('the recipes for moving in and out', function () {
       await moveOut(heading);
     });
 
-  it('"From a data directory" moves everything but what it names first', async () => {
+  // In CI: commands/import.
+  thorough('"From a data directory" moves everything but what it names first', async () => {
     const butUnlogged = ['--exclude-table-data=carts*'];
     const expected = await contentsOf(old, ...butUnlogged);
     await old.stop();

@@ -20,6 +20,7 @@ import { createBank, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { difference, exactFingerprint, logicalFingerprint } from '../helpers/sql-fingerprint.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 const SEGMENT = 16 * 1024 * 1024;
 /** Duration of the transfers before the first moment. */
@@ -119,7 +120,8 @@ describe('point-in-time computes', function () {
     );
 
     const dir = await archive(parseLsn((await cluster.status()).volume.commitLsn!));
-    for (const one of found) {
+    // The last moment has the changes and the prepared transaction of the second.
+    for (const one of THOROUGH ? found : [found[0]!, found[2]!]) {
       const theirs = await startPlainPostgres({
         copyOf: plain.dataDir,
         signalFile: 'recovery.signal',

@@ -29,7 +29,7 @@ import { CommittedLogReader } from '../../src/storage/volume/log/log-reader.js';
 import { recordLog, StoreDirectory, type RecordedLog } from '../engine/pages/recorded-log.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { retime } from '../helpers/retimed-log.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 const SEGMENT = 16 * 1024 * 1024;
 const SETTINGS = { autovacuum: 'off', max_prepared_transactions: '5', full_page_writes: 'off' };
@@ -115,7 +115,8 @@ describe('the LSN of a time', function () {
     await log?.destroy();
   });
 
-  it("is where PostgreSQL's recovery stops", async () => {
+  // In CI: the next case, which checks every time against the same rule, without a server.
+  thorough("is where PostgreSQL's recovery stops", async () => {
     const ends = records.flatMap((rec) => endTimeOf(rec) ?? []);
     const chosen = THOROUGH ? ends : ends.filter((_, i) => i % 8 === 0);
     const all = new Set(chosen.flatMap((time) => [time - 1, time, time + 1]));

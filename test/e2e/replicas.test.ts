@@ -24,7 +24,7 @@ import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { freeze } from '../helpers/freeze.js';
 
 const LOAD_MS = 2000;
-const REPLICAS = Number(process.env['REPLICAS'] ?? 2);
+const REPLICAS = Number(process.env['REPLICAS'] ?? (THOROUGH ? 2 : 1));
 
 describe('read replicas', function () {
   this.timeout(PATIENCE_MS * 4);

@@ -22,7 +22,7 @@ import {
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 const PASSWORD = 'through the gateway';
 
@@ -221,13 +221,18 @@ describe('restore in place', function () {
     cluster.eraseCompute();
     await cluster.start();
     assert.deepEqual(await rows(), ['tea', 'milk', 'since']);
+  });
+
+  // The next case needs this one. In CI: the cases above restore and undo, and e2e/branch-operations removes
+  // a parent with its last child.
+  thorough('restores and undoes that after a state was given up', async () => {
     const again = await restore(moment);
     assert.deepEqual(await rows(), ['tea', 'milk']);
     kept = (await restore(again.keptAs)).keptAs;
     assert.deepEqual(await rows(), ['tea', 'milk', 'since']);
   });
 
-  it('removes a given-up state with the last branch that shares its pages', async () => {
+  thorough('removes a given-up state with the last branch that shares its pages', async () => {
     const { root } = cluster.layout;
     const { volumeId } = BranchRegistry.use(root, (registry) => registry.get(kept));
     const isThere = (): boolean =>

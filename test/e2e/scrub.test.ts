@@ -227,8 +227,8 @@ describe('e2e: the scrub', function () {
     assert.ok(await same('2', '3'));
   });
 
-  it('rebuilds the pages of a node with a damaged block, which keeps voting meanwhile', async () => {
-    await restScrubs('2');
+  // In CI: the next case, and storage/rebuild with damaged blocks.
+  thorough('rebuilds the pages of a node with a damaged block, which keeps voting meanwhile', async () => {
     await cluster.killStorage('3', 'SIGTERM');
     const file = await largest(path.join(directory('3'), 'pages'), /\.sst$/);
     flip(file, Math.floor(statSync(file).size / 2));
@@ -237,6 +237,7 @@ describe('e2e: the scrub', function () {
   });
 
   it("rebuilds the pages of a node whose list of relations differs from the majority's", async () => {
+    await restScrubs('2');
     await cluster.killStorage('3', 'SIGTERM');
     await rot('3', 'size');
     await start('3');

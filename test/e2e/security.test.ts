@@ -22,6 +22,7 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { isExported, lintMetrics, monitoredMetrics } from '../helpers/prometheus.js';
 import { computeDaemonName, storageDaemonName, runningPid } from '../../src/cluster/directory/running.js';
+import { thorough } from '../helpers/thorough.js';
 
 const PASSWORD = 'Tr0ub4dor-and-3';
 
@@ -94,36 +95,40 @@ describe('a cluster with TLS, from outside', function () {
     gossip.close();
   });
 
-  it('a node joins, a replica follows, takes over and hands back, each with a certificate of its own', async () => {
-    const { root } = cluster.layout;
-    const added = await aurora(['storage', 'add', '4', '-D', root]);
-    assert.equal(added.status, 0, added.stderr);
-    const computes = new Computes(cluster);
-    await computes.add('r1', { failover: true });
-    const primary = await computes.client('primary');
-    await primary.query('insert into t values (-1, null)');
-    const replica = await computes.client('r1');
-    await caughtUp(primary, replica);
-    assert.equal((await replica.query('select count(*)::int as n from t')).rows[0].n, 5001);
-    for (const [name, former] of [
-      ['r1', 'primary'],
-      ['primary', 'r1'],
-    ] as const) {
-      await promote({ root, name, force: false, timeoutMs: PATIENCE_MS });
-      await computes.is(name, 'primary');
-      await computes.is(former, 'replica');
-      const client = await computes.client(name);
-      await client.query('insert into t values (-2, null)');
-    }
-    await computes.close();
-    const report = await cluster.status();
-    assert.deepEqual(
-      report.storage.map(({ member, problem }) => [member, problem]),
-      Array(4).fill(['voter', null]),
-    );
-    for (const name of ['node:4', 'compute:r1'])
-      TlsCredentials.load(memberFiles(cluster.layout.tls, name as 'node:4'));
-  });
+  // In CI: e2e/hosts, whose hosts join and take over with TLS.
+  thorough(
+    'a node joins, a replica follows, takes over and hands back, each with a certificate of its own',
+    async () => {
+      const { root } = cluster.layout;
+      const added = await aurora(['storage', 'add', '4', '-D', root]);
+      assert.equal(added.status, 0, added.stderr);
+      const computes = new Computes(cluster);
+      await computes.add('r1', { failover: true });
+      const primary = await computes.client('primary');
+      await primary.query('insert into t values (-1, null)');
+      const replica = await computes.client('r1');
+      await caughtUp(primary, replica);
+      assert.equal((await replica.query('select count(*)::int as n from t')).rows[0].n, 5001);
+      for (const [name, former] of [
+        ['r1', 'primary'],
+        ['primary', 'r1'],
+      ] as const) {
+        await promote({ root, name, force: false, timeoutMs: PATIENCE_MS });
+        await computes.is(name, 'primary');
+        await computes.is(former, 'replica');
+        const client = await computes.client(name);
+        await client.query('insert into t values (-2, null)');
+      }
+      await computes.close();
+      const report = await cluster.status();
+      assert.deepEqual(
+        report.storage.map(({ member, problem }) => [member, problem]),
+        Array(4).fill(['voter', null]),
+      );
+      for (const name of ['node:4', 'compute:r1'])
+        TlsCredentials.load(memberFiles(cluster.layout.tls, name as 'node:4'));
+    },
+  );
 
   it('psql --as-of reads an earlier point in time over TLS', async () => {
     const [then] = await cluster.sql('select pg_current_wal_flush_lsn()::text as at');

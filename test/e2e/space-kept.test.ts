@@ -10,7 +10,7 @@ import type pg from 'pg';
 import { promote } from '../../src/cluster/computes/promote.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 const ROWS = THOROUGH ? 20_000 : 8000;
 /** VACUUM does not wait for its WAL to be durable; this commit does. */
@@ -56,7 +56,8 @@ describe('e2e: for free space and unlogged indexes,', function () {
     assert.deepEqual(await cluster.sql('insert into notes values (1) returning id'), [{ id: 1 }]);
   });
 
-  it('a storage node that is away since the start changes nothing', async () => {
+  // In CI: the case above, with all nodes.
+  thorough('a storage node that is away since the start changes nothing', async () => {
     const volume = await TestCluster.start();
     try {
       const room = async (): Promise<unknown> =>

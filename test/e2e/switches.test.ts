@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { isDbError } from '../../src/engine/errors.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
+import { thorough } from '../helpers/thorough.js';
 
 const ROUND_TRIP_MS = 6;
 const SYNC_MS = 4;
@@ -20,7 +21,8 @@ const ENVIRONMENT = {
 describe("the laboratory's switches in a cluster", function () {
   this.timeout(120_000);
 
-  it('make a commit take the configured times of disk and network', async () => {
+  // In CI: net/delay-line and storage/pretended-disk.
+  thorough('make a commit take the configured times of disk and network', async () => {
     const cluster = await TestCluster.create({ storageNodes: 1, laboratory: true });
     try {
       await withEnvironment(ENVIRONMENT, () => cluster.start());

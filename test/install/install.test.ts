@@ -51,6 +51,11 @@ describe('installed by npm', function () {
     packed = path.join(dir, stdout.trim().split('\n').at(-1)!);
     await install('all', ['--global', packed]);
     bin = path.join(dir, 'all/bin');
+    // As in a user's own clone, V8's compiled code can be kept. Otherwise every command and daemon compiles its
+    // bundle again; versions.ts runs a read-only installation.
+    if (!THOROUGH)
+      for (const bundles of ['cli', 'daemons'])
+        await fs.chmod(path.join(dir, 'all/lib/node_modules/openaurora/dist', bundles), 0o777);
   });
   after(() => remove());
 
@@ -88,11 +93,15 @@ describe('installed by npm', function () {
     return ran.stdout;
   };
 
-  it('an ordinary user runs a cluster without a compiler, and sees the commit that was packed', async () => {
-    const user = await ordinaryUser(path.join(dir, 'home'), [bin, NODE_BIN]);
-    await mainJob(user, THOROUGH ? 3 : 1);
+  it('an ordinary user sees the commit that was packed', async () => {
+    const user = await ordinaryUser(path.join(dir, 'version'), [bin, NODE_BIN]);
     assert.equal(await releaseOf(user), ownRelease());
     if (existsSync(path.join(ROOT, '.git'))) assert.match(ownRelease(), /^\d+\.\d+\.\d+\+[0-9a-f]{8}/);
+  });
+
+  // In CI: the "global" installation of versions.ts.
+  thorough('an ordinary user runs a cluster without a compiler', async () => {
+    await mainJob(await ordinaryUser(path.join(dir, 'home'), [bin, NODE_BIN]), 3);
   });
 
   it("an ordinary user follows the README's transcript", async () => {

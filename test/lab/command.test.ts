@@ -7,6 +7,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { Results } from '../../lab/results/results.js';
 import { aurora, processesWith, tempDirectory, type CliOptions, type CliResult } from '../commands/cli.js';
+import { thorough } from '../helpers/thorough.js';
 
 /** The text of an experiment. It measures with LOAD, or waits with WAIT until it is ended. */
 const OWN = (measure: string): string => `
@@ -70,7 +71,8 @@ describe('aurora lab', function () {
       },
     });
 
-  it('removes the servers of a killed run in the next run, which draws its chart', async () => {
+  // In CI: the next case cleans up, library/library runs an experiment, and lab/report draws charts.
+  thorough('removes the servers of a killed run in the next run, which draws its chart', async () => {
     assert.equal((await endedBy('SIGKILL', 'killed')).status, null);
     const [left] = await fs.readdir(temporary);
     assert.notDeepEqual(await processesWith(path.join(temporary, left!)), []);

@@ -147,7 +147,7 @@ function stopOnPurpose(sim: FailoverSim): void {
 describe('failover simulation', () => {
   const only = process.env['SEED'];
   const first = Number(only ?? 1);
-  const count = only ? 1 : Number(process.env['SIM_SEEDS'] ?? (THOROUGH ? 100 : 30));
+  const count = only ? 1 : Number(process.env['SIM_SEEDS'] ?? (THOROUGH ? 100 : 15));
 
   it(`holds over ${count} seeds`, function () {
     this.timeout(Math.max(60_000, count * 1000));

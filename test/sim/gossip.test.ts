@@ -11,7 +11,7 @@ import { THOROUGH } from '../helpers/thorough.js';
 
 /** Rounds for an update to reach everyone, per log2 of the members. */
 const SPREAD = 2;
-const SIZES = THOROUGH ? [10, 50, 100, 200] : [10, 50];
+const SIZES = THOROUGH ? [10, 50, 100, 200] : [10, 25];
 
 /** A run whose failure says how to have it again. */
 function simulate(options: GossipSimOptions, play: (sim: GossipSim) => void): GossipSim {

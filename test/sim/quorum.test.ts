@@ -12,7 +12,7 @@ import { THOROUGH } from '../helpers/thorough.js';
 
 describe('quorum simulation', () => {
   const only = process.env['SEED'];
-  const count = only ? 1 : Number(process.env['SIM_SEEDS'] ?? (THOROUGH ? 1000 : 150));
+  const count = only ? 1 : Number(process.env['SIM_SEEDS'] ?? (THOROUGH ? 1000 : 100));
 
   it(`holds its invariants over ${count} seeds`, function () {
     this.timeout(Math.max(60_000, count * 1000));

@@ -214,7 +214,8 @@ describe('storage: the rebuild', function () {
     ['n2', 'log'],
     ['n3', 'identity.db'],
   ] as const)
-    it(`of a node that lost only ${part}`, async () => {
+    // In CI, storage/daemon makes a learner of a node that has lost any of the three.
+    (part === 'pages' ? it : thorough)(`of a node that lost only ${part}`, async () => {
       await lose(id, part);
       await volume.spawn(id);
       await join(id);

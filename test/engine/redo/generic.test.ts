@@ -13,6 +13,7 @@ import { assertDamageIsRefused } from './support/damage.js';
 import { CTX, record, u16s } from './support/records.js';
 import { coverageTable } from './support/replay.js';
 import { assertCoverage, assertExact, runAndReplay, runFile, type Outcome } from './support/run.js';
+import { thoroughSuite } from '../../helpers/thorough.js';
 
 /**
  * An image that redo applies is never compared: that is a
@@ -55,7 +56,8 @@ describe('Generic redo, against the pages that PostgreSQL made', function () {
     });
   });
 
-  describe('with page images in the WAL', () => {
+  // In CI: the images of new pages above, and replay.test.ts.
+  thoroughSuite('with page images in the WAL', () => {
     let outcome: Outcome;
     before(async () => {
       outcome = await runAndReplay({ autovacuum: 'off' }, CTX, (server) => runFile(server, 'generic.sql'));

@@ -4,6 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { renameSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
+import { LOADER } from '../../helpers/loader.js';
 import { isDbError } from '../../../src/engine/errors.js';
 import type { BindingName } from '../../../src/engine/pages/rocksdb/binding.js';
 import { loadNxtedition } from '../../../src/engine/pages/rocksdb/nxtedition.js';
@@ -36,7 +37,7 @@ describe('harper beside nxtedition', function () {
     );
     const { status, stdout, stderr } = spawnSync(
       process.execPath,
-      [mocha, '--fail-zero', '--forbid-pending', ...files],
+      [...LOADER, mocha, '--no-config', '--timeout=60000', '--fail-zero', '--forbid-pending', ...files],
       {
         cwd: path.resolve(import.meta.dirname, '../../..'),
         env: { ...process.env, AURORA_ROCKSDB: 'harper' },

@@ -14,6 +14,7 @@ import { PageMap } from '../redo/support/pages.js';
 import { CTX } from '../redo/support/records.js';
 import { runSqlFile } from '../redo/support/workload.js';
 import { recordLog, StoreDirectory, type RecordedLog } from '../pages/recorded-log.js';
+import { THOROUGH } from '../../helpers/thorough.js';
 
 describe('the redo verifier inside ingest', function () {
   this.timeout(120_000);
@@ -65,18 +66,11 @@ describe('the redo verifier inside ingest', function () {
 
   it('compares the same pages as a replay in memory, with few pages in memory and batches of all sizes', async () => {
     assert.ok(inMemory.compared > 5_000, `${inMemory.compared} compared`);
-    for (const [name, maxPages, batch] of [
-      ['tiny', 8, (): number => 500],
-      [
-        'usual',
-        2048,
-        (
-          (n) => (): number =>
-            (n = (n * 7919) % 1013) + 1
-        )(17),
-      ],
-    ] as const) {
-      const store = await directory.imported(name, log.baseDir);
+    let n = 17;
+    const batch = (): number => (n = (n * 7919) % 1013) + 1;
+    // The next case has a cache of the usual size.
+    for (const maxPages of THOROUGH ? [8, 2048] : [8]) {
+      const store = await directory.imported(`cache-${maxPages}`, log.baseDir);
       const check = new LiveVerifier(store, {
         redo: CTX,
         maxPages,
