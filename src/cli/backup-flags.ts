@@ -7,7 +7,7 @@ import { bytesOf } from './flags.js';
 
 const UNITS_MS: Readonly<Record<string, number>> = { h: 3_600_000, d: 86_400_000, w: 604_800_000 };
 
-/** `30d`. */
+/** A retention period, such as `30d`. */
 export const retentionFlag = Flags.custom<number>({
   description: 'how far back a restore can go: 12h, 30d, 8w (default: 30d)',
   helpValue: 'TIME',

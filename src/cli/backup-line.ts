@@ -1,6 +1,6 @@
 /**
- * The state of backups in one line. Apart from bases-text.ts, so that `aurora status` does not load
- * src/archive.
+ * Formats the state of backups as one line. It is separate from bases-text.ts so that `aurora status` does
+ * not load src/archive.
  */
 import type { BackupReport } from '../cluster/status/backup.js';
 import { formatMicros } from '../engine/moment.js';

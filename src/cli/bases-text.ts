@@ -1,4 +1,4 @@
-/** The base backups of a survey, as a table and as JSON. */
+/** Formats a list of base backups as a table and as JSON. */
 import { timeOf } from '../archive/catalog.js';
 import {
   brokenJson,

@@ -22,7 +22,7 @@ export const branchArg = {
   name: Args.string({ description: 'name of the branch', required: true }),
 };
 
-/** When a branch ends; null: never. */
+/** The time at which a branch expires; null: never. */
 export const lifetimeFlag = Flags.custom<Date | null>({
   description:
     'delete it after this time or at this date, e.g. 30m, 7d or "2026-02-01 10:00" (default: never)',
@@ -30,7 +30,10 @@ export const lifetimeFlag = Flags.custom<Date | null>({
   parse: async (input) => parseLifetime(input),
 });
 
-/** Parses a lifetime into its end. oclif prints a thrown message after the name of the flag or argument. */
+/**
+ * Parses a lifetime, and returns the time at which it ends. If this throws, oclif prints the message after
+ * the name of the flag or argument.
+ */
 export function parseLifetime(input: string, now = new Date()): Date | null {
   if (input === NEVER) return null;
   const [, count, unit] = /^(\d+(?:\.\d+)?) ?(m|min|h|d|w)$/.exec(input.trim()) ?? [];
@@ -44,7 +47,7 @@ export function parseLifetime(input: string, now = new Date()): Date | null {
   return new Date(now.getTime() + ms);
 }
 
-/** In milliseconds; NaN for a text that is no time. */
+/** Returns milliseconds since 1970, or NaN if the text is not a time. */
 function timeOf(text: string, now: Date): number {
   try {
     const moment = parseMoment(text, now);
@@ -57,7 +60,7 @@ function timeOf(text: string, now: Date): number {
 
 export const initSqlFlag = (description: string) => Flags.string({ description, helpValue: 'FILE' });
 
-/** Flags of the commands that set a branch back. */
+/** Flags of the commands that reset or restore a branch. */
 export const setBackFlags = {
   'preserve-under-name': Flags.string({
     description: 'keep its previous state as a branch of this name',

@@ -1,7 +1,7 @@
 /**
- * Adds --branch to the commands in hints. Daemons and most of src/cluster know a branch only as a directory,
- * and its computes have the same names as main's, so a hint as they write it would act on main. All output
- * passes through here.
+ * Adds --branch to the commands that hints suggest. Daemons and most of src/cluster know a branch only as a
+ * directory, and its computes have the same names as main's, so their hints would otherwise act on main. All
+ * output passes through here.
  */
 import { shellWord } from '../cluster/shell-word.js';
 
@@ -20,9 +20,9 @@ export interface KnownCommand {
   readonly flags: Readonly<Record<string, unknown>>;
 }
 
-/** "aurora" and the rest of its command line, which ends with a quote, a separator or the sentence. */
+/** Matches "aurora" and its arguments, up to a quote, a separator or the end of the sentence. */
 const COMMAND_LINE = /(?<![\w/.-])aurora ((?:'[^'\n]*'|(?! aurora | &&|[,.;:](?:\s|$))[^"()\n])+)/g;
-/** A branch has the addresses of its cluster. */
+/** Commands that already name a branch, or that set addresses, which belong to the whole cluster. */
 const HAS_ITS_TARGET = / --(branch|listen)\b/;
 
 /** Rewrites each command in `text` so that it acts on the branch. */
@@ -31,7 +31,7 @@ export function withBranch(text: string, branch: HintedBranch, commands: readonl
   return text.replace(COMMAND_LINE, (whole, line: string) => {
     const command = commands.find(({ id }) => `${line} `.startsWith(`${id.replaceAll(':', ' ')} `));
     if (!command) return whole;
-    // A hint that names another directory, such as the cluster's, means that one.
+    // A hint that names another directory, such as the cluster's, is left as it is.
     const isOther = line.includes(' -D ') && !line.includes(own);
     const isAdded = 'branch' in command.flags && !isOther && !HAS_ITS_TARGET.test(line);
     // The branch's directory changes with each reset, and has no storage nodes.

@@ -1,4 +1,4 @@
-/** Connection flags of the commands that are clients of PostgreSQL, and the connection that they lead to. */
+/** Connection flags for the commands that are clients of PostgreSQL, and functions that connect with them. */
 import { Flags } from '@oclif/core';
 import type pg from 'pg';
 import { resolveConnection, type ConnectionOptions } from '../psql/connection/options.js';

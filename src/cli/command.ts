@@ -29,13 +29,16 @@ export const branchFlag = {
 /** Flags of commands that work on any branch: parse() replaces the cluster's directory with the branch's. */
 export const clusterFlag = { ...directoryFlag, ...branchFlag };
 
-/** Shells' exit status for a program that a signal ended. */
+/** The exit status that shells report for a program that was killed by each signal. */
 const SIGNAL_STATUS: Readonly<Record<string, number>> = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 };
 
 /** Flag values by name, as the framework returns them. */
 type Values = Interfaces.OutputFlags<Interfaces.FlagInput>;
 
-/** Commands whose standard output has users' text, such as statements and settings, and no hints. */
+/**
+ * Commands that print user data, such as statements and settings. Their output must not be rewritten as hints
+ * are.
+ */
 const PRINTS_DATA = /^(inspect:|logs$|top$|config:(get|list)$|createdb$|dropdb$)/;
 
 const PARSING = /^Parsing (--[\w-]+)\s+/;
@@ -56,7 +59,7 @@ export abstract class AuroraCommand extends Command {
     return `aurora ${(this.id ?? '').replaceAll(':', ' ')}`;
   }
 
-  /** `-V` and `--version` directly after the command, as PostgreSQL's programs take them. */
+  /** Handles `-V` and `--version` directly after the command, as PostgreSQL's programs do. */
   protected override async init(): Promise<void> {
     await super.init();
     this.argv = serverOptionsApart(this.argv, this.ctor.flags ?? {});
@@ -160,7 +163,7 @@ export abstract class AuroraCommand extends Command {
   protected override async catch(
     err: Error & { exitCode?: number; oclif?: { exit?: number } },
   ): Promise<void> {
-    // this.exit() of a command: not a failure.
+    // The command has called this.exit(), which is not a failure.
     if (err instanceof Errors.ExitError) throw err;
     if (process.env['DEBUG']) process.stderr.write(`${err.stack ?? errorMessage(err)}\n`);
     // A flag's own parser may throw anything; the framework then puts the flag in front of the message.
@@ -184,9 +187,9 @@ export abstract class AuroraCommand extends Command {
 }
 
 /**
- * `-o "-p 5433"` as `--options= -p 5433`: the framework takes a value that begins like an option of the
- * command for one, and blanks do not matter there. A word that is an option of the command stays one, so that
- * a forgotten value is noticed.
+ * Rewrites `-o "-p 5433"` as `--options= -p 5433`. Otherwise oclif would mistake a value that begins with "-"
+ * for another option; the added space is harmless. If the next word is exactly one of the command's options,
+ * it is left alone, so that a missing value is still reported.
  */
 export function serverOptionsApart(
   argv: readonly string[],
@@ -227,8 +230,8 @@ export async function managerOf(dir: string): Promise<ClusterManager> {
 }
 
 /**
- * Absolute, because daemons run elsewhere, and known to be writable before anything is started. Throws
- * USAGE_LOG_FILE.
+ * Returns the log file's absolute path, because daemons have another working directory. Checks that the file
+ * is writable before anything is started. Throws USAGE_LOG_FILE.
  */
 export function logFilePath(file: string | undefined): string | undefined {
   if (file === undefined) return undefined;
@@ -248,7 +251,10 @@ function failureMessage(err: Error): string {
   return `cannot ${syscall} "${file}": ${ERRNO_WORDS[code]}`;
 }
 
-/** The parser's message on one line, in the words of PostgreSQL's programs where they have some. */
+/**
+ * Rewrites oclif's message as one line, with the wording of PostgreSQL's programs where there is an
+ * equivalent.
+ */
 function usageMessage(err: Error): string {
   const { args, flags } = err as { args?: unknown; flags?: unknown };
   const first = (list: unknown): unknown => (Array.isArray(list) ? (list as unknown[])[0] : undefined);

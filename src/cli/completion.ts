@@ -1,4 +1,4 @@
-/** Shell completion for all commands and flags, written from the commands' own definitions. */
+/** Shell completion for all commands and flags, generated from the commands' own definitions. */
 
 export interface CompletedFlag {
   readonly name: string;
@@ -59,7 +59,7 @@ function quote(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-/** Writes the script for bash. Where no word fits, readline completes file names. */
+/** Generates the script for bash. If no word matches, readline completes file names. */
 function bash(commands: readonly CompletedCommand[]): string {
   const values = commands.flatMap(({ words, flags }) =>
     flags
@@ -196,7 +196,7 @@ ${lines.join('\n')}
 `;
 }
 
-/** Quotes with double quotes, so that the result can stand inside single ones. */
+/** Quotes with double quotes, so that the result can be nested in single quotes. */
 function quoteFish(text: string): string {
   return `"${text.replace(/["\\$]/g, '\\$&').replaceAll("'", '’')}"`;
 }

@@ -12,7 +12,7 @@ export function statePiece(state: string): TonePiece {
   return piece(state, state === 'down' || state === 'stopped' ? 'bad' : 'doubtful');
 }
 
-/** Formats the state of a compute that has slept since this time (ISO 8601). */
+/** Formats the state of a compute that has been asleep since this time (ISO 8601). */
 export function asleepText(since: string): string {
   return `asleep since ${formatMicros(microsOf(new Date(since.replace(/\.\d+/, ''))))}`;
 }

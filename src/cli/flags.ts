@@ -17,7 +17,7 @@ export const SIZE_UNITS: Readonly<Record<string, number>> = {
   TB: 1024 ** 4,
 };
 
-/** A size as PostgreSQL's settings take it, in bytes; NaN for any other text. */
+/** Parses a size in the format of PostgreSQL's settings. Returns bytes, or NaN if the text is invalid. */
 export function bytesOf(text: string): number {
   const [, digits, unit = 'B'] = /^(\d+) ?([kMGT]?B)?$/.exec(text.trim()) ?? [];
   return Number(digits) * SIZE_UNITS[unit]!;
@@ -60,7 +60,7 @@ export const replicaFlags = {
 
 const wholeSeconds = Flags.integer({ min: 1 });
 
-/** -t, in seconds. Scripts give a huge number for "no limit", which is shortened to what timers take. */
+/** -t, in seconds. Scripts pass a huge number for "no limit", so the value is capped at the longest timer. */
 export const timeoutFlag = (description = 'seconds to wait', seconds = 60) => ({
   timeout: Flags.integer({
     char: 't',
@@ -101,7 +101,7 @@ export const stopModeFlag = Flags.custom<StopMode>({
   },
 });
 
-/** -p of a start. */
+/** -p, for commands that start a server. */
 export const newPortFlag = {
   port: Flags.integer({
     char: 'p',

@@ -16,8 +16,8 @@ export const secondsFlag = Flags.custom<number, { min: number; max: number }>({
 });
 
 /**
- * Makes a writer with back-pressure. It resolves to false once writes fail: the reader has gone (`| head`),
- * or the disk is full, which run-command.ts reports.
+ * Returns a write function that respects back-pressure. It resolves to false once writes fail, because the
+ * reader has exited (`| head`) or the disk is full. run-command.ts reports the latter.
  */
 export function outputWriter(out: Writable): (text: string) => Promise<boolean> {
   let gone = false;

@@ -7,8 +7,8 @@ import type { LogLine } from '../cluster/status/log-files.js';
 const USUAL = new Set(['level', 'time', 'component', 'pid', 'node', 'msg']);
 
 /**
- * Formats a JSON line; other lines, PostgreSQL's among them, stay as they are. `width`: that of the longest
- * name.
+ * Formats a JSON line. Other lines, such as PostgreSQL's, are left as they are. `width` is the length of the
+ * longest log name.
  */
 export function logText({ name, text }: LogLine, width: number): string {
   const entry = parse(text);
@@ -23,8 +23,8 @@ export function logText({ name, text }: LogLine, width: number): string {
 }
 
 /**
- * One JSON object, whatever the line was: with the name of its log, and the text of a line that is no JSON
- * under `msg`.
+ * Formats any line as a JSON object, with the name of its log added. A line that is not JSON becomes the
+ * field `msg`.
  */
 export function logJson({ name, text }: LogLine): string {
   const entry = parse(text);
@@ -38,7 +38,7 @@ function parse(text: string): Record<string, unknown> | null {
     const entry = typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : null;
     return typeof entry?.['time'] === 'string' ? entry : null;
   } catch {
-    return null; // cut short by a crash, or not ours
+    return null; // truncated by a crash, or written by another program
   }
 }
 

@@ -100,7 +100,7 @@ interface NewClusterFlagValues {
   'tls-key'?: string | undefined;
 }
 
-/** `say` gets the steps, and how far an import has come when there is no terminal. */
+/** `say` receives a line for each step and, if there is no terminal, for the progress of an import. */
 export function clusterOptions(
   root: string,
   flags: NewClusterFlagValues,

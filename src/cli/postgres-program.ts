@@ -22,10 +22,10 @@ export abstract class PostgresProgram extends AuroraCommand {
   static override description =
     'Runs the program of this name that lies beside the server, with all arguments but --branch as they are (--help too), and ends as it ends. Without -h, and without PGHOST, it connects to the cluster of AURORA_HOME, as its superuser. -D does not name the cluster here: it means what it means to the program.';
   static override strict = false;
-  /** For the help and for completion: run() reads the command line itself. */
+  /** Declared only for the help and for completion; run() parses the command line itself. */
   static override flags = { ...branchFlag };
 
-  /** Also -V is the program's. */
+  /** Leaves -V to the program, too. */
   protected override async init(): Promise<void> {}
 
   /** Tells whether the program connects to a server when it has these arguments. */
@@ -35,7 +35,7 @@ export abstract class PostgresProgram extends AuroraCommand {
 
   async run(): Promise<void> {
     const name = this.id!;
-    const { branch, args } = branchApart(this.argv.slice(1)); // behind the "--" of run-command.ts
+    const { branch, args } = branchApart(this.argv.slice(1)); // skips the "--" that run-command.ts inserts
     let home = process.env['AURORA_HOME'];
     if (branch !== undefined && this.connects(args)) home = await this.runningBranch(home, branch, args);
     const isNamed =
@@ -54,8 +54,8 @@ export abstract class PostgresProgram extends AuroraCommand {
   }
 
   /**
-   * Returns the branch's directory, and starts its server as psql does. Throws USAGE_CONNECTION, and as
-   * ClusterManager.forRunningBranch.
+   * Returns the branch's directory, and starts its server as psql does. Throws USAGE_CONNECTION, and what
+   * ClusterManager.forRunningBranch throws.
    */
   private async runningBranch(
     home: string | undefined,
@@ -75,7 +75,7 @@ export abstract class PostgresProgram extends AuroraCommand {
   }
 
   /**
-   * Without a cluster the program would work on libpq's default server, which is another one. Throws
+   * Requires a cluster. Without one, the program would silently connect to libpq's default server. Throws
    * USAGE_NO_CLUSTER.
    */
   private clusterOf(home: string | undefined, name: string): string {
@@ -104,7 +104,7 @@ function branchApart(words: readonly string[]): { branch: string | undefined; ar
   return { branch, args };
 }
 
-/** Passes signals on to the program, and takes its exit status or the signal that ended it. */
+/** Runs the program, forwards signals to it, and exits with its status or signal. */
 async function runToItsEnd(program: string, args: string[], env: NodeJS.ProcessEnv): Promise<void> {
   const child = spawn(program, args, { env, stdio: 'inherit' });
   const passOn = (signal: NodeJS.Signals): void => void child.kill(signal);
@@ -112,6 +112,6 @@ async function runToItsEnd(program: string, args: string[], env: NodeJS.ProcessE
   const [status, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
   for (const one of SIGNALS) process.off(one, passOn);
   process.exitCode = status ?? 128 + os.constants.signals[signal!];
-  // A shell ends its loop only for a command that died of the signal.
+  // A shell breaks out of a loop only if the command was killed by the signal.
   if (signal === 'SIGINT' || signal === 'SIGTERM' || signal === 'SIGHUP') process.kill(process.pid, signal);
 }

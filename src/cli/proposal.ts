@@ -1,9 +1,9 @@
 /**
- * The command to propose for an unknown one. Users paste proposals, so none of them removes or stops
- * anything.
+ * Suggests a command in place of an unknown one. Users paste suggestions, so a command that removes or stops
+ * anything is never suggested.
  */
 
-/** Words for the same kind of command; the first that exists is proposed. */
+/** Groups of synonyms. The first word of a group that is a command is suggested. */
 const KINDS: readonly (readonly string[])[] = [
   ['add', 'create', 'new', 'make'],
   ['status', 'show', 'get', 'list', 'info', 'describe', 'state'],
@@ -11,7 +11,7 @@ const KINDS: readonly (readonly string[])[] = [
   ['start', 'run', 'up', 'now'],
 ];
 
-/** Last words of commands that remove, overwrite or stop something, and other words for those. */
+/** The last words of commands that remove, overwrite or stop something, and their synonyms. */
 const DESTROYS = new Set(
   [
     'remove delete drop dropdb dropuser rm destroy',
@@ -21,8 +21,8 @@ const DESTROYS = new Set(
 );
 
 /**
- * Finds the command of the same kind, else the one that was misspelt; null: there is no such command, or it
- * destroys.
+ * Finds a command that is a synonym or, failing that, one with a similar spelling. Returns null if there is
+ * none, or if it is destructive.
  */
 export function proposal(wanted: string, names: readonly string[]): string | null {
   const typed = wanted.split(' ');
@@ -48,7 +48,7 @@ export function proposal(wanted: string, names: readonly string[]): string | nul
   return !verb || DESTROYS.has(verb) ? null : prefix + verb;
 }
 
-/** Finds the word that takes the fewest changed letters, if that is no more than a third of them. */
+/** Finds the word with the smallest edit distance, if that is at most a third of the length. */
 function nearest(typed: string, words: readonly string[]): string | null {
   let best: { word: string; distance: number } | null = null;
   for (const word of words) {
@@ -59,7 +59,7 @@ function nearest(typed: string, words: readonly string[]): string | null {
   return best?.word ?? null;
 }
 
-/** Letters to add, remove, change, or swap with their neighbour (optimal string alignment). */
+/** Counts insertions, deletions, substitutions and swaps of adjacent letters (optimal string alignment). */
 function editDistance(a: string, b: string): number {
   const rows: number[][] = [Array.from({ length: b.length + 1 }, (_, j) => j)];
   for (let i = 1; i <= a.length; i++) {

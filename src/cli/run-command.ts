@@ -1,6 +1,6 @@
 /**
- * The command line before any command is loaded: PostgreSQL's spellings of help and version, colours, failing
- * output, and hints for unknown commands.
+ * Handles the command line before any command is loaded: PostgreSQL's spellings of help and version, colours,
+ * write errors on output, and hints for unknown commands.
  */
 import type { Hook, Interfaces } from '@oclif/core';
 import { errnoWords } from '../engine/errors.js';
@@ -8,16 +8,15 @@ import { ownRelease } from '../engine/package-root.js';
 import { printable } from '../engine/printable.js';
 import { proposal } from './proposal.js';
 
-/** Commands that run PostgreSQL's program of their name (postgres-program.ts). */
+/** Commands that run the PostgreSQL program of the same name (postgres-program.ts). */
 const PROGRAMS =
   /^(pg_(dump|dumpall|restore|basebackup|amcheck)|pgbench|(create|drop)user|(vacuum|reindex|cluster)db)$/;
 
 export async function runCommand({ loadOptions }: { loadOptions: Interfaces.Options }): Promise<void> {
   const argv = process.argv.slice(2);
-  // The colour packages know this option but not the variable, and read it when they are loaded.
+  // The colour packages ignore NO_COLOR, but they check for this option when they are loaded.
   if (process.env['NO_COLOR']) process.argv.splice(2, 0, '--no-color');
-  // The framework would load the 47 files of semver with each command,
-  // only to compare Node.js's version with what it needs itself.
+  // Otherwise oclif loads the 47 files of semver for every command, just to check the version of Node.js.
   process.env['OCLIF_DISABLE_ENGINE_WARNING'] = '1';
   const oclif = await import('@oclif/core');
   delete process.env['OCLIF_DISABLE_ENGINE_WARNING'];
@@ -26,7 +25,7 @@ export async function runCommand({ loadOptions }: { loadOptions: Interfaces.Opti
   await oclif.execute({ loadOptions: { ...loadOptions, version: ownRelease() }, args: asOclif(argv) });
 }
 
-/** pg_ctl takes its options before these words, too. */
+/** pg_ctl also accepts options before these words. */
 const PG_CTL_VERB = /^(start|stop|restart|reload|status|promote)$/;
 
 /** Moves the command to the front of `-D DIR COMMAND ...`, and of pg_ctl's `OPTIONS VERB`. */
@@ -53,7 +52,7 @@ export function asOclif(given: readonly string[]): string[] {
   if (first === 'help') return [...commandWords(rest), '--help'];
   if (first === '-h' || first === '-?') return ['--help'];
   if (first === '-V' || first === 'version') return ['--version'];
-  // All options are the program's, --help too.
+  // All options belong to the program, including --help.
   if (first !== undefined && PROGRAMS.test(first)) return [first, '--', ...rest];
   const words = commandWords(argv).length;
   return argv[words] === '-?' ? [...argv.slice(0, words), '--help'] : [...argv];
@@ -66,8 +65,8 @@ function commandWords(argv: readonly string[]): string[] {
 }
 
 /**
- * Handles write errors of standard output: a full disk, or a reader that has gone (`| head`). The command
- * continues, because a half-done restart is worse than a lost line. The loss is reported once, and in the
+ * Handles write errors on standard output: a full disk, or a reader that has exited (`| head`). The command
+ * continues, because a half-done restart is worse than a lost line. The error is reported once, and in the
  * exit status.
  */
 function guardOutput(): void {
@@ -75,7 +74,7 @@ function guardOutput(): void {
   // The framework's own listener throws, in the middle of whatever the command is doing.
   process.stdout.removeAllListeners('error');
   process.stdout.on('error', (err: NodeJS.ErrnoException) => {
-    // EPIPE is silent, as in a program that SIGPIPE ends: the reader has read enough.
+    // EPIPE is not reported, as with a program that SIGPIPE kills: the reader wants no more output.
     if (failed || err.code === 'EPIPE') return;
     failed = true;
     process.stderr.write(`aurora: error: could not write to standard output: ${errnoWords(err)}\n`);
@@ -83,11 +82,11 @@ function guardOutput(): void {
       if (!process.exitCode) process.exitCode = 1;
     });
   });
-  // An error of standard error cannot be reported anywhere.
+  // A write error on standard error cannot be reported anywhere.
   process.stderr.on('error', () => undefined);
 }
 
-/** Exit statuses of commands that have one of their own for wrong usage. */
+/** The commands that have a special exit status for usage errors. */
 const USAGE_STATUS: Readonly<Record<string, number>> = { isready: 3 };
 
 /** Answers "aurora strat" or "aurora pg_ctl" with the command that was probably meant. */
@@ -96,8 +95,8 @@ export const commandNotFound: Hook<'command_not_found'> = async ({ id, config })
   const names = config.commands
     .filter(({ hidden }) => !hidden)
     .map((command) => command.id.replaceAll(':', ' '));
-  // "inspect leases x" is the command "inspect leases" with
-  // a word too many; the longest that there is was meant.
+  // "inspect leases x" is "inspect leases" with an extra word, so look for the longest prefix that is a
+  // command.
   const known = names.filter((name) => wanted.startsWith(`${name} `)).sort((a, b) => b.length - a.length)[0];
   const say = (who: string, what: string, hint: string): void =>
     void process.stderr.write(`${who}: error: ${printable(what)}\n${who}: hint: ${hint}\n`);

@@ -7,8 +7,8 @@ import { withHintFields } from './branch-hints.js';
 import { managerOf } from './command.js';
 
 /**
- * `root`: the cluster or branch to use when no server is named; empty: none. `forBranch`: rewrites hints.
- * Returns psql's exit status.
+ * Runs psql and returns its exit status. `root` is the cluster or branch to use when no server is named, if
+ * any. `forBranch` rewrites hints.
  */
 export async function runPsqlOn(
   root: string | undefined,
@@ -29,7 +29,7 @@ export async function runPsqlOn(
 
 /** Returns the value of --branch in psql's arguments. */
 export async function branchIn(argv: string[]): Promise<string | undefined> {
-  // Abbreviated, too, as psql takes its options.
+  // psql accepts abbreviated options.
   if (!argv.some((text) => text.startsWith('--b'))) return undefined;
   const { parseCommandLine } = await import('../psql/options.js');
   const parsed = parseCommandLine(argv);

@@ -39,20 +39,20 @@ const PLANS: Readonly<Record<string, string>> = {
   m: 'mergejoin',
   h: 'hashjoin',
 };
-/** -t: parts of the server to keep times of. */
+/** -t: the stages for which timing statistics are logged. */
 const STATISTICS: Readonly<Record<string, string>> = { pa: 'parser', pl: 'planner', e: 'executor' };
 /** Options that are accepted and ignored: they ask for values that the cluster fixes anyway. */
 const AS_IT_IS: ReadonlySet<string> = new Set(['-F', '-h 127.0.0.1', '-h localhost']);
 
 export interface ServerOptions {
   settings: Record<string, string>;
-  /** -p: the compute's port is not a setting like others, for the manifest has it. */
+  /** -p. It is kept apart from the other settings because the manifest stores the compute's port. */
   port: number | undefined;
 }
 
 /**
- * Parses pg_ctl's -o as the postmaster reads it: `-c name=value`, `--name=value` and its
- * options of one letter, with quotes for values that hold blanks. Throws USAGE_BAD_OPTION.
+ * Parses pg_ctl's -o as the postmaster does: `-c name=value`, `--name=value` and one-letter options, with
+ * quotes around values that contain spaces. Throws USAGE_BAD_OPTION.
  */
 export function parseServerOptions(text: string | undefined): ServerOptions {
   const found: ServerOptions = { settings: {}, port: undefined };
@@ -68,7 +68,7 @@ export function parseServerOptions(text: string | undefined): ServerOptions {
   return found;
 }
 
-/** `-B128MB`, `-B 128MB` and `-sB 128MB` are the same, as getopt has it. */
+/** `-B128MB`, `-B 128MB` and `-sB 128MB` all set -B, as with getopt. */
 function letters(found: ServerOptions, cluster: string, words: string[]): void {
   for (let i = 0; i < cluster.length; i++) {
     const letter = cluster[i]!;

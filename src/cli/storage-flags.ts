@@ -24,7 +24,7 @@ export const newNodeFlags = {
   }),
 };
 
-/** Credentials of a process without a cluster's directory, for the members that --join names. */
+/** Flags for a process that has no cluster directory: the credentials for the members that --join names. */
 export const volumeFlags = {
   'secret-file': Flags.string({
     description: "file with the cluster's secret",
@@ -60,7 +60,9 @@ const TIME_UNITS: Readonly<Record<string, number>> = {
   h: 3_600_000,
   d: 86_400_000,
 };
-/** With a shorter window, a pause of a daemon would cost a compute its pages. */
+/**
+ * With a shorter window, a brief stall of a daemon could make nodes discard pages that a compute still needs.
+ */
 const WINDOW_MS_MIN = 60_000;
 const BYTES_MIN = 64 * 1024 ** 2;
 
@@ -85,13 +87,15 @@ export const historyFlags = {
   })(),
 };
 
-/** Parses a number with one of `units`, as PostgreSQL's settings have them; NaN for any other text. */
+/**
+ * Parses a number with one of `units`, in the format of PostgreSQL's settings. Returns NaN if it is invalid.
+ */
 function measure(input: string, units: Readonly<Record<string, number>>): number {
   const [, digits, unit = ''] = /^(\d+) ?([A-Za-z]+)$/.exec(input.trim()) ?? [];
   return Number(digits) * (units[unit] ?? NaN);
 }
 
-/** --listen and --advertise, of all commands that give a host's daemons an address. */
+/** --listen and --advertise, for the commands that set the address of a host's daemons. */
 export const networkFlags = {
   listen: Flags.string({
     description:

@@ -1,4 +1,4 @@
-/** Where PostgreSQL's client programs, such as pg_dump, are for a cluster. */
+/** Finds PostgreSQL's client programs, such as pg_dump, for a cluster. */
 import path from 'node:path';
 import { findPostgres } from '../compute/postgres/install.js';
 import { installAdvice, installedPostgres, isProgram } from '../compute/postgres/machine.js';
@@ -7,8 +7,8 @@ import { DbError } from '../engine/errors.js';
 import { Cluster } from './directory/cluster.js';
 
 /**
- * Finds the program beside the cluster's server, or any PostgreSQL 18. Throws CLUSTER_NO_PROGRAM, and as
- * findPostgres.
+ * Finds the program in the cluster's PostgreSQL installation, or else in any PostgreSQL 18. Throws
+ * CLUSTER_NO_PROGRAM, and what findPostgres throws.
  */
 export async function findProgram(name: string, home: string | undefined): Promise<string> {
   const volume = home === undefined ? null : Cluster.use(home, ({ manifest }) => manifest.volume);

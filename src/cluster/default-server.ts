@@ -1,11 +1,11 @@
-/** The server of a cluster's directory, for clients that name no other. */
+/** Finds the server in a cluster's directory, which clients use unless they name another. */
 import { DbError } from '../engine/errors.js';
 import type { DefaultServer } from '../psql/connection/options.js';
 import { Cluster } from './directory/cluster.js';
 
 /**
- * The cluster named by -D or AURORA_HOME, as a place to connect to; null when none is named. Throws
- * CLUSTER_MISSING.
+ * Returns the address and superuser of the cluster that -D or AURORA_HOME names; null if none is named.
+ * Throws CLUSTER_MISSING.
  */
 export function defaultServer(dir: string | undefined): DefaultServer | null {
   if (!dir) return null;

@@ -7,17 +7,17 @@ import { isLoopback } from '../net/tls.js';
 import { endpointOf } from '../storage/config.js';
 import { freePort, portIsFree } from './ports.js';
 
-/** Absent in a manifest: everything listens on the loopback interface, for this host alone. */
+/** A manifest without a network listens only on the loopback interface. */
 export interface Network {
   /** An address of this host; 0.0.0.0 or :: for all. */
   readonly listen: string;
-  /** The name or address that other hosts dial. Names are looked up at each dial. */
+  /** The name or address that other hosts connect to. A name is resolved for each connection. */
   readonly advertise: string;
   /** Where storage nodes begin to look for a free port; absent: STORAGE_PORT. */
   readonly storagePort?: number;
 }
 
-/** The first port of storage nodes; a firewall must let this one and the next through. */
+/** The first port for storage nodes. A firewall must allow this port and the following ones. */
 const STORAGE_PORT = 5440;
 const PORTS_TRIED = 100;
 const LOOPBACK = '127.0.0.1';
@@ -69,7 +69,7 @@ export async function nodeAddress(
   return { host: advertise, port: await freePort(listen, taken) };
 }
 
-/** Whether others can still reach this host as `network` says: a copied cluster may be on another one. */
+/** Whether `network` still describes this host. A copied cluster may be on another one. */
 export async function isOfThisHost({ listen, advertise }: Network): Promise<boolean> {
   const own = new Set(addresses().map(({ address }) => address));
   const ours = async (host: string): Promise<boolean> => {

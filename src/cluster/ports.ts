@@ -6,8 +6,8 @@ import path from 'node:path';
 import { DbError, errorMessage } from '../engine/errors.js';
 
 /**
- * Range of ports to choose from: below those that systems give to outgoing connections (from 32768 or 49152
- * on). Any connection could take such a port while its server is down, and the server could not come back.
+ * Ports are chosen below the range for outgoing connections, which begins at 32768 or 49152. In that range,
+ * any connection could take a server's port while it is down, and prevent it from starting again.
  */
 const PORT_MIN = 16_384;
 const PORT_MAX = 32_767;
@@ -28,7 +28,8 @@ export async function freePort(host = '127.0.0.1', taken: Iterable<number> = [])
 
 /**
  * The port of a stopped server looks free. Programs that create many clusters at once therefore share a
- * directory, AURORA_PORT_CLAIMS, with a file for each port that was chosen. Returns false if it has this one.
+ * directory, AURORA_PORT_CLAIMS, with a file for each port that was chosen. Returns false if this port has
+ * been claimed already.
  */
 function claim(port: number): boolean {
   const directory = process.env['AURORA_PORT_CLAIMS'];

@@ -1,4 +1,4 @@
-/** The check of a cluster's backups: the storage nodes' report, compared with the objects in the store. */
+/** Checks a cluster's backups by comparing the storage nodes' report with the objects in the store. */
 import { VolumeStore, readVolumeFacts } from '../../archive/format/volume.js';
 import { keyOf } from '../../archive/settings.js';
 import { BRIEFLY, checkStore, type StoreCheck } from '../../archive/stores/check.js';
@@ -15,8 +15,8 @@ export interface BackupCheck extends StoreCheck {
 }
 
 /**
- * Checks with the nodes' credentials, and asks for a new base backup after a loss that they have not noticed.
- * Throws BACKUP_*, INSPECT_NO_NODE.
+ * Lists the store with the nodes' credentials. If objects are missing and the nodes have not noticed, it
+ * requests a new base backup. Throws BACKUP_*, INSPECT_NO_NODE.
  */
 export async function checkBackups(root: string): Promise<BackupCheck> {
   const { settings, volumeId } = await backupsInUse(root);

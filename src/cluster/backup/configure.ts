@@ -13,7 +13,7 @@ import { BACKUP_FEATURE, lacking } from '../../net/features.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
 
-/** Changes of the settings; an undefined field keeps its value, or gets the default. */
+/** Changes to the settings. An undefined field keeps its value, or gets the default. */
 export interface BackupChoice {
   readonly to?: string | undefined;
   /** Null: base backups are made only on request. */
@@ -24,7 +24,7 @@ export interface BackupChoice {
   readonly passphrase?: string | null;
 }
 
-/** Each night. */
+/** Every night at 03:00. */
 const SCHEDULE = '0 3 * * *';
 const RETENTION_MS = 30 * 86_400_000;
 
@@ -58,7 +58,7 @@ export async function configureBackup(
         copy: before.volume,
       };
       const isThere = (await recoverVolumeFacts(store, own)) !== null;
-      // Only --to begins again in an empty destination, and encrypted backups stay so.
+      // Only --to may start over in an empty destination, and encrypted backups stay encrypted.
       if (!isThere && choice.to === undefined) throw volumeGone(store, volumeId);
       encrypt ||= !isThere && before.key !== null;
     }
@@ -71,7 +71,7 @@ export async function configureBackup(
       version: before?.version ?? 0,
       place,
       key: key && key.toString('hex'),
-      // An archive that exists keeps the names of its segments.
+      // An existing archive keeps its way of naming segments.
       form: { segmentSize, timeline: facts.timeline },
       volume: facts,
       schedule,
@@ -100,7 +100,8 @@ export async function startBase(root: string): Promise<BackupSettings> {
 }
 
 /**
- * The backups of a cluster that runs, with the keys that its nodes have. Throws BACKUP_OFF, INSPECT_NO_NODE.
+ * Opens the backups of a running cluster, with the keys that its nodes have. Throws BACKUP_OFF,
+ * INSPECT_NO_NODE.
  */
 export async function clusterCatalog(root: string): Promise<Catalog> {
   const { settings, volumeId } = await backupsInUse(root);

@@ -1,7 +1,7 @@
 /**
- * The timeline in the names of a volume's archived segments. An archive keeps the one that it began with,
- * because its listings go by name. The volume's own timeline is later after a restore to an existing branch,
- * or with a node away.
+ * Chooses the timeline in the names of a volume's archived segments. An archive keeps the timeline that it
+ * began with, because its listings are sorted by name. The volume's own timeline can be a later one, after a
+ * restore to an existing branch or while a node was down.
  */
 import type { SegmentForm } from '../../archive/format/names.js';
 import { lacking, TIMELINES_FEATURE } from '../../net/features.js';
@@ -9,11 +9,15 @@ import { Cluster } from '../directory/cluster.js';
 import { FORMAT_TIMELINE } from '../directory/format.js';
 import { ASK_TIMEOUT_MS, type NodeClients } from '../status/node-clients.js';
 
-/** The form for a new archive of the volume that `nodes` serve, which takes over the backups of another. */
+/**
+ * Returns the segment naming for a new archive of the volume that `nodes` serve, when that volume takes over
+ * the backup settings of another.
+ */
 export async function newArchiveForm(nodes: NodeClients, inherited: SegmentForm): Promise<SegmentForm> {
   const answers = await nodes.ask((node) => node.status(ASK_TIMEOUT_MS));
   const statuses = answers.map(({ id, value: status }) => ({ id, status }));
-  // An older node would copy the other volume's timeline into volume.json. One that is away may be such a node.
+  // A node of an older release would copy the other volume's timeline into volume.json, and a node that is
+  // down may be such a node.
   if (lacking(TIMELINES_FEATURE, statuses).length > 0) {
     markTimelineFormat(nodes.layout.root);
     return inherited;
@@ -26,7 +30,9 @@ export async function newArchiveForm(nodes: NodeClients, inherited: SegmentForm)
   return { ...inherited, timeline: checkpoint.thisTimeLineId };
 }
 
-/** Marks a cluster in which a volume is about to leave the timeline of its archive's names. */
+/**
+ * Marks the cluster's format before a volume's timeline comes to differ from the one in its archive's names.
+ */
 export function markTimelineFormat(root: string): void {
   Cluster.use(root, ({ manifest }) => manifest.markFormat(FORMAT_TIMELINE));
 }

@@ -1,6 +1,6 @@
 /**
- * Verification of backups: by reading every object as a restore would, or by a trial restore that PostgreSQL
- * checks.
+ * Verifies backups, either by reading every object that a restore would read, or by a trial restore that
+ * PostgreSQL checks.
  */
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
@@ -60,11 +60,11 @@ export async function verifyBase(
 
 const START_MS = 600_000;
 const STOP_MS = 60_000;
-/** All B-tree indexes with the rows that they should have, and all heaps. */
+/** Checks all B-tree indexes, including that they contain every row, and all heaps. */
 const INDEXES = `select count(*)::int as n from (select bt_index_check(c.oid, true) from pg_class c
   join pg_index i on i.indexrelid = c.oid where c.relam = 403 and c.relkind = 'i' and c.relpersistence = 'p'
   and i.indisvalid and i.indisready) checked`;
-/** The database may have had the extension before, in any schema. */
+/** The extension may already be installed in the database, in any schema. */
 const USE_AMCHECK = `select set_config('search_path', 'pg_catalog, ' || extnamespace::regnamespace, false)
   from pg_extension where extname = 'amcheck'`;
 const HEAPS = `select c.oid::regclass::text as relation, v.msg from pg_class c, lateral verify_heapam(c.oid) v
@@ -79,7 +79,7 @@ export interface TriedRestore {
 
 /**
  * Restores everything into a temporary directory, and lets PostgreSQL check its tables there: the only real
- * proof of a backup. Throws BACKUP_DAMAGED, and as restoreCluster().
+ * proof of a backup. Throws BACKUP_DAMAGED, and what restoreCluster() throws.
  */
 export async function tryRestore(
   catalog: Catalog,

@@ -23,7 +23,7 @@ import type { StopMode } from '../../compute/postgres/process.js';
 
 const ASK_MS = 10_000;
 const POLL_MS = 100;
-/** Upper bound of replicas in one directory; more are taken for a mistake. */
+/** The maximum number of replicas in one directory. More than this is assumed to be a mistake. */
 const REPLICAS_MAX = 64;
 
 export interface AddReplicaOptions extends ComputeOptions {
@@ -66,7 +66,7 @@ export async function addReplica(options: AddReplicaOptions): Promise<{ port: nu
       const compute: ComputeInfo = { name, role: 'replica', port, dir };
       await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o711 });
       await fs.mkdir(dir, { mode: 0o711 });
-      // It sleeps as the primary does, also once it has taken over.
+      // It gets the primary's idle time, which matters once it has taken over.
       const { suspendAfterMs } = manifest.computeOptions(computes[0]?.name ?? '');
       manifest.addReplica(compute, { failover, priority, settings, cacheBytes, suspendAfterMs });
       if (!options.start) return { port, pid: null };
@@ -107,7 +107,7 @@ export function assertNewName(
 }
 
 /**
- * Stops a replica and forgets it; a lost replica of another host is only forgotten. Throws
+ * Stops a replica and removes it from the cluster. A lost replica on another host is only removed. Throws
  * CLUSTER_NO_COMPUTE, CLUSTER_PRIMARY, CLUSTER_ELSEWHERE.
  */
 export async function removeReplica(options: {
@@ -137,7 +137,7 @@ function assertReplica({ name, role }: Pick<ComputeInfo, 'name' | 'role'>): void
     });
 }
 
-/** Takes a replica out of the rosters of this host, and of all hosts whose computes answer. */
+/** Removes a replica from the list of computes on this host, and on every host whose computes answer. */
 function forgetEverywhere(
   cluster: Pick<Cluster, 'layout' | 'manifest'>,
   name: string,
@@ -167,7 +167,7 @@ export async function hasCompute(root: string, name: string): Promise<boolean> {
 
 /**
  * Starts one compute in its stored role, or wakes it. Throws CLUSTER_NO_COMPUTE, CLUSTER_RUNNING, and
- * USAGE_ROLE when another role is wanted.
+ * USAGE_ROLE if it does not have the requested role.
  */
 export async function startComputeNamed(options: {
   root: string;
@@ -235,7 +235,8 @@ export async function stopComputeNamed(options: {
 }
 
 /**
- * Stops a compute on another host. There is no pid to watch: it is gone when it reports so, or falls silent.
+ * Stops a compute on another host. There is no pid to watch, so it counts as stopped when it says so or no
+ * longer answers.
  */
 function stopElsewhere(
   cluster: Pick<Cluster, 'layout' | 'manifest'>,
@@ -243,7 +244,7 @@ function stopElsewhere(
 ): Promise<void> {
   return withComputes(cluster, async (computes, all) => {
     const compute = computeNamed([...all, ...computes.lost(all)], name);
-    // Only a daemon takes orders from another host.
+    // Only a running daemon accepts requests from another host.
     if (!compute.isRunning && !(await wakeComputes(cluster, computes, [compute])))
       throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running`);
     await computes.ask(compute, 'POST', `/stop?mode=${mode}`, ASK_MS);
@@ -258,7 +259,10 @@ function stopElsewhere(
   });
 }
 
-/** Whether a compute runs, on any host; a cluster that has none yet runs when its storage nodes do. */
+/**
+ * Whether a compute is running on any host. A cluster without computes counts as running if its storage nodes
+ * are.
+ */
 function isRunning(cluster: Pick<Cluster, 'layout' | 'manifest'>): Promise<boolean> {
   return withComputes(
     cluster,

@@ -1,4 +1,6 @@
-/** Promotion: a replica becomes the primary, in order while the primary runs, at once when it is gone. */
+/**
+ * Promotes a replica to primary: by a switchover if the primary is running, and immediately if it is gone.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
@@ -20,8 +22,8 @@ export interface PromoteOptions {
 }
 
 /**
- * Makes a replica the primary: by a switchover when the primary answers, else by taking over. Both continue
- * on their own if we end meanwhile. Throws CLUSTER_NO_COMPUTE, CLUSTER_NOT_RUNNING, USAGE_ROLE,
+ * Makes a replica the primary. If the primary answers, this is a switchover; otherwise the replica takes
+ * over. Either continues if this process exits. Throws CLUSTER_NO_COMPUTE, CLUSTER_NOT_RUNNING, USAGE_ROLE,
  * CLUSTER_NOT_PROMOTED, CLUSTER_TIMEOUT.
  */
 export async function promote(options: PromoteOptions): Promise<{ port: number; tookMs: number }> {
@@ -62,7 +64,8 @@ async function promoteOneOf(
       asked = true;
       options.progress?.(`the primary "${primary.name}" stops and hands over`);
     } catch (err) {
-      // A primary that refuses has a reason. A primary that does not answer is the case that this command is for.
+      // If the primary refuses, report its reason. If it does not answer, continue: that is what this command
+      // is for.
       if (!isDbError(err) || !['NET_TIMEOUT', 'NET_CONTROL'].includes(err.code)) throw err;
       options.progress?.(
         `the primary "${primary.name}" does not answer (${errorMessage(err)}): it is overruled`,
@@ -91,7 +94,7 @@ async function promoteOneOf(
         },
       );
     if (asked && !(await running(primary!.name)) && status?.role === 'replica') {
-      // The primary may have died before it notified its successor: then only this command can.
+      // The primary may have died before notifying its successor, in which case this command has to do that.
       asked = false;
       options.progress?.(`the primary "${primary!.name}" has ended without handing over`);
       await ask(target.name, 'POST', '/promote').catch((err: unknown) => {

@@ -13,8 +13,8 @@ interface Reloaded {
 }
 
 /**
- * The primary stores changed settings files in the volume and reads them, then every replica that runs does.
- * Throws NET_CONTROL, COMPUTE_*.
+ * Makes the primary store changed settings files in the volume and reload them, then reloads all running
+ * replicas. Throws NET_CONTROL, COMPUTE_*.
  */
 export async function reloadComputes(root: string, warn: (line: string) => void): Promise<void> {
   await Cluster.use(root, async (cluster) =>

@@ -1,4 +1,4 @@
-/** The cheapest way to make settings take effect that wait for a restart. */
+/** Suggests the least disruptive way to apply settings that need a restart. */
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { isDbError } from '../../engine/errors.js';
 import { Cluster } from '../directory/cluster.js';
@@ -9,9 +9,9 @@ const restartOf = ({ name }: AnyCompute): string =>
   `"aurora compute stop ${name} && aurora compute start ${name}"`;
 
 /**
- * Returns the commands for a setting that waits on this host. `aurora restart` acts on one host, and takes
- * its storage node away meanwhile. A switchover is quicker, and restarts both the former primary and its
- * successor. `root`: null for a server that was named by its address.
+ * Returns the commands that apply a pending setting on this host. `aurora restart` affects only one host, and
+ * stops its storage node for a while. A switchover is quicker, and restarts both the former primary and its
+ * successor. `root` is null for a server that was named by its address.
  */
 export function restartAdvice(root: string | null): Promise<string> {
   if (root === null) return Promise.resolve('aurora restart');
@@ -36,7 +36,7 @@ export function restartAdvice(root: string | null): Promise<string> {
   });
 }
 
-/** Finds a replica that runs and may take over: one with --no-failover is not meant to be the primary. */
+/** Finds a running replica that may take over, that is, one without --no-failover. */
 async function successorAmong(
   computes: Computes,
   replicas: readonly AnyCompute[],
@@ -46,7 +46,7 @@ async function successorAmong(
       const { state, replica } = await computes.ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS);
       if (state === 'running' && replica?.failover) return compute;
     } catch (err) {
-      if (!isDbError(err)) throw err; // a replica that does not answer is no candidate
+      if (!isDbError(err)) throw err; // a replica that does not answer is not a candidate
     }
   }
   return undefined;

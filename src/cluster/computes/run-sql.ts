@@ -1,11 +1,8 @@
-/** Single statements of utilities such as createdb, with errors in the utility's words. */
+/** Runs single statements for utilities such as createdb, and words errors as those utilities do. */
 import type pg from 'pg';
 import { DbError, errorMessage } from '../../engine/errors.js';
 
-/**
- * Runs one statement of a utility. Throws SQL_FAILED in the utility's words: "database creation failed:
- * ERROR: ...".
- */
+/** Runs one statement. Throws SQL_FAILED, with a message such as "database creation failed: ERROR: ...". */
 export async function runSql(
   client: pg.Client,
   sql: string,

@@ -1,6 +1,6 @@
 /**
- * PostgreSQL's settings: read and changed through the primary by ALTER SYSTEM, which the volume keeps, or
- * noted for a reset while the cluster is stopped.
+ * Reads and changes PostgreSQL's settings. Changes are made by ALTER SYSTEM on the primary, and the volume
+ * stores the result. While the cluster is stopped, a reset is recorded for the next start.
  */
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
@@ -16,7 +16,8 @@ import { withComputes } from '../status/all-computes.js';
 import { runSql } from './run-sql.js';
 
 /**
- * A start puts these on the command line only while the stored value would not do, so they can be changed.
+ * These appear on the command line only while the stored value is unusable, so the user may still change
+ * them.
  */
 const OVERRIDDEN = ['wal_level', 'max_replication_slots', 'max_slot_wal_keep_size'];
 
@@ -41,9 +42,7 @@ const QUERY = `
          short_desc as description
   from pg_catalog.pg_settings`;
 
-/**
- * Settings that are lists of names: ALTER SYSTEM wants each name as a literal of its own (GUC_LIST_QUOTE).
- */
+/** Settings that are lists of names. ALTER SYSTEM needs a separate literal for each name (GUC_LIST_QUOTE). */
 const NAME_LISTS = new Set([
   'local_preload_libraries',
   'oauth_validator_libraries',
@@ -67,7 +66,7 @@ export async function listSettings(
   return rows;
 }
 
-/** An extension's or application's setting, as a settings file can hold it. */
+/** The name of an extension's or application's setting, in a form that a settings file accepts. */
 const CUSTOM_NAME = /^[a-z_\x80-\uffff][\w\x80-\uffff]*\.[a-z_\x80-\uffff][\w\x80-\uffff]*$/i;
 /** The source of a custom setting that no loaded library has defined: pg_settings does not list these. */
 const PLACEHOLDER = 'placeholder';
@@ -129,13 +128,13 @@ export interface ChangedSettings {
   restart: string[];
   /** Settings that were set although no loaded library defines them. */
   unchecked: string[];
-  /** The volume has the changes as of here. */
+  /** An LSN at which the volume has the changes. */
   lsn: string;
 }
 
 /**
- * Throws USAGE_ROLE on a replica, whose files the volume does not keep. `root`: the session's cluster, if it
- * is known.
+ * Throws USAGE_ROLE on a replica, because the volume does not store a replica's files. `root` is the
+ * session's cluster, if that is known.
  */
 export async function assertPrimary(client: pg.Client, root: string | null): Promise<void> {
   const { rows } = await client.query<{ so: boolean }>('select pg_catalog.pg_is_in_recovery() as so');
@@ -150,7 +149,10 @@ export async function assertPrimary(client: pg.Client, root: string | null): Pro
   });
 }
 
-/** Makes all changes or, when PostgreSQL refuses one, those before it. Throws USAGE_SETTING, SQL_FAILED. */
+/**
+ * Makes the changes in order. If PostgreSQL refuses one, the earlier ones stay. Throws USAGE_SETTING,
+ * SQL_FAILED.
+ */
 export async function changeSettings(
   client: pg.Client,
   changes: readonly SettingChange[],
@@ -198,7 +200,7 @@ export async function changeSettings(
   return { restart, unchecked, lsn: rows[0]!.lsn };
 }
 
-/** Names with a dot are an extension's: two identifiers. */
+/** A name with a dot belongs to an extension, and is quoted as two identifiers. */
 function quoteName(name: string): string {
   return name
     .split('.')
@@ -211,7 +213,7 @@ function literals(name: string, value: string): string {
   return parts.map((part) => `'${part.replaceAll("'", "''")}'`).join(', ');
 }
 
-/** Splits a list such as `"$user", public`. The quotes go, because ALTER SYSTEM puts its own. */
+/** Splits a list such as `"$user", public`, and removes the quotes, because ALTER SYSTEM adds its own. */
 function namesIn(list: string): string[] {
   const parts = (list.match(/(?:"[^"]*"|[^,])+/g) ?? ['']).map((part) => part.trim());
   return parts.map((part) => (/^".*"$/s.test(part) ? part.slice(1, -1).replaceAll('""', '"') : part));
@@ -224,7 +226,8 @@ export function isStopped(root: string): Promise<boolean> {
 }
 
 /**
- * Notes settings of a stopped cluster, which its next start resets. Throws USAGE_SETTING for an unknown name.
+ * Records settings that the next start of a stopped cluster will reset. Throws USAGE_SETTING for an unknown
+ * name.
  */
 export function resetAtNextStart(root: string, names: readonly string[]): Promise<void> {
   return Cluster.use(root, async ({ layout, manifest: { volume } }) => {
@@ -238,7 +241,7 @@ export function resetAtNextStart(root: string, names: readonly string[]): Promis
         await fs.writeFile(path.join(directory, file), '');
       await giveTo(install, directory);
       for (const name of names) {
-        if (name.includes('.')) continue; // an extension's: only a server that has it loaded knows them
+        if (name.includes('.')) continue; // an extension's setting is known only to a server that has loaded it
         await settingAtStart(install, directory, {}, name).catch((err: unknown) => {
           // Some settings have no value without a data directory.
           if (isDbError(err) && err.message.includes('unrecognized configuration parameter'))

@@ -1,6 +1,6 @@
 /**
- * Sleep, for commands: the idle time of a compute, the order to sleep, and the waking of computes that a
- * command needs.
+ * What commands do about sleep: set a compute's idle time, suspend a compute, and wake the computes that they
+ * need.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -23,7 +23,7 @@ import {
 const ASK_MS = 30_000;
 const WAKE_MS = 60_000;
 const POLL_MS = 50;
-/** Pause between two orders to a compute that is in use: its clients wait during each. */
+/** The pause between two attempts to suspend a busy compute. Each attempt makes its clients wait. */
 const BUSY_PAUSE_MS = 500;
 const KEEP_AWAKE_MS = 2000;
 
@@ -33,7 +33,7 @@ type Opened = Pick<Cluster, 'layout' | 'manifest'>;
 const hasActivator = ({ socketDir }: Place, name: string): boolean =>
   existsSync(activatorSocketPath(socketDir, name));
 
-/** Returns the time since which a compute of this host sleeps; null when it does not, or does not answer. */
+/** Returns the time at which a compute on this host fell asleep; null if it is awake or does not answer. */
 export async function asleepSince(place: Place, name: string): Promise<string | null> {
   if (!hasActivator(place, name)) return null;
   const status = await computeStatus(place, name).catch((err: unknown) => {
@@ -44,9 +44,9 @@ export async function asleepSince(place: Place, name: string): Promise<string | 
 }
 
 /**
- * Stores a compute's idle time (null: never), which holds at once if it runs. Replicas of this host that had
- * the same time as their primary keep following it, so that it holds after a switchover. Returns the compute.
- * Throws CLUSTER_NO_COMPUTE, CLUSTER_ELSEWHERE, and its daemon's error.
+ * Stores a compute's idle time (null: never), which takes effect at once if it is running. Replicas on this
+ * host that had the same idle time as their primary get the new one too, so that it still applies after a
+ * switchover. Returns the compute. Throws CLUSTER_NO_COMPUTE, CLUSTER_ELSEWHERE, and its daemon's error.
  */
 export function setSuspendAfter(root: string, name: string, ms: number | null): Promise<AnyCompute> {
   return Cluster.use(root, (cluster) =>
@@ -85,7 +85,7 @@ async function setIdleTime(
 }
 
 /**
- * Puts a primary to sleep as soon as nothing runs in it, and returns its name. Throws CLUSTER_NO_COMPUTE,
+ * Puts a primary to sleep as soon as it is idle, and returns its name. Throws CLUSTER_NO_COMPUTE,
  * CLUSTER_NOT_RUNNING, USAGE_ROLE, COMPUTE_BUSY, CLUSTER_TIMEOUT.
  */
 export function suspendCompute(root: string, name: string, timeoutMs: number): Promise<string> {
@@ -106,7 +106,10 @@ export function suspendCompute(root: string, name: string, timeoutMs: number): P
   );
 }
 
-/** Sends a request, and repeats it while the compute is busy or between two daemons. Null: it is asleep. */
+/**
+ * Sends a request, and repeats it while the compute is busy or its daemon is being replaced. Returns null if
+ * the compute is asleep.
+ */
 async function order<T>(
   computes: Computes,
   compute: AnyCompute,
@@ -129,7 +132,10 @@ async function order<T>(
   }
 }
 
-/** Wakes a compute of this host, and returns when it runs. False: it was not asleep. Throws COMPUTE_WAKE. */
+/**
+ * Wakes a compute on this host, and waits until it is running. Returns false if it was not asleep. Throws
+ * COMPUTE_WAKE.
+ */
 export async function wakeHere(place: Place, name: string, timeoutMs = WAKE_MS): Promise<boolean> {
   if ((await asleepSince(place, name)) === null) return false;
   await controlRequest(activatorSocketPath(place.socketDir, name), 'POST', '/wake', ASK_MS);
@@ -150,7 +156,9 @@ export async function wakeHere(place: Place, name: string, timeoutMs = WAKE_MS):
   }
 }
 
-/** Wakes those of these computes that sleep, on whichever host. False: none did. Throws COMPUTE_WAKE. */
+/**
+ * Wakes any of these computes that are asleep, on any host. Returns false if none was. Throws COMPUTE_WAKE.
+ */
 export async function wakeComputes(
   { manifest }: Opened,
   computes: Computes,
@@ -166,7 +174,7 @@ export async function wakeComputes(
 }
 
 /**
- * Runs `work`, which needs a primary's commits, and wakes the primary whenever it sleeps. Throws
+ * Runs `work`, which needs a running primary, and wakes the primary whenever it falls asleep. Throws
  * COMPUTE_WAKE.
  */
 export async function whileAwake<T>(root: string, work: () => Promise<T>): Promise<T> {
@@ -183,7 +191,7 @@ export async function whileAwake<T>(root: string, work: () => Promise<T>): Promi
   throw kept.status === 'rejected' && isDbError(kept.reason, 'COMPUTE_WAKE') ? kept.reason : result.reason;
 }
 
-/** Returns whether the primary may be one that sleeps. */
+/** Wakes the primary if it is asleep. Returns whether it might fall asleep later. */
 function wakePrimary(root: string): Promise<boolean> {
   return Cluster.use(root, (cluster) =>
     withComputes(cluster, async (computes, all) => {

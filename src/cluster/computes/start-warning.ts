@@ -1,4 +1,4 @@
-/** The warning after a start whose compute runs, but not as it should. */
+/** Warns after a start if a compute is running but has a problem. */
 import { errorMessage } from '../../engine/errors.js';
 import { computeStatus } from '../daemons/control-client.js';
 import { Cluster } from '../directory/cluster.js';

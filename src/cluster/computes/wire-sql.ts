@@ -1,4 +1,4 @@
-/** Statements, and COPY from one server to another. */
+/** Runs statements, and pipes COPY from one server to another. */
 import { sessionOptions, WITH_USERS_NAMES } from '../../compute/postgres/session-settings.js';
 import { DbError } from '../../engine/errors.js';
 import { connect } from '../../psql/connection/connect.js';
@@ -10,17 +10,17 @@ import type { TextRow } from '../../psql/connection/wire-types.js';
 /** Size of the pieces in which rows are passed on. */
 const PIECE_BYTES = 64 * 1024;
 
-/** Values must read the same on both sides, and a copy takes as long as it takes. */
+/** Values must have the same text form on both sides, and a copy must not time out. */
 const SETTINGS = [
   ...WITH_USERS_NAMES,
   'xmloption=content',
   'client_min_messages=error',
   'row_security=off',
-  // Only prepared transactions hold locks for long as of a moment, and they do so for ever.
+  // In a point-in-time compute, only prepared transactions hold locks for long, and they never release them.
   'lock_timeout=10s',
 ];
 
-/** A session of the cluster's owner, by the unix socket. Throws PSQL_CONNECT. */
+/** Opens a session as the cluster's superuser, over the unix socket. Throws PSQL_CONNECT. */
 export async function ownSession(
   { host, port, user }: DefaultServer,
   dbname: string,
@@ -44,12 +44,12 @@ export async function ownSession(
   });
   const wire = wires.find((one) => one.client === client)!;
   takeOver(wire);
-  // Only login triggers were to be passed over.
+  // Event triggers were disabled only to skip login triggers.
   await sql(wire, 'set event_triggers = on');
   return wire;
 }
 
-/** The rows of the last statement. Throws SQL_FAILED in PostgreSQL's words. */
+/** Returns the rows of the last statement. Throws SQL_FAILED, with PostgreSQL's message. */
 export async function sql(wire: Wire, text: string): Promise<TextRow[]> {
   wire.query(text);
   let rows: TextRow[] = [];
@@ -65,7 +65,7 @@ export async function sql(wire: Wire, text: string): Promise<TextRow[]> {
 
 /**
  * Pipes the output of `copyTo` into `copyFrom`, at the pace of the slower server. Returns the number of rows.
- * Throws SQL_FAILED, the receiver's reason first.
+ * Throws SQL_FAILED; if both sides fail, with the receiver's error.
  */
 export async function copyBetween(from: Wire, copyTo: string, to: Wire, copyFrom: string): Promise<number> {
   to.query(copyFrom);
@@ -106,7 +106,9 @@ export async function copyBetween(from: Wire, copyTo: string, to: Wire, copyFrom
 
 type Event = Awaited<ReturnType<Wire['next']>>;
 
-/** Skips notices, which may come at any time: of a name that is cut, or from a function in a constraint. */
+/**
+ * Skips notices, which may arrive at any time: about a truncated name, or from a function in a constraint.
+ */
 async function nextResult(wire: Wire): Promise<Event> {
   let event = await wire.next();
   while (event?.kind === 'notice') event = await wire.next();

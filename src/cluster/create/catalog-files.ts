@@ -1,4 +1,7 @@
-/** Rows of system catalogs, read from the files of a data directory that no server may be started in. */
+/**
+ * Reads rows of system catalogs directly from the files of a data directory, in which we must not start a
+ * server.
+ */
 import { createReadStream, existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { parseRelmap } from '../../engine/control/index.js';
@@ -27,7 +30,7 @@ export class CatalogFiles {
 
   constructor(private readonly pgdata: string) {}
 
-  /** Reads a catalog whose file the map in `dir` names. Throws RELMAP_BAD. */
+  /** Reads a mapped catalog, whose file is named by the pg_filenode.map in `dir`. Throws RELMAP_BAD. */
   async mappedRows(dir: string, catalog: number): Promise<NamedRow[]> {
     const name = path.join(dir, RELMAP_FILE);
     const found = parseRelmap(await fs.readFile(path.join(this.pgdata, name)), name).find(
@@ -38,7 +41,7 @@ export class CatalogFiles {
   }
 
   /**
-   * Reads the current rows. A row that several transactions have touched at once may be there in two
+   * Reads the current rows. A row that several transactions have touched at once may be returned in two
    * versions.
    */
   async rows(dir: string, relNumber: number): Promise<NamedRow[]> {

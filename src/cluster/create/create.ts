@@ -1,6 +1,6 @@
 /**
- * Creation of a cluster: a data directory, new from PostgreSQL's initdb or an existing one, is imported into
- * every storage node; the manifest is written last.
+ * Creates a cluster. A data directory, either new from PostgreSQL's initdb or an existing one, is imported
+ * into every storage node. The manifest is written last.
  */
 import { randomUUID } from 'node:crypto';
 import { promises as fs, writeFileSync } from 'node:fs';
@@ -46,17 +46,17 @@ import { unloggedRelations } from './source-catalogs.js';
 export interface ClusterOptions {
   root: string;
   port: number;
-  /** Null: for this host alone. */
+  /** Null: the cluster listens only on the loopback interface. */
   network?: Network | null;
   storageNodes: number;
   writeQuorum?: number | undefined;
   readQuorum?: number | undefined;
-  /** Names of failure domains that the nodes are spread over, in turn; none: no zones. */
+  /** The failure domains to which nodes are assigned in turn. Default: no zones. */
   zones?: readonly string[] | undefined;
   /** Name of the first compute. Default: compute1. */
   computeName?: string | undefined;
   superuser?: string | undefined;
-  /** Most disk that the files of databases may take on each compute; 0: no limit. */
+  /** The disk space that database files may use on each compute; 0: no limit. */
   cacheBytes?: number | undefined;
   pgBindir?: string | undefined;
   runAs?: string | undefined;
@@ -65,9 +65,9 @@ export interface ClusterOptions {
   progress?: (line: string) => void;
   /** Receives warnings about settings that will have no effect. */
   warn?: (line: string) => void;
-  /** The cluster is for a run of the laboratory: its daemons accept the switches for experiments. */
+  /** The cluster is for `aurora lab`, so its daemons accept the switches for experiments. */
   laboratory?: boolean;
-  /** Fires when the cluster is not wanted any more: its making ends with the next step. */
+  /** Cancels the creation before its next step. */
   signal?: AbortSignal;
   /** Receives the progress of the import into one storage node. */
   onImport?: (nodeId: string, progress: ImportProgress) => void;
@@ -107,19 +107,19 @@ export interface Prepared {
   open(secret: Buffer, say: (line: string) => void): Promise<DataSource>;
 }
 
-/** With --listen, clients on other hosts are wanted; their passwords are the roles' own. */
+/** With --listen, clients on other hosts may connect, using their roles' passwords. */
 const NEIGHBOURS = `
 # Clients on this host's networks, because the cluster listens there.
 host    all             all             samenet                 scram-sha-256
 `;
 
-/** Name of the first compute. It names no role, because roles change. */
+/** The name of the first compute. It is not named after its role, because roles change. */
 const COMPUTE_NAME = 'compute1';
 
 /**
- * Makes a cluster: PostgreSQL's own initdb in a scratch directory, its result imported into the storage
- * nodes, the manifest last. On failure the directory is as it was. Throws CLUSTER_NOT_EMPTY, USAGE_*,
- * CLUSTER_*.
+ * Creates a cluster: runs PostgreSQL's initdb in a scratch directory, imports the result into the storage
+ * nodes, and writes the manifest. A failure leaves the directory as it was. Throws CLUSTER_NOT_EMPTY,
+ * USAGE_*, CLUSTER_*.
  */
 export function createCluster(options: CreateOptions): Promise<CreatedCluster> {
   return buildCluster(options, async (install, scratch) => {
@@ -135,15 +135,15 @@ export function createCluster(options: CreateOptions): Promise<CreatedCluster> {
 }
 
 /**
- * Makes a cluster of an existing data directory: its databases, roles and settings files are the
- * new cluster's. Throws CLUSTER_NOT_EMPTY, IMPORT_*, CONTROL_UNSUPPORTED, USAGE_*, CLUSTER_*.
+ * Creates a cluster from an existing data directory, with its databases, roles and settings files. Throws
+ * CLUSTER_NOT_EMPTY, IMPORT_*, CONTROL_UNSUPPORTED, USAGE_*, CLUSTER_*.
  */
 export async function adoptCluster(options: AdoptOptions): Promise<CreatedCluster> {
   const pgdata = path.resolve(options.pgdata);
   let unlogged: string[] = [];
   const created = await buildCluster(options, async (install, scratch) => {
     options.progress?.(`checking ${pgdata}`);
-    const source = await openSourceCluster(pgdata); // its faults are reported before anything is created
+    const source = await openSourceCluster(pgdata); // reports problems in the source before anything is created
     await checkAdoptedSettings(install, pgdata, scratch);
     await warnOfFixedSettings(pgdata, options);
     unlogged = await unloggedRelations(source);
@@ -161,7 +161,7 @@ function adopting(pgdata: string, superuser: string): Prepared {
   return { superuser, fileSecret: null, open: (secret, say) => dataDirectory(pgdata, secret, say) };
 }
 
-/** Makes a cluster of the source that `prepare` returns. On failure the directory is as it was. */
+/** Creates a cluster from the source that `prepare` returns. A failure leaves the directory as it was. */
 export async function buildCluster(
   options: ClusterOptions,
   prepare: (install: PgInstall, scratch: string) => Promise<Prepared>,
@@ -261,7 +261,7 @@ function firstMembership(ids: readonly string[], zones: readonly string[]): Memb
   return { generation: 1, members, settled: 1, retired: [] };
 }
 
-/** Given certificates name the computes that they are for. */
+/** If the user supplied a certificate, the compute must have the name that is in it. */
 function firstComputeName(tls: 'own' | TlsFiles | null): string {
   if (tls === null || tls === 'own') return COMPUTE_NAME;
   const named = TlsCredentials.load(tls)
@@ -337,7 +337,7 @@ export interface DataSource {
   readonly systemIdentifier: string;
   /** Replication slots that are left behind. */
   readonly slots: readonly string[];
-  /** Describes the filling of a node's directory, for progress lines. */
+  /** Describes how a node's directory is filled, for progress messages. */
   readonly what: string;
   fill(
     node: { dir: string; nodeId: string; volumeId: string },
@@ -346,8 +346,8 @@ export interface DataSource {
 }
 
 /**
- * A cleanly stopped data directory. `secret`: the cluster's, which signs files that come along. Throws
- * IMPORT_*.
+ * Opens a cleanly stopped data directory as a source. `secret` is the cluster's, and signs the files that are
+ * imported with it. Throws IMPORT_*.
  */
 async function dataDirectory(pgdata: string, secret: Buffer, say: Say): Promise<DataSource> {
   const files = await bundlesOf(secret, pgdata, (file) =>
@@ -371,7 +371,7 @@ interface NodesToFill {
 }
 
 /**
- * Fills the nodes' directories, which are all new. Returns the pages of each. Throws as `source`, and
+ * Fills the nodes' new directories, and returns the number of pages in each. Throws what `source` throws, and
  * `signal`'s reason.
  */
 async function fillNodes(source: DataSource, options: NodesToFill): Promise<number> {
@@ -390,7 +390,7 @@ async function fillNodes(source: DataSource, options: NodesToFill): Promise<numb
   return pages;
 }
 
-/** Libraries make files too, and with no mode of their own. */
+/** Sets the umask during `work`, because libraries create files without specifying a mode. */
 async function withUmask<T>(umask: number, work: () => Promise<T>): Promise<T> {
   const before = process.umask(umask);
   try {

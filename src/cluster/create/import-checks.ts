@@ -1,4 +1,7 @@
-/** Checks of an existing data directory before a cluster is made of it, beyond those of the import itself. */
+/**
+ * Checks an existing data directory before a cluster is created from it. The import itself makes further
+ * checks.
+ */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { checkServerSettings } from '../../compute/settings/check.js';
@@ -7,14 +10,14 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { CatalogFiles } from './catalog-files.js';
 
 const SETTINGS_FILES = ['postgresql.conf', 'pg_hba.conf', 'pg_ident.conf'];
-/** Catalog that every cluster shares; which file it is, global/pg_filenode.map says. */
+/** A shared catalog. global/pg_filenode.map names its file. */
 const PG_AUTHID = 1260;
 /** The role that initdb made. */
 const BOOTSTRAP_SUPERUSER = 10;
 
 /**
- * Checks that PostgreSQL could start with the settings of `pgdata` and the files in it that they name, which
- * is all that the volume keeps. `directory`: a scratch directory. Throws IMPORT_SETTINGS,
+ * Checks that PostgreSQL could start with only what the volume will store: the settings of `pgdata`, and the
+ * files in it that they name. `directory` is a scratch directory. Throws IMPORT_SETTINGS,
  * COMPUTE_CUSTOM_RMGR.
  */
 export async function checkAdoptedSettings(

@@ -1,6 +1,6 @@
 /**
- * What an import says about the subscriptions and jobs of its source, which the new cluster's first start
- * disables.
+ * The notice that an import prints about its source's subscriptions and jobs, which the new cluster disables
+ * at its first start.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -15,7 +15,7 @@ import { ForkNumber } from '../../engine/wal/types.js';
 import { readOptional } from '../../storage/import/import-source.js';
 import { RELMAP_FILE } from './catalog-files.js';
 
-/** `pgdata` has just been imported, so it is stopped and whole. */
+/** `pgdata` has just been imported, so it is known to be stopped and complete. */
 export async function importNotice(pgdata: string): Promise<string[]> {
   const read = (file: string): Promise<Buffer> => fs.readFile(path.join(pgdata, file));
   const catalogs: CatalogSource = {

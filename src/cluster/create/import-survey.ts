@@ -1,6 +1,6 @@
 /**
- * `aurora import --check`: the parts of a PostgreSQL that an import takes along, changes or leaves behind. It
- * only reads, from a data directory or through a session, and the server may run meanwhile.
+ * `aurora import --check`: finds which parts of a PostgreSQL server an import would copy, change or leave
+ * behind. It only reads, from a data directory or through a session, so the server may be running.
  */
 import { execFile } from 'node:child_process';
 import { existsSync, promises as fs } from 'node:fs';
@@ -98,8 +98,8 @@ export async function surveyDirectory(dataDir: string, install: PgInstall): Prom
 }
 
 /**
- * `connect` opens a session in a database; without a name, in the one that the user gave. Throws as
- * `connect`.
+ * `connect` opens a session in the named database, or by default in the one that the user gave. Throws what
+ * `connect` throws.
  */
 export async function surveyServer(
   connect: (database?: string) => Promise<pg.Client>,
@@ -152,7 +152,7 @@ export async function surveyServer(
       found.unlogged.push(...unlogged);
       found.extensions.push(...extensions);
     } catch (err) {
-      // Managed services have databases of their own, which let no customer in.
+      // Managed services have internal databases that customers cannot connect to.
       if (!isDbError(err, 'PSQL_CONNECT')) throw err;
       found.notes.push(`database "${database}" was not checked: ${err.message}`);
     }

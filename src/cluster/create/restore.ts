@@ -1,4 +1,7 @@
-/** A new cluster from backups: with a volume id of its own, it overwrites nothing of its source. */
+/**
+ * Creates a cluster from backups. It gets a new volume id, so its own backups never overwrite those of its
+ * source.
+ */
 import { manifestName } from '../../archive/base/page-index.js';
 import { chooseBase, type Catalog, type RestoreTarget } from '../../archive/catalog.js';
 import { TAIL, WALS } from '../../archive/format/names.js';
@@ -31,13 +34,13 @@ export interface RestoredCluster extends CreatedCluster {
   base: string;
   /** Newer base backups that could not be restored, and why. */
   broken: BrokenJson[];
-  /** The state is as of here. */
+  /** The LSN that the cluster was restored to. */
   lsn: string;
   /** The latest commit that it has; null: not known. */
   committedAt: string | null;
-  /** False: the backups end before the wanted time, and so does the cluster. */
+  /** False if the backups end before the requested time; the cluster is then restored to their end. */
   reached: boolean;
-  /** Null unless a wrong clock bears on the wanted time. */
+  /** Null unless a wrong clock affects the requested time. */
   clockWarning: string | null;
   /** The timeline that it begins. */
   timeline: number;
@@ -48,11 +51,12 @@ export interface RestoredCluster extends CreatedCluster {
 /** Restores from the newest complete base backup. Throws BACKUP_*, CLUSTER_NOT_EMPTY, USAGE_*. */
 export async function restoreCluster(options: RestoreOptions): Promise<RestoredCluster> {
   const { catalog, target } = options;
-  // Wrong bytes show only when they are read. Each round rules out one more object, and all base backups that need it.
+  // Damage is noticed only when an object is read. Each round rules out one more object, and all base backups
+  // that need it.
   const damaged = new Map<string, DbError>();
   for (let isLogLost = false; ;) {
     const survey = await surveyBackups(catalog.store, catalog.volume, { damaged });
-    // Without a complete base backup, the error is that of the newest.
+    // If no base backup is complete, report the error of the newest.
     const id = options.base ?? (survey.whole.length === 0 ? survey.ids.at(-1) : undefined);
     const candidates = id === undefined ? survey.whole : [requireBase(survey, id)];
     const bases = candidates.map(({ base }) => base);
@@ -92,7 +96,7 @@ async function restoreFrom(
       async fill(node, onProgress) {
         if (first) await copyRestored(node, first, catalog, base);
         else first = await restoreNode(node, { catalog, base, target }, onProgress);
-        // Log may have gone while the pages were copied.
+        // WAL may have been removed from the backups while the pages were copied.
         const isShort =
           (target.kind === 'latest' || endsBefore || !first.reached) && first.logEnd < survey.knownEnd;
         if (isShort) throw logGone({ base, end: first.logEnd }, survey.knownEnd);

@@ -1,7 +1,7 @@
 /**
- * The extensions and unlogged relations of a data directory, read from its catalogs' files. An import leaves
- * the contents of the latter behind: PostgreSQL keeps them over a clean stop, here every start of a compute
- * resets them.
+ * Reads the extensions and unlogged relations of a data directory from its catalog files. An import leaves
+ * the contents of unlogged relations behind: PostgreSQL keeps them over a clean stop, but every start of a
+ * compute resets them.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -12,9 +12,9 @@ const PG_CLASS = 1259;
 const PG_DATABASE = 1262;
 const PG_NAMESPACE = 2615;
 const PG_EXTENSION = 3079;
-/** Places of columns in a row of pg_class. */
+/** The offsets of columns in a row of pg_class. */
 const AT = { relnamespace: 68, relfilenode: 88, relpersistence: 118 };
-/** relpersistence and relkind, which follows it, of unlogged tables and sequences. */
+/** The adjacent columns relpersistence and relkind, for unlogged tables and sequences. */
 const UNLOGGED_KINDS = ['ur', 'uS'];
 
 type Source = Pick<SourceCluster, 'dataDir' | 'directories'>;

@@ -1,7 +1,7 @@
 /**
- * The start of branches with their cluster. A branch's manifest records each start, and only a stop of the
- * branch itself removes that record. So whatever ran or slept when the cluster stopped, or its host went
- * down, comes back.
+ * Starts branches together with their cluster. A branch's manifest records each start, and only a stop of
+ * that branch itself removes the record. So every branch that was running or asleep when the cluster stopped,
+ * or when its host went down, is started again.
  */
 import { controlSocketPath } from '../../compute/control/status.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
@@ -22,7 +22,10 @@ export interface AutostartOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Starts the branches that should run and do not. A failure is a warning. False: none was started. */
+/**
+ * Starts the branches that should be running and are not. A failure is only a warning. Returns false if none
+ * was started.
+ */
 export async function autostartBranches(
   home: Manifest,
   { wait, progress, signal }: AutostartOptions,
@@ -59,18 +62,18 @@ function suspendIfIdle(root: string): Promise<void> {
   return Cluster.use(root, async ({ manifest: { volume, computes } }) => {
     const socket = controlSocketPath(volume.socketDir, computes[0]!.name);
     await controlRequest(socket, 'POST', '/suspend', SUSPEND_MS).catch((err: unknown) => {
-      // A client was faster, or another host has the primary by now.
+      // A client has already connected, or the primary has moved to another host.
       if (!['COMPUTE_BUSY', 'COMPUTE_ASLEEP', 'USAGE_ROLE'].some((code) => isDbError(err, code))) throw err;
     });
   });
 }
 
-/** Notes how a branch that stops with its cluster is to come back. */
+/** Records whether a branch that stops with its cluster should come back running or asleep. */
 export async function recordAutostart(manifest: Manifest): Promise<void> {
   const { volume, computes } = manifest;
   const status = await computeStatus(volume, computes[0]!.name).catch((err: unknown) => {
     if (!isDbError(err)) throw err;
-    return null; // only its replicas run, or it hangs: the stop deals with that
+    return null; // only its replicas are running, or it hangs; the stop handles both
   });
   manifest.setAutostart({
     settings: volume.autostart?.settings ?? {},

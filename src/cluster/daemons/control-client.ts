@@ -1,4 +1,4 @@
-/** Questions and orders to a compute's daemon, over its control socket. */
+/** Sends requests to a compute's daemon over its control socket. */
 import { existsSync } from 'node:fs';
 import http from 'node:http';
 import { dirname } from 'node:path';
@@ -9,8 +9,8 @@ import { controlSocketPath, type ComputeStatus } from '../../compute/control/sta
 const STATUS_MS = 3000;
 
 /**
- * Asks a compute daemon over its control socket (HTTP on a unix socket in the cluster's 0700 directory).
- * Between two daemons of a compute that sleeps, its activator answers.
+ * Sends one request: HTTP on a unix socket, in a directory of the cluster that has mode 0700. While a compute
+ * is asleep and has no daemon, its activator answers.
  */
 export async function controlRequest<T>(
   socketPath: string,

@@ -1,4 +1,6 @@
-/** Daemons as processes: starting one until it is ready, signalling it, waiting for its end. */
+/**
+ * Daemon processes: starting one and waiting until it is ready, signalling it, and waiting for it to exit.
+ */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { mkdirSync, openSync, closeSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -35,22 +37,25 @@ export interface DaemonSpec {
   readonly runDir: string;
   readonly logFile: string;
   readonly config: Record<string, unknown>;
-  /** It keeps its channel to us, and so notices when we end, however that comes. */
+  /** The daemon keeps its IPC channel open, and so notices when this process exits for any reason. */
   readonly isTied?: boolean;
   /** Closes the channel of a tied daemon, which then stops as if this process had ended. */
   readonly done?: AbortSignal;
-  /** Called when its process is there: from now on it has much to do by itself. */
+  /** Called as soon as the process exists, so that the caller can do other work while the daemon starts. */
   readonly onSpawned?: (() => void) | undefined;
 }
 
 const KILLED_MS = 5000;
 
 /**
- * Options of Node.js by daemon. A storage node under load makes short-lived objects by the million, and
- * records stay until their batch is written: with space for both in the young generation, ingest takes a
- * tenth less time. A daemon's heap is small and buffers count against it: unless its limit has a minimum, and
- * a node's may always grow fourfold, which is V8's own largest factor, a load brings a full collection every
- * few megabytes.
+ * Node.js options for each kind of daemon.
+ *
+ * A storage node under load allocates millions of short-lived objects, and keeps records until their batch is
+ * written. If both fit in the young generation, ingest takes a tenth less time.
+ *
+ * A daemon's heap is small, and buffers count towards its limit, so load would trigger a full collection
+ * every few megabytes. To prevent that, the limit has a minimum, and a node's may always grow fourfold, which
+ * is the largest factor that V8 itself uses.
  */
 export const NODE_FLAGS: Readonly<Record<DaemonKind, readonly string[]>> = {
   storage: ['--max-semi-space-size=32', '--initial-old-space-size=64', '--heap-growing-percent=300'],
@@ -58,10 +63,10 @@ export const NODE_FLAGS: Readonly<Record<DaemonKind, readonly string[]>> = {
 };
 
 /**
- * How the C library of Linux hands memory out in a storage node. By itself it keeps whatever blocks RocksDB
- * and Node.js free, of up to 32 MiB, in a heap that only ever shrinks from its end. Larger blocks are mapped
- * one by one now, and go back to the system when they are freed; RocksDB's of 1 MiB, which come and go all
- * the time, are not among them, for each would have to be given its pages again (a tenth of ingest's time).
+ * Settings for glibc's malloc in a storage node. By default it keeps freed blocks of up to 32 MiB in a heap
+ * that can only shrink at its end. With these settings, large blocks are mapped individually and return to
+ * the system when they are freed. RocksDB's 1 MiB blocks stay below the threshold: they are allocated
+ * constantly, and faulting in their pages each time would cost a tenth of ingest's time.
  */
 export const STORAGE_ENVIRONMENT: Readonly<Record<string, string>> = {
   MALLOC_ARENA_MAX: '2',
@@ -137,7 +142,8 @@ export async function startDaemon(
         ),
       );
       child.once('spawn', () => {
-        // A tied daemon removes its files when we are killed: a write of ours that is under way then would stay.
+        // A tied daemon removes its files if this process is killed, so a file that is being written here at
+        // that moment would be left behind.
         if (!spec.isTied) writePid(pidFile(spec.runDir, spec.name), child.pid!);
         spec.onSpawned?.();
         if (until === 'spawned') resolve({ pid: child.pid! });
@@ -196,11 +202,12 @@ export async function startDaemon(
   }
 }
 
-/** Ends the daemon's watchdog: the daemon stays down once it has ended. */
+/** Stops the daemon's watchdog, so that the daemon is not restarted when it exits. */
 export async function cancelRestart(runDir: string, name: string): Promise<void> {
   const pid = successorPid(runDir, name);
   rmSync(watchdogFile(pidFile(runDir, name)), { force: true });
-  // Without /proc a pid from before a boot may be any process's; the watchdog ends by itself when it misses its file.
+  // Without /proc, a pid from before a reboot may belong to any process. The watchdog exits by itself when it
+  // finds its file missing.
   if (pid === null || process.platform !== 'linux') return;
   signalTo(-pid, 'SIGKILL');
   await gone(pid, KILLED_MS);
@@ -212,8 +219,8 @@ export async function cancelPendingRestart(runDir: string, name: string): Promis
 }
 
 /**
- * Sends a signal and waits for the end, which no restart follows. Returns false when the daemon still runs at
- * the deadline.
+ * Sends a signal and waits for the daemon to exit; it will not be restarted. Returns false if it is still
+ * running at the deadline.
  */
 export async function endDaemon(
   runDir: string,
@@ -233,7 +240,7 @@ export async function endDaemon(
   return true;
 }
 
-/** Sends a signal; a process that has just ended needs none. */
+/** Sends a signal, and ignores a process that has just exited. */
 export function signalTo(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);

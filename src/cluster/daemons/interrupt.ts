@@ -52,7 +52,7 @@ export class Interrupt {
       });
   }
 
-  /** From here on signals end the process again. */
+  /** Restores the default handling of signals, which terminates the process. */
   release(): void {
     if (this.source === 'process') for (const signal of SIGNALS) process.off(signal, this.onSignal);
     else this.source.removeEventListener('abort', this.onAbort);
@@ -64,15 +64,15 @@ export class Interrupt {
   }
 }
 
-/** startCluster that a signal undoes. Throws INTERRUPTED, and as startCluster. */
+/** Runs startCluster, and undoes it if it is cancelled. Throws INTERRUPTED, and what startCluster throws. */
 export function startOrUndo(options: StartOptions, cancellation?: Cancellation): Promise<Started> {
   return endingNewDaemons(options.root, (hooks) => startCluster({ ...options, hooks }), cancellation);
 }
 
 /**
- * Runs work that starts daemons of a cluster, so that a signal undoes it: every daemon that did not run
- * before is then ended. The work must fail through that or through its hooks, and undo its other changes.
- * Throws INTERRUPTED, and as the work.
+ * Runs `start`, which starts daemons of a cluster. If it is cancelled, every daemon that was not running
+ * before is stopped. `start` must then fail, either for that reason or through its hooks, and undo its other
+ * changes. Throws INTERRUPTED, and what `start` throws.
  */
 export async function endingNewDaemons<T>(
   root: string,
@@ -106,8 +106,8 @@ export async function endingNewDaemons<T>(
   }
 
   /**
-   * A daemon ended under its starter makes the start fail; until it has, the next one may already be on its
-   * way.
+   * Stopping a daemon makes the start fail, but the next daemon may be spawned before it does. So this
+   * repeats until the start has settled.
    */
   async function undoWhenCaught(): Promise<void> {
     while (!settled) {
@@ -127,15 +127,15 @@ export async function endingNewDaemons<T>(
     if (before === null) return;
     const { run } = clusterLayout(root);
     for (const name of runningDaemons(root)) {
-      // A compute has no state of its own, and half started it
-      // cannot stop in order: its storage may be gone already.
+      // A compute is killed: it has no state of its own, and it cannot shut down cleanly if its storage nodes
+      // are already gone.
       if (!before.has(name))
         await endDaemon(run, name, name.startsWith('compute') ? 'SIGKILL' : 'SIGTERM', END_TIMEOUT_MS);
     }
   }
 }
 
-/** Names of the cluster's daemons that run, computes first. */
+/** Returns the names of the cluster's running daemons, computes first. */
 function runningDaemons(root: string): string[] {
   return Cluster.use(root, ({ layout, manifest }) => {
     const names = [

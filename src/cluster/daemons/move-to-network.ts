@@ -1,6 +1,6 @@
 /**
- * A cluster that was made for one host alone gets addresses that other hosts reach, at a start; and the check
- * that this host still has its address.
+ * Gives a loopback-only cluster addresses that other hosts can reach, when it is started with --listen. Also
+ * checks that this host still has its address.
  */
 import { DbError, isDbError } from '../../engine/errors.js';
 import { isLoopback } from '../../net/tls.js';
@@ -13,9 +13,9 @@ import { shellWord } from '../shell-word.js';
 import { CertificateAuthority } from '../tls/certificates.js';
 
 /**
- * Stores the new addresses, and creates a certificate authority if the cluster has none, because nothing
- * leaves a host in plain text. All members must be on this host and stopped: the next start gives each the
- * new addresses of all. Throws CLUSTER_RUNNING, CLUSTER_SPREAD.
+ * Stores the new addresses, and creates a certificate authority if the cluster has none, because traffic
+ * between hosts is always encrypted. All members must be on this host and stopped, so that the next start can
+ * give each of them all the new addresses. Throws CLUSTER_RUNNING, CLUSTER_SPREAD.
  */
 export async function moveToNetwork(
   layout: ClusterLayout,

@@ -1,6 +1,4 @@
-/**
- * The start of a local cluster: storage nodes, then the primary, then replicas, as far as they do not run.
- */
+/** Starts this host's daemons that are not running: storage nodes, then the primary, then replicas. */
 import { existsSync } from 'node:fs';
 import { computeDirs } from '../../compute/dirs.js';
 import { evictFormerPostgres } from '../../compute/postgres/former.js';
@@ -35,9 +33,12 @@ export interface StartOptions {
   /** Listen on these addresses from now on. */
   network?: Network | null;
   timeoutMs: number;
-  /** Fires when the caller stops waiting: the remaining daemons are started anyway, and left to come up. */
+  /**
+   * Fires when the caller stops waiting. The remaining daemons are still spawned, and finish starting on
+   * their own.
+   */
   enough?: AbortSignal | undefined;
-  /** The superuser's name, if it was renamed; kept once PostgreSQL has let it in. */
+  /** The superuser's new name, if it was renamed. It is stored once a login with it has succeeded. */
   superuser?: string | undefined;
   /** False: return once the compute's process runs; it continues to start by itself. */
   wait: boolean;
@@ -45,11 +46,11 @@ export interface StartOptions {
   logFile?: string | undefined;
   /** Settings for PostgreSQL's command line (-o "-c name=value"). */
   settings?: Record<string, string>;
-  /** Switches redo_verify on or off from now on; storage nodes that run already stay as they are. */
+  /** Turns redo_verify on or off from now on. Storage nodes that are already running are not affected. */
   redoVerify?: boolean | undefined;
   /**
-   * A record that storage nodes leave out from now on if they cannot replay it; those that run already stay
-   * as they are.
+   * A record that storage nodes skip from now on if they cannot replay it. Nodes that are already running are
+   * not affected.
    */
   leaveOut?: Lsn | undefined;
   progress?: (line: string) => void;
@@ -63,11 +64,10 @@ export interface Started {
 }
 
 /**
- * Starts whatever of the local cluster does not run: storage nodes first, then the computes, then the
- * branches that ran before (autostart.ts). On failure the daemons started here are ended again. Throws
- * CLUSTER_MISSING, CLUSTER_BUSY, CLUSTER_PORT_IN_USE, CLUSTER_RUNNING (when nothing is missing), and a
- * daemon's error; CLUSTER_TIMEOUT when the server is not up in time: everything is started then, and comes up
- * by itself, as with pg_ctl.
+ * Starts whatever is not running on this host: storage nodes first, then the computes, then the branches that
+ * were running before (autostart.ts). If that fails, the daemons that it started are stopped again. Throws
+ * CLUSTER_MISSING, CLUSTER_BUSY, CLUSTER_PORT_IN_USE, CLUSTER_RUNNING (if everything is running), and a
+ * daemon's error. After CLUSTER_TIMEOUT all daemons have been spawned and continue to start, as with pg_ctl.
  */
 export async function startCluster(options: StartOptions): Promise<Started> {
   return Cluster.use(options.root, async ({ layout, manifest }) => {
@@ -101,7 +101,7 @@ export async function startCluster(options: StartOptions): Promise<Started> {
   });
 }
 
-/** A branch has computes only. Throws CLUSTER_NOT_RUNNING. */
+/** A branch has only computes, so its cluster's storage nodes must be running. Throws CLUSTER_NOT_RUNNING. */
 function assertHomeRuns(branch: ClusterLayout): void {
   const home = homeOfBranch(branch);
   Cluster.use(home, ({ layout, manifest }) => {
@@ -195,8 +195,8 @@ function notInTime({ root }: ClusterLayout): DbError {
 }
 
 /**
- * Starts the replicas that do not run. A failure is only a warning, and the others still start. False: no
- * replica was started.
+ * Starts the replicas that are not running. A failure is only a warning, and the others still start. Returns
+ * false if none was started.
  */
 async function startReplicas(
   layout: ClusterLayout,
@@ -254,8 +254,8 @@ export async function startCompute(
 }
 
 /**
- * Starts the storage nodes that do not run; ports that others took meanwhile are replaced
- * while no node runs. `late`: too few are up for commits, but more are on their way.
+ * Starts the storage nodes that are not running. If no node is running, ports that other programs have taken
+ * are replaced. `late` means that too few nodes are up for commits, but more are still starting.
  */
 async function startStorage(
   layout: ClusterLayout,
@@ -271,7 +271,7 @@ async function startStorage(
     for (const node of ours) {
       const host = bindHost(volume.network, node.host);
       if (await portIsFree(node.port, host)) continue;
-      // Others would keep looking for it on its old port.
+      // Nodes on other hosts would keep trying its old port.
       if (ours.length < manifest.storageNodes.length)
         throw new DbError('CLUSTER_PORT_IN_USE', `port ${node.port} on ${host} is already in use`, {
           hint: `Stop the program that holds it: storage node ${node.id} is known to other hosts by it.`,
@@ -293,7 +293,7 @@ async function startStorage(
     if (results[i]!.status === 'fulfilled' || isLate(results[i]!)) started.push(storageDaemonName(node.id));
   });
   const failures = results.filter((r) => r.status === 'rejected');
-  // A cluster without one node is alive; without a write quorum it is not.
+  // The cluster can do without a node, but not without a write quorum.
   const voters = votersOf(manifest.configuration);
   const without = (isOut: (result: PromiseSettledResult<number>) => boolean): number =>
     voters.length - down.filter((node, i) => isOut(results[i]!) && voters.includes(node.id)).length;
@@ -306,7 +306,7 @@ async function startStorage(
   return results.some((result) => result.status === 'fulfilled' || isLate(result)) ? 'started' : 'nothing';
 }
 
-/** Storage nodes that are members and live in directories here. */
+/** Returns the members whose directories are on this host. */
 function localMembers({ stored }: Manifest): StorageNodeInfo[] {
   const members = new Set(stored.membership.members.map(({ id }) => id));
   return stored.storageNodes.filter((node) => node.dir !== '' && members.has(node.id));

@@ -1,4 +1,7 @@
-/** The stop of a local cluster, in PostgreSQL's three modes: computes first, then storage nodes. */
+/**
+ * Stops a cluster's daemons on this host, in one of PostgreSQL's three modes: computes first, then storage
+ * nodes.
+ */
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -37,21 +40,21 @@ export interface StopOptions {
 }
 
 /**
- * Stops the compute (PostgreSQL's smart, fast or immediate way), then the storage nodes. Throws
- * CLUSTER_NOT_RUNNING when nothing runs, CLUSTER_TIMEOUT when the server does not shut down in time (it then
- * continues to shut down, as with pg_ctl).
+ * Stops the computes in the given mode, then the storage nodes. Throws CLUSTER_NOT_RUNNING if nothing is
+ * running, and CLUSTER_TIMEOUT if the server does not shut down in time (it continues to shut down, as with
+ * pg_ctl).
  */
 export function stopCluster(options: StopOptions): Promise<void> {
   return stopDaemons(options, false);
 }
 
-/** `isWithCluster`: this is a branch, and starts again with its cluster. */
+/** `isWithCluster`: this is a branch that stops because its cluster does, and will start again with it. */
 async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promise<void> {
   return Cluster.use(options.root, async ({ layout, manifest }) => {
     const volume = manifest.volume;
     if (isWithCluster) await recordAutostart(manifest);
     else manifest.setAutostart(undefined);
-    // They are waited for in any case: the storage nodes, which end next, must outlive them.
+    // Always wait for branches, because the storage nodes must not stop before they have.
     for (const branch of runningBranches(layout.root))
       await stopDaemons({ ...options, root: branch, wait: true }, true);
     const past = pointInTimeComputes(layout);
@@ -61,7 +64,7 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
       options.progress?.(
         `stopping ${running.length > 1 ? `the computes ${running.map((c) => c.name).join(', ')}` : 'the compute'} (${options.mode})`,
       );
-    // All at once: a primary that is asked to stop causes no failover.
+    // Stop all computes at once. A primary that is asked to stop causes no failover.
     const hurries =
       options.wait && options.mode === 'fast' && manifest.storageNodes.some(({ dir }) => dir === '');
     const stopped = new AbortController();
@@ -101,9 +104,9 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
 }
 
 /**
- * Turns the fast stop of a primary into an immediate one when the other hosts have stopped before: its
- * shutdown checkpoint would wait for their storage nodes for ever. Every commit that was answered is on a
- * write quorum already.
+ * Turns the fast stop of a primary into an immediate one if the other hosts have already stopped, because its
+ * shutdown checkpoint would wait for their storage nodes forever. Nothing is lost: every acknowledged commit
+ * is already on a write quorum.
  */
 async function hurryWithoutQuorum(
   { socketDir, writeQuorum }: VolumeInfo,
@@ -142,7 +145,7 @@ async function hurryWithoutQuorum(
 }
 
 /**
- * Directories of the cluster's branches that have a compute which runs: they need the cluster's storage
+ * Returns the directories of the branches that have a running compute, and so need the cluster's storage
  * nodes.
  */
 function runningBranches(root: string): string[] {
@@ -160,7 +163,8 @@ function runningBranches(root: string): string[] {
 }
 
 /**
- * Stops one compute; with `wait`, returns when it has ended. Throws CLUSTER_TIMEOUT. False: it did not run.
+ * Stops one compute and, with `wait`, waits until it has exited. Returns false if it was not running. Throws
+ * CLUSTER_TIMEOUT.
  */
 export async function stopCompute(
   layout: ClusterLayout,
@@ -178,13 +182,14 @@ export async function stopCompute(
     `/stop?mode=${options.mode}`,
     Math.min(immediate ? ASK_IMMEDIATE_MS : ASK_MS, options.timeoutMs),
   ).catch((err: unknown) => {
-    // A daemon that cannot be asked (any more, or yet) gets a
-    // signal; SIGTERM is its fast stop, SIGQUIT its immediate one.
+    // A daemon whose control socket does not answer gets a signal instead: SIGTERM for a fast stop, SIGQUIT
+    // for an immediate one.
     if (!(err instanceof DbError)) throw err;
     signalTo(pid, immediate ? 'SIGQUIT' : 'SIGTERM');
   });
   if (!options.wait) return true;
-  // A daemon that does not react is killed. Its PostgreSQL ends with it, and holds no acknowledged data alone.
+  // A daemon that does not react is killed, and its PostgreSQL with it. All acknowledged data is on the
+  // storage nodes.
   if (immediate && !(await gone(pid, Math.min(IMMEDIATE_MS, options.timeoutMs)))) signalTo(pid, 'SIGKILL');
   if (!(await gone(pid, options.timeoutMs))) {
     const kind = compute.role === 'replica' ? 'replica' : 'compute';

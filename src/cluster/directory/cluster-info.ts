@@ -36,7 +36,7 @@ export interface VolumeInfo {
   readonly cacheBytes?: number;
   /** Addresses of this host's daemons; absent: the loopback interface. */
   readonly network?: Network;
-  /** The place in which ports and directories were stored; absent: stored at the next start. */
+  /** The directory for which the ports and paths were chosen. If it is absent, the next start stores it. */
   readonly place?: Place;
   /** The directory of the storage nodes, below the cluster's; absent: storage. */
   readonly storageFolder?: string;
@@ -45,7 +45,7 @@ export interface VolumeInfo {
    * in.
    */
   readonly isBranch?: boolean;
-  /** Stored in a branch's file only. Absent: it was never started, or was stopped by itself. */
+  /** Stored only in a branch's file. Absent if the branch was never started, or was stopped explicitly. */
   readonly autostart?: Autostart | undefined;
   /** Stored in a cluster's file only: the volume that is main since a restore; absent: `volumeId`. */
   readonly mainId?: string;
@@ -56,7 +56,7 @@ export interface VolumeInfo {
   readonly isOfNodes?: boolean;
 }
 
-/** How a start of the cluster starts a branch. */
+/** How a branch is started when its cluster starts. */
 export interface Autostart {
   /** For PostgreSQL's command line, from the branch's last start. */
   readonly settings: Readonly<Record<string, string>>;
@@ -72,7 +72,7 @@ export interface MembershipInfo {
    * Highest generation that a writer has settled, as far as the commands know (engine/quorum/membership.ts).
    */
   readonly settled: number;
-  /** Names of former nodes, which are not given again. */
+  /** The names of former nodes, which are never reused. */
   readonly retired: readonly string[];
   /** A replacement that is under way: the new node, by the old one's name. */
   readonly replacing?: Readonly<Record<string, string>>;
@@ -82,7 +82,7 @@ export interface StorageNodeInfo {
   readonly id: string;
   readonly host: string;
   readonly port: number;
-  /** '' = on another host, where this cluster's commands do not start it. */
+  /** Empty for a node on another host, which commands on this host do not start. */
   readonly dir: string;
 }
 
@@ -95,7 +95,7 @@ export interface ComputeInfo {
 
 /** Options that a compute was added with; the first one has the defaults. */
 export interface ComputeOptions {
-  /** Whether it may follow a primary that is gone, and before which others (0 to 100). */
+  /** Whether it may take over when the primary is lost. Its priority (0 to 100) decides among several. */
   readonly failover: boolean;
   readonly priority: number;
   /** Settings for its PostgreSQL's command line. */
@@ -106,24 +106,21 @@ export interface ComputeOptions {
   readonly suspendAfterMs?: number | undefined;
 }
 
-/** The ports and directories of a cluster in its present place; see new-place.ts. */
+/** The ports and directories of a cluster at its current location; see new-place.ts. */
 export interface Settlement extends Pick<VolumeInfo, 'socketDir' | 'pgBindir' | 'runAs'> {
   /** Undefined: on the loopback interface. */
   readonly network: Network | undefined;
   readonly place: Place;
   readonly nodePorts: ReadonlyMap<string, number>;
   readonly computes: readonly Omit<ComputeInfo, 'role'>[];
-  /**
-   * The members get a generation of their own with the new addresses, so that nodes on other hosts learn of
-   * them.
-   */
+  /** Store the new addresses as a new generation, so that nodes on other hosts learn of them. */
   readonly renumber: boolean;
 }
 
-/** A volume that was put aside, with storage nodes of its own. */
+/** A volume that a restore has replaced and kept, with its own storage nodes. */
 export interface KeptVolume {
   readonly name: string;
-  /** When it was put aside. */
+  /** When it was replaced. */
   readonly keptAt: string;
   readonly volume: Pick<
     VolumeInfo,
@@ -139,6 +136,6 @@ export interface KeptVolume {
     | 'mainId'
   >;
   readonly nodes: readonly Omit<StorageNodeInfo, 'dir'>[];
-  /** Rows of the table that branches/registry.ts has: its storage nodes hold them. */
+  /** The branches that its storage nodes hold, as rows of the table in branches/registry.ts. */
   readonly branches?: readonly { readonly volume_id: string; readonly name: string; readonly info: string }[];
 }

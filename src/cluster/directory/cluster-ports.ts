@@ -1,6 +1,6 @@
 /**
- * The ports of a cluster and all of its branches on this host. A stopped server keeps its port: if another
- * one got it, the URL of the first would lead to other data behind the same passwords.
+ * The ports of a cluster and all of its branches on this host. A stopped server keeps its port. If another
+ * one got it, the first one's URL would lead to different data, which the same passwords would open.
  */
 import { DbError, isDbError } from '../../engine/errors.js';
 import { MAIN } from '../../storage/branch-row.js';

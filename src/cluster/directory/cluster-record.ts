@@ -1,6 +1,6 @@
 /**
  * The record of a cluster, which all of its branches share: storage nodes, network, certificates, and which
- * volume is main. It leads to the record of each volume. The names of branches are in the same file
+ * volume is main. It also opens the record of each volume. The same file holds the names of branches
  * (branches/registry.ts).
  */
 import { existsSync } from 'node:fs';
@@ -11,7 +11,7 @@ import { RecordFile } from './record-file.js';
 import { VolumeRecord } from './volume-record.js';
 
 export class ClusterRecord {
-  /** Files of branches, by volume id, once they were needed. */
+  /** The files of branches that have been opened so far, by volume id. */
   private readonly opened = new Map<string, RecordFile>();
 
   /** The caller closes `file`. */

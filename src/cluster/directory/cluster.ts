@@ -14,7 +14,7 @@ export class Cluster {
     return new Cluster(layout, Manifest.open(layout));
   }
 
-  /** Opens a cluster for as long as `work` takes. Throws as open(), and as `work`. */
+  /** Opens a cluster for the duration of `work`. Throws what open() and `work` throw. */
   static use<T>(root: string, work: (cluster: Cluster) => T): T {
     const cluster = Cluster.open(root);
     let result: T;

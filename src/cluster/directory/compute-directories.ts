@@ -8,7 +8,7 @@ import type { ComputeInfo, VolumeInfo } from './manifest.js';
 import { fitsSocketPaths } from '../../compute/control/status.js';
 
 export interface ComputeDirectories {
-  /** Each compute has a directory of its name in it. */
+  /** Contains a directory for each compute, named after it. */
   readonly computes: string;
   readonly sockets: string;
   /** A directory outside of the cluster's that was made for them, or null. */
@@ -16,9 +16,9 @@ export interface ComputeDirectories {
 }
 
 /**
- * Makes them: inside the cluster's directory, unless the account that runs PostgreSQL cannot get
- * there (a directory below /root, say) or the path is too long for a socket; then in a private
- * directory in the temporary directory, with `name` in its name. Existing files stay.
+ * Creates the directories, and keeps existing files. They are normally inside the cluster's directory. If the
+ * account that runs PostgreSQL cannot reach that (below /root, for example), or the path is too long for a
+ * socket, they go into a private temporary directory whose name contains `name`.
  */
 export async function makeComputeDirectories(
   layout: ClusterLayout,
@@ -26,7 +26,7 @@ export async function makeComputeDirectories(
   name: string,
 ): Promise<ComputeDirectories> {
   const { runAs } = install;
-  // The account must be able to pass through the cluster's directory, not to look into it.
+  // The account must be able to traverse the cluster's directory, but not to list it.
   if (runAs) await fs.chmod(layout.root, 0o711);
   const reachable = !runAs || (await canPass(runAs, layout.root));
   const fits = fitsSocketPaths(path.join(layout.root, 'sockets'));

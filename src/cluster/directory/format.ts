@@ -1,13 +1,17 @@
 /** Formats of cluster.db, the manifest of a cluster, and which of them this release reads. */
 
 /**
- * A change adds a number and a migration. 1: a new cluster. 2: the secret's file may have two lines
- * (net/secret.ts), which older releases would take for one secret; marked when the cluster is copied or
- * moved. 3: a host that joined a cluster, and may have no compute, which older releases count on. 4: a
- * branch, which has no storage nodes of its own. 5: a restore has made another volume main; an older release
- * would keep using the former one. 6: a volume with backups has changed its timeline; an older release's
- * "backup configure" would change the names of its segments. 7: a branch has a password of its own or init
- * SQL; an older release would reset it without them.
+ * Each change of the format adds a number and a migration.
+ *
+ * 1: a new cluster.
+ * 2: the secret's file may have two lines (net/secret.ts), which older releases would read as one secret. It
+ *    is marked when the cluster is copied or moved.
+ * 3: a host that joined a cluster. It may have no compute, whereas older releases expect one.
+ * 4: a branch, which has no storage nodes of its own.
+ * 5: a restore has made another volume main. An older release would keep using the former one.
+ * 6: a volume with backups has changed its timeline. An older release's "backup configure" would change the
+ *    names of its segments.
+ * 7: a branch has its own password or init SQL. An older release would reset it without them.
  */
 export const FORMAT = 1;
 export const FORMAT_SECRETS = 2;

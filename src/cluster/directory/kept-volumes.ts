@@ -1,7 +1,7 @@
 /**
- * Volumes that restores of former releases have put aside, with storage nodes of their own: a table in
- * cluster.db. A volume comes back by an exchange: the present one takes its place in the table, with its
- * storage nodes and branches.
+ * The table in cluster.db of the volumes that restores by earlier releases have kept, each with its own
+ * storage nodes. To bring one back, it is swapped with the current volume, which moves into the table with
+ * its storage nodes and branches.
  */
 import type Database from 'better-sqlite3';
 import { DbError } from '../../engine/errors.js';
@@ -26,7 +26,7 @@ export class KeptVolumes {
     }
   }
 
-  /** The newest last. */
+  /** The kept volumes, oldest first. */
   get all(): KeptVolume[] {
     if (!this.hasTable('kept_volume')) return [];
     const rows = this.db.prepare('select info from kept_volume').all() as { info: string }[];
@@ -36,8 +36,8 @@ export class KeptVolumes {
   }
 
   /**
-   * `next` takes the place of the present volume, which is kept under `name`: both, or neither. Nothing may
-   * run.
+   * Atomically makes `next` the current volume, and keeps the previous one under `name`. The cluster must be
+   * stopped.
    */
   exchange(next: KeptVolume, name: string): void {
     this.db

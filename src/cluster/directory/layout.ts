@@ -10,9 +10,9 @@ export interface ClusterLayout {
   /** Cluster secret, 0600: authenticates daemons to each other. */
   readonly secret: string;
   readonly run: string;
-  /** Settings that are taken back at the next start (pending-resets.ts). */
+  /** The settings to reset at the next start (pending-resets.ts). */
   readonly resets: string;
-  /** Exists from a copy of the directory until its first primary starts (copied-marker.ts). */
+  /** Exists in a copied directory until a primary first starts there (copied-marker.ts). */
   readonly copied: string;
   /** Certificates, when the cluster has its own CA (certificates.ts). */
   readonly tls: string;
@@ -53,7 +53,7 @@ export function daemonLogFile(layout: ClusterLayout, daemon: string): string {
   return path.join(layout.root, 'log', `${daemon}.log`);
 }
 
-/** CLUSTER_DENIED: without access to a cluster's files it must not look as if there were none. */
+/** Builds CLUSTER_DENIED. A cluster whose files cannot be read must not be reported as missing. */
 export function clusterDenied(root: string, cause: unknown): DbError {
   return new DbError('CLUSTER_DENIED', `could not access directory "${root}": Permission denied`, {
     hint: 'Run this as the account that the directory belongs to.',

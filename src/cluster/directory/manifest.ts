@@ -1,7 +1,7 @@
 /**
- * The manifest of a directory, a cluster's or a branch's: its computes, put together with the record of the
- * cluster and the record of the volume that they serve. A branch's computes serve that branch; those in the
- * cluster's directory serve main.
+ * The manifest of a cluster's or a branch's directory. It combines the directory's computes, the record of
+ * the cluster, and the record of the volume that the computes serve. A branch's computes serve that branch;
+ * those in the cluster's directory serve main.
  */
 import path from 'node:path';
 import { readLastPrimary } from '../../compute/failover/last-primary.js';
@@ -32,7 +32,7 @@ export const DEFAULT_COMPUTE: ComputeOptions = { failover: true, priority: 50, s
 export class Manifest {
   readonly cluster: ClusterRecord;
   /**
-   * The record that is stored in this directory: that of the first volume in a cluster's, of the branch in a
+   * The volume record in this directory: the first volume's in a cluster's directory, and otherwise the
    * branch's.
    */
   readonly stored: VolumeRecord;
@@ -49,7 +49,7 @@ export class Manifest {
     RecordFile.create(...contents);
   }
 
-  /** Throws as RecordFile.open. */
+  /** Throws what RecordFile.open throws. */
   static open(layout: ClusterLayout): Manifest {
     const file = RecordFile.open(layout);
     let clusterFile = file;
@@ -92,8 +92,8 @@ export class Manifest {
   }
 
   /**
-   * The nodes that this directory starts and stops, which have a `dir`, and all others of the served volume.
-   * That may know of a node that another host has added before the cluster's record does.
+   * The nodes that this directory starts and stops, which have a `dir`, and the other nodes of the served
+   * volume. The volume's record may list a node that another host has added before the cluster's record does.
    */
   get storageNodes(): StorageNodeInfo[] {
     const own = this.file === this.clusterFile ? this.cluster.storageNodes : [];
@@ -199,7 +199,7 @@ export class Manifest {
     this.file.db.prepare('update volume set format = max(format, ?)').run(format);
   }
 
-  /** Stores the ports and directories that hold in the present place, in one transaction. */
+  /** Stores the ports and directories for the cluster's current location, in one transaction. */
   settle(settlement: Settlement): void {
     const { place, socketDir, pgBindir, runAs, network, nodePorts, computes, renumber } = settlement;
     const { db } = this.file;
@@ -257,7 +257,7 @@ export class Manifest {
     this.file.update({ redoVerify });
   }
 
-  /** Stores the LSN for good, because a node may reach that record later than the others. */
+  /** Stores the LSN permanently, because a node may reach that record later than the others. */
   addLeftOut(lsn: string): void {
     this.file.update({ leaveOut: [...new Set([...(this.file.info.leaveOut ?? []), lsn])] });
   }
@@ -279,7 +279,9 @@ export class Manifest {
     return this.file.directory(this.file.info.socketDir, 'sockets');
   }
 
-  /** Stores which compute is the primary: a failover or a switchover happens without any command. */
+  /**
+   * Records which compute is the primary, since a failover or a switchover can happen without any command.
+   */
   private followFailover(): void {
     const last = readLastPrimary(this.socketDir);
     const named = this.computes.find((compute) => compute.name === last?.name);

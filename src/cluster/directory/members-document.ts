@@ -1,6 +1,6 @@
 /**
- * The members' document and a volume's record: the record seeds the first document, and is a copy of it
- * afterwards.
+ * Converts between a volume's record in cluster.db and the members' document, which the storage nodes keep.
+ * The first document is made from the record; after that, the record is a copy of the document.
  */
 import { DbError } from '../../engine/errors.js';
 import { checkStep, type Configuration } from '../../engine/quorum/index.js';
@@ -42,8 +42,8 @@ function present(layout: ClusterLayout, record: VolumeRecord, now: MembersDocume
 }
 
 /**
- * The document that begins generation `next`. `node`: one that is new, in the place of `replaces`. Throws
- * CLUSTER_CHANGED when that generation is taken, MEMBER_UNSAFE_STEP.
+ * Returns the document for generation `next`. `node` is a new member, which takes the place of `replaces`.
+ * Throws CLUSTER_CHANGED if that generation already exists, and MEMBER_UNSAFE_STEP.
  */
 export function nextDocument(
   layout: ClusterLayout,
@@ -87,7 +87,8 @@ export function follow(
   if (!isCurrent(document, record.configuration)) return;
   const put = configuration.members.flatMap(({ id, host, port }): StorageNodeInfo[] => {
     const known = storageNodes.find((node) => node.id === id);
-    // A command of this host may have died when the document had the node, and cluster.db did not.
+    // A command on this host may have died after adding the node to the document, but before adding it to
+    // cluster.db.
     const isOurs = !known?.dir && homes[id] === homeOf(layout);
     if (known && !isOurs && (known.dir !== '' || !isNewer)) return [];
     return [{ id, host, port, dir: isOurs ? record.nodeDir(id) : '' }];

@@ -23,9 +23,9 @@ const PARTS = [
 ];
 
 /**
- * Makes a directory and those above it that are missing. Returns the new directories, the outermost first.
- * (Node.js's own "recursive" never ends where the system says that a directory is not there but does not let
- * one be made, as in /proc.) Throws CLUSTER_DIR.
+ * Creates a directory and its missing parents, and returns the new directories, outermost first. (Node.js's
+ * "recursive" option loops forever if a directory neither exists nor can be created, as in /proc.) Throws
+ * CLUSTER_DIR.
  */
 export function makeDirectories(dir: string, mode: number): string[] {
   const made: string[] = [];
@@ -99,7 +99,7 @@ export class NewClusterDirectory {
     private readonly outside: string[] = [],
   ) {}
 
-  /** Throws as assertEmpty. */
+  /** Throws what assertEmpty throws. */
   static claim(root: string): NewClusterDirectory {
     const made = makeDirectories(root, 0o700);
     const { run } = clusterLayout(root);
@@ -115,7 +115,7 @@ export class NewClusterDirectory {
     return new NewClusterDirectory(root, made);
   }
 
-  /** Notes a path outside of the directory that undo() removes, too. */
+  /** Registers a path outside the directory for undo() to remove as well. */
   add(outside: string): void {
     this.outside.push(outside);
   }
@@ -128,7 +128,7 @@ export class NewClusterDirectory {
   /** Removes the unfinished cluster. Files that other programs have put beside it stay. */
   undo(): void {
     const { root } = this;
-    // The claim goes last.
+    // Remove the pid file last.
     for (const file of [
       ...this.outside,
       ...PARTS.map((name) => path.join(root, name)),
@@ -163,7 +163,7 @@ function isDirectory(file: string): boolean {
   }
 }
 
-/** Explains a dangling symbolic link, which looks like a missing file but is in the way. */
+/** Describes a dangling symbolic link, which looks like a missing file but blocks creating one. */
 function whyNot(file: string): string | null {
   const link = lstatSync(file, { throwIfNoEntry: false })?.isSymbolicLink() ? readlinkSync(file) : null;
   if (link === null || isDirectory(file)) return null;

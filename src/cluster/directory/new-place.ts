@@ -1,14 +1,14 @@
 /**
- * A cluster that was copied or moved becomes independent at its first start in the new place: nodes get other
- * ports, computes and sockets other directories, and members another secret, before any daemon runs. So
- * neither the copy nor the original can speak with the other, whatever addresses either still knows.
+ * Makes a copied or moved cluster independent at its first start in the new location. Before any daemon runs,
+ * nodes get new ports, computes and sockets get new directories, and the members get a new secret. So the
+ * copy and the original cannot talk to each other, whatever addresses they still have.
  *
- * The original may or may not still exist (it may be on another machine, or come back), so one that was moved
- * is treated as a copy; its clients notice nothing, because computes keep their ports. Nodes on other hosts
- * do notice: they know the former secret.
+ * A move cannot be told from a copy, because the original may be on another machine or come back later, so
+ * both are treated alike. Clients do not notice, because computes keep their ports. Nodes on other hosts do,
+ * because they have the old secret.
  *
- * It may end at any line. The new secret is in a new file, which the manifest does not know before its one
- * transaction at the end; until then everything is redone.
+ * A crash is safe at any line. The new secret goes into a new file, to which the manifest refers only after
+ * the single transaction at the end. Until then, the next start repeats everything.
  */
 import { randomBytes } from 'node:crypto';
 import {
@@ -40,8 +40,8 @@ import { placeOf, realPath } from './place.js';
 type Say = (line: string) => void;
 
 /**
- * Runs a start of daemons under the lock of starts (whileStarting), after the cluster has settled in its
- * place. Every start goes through here. Throws as whileStarting and settleInPlace.
+ * Runs a start of daemons under the start lock (whileStarting), after adapting the cluster to its location.
+ * Every start goes through here. Throws what whileStarting and settleInPlace throw.
  */
 export function whileStartingHere<T>(
   layout: ClusterLayout,
@@ -55,9 +55,9 @@ export function whileStartingHere<T>(
 }
 
 /**
- * Assigns the cluster new ports, directories and a secret for its present place, if it lacks them; the caller
- * has the lock of starts. Throws CLUSTER_RUNNING when a daemon from before a move still runs in the
- * directory, CLUSTER_SHARED, and as findPostgres.
+ * Assigns new ports, directories and a secret if the cluster has been copied or moved. The caller holds the
+ * start lock. Throws CLUSTER_RUNNING if a daemon from before a move is still running in the directory,
+ * CLUSTER_SHARED, and what findPostgres throws.
  */
 async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined): Promise<void> {
   const manifest = Manifest.open(layout);
@@ -84,11 +84,12 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
         `daemons still run in "${layout.root}" from before it was moved (PID: ${running.join(', ')})`,
         { hint: `End them first: kill ${running.join(' ')}` },
       );
-    // Running daemons prove that the place is right, even if the file system has renumbered the manifest's inode.
+    // Running daemons prove that the cluster has not moved, even if the file system has renumbered the
+    // manifest's inode.
     if (running.length > 0 || (standing === 'here' && sockets))
       return manifest.settle({ ...home, renumber: false });
     const original = standing === 'elsewhere' ? originalOf(layout, manifest.storedRoot) : null;
-    // The secret and the nodes of a branch are those of its cluster, which has settled before.
+    // A branch uses the secret and the nodes of its cluster, which has been adapted already.
     if (standing !== 'here' && !volume.isBranch) {
       assertOwnFiles(layout, storageNodes, original);
       say(
@@ -136,15 +137,18 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
   }
 }
 
-/** The directory that this one was copied from, if there is a cluster in it: it may run, now or later. */
+/**
+ * Returns the directory that this one was copied from, if it still holds a cluster, which could run at any
+ * time.
+ */
 function originalOf(layout: ClusterLayout, storedRoot: string | null): string | null {
   if (storedRoot === null || realPath(storedRoot) === realPath(layout.root)) return null;
   return existsSync(clusterLayout(storedRoot).manifest) ? storedRoot : null;
 }
 
 /**
- * The user's own PostgreSQL, and the account that runs it, where they are here too; the usual ones otherwise.
- * Throws as findPostgres.
+ * Returns the PostgreSQL and the account that the user chose, if they exist on this machine, and otherwise
+ * the defaults. Throws what findPostgres throws.
  */
 async function postgresHere(
   { pgBindir, runAs }: VolumeInfo,
@@ -169,8 +173,8 @@ async function postgresHere(
 }
 
 /**
- * Returns the directories of computes and sockets, emptied but for logs and edits: the rest is a cache, and
- * may name processes and sockets of another cluster.
+ * Returns the directories for computes and sockets, after removing everything but logs and edited settings.
+ * The rest is a cache, and may refer to processes and sockets of another cluster.
  */
 async function directoriesHere(
   layout: ClusterLayout,
@@ -179,7 +183,7 @@ async function directoriesHere(
   computes: readonly ComputeInfo[],
 ): Promise<{ computes: string; sockets: string }> {
   const name = `${volume.volumeId.slice(0, 8)}-${randomBytes(4).toString('hex')}`;
-  // A cluster that was put back where it was keeps the sockets' directory that its clients know.
+  // A cluster that was put back in its old location keeps the socket directory that its clients know.
   const known = !isInside(layout, volume.socketDir) && isOurs(layout, volume.socketDir);
   const directories =
     known && computes[0]
@@ -198,8 +202,8 @@ async function directoriesHere(
 }
 
 /**
- * Whether the sockets' directory is there. A directory in the temporary directory may have been cleared away,
- * and its name taken by another user since.
+ * Whether the socket directory exists and is ours. A temporary directory may have been removed, and its name
+ * taken by another user.
  */
 function isOurs(layout: ClusterLayout, socketDir: string): boolean {
   if (!existsSync(socketDir)) return false;
@@ -213,15 +217,15 @@ function isInside(layout: ClusterLayout, socketDir: string): boolean {
 }
 
 /**
- * Names the entries of a compute's directory that hold edited settings files, for its next start to deal
- * with.
+ * Returns the entries of a compute's directory that hold edited settings files, which its next start will
+ * handle.
  */
 async function spareEdits({ root, current }: ComputeDirs): Promise<string[]> {
   const copies = (await fs.readdir(root)).filter((name) => COPY_NAME.test(name));
   const edits = await findEdits(current, {});
   const runDirectory = edits && path.dirname(edits.dataDir);
   if (!edits || !runDirectory || path.dirname(runDirectory) !== realPath(root)) return copies;
-  // It may name the original's PostgreSQL, which a start would end as a leftover.
+  // It may name the original's PostgreSQL, which a start would kill as a leftover.
   await fs.rm(path.join(edits.dataDir, 'postmaster.pid'), { force: true });
   return [...copies, path.basename(current), path.basename(runDirectory)];
 }
@@ -232,9 +236,9 @@ async function emptyBut(dir: string, kept: readonly string[]): Promise<void> {
 }
 
 /**
- * Chooses the computes' ports. Beside the original, replicas get other ports, even if theirs are free at the
- * moment. The user chooses the primary's, as with PostgreSQL; a branch's port is chosen here, because users
- * need not know it.
+ * Chooses the computes' ports. If the original still exists, replicas get new ports, even if theirs are free
+ * at the moment. The user chooses the primary's port, as with PostgreSQL. A branch's port is chosen here,
+ * because users need not know it.
  */
 async function computesHere(
   layout: ClusterLayout,
@@ -259,8 +263,8 @@ async function computesHere(
 }
 
 /**
- * Pids of daemons with files in the cluster's directory, under whatever name they opened it: the system knows
- * where the files are now.
+ * Returns the pids of daemons that have files open in the cluster's directory. This works after a move too,
+ * because the kernel reports the files' current paths.
  */
 function daemonsInside(layout: ClusterLayout): number[] {
   const root = placeOf(layout).path + path.sep;
@@ -276,7 +280,7 @@ function openFiles(pid: number): string[] {
     try {
       return read();
     } catch (err) {
-      // Gone by now, or another account's.
+      // The process has exited, or belongs to another account.
       if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].includes((err as NodeJS.ErrnoException).code ?? ''))
         return null;
       throw err;

@@ -1,20 +1,20 @@
 /**
- * The place of a cluster. Its manifest stores the directory, and its own identity on the disk: a copy of the
- * directory has another path, and a copy that was put back in the same place (also on another machine) is
- * another file. The manifest's ports hold only in the stored place; see new-place.ts.
+ * Detects that a cluster was copied or moved. The manifest stores its directory's path and the identity of
+ * its own file. A copy elsewhere has a different path, and a copy at the same path (on another machine, for
+ * example) is a different file. The manifest's ports are valid only in the stored location; see new-place.ts.
  */
 import { realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 import type { ClusterLayout } from './layout.js';
 
 export interface Place {
-  /** The directory as the manifest's paths begin. */
+  /** The directory, as it is spelled at the start of the manifest's paths. */
   readonly root: string;
   /** The same without symbolic links. */
   readonly path: string;
   /**
-   * Inode of the manifest's file, which is never replaced while it is in use: no two files of a disk share
-   * one at a time.
+   * The inode of the manifest's file, which is never replaced while it is in use. It is unique on its file
+   * system.
    */
   readonly inode: string;
   /**
@@ -24,8 +24,7 @@ export interface Place {
 }
 
 /**
- * here: as noted. restored: in the same directory, but copied since. elsewhere: moved or copied to another
- * directory.
+ * here: unchanged. restored: a copy in the same directory. elsewhere: moved or copied to another directory.
  */
 export type Standing = 'here' | 'restored' | 'elsewhere';
 
@@ -40,8 +39,8 @@ export function placeOf(layout: ClusterLayout): Place {
 }
 
 /**
- * `storedRoot`: the directory that the manifest's paths begin with; null when no path shows it. Clusters that
- * stored no place have only that.
+ * `storedRoot` is the directory that the manifest's paths begin with, or null if no path shows it. For
+ * clusters that have not stored a place, it is the only evidence.
  */
 export function standingOf(here: Place, noted: Place | undefined, storedRoot: string | null): Standing {
   const before = noted?.path ?? (storedRoot === null ? here.path : realPath(storedRoot));
@@ -49,7 +48,7 @@ export function standingOf(here: Place, noted: Place | undefined, storedRoot: st
   return !noted || (noted.inode === here.inode && noted.born === here.born) ? 'here' : 'restored';
 }
 
-/** `file`, which lay below `from`, below `to`; null when it lay elsewhere. */
+/** Moves the path `file` from below `from` to below `to`. Returns null if it is not below `from`. */
 export function rebase(file: string, from: string, to: string): string | null {
   const relative = path.relative(from, file);
   return relative === '..' || relative.startsWith(`..${path.sep}`) ? null : path.join(to, relative);

@@ -1,7 +1,6 @@
 /**
- * The computes as of a moment of this host, by the files that they have in the directory of running daemons:
- * their configuration, and a marker when one ended by itself. The manifest does not know them, for they come
- * and go.
+ * Finds this host's point-in-time computes by their files in run/: a configuration, and a marker if the
+ * compute has ended by itself. They are temporary, so the manifest does not list them.
  */
 import { existsSync, promises as fs, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
@@ -23,9 +22,9 @@ export interface PointInTimeCompute {
   readonly socketDir: string;
   /** Null: it does not run. */
   readonly pid: number | null;
-  /** Lives with a session of psql or another command. */
+  /** It ends with the psql session or other command that started it. */
   readonly session: boolean;
-  /** The reason for its end, if no command had asked for that. */
+  /** Why it ended, unless a command stopped it. */
   readonly ended: EndReason | null;
 }
 
@@ -81,9 +80,9 @@ export async function clearUpPointInTime(layout: ClusterLayout): Promise<void> {
 }
 
 /**
- * Removes the directories of sessions that were killed before their compute had a configuration: each would
- * take one of the sessions' numbers for good. `directory` has the computes' directories; those of `computes`
- * stay, whatever their names.
+ * Removes the directories of sessions that were killed before their compute had a configuration, since each
+ * would occupy a session number forever. `directory` holds the computes' directories. Those of `computes` are
+ * kept, whatever their names.
  */
 export async function clearUpSessionDirectories(
   layout: ClusterLayout,
@@ -102,7 +101,7 @@ function ageMs(file: string): number {
   try {
     return Date.now() - statSync(file).mtimeMs;
   } catch (err) {
-    if (isAbsent(err)) return 0; // it has just gone by itself
+    if (isAbsent(err)) return 0; // it has just been removed
     throw err;
   }
 }

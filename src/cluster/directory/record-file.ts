@@ -1,8 +1,8 @@
 /**
- * One cluster.db: that of a cluster's directory, or of a branch's. It is small, changes rarely, and is
- * durable after each change. Paths and ports are given as they hold in the present place: directories lie
- * below the file's own, wherever that is now, and the storage nodes of a copied or moved cluster have port 0
- * until its next start, because the stored ports may be another cluster's.
+ * One cluster.db, in a cluster's or a branch's directory. It is small, changes rarely, and is durable after
+ * each change. Paths and ports are returned as they apply in the current location. Directories lie below the
+ * file's own, wherever that is now. The storage nodes of a copied or moved cluster have port 0 until its next
+ * start, because the stored ports may belong to another cluster.
  */
 import { accessSync, chmodSync, constants } from 'node:fs';
 import path from 'node:path';
@@ -134,18 +134,19 @@ export class RecordFile {
     return storageDir(this.layout, id, this.info.storageFolder);
   }
 
-  /** The present path of a stored one; null when it lay outside of this file's directory. */
+  /** Translates a stored path to the current location; null if it was outside this file's directory. */
   rebased(file: string): string | null {
     const { storedRoot, layout } = this;
     if (storedRoot === null) return null;
-    // Stored paths stay in use while they lead to this directory: sockets need short ones.
+    // Keep the stored paths while they lead to this directory, because sockets need short ones.
     const isHere = this.standing !== 'elsewhere' && realPath(storedRoot) === realPath(layout.root);
     return isHere ? file : rebase(file, storedRoot, layout.root);
   }
 
   /**
-   * The present path of a stored directory. A directory outside of the cluster's (compute-directories.ts)
-   * belongs to the cluster in the former place, so a copy takes `usual` below its own.
+   * Translates a stored directory to the current location. One outside the cluster's directory
+   * (compute-directories.ts) belongs to the original cluster, so a copy uses `usual` in its own directory
+   * instead.
    */
   directory(stored: string, usual: string): string {
     return (
@@ -162,7 +163,7 @@ export class RecordFile {
   }
 }
 
-/** CLUSTER_MANIFEST, unless `cause` has a code of ours. */
+/** Wraps `cause` as CLUSTER_MANIFEST, unless it already has one of our codes. */
 export function unreadable({ manifest }: ClusterLayout, cause: unknown): DbError {
   if (cause instanceof DbError) return cause;
   return new DbError('CLUSTER_MANIFEST', `could not read ${manifest}: ${errorMessage(cause)}`, { cause });

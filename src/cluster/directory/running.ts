@@ -21,7 +21,8 @@ export function readPid(runDir: string, name: string): number | null {
 }
 
 /**
- * The daemon's pid while it runs; null otherwise. A pid that another program has taken since does not count.
+ * Returns the daemon's pid, or null if it is not running. A pid that another program has reused does not
+ * count.
  */
 export function runningPid(runDir: string, name: string): number | null {
   return ifRunning(readPid(runDir, name), configFile(runDir, name));
@@ -33,7 +34,7 @@ export function successorPid(runDir: string, name: string): number | null {
 }
 
 function ifRunning(pid: number | null, config: string): number | null {
-  // The whole argument: a cluster's directory may have the end of another's name.
+  // Compare the whole argument, because one cluster's path may be a suffix of another's.
   return pid !== null && runsWith(pid, (word) => isSameFile(word, config)) ? pid : null;
 }
 

@@ -37,8 +37,8 @@ export function unlinkSockets(branch: ClusterLayout, socketDir: string): void {
 }
 
 /**
- * Returns the directory for connection strings. `running`: ports of servers, which an older release may have
- * started.
+ * Returns the directory for connection strings. `running` lists the ports of running servers, which have no
+ * link if an older release started them.
  */
 export function clientSocketDir(
   layout: ClusterLayout,

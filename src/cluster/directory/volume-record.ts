@@ -55,8 +55,9 @@ export class VolumeRecord {
   }
 
   /**
-   * Stores the next generation, durably, if `next` follows the present one. `node`: a new member, in the
-   * place of `replaces`. Throws CLUSTER_CHANGED when another command was faster, MEMBER_UNSAFE_STEP.
+   * Durably stores the next generation, if `next` follows the current one. `node` is a new member, which
+   * takes the place of `replaces`. Throws CLUSTER_CHANGED if another command got there first, and
+   * MEMBER_UNSAFE_STEP.
    */
   change(next: Configuration, { node, replaces }: { node?: StorageNodeInfo; replaces?: string } = {}): void {
     this.file.atomically(() => {
@@ -74,8 +75,8 @@ export class VolumeRecord {
   }
 
   /**
-   * Stores members that another host has changed; `put` are nodes that are new or have another address.
-   * Throws CLUSTER_CHANGED when another command of this host was faster.
+   * Stores a change of members that another host has made. `put` lists the nodes that are new or have a new
+   * address. Throws CLUSTER_CHANGED if another command on this host got there first.
    */
   follow(
     configuration: Configuration,
@@ -100,7 +101,7 @@ export class VolumeRecord {
       this.file.update({ membership: { ...membership, settled: generation } });
   }
 
-  /** Removes a node that has left the members and was stopped. Its name is not given again. */
+  /** Removes a former member that has been stopped. Its name is never reused. */
   forgetNode(id: string): void {
     this.file.atomically(() => {
       const { membership } = this;

@@ -1,6 +1,6 @@
 /**
- * The document about the volume's members, as commands read and change it on the storage nodes.
- * Commands of several hosts may do so at once; engine/register has the rules.
+ * Reads and changes the members' document, which the storage nodes keep. Commands on several hosts may do so
+ * concurrently; engine/register has the protocol.
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -23,7 +23,7 @@ import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../status/nod
 import { follow, homeOf } from '../directory/members-document.js';
 
 const ATTEMPTS = 10;
-/** Longest pause after the first attempt; the limit grows by this much with each further one. */
+/** The longest pause after the first attempt. The limit grows by this much with each further attempt. */
 const PAUSE_MS = 100;
 
 export interface DocumentAccess {
@@ -31,14 +31,15 @@ export interface DocumentAccess {
   /** This host's record of the volume whose document is meant; `nodes` connect to the same volume. */
   readonly record: VolumeRecord;
   readonly nodes: NodeClients;
-  /** The user says that no other host changes members meanwhile; see Attempt.mayDecideAlone(). */
+  /** The user has confirmed that no other host is changing members; see Attempt.mayDecideAlone(). */
   readonly isAlone?: boolean;
 }
 
 /**
- * The document on the storage nodes; cluster.db has taken it over on return. `document` is null before the
- * first one is written. `isKept` is false when cluster.db alone decides: too many nodes run a release without
- * the document, or half of them are gone and no other host has ever changed it.
+ * The document on the storage nodes, which has been copied to cluster.db by the time it is returned.
+ * `document` is null until the first one is written. `isKept` is false if cluster.db alone decides: either
+ * too many nodes run a release without the document, or half of them are gone and no other host has ever
+ * changed it.
  */
 export interface Kept {
   readonly isKept: boolean;
@@ -53,7 +54,8 @@ export function readDocument(access: DocumentAccess): Promise<Kept> {
 }
 
 /**
- * Replaces the document by the result of `apply`. Throws as readDocument, DOCUMENT_UNSURE, and as `apply`.
+ * Replaces the document by the result of `apply`. Throws as readDocument, DOCUMENT_UNSURE, and what `apply`
+ * throws.
  */
 export function changeDocument(access: DocumentAccess, apply: Apply): Promise<Kept> {
   return run(access, apply);
@@ -74,7 +76,7 @@ async function run(access: DocumentAccess, apply: Apply | null): Promise<Kept> {
 
 /** One attempt, among the members that cluster.db names. */
 class Attempt {
-  /** The reason why a voter failed its last request, by its name. */
+  /** Why each voter's last request failed, by the voter's name. */
   private readonly problems = new Map<string, string>();
   private readonly quorum: QuorumConfig;
   /** Quorums of the configuration that the change begins. */
@@ -89,7 +91,7 @@ class Attempt {
     this.quorum = quorumOf(access.record.configuration);
   }
 
-  /** Null: it must be tried again. */
+  /** Returns null if the attempt must be repeated. */
   async run(): Promise<Kept | null> {
     const { access, quorum, change } = this;
     const { layout, record } = access;
@@ -103,7 +105,7 @@ class Attempt {
     const older = quorum.voters.filter(
       (id) => !able.includes(id) && statuses.some((status) => status.id === id),
     );
-    // With this many older nodes no other host finds a quorum either.
+    // With this many nodes of an older release, no other host can find a quorum either.
     if (older.length > quorum.voters.length - quorum.electQuorum) return NOT_KEPT;
     for (const id of older) this.problems.set(id, 'is of an older release');
     if (newest && newest.generation > quorum.generation) {
@@ -142,17 +144,17 @@ class Attempt {
     this.highest = round.highest;
     if (!round.isAccepted) return null;
     const document = parseDocument(value.text);
-    // The command stores its own change itself, with the details that only it knows.
+    // The command stores its own change in the record, because only it knows the details.
     if (then === 'behind' || this.isRead) follow(layout, record, document);
     return then === 'behind' ? null : { isKept: true, document };
   }
 
   /**
    * Tells whether this host may change members without the document. Half of the nodes can neither elect a
-   * writer nor change the document. But removing the lost half is the only way on, and any value that a
-   * quorum has accepted is known to one node of this half. So a single host may do it with its cluster.db; of
-   * several hosts, two could each do so with another half. An interrupted change that reached only this half
-   * is given up (asOf).
+   * writer nor change the document, yet removing the lost half is the only way to recover. Any value that a
+   * quorum has accepted is known to a node of the remaining half, so a single host can safely decide with its
+   * cluster.db. With several hosts, two could each do so with a different half. An interrupted change that
+   * reached only this half is abandoned (asOf).
    */
   private mayDecideAlone(half: readonly RegisterState[]): boolean {
     const { access, quorum } = this;
@@ -162,7 +164,7 @@ class Attempt {
     return access.isAlone === true || documents.every(({ hosts }) => hosts.every((host) => host === home));
   }
 
-  /** Builds the error: too few nodes took part, or other hosts were always faster. */
+  /** Builds the error: either too few nodes took part, or other hosts won every attempt. */
   failure(): DbError {
     const missingOf = ({ voters }: QuorumConfig): string[] => voters.filter((id) => this.problems.has(id));
     const lacks = [this.quorum, ...(this.next ? [this.next] : [])].find(
@@ -193,7 +195,7 @@ class Attempt {
     );
   }
 
-  /** Sends all nodes the configuration in which they are asked, and gets their statuses. */
+  /** Sends all nodes the configuration that this attempt uses, and returns their statuses. */
   private async statuses(): Promise<NodeStatus[]> {
     const { configuration, membership } = this.access.record;
     const answers = await this.access.nodes.askAllSettled(async (client) => {

@@ -1,6 +1,6 @@
 /**
- * Restore of one table: its definition is read from a point-in-time compute, and a new table beside today's
- * is created and filled.
+ * Restores one table. Its definition and rows are read from a point-in-time compute, and copied into a new
+ * table next to the current one.
  */
 import type { PointInTimeStatus } from '../../compute/control/status.js';
 import { DbError, isDbError } from '../../engine/errors.js';
@@ -18,8 +18,8 @@ export interface RestoreTableOptions {
   table: string;
   asOf: string;
   /**
-   * The new table's name; without a schema it goes to that of the old one. Default: the old name, cut if need
-   * be, and `_restored`.
+   * The new table's name. Without a schema, it goes into the old table's. Default: the old name, truncated if
+   * necessary, followed by `_restored`.
    */
   as?: string | undefined;
   timeoutMs: number;
@@ -39,9 +39,9 @@ export interface RestoredTable {
 }
 
 /**
- * Copies it from a compute as of that moment to the primary, as a stream and in one transaction: it is there
- * whole, or not at all. Throws CLUSTER_NO_TABLE, CLUSTER_TABLE_EXISTS, USAGE_TABLE, SQL_FAILED, and as
- * startSessionPointInTime.
+ * Streams the table from a point-in-time compute to the primary, in one transaction, so that it is created
+ * completely or not at all. Throws CLUSTER_NO_TABLE, CLUSTER_TABLE_EXISTS, USAGE_TABLE, SQL_FAILED, and what
+ * startSessionPointInTime throws.
  */
 export async function restoreTable(options: RestoreTableOptions): Promise<RestoredTable> {
   const { root, database, asOf, timeoutMs, progress, warn } = options;
@@ -70,8 +70,8 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
     await sql(to, `set search_path to ''; begin`);
     await sql(to, createTable(table, as));
     const publications = await publicationsOf(to, as);
-    // A subscriber stops for good at the first row of a table that it lacks. Rows of an unlogged table are not
-    // published, and neither are those that SET LOGGED rewrites.
+    // A subscriber stops at the first row of a table that it lacks, and does not recover. Rows of an unlogged
+    // table are not published, and neither are those that SET LOGGED rewrites.
     if (publications.length > 0) await sql(to, `alter table ${as} set unlogged`);
     const rows = await copyRows(from, table, to, as);
     if (publications.length > 0) await sql(to, `alter table ${as} set logged`);
@@ -85,7 +85,7 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
   }
 }
 
-/** Lists the publications that include a new table by themselves: those of all tables, or of its schema. */
+/** Lists the publications that include a new table automatically: those for all tables, or for its schema. */
 async function publicationsOf(wire: Wire, table: string): Promise<string[]> {
   const rows = await sql(
     wire,
@@ -119,7 +119,8 @@ async function newName(
 }
 
 /**
- * Cuts the name rather than the suffix. The server does it, since its limit is in bytes of its own encoding.
+ * Truncates the name rather than the suffix. The server does that, because its limit is in bytes of its own
+ * encoding.
  */
 async function withSuffix(wire: Wire, name: string): Promise<string> {
   const [row] = await sql(wire, `select ${literal(SUFFIX + name)}::name`);
@@ -139,15 +140,13 @@ async function parts(wire: Wire, name: string): Promise<string[]> {
   });
 }
 
-/**
- * Copies the rows that a SELECT shows, and a DELETE removes: also those of partitions and of child tables.
- */
+/** Copies the rows that a SELECT would return, which include those of partitions and child tables. */
 async function copyRows(from: Wire, table: TableDefinition, to: Wire, as: string): Promise<number> {
   const names = table.columns.filter(({ generated }) => generated === '').map((column) => column.name);
   const old = `${table.schema}.${table.name}`;
   const list = names.length === 0 ? '' : ` (${names.join(', ')})`;
   const source = `(select ${names.join(', ')} from ${old})`;
-  // Bytes as the database has them: an SQL_ASCII one may have any.
+  // Copy without conversion, because an SQL_ASCII database may contain any bytes.
   const [encoding] = await sql(from, 'show server_encoding');
   const same = `with (encoding ${literal(encoding![0]!)})`;
   return copyBetween(from, `copy ${source} to stdout ${same}`, to, `copy ${as}${list} from stdin ${same}`);
@@ -170,7 +169,7 @@ function leftOut({ others, kind, children, parents }: TableDefinition): string[]
 // The definition of a table, and the statements that create another one like it.
 
 interface Column {
-  /** Quoted where it must be, as all names here. */
+  /** Quoted where necessary, like all names here. */
   readonly name: string;
   readonly type: string;
   readonly collation: string | null;
@@ -211,7 +210,7 @@ interface TableDefinition {
   readonly hasRowSecurity: boolean;
   readonly columns: readonly Column[];
   readonly constraints: readonly Constraint[];
-  /** CREATE INDEX, with all after the table's name in `on`. */
+  /** The parts of CREATE INDEX; `on` is everything after the table's name. */
   readonly indexes: readonly { readonly isUnique: boolean; readonly on: string }[];
   /** Numbers of the objects that are not copied, by kind. */
   readonly others: Readonly<Record<string, number>>;
@@ -252,7 +251,7 @@ async function readTable(wire: Wire, table: string): Promise<TableDefinition> {
       'USAGE_TABLE',
       `"${table}" is ${persistence === 't' ? 'temporary' : 'unlogged'}: its rows are in no history`,
     );
-  // A foreign table would give its rows of today.
+  // A foreign table would return its current rows.
   if (definition.withoutHistory !== null)
     throw new DbError(
       'USAGE_TABLE',
@@ -270,7 +269,10 @@ async function readTable(wire: Wire, table: string): Promise<TableDefinition> {
   return kind === 'r' && whole.children > 0 ? forAllChildren(whole) : whole;
 }
 
-/** Leaves out the constraints that held for a parent's own rows only: rows of its children may break them. */
+/**
+ * Leaves out the constraints that applied only to a parent's own rows, because rows of its children may
+ * violate them.
+ */
 function forAllChildren(table: TableDefinition): TableDefinition {
   const constraints = table.constraints.filter(({ type, isInheritable }) =>
     type === 'c' || type === 'n' ? isInheritable : !isKey(type),
@@ -359,7 +361,9 @@ function columnText(column: Column): string {
   return column.default === null || isSerial(column) ? typeText : `${typeText} default ${column.default}`;
 }
 
-/** A default from a sequence of its own: the new table gets another one. */
+/**
+ * Whether the column's default comes from its own sequence, in which case the new table gets a new sequence.
+ */
 function isSerial({ type, sequence, identity, default: value }: Column): boolean {
   return identity === '' && sequence !== null && type in SERIAL && /^nextval\('/.test(value ?? '');
 }
@@ -380,7 +384,7 @@ async function finishTable(wire: Wire, table: TableDefinition, as: string): Prom
     if (about !== null) await sql(wire, `comment on column ${as}.${name} is ${literal(about)}`);
   }
   if (comment !== null) await sql(wire, `comment on table ${as} is ${literal(comment)}`);
-  // Its policies are not copied: only the owner sees rows then, rather than every role all of them.
+  // Policies are not copied. Enabling row security shows rows to the owner only, rather than to every role.
   if (hasRowSecurity) await sql(wire, `alter table ${as} enable row level security`);
   const [role] = await sql(wire, `select to_regrole(${literal(owner)}) is not null`);
   if (role![0] === 't') await sql(wire, `alter table ${as} owner to ${owner}`);

@@ -1,6 +1,6 @@
 /**
- * Computes as of a moment: their start, either with a name or for a session of this process such as psql's,
- * and the messages for their users.
+ * Starts point-in-time computes, either named ones or those that last for one session such as psql's, and
+ * words the messages for their users.
  */
 import { randomInt } from 'node:crypto';
 import { existsSync, promises as fs } from 'node:fs';
@@ -32,8 +32,8 @@ import { shellWord } from '../shell-word.js';
 import { memberTls } from '../tls/access.js';
 
 /**
- * Ports of sessions' computes, which listen on a unix socket only. No other server takes such a low number,
- * and a directory named after the number reserves it.
+ * The range of port numbers for sessions' computes, which listen only on a unix socket. No other server uses
+ * such a low number, and a directory named after the number reserves it.
  */
 const SESSION_PORTS = 1024;
 const END_MS = 10_000;
@@ -68,7 +68,7 @@ export interface StartedPointInTime {
 
 /**
  * Starts a compute that stays until it is stopped or expires. Throws USAGE_MOMENT, USAGE_COMPUTE_NAME,
- * CLUSTER_COMPUTE_EXISTS, CLUSTER_PORT_IN_USE, and as startSessionPointInTime.
+ * CLUSTER_COMPUTE_EXISTS, CLUSTER_PORT_IN_USE, and what startSessionPointInTime throws.
  */
 export function startNamedPointInTime(
   options: PointInTimeOptions & {
@@ -84,7 +84,7 @@ export function startNamedPointInTime(
     whileStartingHere(cluster.layout, options, async () => {
       const former = pointInTimeComputes(cluster.layout).find((one) => one.name === name && one.pid === null);
       if (former) await forgetPointInTime(cluster.layout, former);
-      // Loaded only here, so that the start of a session, which a user waits for, does without it.
+      // Imported here rather than at the top, so that sessions, which a user waits for, start without it.
       const { assertNewName } = await import('../computes/computes.js');
       assertNewName(cluster, name);
       const port = options.port ?? (await freePort());
@@ -97,14 +97,16 @@ export function startNamedPointInTime(
       return start(cluster, { name, port, dir, moment }, { scratch, session: false }, options);
     }),
   ).catch((err: unknown) => {
-    // It would be listed and stopped as a compute of the other branch, so the user has to name that.
+    // The compute would belong to the other branch, for listing and stopping, so the user has to name that
+    // branch.
     throw withFormerHint(err, options.root, moment);
   });
 }
 
 /**
- * Starts a read-only compute for a session: it ends with this process, however that ends. Throws
- * USAGE_MOMENT, MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT, and its daemon's error.
+ * Starts a read-only compute for a session. It stops when `done` fires, or when this process exits for any
+ * reason. Throws USAGE_MOMENT, MOMENT_TOO_OLD, MOMENT_AHEAD, CLUSTER_NOT_RUNNING, CLUSTER_TIMEOUT, and its
+ * daemon's error.
  */
 export function startSessionPointInTime(options: PointInTimeOptions): Promise<StartedPointInTime> {
   const moment = parseMoment(options.asOf, new Date());
@@ -151,7 +153,7 @@ async function sessionDirectory(directory: string): Promise<{ port: number; dir:
   throw new DbError('CLUSTER_COMPUTES', 'too many point-in-time sessions are open');
 }
 
-/** Runs the daemon; when that does not work, nothing of it is left. */
+/** Starts the daemon. If that fails, all of its files are removed. */
 async function start(
   { layout, manifest }: Cluster,
   compute: { name: string; port: number; dir: string; moment: Moment },
@@ -209,10 +211,12 @@ async function start(
 }
 
 const START_MS = 60_000;
-/** Options that psql refuses beside --as-of, or answers without any server. */
+/** Options that psql either refuses together with --as-of, or handles without a server. */
 const ELSEWHERE = new Set(['h', 'p', 'V', '?', 'help']);
 
-/** `onSpawned`: the server's process is there. Throws as startSessionPointInTime. */
+/**
+ * `onSpawned` is called as soon as the server's process exists. Throws what startSessionPointInTime throws.
+ */
 async function sessionServer(root: string, asOf: string, onSpawned?: () => void): Promise<PointInTimeServer> {
   const wishes = { root, asOf, timeoutMs: START_MS, expiresMs: DEFAULT_EXPIRES_MS };
   const notes: string[] = [];
@@ -226,8 +230,8 @@ async function sessionServer(root: string, asOf: string, onSpawned?: () => void)
 
 /**
  * Returns the function with which psql starts a point-in-time compute. If the command line asks for one, its
- * process exists on return, and gets ready while the rest of psql loads. An error is thrown when psql asks
- * for the server.
+ * process is spawned before this returns, so that it starts while the rest of psql loads. Any error is thrown
+ * when psql asks for the server.
  */
 export async function pointInTimeStarter(root: string, argv: string[]): Promise<StartPointInTime> {
   const wanted = momentIn(argv);
@@ -241,8 +245,8 @@ export async function pointInTimeStarter(root: string, argv: string[]): Promise<
 }
 
 /**
- * Finds the moment on psql's command line. Null: it names no moment, or psql may have to report something
- * first.
+ * Returns the value of --as-of on psql's command line; null if there is none, or if psql may not need a
+ * server.
  */
 function momentIn(argv: string[]): string | null {
   const parsed = parseCommandLine(argv);
@@ -271,7 +275,7 @@ export function warningsOf({ preparedTransactions: count, clockWarning }: PointI
   return [...clock, `${who} locks at that moment, as pg_prepared_xacts shows`];
 }
 
-/** As PostgreSQL prints it here. */
+/** Formats a time in the local time zone, as PostgreSQL prints it. */
 export function localTime(iso: string): string {
   return formatMicros(BigInt(Date.parse(iso)) * 1000n);
 }

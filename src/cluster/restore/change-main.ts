@@ -1,7 +1,7 @@
 /**
- * The step of a restore in place that changes main: stop the computes of the cluster's directory, give the
- * name to another branch, start them again. They keep their ports, sockets and logs; the former main stays as
- * an ordinary branch.
+ * The step of a restore in place that changes main: it stops the computes in the cluster's directory, gives
+ * the name "main" to another branch, and starts them again. They keep their ports, sockets and logs. The
+ * former main remains as an ordinary branch.
  */
 import { removeLastPrimary } from '../../compute/failover/last-primary.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
@@ -23,16 +23,16 @@ const STOP_MS = 30_000;
 
 export interface MainOptions {
   readonly next: Branch;
-  /** The new name of the present main. */
+  /** The new name of the current main. */
   readonly aside: string;
-  /** For the stop and for the start, each. */
+  /** Applies to the stop and to the start separately. */
   readonly timeoutMs: number;
   readonly progress: (line: string) => void;
 }
 
 /**
- * The caller holds the lock of changes. `running`: the server ran, and so runs again.
- * Throws CLUSTER_*, RESTORE_HOSTS, RESTORE_TOO_FEW, and as startCluster.
+ * The caller holds the lock for changes. In the result, `running` means that the server was running, and has
+ * been started again. Throws CLUSTER_*, RESTORE_HOSTS, RESTORE_TOO_FEW, and what startCluster throws.
  */
 export async function changeMain(
   cluster: Cluster,
@@ -56,7 +56,8 @@ export async function changeMain(
     if (running.length > 0) await startCluster({ root, timeoutMs, wait: true, settings: {}, progress });
   };
 
-  // Before it is a branch that anybody can start. On several hosts its primary may still run.
+  // This must happen before anybody can start it as a branch. With several hosts, its primary may still be
+  // running.
   if (!others) await putAside(asideDirectory, timeoutMs, progress);
   try {
     await changeBranches(root, (registry) => registry.setMain(next, aside));
@@ -64,7 +65,7 @@ export async function changeMain(
     await start();
     throw err;
   }
-  // Epochs of the former volume say nothing about this one's.
+  // The former volume's epochs are meaningless in this one.
   removeLastPrimary(volume.socketDir);
   progress(`the previous state is kept as branch "${aside}"`);
 
@@ -76,7 +77,7 @@ export async function changeMain(
     }
   } finally {
     if (others) await putAside(asideDirectory, timeoutMs, progress);
-    // Also after a failed start: main has changed, and must not run without backups.
+    // Do this even if the start failed: main has changed, and must not run without backups.
     await copyNodeSettings(root, volume.volumeId).catch((err: unknown) =>
       progress(`warning: the settings of history and backups were not copied: ${errorMessage(err)}`),
     );
@@ -104,9 +105,9 @@ export async function withStorage<T>(
 }
 
 /**
- * Restarts the storage nodes of a cluster on one host, which learn from their configuration which volume is
- * main, and give that most of their memory. One restarts at a time: clients notice nothing while there is a
- * node to spare.
+ * Restarts the storage nodes of a single-host cluster. They learn from their configuration which volume is
+ * main, and give it most of their memory. They restart one at a time, so clients notice nothing as long as
+ * there is a node to spare.
  */
 async function restartNodes({ layout, manifest }: Cluster, timeoutMs: number): Promise<void> {
   for (const node of manifest.storageNodes) {

@@ -1,7 +1,7 @@
 /**
- * Restore in place: make a branch of a point in the cluster's history, and point main at it (change-main.ts).
- * The previous state stays as a branch, and comes back the same way, so a wrong restore is undone by another
- * one.
+ * Restore in place: creates a branch at a point in the cluster's history, and makes it main (change-main.ts).
+ * The previous state is kept as a branch, which can become main in the same way, so a wrong restore can be
+ * undone by another one.
  */
 import { makeBranch, type CreatedBranch } from '../branches/create.js';
 import { deleteBranch, removeBranch } from '../branches/delete.js';
@@ -19,23 +19,25 @@ import { bringBack, removeKept } from './kept-nodes.js';
 
 export interface RestoreOptions {
   readonly root: string;
-  /** A point in time, or the name of a branch: such as a state that an earlier restore has kept. */
+  /** A point in time, or the name of a branch, such as a state that an earlier restore has kept. */
   readonly to: Moment | string;
-  /** For the stop and for the start, each. */
+  /** Applies to the stop and to the start separately. */
   readonly timeoutMs: number;
-  /** Ends it, and leaves the cluster as it was; not heeded any more once the server is being stopped. */
+  /**
+   * Cancels the restore, and leaves the cluster as it was. It is ignored once the server is being stopped.
+   */
   readonly stop: AbortSignal;
   progress(line: string): void;
 }
 
 export interface RestoredInPlace {
-  /** Null for a state that was put aside. */
+  /** Null if the target was a branch or a kept state. */
   readonly lsn: string | null;
-  /** The name under which the state until now is kept. */
+  /** The name under which the previous state is kept. */
   readonly keptAs: string;
-  /** Whether the server runs again: it does when it ran before. */
+  /** Whether the server is running. It is restarted if it was running before. */
   readonly running: boolean;
-  /** Absent unless a wrong clock bears on the time that was asked for. */
+  /** Absent unless a wrong clock affects the requested time. */
   readonly clockWarning?: string;
   /** The timeline that begins. Absent for a state that a release without branches has kept. */
   readonly timeline?: number;
@@ -45,7 +47,7 @@ export interface RestoredInPlace {
 
 export interface KeptState {
   readonly name: string;
-  /** When it was put aside, ISO 8601. */
+  /** When a restore replaced it, in ISO 8601. */
   readonly keptAt: string;
 }
 
@@ -89,14 +91,17 @@ export function keptStates(root: string): KeptState[] {
   return [...former, ...branches].sort((a, b) => (a.keptAt < b.keptAt ? -1 : 1));
 }
 
-/** Whether restoreInPlace takes it for a name, and not for a moment. */
+/** Whether restoreInPlace treats this text as a name rather than as a time or an LSN. */
 export function isName(root: string, text: string): boolean {
   return [...keptStates(root), ...BranchRegistry.use(root, ({ all }) => all)].some(
     ({ name }) => name === text,
   );
 }
 
-/** Removes the state that is kept under this name, for good. Throws RESTORE_UNKNOWN, and as deleteBranch. */
+/**
+ * Permanently deletes the state that is kept under this name. Throws RESTORE_UNKNOWN, and what deleteBranch
+ * throws.
+ */
 export async function giveUpKept(root: string, name: string): Promise<void> {
   const former = KeptVolumes.use(root, ({ all }) => all.find((other) => other.name === name));
   if (former) {
@@ -150,8 +155,8 @@ function unknown(root: string, name: string): DbError {
 }
 
 /**
- * Checks that all daemons are on this host: a state that a former release has kept has storage nodes of its
- * own, which all ran here.
+ * Checks that all daemons are on this host. A state that an earlier release has kept has its own storage
+ * nodes, which all ran here.
  */
 async function requireAllHere(cluster: Cluster): Promise<void> {
   const away = cluster.manifest.storageNodes

@@ -1,6 +1,6 @@
 /**
- * States that a restore of a former release has kept with storage nodes of their own: bringing one back, and
- * removing one.
+ * Brings back or removes a state that a restore by an earlier release has kept, together with its own storage
+ * nodes.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -24,7 +24,7 @@ export interface BackOptions {
 }
 
 /**
- * Stops the cluster, exchanges the volume, and starts the server again if it ran. Returns whether it did.
+ * Stops the cluster, swaps the volumes, and restarts the server if it was running. Returns whether it was.
  * Throws RESTORE_GONE, CLUSTER_*.
  */
 export async function bringBack(
@@ -50,7 +50,7 @@ export async function bringBack(
     }
   }
   KeptVolumes.use(root, (kept) => kept.exchange(next, keptName));
-  // Epochs of the other volume say nothing about this one's.
+  // The other volume's epochs are meaningless in this one.
   removeLastPrimary(manifest.volume.socketDir);
   progress(`the previous state is kept as "${keptName}"`);
   if (ran) await startCluster({ root, timeoutMs, wait: true, settings: {}, progress });
@@ -61,14 +61,14 @@ export async function removeKept(
   layout: ClusterLayout,
   { name, volume, branches }: KeptVolume,
 ): Promise<void> {
-  // The files first: without the name no command would find them.
+  // Remove the files first, because no command could find them once the name is gone.
   await fs.rm(path.dirname(storageDir(layout, '1', volume.storageFolder)), { recursive: true, force: true });
   for (const { volume_id: branch } of branches ?? [])
     await fs.rm(branchDirectory(layout, branch), { recursive: true, force: true });
   KeptVolumes.use(layout.root, (kept) => kept.forget(name));
 }
 
-/** A removal that was broken off leaves the name, and nothing to start from. */
+/** An interrupted removal leaves the name behind, without the files that a start needs. */
 function requireWhole(layout: ClusterLayout, { name, volume, nodes }: KeptVolume): void {
   const gone = nodes.filter(
     ({ id }) => !existsSync(path.join(storageDir(layout, id, volume.storageFolder), IDENTITY_FILE)),

@@ -1,7 +1,7 @@
 /**
- * A restore in place on several hosts. Computes there learn from the storage nodes that main has changed, and
- * continue with the new one, so no command has to run there. This file checks that they can, and sees to a
- * primary afterwards.
+ * A restore in place on several hosts. The computes on other hosts learn from the storage nodes that main has
+ * changed, and switch to the new one, so no command has to run there. This file checks that they can, and
+ * makes sure that there is a primary afterwards.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
@@ -62,8 +62,8 @@ export class OtherHosts {
   }
 
   /**
-   * Brings all computes to the new main, with the same primary if possible. Throws QUORUM_LOST, and as
-   * `start`.
+   * Brings all computes to the new main, with the same primary if possible. Throws QUORUM_LOST, and what
+   * `start` throws.
    */
   async resume(options: ResumeOptions): Promise<void> {
     const { running, start, timeoutMs, progress } = options;
@@ -80,7 +80,7 @@ export class OtherHosts {
   /** Returns whether the new main has a primary on another host. */
   private async followElsewhere({ asideDirectory, timeoutMs, progress }: ResumeOptions): Promise<boolean> {
     const { cluster, computes, primary } = this;
-    // They would notice by themselves, a moment later. Until then they are connected to the former main.
+    // They would notice on their own a moment later, but until then they are connected to the former main.
     await withNodes(asideDirectory, 'restore', (nodes) =>
       Promise.all(computes.map((compute) => askToFollow(new Computes(cluster, nodes), compute))),
     );
@@ -90,15 +90,16 @@ export class OtherHosts {
       for (const deadline = performance.now() + timeoutMs; performance.now() < deadline; await sleep(POLL_MS))
         if (await withComputes(cluster, (asked, all) => isWriting(asked, all, primary.name))) return true;
     }
-    // A new epoch fences a primary that is cut off: back again, it could commit in the former main before it notices.
+    // A new epoch fences a primary that is cut off. Otherwise it could commit in the former main when it
+    // reconnects, before it notices the change.
     await whileWritten(asideDirectory, timeoutMs, () => Promise.resolve());
     return false;
   }
 }
 
 /**
- * Asks a compute to check which volume is main. older: its release has no such request. away: it cannot be
- * reached, and will check when it is back.
+ * Asks a compute to check which volume is main. "older" means that its release lacks this request; "away"
+ * that it cannot be reached, and will check when it is back.
  */
 async function askToFollow(computes: Computes, compute: AnyCompute): Promise<'follows' | 'older' | 'away'> {
   try {

@@ -13,7 +13,7 @@ import type { Cluster } from '../directory/cluster.js';
 import { computePid } from '../directory/running.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from './node-clients.js';
 
-/** A compute that has been silent for longer is gone, or its host is. */
+/** A compute that has been silent for longer than this is considered lost. */
 const SILENT_MS = 4000;
 
 export interface AnyCompute {
@@ -30,7 +30,7 @@ export interface AnyCompute {
 }
 
 export class Computes {
-  /** As the storage nodes said at the last list() of a cluster on several hosts. */
+  /** What the storage nodes reported at the last list(), in a cluster with several hosts. */
   isPrimaryAsleep = false;
 
   constructor(
@@ -38,7 +38,10 @@ export class Computes {
     private readonly nodes: NodeClients,
   ) {}
 
-  /** The primary first. Only clusters that listen for other hosts have computes there. */
+  /**
+   * Lists the computes, the primary first. Only a cluster that listens on a network can have computes on
+   * other hosts.
+   */
   async list(): Promise<AnyCompute[]> {
     const { layout, manifest } = this.cluster;
     const { network } = manifest.volume;
@@ -55,8 +58,8 @@ export class Computes {
         const isRunning = ageMs <= SILENT_MS && resigned !== 'stopped' && state !== 'asleep';
         return { name, role, host, port, isHere: false, isRunning, pid: null };
       });
-    // The roles that computes report are newer than this host's manifest. Of two that claim to be the primary, the one
-    // with the newer epoch is: the other is cut off, or gone.
+    // The roles that computes report are more recent than this host's manifest. If two claim to be the
+    // primary, the one with the newer epoch is right; the other is cut off or gone.
     const primary = primaryOf(known);
     this.isPrimaryAsleep = primary?.state === 'asleep';
     const role = (compute: AnyCompute): ComputeRole => {
@@ -86,7 +89,7 @@ export class Computes {
    */
   unremoved(listed: readonly AnyCompute[]): AnyCompute[] {
     const roster = readRoster(this.cluster.manifest.volume.socketDir);
-    // A host without a compute has no roster.
+    // A host without a compute keeps no list of computes.
     const isRemoved = ({ name, role, isHere, isRunning }: AnyCompute): boolean =>
       role === 'replica' &&
       !isHere &&
@@ -106,7 +109,10 @@ export class Computes {
     return (await ping({ host, port, user, database: 'postgres' }, ASK_TIMEOUT_MS)) === ASLEEP;
   }
 
-  /** GET /status, POST /promote and the like of control/server.ts. Throws the compute's error, and NET_*. */
+  /**
+   * Sends one of the requests of control/server.ts, such as GET /status. Throws the compute's error, and
+   * NET_*.
+   */
   async ask<T>(
     compute: Pick<AnyCompute, 'name' | 'isHere'>,
     method: 'GET' | 'POST',

@@ -19,7 +19,7 @@ export interface BackupReport {
   problem: string | null;
 }
 
-/** A tail goes up every ten seconds, and a takeover takes some dozen. */
+/** The newest WAL is uploaded every ten seconds, and another node needs a few dozen seconds to take over. */
 const BEHIND_MS = 120_000;
 
 /** Null while no backups are made. */

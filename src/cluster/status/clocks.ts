@@ -1,6 +1,6 @@
 /**
- * The comparison of the hosts' clocks. Commits carry the primary's time, and certificates are checked by each
- * host's.
+ * Compares the hosts' clocks. They matter because commits carry the primary's time, and each host checks
+ * certificates against its own.
  */
 
 const MINUTE_MS = 60_000;
@@ -23,8 +23,8 @@ export interface WrongClock {
 }
 
 /**
- * Asks a daemon for its status. A slow answer does not count as a difference: any time since the question is
- * right.
+ * Asks a daemon for its status. A slow answer does not count as a clock difference: any time between the
+ * request and the answer is accepted.
  */
 export async function withClock<T extends { readonly clockMs?: number }>(
   ask: () => Promise<T>,
@@ -36,7 +36,7 @@ export async function withClock<T extends { readonly clockMs?: number }>(
   return { ...status, clockAheadMs: clockMs - Math.min(Math.max(clockMs, askedMs), Date.now()) };
 }
 
-/** Words for a difference of clocks, such as "5 min ahead of". */
+/** Formats a clock difference, such as "5 min ahead of". */
 export function clockDifference(aheadMs: number): string {
   const minutes = Math.round(Math.abs(aheadMs) / MINUTE_MS);
   const time = minutes < 2 * DAY_MINUTES ? `${minutes} min` : `${Math.round(minutes / DAY_MINUTES)} days`;

@@ -13,7 +13,8 @@ import type { VolumeRecord } from '../directory/volume-record.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from './node-clients.js';
 
 /**
- * Updates the record from the nodes' statuses. True: it has changed, and may name nodes that were not asked.
+ * Updates the record from the nodes' statuses. Returns true if it has changed, and so may list nodes that
+ * were not asked.
  */
 export function takeOverMembers(
   layout: ClusterLayout,

@@ -1,5 +1,5 @@
 /**
- * The logs of a cluster's processes: which there are, their last lines, and what is added to them, over
+ * The logs of a cluster's processes: listing them, reading their last lines, and following them across
  * rotations.
  */
 import { promises as fs, existsSync, readFileSync } from 'node:fs';
@@ -13,7 +13,10 @@ import { computeDaemonName, storageDaemonName } from '../directory/running.js';
 import { pointInTimeComputes } from '../directory/point-in-time-records.js';
 import { Cluster } from '../directory/cluster.js';
 
-/** Interval of polling. A rotation within it is not missed, as long as the old file is only renamed. */
+/**
+ * The polling interval. No lines are lost in a rotation between two polls, as long as the old file is only
+ * renamed.
+ */
 const POLL_MS = 200;
 const PIECE = 256 * 1024;
 /** A line longer than this is shown in pieces. */
@@ -116,8 +119,8 @@ class LogFileTail {
   }
 
   /**
-   * Lines that were added since; those of a new file under the same name too. A file that was cut short is
-   * read from its beginning.
+   * Returns the lines that were added since the last call, including those in a new file of the same name. A
+   * truncated file is read from its beginning.
    */
   async more(): Promise<string[]> {
     if (this.handle === null && !(await this.open())) return [];
@@ -157,7 +160,7 @@ class LogFileTail {
     }
   }
 
-  /** Whole lines; the beginning of one that is not written to its end yet is kept. */
+  /** Returns the complete lines, and keeps an unfinished last line for the next call. */
   private split(text: string): string[] {
     const lines = (this.rest + text).split('\n');
     this.rest = lines.pop()!;
@@ -219,8 +222,8 @@ const JSON_TIME = /^\{.*?"time":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z)"/;
 const POSTGRES_TIME = /^(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d\.\d{3}) (\S+) \[/;
 
 /**
- * Milliseconds since 1970 of a line as our daemons write it, or as PostgreSQL does with its default
- * log_line_prefix in UTC.
+ * Returns a line's time in milliseconds since 1970. It understands our daemons' format, and PostgreSQL's
+ * default log_line_prefix in UTC.
  */
 function lineTime(text: string): number | null {
   const json = JSON_TIME.exec(text);

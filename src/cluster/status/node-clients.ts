@@ -1,4 +1,4 @@
-/** Connections of a tool to a cluster's storage nodes, kept from one question to the next. */
+/** A tool's connections to a cluster's storage nodes, which are reused from one request to the next. */
 import { clusterLayout, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import { type StorageNodeInfo, type VolumeInfo } from '../directory/manifest.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
@@ -11,8 +11,8 @@ export const ASK_TIMEOUT_MS = 3000;
 
 const MISSED_MS = 2000;
 /**
- * A failure that took longer is remembered. A node that refuses does so at once, and costs nothing to ask
- * again.
+ * A failure that took longer than this is remembered. A refused connection fails at once, so it is cheap to
+ * try again.
  */
 const SLOW_MS = 1000;
 
@@ -54,7 +54,7 @@ export async function withNodes<T>(
 export class NodeClients {
   readonly layout: ClusterLayout;
   private readonly clients = new Map<string, StorageClient>();
-  /** Nodes that did not answer in time a moment ago: the next question need not wait for them again. */
+  /** Nodes that have recently timed out, so that the next request does not wait for them again. */
   private readonly missed = new Map<string, { readonly atMs: number; readonly answer: NodeAnswer<never> }>();
   private closed = false;
 
@@ -72,8 +72,8 @@ export class NodeClients {
   }
 
   /**
-   * Asks all nodes, and returns an entry for each, answered or not. If no node answers it throws
-   * INSPECT_NO_NODE, or the client's own fault (`usage`), such as NET_AUTH.
+   * Asks all nodes, and returns an entry for each, whether or not it answered. If none answers, it throws
+   * INSPECT_NO_NODE or, if the client is at fault (`usage`), that error, such as NET_AUTH.
    */
   async ask<T>(question: (client: StorageClient) => Promise<T>): Promise<NodeAnswer<T>[]> {
     const answers = await this.askAllSettled(question);
@@ -83,7 +83,7 @@ export class NodeClients {
     throw this.noNode(first);
   }
 
-  /** INSPECT_NO_NODE; `first`: an answer that says why. */
+  /** Builds INSPECT_NO_NODE, with the reason from `first`. */
   noNode(first?: NodeAnswer<unknown>): DbError {
     const home = this.members().volume.isBranch ? homeOfBranch(this.layout) : this.layout.root;
     const which = this.node === undefined ? 'no storage node' : `storage node ${this.node}`;
@@ -124,7 +124,9 @@ export class NodeClients {
     for (const client of this.clients.values()) client.close();
   }
 
-  /** A connection of the caller's own, to an address that the manifest need not have. Throws NET_*. */
+  /**
+   * Opens a connection that the caller owns, to an address that need not be in the manifest. Throws NET_*.
+   */
   connect(
     node: { id: string; host: string; port: number },
     access: ToolAccess = toolAccess(this.layout, this.members().volume),
@@ -138,8 +140,8 @@ export class NodeClients {
   }
 
   /**
-   * Asks one node after the other until one answers, as long as `goesOn` says of an error that another node
-   * may do better. Otherwise throws the last error, preferring a node's answer to a failure to connect.
+   * Tries the nodes in turn until one answers, as long as `goesOn` returns true for each error. Otherwise it
+   * throws the last error, preferring a node's answer to a failure to connect.
    */
   async askOne<T>(
     question: (client: StorageClient) => Promise<T>,

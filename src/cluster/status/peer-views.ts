@@ -1,6 +1,6 @@
 /**
- * The gossip about storage nodes that a command cannot reach. It shows whether the node is gone, or only cut
- * off from here.
+ * Reports what other storage nodes know, by gossip, about a node that a command cannot reach. This shows
+ * whether the node is down, or only cut off from this host.
  */
 import type { MemberView } from '../../engine/gossip/types.js';
 import { formatLsn } from '../../engine/lsn.js';

@@ -52,7 +52,7 @@ export class ServerSampler {
       if (this.closed) throw new Error('closed meanwhile');
       const { rows } = await this.client.query<ServerSample>(QUERY);
       const ownCommits = this.ownCommits++;
-      // It would be in the way of CREATE DATABASE in a template, and of DROP DATABASE in any other.
+      // An open session would block CREATE DATABASE from a template, and DROP DATABASE of any other database.
       if (this.client.database !== 'postgres') await this.drop();
       return rows[0] ? { ...rows[0], commits: rows[0].commits - ownCommits } : null;
     } catch {
@@ -82,7 +82,7 @@ export class ServerSampler {
       connectionTimeoutMillis: CONNECT_MS,
       query_timeout: QUERY_MS,
     };
-    // Untracked, it does not keep a compute from sleeping.
+    // The session is not tracked, so it does not keep a compute awake.
     const options = sessionOptions([...SUPERUSER_SESSION_SETTINGS, 'track_activities=off']);
     const connect = async (database: string): Promise<pg.Client> => {
       const client = new postgres.Client({ ...address, database, options });
@@ -96,7 +96,7 @@ export class ServerSampler {
 }
 
 /**
- * Fills in `cacheHitRatio` of each of these computes whose PostgreSQL lets us in; asking costs a session
+ * Fills in `cacheHitRatio` for each of these computes that accepts a connection. This opens a session on
  * each.
  */
 export async function askCacheHits(

@@ -45,7 +45,7 @@ export function whyNoCommits(
   return `the primary "${primary.name}" is ${primary.state}`;
 }
 
-/** Names the voting members that do not hold a whole, current copy, or cannot be asked. */
+/** Lists the voting members that lack a complete, current copy, or cannot be reached. */
 export function missingCopies(nodes: readonly Node[]): string[] {
   return nodes.filter(({ member, health }) => member === 'voter' && health !== 'ok').map(({ id }) => id);
 }
@@ -53,9 +53,9 @@ export function missingCopies(nodes: readonly Node[]): string[] {
 const checkHostHint = (host: string): string => `Check the network to ${host}, and run "aurora start" there.`;
 
 /**
- * Returns the command that helps a storage node; null when it needs none. `home`: null for a node of another
- * host. `isCutOff`: most nodes do not answer, so this host may be the lost one, and must not be advised to
- * remove others.
+ * Returns the command that would fix a storage node; null if it is healthy. `home` is null for a node on
+ * another host. `isCutOff` means that most nodes do not answer: this host may then be the one that is cut
+ * off, so the hint must not suggest removing others.
  */
 export function nodeHint(
   { id, host, member, state }: Node,
@@ -76,15 +76,15 @@ export function nodeHint(
     : `If it stays silent, restart it: aurora storage stop ${where} && aurora storage start ${where}`;
 }
 
-/** Returns the advice for a node that answers, but with which no TLS connection is made; else null. */
+/** Returns advice for a node that answers but fails the TLS handshake; else null. */
 export function refusalHint({ host }: Node, cause: unknown): string | null {
   if (!isDbError(cause, 'NET_TLS_CERTIFICATE')) return null;
   return `Compare the clocks and the certificates here and on ${host}: date && aurora cert list`;
 }
 
 /**
- * Names the replica to propose as the next primary: one that runs and may take over, else any that has a
- * daemon.
+ * Chooses the replica to suggest as the next primary: a running one that may take over, or else any that has
+ * a daemon.
  */
 export function successorOf(computes: readonly Compute[]): string {
   const replicas = computes.filter(
@@ -105,7 +105,7 @@ export function explainWaiting(computes: readonly Compute[], root: string, isCut
   }
 }
 
-/** Returns the command that helps a compute; null when it needs none. `isCutOff`: see nodeHint. */
+/** Returns the command that would fix a compute; null if it is healthy. For `isCutOff`, see nodeHint. */
 export function computeHint(
   { name, role, state, host, elsewhere }: Compute,
   root: string,

@@ -41,7 +41,7 @@ export function toolAccess(layout: ClusterLayout, volume: VolumeInfo): ToolAcces
   };
 }
 
-/** Given files must be those of every member that runs here. Throws USAGE_TLS. */
+/** Checks that the user's certificate is valid for every member that runs on this host. Throws USAGE_TLS. */
 export function checkGivenTls(files: TlsFiles, identities: readonly TlsIdentity[]): void {
   const found = TlsCredentials.load(files).identities;
   const missing = identities.filter((identity) => !found.includes(identity));

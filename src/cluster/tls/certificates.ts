@@ -19,10 +19,10 @@ import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
  */
 const CA_DAYS = 3650;
 const MEMBER_DAYS = 365;
-/** Certificates are renewed at a start when less than this part of their time is left. */
+/** A start renews certificates that have less than this fraction of their lifetime left. */
 const RENEW_BELOW = 1 / 3;
 const DAY_MS = 86_400_000;
-/** For clocks that are behind. */
+/** Certificates are backdated by this much, for hosts whose clocks are behind. */
 const EARLY_MS = 3_600_000;
 const KEY = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 
@@ -33,11 +33,9 @@ export interface MemberCertificate {
   readonly hosts: readonly string[];
 }
 
-/**
- * The library takes a third of a second to load, which commands that make no certificate need not wait for.
- */
+/** Loads the library on demand, because that takes a third of a second and most commands do not need it. */
 async function library(): Promise<typeof X509> {
-  await import('reflect-metadata'); // its one need
+  await import('reflect-metadata'); // the library requires it
   return import('@peculiar/x509');
 }
 
@@ -82,7 +80,7 @@ export class CertificateAuthority {
       const key = await webcrypto.subtle.importKey('pkcs8', pkcs8, KEY, false, ['sign']);
       return new CertificateAuthority(dir, x509, certificate, key);
     } catch (cause) {
-      // The library's words may quote what it read.
+      // The library's message could quote the key, so it is not shown.
       const why = (cause as NodeJS.ErrnoException).code
         ? errorMessage(cause)
         : 'not a key and its certificate';
@@ -93,8 +91,8 @@ export class CertificateAuthority {
   }
 
   /**
-   * A new key and certificate for a member, in place of an older one.
-   * `hosts` are the addresses and names under which a node is dialled.
+   * Issues a new key and certificate for a member, replacing any older one. `hosts` are the addresses and
+   * names at which a node is reached.
    */
   async issue(identity: TlsIdentity, hosts: readonly string[], dir = this.dir): Promise<TlsFiles> {
     const { x509 } = this;
@@ -142,8 +140,8 @@ export function memberFiles(dir: string, identity: TlsIdentity): TlsFiles {
 }
 
 /**
- * The member's files, issued or renewed first when they are missing, near their end, or for other addresses.
- * Throws CLUSTER_NO_CA.
+ * Returns the member's files, after issuing new ones if they are missing, expire soon, or name other
+ * addresses. Throws CLUSTER_NO_CA.
  */
 export async function ensureMember(
   dir: string,
@@ -212,7 +210,7 @@ function serial(): string {
   return bytes.toString('hex');
 }
 
-/** Writes a file atomically, and never readable by others, whatever the umask is. */
+/** Writes a file atomically. It is never readable by others, whatever the umask is. */
 function writePrivate(file: string, text: string, mode = 0o600): void {
   const temporary = `${file}.new`;
   rmSync(temporary, { force: true });

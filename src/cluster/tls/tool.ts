@@ -15,7 +15,10 @@ export function listCertificates(root: string): MemberCertificate[] {
   return certificateFiles(layout.tls, volume.tls).map(describeCertificate);
 }
 
-/** Warns of this host's certificates that end soon: only starts renew them, and daemons may run for years. */
+/**
+ * Warns about this host's certificates that expire soon. Only a start renews them, and daemons may run for
+ * years.
+ */
 export function certificateWarnings(dir: string, tls: VolumeInfo['tls']): string[] {
   return certificateFiles(dir, tls).flatMap((file) => {
     try {
@@ -40,8 +43,8 @@ function certificateFiles(dir: string, tls: VolumeInfo['tls']): string[] {
 }
 
 /**
- * New keys and certificates for all members, for the same addresses.
- * Running daemons take them within seconds. Throws CLUSTER_NO_CA.
+ * Issues new keys and certificates for all members, for the same addresses. Running daemons load them within
+ * seconds. Throws CLUSTER_NO_CA.
  */
 export async function renewCertificates(root: string): Promise<MemberCertificate[]> {
   const { layout } = ownAuthority(root);
@@ -52,8 +55,8 @@ export async function renewCertificates(root: string): Promise<MemberCertificate
 }
 
 /**
- * A certificate for a member on another machine, in a directory to be taken there. Throws CLUSTER_NO_CA,
- * USAGE_TLS.
+ * Issues a certificate for a member on another machine, into a directory that the user copies there. Throws
+ * CLUSTER_NO_CA, USAGE_TLS.
  */
 export async function issueCertificate(
   root: string,
@@ -87,7 +90,7 @@ function tlsCluster(root: string): { layout: ClusterLayout; volume: VolumeInfo }
   });
 }
 
-/** `node:ID`, `compute:NAME` or `tool`. Throws USAGE_TLS. */
+/** Parses `node:ID`, `compute:NAME` or `tool`. Throws USAGE_TLS. */
 export function identityArgument(text: string): TlsIdentity {
   if (text === 'tool' || /^(node|compute):[A-Za-z0-9_-]{1,32}$/.test(text)) return text as TlsIdentity;
   throw new DbError('USAGE_TLS', `"${text}" is neither node:ID nor compute:NAME nor tool`);

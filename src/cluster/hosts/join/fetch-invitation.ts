@@ -1,4 +1,7 @@
-/** The new host's first request, made without a certificate: only the token's key opens the answer. */
+/**
+ * The first request of a new host. It has no certificate yet; instead, only the token's key can decrypt the
+ * answer.
+ */
 import https from 'node:https';
 import type { TLSSocket } from 'node:tls';
 import { DbError, errorMessage } from '../../../engine/errors.js';
@@ -12,7 +15,7 @@ const ASK_MS = 5000;
 
 export interface Fetched {
   readonly sealed: Buffer;
-  /** The address of this host that the node was reached from: others reach it there, most likely. */
+  /** The local address of the connection, which is probably where other hosts can reach this one. */
   readonly localAddress: string;
   /** The time by which this host's clock is ahead of the node's; negative when it is behind. */
   readonly aheadMs: number;
@@ -21,7 +24,7 @@ export interface Fetched {
 }
 
 /**
- * Asks one node after the other. Throws USAGE_TOKEN when those that answer have no such invitation,
+ * Tries the nodes in turn. Throws USAGE_TOKEN if none of those that answer has the invitation, and
  * NET_CONNECT.
  */
 export async function fetchInvitation({ id, nodes }: Token): Promise<Fetched> {
@@ -47,7 +50,10 @@ export async function fetchInvitation({ id, nodes }: Token): Promise<Fetched> {
   });
 }
 
-/** Compares the clocks; null when they agree. Throws CLUSTER_CLOCK when no connection would be accepted. */
+/**
+ * Returns a warning if the clocks differ, else null. Throws CLUSTER_CLOCK if they differ so much that
+ * certificates would be rejected.
+ */
 export function clockWarning({ aheadMs, isInDate }: Pick<Fetched, 'aheadMs' | 'isInDate'>): string | null {
   if (Math.abs(aheadMs) <= CLOCKS_AGREE_MS) return null;
   const difference = clockDifference(aheadMs);

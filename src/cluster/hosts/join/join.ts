@@ -1,7 +1,7 @@
 /**
- * `aurora join`: makes this host a member of a cluster that runs elsewhere. It gets a cluster's directory of
- * its own, with the manifest, the secret and the certificate authority, so all commands work here as they do
- * there; then a compute, a storage node, or both.
+ * `aurora join`: makes this host a member of a cluster that runs elsewhere. The host gets its own cluster
+ * directory, with the manifest, the secret and the certificate authority, so that all commands work here too.
+ * It then gets a compute, a storage node, or both.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -31,7 +31,7 @@ export interface JoinOptions {
   readonly token: string;
   readonly listen: string | undefined;
   readonly advertise: string | undefined;
-  /** PostgreSQL's. */
+  /** The port of this host's PostgreSQL. */
   readonly port: number;
   readonly zone?: string | undefined;
   readonly cacheBytes?: number | undefined;
@@ -50,7 +50,8 @@ export interface Joined {
 }
 
 /**
- * Throws USAGE_TOKEN, NET_CONNECT, CLUSTER_CLOCK, CLUSTER_NOT_EMPTY, and as addReplica and addStorageNode.
+ * Throws USAGE_TOKEN, NET_CONNECT, CLUSTER_CLOCK, CLUSTER_NOT_EMPTY, and what addReplica and addStorageNode
+ * throw.
  */
 export async function joinCluster(options: JoinOptions): Promise<Joined> {
   const { progress, root } = options;
@@ -125,7 +126,7 @@ async function makeDirectory(
   }
 }
 
-/** A token is for one host: the nodes that were not asked forget it, too. */
+/** A token is valid for one host only, so all nodes are told to discard the invitation. */
 async function withdraw(root: string, id: string): Promise<void> {
   await withNodes(root, 'join', async (nodes) => {
     await nodes.askAllSettled((client) =>
@@ -134,7 +135,7 @@ async function withdraw(root: string, id: string): Promise<void> {
   });
 }
 
-/** Errors that another host causes for a while, when it joins or changes members. */
+/** Temporary errors, which occur while another host joins or changes members. */
 const IN_THE_WAY: ReadonlySet<string> = new Set(['CLUSTER_CHANGED', 'DOCUMENT_BUSY', 'MEMBER_CHANGING']);
 const PAUSE_MS = 1000;
 
@@ -180,7 +181,7 @@ async function startReplica(
   try {
     return { name, port: (await addReplica({ ...replica, progress })).port };
   } catch (err) {
-    // It stays, and comes up by itself; the storage node need not wait for it.
+    // The replica continues to start, and the storage node need not wait for it.
     if (!isDbError(err, 'CLUSTER_TIMEOUT')) throw err;
     progress(`warning: ${err.message}`);
     return { name, port };

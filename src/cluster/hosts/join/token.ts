@@ -1,7 +1,7 @@
 /**
- * The token that a new host joins with, and the invitation that it opens. The invitation lies sealed on the
- * storage nodes; the token has their addresses, its id and its key. So a token is short, the nodes cannot
- * read the invitation, and an attacker cannot replace it.
+ * The token with which a new host joins, and the invitation that it decrypts. The storage nodes hold the
+ * encrypted invitation; the token contains their addresses, and the invitation's id and key. So a token is
+ * short, the nodes cannot read the invitation, and an attacker cannot replace it.
  */
 import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
 import { DbError } from '../../../engine/errors.js';
@@ -17,7 +17,7 @@ export type HostPart = (typeof HOST_PARTS)[number];
 
 export interface Invitation {
   readonly parts: readonly HostPart[];
-  /** Name of the compute; null: after the host. */
+  /** The name of the compute; null: derived from the host's address. */
   readonly name: string | null;
   readonly volume: Pick<
     VolumeInfo,
@@ -46,7 +46,7 @@ const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
 const CIPHER = 'aes-256-gcm';
 
-/** All but the addresses, which are known once nodes have taken the invitation. */
+/** Creates a token without addresses, which are known only once nodes have accepted the invitation. */
 export function newToken(): Omit<Token, 'nodes'> {
   return { id: randomBytes(ID_BYTES).toString('hex'), key: randomBytes(KEY_BYTES) };
 }

@@ -1,11 +1,13 @@
 /**
- * `aurora storage add`, `remove`, `replace`: the members of a running volume, changed one step at a time
+ * `aurora storage add`, `remove` and `replace`: change the members of a running volume, one step at a time
  * (engine/quorum/membership.ts).
  *
- * In each step the present configuration is settled; the next is written into the document that the storage
- * nodes keep (hosts/document.ts), so that no two hosts take the same generation, then into the volume's
- * record; all nodes receive it; a writer settles it. All progress is in the record and on the nodes: a
- * command that dies continues where it was when it is run again. ^C ends it between two steps.
+ * Each step starts from a settled configuration. The next one is first written to the document that the
+ * storage nodes keep (hosts/document.ts), so that no two hosts use the same generation, and then to the
+ * volume's record. All nodes receive it, and a writer settles it.
+ *
+ * All progress is stored in the record and on the nodes, so a command that dies continues where it left off
+ * when it is run again. ^C stops it between two steps.
  */
 import { mkdirSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -36,11 +38,13 @@ import { Cluster } from '../../directory/cluster.js';
 import { ASK_TIMEOUT_MS, NodeClients } from '../../status/node-clients.js';
 
 const ROUND_MS = 300;
-/** Pauses between two progress lines that are the same, and that differ only in figures. */
+/**
+ * The pause before a progress line is repeated, and the pause before one that differs only in its numbers.
+ */
 const REPEAT_MS = 10_000;
 const PROGRESS_MS = 2000;
 const STOP_MS = 30_000;
-/** A node this far behind the others is brought in step by the writer's stream. */
+/** A node that is at most this far behind can catch up from the writer's stream. */
 const LAG_BYTES = 8 * 1024 * 1024;
 const GO_ON = 'Finished steps are kept: run the same command again to continue.';
 
@@ -48,14 +52,14 @@ export interface ChangeOptions {
   root: string;
   /** For the whole command; finished steps stay done. */
   timeoutMs: number;
-  /** Spread unevenly over zones anyway. */
+  /** Allow an uneven spread over the zones. */
   force: boolean;
   progress?: ((line: string) => void) | undefined;
   /** Default: the signals of this process. */
   cancellation?: Cancellation;
   /**
-   * Lets the branches follow the members. Called before a node is removed, with its name, and after one was
-   * added. Absent when the volume that changes is itself a branch.
+   * Applies the change to the branches. It is called before a node is removed, with its name, and after one
+   * is added. Absent if the volume that changes is itself a branch.
    */
   others?: ((without?: string) => Promise<void>) | undefined;
 }
@@ -124,8 +128,8 @@ class Change {
   /** Open connections: a rebuild may take hours, and is polled several times a second. */
   private readonly nodes: NodeClients;
   /**
-   * In a cluster's directory the record of its storage nodes, whichever volume is main; branches follow by
-   * `others`.
+   * In a cluster's directory, this is the record of its storage nodes, whichever volume is main. `others`
+   * updates the branches.
    */
   private readonly record: VolumeRecord;
   private saidLast = '';
@@ -146,12 +150,12 @@ class Change {
     this.nodes.close();
   }
 
-  /** Takes over the changes of commands on other hosts. */
+  /** Adopts the changes that commands on other hosts have made. */
   async catchUp(): Promise<void> {
     try {
       await readDocument({ layout: this.layout, record: this.record, nodes: this.nodes });
     } catch (err) {
-      if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err; // a step will say so, if it comes to one
+      if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err; // the next step reports this, if there is one
     }
   }
 
@@ -183,7 +187,8 @@ class Change {
   }
 
   /**
-   * The node that replaces `old`: the one that an earlier run of the command began to add, if there was one.
+   * Adds the node that replaces `old`, or continues with the one that an earlier run of the command began to
+   * add.
    */
   async addInstead(old: string, options: AddOptions): Promise<string> {
     const begun = this.record.membership.replacing?.[old];
@@ -236,7 +241,7 @@ class Change {
     return this.result(id);
   }
 
-  /** Warns of the effect of one more loss when there is no node to spare. */
+  /** Warns what one more failure would mean, if there is no node to spare. */
   private warnOfTheNextLoss(): void {
     const { writeQuorum, electQuorum, voters } = quorumOf(this.record.configuration);
     if (voters.length > Math.max(writeQuorum, electQuorum)) return;
@@ -251,7 +256,7 @@ class Change {
     const { members, retired } = this.record.membership;
     const taken = [...this.record.storageNodes.map((node) => node.id), ...retired];
     if (wanted === 'auto') {
-      // On several hosts it may be another one's: that host continues it.
+      // With several hosts, the joining node may belong to another one, which will finish adding it.
       const isOurs = (id: string): boolean =>
         !this.manifest.volume.network ||
         this.record.storageNodes.some((node) => node.id === id && node.dir !== '');
@@ -349,13 +354,13 @@ class Change {
       if (dir && readdirSync(dir).length === 0) rmdirSync(dir);
       throw err;
     }
-    // Read again among the members that it names, the document has been taken over already.
+    // Reading the document again from its new members may already have updated the record.
     if (record.membership.generation < next.generation) record.change(next, extra);
   }
 
   /**
-   * Chooses quorums as initdb does, unless the volume was made with other numbers: then a copy more or less
-   * changes the write quorum by one.
+   * Chooses quorums as initdb does. If the volume was created with custom quorums, each copy that is added or
+   * removed changes the write quorum by one instead.
    */
   private sizes(voters: number): { writeQuorum: number; readQuorum: number } {
     const { writeQuorum, readQuorum } = this.record.configuration;
@@ -370,7 +375,7 @@ class Change {
     };
   }
 
-  /** Checks that enough of the future voters run, vote and keep up. Throws MEMBER_TOO_FEW. */
+  /** Checks that enough of the future voters are running, voting and up to date. Throws MEMBER_TOO_FEW. */
   private async assertSound(next: Configuration): Promise<void> {
     const { writeQuorum, electQuorum, voters } = quorumOf(next);
     const needed = Math.max(writeQuorum, electQuorum);
@@ -472,7 +477,8 @@ class Change {
   }
 
   /**
-   * Pauses for one round, and reports `what` if that is new or was reported long ago. Throws CLUSTER_TIMEOUT.
+   * Pauses for one round, and reports `what` if it has changed or has not been reported for a while. Throws
+   * CLUSTER_TIMEOUT.
    */
   private async wait(what: string): Promise<void> {
     if (Date.now() > this.deadline)

@@ -1,4 +1,4 @@
-/** The history window of all storage nodes of a volume: reading it, and setting it. */
+/** Reads and sets the history window of all storage nodes of a volume. */
 import { DbError } from '../../../engine/errors.js';
 import { HISTORY_WINDOW_FEATURE, lacking } from '../../../net/features.js';
 import type { HistoryWindow } from '../../../net/node-status.js';

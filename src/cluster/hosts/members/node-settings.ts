@@ -1,5 +1,5 @@
 /**
- * The settings of history and backups, which storage nodes keep per volume: a restore copies them to the new
+ * The history and backup settings, which storage nodes keep for each volume. A restore copies them to the new
  * volume.
  */
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
@@ -8,7 +8,7 @@ import { newArchiveForm } from '../../backup/segment-names.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
 
 interface NodeSettings {
-  /** Null: each node goes by its own configuration. */
+  /** Null: each node uses its own configuration. */
   readonly window: HistoryWindow | null;
   readonly backups: BackupSettings | null;
 }
@@ -43,7 +43,7 @@ export async function copyNodeSettings(root: string, fromId: string): Promise<vo
   });
 }
 
-/** Returns the newest that any node has. Throws INSPECT_NO_NODE. */
+/** Returns the newest settings that any node has. Throws INSPECT_NO_NODE. */
 async function readNodeSettings(nodes: NodeClients): Promise<NodeSettings> {
   const answers = await nodes.ask(async (client) => ({
     window: (await client.status(ASK_TIMEOUT_MS)).vacuum.window,

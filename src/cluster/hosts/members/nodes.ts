@@ -8,7 +8,7 @@ import { startStorageNode } from '../../daemons/start.js';
 import { storageDaemonName, storagePid, isStorageActive } from '../../directory/running.js';
 import { Cluster } from '../../directory/cluster.js';
 
-/** A node as the manifest has it; no daemon is asked. */
+/** A node as the manifest describes it, without asking any daemon. */
 export interface ListedNode {
   id: string;
   zone: string;
@@ -50,8 +50,8 @@ export function listStorageNodes(root: string): StorageList {
 }
 
 /**
- * Starts one node, or all that do not run. Resolves with those started. Throws USAGE_NO_NODE, CLUSTER_BUSY,
- * and a node's error.
+ * Starts one node, or all that are not running, and returns those that it started. Throws USAGE_NO_NODE,
+ * CLUSTER_BUSY, and a node's error.
  */
 export async function startStorageNodes(
   root: string,
@@ -75,7 +75,10 @@ export async function startStorageNodes(
   });
 }
 
-/** Stops one node, or all that run. Resolves with those stopped. Throws USAGE_NO_NODE, CLUSTER_TIMEOUT. */
+/**
+ * Stops one node, or all that are running, and returns those that it stopped. Throws USAGE_NO_NODE,
+ * CLUSTER_TIMEOUT.
+ */
 export async function stopStorageNodes(
   root: string,
   id: string | undefined,

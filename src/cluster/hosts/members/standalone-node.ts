@@ -1,7 +1,8 @@
 /**
- * A storage node without a cluster's directory beside it: on another host, say. Its directory holds all there
- * is of it: node.json (how it was started), node/ (WAL, pages, identity), run/ and log/. It finds the
- * others through the members that it is told to join, and is added with `aurora storage add ID --at`.
+ * A standalone storage node, which runs without a cluster directory, typically on another host. Its own
+ * directory holds everything: node.json (its start options), node/ (WAL, pages, identity), run/ and log/. It
+ * finds the other nodes through the members that it is told to join, and is added with `aurora storage add ID
+ * --at`.
  */
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -53,9 +54,9 @@ export function readLoneNode(dir: string): LoneNode {
 }
 
 /**
- * Starts a node in its directory, which is made, or given other addresses when it is that node's already.
- * When a new one does not start, or a signal comes meanwhile, nothing is left of it. Throws
- * USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE for another node's directory, INTERRUPTED, and as startLoneNode.
+ * Creates a node's directory, or updates the addresses in an existing one, and starts the node. If a new node
+ * fails to start or is interrupted, its files are removed. Throws USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE for
+ * another node's directory, INTERRUPTED, and what startLoneNode throws.
  */
 export async function joinLoneNode(
   dir: string,
@@ -87,10 +88,7 @@ export async function joinLoneNode(
   }
 }
 
-/**
- * Waits until a running node has got the list of members from one of those that it joins; false after the
- * time-out.
- */
+/** Waits until a running node has received the list of members. Returns false after the time-out. */
 export async function hasJoined(dir: string, timeoutMs: number): Promise<boolean> {
   const deadline = Date.now() + timeoutMs;
   for (;;) {
@@ -137,7 +135,7 @@ export async function startLoneNode(dir: string, timeoutMs: number): Promise<{ p
   return startDaemon({ kind: 'storage', name, runDir, logFile, config }, timeoutMs);
 }
 
-/** False when it did not run. Throws CLUSTER_TIMEOUT. */
+/** Returns false if the node was not running. Throws CLUSTER_TIMEOUT. */
 export async function stopLoneNode(dir: string, timeoutMs: number): Promise<boolean> {
   const { nodeId } = readLoneNode(dir);
   const name = storageDaemonName(nodeId);

@@ -2,7 +2,7 @@
 import { DbError } from '../../../engine/errors.js';
 import { quorumOf, votersOf, type Configuration } from '../../../engine/quorum/index.js';
 
-/** Members per zone, of those that vote or are to vote; empty when there are no zones. */
+/** Counts the voting and joining members in each zone. The result is empty if there are no zones. */
 function zoneCounts(configuration: Pick<Configuration, 'members'>): Map<string, number> {
   const counts = new Map<string, number>();
   for (const { zone } of configuration.members)
@@ -22,7 +22,7 @@ function unevenness(configuration: Pick<Configuration, 'members'>): number {
 }
 
 /**
- * Throws MEMBER_UNEVEN when `next` spreads copies less evenly than whole numbers allow and less than before.
+ * Throws MEMBER_UNEVEN if `next` spreads the copies less evenly than possible, and less evenly than before.
  */
 export function assertEven(
   before: Pick<Configuration, 'members'>,
