@@ -13,12 +13,12 @@ import type { DataDirManifest } from '../engine/pages/types.js';
 
 /** The first line of the part that "aurora initdb" appends to PostgreSQL's own files. */
 const OURS = /^# ?OPENAURORA$|^# OpenAurora: client authentication\.$/i;
-/** Lines that the template of postgresql.conf had in earlier releases. */
-const FORMER_LINES = [
-  '#   wal_level = replica              what storage nodes replay',
-  '#   max_slot_wal_keep_size, idle_replication_slot_timeout, logging_collector',
-];
 const RULE = /^#-+$/;
+
+/** Returns every line that this release or an earlier one has appended to the file of this name. */
+export async function templateLines(name: string): Promise<string> {
+  return `${await readTemplate(name)}\n${await readTemplate('former-lines.txt')}`;
+}
 
 /**
  * Removes the lines that our template put into a file. Lines that were changed or added since belong to the
@@ -29,7 +29,7 @@ export function withoutTemplate(text: string, template: string): string {
   let begin = lines.findIndex((line) => OURS.test(line));
   if (begin < 0) return text;
   if (begin > 0 && RULE.test(lines[begin - 1]!)) begin--;
-  const ours = new Set([...template.split('\n').filter((line) => line.trim() !== ''), ...FORMER_LINES]);
+  const ours = new Set(template.split('\n').filter((line) => line.trim() !== ''));
   const own = lines.slice(begin).filter((line) => !ours.has(line));
   const rest = own
     .join('\n')
@@ -61,7 +61,7 @@ export async function plainFiles(
   warn: Warn,
 ): Promise<DataDirManifest['files']> {
   const templates = new Map<string, string>();
-  for (const name of ['postgresql.conf', 'pg_hba.conf']) templates.set(name, await readTemplate(name));
+  for (const name of ['postgresql.conf', 'pg_hba.conf']) templates.set(name, await templateLines(name));
   return singleFiles(files).map(({ name, content }) => {
     const template = templates.get(name);
     if (template === undefined && name !== ALTERED_FILE) return { name, content };
