@@ -57,7 +57,7 @@ export default class Join extends ClusterCommand {
     const { compute, storageNode } = joined;
     if (compute) say(`replica "${compute.name}" started on port ${compute.port}`);
     if (storageNode !== null) say(`storage node ${storageNode} added`);
-    say(`this host has joined; look at all of them with: aurora status -D ${shellWord(cluster.root)}`);
+    say(`this host has joined; to see all hosts, run: aurora status -D ${shellWord(cluster.root)}`);
     return joined;
   }
 }

@@ -15,7 +15,7 @@ import { terminalProgress } from '../src/terminal/progress.js';
 export default class Restart extends ClusterCommand {
   static override summary = 'Stop a cluster and start it again.';
   static override description =
-    'Once the stop has begun, the server is always started again. If it is not up within --timeout, it continues to start and the exit status is 1. After ^C the restart is finished without waiting for it. As with pg_ctl, --no-wait waits only for the stop.';
+    'Once the stop has begun, the server is always started again. If it is not up within --timeout, it continues to start and the exit status is 1. After ^C, the command finishes the restart but does not wait for the server. As with pg_ctl, --no-wait waits only for the stop.';
   static override examples = ['<%= config.bin %> restart -D ./aurora-data'];
   static override flags = {
     ...clusterFlag,
@@ -45,7 +45,7 @@ export default class Restart extends ClusterCommand {
       warn: this.printWarning,
       meter: terminalProgress(say),
       onCancelled: () =>
-        this.printNotice('the restart is finished without waiting for it; another ^C breaks it off'),
+        this.printNotice('finishing the restart without waiting for the server; press ^C again to abort'),
     });
     say(wait ? `server started on port ${started.port}` : 'server starting');
   }

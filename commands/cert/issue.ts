@@ -22,7 +22,7 @@ export default class CertIssue extends ClusterCommand {
   static override flags = {
     ...directoryFlag,
     host: Flags.string({
-      description: 'address or name that a node is dialled at',
+      description: 'address or name at which others connect to the node',
       multiple: true,
       helpValue: 'HOST',
     }),

@@ -88,6 +88,6 @@ With --join, starts a standalone node in its own directory (-D). It gets the lis
       return;
     }
     const started = await this.cluster(dir).storage.start(args.id, { timeoutMs, progress: say });
-    if (started.length === 0) say('nothing to start: it runs already');
+    if (started.length === 0) say('nothing to start: it is already running');
   }
 }

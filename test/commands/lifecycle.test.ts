@@ -419,7 +419,7 @@ describe('over the lifecycle of a cluster,', function () {
       started: (child) => child.stdout!.once('data', () => child.kill('SIGINT')),
     });
     assert.equal(status, 130, stderr);
-    assert.match(stderr, /the restart is finished without waiting for it/);
+    assert.match(stderr, /finishing the restart without waiting for the server/);
     await until('the server is ready', async () => (await report()).computes[0]!.state === 'running');
   });
 

@@ -27,7 +27,7 @@ export async function inHistory<T>(
     for (const name of formerNames(root, moment))
       try {
         const result = await work(rootOfBranch(root, name));
-        printNotice?.(`that moment is of before a restore, and is taken from branch "${name}"`);
+        printNotice?.(`that moment precedes a restore, so it is taken from branch "${name}"`);
         return result;
       } catch (other) {
         if (!isDbError(other, 'MOMENT_TOO_OLD')) throw other;
@@ -44,7 +44,7 @@ export function withFormerHint(err: unknown, root: string, moment: Moment): unkn
   if (!isDbError(err, 'MOMENT_TOO_OLD')) return err;
   const [name] = formerNames(root, moment);
   if (name === undefined) return err;
-  const hint = `That moment is of before a restore. Try with: --branch ${shellWord(name)}`;
+  const hint = `That moment precedes a restore. Try with: --branch ${shellWord(name)}`;
   return new DbError(err.code, err.message, { reaction: 'usage', hint, cause: err });
 }
 

@@ -137,8 +137,8 @@ function notPromoted(
     {
       hint:
         writer === null
-          ? 'Promote one that runs: aurora promote NAME (aurora status shows them), or start one: aurora compute start NAME'
-          : `${lost ? `Look into its log and start it: aurora compute start ${name}. Then try again` : 'Try again'}: aurora promote ${name}`,
+          ? 'Promote a running compute: aurora promote NAME (aurora status shows them), or start one: aurora compute start NAME'
+          : `${lost ? `Check its log and start it: aurora compute start ${name}. Then try again` : 'Try again'}: aurora promote ${name}`,
     },
   );
 }

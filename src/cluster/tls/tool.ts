@@ -65,7 +65,7 @@ export async function issueCertificate(
   outDir: string,
 ): Promise<TlsFiles> {
   if (identity.startsWith('node:') && hosts.length === 0)
-    throw new DbError('USAGE_TLS', 'a storage node needs the address that it is dialled at', {
+    throw new DbError('USAGE_TLS', 'a storage node needs the address at which others connect to it', {
       hint: 'Give it with --host, once for each address or name.',
     });
   const { layout } = ownAuthority(root);

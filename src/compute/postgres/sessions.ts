@@ -124,7 +124,7 @@ export class VolumeSessions {
     };
     const client = new pg.Client(config);
     client.on('error', (err) =>
-      log.debug({ err: errorMessage(err) }, 'the session for settings files broke off'),
+      log.debug({ err: errorMessage(err) }, 'the session for settings files was lost'),
     );
     return client;
   }

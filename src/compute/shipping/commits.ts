@@ -103,7 +103,7 @@ export async function committed(writer: Committing, target: Lsn, timeoutMs: numb
 function quorumLost({ quorum: { voters, connected, needed } }: Committing): DbError {
   return new DbError(
     'QUORUM_LOST',
-    `no write quorum: ${connected} of ${voters} storage nodes are connected, ${needed} must hold the log`,
+    `no write quorum: ${connected} of ${voters} storage nodes are connected, ${needed} must hold the WAL`,
     { hint: HINT },
   );
 }

@@ -158,7 +158,7 @@ async function addOwnNode({ root, zone, timeoutMs, progress, cancellation }: Joi
       ).id;
     } catch (err) {
       if (!isDbError(err) || !IN_THE_WAY.has(err.code) || Date.now() > deadline) throw err;
-      if (!isRetry) progress('another host is joining: waiting for its turn to end');
+      if (!isRetry) progress('another host is joining: waiting for it to finish');
       await sleep(PAUSE_MS);
     }
   }

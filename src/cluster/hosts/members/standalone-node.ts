@@ -129,7 +129,7 @@ export async function startLoneNode(dir: string, timeoutMs: number): Promise<{ p
   const runDir = runDirOf(dir);
   const pid = runningPid(runDir, name);
   if (pid !== null)
-    throw new DbError('CLUSTER_RUNNING', `storage node ${node.nodeId} runs already (PID: ${pid})`);
+    throw new DbError('CLUSTER_RUNNING', `storage node ${node.nodeId} is already running (PID: ${pid})`);
   const config = { ...node, dir: path.join(dir, 'node') };
   const logFile = path.join(dir, 'log', `${name}.log`);
   return startDaemon({ kind: 'storage', name, runDir, logFile, config }, timeoutMs);

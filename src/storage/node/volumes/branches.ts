@@ -154,7 +154,7 @@ export class Branches {
     if (this.parts.memory.isForgetful())
       throw new DbError(
         'NODE_FORGOT_BRANCHES',
-        'this node has lost its memory, and too few peers have sent it their list of branches so far',
+        'this node has lost its stored state, and too few peers have sent it their list of branches so far',
       );
     await this.parts.volumes.with(parentId, (parent) => parent.ingest.waitApplied(at, timeoutMs));
     await this.finish({ volumeId, parentId, at, configuration, state: 'making', shares: true, droppedMs: 0 });

@@ -161,7 +161,7 @@ export class LogService {
       this.save(persist);
       this.logger.info(
         request,
-        `node ${request.nodeId} lost its memory and begins disk generation ${request.life}`,
+        `node ${request.nodeId} lost its stored state and begins disk generation ${request.life}`,
       );
     }
     return answer;
