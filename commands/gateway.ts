@@ -1,12 +1,18 @@
 import { existsSync } from 'node:fs';
 import { Flags } from '@oclif/core';
 import { AuroraCommand, clusterFlag } from '../src/cli/command.js';
-import { accessByFlags, accessByDirectory, withDirectory } from '../src/cli/gateway-access.js';
+import {
+  accessByFlags,
+  accessByDirectory,
+  branchesByDirectory,
+  withDirectory,
+} from '../src/cli/gateway-access.js';
 import { secondsFlag } from '../src/cli/inspect-flags.js';
 import { silentFlag } from '../src/cli/flags.js';
 import { givenTls } from '../src/cli/new-cluster-flags.js';
 import { volumeFlags } from '../src/cli/storage-flags.js';
 import { loadPolicy } from '../src/engine/lab/own-policy.js';
+import { GatewayCertificate } from '../src/gateway/certificate.js';
 import type { BalancingPolicy } from '../src/gateway/routing.js';
 import { runGateway } from '../src/gateway/run.js';
 import { GatewayRecord } from '../src/gateway/record.js';
@@ -26,9 +32,12 @@ export default class Gateway extends AuroraCommand {
   static override summary = 'Route clients to the primary and the replicas, wherever they run.';
   static override description = `Runs in the foreground until SIGINT or SIGTERM; the process that serves is restarted when it dies. Clients that connect to --port reach the primary, those that connect to --read-port a replica. After a failover they reach the new primary by the same address; sessions on a primary that was replaced, or is cut off from the storage nodes, are ended. While there is no primary, clients wait.
 
-It asks the storage nodes where the computes are: the nodes of a cluster's directory, or those named with --join. It has no state, so any number of gateways may run. Bytes are passed on as they are, TLS included.`;
+It asks the storage nodes where the computes are: the nodes of a cluster's directory, or those named with --join. It has no state, so any number of gateways may run. Bytes are passed on as they are, TLS included.
+
+With --branches it serves all branches on the same two ports. Each client must name its branch, main too: by options=branch=NAME, by options=endpoint=LABEL, or over TLS by a host name below --domain. TLS then ends at the gateway.`;
   static override examples = [
     '<%= config.bin %> gateway -D ./aurora-data',
+    '<%= config.bin %> gateway -D ./aurora-data --branches --domain db.example.org --ssl-cert server.crt --ssl-key server.key',
     '<%= config.bin %> gateway --listen 0.0.0.0 --join 10.0.0.1:5431,10.0.0.2:5431 --secret-file ./secret --volume 0d5f... --tls-ca ca.crt --tls-cert tool.pem --tls-key tool.pem',
   ];
   static override flags = {
@@ -52,6 +61,25 @@ It asks the storage nodes where the computes are: the nodes of a cluster's direc
     'http-port': Flags.integer({
       description: 'port for /health (200 when there is a primary), /live and /ready (default: none)',
       ...PORT,
+    }),
+    branches: Flags.boolean({
+      description: 'serve all branches, to clients that name one',
+      exclusive: ['branch', 'join'],
+    }),
+    'ssl-cert': Flags.string({
+      description: 'with --branches: file with the certificate for clients (default: no TLS)',
+      helpValue: 'FILE',
+      dependsOn: ['branches', 'ssl-key'],
+    }),
+    'ssl-key': Flags.string({
+      description: "file with that certificate's private key",
+      helpValue: 'FILE',
+      dependsOn: ['ssl-cert'],
+    }),
+    domain: Flags.string({
+      description: 'the host name dev.DOMAIN names the branch "dev"',
+      helpValue: 'DOMAIN',
+      dependsOn: ['ssl-cert'],
     }),
     'wait-primary': secondsFlag({
       description: 'time that clients wait while there is no server for them',
@@ -122,8 +150,19 @@ It asks the storage nodes where the computes are: the nodes of a cluster's direc
             volumeId: flags.volume,
             tls: givenTls(flags['tls-ca'], flags['tls-cert'], flags['tls-key']),
           });
+    const say = (line: string): void => {
+      if (!flags.silent) this.log(timed(line));
+    };
+    const { 'ssl-cert': certFile, 'ssl-key': keyFile } = flags;
     await runGateway({
       access,
+      branches: flags.branches
+        ? {
+            source: branchesByDirectory(this.requireCluster(flags.pgdata), say),
+            certificate: certFile === undefined ? null : new GatewayCertificate(certFile, keyFile!, say),
+            domain: flags.domain?.replace(/^\*?\./, '') ?? null,
+          }
+        : undefined,
       host: flags.listen,
       port: flags.port,
       readPort: flags['read-port'],
@@ -133,9 +172,7 @@ It asks the storage nodes where the computes are: the nodes of a cluster's direc
       connectionsMax: flags['max-connections'],
       drainMs: flags.drain * 1000,
       balance: flags.balance === undefined ? undefined : (loadPolicy(flags.balance) as BalancingPolicy),
-      say: (line) => {
-        if (!flags.silent) this.log(timed(line));
-      },
+      say,
     });
   }
 }

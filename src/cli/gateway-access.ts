@@ -5,12 +5,15 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { FollowedBranch } from '../cluster/branches/follow.js';
+import { KnownBranches } from '../cluster/branches/known-branches.js';
 import { Cluster } from '../cluster/directory/cluster.js';
-import { clusterLayout } from '../cluster/directory/layout.js';
+import { branchDirectory, clusterLayout } from '../cluster/directory/layout.js';
 import { isLoneNode, readLoneNode } from '../cluster/hosts/members/standalone-node.js';
 import { toolAccess } from '../cluster/tls/access.js';
 import { activatorSocketPath } from '../compute/dirs.js';
 import { DbError, isDbError } from '../engine/errors.js';
+import type { KnownBranch } from '../gateway/branch-choice.js';
+import type { BranchSource } from '../gateway/branch-routes.js';
 import type { VolumeAccess } from '../gateway/nodes.js';
 import { loadSecret } from '../net/secret.js';
 import { isLoopback, TlsCredentials, type TlsFiles } from '../net/tls.js';
@@ -51,6 +54,28 @@ export function accessByDirectory(dir: string): VolumeAccess {
       nodes: manifest.storageNodes.map(({ host, port }) => ({ host, port })),
     };
   });
+}
+
+/** The branches of the cluster in `dir`. Throws CLUSTER_MISSING, USAGE_GATEWAY. */
+export function branchesByDirectory(dir: string, say: (line: string) => void): BranchSource {
+  if (isLoneNode(dir) || Cluster.use(dir, ({ manifest }) => manifest.volume.isBranch))
+    throw new DbError(
+      'USAGE_GATEWAY',
+      '--branches needs the directory of a cluster, which lists its branches',
+    );
+  const known = new KnownBranches(dir, say);
+  const rootOf = ({ volumeId }: KnownBranch): string => branchDirectory(clusterLayout(dir), volumeId);
+  return {
+    list: (freshness) => known.list(freshness),
+    access: (branch) => ({
+      ...accessByDirectory(rootOf(branch)),
+      sleeper: () => sleeperOf(rootOf(branch)),
+      isFixed: true,
+      branchVolume: undefined,
+    }),
+    ports: (branch) =>
+      Cluster.use(rootOf(branch), ({ manifest }) => manifest.computes.map(({ port }) => port)),
+  };
 }
 
 /** Finds the primary of a directory, if it has an activator. */

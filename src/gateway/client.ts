@@ -1,14 +1,9 @@
 /** A client's connection from its first byte until it is handed on to a server, or refused. */
 import type { Socket } from 'node:net';
-import { errorResponse, PACKET_BYTES_MAX, parseOpening, type Opening } from './startup.js';
+import { errorResponse, PACKET_BYTES_MAX, parseOpening, type Opening, type Refusal } from './startup.js';
 
 /** A client asks for at most two kinds of encryption before it starts its session. */
 const OPENINGS_MAX = 3;
-
-export interface Refusal {
-  readonly sqlstate: string;
-  readonly message: string;
-}
 
 /** Buffers a client's first packets, and notices when it disconnects. */
 export class Client {
@@ -54,21 +49,26 @@ export class Client {
     return this.received;
   }
 
+  /** Declines a request for encryption, after which the client sends its next packet. */
+  decline(request: Opening): void {
+    this.received = this.received.subarray(request.packet.length);
+    this.socket.write('N');
+  }
+
   /**
    * Sends the reason why there is no session. A request for encryption is declined first, because only then
    * does the client read an error. It sends its startup packet in plain text then, but never a password.
    */
-  async refuse({ sqlstate, message }: Refusal, timeoutMs: number): Promise<void> {
+  async refuse({ sqlstate, message, hint }: Refusal, timeoutMs: number): Promise<void> {
     for (let i = 0; i < OPENINGS_MAX; i++) {
       const opening = await this.opening(timeoutMs);
       if (opening?.kind === 'startup') {
-        this.socket.end(errorResponse(sqlstate, message));
+        this.socket.end(errorResponse(sqlstate, message, hint));
         this.socket.setTimeout(timeoutMs, () => this.socket.destroy());
         return;
       }
       if (opening?.kind !== 'encryption') break;
-      this.received = this.received.subarray(opening.packet.length);
-      this.socket.write('N');
+      this.decline(opening);
     }
     this.socket.destroy();
   }

@@ -5,26 +5,36 @@
 import { EventEmitter, once, setMaxListeners } from 'node:events';
 import net from 'node:net';
 import type { Server, Socket } from 'node:net';
-import { DEFAULT_FAILOVER_TIMES } from '../engine/computes/policy.js';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { namingsInHost, namingsInStartup, type KnownBranch } from './branch-choice.js';
+import { BranchRoutes, type BranchSource } from './branch-routes.js';
+import type { GatewayCertificate, LoadedCertificate } from './certificate.js';
+import { Client } from './client.js';
+import { connectForTls, greet } from './encryption.js';
+import type { VolumeAccess } from './nodes.js';
+import { Route, type RouteOptions } from './route.js';
+import type { Purpose, Routing, Target } from './routing.js';
 import {
-  endOf,
-  NOWHERE,
-  onlyTo,
-  pickReader,
-  routingOf,
-  type BalancingPolicy,
-  type Purpose,
-  type Routing,
-  type Target,
-} from './routing.js';
-import { Client, type Refusal } from './client.js';
-import { StorageNodes, type VolumeAccess } from './nodes.js';
-import { connectTo, passOn, sendCancel, SOCKET_OPTIONS, within, type Session } from './session.js';
-import { SilenceWatch } from './silence.js';
-import { KeyFinder, keyOfCancel } from './startup.js';
+  connectTo,
+  passOn,
+  sendCancel,
+  sessionsOf,
+  SOCKET_OPTIONS,
+  within,
+  type Session,
+} from './session.js';
+import { KeyFinder, keyOfCancel, type Refusal } from './startup.js';
 
-export interface GatewayOptions {
+/** The options of a gateway that serves all branches. */
+export interface AllBranches {
+  readonly source: BranchSource;
+  /** Null: clients cannot use TLS. */
+  readonly certificate: GatewayCertificate | null;
+  /** Host names below this one name branches; null: none do. */
+  readonly domain: string | null;
+}
+
+export interface GatewayOptions extends RouteOptions {
   readonly access: VolumeAccess;
   /** Address to listen on. */
   readonly host: string;
@@ -32,14 +42,10 @@ export interface GatewayOptions {
   readonly readPort: number;
   /** How long a client waits while there is no server for it. */
   readonly waitMs: number;
-  /** Replicas that are further behind get no new sessions. */
-  readonly lagMsMax: number;
   /** Maximum number of clients, waiting ones included. */
   readonly connectionsMax: number;
-  /** The policy that chooses a reader for a client; default: the reader with the fewest sessions. */
-  readonly balance?: BalancingPolicy | undefined;
-  /** Prints a line for the operator. */
-  readonly say: (line: string) => void;
+  /** Absent: all clients go to the volume of `access`. With it, that volume is main. */
+  readonly branches?: AllBranches | undefined;
 }
 
 /** Time limit for a client's first packet: PostgreSQL's own default (authentication_timeout). */
@@ -50,8 +56,6 @@ const RETRY_MS = 100;
 const CANCEL_MS = 5000;
 /** Time that clients without a session get to disconnect when the gateway stops. */
 const GOODBYE_MS = 1000;
-/** Silence of the storage nodes is reported after this time. */
-const BLIND_MS = 5000;
 /** Number of clients beyond the limit that get an error message; further ones are just disconnected. */
 const REFUSED_MAX = 100;
 
@@ -62,16 +66,37 @@ const NO_SERVER: Readonly<Record<Purpose, Refusal>> = {
   read: { sqlstate: '57P03', message: 'the cluster has no server for reading at present' },
 };
 
+const MALFORMED: Refusal = { sqlstate: '08P01', message: 'invalid startup packet layout' };
+
+function noServerOf({ name, isMain }: KnownBranch, purpose: Purpose): Refusal {
+  if (isMain) return NO_SERVER[purpose];
+  return {
+    sqlstate: '57P03',
+    message: `branch "${name}" has no ${purpose === 'write' ? 'primary' : 'server for reading'} at present`,
+    hint: 'A gateway wakes a branch that is asleep, but does not start one that is stopped.',
+  };
+}
+
+/** A route, with its server for a client if it has one. */
+interface Picked {
+  readonly route: Route;
+  readonly server: Target | null;
+}
+
+interface Connected extends Picked {
+  readonly server: Target;
+  readonly socket: Socket;
+}
+
 interface GatewayEvents {
-  /** Servers have changed, or may have. */
-  routing: [];
   /** A session has ended, or a client has gone. */
   left: [];
 }
 
 /** One running gateway. */
 export class Gateway extends EventEmitter<GatewayEvents> {
-  private readonly nodes: StorageNodes;
+  private readonly route: Route;
+  private readonly branchRoutes: BranchRoutes | null;
   private readonly servers: net.Server[] = [];
   private readonly clients = new Set<Socket>();
   private readonly sessions = new Set<Session>();
@@ -79,26 +104,14 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   private readonly keys = new Map<string, Target>();
   /** Fires when new sessions are no longer accepted. */
   private readonly stopping = new AbortController();
-  private readonly silence = new SilenceWatch(({ name, host }, waiting) => {
-    for (const session of waiting) session.end();
-    this.options.say(`${sessionsOf(waiting.length)} on ${name} ended: its host ${host} does not answer`);
-  });
-  private current: Routing = NOWHERE;
-  /** The last time that a read quorum of storage nodes answered, and whether its absence was reported. */
-  private answeredMs = performance.now();
-  private isBlind = false;
-  private lookupProblem = '';
 
   private constructor(private readonly options: GatewayOptions) {
     super();
-    setMaxListeners(0, this, this.stopping.signal); // each client that waits listens
-    this.nodes = new StorageNodes(options.access);
-    this.nodes.on('update', () => {
-      this.reroute();
-      this.nodes
-        .followBranch(this.clients.size > this.sessions.size)
-        .catch((err: unknown) => this.reportLookup(errorMessage(err)));
-    });
+    setMaxListeners(0, this.stopping.signal); // each client that waits listens
+    this.route = new Route(options.access, options);
+    this.branchRoutes = options.branches
+      ? new BranchRoutes(options.branches.source, this.route, options)
+      : null;
   }
 
   /**
@@ -118,19 +131,19 @@ export class Gateway extends EventEmitter<GatewayEvents> {
       }
     } catch (err) {
       for (const server of gateway.servers) server.close();
-      gateway.silence.close();
+      await gateway.closeRoutes();
       throw err;
     }
-    gateway.nodes.open();
+    gateway.route.open();
     return gateway;
   }
 
   get routing(): Routing {
-    return this.current;
+    return this.route.routing;
   }
 
   get ownNodeProblems(): string[] {
-    return this.nodes.ownProblems;
+    return this.route.nodes.ownProblems;
   }
 
   get isStopping(): boolean {
@@ -152,7 +165,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     if (signal.aborted) return;
     await new Promise<void>((resolve, reject) => {
       signal.addEventListener('abort', () => resolve(), { once: true });
-      this.nodes.once('refused', reject);
+      this.route.nodes.once('refused', reject);
     });
   }
 
@@ -167,70 +180,15 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     // Waiting clients are getting their error message.
     await within(GOODBYE_MS, [], (enough) => this.untilEmpty(this.clients, enough));
     for (const client of this.clients) client.destroy();
-    this.silence.close();
-    await this.nodes.close();
+    await this.closeRoutes();
+  }
+
+  private async closeRoutes(): Promise<void> {
+    await Promise.all([this.route.close(), this.branchRoutes?.close()]);
   }
 
   private async untilEmpty(set: { readonly size: number }, enough: AbortSignal): Promise<void> {
-    while (set.size > 0 && !enough.aborted) await this.next('left', enough);
-  }
-
-  /** Waits for an event, or until `signal` fires. */
-  private async next(event: keyof GatewayEvents, signal: AbortSignal): Promise<void> {
-    await once(this, event, { signal }).catch((err: unknown) => {
-      if (!signal.aborted) throw err;
-    });
-  }
-
-  private reportLookup(problem: string): void {
-    if (problem !== this.lookupProblem) this.options.say(`could not look up the branch: ${problem}`);
-    this.lookupProblem = problem;
-  }
-
-  /** Reports when too few storage nodes answer for routing, and when enough do again. */
-  private checkNodes(): void {
-    const { answering, readQuorum } = this.nodes;
-    const now = performance.now();
-    if (answering >= readQuorum) {
-      if (this.isBlind) this.options.say('the storage nodes answer again');
-      this.answeredMs = now;
-      this.isBlind = false;
-    } else if (!this.isBlind && now - this.answeredMs > BLIND_MS) {
-      this.isBlind = true;
-      const why = this.nodes.problem === null ? '' : ` (${this.nodes.problem})`;
-      const places = this.current.writer === null ? 'clients wait' : 'clients go where they went before';
-      this.options.say(`${answering} storage nodes answer, ${readQuorum} are needed${why}: ${places}`);
-    }
-  }
-
-  /** Computes the routing again, and ends the sessions that must not continue. */
-  private reroute(): void {
-    this.checkNodes();
-    const { lagMsMax, say } = this.options;
-    const rules = { readQuorum: this.nodes.readQuorum, lagMsMax, times: DEFAULT_FAILOVER_TIMES };
-    const before = this.current;
-    const reports = this.nodes.reports();
-    const isUnknown =
-      reports.length >= rules.readQuorum && reports.every(({ view }) => view.computes.length === 0);
-    const sleeper = isUnknown && before.writer === null ? this.options.access.sleeper?.() : null;
-    this.current = sleeper ? onlyTo(sleeper) : routingOf(reports, rules, before);
-    const { writer, readers } = this.current;
-    const place = (target: Target | null): string =>
-      target ? `${target.name} at ${target.host}:${target.port}` : 'no server';
-    if (place(writer) !== place(before.writer)) say(`writers go to ${place(writer)}`);
-    const places = (targets: readonly Target[]): string =>
-      targets.map(place).sort().join(', ') || 'no server';
-    if (places(readers) !== places(before.readers)) say(`readers go to ${places(readers)}`);
-    const ended = new Map<string, number>();
-    for (const session of this.sessions) {
-      const reason = endOf({ purpose: session.purpose, server: session.server.name }, this.current);
-      if (reason === null) continue;
-      session.end();
-      const what = `on ${session.server.name} ended: ${reason}`;
-      ended.set(what, (ended.get(what) ?? 0) + 1);
-    }
-    for (const [what, count] of ended) say(`${sessionsOf(count)} ${what}`);
-    this.emit('routing');
+    while (set.size > 0 && !enough.aborted) await next(this, 'left', enough);
   }
 
   private accept(socket: Socket, purpose: Purpose): void {
@@ -244,7 +202,11 @@ export class Gateway extends EventEmitter<GatewayEvents> {
       this.clients.delete(socket);
       this.emit('left');
     });
-    this.serve(new Client(socket), purpose).catch((err: unknown) => {
+    const client = new Client(socket);
+    const serving = this.branchRoutes
+      ? this.serveByName(client, purpose, this.branchRoutes)
+      : this.serve(client, purpose);
+    serving.catch((err: unknown) => {
       this.options.say(`a client was dropped: ${errorMessage(err)}`);
       socket.destroy();
     });
@@ -260,40 +222,68 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     // A cancel request is accepted even over the limit, because it may free a connection.
     if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
     if (tooMany) return client.refuse(TOO_MANY, OPENING_MS);
-    const found = await this.findServer(client, purpose);
-    if (found === null) {
-      await client.refuse(this.isStopping ? STOPPING : NO_SERVER[purpose], OPENING_MS);
-      return;
-    }
-    await this.converse(client, purpose, found.server, found.socket);
+    const { route } = this;
+    const found = await this.findServer(client, null, async () => ({ route, server: route.choose(purpose) }));
+    if (found === null || 'sqlstate' in found) return client.refuse(found ?? NO_SERVER[purpose], OPENING_MS);
+    await this.converse(client, purpose, found, client.handOn());
   }
 
-  /** Connects to the right server. Null: no server was available in time, or the client has gone. */
-  private findServer(client: Client, purpose: Purpose): Promise<{ server: Target; socket: Socket } | null> {
+  /** Serves a client of a gateway for all branches. */
+  private async serveByName(accepted: Client, purpose: Purpose, routes: BranchRoutes): Promise<void> {
+    const { certificate: own, domain } = this.options.branches!;
+    const tooMany = this.clients.size > this.options.connectionsMax;
+    const greeted = await greet(accepted, own, OPENING_MS);
+    if (greeted === null) {
+      accepted.socket.destroy();
+      return;
+    }
+    const { client, opening, certificate, serverName } = greeted;
+    if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
+    if (tooMany) return client.refuse(TOO_MANY, OPENING_MS);
+    const startup = namingsInStartup(opening.packet);
+    if (startup === null) return client.refuse(MALFORMED, OPENING_MS);
+    const named = await routes.find([...namingsInHost(serverName, domain), ...startup.namings]);
+    if ('sqlstate' in named) return client.refuse(named, OPENING_MS);
+    const found = await this.findServer(client, certificate, async (isFirst) => {
+      const branch = isFirst ? named : await routes.follow(named);
+      return 'sqlstate' in branch ? branch : routes.pick(branch, purpose);
+    });
+    if (found === null || 'sqlstate' in found)
+      return client.refuse(found ?? noServerOf(named, purpose), OPENING_MS);
+    const rest = client.handOn().subarray(opening.packet.length);
+    await this.converse(client, purpose, found, Buffer.concat([startup.packet, rest]));
+  }
+
+  /**
+   * Connects to the server that `pick` names, which is asked before each attempt. `certificate`: the one with
+   * which the gateway has ended the client's TLS. Null: no server was available in time, or the client has gone.
+   */
+  private findServer(
+    client: Client,
+    certificate: LoadedCertificate | null,
+    pick: (isFirst: boolean) => Promise<Picked | Refusal>,
+  ): Promise<Connected | Refusal | null> {
     return within(this.options.waitMs, [client.left, this.stopping.signal], async (over) => {
-      while (!over.aborted) {
-        const server = this.choose(purpose);
+      for (let isFirst = true; !over.aborted; isFirst = false) {
+        const picked = await pick(isFirst);
+        if ('sqlstate' in picked) return picked;
+        const { route, server } = picked;
+        route.waiting++;
         try {
-          if (server) return { server, socket: await connectTo(server, CONNECT_MS, over) };
-        } catch (err) {
-          if (!isDbError(err, 'GATEWAY_CONNECT')) throw err;
-          // The server has most likely just ended, and the storage nodes will soon report that.
+          const socket = server && (await reach(server, certificate, over));
+          if (socket) return 'sqlstate' in socket ? socket : { route, server, socket };
+          await within(RETRY_MS, [over], (signal) => next(route, 'routing', signal));
+        } finally {
+          route.waiting--;
         }
-        await within(RETRY_MS, [over], (signal) => this.next('routing', signal));
       }
-      return null;
+      return this.isStopping ? STOPPING : null;
     });
   }
 
-  private choose(purpose: Purpose): Target | null {
-    const { writer, readers } = this.current;
-    if (purpose === 'write') return writer;
-    const sessions = (name: string): number =>
-      [...this.sessions].filter((s) => s.server.name === name).length;
-    return pickReader(readers, sessions, this.options.balance);
-  }
-
-  private async converse(client: Client, purpose: Purpose, server: Target, socket: Socket): Promise<void> {
+  /** `first`: the client's bytes so far. */
+  private async converse(client: Client, purpose: Purpose, found: Connected, first: Buffer): Promise<void> {
+    const { route, server, socket } = found;
     const session: Session = {
       purpose,
       server,
@@ -309,16 +299,16 @@ export class Gateway extends EventEmitter<GatewayEvents> {
       if (finder.key !== null) this.keys.set(finder.key, server);
     };
     socket.on('data', findKey);
-    this.sessions.add(session);
+    for (const sessions of [this.sessions, route.sessions]) sessions.add(session);
     try {
-      const passing = passOn(client.socket, socket, client.handOn());
-      this.silence.asked(session);
-      client.socket.on('data', () => this.silence.asked(session));
-      socket.on('data', () => this.silence.answered(session));
+      const passing = passOn(client.socket, socket, first);
+      route.silence.asked(session);
+      client.socket.on('data', () => route.silence.asked(session));
+      socket.on('data', () => route.silence.answered(session));
       await passing;
     } finally {
-      this.silence.ended(session);
-      this.sessions.delete(session);
+      route.silence.ended(session);
+      for (const sessions of [this.sessions, route.sessions]) sessions.delete(session);
       if (finder.key !== null) this.keys.delete(finder.key);
       this.emit('left');
     }
@@ -327,13 +317,14 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   /**
    * Sends a cancel request to the server of its session. If the key was not seen, because the session is
    * encrypted or came through another gateway, it goes to every possible server: the others ignore an unknown
-   * key.
+   * key. A gateway for all branches drops it instead, because the request names no branch.
    */
   private async cancel(client: Client, purpose: Purpose, request: Buffer): Promise<void> {
     const known = this.keys.get(keyOfCancel(request));
-    const { writer, readers } = this.current;
+    const { writer, readers } = this.route.routing;
     const inUse = [...this.sessions].filter((s) => s.purpose === purpose).map((s) => s.server);
-    const possible = known ? [known] : purpose === 'write' && writer ? [writer] : [...readers, ...inUse];
+    const guessed = purpose === 'write' && writer ? [writer] : [...readers, ...inUse];
+    const possible = known ? [known] : this.branchRoutes ? [] : guessed;
     const servers = new Map(possible.map((server) => [server.name, server]));
     const sent = await Promise.allSettled(
       [...servers.values()].map((server) => sendCancel(server, request, CANCEL_MS)),
@@ -344,8 +335,26 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   }
 }
 
-function sessionsOf(count: number): string {
-  return `${count} session${count === 1 ? '' : 's'}`;
+/** Null: the server has most likely just ended, and the storage nodes will soon report that. */
+async function reach(
+  server: Target,
+  certificate: LoadedCertificate | null,
+  over: AbortSignal,
+): Promise<Socket | Refusal | null> {
+  const connect = (): Promise<Socket> => connectTo(server, CONNECT_MS, over);
+  try {
+    return await (certificate ? connectForTls(connect, certificate, over) : connect());
+  } catch (err) {
+    if (!isDbError(err, 'GATEWAY_CONNECT')) throw err;
+    return null;
+  }
+}
+
+/** Waits for an event, or until `signal` fires. */
+async function next(emitter: Gateway | Route, event: 'left' | 'routing', signal: AbortSignal): Promise<void> {
+  await once(emitter, event, { signal }).catch((err: unknown) => {
+    if (!signal.aborted) throw err;
+  });
 }
 
 /**

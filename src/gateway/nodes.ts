@@ -39,6 +39,8 @@ export interface VolumeAccess {
    * not known.
    */
   readonly branchVolume?: ((isUrgent: boolean) => Promise<string | null>) | undefined;
+  /** Clients want this volume as a branch other than main. It is not followed to any other volume. */
+  readonly isFixed?: boolean;
 }
 
 interface Answer {
@@ -84,6 +86,8 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
    * Whether a node has ever named that volume as main. The gateway of any other branch stays with its branch.
    */
   private isMain = false;
+  /** A restore has made a fixed volume main, so its servers are no longer the ones that clients want. */
+  hasBecomeMain = false;
   private timer: NodeJS.Timeout | null = null;
   private branchLookupMs = -Infinity;
 
@@ -169,6 +173,10 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
 
   /** Connects to the new main after a restore. */
   private followMain(nodeId: string, reported: MainBranchStatus): void {
+    if (this.access.isFixed) {
+      this.hasBecomeMain = reported.volumeId === this.main.volumeId;
+      return;
+    }
     this.isMain ||= reported.volumeId === this.main.volumeId;
     this.main.report(nodeId, reported);
     const next = this.main.successor(this.readQuorum);

@@ -27,6 +27,10 @@ export interface Session {
   end(): void;
 }
 
+export function sessionsOf(count: number): string {
+  return `${count} session${count === 1 ? '' : 's'}`;
+}
+
 /** Connects to a server. Throws GATEWAY_CONNECT: refused, not reached in time, or `signal` fired. */
 export async function connectTo(
   { name, host, port }: Target,

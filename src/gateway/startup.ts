@@ -32,14 +32,27 @@ export function parseOpening(bytes: Buffer): Opening | 'bad' | null {
   return { kind: code === SSL_REQUEST || code === GSSENC_REQUEST ? 'encryption' : 'startup', packet };
 }
 
+export const SSL_REQUEST_PACKET = Buffer.from(`00000008${SSL_REQUEST.toString(16).padStart(8, '0')}`, 'hex');
+
+export function isSslRequest({ packet }: Opening): boolean {
+  return packet.equals(SSL_REQUEST_PACKET);
+}
+
 /** The process and the secret that a cancel request names, as a session's KeyFinder has them. */
 export function keyOfCancel(request: Buffer): string {
   return request.toString('hex', HEADER_BYTES);
 }
 
+/** The reason why a client gets no session. */
+export interface Refusal {
+  readonly sqlstate: string;
+  readonly message: string;
+  readonly hint?: string;
+}
+
 /** An ErrorResponse as PostgreSQL sends it before a session begins. */
-export function errorResponse(sqlstate: string, message: string): Buffer {
-  const fields = ['SFATAL', 'VFATAL', `C${sqlstate}`, `M${message}`];
+export function errorResponse(sqlstate: string, message: string, hint?: string): Buffer {
+  const fields = ['SFATAL', 'VFATAL', `C${sqlstate}`, `M${message}`, ...(hint ? [`H${hint}`] : [])];
   const body = Buffer.from(`${fields.map((field) => `${field}\0`).join('')}\0`);
   const header = Buffer.alloc(5);
   header.write('E', 0, 'latin1');

@@ -1,20 +1,36 @@
-/** A branch for each pull request: repeatable commands, a password of its own, and init SQL. */
+/** A branch for each pull request: repeatable commands, a password of its own, init SQL, and a gateway. */
 import assert from 'node:assert/strict';
-import type { ChildProcess } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { execFile, type ChildProcess } from 'node:child_process';
+import {
+  chownSync,
+  copyFileSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import path from 'node:path';
+import { promisify } from 'node:util';
 import pg from 'pg';
 import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { urlsOf } from '../../src/cluster/branches/url.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import type { BranchDetails, Branches } from '../../src/cluster/manager/branches.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
-import { portIsFree } from '../../src/cluster/ports.js';
+import { freePort, portIsFree } from '../../src/cluster/ports.js';
+import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
+import type { TlsFiles } from '../../src/net/tls.js';
 import { aurora, processesWith } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+
+const run = promisify(execFile);
 
 const NAME = `fix/größe#1@'$(x)"/${'long'.repeat(55)}`;
 const MASK = `update person set email = 'masked ' || length(email);\nvacuum person;\n`;
 const EMAILS = `select string_agg(email, ',' order by email) from person`;
+const SLEEPERS = `select count(*)::int from pg_stat_activity where wait_event = 'PgSleep'`;
 const WRONG_PASSWORD = { code: '28P01' };
 
 async function valueOf(where: string | pg.ClientConfig, text: string): Promise<unknown> {
@@ -33,6 +49,9 @@ describe('a branch for a pull request', function () {
   let manager: ClusterManager;
   let branches: Branches;
   let preview: BranchDetails;
+  let certificate: TlsFiles;
+  let front: number;
+  const gateway: { child?: ChildProcess; ended?: Promise<unknown>; output: string } = { output: '' };
 
   const command = (args: string[], started?: (child: ChildProcess) => void): ReturnType<typeof aurora> =>
     aurora(['branch', ...args], { env: { AURORA_HOME: cluster.layout.root }, ...(started && { started }) });
@@ -45,6 +64,20 @@ describe('a branch for a pull request', function () {
     BranchRegistry.use(cluster.layout.root, (registry) => registry.volumes.length);
   const login = (port: number, user: string, password: string): Promise<unknown> =>
     valueOf({ host: '127.0.0.1', port, user, password, database: 'postgres' }, 'select 1');
+  const gatewayUrl = (): string => urlsOf({ ...preview.connection!, port: front }, preview.label).url;
+  /** Returns the result of libpq through the gateway, or its error. Main and the preview differ in EMAILS. */
+  const psql = (
+    parameters: string,
+    text = EMAILS,
+    password = preview.connection!.password!,
+  ): Promise<string> => {
+    const usual = `hostaddr=127.0.0.1 port=${front} user=app dbname=postgres sslrootcert=${certificate.caFile}`;
+    const env = { PATH: process.env['PATH'], PGPASSWORD: password };
+    return run('psql', ['-XAtwc', text, `${usual} ${parameters}`], { env }).then(
+      ({ stdout }) => stdout.trim(),
+      ({ stderr }: { stderr: string }) => stderr,
+    );
+  };
 
   before(async () => {
     cluster = await TestCluster.start({ storageNodes: 1, password: 'of main' });
@@ -55,10 +88,25 @@ describe('a branch for a pull request', function () {
        create table person (email text check (email <> '')); grant all on person to app;
        insert into person values ('ann@example.com')`,
     );
+    const authority = await CertificateAuthority.create(path.join(cluster.root, 'ca'), 'test');
+    certificate = await authority.issue('node:gateway', ['db.test', '*.db.test']);
+    front = await freePort();
+    const ports = ['-p', String(front), '--read-port', String(await freePort('127.0.0.1', [front]))];
+    const tls = ['--domain', 'db.test', '--ssl-cert', certificate.certFile, '--ssl-key', certificate.keyFile];
+    gateway.ended = aurora(['gateway', '--branches', ...ports, ...tls, '--drain', '0'], {
+      env: { AURORA_HOME: cluster.layout.root, AURORA_RESTART: 'off' },
+      started: (child) => (gateway.child = child),
+      onOutput: (text) => (gateway.output = text),
+    });
+    await eventually('the gateway listens', () => gateway.output.includes('listening'));
   });
-  after(() => cluster?.destroy());
+  after(async () => {
+    gateway.child?.kill();
+    await gateway.ended;
+    await cluster?.destroy();
+  });
   afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster.logs(30));
+    if (this.currentTest?.state === 'failed') console.error(gateway.output, await cluster.logs(30));
   });
 
   it('is masked, and has a URL whose password opens nothing else', async () => {
@@ -76,6 +124,65 @@ describe('a branch for a pull request', function () {
     assert.ok(!readFileSync(cluster.layout.manifest).includes(password!));
     assert.ok(!JSON.stringify(await branches.list()).includes(password!));
     await assert.rejects(manager.restore(NAME), { code: 'RESTORE_OWN_PASSWORD' });
+  });
+
+  it('is reached through the gateway with every sslmode, or not at all', async () => {
+    const byHost = `host=${preview.label}.db.test`;
+    const byOption = `host=db.test options=endpoint=${preview.label}`;
+    for (const mode of ['allow', 'prefer', 'require', 'verify-full', 'verify-full sslnegotiation=direct'])
+      for (const naming of [byHost, byOption])
+        assert.equal(await psql(`${naming} sslmode=${mode}`), 'masked 15', `${naming} ${mode}`);
+    assert.equal(await psql(`${byOption} sslmode=disable`), 'masked 15');
+    const options = `-c search_path=public branch=${NAME}`;
+    assert.equal(
+      await valueOf({ connectionString: `${gatewayUrl().split('?')[0]}`, options }, EMAILS),
+      'masked 15',
+    );
+    // With main's password, so that only the gateway stands between these clients and main.
+    for (const [parameters, expected] of [
+      [`${byHost} sslmode=disable`, /no branch is named/],
+      [`${byHost} sslmode=disable replication=database`, /no branch is named/],
+      [`${byHost} sslmode=require sslsni=0`, /no branch is named/],
+      [`${byHost} sslmode=require options=branch=main`, /two branches are named/],
+      ['host=gone.db.test sslmode=prefer', /there is no branch "gone"/],
+      ['host=main.db.test sslmode=verify-full', /^ann@example.com$/],
+    ] as const)
+      assert.match(await psql(parameters, EMAILS, 'of app'), expected);
+  });
+
+  it("has channel binding, replication and cancelling through the gateway, with the gateway's certificate", async () => {
+    const byHost = `host=${preview.label}.db.test sslmode=verify-full`;
+    const own = { ...defaultServer(preview.directory)!, database: 'postgres' };
+    const file = path.join(cluster.root, 'server.pem');
+    const { uid, gid } = statSync(own.host);
+    copyFileSync(certificate.certFile, file);
+    chownSync(file, uid, gid);
+    for (const setting of [`ssl_cert_file = '${file}'`, `ssl_key_file = '${file}'`, 'ssl = on'])
+      await valueOf(own, `alter system set ${setting}`);
+    for (const text of ['alter role app replication', 'select pg_reload_conf()']) await valueOf(own, text);
+    const isBound = async (): Promise<boolean> =>
+      (await psql(`${byHost} channel_binding=require`)) === 'masked 15';
+    await eventually('the server has TLS', isBound);
+    assert.equal(await psql(`${byHost} replication=true`, 'SHOW port'), String(preview.port));
+    // Another certificate than the server's would break the binding, so the session continues in plain text.
+    const authority = await CertificateAuthority.open(path.dirname(certificate.caFile));
+    await authority.issue('node:gateway', ['db.test', '*.db.test']);
+    assert.equal(await psql(byHost, 'select ssl from pg_stat_ssl where pid = pg_backend_pid()'), 'f');
+
+    for (const mode of ['disable', 'require']) {
+      const sleeper = run('psql', ['-Xwc', 'select pg_sleep(600)', `${gatewayUrl()}&sslmode=${mode}`]);
+      await eventually('it runs', async () => (await valueOf(own, SLEEPERS)) === 1);
+      sleeper.child.kill('SIGINT');
+      await assert.rejects(sleeper, /canceling statement/);
+    }
+  });
+
+  it('is woken by the gateway, which follows a rename', async () => {
+    await (await manager.forBranch(NAME)).computes.suspend('primary');
+    await branches.rename(NAME, 'Renamed');
+    assert.equal(await psql('host=renamed.db.test sslmode=verify-full'), 'masked 15');
+    await branches.rename('Renamed', NAME);
+    assert.match(await psql('host=renamed.db.test sslmode=verify-full'), /there is no branch "renamed"/);
   });
 
   it('has no history from before its init SQL', () =>
@@ -111,6 +218,7 @@ describe('a branch for a pull request', function () {
     const { branch, from } = await branches.reset(NAME);
     assert.deepEqual([branch.label, from], [preview.label, 'main']);
     assert.equal(await valueOf(preview.url!, EMAILS), 'masked 14,masked 15');
+    assert.equal(await valueOf(gatewayUrl(), EMAILS), 'masked 14,masked 15');
     await assert.rejects(login(preview.port!, 'clerk', 'of clerk'), WRONG_PASSWORD);
   });
 
@@ -124,8 +232,7 @@ describe('a branch for a pull request', function () {
     );
     const server = await eventually('the script runs', async () => {
       const own = existsSync(path.join(directory, 'run', 'set-up.lock')) ? defaultServer(directory) : null;
-      const sleeps = `select count(*)::int from pg_stat_activity where wait_event = 'PgSleep'`;
-      return own && (await valueOf({ ...own, database: 'postgres' }, sleeps).catch(() => 0)) === 1 && own;
+      return own && (await valueOf({ ...own, database: 'postgres' }, SLEEPERS).catch(() => 0)) === 1 && own;
     });
     assert.ok(await portIsFree(server.port, '127.0.0.1'));
     assert.ok(!readdirSync(cluster.socketDir).includes(`.s.PGSQL.${server.port}`));
@@ -135,6 +242,7 @@ describe('a branch for a pull request', function () {
       () => branches.reset('slow'),
     ])
       await assert.rejects(attempt(), { code: 'BRANCH_UNFINISHED' });
+    assert.match(await psql('host=slow.db.test sslmode=require'), /there is no branch/);
     child.kill('SIGKILL');
     await ended;
     await assert.rejects(branches.get('slow'), { code: 'BRANCH_UNKNOWN' });

@@ -56,7 +56,7 @@ describe('a gateway without a cluster', () => {
   it('disconnects clients when it stops', async () => {
     const port = await start({ waitMs: 60_000 });
     const refused = assert.rejects(connect(port), { code: '57P03', message: /shutting down/ });
-    await eventually('the client waits', () => gateways[0]!.listenerCount('routing') > 0);
+    await eventually('the client waits', () => gateways[0]!['route'].waiting > 0);
     await gateways[0]!.close(0);
     await refused;
   });

@@ -51,6 +51,8 @@ export interface Branch extends Lasting {
   readonly isTold?: boolean;
   /** Until then it was the main branch, ISO 8601; absent: it never was. */
   readonly keptAt?: string | undefined;
+  /** It is the previous state of a branch other than main, which a reset or restore has kept. */
+  readonly isPutAside?: boolean;
   /** Shared with its former states, if it was restored from its own history; absent: it never was. */
   readonly lineId?: string | undefined;
   /** Stays with the branch when a reset or restore gives it another volume; absent: `volumeId`. */

@@ -234,7 +234,13 @@ async function exchange(
     await copyComputes(oldRoot, made.root);
     await changeBranches(home, (registry) =>
       registry.change([
-        { volumeId: old.volumeId, name: oldName, lineId: lineId ?? old.lineId, identity: randomUUID() },
+        {
+          volumeId: old.volumeId,
+          name: oldName,
+          lineId: lineId ?? old.lineId,
+          identity: randomUUID(),
+          isPutAside: true,
+        },
         { volumeId: made.branch.volumeId, ...takenOver },
       ]),
     );
