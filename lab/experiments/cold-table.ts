@@ -2,39 +2,47 @@
 import type { Plan, Server, Session } from '../../src/experiment.js';
 import { quantile } from '../statistics.js';
 
-/** A prime, so that a step of any length reaches every block. */
-const BLOCKS = 6007;
+/** The tables are so small that no block is fetched together with its neighbours. */
+const TABLES = 13;
+/** Of each table. A prime, so that a step of any length reaches every block. */
+const BLOCKS = 463;
 /** Far enough from one block to the next that nothing is read ahead. */
-const STEP = 509;
+const STEP = 101;
 
 export class ColdTable {
-  private next = STEP;
+  private done = 0;
 
   private constructor(
     private readonly client: Session,
     private readonly reads: number,
   ) {}
 
-  /** Makes a table with one row a block, and restarts the server so that it has none of them. */
+  /** Makes tables with one row a block, and restarts the server so that it has none of them. */
   static async make(server: Server, { quick, rounds }: Plan): Promise<ColdTable> {
     const client = await server.client();
-    await client.query(`create table cold (id int, filler char(1000)) with (fillfactor = 10);
-      insert into cold select g, g::text from generate_series(1, ${BLOCKS}) g`);
+    for (let i = 0; i < TABLES; i++)
+      await client.query(`create table cold${i} (id int, filler char(1000)) with (fillfactor = 10);
+      insert into cold${i} select g, g::text from generate_series(1, ${BLOCKS}) g`);
     await client.end();
     await server.settle();
     await server.restart({});
     // No block is read twice.
-    const reads = Math.min(quick ? 200 : 1000, Math.floor((BLOCKS - 2) / rounds));
-    return new ColdTable(await server.client(), reads);
+    const reads = Math.min(quick ? 200 : 1000, Math.floor((TABLES * BLOCKS) / rounds));
+    const reader = await server.client();
+    // Planning reads the catalogs, which is not what is timed.
+    for (let i = 0; i < TABLES; i++)
+      await reader.query(`explain select filler from cold${i} where ctid = '(0,1)'`);
+    return new ColdTable(reader, reads);
   }
 
   /** Times queries that read one such block each, in milliseconds as the client sees them. */
   async read(signal: AbortSignal): Promise<{ p50: number; p99: number }> {
     const times: number[] = [];
-    for (let i = 0; i < this.reads; i++, this.next = (this.next + STEP) % BLOCKS) {
+    for (let i = 0; i < this.reads; i++, this.done++) {
       signal.throwIfAborted();
+      const block = (Math.floor(this.done / TABLES) * STEP) % BLOCKS;
       const begun = performance.now();
-      await this.client.query(`select filler from cold where ctid = '(${this.next},1)'`);
+      await this.client.query(`select filler from cold${this.done % TABLES} where ctid = '(${block},1)'`);
       times.push(performance.now() - begun);
     }
     return { p50: quantile(times, 0.5), p99: quantile(times, 0.99) };

@@ -20,7 +20,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError } from '../../src/engine/errors.js';
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
-import { createRemoteFile, MapFiles } from '../../src/compute/pagein/files.js';
+import { createRemoteFile, MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
 import { FakePageSource } from '../helpers/fake-page-source.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
@@ -352,6 +352,94 @@ describe('the page-in library', function () {
     assert.equal(await d.call(`pread ${fd} ${2 * BLOCK} ${9 * BLOCK}`), '16384 10x8192 11x8192');
     assert.equal(agent.counters.prefetchHits, 2);
     assert.equal(agent.counters.blocksFetched, 0);
+  });
+
+  describe('where random reads are dense', () => {
+    const LARGE = 'base/5/200';
+    const LARGE_BLOCKS = 1030;
+    let d: Driver;
+    let fd: string;
+    let isFull: boolean;
+    let damaged: number;
+    const marks = (first: number, end: number): string =>
+      readFileSync(path.join(root, 'maps', LARGE))
+        .subarray(first, end)
+        .join('');
+    const read = async (block: number, value = (block % 255) + 1): Promise<void> =>
+      assert.equal(await d.call(`pread ${fd} 8192 ${block * BLOCK}`), `8192 ${value}x8192`);
+
+    /** Reads one block less than an eighth of blocks [first, first + 512), all in their first half. */
+    async function readSome(first: number): Promise<void> {
+      for (let i = 63; i > 0; i--) await read(first + 4 * i);
+    }
+
+    beforeEach(async () => {
+      [isFull, damaged] = [false, -1];
+      await fs.writeFile(
+        path.join(root, 'storage', LARGE),
+        Buffer.concat(Array.from({ length: LARGE_BLOCKS }, (_, b) => Buffer.alloc(BLOCK, (b % 255) + 1))),
+      );
+      // As for a main fork, the map is longer than the file.
+      new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps')).create(LARGE, LARGE_BLOCKS, 131072);
+      await agent.close();
+      agent = new PageAgent(
+        {
+          fetch: (file, first, count) =>
+            first <= damaged && damaged < first + count
+              ? Promise.reject(new DbError('NODE_NONE_READABLE', 'damaged', { details: { isLasting: true } }))
+              : source.fetch(file, first, count),
+          putFile: (name, content) => source.putFile(name, content),
+          keeps: (_file, _first, _count, isScan) => !(isFull && isScan),
+        },
+        { socketPath: path.join(root, 'agent'), maps: new MapFiles(path.join(root, 'maps')) },
+      );
+      await agent.start();
+      d = drive();
+      fd = await d.call(`open ${LARGE} w`);
+      await readSome(0);
+      await read(500);
+      assert.equal(source.blocksOf(LARGE), 64);
+    });
+
+    it('fetches the neighbours of a block too, in one request', async () => {
+      await read(42);
+      assert.equal(source.fetches, 65);
+      assert.equal(marks(31, 66), `0${'2'.repeat(33)}0`);
+      for (let block = 32; block < 64; block++) await read(block);
+      await read(700);
+      assert.equal(source.fetches, 66);
+      assert.equal(marks(699, 702), '020', 'another region');
+    });
+
+    it('leaves changed blocks alone, and stops at the end of the file', async () => {
+      for (const block of [322, 330])
+        assert.equal(await d.call(`pwrite ${fd} 8192 ${block * BLOCK} 7`), '8192');
+      await read(326);
+      assert.equal(marks(320, 333), '0032222222300');
+      await read(322, 7);
+      await read(330, 7);
+      await readSome(520);
+      await read(900);
+      await read(1027);
+      assert.equal(marks(1023, 1032), '022222200');
+      assert.equal((await fs.stat(path.join(root, 'data', LARGE))).size, LARGE_BLOCKS * BLOCK);
+    });
+
+    it('does not fail a read because of a neighbour', async () => {
+      damaged = 330;
+      await read(326);
+      assert.equal(marks(325, 328), '020');
+      assert.deepEqual(
+        [agent.unreadable, agent.counters.errors, agent.counters.prefetchErrors],
+        [null, 0, 1],
+      );
+    });
+
+    it('fetches no neighbours while the cache is short of space', async () => {
+      isFull = true;
+      await read(326);
+      assert.equal(source.blocksOf(LARGE), 65);
+    });
   });
 
   it('hands settings to the volume before the file has them', async () => {

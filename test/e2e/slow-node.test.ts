@@ -9,7 +9,9 @@ import { eventually, TestCluster } from '../helpers/cluster.js';
 import { metricsOfCompute } from '../helpers/prometheus.js';
 import { freeze } from '../helpers/freeze.js';
 
-const BLOCKS = 6007;
+/** The tables are so small that no block is fetched together with its neighbours. */
+const TABLES = 13;
+const BLOCKS = 463;
 const READS = 300;
 /** Time that a loaded machine may add to the hedge, which is the 95th percentile of reads and 5 ms at least. */
 const SLACK_MS = 100;
@@ -18,25 +20,30 @@ describe('e2e: a slow storage node', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   let client: pg.Client;
-  const order: number[] = [];
+  const order: { table: string; block: number }[] = [];
   /** The node that hangs: the one that most reads go to. */
   let slow = '';
 
   before(async () => {
     cluster = await TestCluster.start({ settings: { autovacuum: 'off' } });
-    await cluster.sql(`create table cold (id int, filler char(1000)) with (fillfactor = 10);
-      insert into cold select g, g::text from generate_series(1, ${BLOCKS}) g`);
-    const [{ blocks }] = (await cluster.sql("select pg_relation_size('cold') / 8192 as blocks")) as [
+    const tables = Array.from({ length: TABLES }, (_, i) => `cold${i}`);
+    const create = (
+      table: string,
+    ): string => `create table ${table} (id int, filler char(1000)) with (fillfactor = 10);
+      insert into ${table} select g, g::text from generate_series(1, ${BLOCKS}) g`;
+    await cluster.sql(tables.map(create).join(';'));
+    const [{ blocks }] = (await cluster.sql("select pg_relation_size('cold0') / 8192 as blocks")) as [
       { blocks: string },
     ];
-    assert.ok(Number(blocks) >= BLOCKS, `${blocks} blocks`);
+    assert.equal(Number(blocks), BLOCKS);
     await cluster.stop();
     cluster.eraseCompute();
     await cluster.start();
     client = await cluster.client();
     // Never the next block: nothing is to be read ahead.
-    for (let i = 0, block = 7; i < BLOCKS; i++, block = (block + 509) % BLOCKS) order.push(block);
-    await client.query("select 1 from cold where ctid = '(1,1)'");
+    for (let i = 1; i < BLOCKS; i++)
+      for (const table of tables) order.push({ table, block: (i * 101) % BLOCKS });
+    for (const table of tables) await client.query(`select 1 from ${table} where ctid = '(0,1)'`);
   });
   after(async () => {
     for (const { id } of cluster?.storageNodes ?? []) {
@@ -49,9 +56,9 @@ describe('e2e: a slow storage node', function () {
   /** Reads `count` absent blocks; returns the times in milliseconds, ascending. */
   async function read(count: number): Promise<number[]> {
     const times: number[] = [];
-    for (const block of order.splice(0, count)) {
+    for (const { table, block } of order.splice(0, count)) {
       const begun = performance.now();
-      await client.query(`select filler from cold where ctid = '(${block},1)'`);
+      await client.query(`select filler from ${table} where ctid = '(${block},1)'`);
       times.push(performance.now() - begun);
     }
     return times.sort((a, b) => a - b);

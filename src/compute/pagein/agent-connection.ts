@@ -8,7 +8,16 @@ import { DbError } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { descriptorOf, readingInto } from '../../net/socket-handle.js';
 
-export const OP = { fetch: 1, hint: 2, putFile: 3, directory: 4, copied: 5, slot: 6, segment: 7 } as const;
+export const OP = {
+  fetch: 1,
+  hint: 2,
+  putFile: 3,
+  directory: 4,
+  copied: 5,
+  slot: 6,
+  segment: 7,
+  group: 8,
+} as const;
 export const STATUS = { ok: 0, retry: 1, failed: 2, readOnly: 3, gone: 4 } as const;
 
 const REQUEST_MAGIC = 0x4950414f;
@@ -50,6 +59,8 @@ export class AgentConnection {
   /** The first one is being answered. */
   private readonly pending: Request[] = [];
   private isPaused = false;
+  /** The socket's stream may hold bytes, which later ones must not overtake. */
+  private isQueuing = false;
 
   /** `accepted` comes from a server with `pauseOnConnect`. */
   constructor(
@@ -69,29 +80,41 @@ export class AgentConnection {
   /** Answers the current request. `parts` must not be modified afterwards. */
   reply(status: number, flags: number, parts: readonly Buffer[]): void {
     const { socket } = this;
-    let size = 0;
-    for (const part of parts) size += part.length;
     const header = Buffer.allocUnsafe(HEADER_BYTES);
+    const message: Buffer[] = [header];
+    let size = 0;
+    for (let i = 0; i < parts.length; i++) {
+      message.push(parts[i]!);
+      size += parts[i]!.length;
+    }
     header.writeUInt32LE(REPLY_MAGIC, 0);
     header.writeUInt32LE(VERSION | (status << 8) | (flags << 16), 4);
     header.writeUInt32LE(status === STATUS.ok ? Math.floor(size / BLCKSZ) : 0, 8);
     header.writeUInt32LE(size, 12);
-    if (socket.writable) this.write([header, ...parts], HEADER_BYTES + size);
-    if (socket.writableLength > UNSENT_BYTES_MAX) socket.once('drain', () => this.next());
+    const written = this.writeNow(message);
+    if (written < HEADER_BYTES + size) this.writeLater(message, written);
+    if (this.isQueuing && socket.writableLength > UNSENT_BYTES_MAX) socket.once('drain', () => this.next());
     else this.next();
   }
 
-  private write(parts: Buffer[], size: number): void {
-    const { socket } = this;
-    let written = 0;
+  /** Returns the number of bytes that the kernel took. */
+  private writeNow(message: Buffer[]): number {
+    const fd = descriptorOf(this.socket);
+    if (this.isQueuing) this.isQueuing = this.socket.writableLength > 0;
     try {
-      if (socket.writableLength === 0) written = writevSync(descriptorOf(socket)!, parts);
+      if (fd !== null && !this.isQueuing) return writevSync(fd, message);
     } catch (err) {
-      if ((err as NodeJS.ErrnoException).code !== 'EAGAIN') return this.destroy();
+      if ((err as NodeJS.ErrnoException).code !== 'EAGAIN') this.destroy();
     }
-    if (written === size) return;
+    return 0;
+  }
+
+  private writeLater(message: Buffer[], written: number): void {
+    const { socket } = this;
+    if (!socket.writable) return;
+    this.isQueuing = true;
     socket.cork();
-    for (const part of parts) {
+    for (const part of message) {
       if (written < part.length) socket.write(part.subarray(written));
       written = Math.max(0, written - part.length);
     }
@@ -122,7 +145,7 @@ export class AgentConnection {
         bytes.readUInt32LE(at) !== REQUEST_MAGIC ||
         bytes[at + 4] !== VERSION ||
         op < OP.fetch ||
-        op > OP.segment ||
+        op > OP.group ||
         nameBytes > NAME_BYTES_MAX ||
         contentBytes > CONTENT_BYTES_MAX
       ) {

@@ -136,7 +136,10 @@ export class PageAgent {
       options.readAhead,
     );
     const handlers: AgentHandlers = {
-      onRequest: (request, connection) => void this.answer(request, connection),
+      onRequest: (request, connection) =>
+        void (request.op === OP.group
+          ? this.answerGroup(request, connection)
+          : this.answer(request, connection)),
       onHint: (request) => this.hint(request),
       onInvalid: (err) => {
         this.own.errors++;
@@ -225,7 +228,35 @@ export class PageAgent {
       parts = [Buffer.from(errorMessage(err)).subarray(0, MESSAGE_BYTES_MAX)];
     }
     connection.reply(status, flags, parts);
-    const micros = Math.round((performance.now() - begin) * 1000);
+    this.countTime(begin);
+  }
+
+  /**
+   * Serves a block with its neighbours, if the cache has space for them. A failure is not reported: the library
+   * then asks for that block alone.
+   */
+  private async answerGroup(request: Request, connection: AgentConnection): Promise<void> {
+    const begin = performance.now();
+    const { name, first, count } = request;
+    let parts: Buffer[] | null = null;
+    try {
+      checkRange(request);
+      // Like the blocks of a scan, they are not worth evicting others.
+      if (this.readAhead.isOn && (this.source.keeps?.(name, first, count, true) ?? true))
+        parts = await this.readAhead.readGroup(name, first, count);
+    } catch {
+      this.readAhead.counters.prefetchErrors++;
+    }
+    if (parts) {
+      this.own.requests++;
+      this.own.blocksServed += count;
+    }
+    connection.reply(parts ? STATUS.ok : STATUS.failed, 0, parts ?? []);
+    this.countTime(begin);
+  }
+
+  private countTime(beginMs: number): void {
+    const micros = Math.round((performance.now() - beginMs) * 1000);
     this.own.serveMicros += micros;
     this.own.serveMicrosMax = Math.max(this.own.serveMicrosMax, micros);
   }

@@ -95,6 +95,12 @@ export class ReadAhead {
     return parts.length === 1 ? [await parts[0]!] : await Promise.all(parts);
   }
 
+  /** Like read(), for a random read with its neighbours. Two such groups that happen to adjoin are no scan. */
+  readGroup(path: string, first: number, count: number): Promise<Buffer[]> {
+    if (this.scans.covers(path, first, this.now())) return this.read(path, first, count);
+    return Promise.all(this.collect(path, first, first + count));
+  }
+
   /** Fetches the REMOTE blocks of a range that will be wanted soon. */
   prefetch(path: string, first: number, count: number): void {
     this.fetchRemote(path, { first, end: first + count }, HINT_BLOCKS, false);
@@ -109,6 +115,11 @@ export class ReadAhead {
   forget(): void {
     for (const chunk of this.chunks) this.discard(chunk);
     this.scans.restart();
+  }
+
+  /** False: only requested blocks are fetched. */
+  get isOn(): boolean {
+    return this.maps !== null;
   }
 
   /** Blocks held or under way. */

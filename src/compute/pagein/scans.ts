@@ -73,6 +73,11 @@ export class Scans {
     return file !== undefined && this.scanAt(file, first, count, nowMs) !== undefined;
   }
 
+  /** Whether a block is within the window of a scan that is being read ahead of. */
+  covers(path: string, block: number, nowMs: number): boolean {
+    return this.files.get(path)?.scans.some((scan) => this.reaches(scan, block, nowMs)) ?? false;
+  }
+
   /** The ranges of a file that were read last. */
   answered(path: string): readonly BlockRange[] {
     return this.files.get(path)?.answered ?? [];
@@ -133,11 +138,13 @@ export class Scans {
 
   /** Parallel workers and I/O workers share a scan, so its requests arrive out of order. */
   private scanAt({ scans }: FileState, first: number, count: number, nowMs: number): Scan | undefined {
-    for (const scan of scans) {
-      const distance = Math.abs(first - scan.next);
-      if (distance < count || (scan.credit > 0 && distance <= this.windowOf(scan, nowMs))) return scan;
-    }
+    for (const scan of scans)
+      if (Math.abs(first - scan.next) < count || this.reaches(scan, first, nowMs)) return scan;
     return undefined;
+  }
+
+  private reaches(scan: Scan, block: number, nowMs: number): boolean {
+    return scan.credit > 0 && Math.abs(block - scan.next) <= this.windowOf(scan, nowMs);
   }
 
   private stateOf(path: string): FileState {

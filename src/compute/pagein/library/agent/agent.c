@@ -24,7 +24,8 @@ enum {
     OP_DIRECTORY = 4,
     OP_COPIED = 5,
     OP_SLOT = 6,
-    OP_SEGMENT = 7
+    OP_SEGMENT = 7,
+    OP_GROUP = 8
 };
 enum { FLAG_PASS = 1 };
 enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4 };
@@ -35,6 +36,8 @@ enum { STATUS_OK = 0, STATUS_RETRY = 1, STATUS_READ_ONLY = 3, STATUS_GONE = 4 };
 #define REPLY_BYTES_MAX (256u << 20)
 #define BACKOFF_MS_MIN 10
 #define BACKOFF_MS_MAX 500
+/* After a GROUP has failed, as each does while the cache is full, this process sends none for so long. */
+#define GROUP_PAUSE_MS 1000
 /* A session reports an I/O worker's failure within this time. */
 #define REPORT_MS 5000
 
@@ -225,6 +228,11 @@ static int receive_reply(struct reply *rep, int64_t deadline_ms)
     return -1;
 }
 
+static uint32_t page_bytes(const struct request *req)
+{
+    return req->op == OP_FETCH || req->op == OP_GROUP ? req->count * BLOCK_SIZE : 0;
+}
+
 /* Makes one attempt. Returns 0 on success, 1 if it is worth retrying, and -1 on a final failure. */
 static int attempt(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why,
                    size_t why_size)
@@ -240,10 +248,9 @@ static int attempt(struct request *req, const char *name, const char *content, i
         return 1;
     }
     if (rep.status == STATUS_OK) {
-        uint32_t expected = req->op == OP_FETCH ? req->count * BLOCK_SIZE : 0;
         pages_keep = !(rep.flags & FLAG_PASS);
         reply_size = rep.size;
-        if (rep.size == expected || req->op == OP_SLOT) return 0;
+        if (rep.size == page_bytes(req) || req->op == OP_SLOT) return 0;
         errno = EPROTO;
         fail(why, why_size, "reply of a wrong size");
         return -1;
@@ -256,8 +263,7 @@ static int attempt(struct request *req, const char *name, const char *content, i
 static int call(struct request *req, const char *name, const char *content, int64_t deadline_ms, char *why,
                 size_t why_size)
 {
-    size_t capacity =
-        req->op == OP_FETCH ? (size_t) req->count * BLOCK_SIZE : BLOCK_SIZE; /* at least a message */
+    size_t capacity = page_bytes(req); /* and at least a message */
     if (reserve_pages(capacity < 16 * BLOCK_SIZE ? 16 * BLOCK_SIZE : capacity, 0) < 0) {
         snprintf(why, why_size, "out of memory");
         return -1;
@@ -293,6 +299,17 @@ char *agent_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadl
     if (call(&req, rel, NULL, deadline_ms, why, why_size) < 0) return NULL;
     *keep = pages_keep;
     return pages;
+}
+
+char *agent_fetch_group(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms)
+{
+    static int64_t not_before_ms;
+    char why[8];
+    struct request req = make_request(OP_GROUP, rel, first, count);
+    if (agent_now_ms() < not_before_ms) return NULL;
+    if (call(&req, rel, NULL, deadline_ms, why, sizeof why) == 0) return pages;
+    not_before_ms = agent_now_ms() + GROUP_PAUSE_MS;
+    return NULL;
 }
 
 void agent_hint(const char *rel, uint32_t first, uint32_t count)

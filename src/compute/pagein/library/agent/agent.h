@@ -34,6 +34,12 @@ int64_t agent_deadline(void);
 char *agent_fetch(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms, bool *keep, char *why,
                   size_t why_size);
 
+/*
+ * Like agent_fetch(), for blocks of which only one is needed. NULL if the cache has no space for them, or any
+ * cannot be read now; the caller then fetches that block alone.
+ */
+char *agent_fetch_group(const char *rel, uint32_t first, uint32_t count, int64_t deadline_ms);
+
 /* Announces that blocks will be wanted soon. Never waits, never fails. */
 void agent_hint(const char *rel, uint32_t first, uint32_t count);
 

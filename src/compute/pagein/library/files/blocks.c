@@ -13,6 +13,7 @@
 #include "../base/real.h"
 #include "../base/server.h"
 #include "../cache/marks.h"
+#include "neighbours.h"
 
 /*
  * A growing file is marked ahead, up to the next multiple of this. That needs no more space in the map, and
@@ -70,7 +71,10 @@ static int lock_blocks(const struct tracked *t, int fd, struct range r)
     char path[PATH_MAX];
     struct stat st;
     if (map_path(path, t->rel) < 0) return -1;
-    int lock_fd = real.open(path, O_RDWR | O_CLOEXEC);
+    /* Otherwise every read of fixups after a mark writes the inode. Only the file's owner may ask for this.
+     */
+    int lock_fd = real.open(path, O_RDWR | O_CLOEXEC | O_NOATIME);
+    if (lock_fd < 0 && errno == EPERM) lock_fd = real.open(path, O_RDWR | O_CLOEXEC);
     if (lock_fd < 0 || fstat(lock_fd, &st) < 0 || st.st_dev != t->map_dev || st.st_ino != t->map_ino) {
         int err = lock_fd < 0 ? errno : ESTALE;
         if (lock_fd >= 0) real.close(lock_fd);
@@ -88,6 +92,14 @@ static int lock_blocks(const struct tracked *t, int fd, struct range r)
         return io_error();
     }
     return lock_fd;
+}
+
+/* Adds `r` to the blocks that `lock_fd` holds, unless another process has any of them. */
+static bool try_lock_more(int lock_fd, struct range r)
+{
+    struct flock lock = {
+        .l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = r.first, .l_len = r.end - r.first};
+    return fcntl(lock_fd, F_OFD_SETLK, &lock) == 0;
 }
 
 /* Returns `result` and preserves errno. */
@@ -240,6 +252,19 @@ static int deliver(const struct read_request *read_request, struct range run, co
 }
 
 /*
+ * Keeps fetched pages that no reader needs in the file. If that fails, they stay REMOTE and will be fetched
+ * again. The caller holds their lock.
+ */
+static bool keep_pages(const struct tracked *t, int fd, int lock_fd, const char *pages, struct range run)
+{
+    if (store(t, fd, pages, run) == 0) return mark(t, lock_fd, run, PRESENT) == 0;
+    if (errno != ENOSPC && errno != EDQUOT)
+        complain("%s: blocks %u..%u: could not keep them: %s", t->rel, run.first, run.end - 1,
+                 strerror(errno));
+    return false;
+}
+
+/*
  * Blocks that are not worth caching go only to the reader and stay REMOTE, which is safe because no process
  * has changed them in the file. When the disk is full, all blocks are treated that way.
  */
@@ -250,17 +275,33 @@ static int read_run(const struct tracked *t, int fd, int lock_fd, const struct r
     agent_lock();
     const char *pages = fetch(t, lock_fd, run, deadline_ms, &keep);
     int result = pages ? deliver(read_request, run, pages, -1) : -1, err = errno;
-    if (pages && keep && store(t, fd, pages, run) < 0) {
-        keep = false;
-        if (errno != ENOSPC && errno != EDQUOT)
-            complain("%s: blocks %u..%u: could not keep them: %s", t->rel, run.first, run.end - 1,
-                     strerror(errno));
-    }
+    if (result == 0 && keep) keep_pages(t, fd, lock_fd, pages, run);
     agent_unlock();
-    /* If marking fails, that is logged, and they will be fetched again. */
-    if (result == 0 && keep) mark(t, lock_fd, run, PRESENT);
     errno = err;
     return result;
+}
+
+/*
+ * Reads one REMOTE block, which the caller has locked, and keeps it and its absent neighbours. Returns false
+ * if the block must be fetched alone, so that no reader fails because of a block that it does not want.
+ */
+static bool read_with_neighbours(const struct tracked *t, int fd, int lock_fd,
+                                 const struct read_request *read_request, uint32_t block, struct range group,
+                                 int64_t deadline_ms)
+{
+    if (group.first == group.end || !try_lock_more(lock_fd, group)) return false;
+    struct range r = neighbours_in(t, block, group);
+    if (r.first == r.end) return false;
+    agent_lock();
+    char *pages = agent_fetch_group(t->rel, r.first, r.end - r.first, deadline_ms);
+    bool is_read =
+        pages && apply_fixups(lock_fd, r, (uint8_t *) pages) && deliver(read_request, r, pages, -1) == 0;
+    /* PRESENT blocks among them are left alone: they are read without the lock. */
+    for (struct range run = remote_run(t, r); is_read && run.first < run.end;
+         run = remote_run(t, (struct range){run.end, r.end}))
+        if (!keep_pages(t, fd, lock_fd, pages + (size_t) (run.first - r.first) * BLOCK_SIZE, run)) break;
+    agent_unlock();
+    return is_read;
 }
 
 /* Reads blocks in all states. The caller holds the lock on them. */
@@ -273,6 +314,11 @@ static ssize_t read_mixed(const struct tracked *t, int fd, int lock_fd, struct r
     if (read_request.size > (size_t) (st.st_size - read_request.offset))
         read_request.size = (size_t) (st.st_size - read_request.offset);
     struct range r = blocks_of(t, read_request.offset, read_request.size);
+    if (read_request.size == BLOCK_SIZE && read_request.offset % BLOCK_SIZE == 0 && !all_present(t, r)) {
+        struct range group = group_of(t, r.first, blocks_of(t, 0, (size_t) st.st_size).end);
+        if (read_with_neighbours(t, fd, lock_fd, &read_request, r.first, group, deadline_ms))
+            return BLOCK_SIZE;
+    }
     for (struct range run = remote_run(t, r); run.first < run.end; run = remote_run(t, r)) {
         if (deliver(&read_request, (struct range){r.first, run.first}, NULL, fd) < 0 ||
             read_run(t, fd, lock_fd, &read_request, run, deadline_ms) < 0)

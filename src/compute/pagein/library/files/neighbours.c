@@ -1,0 +1,47 @@
+#define _GNU_SOURCE
+#include "neighbours.h"
+
+#include "../cache/page-rule.h"
+
+#define GROUP_BLOCKS 32
+/* Large enough that sparse reads of a big table do not fill an eighth of a region by chance. */
+#define REGION_BLOCKS 512
+#define DENSE_BLOCKS (REGION_BLOCKS / 8)
+
+static const struct range none = {0, 0};
+
+static uint32_t count_remote(const struct tracked *t, struct range r)
+{
+    uint32_t count = 0;
+    for (uint32_t b = r.first; b < r.end; b++) count += state_of(t, b) == REMOTE;
+    return count;
+}
+
+struct range group_of(const struct tracked *t, uint32_t block, uint32_t length)
+{
+    /* A block that follows a present one may be part of a scan, which the page agent reads ahead of. */
+    if (length < REGION_BLOCKS || block == 0 || state_of(t, block - 1) != REMOTE) return none;
+    uint32_t region = block / REGION_BLOCKS * REGION_BLOCKS, first = block / GROUP_BLOCKS * GROUP_BLOCKS;
+    if (region > length - REGION_BLOCKS) region = length - REGION_BLOCKS;
+    uint32_t present = REGION_BLOCKS - count_remote(t, (struct range){region, region + REGION_BLOCKS});
+    if (present < DENSE_BLOCKS || !file_may_leave(t->rel)) return none;
+    return (struct range){first, first + GROUP_BLOCKS < length ? first + GROUP_BLOCKS : length};
+}
+
+/* Storage may not have a changed block as of the LSN at which absent ones are read. */
+static bool is_stored(const struct tracked *t, uint32_t block)
+{
+    int state = state_of(t, block);
+    return state == REMOTE || state == PRESENT;
+}
+
+struct range neighbours_in(const struct tracked *t, uint32_t block, struct range group)
+{
+    struct range r = {block, block + 1};
+    for (uint32_t b = block; b > group.first && is_stored(t, b - 1); b--)
+        if (state_of(t, b - 1) == REMOTE) r.first = b - 1;
+    for (uint32_t b = block + 1; b < group.end && is_stored(t, b); b++)
+        if (state_of(t, b) == REMOTE) r.end = b + 1;
+    uint32_t absent = count_remote(t, r);
+    return absent > 1 && 2 * absent >= r.end - r.first ? r : none;
+}
