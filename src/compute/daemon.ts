@@ -373,9 +373,7 @@ export class ComputeDaemon {
         return this.promotion.abort();
       case 'stop-run':
         this.sleeper.ended();
-        return void (this.primary ?? this.replica)!
-          .stop(effect.mode)
-          .catch((err: unknown) => log.error({ err: errorMessage(err) }, 'stop failed'));
+        return this.stopRun(effect.mode, effect.withinMs);
       case 'forget-run':
         this.primary = this.replica = null;
         return;
@@ -384,6 +382,16 @@ export class ComputeDaemon {
           log.warn({ err: errorMessage(err) }, 'could not hand over'),
         );
     }
+  }
+
+  private stopRun(mode: StopMode, withinMs: number | undefined): void {
+    const run = (this.primary ?? this.replica)!;
+    const stop = (how: StopMode): Promise<void> =>
+      run
+        .stop(how)
+        .catch((err: unknown) => this.context.log.error({ err: errorMessage(err) }, 'stop failed'));
+    const late = withinMs === undefined ? undefined : setTimeout(() => void stop('immediate'), withinMs);
+    void stop(mode).then(() => clearTimeout(late));
   }
 
   /**
@@ -428,7 +436,8 @@ export class ComputeDaemon {
         times: config.failover,
         log,
       },
-      (why) => this.dispatch({ type: 'promote', why }),
+      (why, isSwitchover) =>
+        this.dispatch({ type: 'promote', why, isSwitchover: isSwitchover && config.keepCache }),
     );
   }
 

@@ -123,13 +123,16 @@ export async function otherDataDirs({ root, data }: RunDirs): Promise<string[]> 
 
 /**
  * Removes the directories of all other runs, which are no longer in use. The run with the data directory
- * `edited` keeps its settings files, and loses everything large.
+ * `edited` keeps its settings files, and loses everything large. The one with `cached` loses only its WAL.
  */
-export async function removeOtherRuns(dirs: RunDirs, edited?: string): Promise<void> {
-  const spared = [dirs.data, edited ?? dirs.data].map((data) => path.basename(path.dirname(data)));
+export async function removeOtherRuns(dirs: RunDirs, edited?: string, cached?: string): Promise<void> {
+  const spared = [dirs.data, edited ?? dirs.data, cached ?? dirs.data].map((data) =>
+    path.basename(path.dirname(data)),
+  );
   await removeEntries(dirs.root, (name) => name.startsWith(RUN_DIRECTORY_PREFIX) && !spared.includes(name));
   const run = path.join(dirs.root, spared[1]!);
-  if (edited === undefined || !existsSync(path.join(run, 'data'))) return;
+  if (cached !== undefined) await removeDirectory(path.join(cached, 'pg_wal'));
+  if (edited === undefined || edited === cached || !existsSync(path.join(run, 'data'))) return;
   await removeEntries(run, (name) => name !== 'data' && name !== BASELINE_FILE);
   await removeEntries(path.join(run, 'data'), (name) => /^(base|global|pg_[a-z_]+)$/.test(name));
 }

@@ -115,6 +115,22 @@ describe('the text of aurora status', () => {
     assert.match(text, /aurora status --dsn --to writer\|reader\|any$/);
   });
 
+  it('says how warm each compute is, and why one started cold', () => {
+    const idle = { adoptedBytes: 0, prewarmedBytes: 0, prewarmProgress: null };
+    const warm = { ...idle, start: 'warm', coldReason: null, adoptedBytes: 612 * 2 ** 20 } as const;
+    const cold = { ...idle, start: 'cold', coldReason: 'changed', prewarmedBytes: 245 * 2 ** 20 } as const;
+    const name = 'r'.repeat(32);
+    const text = shown(
+      compute('compute1', { cache: warm }),
+      compute(name, { cache: { ...cold, prewarmProgress: 0.4 } }),
+    );
+    assert.match(text, /^cache of compute1: warm start, 612 MB adopted$/m);
+    assert.match(
+      text,
+      /: cold start \(too much has changed .*\)\n {2}prewarming: 40 % done, 245 MB fetched$/m,
+    );
+  });
+
   it('fits 100 columns with a replica on another host', () => {
     const text = shown(compute('compute1'), replica({ elsewhere: true, host: '192.168.100.102' }));
     assert.match(text, /^reader1 +192\.168\.100\.102 +replica +running .*5433 .*19806 B, 12 ms/m);

@@ -38,7 +38,8 @@ function cleanEnvironment(extra: Record<string, string>): NodeJS.ProcessEnv {
       !/^(PG|AURORA_(?!PG_BINDIR|REDO_VERIFY|PORT_CLAIMS|ROCKSDB)|DEBUG|NODE_OPTIONS|FORCE_COLOR)/.test(name)
     )
       env[name] = value;
-  return { ...env, NO_COLOR: '1', ...extra };
+  // After a restart the answers must come from storage, as in helpers/cluster.ts.
+  return { ...env, NO_COLOR: '1', AURORA_WARM_START: 'off', ...extra };
 }
 
 export async function aurora(args: readonly string[], options: CliOptions = {}): Promise<CliResult> {

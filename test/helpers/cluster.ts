@@ -34,6 +34,9 @@ import type { StopMode } from '../../src/compute/postgres/process.js';
 // Tests, the fault matrix and soaks decide when a killed node comes back, and must notice one that dies on
 // its own. Clusters that commands start (test/commands/cli.ts) restart their nodes, as users' do.
 process.env['AURORA_RESTART'] = 'off';
+// Many tests restart a compute to show that storage has the data, or count its reads. A warm cache would
+// answer in storage's place, so a test that wants one asks for it.
+process.env['AURORA_WARM_START'] = 'off';
 
 const run = promisify(execFile);
 const INITDB_ARGS = ['-E', 'UTF8', '--locale', 'C'];

@@ -102,7 +102,7 @@ class DaemonModel {
     if (world.chance(this.state.phase === 'fenced' ? 0.5 : 0.03))
       return { type: 'main-changed', volumeId: 'v' };
     return world.pick<Order>([
-      { type: 'promote', why: 'the primary is gone' },
+      { type: 'promote', why: 'the primary is gone', isSwitchover: Math.floor(world.now) % 2 === 1 },
       { type: 'switchover' },
       { type: 'disk-full', successor: world.pick(['r', null]) },
     ]);
@@ -270,6 +270,7 @@ class DaemonModel {
       case 'stop-run':
         assert.ok(this.run, 'there is a run to stop');
         if (MODES.indexOf(effect.mode) > MODES.indexOf(this.run.stopMode!)) this.run.stopMode = effect.mode;
+        if (effect.withinMs !== undefined) this.run.stopMode = 'immediate'; // if it has not ended by then
         this.isTakingClients = false;
         return;
       case 'forget-run':

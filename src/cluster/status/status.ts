@@ -140,6 +140,8 @@ export interface ComputeReport {
   startLsn: string | null;
   commitLsn: string | null;
   pages: ComputeStatus['pages'] | null;
+  /** Whether a running primary or replica has started warm, and why not. */
+  cache?: ComputeStatus['cache'];
   /** A running replica's replay position and lag. */
   replica: ComputeStatus['replica'];
   /** The replication slots of a running primary or replica. */
@@ -459,6 +461,7 @@ async function askCompute(
     startLsn: null,
     commitLsn: null,
     pages: null,
+    cache: null,
     replica: null,
     slots: [],
     leaseLsn: null,
@@ -491,6 +494,7 @@ async function askCompute(
       startLsn,
       commitLsn,
       pages,
+      cache: status.cache ?? null,
       replica,
       past,
       slots: status.slots ?? [],

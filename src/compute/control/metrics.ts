@@ -3,7 +3,7 @@ import { Counter, Gauge, Registry, collectDefaultMetrics, type Metric } from 'pr
 import type { DiskCacheCounters } from '../pagein/disk-cache.js';
 import type { PageAgentCounters } from '../pagein/page-agent.js';
 import { backPressureOf } from './report.js';
-import type { SlotStatus } from './status.js';
+import type { CacheStatus, SlotStatus } from './status.js';
 import type { ReadShare } from '../nodes/read-router.js';
 import type { ReplicaRun } from '../replica/run.js';
 import { COMMIT_BUCKETS_SECONDS, type CommitLatency } from '../shipping/commit-latency.js';
@@ -25,6 +25,8 @@ const either = ({ primary, replica, past }: CurrentRuns): PrimaryRun | ReplicaRu
 const pages = (now: CurrentRuns): Partial<PageAgentCounters> => either(now)?.parts.agent.counters ?? {};
 
 const cache = (now: CurrentRuns): Partial<DiskCacheCounters> => either(now)?.parts.cache?.counters ?? {};
+const warmth = ({ primary, replica }: CurrentRuns): Partial<CacheStatus> =>
+  (primary ?? replica)?.parts.warmth.status ?? {};
 
 const GAUGES: Metrics = {
   asleep: { help: '1 while it sleeps; then only this, up and primary are reported', value: () => 0 },
@@ -44,6 +46,14 @@ const GAUGES: Metrics = {
   cache_limit_bytes: {
     help: 'Disk space that database files may use now; 0: no limit',
     value: (now) => cache(now).limitBytes ?? 0,
+  },
+  cache_warm_start: {
+    help: '1 if this run of PostgreSQL has adopted the cache of the last one',
+    value: (now) => Number(warmth(now).start === 'warm'),
+  },
+  cache_prewarming: {
+    help: '1 while blocks that were in use before a cold start are fetched in the background',
+    value: (now) => Number(typeof warmth(now).prewarmProgress === 'number'),
   },
   commit_lsn_bytes: {
     help: 'Commit LSN; on a replica, the newest that it has received',
@@ -112,6 +122,14 @@ const COUNTERS: Metrics = {
     help: 'Times that a replica switched to a storage node for its WAL',
     value: ({ replica }) => replica?.parts.relay.switches ?? 0,
   },
+  cache_adopted_bytes_total: {
+    help: 'Cache taken over from the last run',
+    value: (now) => warmth(now).adoptedBytes ?? 0,
+  },
+  cache_prewarmed_bytes_total: {
+    help: 'Blocks fetched in the background after a cold start',
+    value: (now) => warmth(now).prewarmedBytes ?? 0,
+  },
   page_requests_total: { help: 'Requests of the page-in library', value: (now) => pages(now).requests ?? 0 },
   pages_served_total: { help: 'Blocks given to PostgreSQL', value: (now) => pages(now).blocksServed ?? 0 },
   pages_prefetched_total: { help: 'Blocks read ahead', value: (now) => pages(now).blocksPrefetched ?? 0 },
@@ -177,6 +195,17 @@ export function computeMetrics(
           this.set({ slot: slot.name }, value(slot));
       },
     });
+  new Gauge({
+    name: 'aurora_compute_cache_cold_start',
+    help: '1, with the reason, if this run of PostgreSQL has started cold',
+    labelNames: ['reason'],
+    registers,
+    collect() {
+      this.reset();
+      const { coldReason } = warmth(current());
+      if (coldReason) this.set({ reason: coldReason }, 1);
+    },
+  });
   registry.registerMetric(commitHistogram(() => current().primary?.parts.writer.latency));
   const perNode = (name: string, help: string, value: (share: ReadShare) => number): void => {
     new Counter({

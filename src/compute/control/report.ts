@@ -67,6 +67,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
       prefetchHits: agent?.counters.prefetchHits ?? 0,
       errors: agent?.counters.errors ?? 0,
     },
+    cache: (parts ?? replica?.parts)?.warmth.status ?? null,
     storage: links.endpoints.map(({ id }) => {
       const node = progress.get(id);
       return {

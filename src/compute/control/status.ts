@@ -5,8 +5,9 @@
 import path from 'node:path';
 import type { ComputeRole } from '../../engine/computes/types.js';
 import type { SlotStatus } from '../slots/slot-watch.js';
+import type { CacheStatus } from '../warm/warmth.js';
 
-export type { SlotStatus };
+export type { CacheStatus, SlotStatus };
 
 /** The answer of a compute daemon to GET /status on its control socket. LSNs are text. */
 export interface ComputeStatus {
@@ -35,6 +36,8 @@ export interface ComputeStatus {
     prefetchHits: number;
     errors: number;
   };
+  /** Null unless a primary or replica runs. Absent from older releases. */
+  cache?: CacheStatus | null;
   storage: {
     id: string;
     connected: boolean;

@@ -35,7 +35,7 @@ export class FailoverWatch {
   constructor(
     private readonly beacon: Beacon,
     private readonly options: WatchOptions,
-    private readonly onPromote: (why: string) => void,
+    private readonly onPromote: (why: string, isSwitchover: boolean) => void,
   ) {
     this.now = options.now ?? (() => performance.now());
     beacon.on('update', this.check);
@@ -52,7 +52,7 @@ export class FailoverWatch {
     const reports = this.beacon.reports().filter(({ nodeId }) => voters.includes(nodeId));
     this.remember(primaryOf(mergeReports(reports)));
     const verdict = judgePrimary(reports, name, readQuorum, times, this.remembered);
-    if (verdict.kind === 'successor') return this.promote(`${verdict.of.name} hands over`);
+    if (verdict.kind === 'successor') return this.promote(`${verdict.of.name} hands over`, true);
     if (verdict.kind === 'stay') {
       this.goneSinceMs = this.confirmed = null;
       return;
@@ -85,8 +85,8 @@ export class FailoverWatch {
     if (primary.epoch >= epoch || primary.name === name) this.remembered = primary;
   }
 
-  private promote(why: string): void {
+  private promote(why: string, isSwitchover = false): void {
     this.close();
-    this.onPromote(why);
+    this.onPromote(why, isSwitchover);
   }
 }

@@ -11,8 +11,9 @@ import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import { sealRelmap } from '../../engine/control/index.js';
 import { DbError } from '../../engine/errors.js';
+import { RELSEG_SIZE } from '../../engine/page/constants.js';
 import type { DatabaseEntry, RelationFork, RelmapEntry } from '../../engine/pages/types.js';
-import { databaseDir, relationPath } from '../../engine/wal/relation-path.js';
+import { databaseDir, relationPath, segmentPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { firstFiles } from './first-reads.js';
 import { createRelation, LateFiles, LocalFiles, RemoteFiles, type FileOwner } from './files.js';
@@ -34,7 +35,16 @@ const TURN_MS = 5;
 /** The directory that all databases share. */
 export const SHARED_DIRECTORY = 'global';
 
+/** The files that an earlier run has left (warm/adoption.ts). Both methods throw the file system's error. */
+export interface KeptFiles {
+  /** Moves a file of a main fork below `dataDir` with this length, if it has one that can be used. */
+  adopt(file: string, nblocks: number, dataDir: string): boolean;
+  /** Does that for a file on the list of a directory that exists. */
+  adoptListed(file: string): void;
+}
+
 export interface DatabaseDirectoriesOptions {
+  readonly kept?: KeptFiles | null | undefined;
   readonly dataDir: string;
   readonly mapsDir: string;
   readonly owner: FileOwner | null;
@@ -71,12 +81,21 @@ export class DatabaseDirectories {
     return this.places.length;
   }
 
+  /** The paths of all directories on the list. */
+  get names(): Iterable<string> {
+    return this.numbers.keys();
+  }
+
   /**
-   * Returns once the directory exists, even if an earlier request is creating it. Throws
+   * Returns once the directory exists, even if an earlier request is creating it. The library may also name a
+   * file in one, which is then adopted if possible. Throws
    * COMPUTE_AGENT_REQUEST, NODE_NONE_READABLE, and file system errors.
    */
   make(directory: string): Promise<void> {
     const number = this.numbers.get(directory);
+    const parent = path.dirname(directory);
+    if (number === undefined && this.numbers.has(parent) && /\/\d+$/.test(directory))
+      return this.make(parent).then(() => this.options.kept?.adoptListed(directory));
     if (number === undefined)
       return Promise.reject(new DbError('COMPUTE_AGENT_REQUEST', `not a database directory: "${directory}"`));
     let making = this.made.get(directory);
@@ -108,6 +127,7 @@ export class DatabaseDirectories {
       rmSync(path.join(mapsDir, left, directory), { recursive: true, force: true });
     const local = new LocalFiles(unfinished, owner);
     local.mkdir(directory);
+    if (this.options.kept) new LocalFiles(mapsDir, owner).mkdir(directory);
     // Only the main directory of a database has one, and not those in other tablespaces.
     const map = relmaps.find(({ spcOid, dbOid }) => spcOid === place.spcOid && dbOid === place.dbOid);
     if (map) {
@@ -132,7 +152,8 @@ export class DatabaseDirectories {
   ): Promise<void> {
     let since = performance.now();
     for (const fork of forks) {
-      createRelation(remote, fork);
+      if (fork.fork === ForkNumber.main) this.makeSegments(fork, remote);
+      else createRelation(remote, fork);
       if (fork.fork === ForkNumber.init)
         local.write(
           relationPath(fork, ForkNumber.main),
@@ -141,6 +162,17 @@ export class DatabaseDirectories {
       if (performance.now() - since < TURN_MS) continue;
       await turn();
       since = performance.now();
+    }
+  }
+
+  /** Adopts or creates each segment of a main fork. */
+  private makeSegments(fork: RelationFork, remote: RemoteFiles): void {
+    const { kept, mapsDir } = this.options;
+    for (let first = 0; first < fork.nblocks; first += RELSEG_SIZE) {
+      const file = segmentPath(relationPath(fork), first / RELSEG_SIZE);
+      const nblocks = Math.min(fork.nblocks - first, RELSEG_SIZE);
+      if (!kept?.adopt(file, nblocks, path.join(mapsDir, UNFINISHED)))
+        remote.create(file, nblocks, RELSEG_SIZE);
     }
   }
 

@@ -62,6 +62,8 @@ const RESERVE_BYTES_MAX = 1024 ** 3;
 const SAFE_SHARE = 0.25;
 /** Interval at which the same failure is logged again. */
 const LOG_AGAIN_MS = 60_000;
+/** The default limit, as a share of the free space. */
+const DEFAULT_SHARE = 0.5;
 /** Concurrent requests to storage. */
 const ASKED_AT_ONCE = 8;
 
@@ -85,6 +87,8 @@ export interface DiskCacheOptions {
   source: PageSource;
   /** The maximum number of bytes that database files may use on disk. */
   limitBytes: number;
+  /** It is defaultLimit(), which has not counted the space of adopted files as free. */
+  isDefaultLimit?: boolean;
   /**
    * For this long after the start, the files are measured only if the file system's free space has dropped by
    * a good part of the limit.
@@ -108,6 +112,7 @@ export class DiskCache implements PageSource {
   readonly sweeps: string;
   private volume: CachedVolume | null = null;
   private sweeper: Sweeper | null = null;
+  private wantedLimit: number;
   private limit: number;
   private used = 0;
   private fetched = 0;
@@ -139,18 +144,14 @@ export class DiskCache implements PageSource {
   private logged = { why: '', atMs: 0 };
 
   private constructor(private readonly options: DiskCacheOptions) {
-    this.sweeps = path.join(options.pagein.mapsDir, 'sweeps');
-    this.limit = options.limitBytes;
+    this.sweeps = createSweepCounter(options.pagein.mapsDir, options.install);
+    this.limit = this.wantedLimit = options.limitBytes;
     this.lately = new LatelyAsked(options.limitBytes / BLCKSZ / 2);
   }
 
   /** To be called before PostgreSQL starts. */
   static create(options: DiskCacheOptions): DiskCache {
-    const cache = new DiskCache(options);
-    const { runAs } = options.install;
-    writeFileSync(cache.sweeps, Buffer.alloc(BLCKSZ), { mode: 0o600 });
-    if (runAs) chownSync(cache.sweeps, runAs.uid, runAs.gid);
-    return cache;
+    return new DiskCache(options);
   }
 
   get counters(): DiskCacheCounters {
@@ -159,6 +160,20 @@ export class DiskCache implements PageSource {
       limitBytes: this.limit,
       blocksGivenUp: this.givenUp,
     };
+  }
+
+  /** Whether more blocks can be kept without bringing on a sweep. */
+  get hasRoom(): boolean {
+    return !this.scarce && this.used + this.fetched < this.limit - this.sweepBytes;
+  }
+
+  /** Counts a file that was taken over from the last run. Call this after start(). */
+  adopted(bytes: number): void {
+    this.fetched += bytes;
+    this.freeAtStart += bytes;
+    if (!this.options.isDefaultLimit) return;
+    this.wantedLimit += bytes * DEFAULT_SHARE;
+    this.limit += bytes * DEFAULT_SHARE;
   }
 
   /** Null while there is none. */
@@ -311,7 +326,7 @@ export class DiskCache implements PageSource {
     this.freeThen = bavail * bsize;
     const size = blocks * bsize;
     const reserve = Math.min(Math.max(size / 10, RESERVE_BYTES_MIN), RESERVE_BYTES_MAX, size / 3);
-    this.limit = Math.max(0, Math.min(this.options.limitBytes, this.used + bavail * bsize - reserve));
+    this.limit = Math.max(0, Math.min(this.wantedLimit, this.used + bavail * bsize - reserve));
   }
 
   /** Evicts blocks that storage has, and starts a catch-up so that changed ones can follow. */
@@ -374,6 +389,14 @@ export class DiskCache implements PageSource {
   }
 }
 
+/** Creates the sweeper's counter, and returns its path. With one, the library gives new files a map. */
+export function createSweepCounter(mapsDir: string, { runAs }: Pick<PgInstall, 'runAs'>): string {
+  const file = path.join(mapsDir, 'sweeps');
+  writeFileSync(file, Buffer.alloc(BLCKSZ), { mode: 0o600 });
+  if (runAs) chownSync(file, runAs.uid, runAs.gid);
+  return file;
+}
+
 export function isCatalog(file: string): boolean {
   const contents = parseDataPath(file);
   return contents.kind !== 'relation' || contents.rel.relNumber < FIRST_USER_RELATION;
@@ -390,5 +413,5 @@ async function storedBlocks(volume: CachedVolume, file: string, lsn: Lsn): Promi
 /** Half of what the file system has free: the storage nodes may be on it too. */
 export async function defaultLimit(dir: string): Promise<number> {
   const { bavail, bsize } = await fs.statfs(dir);
-  return (bavail * bsize) / 2;
+  return bavail * bsize * DEFAULT_SHARE;
 }

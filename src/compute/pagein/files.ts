@@ -65,7 +65,7 @@ export class LateFiles {
     const fd = fs.openSync(this.name, 'r+');
     try {
       const state = Buffer.alloc(1);
-      const at = HEAD_BYTES + PACKED_FORK * this.count + i;
+      const at = this.stateAt(i);
       fs.readSync(fd, state, 0, 1, at);
       if (state[0] === DONE) return;
       createRelation(files, this.forkAt(i));
@@ -73,6 +73,25 @@ export class LateFiles {
     } finally {
       fs.closeSync(fd);
     }
+  }
+
+  /** Returns the length of a listed file that has been neither created nor removed; null for any other. */
+  waitingBlocks(relPath: string): number | null {
+    const contents = parseDataPath(relPath);
+    const i = contents.kind === 'relation' ? this.find({ ...contents.rel, fork: contents.fork }) : -1;
+    if (i < 0 || contents.firstBlock > 0) return null;
+    const fd = fs.openSync(this.name, 'r');
+    try {
+      const state = Buffer.of(DONE);
+      fs.readSync(fd, state, 0, 1, this.stateAt(i));
+      return state[0] === DONE ? null : this.forkAt(i).nblocks;
+    } finally {
+      fs.closeSync(fd);
+    }
+  }
+
+  private stateAt(i: number): number {
+    return HEAD_BYTES + PACKED_FORK * this.count + i;
   }
 
   private get count(): number {
@@ -267,6 +286,11 @@ export class MapFiles implements RemoteMaps {
 
 const REMOTE = 0;
 const PRESENT = 2;
+
+/** Marks a block as absent in an open map that no process uses yet. */
+export function markRemote(mapFd: number, block: number): void {
+  fs.writeSync(mapFd, Buffer.of(REMOTE), 0, 1, block);
+}
 
 /**
  * Marks a block as present in its file. Use this only before postgres runs, since it ignores the map's locks.

@@ -30,6 +30,8 @@ export interface FirstReadsOptions {
   readonly recordMs?: number;
   /** Selects the files whose reads are recorded. Default: all. */
   readonly isRecorded?: (file: string) => boolean;
+  /** Selects the files whose blocks are prefetched. Default: all. */
+  readonly isFetched?: (file: string) => boolean;
   /** Keeps a longer list from an earlier run, since perhaps no client has connected this time. */
   readonly keepsLonger?: boolean;
 }
@@ -68,7 +70,8 @@ export class FirstReads {
   async begin(): Promise<void> {
     this.timer = setTimeout(() => this.pages.clear(), WANTED_MS);
     this.timer.unref();
-    for (const [i, [file, first, count]] of inRuns(this.lastTime()).entries()) {
+    const reads = this.lastTime().filter(([file]) => this.options.isFetched?.(file) ?? true);
+    for (const [i, [file, first, count]] of inRuns(reads).entries()) {
       // Let PostgreSQL be started in between.
       if (i % READS_PER_TURN === 0) await turn();
       if (this.isOver) return;

@@ -13,6 +13,7 @@ import { VolumeSource } from './volume-source.js';
 
 /** Reads are recorded for this long. By then a client has connected, or none is in a hurry. */
 const RECORD_MS = 10_000;
+const MAIN_FORK = /^(base|global|pg_tblspc)\b.*\/[\d.]+$/;
 
 export class PrimarySource extends VolumeSource {
   private readonly first: FirstReads;
@@ -28,7 +29,8 @@ export class PrimarySource extends VolumeSource {
   /**
    * `listDir` holds the list of first reads, which the previous PostgreSQL wrote and this one will.
    * `isWoken`: a client is waiting, and the next one to wake the compute will read much the same, so tables
-   * and indexes are recorded too.
+   * and indexes are recorded too. `isWarm`: the main forks are on the disk, so they are not prefetched, and
+   * this start's reads say little about those of a cold one.
    */
   constructor(
     reader: ReadRouter,
@@ -38,12 +40,14 @@ export class PrimarySource extends VolumeSource {
     private readonly log: Logger,
     isWoken = false,
     position: Position | null = null,
+    isWarm = false,
   ) {
     super(reader, lsn, storeFile, position);
     const fetch = (...blocks: Parameters<VolumeSource['fetch']>): Promise<Buffer> => super.fetch(...blocks);
     this.first = new FirstReads(listDir, fetch, {
       recordMs: RECORD_MS,
       ...(!isWoken && { isRecorded: isCatalog, keepsLonger: true }),
+      ...(isWarm && { isFetched: (file) => !MAIN_FORK.test(file), keepsLonger: true }),
     });
     this.timer = setTimeout(() => void this.savePrefetchList(), RECORD_MS).unref();
   }

@@ -31,7 +31,7 @@ import { limitsWith, type Limits } from '../postgres/standby-limits.js';
 import { writeBareLog } from '../primary/write-on.js';
 import { makeStartPoint, type StartPoint } from '../primary/start-point.js';
 import type { RunContext } from '../run/context.js';
-import { adoptDirectories, directoriesOfStart, onDisk, undoing } from '../run/start-steps.js';
+import { directoriesOfStart, onDisk, undoing, useDirectories } from '../run/start-steps.js';
 import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
 import { readContents, synthesizeDataDir, type VolumeContents } from '../run/data-dir.js';
@@ -119,7 +119,7 @@ export async function startPointInTime(
     directories.makeAhead(source.firstFiles);
     const postgres = await startPostgres(context, dirs, settings, onFailure, { cache, stop });
     cache?.start(cachedPointInTime(reader, lsn, past.scratch));
-    adoptDirectories(dirs, context);
+    useDirectories(dirs, context);
     if (past.session)
       addOtherWorkers(dirs.data, postgres, (err) =>
         log.warn({ err: errorMessage(err) }, 'PostgreSQL keeps one I/O worker'),

@@ -15,6 +15,9 @@ import { startSegments } from './start-point.js';
 import { settingAtStart } from '../settings/check.js';
 import { onDisk, type OnFailure } from '../run/start-steps.js';
 import { readWholeFork } from '../run/start-paging.js';
+import { warmthOfStart, type LocalStart } from '../run/start-warm.js';
+import type { StartingVolume } from '../warm/kept-cache.js';
+import type { Warmth } from '../warm/warmth.js';
 import { synthesizeDataDir } from '../run/data-dir.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { addBundle, singleFiles } from '../files/volume-bundles.js';
@@ -27,6 +30,7 @@ import type { Beginning, Recovery } from './recovery.js';
 export interface PreparedDataDir {
   readonly dirs: RunDirs;
   readonly directories: DatabaseDirectories;
+  readonly warmth: Warmth;
   /** The settings for PostgreSQL's command line. */
   readonly settings: Record<string, string>;
   readonly files: ConfigFiles;
@@ -44,13 +48,15 @@ export interface PreparedDataDir {
 /** Throws COMPUTE_*, NODE_*. */
 export async function prepareDataDir(
   context: RunContext,
-  dirs: RunDirs,
-  { epoch, beginning, keptSlots }: Recovery,
+  local: LocalStart,
+  recovery: Recovery,
   onFailure: OnFailure,
   stop: AbortSignal | undefined,
 ): Promise<PreparedDataDir> {
   const { config, install, log, secret } = context;
   const { socketDir, port, superuser, volumeId } = config;
+  const { dirs } = local;
+  const { epoch, beginning, keptSlots } = recovery;
   const { segmentSize, parameters } = epoch.state;
   const { frame } = beginning.contents;
   const settings = postgresSettings(config, dirs);
@@ -67,7 +73,8 @@ export async function prepareDataDir(
     warnings: context.warnings,
   });
   onFailure(() => files.close());
-  const directories = await makeDataDir(context, dirs, beginning, stop);
+  const warmth = await warmthOfStart(context, local, startingVolume(volumeId, recovery), onFailure, stop);
+  const directories = await makeDataDir(context, dirs, beginning, warmth, stop);
   const edited = await onDisk(context, () => takeEdits(context, dirs, settings));
   const resets = config.resetsFile === null ? [] : readResets(config.resetsFile);
   const afterResets = await onDisk(context, () => applyResets(dirs.data, resets, install.runAs));
@@ -79,7 +86,19 @@ export async function prepareDataDir(
   const forSlots = await settingsForSlots(context, dirs.data, settings, keptSlots.slots);
   Object.assign(settings, forSlots.settings);
   const { raised } = forSlots;
-  return { dirs, directories, settings, files, slots, raised, edited, resets, afterResets, madeAtMs };
+  return { dirs, directories, warmth, settings, files, slots, raised, edited, resets, afterResets, madeAtMs };
+}
+
+function startingVolume(volumeId: string, { epoch, beginning }: Recovery): StartingVolume {
+  const { state, lsn } = beginning.point;
+  return {
+    volume: { volumeId, systemId: state.systemIdentifier, timeline: state.checkpoint.thisTimeLineId },
+    lsn,
+    isPrimary: true,
+    segmentSize: state.segmentSize,
+    read: (begin, end) => epoch.writer.readLog(begin, end),
+    history: () => Promise.resolve(epoch.core.history),
+  };
 }
 
 /** Builds a data directory as of the start point. */
@@ -87,6 +106,7 @@ async function makeDataDir(
   context: RunContext,
   dirs: RunDirs,
   { point, recoveryLsn, contents, isClean: keepStatistics, earlyLog }: Beginning,
+  warmth: Warmth,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseDirectories> {
   const { config, install, reader, log } = context;
@@ -103,6 +123,7 @@ async function makeDataDir(
       controlFile: point.controlFile,
       walSegments,
       keepStatistics,
+      kept: warmth.adoption,
       readFork: (fork) => readWholeFork(reader, fork, lsn),
     }),
   );

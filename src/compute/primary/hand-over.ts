@@ -17,6 +17,8 @@ import {
 } from '../../engine/wal/writer.js';
 import { packKeptFiles } from '../files/kept-files.js';
 import { fileRecord } from '../slots/slot-keeper.js';
+import { SAMPLE_BYTES, sampleOf } from '../warm/kept-cache.js';
+import type { Extent } from '../warm/rule.js';
 import { exactSequences } from './sequences.js';
 import type { RunParts } from './start.js';
 import { KEPT_FILES, STATISTICS_FILE } from '../files/volume-files.js';
@@ -28,7 +30,8 @@ const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
 /**
  * Appends the final states of replication slots and sequences, blocks that PostgreSQL does not log, and the
  * files that extensions have left. PostgreSQL's statistics come last, because they are valid only while they
- * are the WAL's last record. Throws COMPUTE_LOG_CUT if the WAL does not end with PostgreSQL's last record,
+ * are the WAL's last record. Returns the WAL that the files now reflect; null if the shutdown was not clean.
+ * Throws COMPUTE_LOG_CUT if the WAL does not end with PostgreSQL's last record,
  * EPOCH_FENCED, QUORUM_LOST.
  */
 export async function handOver(
@@ -42,7 +45,7 @@ export async function handOver(
   }: Pick<RunParts, 'dirs' | 'writer' | 'point' | 'blocks' | 'files' | 'slots'>,
   secret: Buffer,
   log: Pick<Logger, 'warn'>,
-): Promise<void> {
+): Promise<Extent | null> {
   const control = parseControlFile(readFileSync(path.join(dirs.data, 'global/pg_control')));
   const { start, end } = writer.lastRecord;
   if (start !== control.checkpointLsn || end !== writer.endLsn) {
@@ -52,13 +55,15 @@ export async function handOver(
       { reaction: 'retry' },
     );
   }
-  if (control.dbState !== DbState.shutdowned) return;
+  if (control.dbState !== DbState.shutdowned) return null;
   const { segmentSize, systemIdentifier, checkpoint } = point.state;
   const identity = { segmentSize, systemId: BigInt(systemIdentifier), timeline: checkpoint.thisTimeLineId };
   let prevLsn: Lsn = control.checkpointLsn;
+  let last = null as { begin: Lsn; bytes: Buffer } | null;
   const appendRecord = async (record: Omit<RecordToWrite, 'prevLsn'>): Promise<void> => {
     const raw = encodeRecord({ ...record, prevLsn });
     const placed = placeRecord(raw, writer.endLsn, identity);
+    last = { begin: writer.endLsn, bytes: placed.bytes.subarray(0, SAMPLE_BYTES) };
     writer.sendLog(writer.endLsn, placed.bytes);
     prevLsn = placed.startLsn;
     if (writer.uncommittedBytes > AHEAD_BYTES_MAX) await writer.committed(placed.endLsn, HAND_OVER_MS);
@@ -75,5 +80,15 @@ export async function handOver(
   if (kept) await append(fileRecord(secret, KEPT_FILES, kept));
   const file = path.join(dirs.data, STATISTICS_FILE);
   if (existsSync(file)) await append(fileRecord(secret, STATISTICS_FILE, await fs.readFile(file)));
-  await writer.committed(writer.endLsn, HAND_OVER_MS);
+  const { endLsn, epoch, startLsn } = writer;
+  await writer.committed(endLsn, HAND_OVER_MS);
+  // Of main forks, the appended records change only sequences, and those are never adopted.
+  return (
+    last && {
+      completeLsn: endLsn,
+      endLsn,
+      epoch: { epoch, startLsn },
+      sample: sampleOf(last.begin, last.bytes),
+    }
+  );
 }

@@ -5,6 +5,7 @@ import { PostgresRun } from '../run/postgres-run.js';
 import type { StopMode } from '../postgres/process.js';
 import { startPrimaryRun, type RunParts } from './start.js';
 import { untilStopped } from '../../net/time/waiting.js';
+import type { Extent } from '../warm/rule.js';
 import type { RunContext } from '../run/context.js';
 
 /** Timeout for storing changed settings files before a stop: without a write quorum they cannot be stored. */
@@ -78,12 +79,15 @@ export class PrimaryRun extends PostgresRun {
 
   protected async stopNow(mode: StopMode): Promise<void> {
     const { log } = this.context;
-    const { blocks, cache, files, gate, postgres, shipper, slotWatch } = this.parts;
+    const { blocks, cache, files, gate, postgres, shipper, slotWatch, warmth } = this.parts;
     const { signal } = this.immediate;
-    const attempt = (work: Promise<void>, failure: string): Promise<void> =>
+    const attempt = <T>(work: Promise<T>, failure: string): Promise<T | null> =>
       untilStopped(work, signal).catch((err: unknown) => {
         if (!signal.aborted) log.error({ err: errorMessage(err) }, failure);
+        return null;
       });
+    let extent: Extent | null = null;
+    const listed = signal.aborted ? Promise.resolve() : warmth.finish();
     gate.lift(); // or a backend that waits there would not see that PostgreSQL is to stop
     try {
       if (!signal.aborted && postgres.running) {
@@ -99,12 +103,14 @@ export class PrimaryRun extends PostgresRun {
       } else await postgres.kill();
       // These records are only useful at the end of a complete WAL.
       if (!signal.aborted)
-        await attempt(
+        extent = await attempt(
           handOver(this.parts, this.context.secret, log),
           'the files that PostgreSQL wrote at its stop were not stored in the volume',
         );
+      await attempt(listed, 'the list of hot blocks');
     } finally {
       await this.release();
+      if (extent) warmth.keep(extent);
       this.finish(null);
     }
   }
@@ -121,6 +127,7 @@ export class PrimaryRun extends PostgresRun {
   protected async release(): Promise<void> {
     const { blocks, cache, files, gate, lease, shipper, slotWatch, source, writer, agent } = this.parts;
     gate.close();
+    await this.parts.warmth.close();
     await cache?.close();
     lease.close();
     await files.close();

@@ -6,13 +6,13 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { isAbsent } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
-import { PAGE_HEADER_SIZE, pdSpecial } from '../../engine/page/header.js';
+import { PAGE_HEADER_SIZE } from '../../engine/page/header.js';
+import { isSequencePage } from '../../engine/page/sequence.js';
 import { ForkNumber, Rmgr } from '../../engine/wal/types.js';
 import type { RecordToWrite } from '../../engine/wal/writer.js';
 import { parseDataPath } from '../pagein/page-path.js';
 
 /** sequence.c */
-const SEQ_MAGIC = 0x1717;
 const XLOG_SEQ_LOG = 0x00;
 /** Offsets of t_hoff in a tuple's header, and of log_cnt in a sequence's row. */
 const HEADER_SIZE_AT = 22;
@@ -58,7 +58,7 @@ async function readTuple(file: string): Promise<Buffer | null> {
     throw err;
   }
   const page = await fs.readFile(file);
-  if (pdSpecial(page) !== BLCKSZ - 8 || page.readUInt32LE(BLCKSZ - 8) !== SEQ_MAGIC) return null;
+  if (!isSequencePage(page)) return null;
   const item = page.readUInt32LE(PAGE_HEADER_SIZE);
   const offset = item & 0x7fff;
   return page.subarray(offset, offset + (item >>> 17));

@@ -71,7 +71,8 @@ export async function startPageServices(context: RunContext, start: PreparedStar
     writeQuorum: () => knownQuorum(context).writeQuorum,
   });
   const alter: PageSource['putFile'] = (name, content) => files.alter(name, content);
-  const source = new PrimarySource(reader, point.lsn, alter, socketDir, log, context.hasActivator, lease);
+  const [isWoken, isWarm] = [context.hasActivator, start.warmth.adoption !== null];
+  const source = new PrimarySource(reader, point.lsn, alter, socketDir, log, isWoken, lease, isWarm);
   onFailure(() => source.close());
   const cache = await makeDiskCache(context, dirs, source, onFailure);
   const agent = await startAgent(

@@ -6,7 +6,9 @@ import type { ConfigFiles } from '../settings/stored-files.js';
 import { forgetResets } from '../settings/pending-resets.js';
 import type { LeaseKeeper } from '../nodes/lease.js';
 import type { StartPoint } from './start-point.js';
-import { adoptDirectories, directoriesOfStart, undoing } from '../run/start-steps.js';
+import { undoing, useDirectories } from '../run/start-steps.js';
+import { beginLocally } from '../run/start-warm.js';
+import type { Warmth } from '../warm/warmth.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
@@ -24,6 +26,7 @@ export interface RunParts extends PageServices, ServerServices {
   point: StartPoint;
   files: ConfigFiles;
   slots: SlotKeeper;
+  warmth: Warmth;
 }
 
 /**
@@ -39,19 +42,21 @@ export async function startPrimaryRun(
   const { config, log } = context;
   const begun = performance.now();
   return undoing(context, async (onFailure) => {
-    const dirs = await directoriesOfStart(context, onFailure);
+    const local = await beginLocally(context, onFailure);
     const recovery = await recover(context, onFailure, stop);
-    const dataDir = await prepareDataDir(context, dirs, recovery, onFailure, stop);
+    const dataDir = await prepareDataDir(context, local, recovery, onFailure, stop);
     const start = { ...recovery, ...dataDir, onFailure, stop };
     const pages = await startPageServices(context, start);
     const server = await startServer(context, start, pages, onStreamLost);
 
     const { core, lease, writer } = recovery.epoch;
     const { point } = recovery.beginning;
-    const { files, slots, resets, afterResets } = dataDir;
+    const { dirs, directories, files, slots, warmth, resets, afterResets } = dataDir;
     if (afterResets) await untilStopped(files.storeBegun(ALTERED_FILE, afterResets), stop);
     if (config.resetsFile !== null) forgetResets(config.resetsFile, resets);
-    adoptDirectories(dirs, context);
+    const { agent, cache, source } = pages;
+    const beforePrewarm = (): Promise<void> => source.savePrefetchList();
+    useDirectories(dirs, context, warmth.start({ directories, agent, cache, beforePrewarm }));
     lease.moveTo(() => writer.commitLsn);
     log.info(
       {
@@ -64,6 +69,6 @@ export async function startPrimaryRun(
       },
       'PostgreSQL is ready',
     );
-    return { dirs, lease, writer, point, files, slots, ...pages, ...server };
+    return { dirs, lease, writer, point, files, slots, warmth, ...pages, ...server };
   });
 }

@@ -4,7 +4,7 @@ import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { commonPoint, formatHistory } from '../../engine/quorum/history.js';
-import type { EpochHistory } from '../../engine/quorum/types.js';
+import type { EpochEntry, EpochHistory } from '../../engine/quorum/types.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { CommittedSource } from '../replication/server.js';
 import type { StorageLinks } from '../nodes/links.js';
@@ -14,6 +14,13 @@ const PIECE_BYTES = 1024 * 1024;
 const WAIT_MS = 1000;
 /** Pause when no node can be asked. */
 const RETRY_MS = 100;
+
+/** The piece of WAL that reaches furthest, and the epoch of its last byte. */
+export interface RelayedEnd {
+  readonly end: Lsn;
+  readonly bytes: Buffer;
+  readonly epoch: EpochEntry;
+}
 
 export interface RelayOptions {
   /** Random in [0, 1): replicas spread over the nodes. */
@@ -36,6 +43,7 @@ export class LogRelay implements CommittedSource {
   private known: Lsn = INVALID_LSN;
   private past: EpochHistory = [];
   private nodeId: string | null = null;
+  private furthest: RelayedEnd | null = null;
   private readonly random: () => number;
 
   constructor(
@@ -53,6 +61,11 @@ export class LogRelay implements CommittedSource {
   /** The epoch of the newest WAL relayed. */
   get epoch(): number {
     return this.past.at(-1)?.epoch ?? 0;
+  }
+
+  /** PostgreSQL has seen no WAL beyond this. Null until some is relayed. */
+  get relayedEnd(): RelayedEnd | null {
+    return this.furthest;
   }
 
   /** The node that it is reading from. */
@@ -106,6 +119,10 @@ export class LogRelay implements CommittedSource {
       at = lsn(at + piece.bytes.length);
       this.past = piece.history.filter((entry) => entry.startLsn < at);
       this.bytes += piece.bytes.length;
+      if (at > (this.furthest?.end ?? INVALID_LSN)) {
+        const epoch = this.past.at(-1);
+        this.furthest = epoch ? { end: at, bytes: piece.bytes, epoch } : null;
+      }
       yield { begin: from, bytes: piece.bytes, commitLsn: piece.commitLsn };
     }
   }

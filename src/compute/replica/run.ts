@@ -1,4 +1,5 @@
 /** A run of a replica, as the compute daemon sees it: start, reload, stop, and a sudden end. */
+import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { DbState } from '../../engine/control/index.js';
@@ -17,9 +18,12 @@ import { addBundle } from '../files/volume-bundles.js';
 import { NAMED_FILES } from '../files/volume-files.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import { SlotWatch } from '../slots/slot-watch.js';
+import { SAMPLE_BYTES, sampleOf } from '../warm/kept-cache.js';
 import type { RunContext } from '../run/context.js';
 
 const WATCH_MS = 1000;
+const CATCH_UP_MS = 300;
+const IN_RECOVERY: readonly number[] = [DbState.inArchiveRecovery, DbState.shutdownedInRecovery];
 
 /** The progress of a replica's replay. */
 export interface ReplicaProgress {
@@ -124,15 +128,48 @@ export class ReplicaRun extends PostgresRun {
   }
 
   protected async stopNow(mode: StopMode): Promise<void> {
+    const { cache, postgres, warmth } = this.parts;
+    const listed = mode === 'immediate' ? null : warmth.finish();
     await this.slotWatch.close();
-    await this.parts.cache?.close();
+    await cache?.close();
     try {
-      if (mode === 'immediate') await this.parts.postgres.kill();
-      else await this.parts.postgres.stop(mode);
+      if (mode === 'immediate') await postgres.kill();
+      else {
+        if (this.context.config.keepCache) await this.catchUp();
+        await postgres.stop(mode);
+      }
+      await listed;
     } finally {
       await this.release();
+      this.keepCache();
       this.finish(null);
     }
+  }
+
+  /**
+   * Gives replay a moment to reach the end of the WAL. If that has the primary's shutdown checkpoint, the
+   * standby's own shutdown writes all its buffers, and the next start has little WAL to read.
+   */
+  private async catchUp(): Promise<void> {
+    const { postgres, relay, server } = this.parts;
+    const target = relay.commitLsn;
+    const signal = AbortSignal.timeout(CATCH_UP_MS);
+    // A standby that is too slow is stopped all the same.
+    while (postgres.running && this.progress.replayed < target && !signal.aborted)
+      await once(server, 'status', { signal }).catch(() => undefined);
+  }
+
+  /**
+   * However a standby ends, its files have every change before its last restartpoint, and none that was not
+   * relayed.
+   */
+  private keepCache(): void {
+    const { dirs, point, relay, warmth } = this.parts;
+    const [control, last] = [readControlFile(dirs.data), relay.relayedEnd];
+    if (!control || !IN_RECOVERY.includes(control.dbState) || !last || last.end < point.lsn) return;
+    const tail = last.bytes.subarray(-SAMPLE_BYTES);
+    const sample = sampleOf(lsn(last.end - tail.length), tail);
+    warmth.keep({ completeLsn: control.checkpoint.redo, endLsn: last.end, epoch: last.epoch, sample });
   }
 
   private async abandon(reason: DbError): Promise<void> {
@@ -144,6 +181,7 @@ export class ReplicaRun extends PostgresRun {
   protected async release(): Promise<void> {
     const { cache, dirs, lease, server, agent } = this.parts;
     clearInterval(this.watch);
+    await this.parts.warmth.close();
     const needed = readControlFile(dirs.data);
     if (needed) this.context.standbyLimits.need(needed.parameters);
     await this.slotWatch.close();

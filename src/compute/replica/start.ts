@@ -16,7 +16,10 @@ import { newestFiles, checkSettingsFiles } from './settings-files.js';
 import { findReplicaPoint, type ReplicaPoint } from './start-point.js';
 import { ReplicationServer } from '../replication/server.js';
 import { readControlFile, limitsWith, type Limits } from '../postgres/standby-limits.js';
-import { adoptDirectories, directoriesOfStart, onDisk, undoing } from '../run/start-steps.js';
+import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
+import { beginLocally, warmthOfStart } from '../run/start-warm.js';
+import type { Warmth } from '../warm/warmth.js';
+import { committedWal } from './committed-wal.js';
 import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
 import { cachedVolume, progressOfReplay } from '../run/cache-progress.js';
@@ -43,6 +46,7 @@ export interface ReplicaParts {
   /** Null: the compute's disk has no limit. */
   cache: DiskCache | null;
   postgres: PostgresProcess;
+  warmth: Warmth;
 }
 
 export interface ReplicaStartOptions {
@@ -69,7 +73,8 @@ export async function startReplica(
   const { config, install, links, log, reader } = context;
   const begun = performance.now();
   return undoing(context, async (onFailure) => {
-    const dirs = await directoriesOfStart(context, onFailure);
+    const local = await beginLocally(context, onFailure);
+    const { dirs } = local;
     const { askCheckpoint } = options;
     const { point, lease } = await findReplicaPoint(
       { name: config.name, links, reader, log, askCheckpoint },
@@ -80,7 +85,14 @@ export async function startReplica(
     const limits = limitsWith(context.standbyLimits.with(point.limits), config.settings);
     const socketDir = relaySocketDir(config.socketDir);
     const settings = standbySettings(config, dirs, { socketDir, port: config.port }, limits);
-    const directories = await makeStandbyDir(context, dirs, point, lease, stop);
+    const volume = {
+      volumeId: config.volumeId,
+      systemId: systemIdentifier,
+      timeline: checkpoint.thisTimeLineId,
+    };
+    const starting = { volume, lsn: point.lsn, isPrimary: false, segmentSize, ...committedWal(reader) };
+    const warmth = await warmthOfStart(context, local, starting, onFailure, stop);
+    const directories = await makeStandbyDir(context, dirs, point, lease, warmth, stop);
     const madeMs = performance.now() - begun;
     await onDisk(context, () => setEditsAside(context, dirs, settings, 'start'));
     const relay = new LogRelay(links, log);
@@ -116,7 +128,7 @@ export async function startReplica(
     );
     cache?.start(cachedVolume(context, source, agent, progressOfReplay));
     await onDisk(context, () => checkSettingsFiles(context, dirs.data, settings));
-    adoptDirectories(dirs, context);
+    useDirectories(dirs, context, warmth.start({ directories, agent, cache }));
     log.info(
       {
         lsn: formatLsn(point.lsn),
@@ -127,7 +139,7 @@ export async function startReplica(
       },
       'the replica is ready',
     );
-    return { dirs, lease, point, limits, settings, relay, server, agent, cache, postgres };
+    return { dirs, lease, point, limits, settings, relay, server, agent, cache, postgres, warmth };
   });
 }
 
@@ -145,6 +157,7 @@ async function makeStandbyDir(
   dirs: RunDirs,
   { lsn, state, controlFile }: ReplicaPoint,
   lease: LeaseKeeper,
+  warmth: Warmth,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseDirectories> {
   const { config, install, reader, log } = context;
@@ -164,6 +177,7 @@ async function makeStandbyDir(
       // All WAL comes from the relay, starting at the beginning of the segment.
       walSegments: [],
       keepStatistics: false,
+      kept: warmth.adoption,
       readFork: (fork) => readUnchanged(lsn, lease, (at) => readWholeFork(reader, fork, at)),
     }),
   );

@@ -60,6 +60,7 @@ export interface SynthesisInput extends FrameInput {
   controlFile: Buffer;
   relations: DatabaseDirectoriesOptions['relations'];
   readFork: DatabaseDirectoriesOptions['readFork'];
+  kept?: DatabaseDirectoriesOptions['kept'];
 }
 
 /**
@@ -69,7 +70,7 @@ export interface SynthesisInput extends FrameInput {
  * Nothing is synced, because it is all a cache.
  */
 export async function synthesizeDataDir(input: SynthesisInput): Promise<DatabaseDirectories> {
-  const { dirs, runAs: owner, manifest, relations, readFork } = input;
+  const { dirs, runAs: owner, manifest, relations, readFork, kept } = input;
   const writer = new DataDirFiles(dirs.data, owner);
   writeFrame(writer, input);
   const remote = new RemoteFiles(dirs.data, dirs.maps, owner);
@@ -83,6 +84,7 @@ export async function synthesizeDataDir(input: SynthesisInput): Promise<Database
     relmaps,
     relations,
     readFork,
+    kept,
   });
   await directories.make(SHARED_DIRECTORY);
   writer.write('global/pg_control', input.controlFile);

@@ -51,6 +51,7 @@ export async function makeDiskCache(
     pagein: pageinOf(context, dirs),
     source,
     limitBytes,
+    isDefaultLimit: config.cacheBytes === null,
     idleMs,
     pace: context.links.pace,
     log,

@@ -4,7 +4,7 @@ import { DbError } from '../../engine/errors.js';
 import { type RunDirs, activatorSocketPath } from '../dirs.js';
 import { settingValues } from '../files/named-files.js';
 import { pageinEnvironment, probePagein } from '../pagein/build.js';
-import type { DiskCache } from '../pagein/disk-cache.js';
+import { createSweepCounter, type DiskCache } from '../pagein/disk-cache.js';
 import { refuseCustomRmgrs } from '../postgres/custom-rmgr.js';
 import { PostgresProcess } from '../postgres/process.js';
 import { insteadOfRefused } from '../postgres/settings.js';
@@ -13,7 +13,7 @@ import { untilStopped } from '../../net/time/waiting.js';
 import type { RunContext } from './context.js';
 import { withSettings } from './start-settings.js';
 import { forgetTried } from './tried-postgres.js';
-import type { OnFailure } from './start-steps.js';
+import { onDisk, type OnFailure } from './start-steps.js';
 import { pageinOf } from './start-paging.js';
 
 /**
@@ -29,11 +29,13 @@ export async function startPostgres(
 ): Promise<PostgresProcess> {
   const { install, config } = context;
   const { walGate, cache, stop } = options;
+  // Files need maps even if no block is ever evicted, or the next start could not adopt them.
+  const sweeps = cache?.sweeps ?? (await onDisk(context, () => createSweepCounter(dirs.maps, install)));
   const env = pageinEnvironment({
     ...pageinOf(context, dirs),
     superuser: config.superuser,
     ...(walGate === undefined ? {} : { walGate }),
-    ...(cache === null ? {} : { sweeps: cache.sweeps }),
+    sweeps,
     ...(config.past ? {} : { activatorSocket: activatorSocketPath(config.socketDir, config.name) }),
   });
   const logFile = config.postgresLog ?? dirs.postgresLog;

@@ -18,6 +18,8 @@ import type { RunContext } from './context.js';
 /** A disk with this much free space can hold another data directory. */
 const AMPLE_SHARE = 0.5;
 const AMPLE_BYTES = 4 * 1024 ** 3;
+/** The free space that a start needs, mostly for WAL. */
+const START_BYTES = 64 * 1024 ** 2;
 
 type Step = () => Promise<void> | void;
 /** Registers how to undo a step of the start. */
@@ -65,33 +67,58 @@ export async function onDisk<T>({ dirs }: Pick<RunContext, 'dirs'>, step: () => 
 }
 
 /**
- * Creates new directories, which are removed if the start fails. Those of earlier runs are normally removed
- * in the background once PostgreSQL runs. On a nearly full disk they are removed first, since they may be
- * what fills it. Throws COMPUTE_DISK.
+ * Creates new directories, which are removed if the start fails. `cached`: see makeRoom(). Throws
+ * COMPUTE_DISK.
  */
-export async function directoriesOfStart(context: RunContext, onFailure: OnFailure): Promise<RunDirs> {
-  const { past, ofBranch, settings } = context.config;
+export async function directoriesOfStart(
+  context: RunContext,
+  onFailure: OnFailure,
+  cached: string | null = null,
+): Promise<RunDirs> {
+  const { past, ofBranch } = context.config;
   const isOnly = past?.session || (ofBranch && !existsSync(context.dirs.current));
   const dirs = await onDisk(context, () => newRunDirs(context.dirs, isOnly));
   onFailure(() => removeDirectory(path.dirname(dirs.data)));
-  const { bavail, blocks, bsize } = await statfs(dirs.root);
-  if (bavail * bsize < Math.min(blocks * bsize * AMPLE_SHARE, AMPLE_BYTES))
-    await onDisk(context, async () =>
-      removeOtherRuns(dirs, (await findEdits(dirs.current, settings))?.dataDir),
-    );
+  await makeRoom(context, dirs, cached);
   return dirs;
 }
 
-/** Makes these the compute's current directories, and removes those of earlier runs in the background. */
-export function adoptDirectories(dirs: RunDirs, { log, install }: Pick<RunContext, 'log' | 'install'>): void {
+/**
+ * The directories of earlier runs are normally removed in the background once PostgreSQL runs. On a nearly
+ * full disk this removes them first, since they may be what fills it. The data directory `cached`, whose files
+ * may be adopted, goes only if the start would have no space otherwise. Throws COMPUTE_DISK.
+ */
+export async function makeRoom(context: RunContext, dirs: RunDirs, cached: string | null): Promise<void> {
+  const { bavail, blocks, bsize } = await statfs(dirs.root);
+  if (bavail * bsize >= Math.min(blocks * bsize * AMPLE_SHARE, AMPLE_BYTES)) return;
+  await onDisk(context, async () => {
+    const edited = (await findEdits(dirs.current, context.config.settings))?.dataDir;
+    if (cached !== null) await removeOtherRuns(dirs, edited, cached);
+    if (cached === null || (await statfs(dirs.root)).bavail * bsize < START_BYTES)
+      await removeOtherRuns(dirs, edited);
+  });
+}
+
+/**
+ * Makes these the compute's current directories, and removes those of earlier runs in the background, once
+ * `isUnused` has resolved.
+ */
+export function useDirectories(
+  dirs: RunDirs,
+  { log, install }: Pick<RunContext, 'log' | 'install'>,
+  isUnused?: Promise<void>,
+): void {
   publishRun(dirs);
   const warn = (what: string) => (err: unknown) => log.warn({ err: errorMessage(err) }, what);
   const clear = async (): Promise<void> => {
-    for (const dir of await otherDataDirs(dirs))
+    // They are listed now, because the next run may begin before they are removed.
+    const others = await otherDataDirs(dirs);
+    for (const dir of others)
       await freeSharedMemory(install, dir).catch(
         warn('could not free the shared memory of a killed PostgreSQL'),
       );
-    await removeOtherRuns(dirs);
+    await isUnused;
+    for (const dir of others) await removeDirectory(path.dirname(dir));
   };
   clear().catch(warn('an old data directory could not be removed'));
 }

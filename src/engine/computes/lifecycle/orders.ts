@@ -48,7 +48,7 @@ export function follow(draft: Draft, order: Order): void {
       if (state.promotion !== null) return;
       state.promotion = order.why;
       draft.emit({ type: 'cancel-replica-start' });
-      if (state.step.kind === 'serve-replica') endStandby(draft);
+      if (state.step.kind === 'serve-replica') endStandby(draft, order.isSwitchover);
       return;
     case 'switchover':
       return;

@@ -2,6 +2,9 @@
 import type { DbError } from '../../errors.js';
 import { isRetryable, type Draft, type StepDraft } from './draft.js';
 
+/** The longest that a switchover waits for the standby's shutdown. */
+const SWITCHOVER_STOP_MS = 2000;
+
 export function enterReplicaRole(draft: StepDraft): void {
   draft.state.promotion = null;
   resetDeadline(draft);
@@ -25,11 +28,17 @@ export function replicaStarted(draft: StepDraft): void {
 
 /**
  * A promotion ends the standby at once, with its sessions. Nothing is lost: they only read, and storage has
- * everything that the standby has replayed.
+ * everything that the standby has replayed. In a switchover it may first write its buffers, so that the new
+ * primary can adopt its cache.
  */
-export function endStandby(draft: Draft): void {
+export function endStandby(draft: Draft, isSwitchover = false): void {
   draft.state.phase = 'promoting';
-  draft.emit({ type: 'heartbeat' }, { type: 'stop-run', mode: 'immediate' });
+  draft.emit(
+    { type: 'heartbeat' },
+    isSwitchover
+      ? { type: 'stop-run', mode: 'fast', withinMs: SWITCHOVER_STOP_MS }
+      : { type: 'stop-run', mode: 'immediate' },
+  );
 }
 
 export function replicaStartFailed(draft: StepDraft, error: unknown): void {

@@ -122,7 +122,8 @@ export type Order =
   | { readonly type: 'sleep'; readonly at: string }
   | { readonly type: 'main-changed'; readonly volumeId: string }
   /** From a user, or from the failover watch. */
-  | { readonly type: 'promote'; readonly why: string }
+  /** `isSwitchover`: the primary has stopped cleanly, and has named this compute as its successor. */
+  | { readonly type: 'promote'; readonly why: string; readonly isSwitchover?: boolean }
   /** Unless this is refused, the daemon checks the successor and sends `successor-checked`. */
   | { readonly type: 'switchover' }
   | { readonly type: 'successor-checked'; readonly successor: string; readonly isRunning: boolean }
@@ -158,7 +159,8 @@ export type Effect =
   | { readonly type: 'cancel-steps' }
   /** The same for the starts of a replica only, until the next `start-failover-watch`. */
   | { readonly type: 'cancel-replica-start' }
-  | { readonly type: 'stop-run'; readonly mode: ShutdownMode }
+  /** After `withinMs` the stop becomes an immediate one. */
+  | { readonly type: 'stop-run'; readonly mode: ShutdownMode; readonly withinMs?: number }
   /** Drop the run that has ended. */
   | { readonly type: 'forget-run' }
   /** Begin a switchover, as if a user had asked for it. */

@@ -67,7 +67,7 @@ static void unlock_stretch(const struct stretch *s)
  * Evicts the PRESENT blocks of a range and returns their number, or -1 with errno if the file system cannot
  * punch holes. A reader may be using them without the lock. So they are marked first, then the sweep is
  * counted, and only then are the pages removed from the file. If this process dies in between, their space
- * stays in use until they are fetched again.
+ * stays in use until a neighbour is evicted, as does that of outdated blocks in an adopted file.
  */
 static int evict(const struct opened *file, struct range r, bool cold_only)
 {
@@ -81,6 +81,7 @@ static int evict(const struct opened *file, struct range r, bool cold_only)
         goes[i] = s.marks[i] == PRESENT && !leave[i];
         if (goes[i]) s.marks[i] = REMOTE;
         given += goes[i];
+        goes[i] = s.marks[i] == REMOTE; /* an absent block may use space too */
     }
     if (given > 0 && write_marks(&s)) count_sweep();
     else given = 0;

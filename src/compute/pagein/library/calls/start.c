@@ -29,6 +29,7 @@
 #include "../wal/walgate.h"
 #include "defaults.h"
 #include "logins.h"
+#include "prewarm.h"
 #include "refusals.h"
 
 /*
@@ -74,6 +75,8 @@ __attribute__((constructor)) static void start(void)
         _exit(1);
     }
     if (sweeps && sweeper) _exit(sweep_main());
+    const char *prewarm = getenv("AURORA_PAGEIN_PREWARM");
+    if (prewarm) _exit(prewarm_main(prewarm));
     const char *gate = getenv("AURORA_PAGEIN_WALGATE"), *keeper = getenv("AURORA_PARENT_PID");
     if (gate && walgate_configure(gate, keeper ? (pid_t) atol(keeper) : 0) < 0) {
         complain("%s: cannot be used: %s", gate, strerror(errno));

@@ -11,6 +11,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "../agent/agent.h"
 #include "../base/paths.h"
 #include "../base/real.h"
 #include "../base/server.h"
@@ -209,11 +210,29 @@ static int make_file(const struct late_file *file, const char *rel)
         errno = ENAMETOOLONG;
         return -1;
     }
-    /* Another process created it, but could not mark it as done because the disk was full. */
+    /* It was adopted; or another process created it, but could not mark it as done on a full disk. */
     if (faccessat(AT_FDCWD, data, F_OK, 0) == 0) return 0;
+    if (real.unlink(map) < 0 && errno != ENOENT) return -1; /* an adoption that failed may have left one */
     if (marks > 0 && make_sparse(map, marks) < 0) return -1;
     if (make_sparse(fresh, (off_t) file->nblocks * BLOCK_SIZE) < 0) return -1;
     return real.rename(fresh, data);
+}
+
+/*
+ * If an earlier run has left this file, lets the agent adopt or discard it. No process may create or drop the
+ * file before that, because the agent takes no lock. Returns 0, or -1 with errno.
+ */
+static int offer_kept(const struct late_file *file, const char *rel)
+{
+    char name[PATH_MAX], kept[PATH_MAX], why[512] = "";
+    if (file->fork != 0) return 0;
+    snprintf(name, sizeof name, "kept/data/%s", rel);
+    if (map_path(kept, name) < 0) return -1;
+    if (faccessat(AT_FDCWD, kept, F_OK, 0) < 0 && errno == ENOENT) return 0;
+    if (agent_make_directory(rel, why, sizeof why) == 0) return 0;
+    complain("%s: could not adopt this file from the last run: %s", rel, why);
+    errno = EIO;
+    return -1;
 }
 
 int late_make(const char *rel)
@@ -228,6 +247,7 @@ int late_make(const char *rel)
         return found == 2; /* the directory did not exist when the path was looked up */
     }
     if (!late_waits(list, i)) return 1;
+    if (offer_kept(&list->contents->files[i], rel) < 0) return -1;
     int lock_fd = lock_state(list, i);
     int result = lock_fd < 0 || (late_waits(list, i) && (make_file(&list->contents->files[i], rel) < 0 ||
                                                          set_done(lock_fd, list, i) < 0))
@@ -250,6 +270,7 @@ int late_drop(const char *rel)
     if (found <= 0) return found;
     size_t i = late_named(list, name);
     if (i == SIZE_MAX || !late_waits(list, i)) return 0;
+    if (offer_kept(&list->contents->files[i], rel) < 0) return -1;
     int lock_fd = lock_state(list, i);
     if (lock_fd < 0) return -1;
     int result = !late_waits(list, i) ? 0 : set_done(lock_fd, list, i) < 0 ? -1 : 1, saved = errno;

@@ -1,0 +1,35 @@
+/** The lines of `aurora status` that say how warm each compute is. */
+import type { ComputeReport } from '../cluster/status/status.js';
+import type { ColdReason } from '../compute/warm/rule.js';
+import { printable } from '../engine/printable.js';
+import { shortBytes } from '../terminal/units.js';
+
+/** Short enough for a line with the longest name of a compute. */
+const REASONS: Readonly<Record<ColdReason, string>> = {
+  off: 'keepCache is off',
+  'no-cache': 'there was no earlier cache',
+  'unclean-stop': 'the last run did not stop cleanly',
+  reboot: 'the host has restarted',
+  remount: 'the disk was mounted again',
+  moved: 'its directory was moved or copied',
+  upgrade: 'OpenAurora or PostgreSQL has changed',
+  'other-volume': 'the database was restored or reset',
+  'other-history': 'the WAL is not that of the last run',
+  changed: 'too much has changed since the last run',
+  unreadable: 'the old cache could not be checked',
+  'no-space': 'the disk was too full to keep the cache',
+};
+
+export function cacheLines(computes: readonly ComputeReport[]): string[] {
+  return computes.flatMap(({ name, cache }) => {
+    if (!cache) return [];
+    const { coldReason, adoptedBytes, prewarmedBytes, prewarmProgress } = cache;
+    if (coldReason === null) return [`cache of ${name}: warm start, ${shortBytes(adoptedBytes)} adopted`];
+    // A compute of a later release may know other reasons.
+    const cold = `cache of ${name}: cold start (${REASONS[coldReason] ?? printable(coldReason)})`;
+    const fetched = shortBytes(prewarmedBytes);
+    if (prewarmProgress !== null)
+      return [cold, `  prewarming: ${Math.floor(prewarmProgress * 100)} % done, ${fetched} fetched`];
+    return prewarmedBytes > 0 ? [cold, `  prewarmed with ${fetched}`] : [cold];
+  });
+}

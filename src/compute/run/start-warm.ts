@@ -1,0 +1,78 @@
+/** The step of a start that decides whether it is warm, and takes over the last run's cache if so. */
+import { existsSync } from 'node:fs';
+import { errorMessage } from '../../engine/errors.js';
+import { untilStopped } from '../../net/time/waiting.js';
+import type { RunDirs } from '../dirs.js';
+import { Adoption } from '../warm/adoption.js';
+import {
+  compareWithVolume,
+  findCache,
+  keptFileOf,
+  type FoundCache,
+  type StartingVolume,
+} from '../warm/kept-cache.js';
+import type { ColdReason } from '../warm/rule.js';
+import { programsOf } from '../warm/surroundings.js';
+import { Warmth } from '../warm/warmth.js';
+import type { RunContext } from './context.js';
+import { pageinOf } from './start-paging.js';
+import { directoriesOfStart, makeRoom, type OnFailure } from './start-steps.js';
+
+/** If storage takes longer to supply the WAL that decides, the start is cold. */
+const COMPARE_MS = 3000;
+
+/** The directories of a start, and what it knows of the last run's cache before it asks storage. */
+export interface LocalStart {
+  readonly dirs: RunDirs;
+  readonly programs: string;
+  readonly found: FoundCache | ColdReason;
+}
+
+/** Throws COMPUTE_DISK. */
+export async function beginLocally(context: RunContext, onFailure: OnFailure): Promise<LocalStart> {
+  const programs = programsOf(context.install);
+  const found = context.config.keepCache ? findCache(context.dirs.current, programs) : 'off';
+  const dirs = await directoriesOfStart(context, onFailure, typeof found === 'string' ? null : found.dataDir);
+  return { dirs, programs, found };
+}
+
+/** Any doubt, and any error in the comparison, makes the start cold. Throws COMPUTE_DISK, COMPUTE_STOPPED. */
+export async function warmthOfStart(
+  context: RunContext,
+  { dirs, programs, found }: LocalStart,
+  start: StartingVolume,
+  onFailure: OnFailure,
+  stop: AbortSignal | undefined,
+): Promise<Warmth> {
+  const { config, install, log } = context;
+  const outcome = typeof found === 'string' ? found : await tryToAdopt(context, dirs, found, start, stop);
+  if (typeof outcome !== 'string') log.info('warm start: the cache of the last run is adopted');
+  else {
+    log.info({ why: outcome }, 'cold start');
+    if (typeof found !== 'string') await makeRoom(context, dirs, null);
+  }
+  const pagein = pageinOf(context, dirs);
+  const warmth = new Warmth({ config, dirs, install, pagein, programs, volume: start.volume, log }, outcome);
+  onFailure(() => warmth.close());
+  return warmth;
+}
+
+async function tryToAdopt(
+  { install, log }: RunContext,
+  dirs: RunDirs,
+  found: FoundCache,
+  start: StartingVolume,
+  stop: AbortSignal | undefined,
+): Promise<Adoption | ColdReason> {
+  if (!existsSync(keptFileOf(found.dataDir))) return 'no-space'; // makeRoom() has removed it
+  try {
+    const compared = untilStopped(compareWithVolume(found.kept, start), AbortSignal.timeout(COMPARE_MS));
+    const changes = await untilStopped(compared, stop);
+    if (typeof changes === 'string') return changes;
+    return Adoption.claim(found, { dirs, owner: install.runAs, changes, log });
+  } catch (err) {
+    if (stop?.aborted) throw err;
+    log.warn({ err: errorMessage(err) }, 'could not compare the cache with the volume, or take it over');
+    return 'unreadable';
+  }
+}

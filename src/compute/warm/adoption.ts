@@ -1,0 +1,190 @@
+/**
+ * Moves the files of a kept cache into a new data directory, each when PostgreSQL first opens it, or else in
+ * the background. pagein/PROTOCOL.md says how that is coordinated with the library.
+ *
+ * Storage alone says which files exist and how long they are. The cache supplies only blocks of main forks,
+ * so the result is the directory of a cold start in which some blocks have been fetched already.
+ */
+import fs from 'node:fs';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Logger } from 'pino';
+import { errorMessage, isAbsent } from '../../engine/errors.js';
+import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
+import { isSequencePage } from '../../engine/page/sequence.js';
+import { removeDirectory, type RunDirs } from '../dirs.js';
+import type { DatabaseDirectories, KeptFiles } from '../pagein/database-directories.js';
+import { LateFiles, LocalFiles, markRemote, type FileOwner } from '../pagein/files.js';
+import type { Changes } from './changes.js';
+import { keptFileOf, type FoundCache } from './kept-cache.js';
+
+/** In the maps directory; late.c knows the name too. */
+const KEPT = 'kept';
+const DATABASE_PARENTS = ['base', 'global', 'pg_tblspc'];
+/** In the background, files are moved for this long at a time. The event loop also ships commits. */
+const SLICE_MS = 2;
+const PAUSE_MS = 8;
+
+export interface AdoptionOptions {
+  readonly dirs: Pick<RunDirs, 'data' | 'maps'>;
+  readonly owner: FileOwner | null;
+  readonly changes: Changes;
+  readonly log: Pick<Logger, 'warn'>;
+}
+
+export class Adoption implements KeptFiles {
+  /** The disk space of the files that were adopted so far. */
+  bytes = 0;
+  /** Called with the disk space of each. */
+  onAdopted: (bytes: number) => void = () => undefined;
+  private readonly root: string;
+  private readonly lists = new Map<string, LateFiles>();
+  private pauseMs = PAUSE_MS;
+  private isClosed = false;
+
+  private constructor(
+    private readonly options: AdoptionOptions,
+    private readonly keptAtMs: number,
+  ) {
+    this.root = path.join(options.dirs.maps, KEPT);
+  }
+
+  /**
+   * Takes the files from the earlier run, with a constant number of renames. Their description is removed
+   * first, so after a crash at any later line no start trusts them. Throws the file system's error.
+   */
+  static claim({ dataDir, keptAtMs }: FoundCache, options: AdoptionOptions): Adoption {
+    fs.unlinkSync(keptFileOf(dataDir));
+    const adoption = new Adoption(options, keptAtMs);
+    const local = new LocalFiles(options.dirs.maps, options.owner);
+    // The library looks only for data files, and they come last.
+    for (const tree of ['maps', 'data']) {
+      local.mkdir(`${KEPT}/${tree}`);
+      for (const name of DATABASE_PARENTS) {
+        const from = path.join(path.dirname(dataDir), tree, name);
+        if (fs.existsSync(from)) fs.renameSync(from, path.join(adoption.root, tree, name));
+      }
+    }
+    return adoption;
+  }
+
+  adopt(file: string, nblocks: number, dataDir: string): boolean {
+    const [data, map] = [path.join(this.root, 'data', file), path.join(this.root, 'maps', file)];
+    if (this.isClosed || !fs.existsSync(data)) return false;
+    const newMap = path.join(this.options.dirs.maps, file);
+    try {
+      const bytes = this.fit(data, map, nblocks, this.options.changes.of(file));
+      if (bytes > 0) {
+        fs.renameSync(map, newMap);
+        fs.renameSync(data, path.join(dataDir, file));
+        this.bytes += bytes;
+        this.onAdopted(bytes);
+        return true;
+      }
+    } catch (err) {
+      if (!isAbsent(err)) this.options.log.warn({ file, err: errorMessage(err) }, 'could not adopt a file');
+      fs.rmSync(newMap, { force: true });
+    }
+    discard(data);
+    return false;
+  }
+
+  adoptListed(file: string): void {
+    if (this.isClosed) return;
+    const { data, maps } = this.options.dirs;
+    const directory = path.dirname(file);
+    const list = this.lists.get(directory) ?? LateFiles.open(maps, directory);
+    this.lists.set(directory, list);
+    const nblocks = list.waitingBlocks(file);
+    if (nblocks !== null && !fs.existsSync(path.join(data, file))) this.adopt(file, nblocks, data);
+  }
+
+  /**
+   * Adopts the files that PostgreSQL has not opened, so that the cache's limit and the next start include
+   * them, and removes the rest. Throws as DatabaseDirectories.make().
+   */
+  async adoptAll(directories: Pick<DatabaseDirectories, 'names' | 'make'>): Promise<void> {
+    try {
+      for (const directory of directories.names) {
+        const kept = path.join(this.root, 'data', directory);
+        if (this.isClosed || !fs.existsSync(kept)) continue;
+        await directories.make(directory);
+        let since = performance.now();
+        for await (const { name } of await fs.promises.opendir(kept)) {
+          if (this.isClosed) break;
+          if (/^\d+$/.test(name)) this.adoptListed(`${directory}/${name}`);
+          if (performance.now() - since < SLICE_MS) continue;
+          await sleep(this.pauseMs);
+          since = performance.now();
+        }
+      }
+    } finally {
+      this.close();
+    }
+  }
+
+  /** Makes adoptAll() continue without pauses. */
+  hurry(): void {
+    this.pauseMs = 0;
+  }
+
+  /** From now on no file is adopted. Safe to repeat. */
+  close(): void {
+    this.isClosed = true;
+    this.lists.clear();
+  }
+
+  /** Removes the files that were not adopted. Throws the file system's error. */
+  removeRest(): Promise<void> {
+    this.close();
+    return removeDirectory(this.root);
+  }
+
+  /** Makes a file and its map right for this start. Returns its disk space; 0 if it is not to be adopted. */
+  private fit(data: string, map: string, nblocks: number, changed: Iterable<number> | null): number {
+    if (changed === null) return 0;
+    return this.withUntouched(data, (dataFd, { size, blocks }) =>
+      // Without its map, a sparse file would read as zeros.
+      this.withUntouched(map, (mapFd, { size: marks }) => {
+        const common = Math.min(Math.floor(size / BLCKSZ), nblocks);
+        if (common === 0 || marks < RELSEG_SIZE || (common === 1 && holdsSequence(dataFd))) return 0;
+        // This also drops the fixups, which were for transactions of the earlier run.
+        fs.ftruncateSync(mapFd, common);
+        fs.ftruncateSync(mapFd, RELSEG_SIZE);
+        for (const block of changed) if (block < common) markRemote(mapFd, block);
+        // PostgreSQL does not log the empty pages by which it extends a relation.
+        if (size !== nblocks * BLCKSZ) fs.ftruncateSync(dataFd, nblocks * BLCKSZ);
+        return Math.min(blocks * 512, nblocks * BLCKSZ);
+      }),
+    );
+  }
+
+  /** Returns 0 unless this is a plain file of PostgreSQL's account, which nobody has changed since the stop. */
+  private withUntouched(file: string, use: (fd: number, stats: fs.Stats) => number): number {
+    const fd = fs.openSync(file, fs.constants.O_RDWR | fs.constants.O_NOFOLLOW);
+    try {
+      const stats = fs.fstatSync(fd);
+      const isOwn = stats.uid === (this.options.owner?.uid ?? process.getuid?.());
+      return stats.isFile() && isOwn && stats.ctimeMs <= this.keptAtMs ? use(fd, stats) : 0;
+    } finally {
+      fs.closeSync(fd);
+    }
+  }
+}
+
+/** A sequence's page counts on values that the WAL has reserved, and a clean stop gives those back. */
+function holdsSequence(fd: number): boolean {
+  const page = Buffer.alloc(BLCKSZ);
+  fs.readSync(fd, page, 0, BLCKSZ, 0);
+  return isSequencePage(page);
+}
+
+/** Removes a file. Freeing its space may take long, so that is left to a close in another thread. */
+function discard(file: string): void {
+  const fd = fs.lstatSync(file).isFile() ? fs.openSync(file, 'r') : null;
+  try {
+    fs.unlinkSync(file);
+  } finally {
+    if (fd !== null) fs.close(fd);
+  }
+}

@@ -1,0 +1,127 @@
+/**
+ * The list of the blocks that a run had in use, and their fetch after a cold start. Both are done by the
+ * prewarmer (pagein/library/calls/prewarm.c), because only the library may fill a file. The list is a hint:
+ * whatever it names, the blocks come from storage as they would for any reader.
+ */
+import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { DbError, isAbsent } from '../../engine/errors.js';
+import { BLCKSZ } from '../../engine/page/constants.js';
+import { pageinEnvironment, type PageinEnvironment } from '../pagein/build.js';
+import { credentials, type PgInstall } from '../postgres/install.js';
+
+/** A file of a main fork, the first block, and the number of blocks. */
+const LINE = /^(?:global|base\/\d+|pg_tblspc\/\d+\/PG_\w+\/\d+)\/\d+(?:\.\d+)? \d{1,6} \d{1,2}$/;
+/** While clients wait for blocks, each fetch is followed by a pause of this many times its duration. */
+const YIELD_FACTOR = 10;
+const YIELD_MS_MIN = 20;
+const YIELD_MS_MAX = 1000;
+
+export interface Prewarmer {
+  readonly install: PgInstall;
+  readonly pagein: PageinEnvironment;
+  /** Ends the process, which is safe at any moment. */
+  readonly signal: AbortSignal;
+}
+
+export interface PrewarmProgress {
+  fetchedBytes: number;
+  /** The share of the list that is done. */
+  done: number;
+}
+
+export interface PrewarmLimits {
+  readonly bytes: number;
+  /** Whether the cache can take more blocks without evicting any. */
+  hasRoom(): boolean;
+  /** The page agent's count of requests. */
+  requests(): number;
+}
+
+/** Replaces `file` with a list of at most `bytes` of a directory's blocks. Throws COMPUTE_PREWARM. */
+export async function listHotBlocks(prewarmer: Prewarmer, file: string, bytes: number): Promise<void> {
+  const fresh = `${file}.new`;
+  const output = await fs.open(fresh, 'w', 0o600);
+  try {
+    await start(prewarmer, `list ${Math.floor(bytes / BLCKSZ)}`, ['ignore', output.fd, 'pipe']).ended;
+  } finally {
+    await output.close();
+  }
+  await fs.rename(fresh, file);
+}
+
+/** Fetches the listed blocks that are absent, one request at a time. Throws COMPUTE_PREWARM. */
+export async function fetchHotBlocks(
+  prewarmer: Prewarmer,
+  file: string,
+  limits: PrewarmLimits,
+  progress: PrewarmProgress,
+): Promise<void> {
+  const list = await fs.readFile(file).catch((err: unknown) => {
+    if (isAbsent(err)) return Buffer.alloc(0);
+    throw err;
+  });
+  if (list.length === 0) return;
+  const { child, ended } = start(prewarmer, 'fetch', 'pipe');
+  ended.catch(() => undefined); // it is awaited below
+  child.stdin!.on('error', () => undefined); // its exit says more
+  const answers = createInterface(child.stdout!)[Symbol.asyncIterator]();
+  let seen = limits.requests();
+  try {
+    for (let at = 0, end; (end = list.indexOf('\n', at)) >= 0; at = end + 1) {
+      const line = list.toString('latin1', at, end);
+      // After a power failure the rest of the file may be anything.
+      if (!LINE.test(line) || progress.fetchedBytes >= limits.bytes || !limits.hasRoom()) break;
+      const begun = performance.now();
+      child.stdin!.write(`${line}\n`);
+      const answer = await answers.next();
+      if (answer.done) break;
+      const [blocks, requests] = answer.value.split(' ').map(Number) as [number, number];
+      progress.fetchedBytes += blocks * BLCKSZ;
+      progress.done = (end + 1) / list.length;
+      const hasOthers = limits.requests() - seen > requests;
+      seen = limits.requests();
+      const pauseMs = Math.min(
+        Math.max(YIELD_FACTOR * (performance.now() - begun), YIELD_MS_MIN),
+        YIELD_MS_MAX,
+      );
+      if (hasOthers) await sleep(pauseMs, undefined, { signal: prewarmer.signal });
+    }
+  } finally {
+    child.stdin!.end();
+    await ended;
+  }
+}
+
+/** Like the sweeper, it is the library, loaded into a postgres that does nothing else. */
+function start(
+  { install, pagein, signal }: Prewarmer,
+  job: string,
+  stdio: StdioOptions,
+): { child: ChildProcess; ended: Promise<void> } {
+  signal.throwIfAborted();
+  const child = spawn(path.join(install.bindir, 'postgres'), [], {
+    argv0: `aurora: prewarmer of ${pagein.dataDir}`,
+    ...credentials(install),
+    cwd: '/',
+    env: { ...process.env, ...pageinEnvironment(pagein), AURORA_PAGEIN_PREWARM: job },
+    stdio,
+    signal,
+    killSignal: 'SIGKILL',
+  });
+  let said = '';
+  child.stderr?.on('data', (chunk: Buffer) => (said = (said + chunk.toString()).slice(-1000)));
+  child.on('error', (err) => (said = err.message));
+  const ended = new Promise<void>((resolve, reject) =>
+    child.on('close', (code, by) => {
+      const why = said.trim() || `it ended with ${by ?? `exit code ${code}`}`;
+      if (code === 0) resolve();
+      else
+        reject(new DbError('COMPUTE_PREWARM', `could not list or fetch the blocks that were in use: ${why}`));
+    }),
+  );
+  return { child, ended };
+}

@@ -1,0 +1,113 @@
+/**
+ * The rule for adopting the cache that an earlier run has left, as pure functions.
+ * docs/architecture/compute.md has the argument, in "Warm starts".
+ */
+import type { Lsn } from '../../engine/lsn.js';
+import type { EpochEntry, EpochHistory } from '../../engine/quorum/types.js';
+
+/**
+ * Why a start was cold. off: keepCache is false; no-cache: there was no earlier run, or its directory is gone;
+ * unclean-stop: that run crashed, was killed, or was of an older release; reboot; remount: the file system
+ * was mounted again, or the container restarted; moved: the directory was moved, copied or changed; upgrade:
+ * another OpenAurora, PostgreSQL or account; other-volume: a restore or reset; other-history: the volume's
+ * WAL is not the one that the run saw; changed: too much has been written since; unreadable: that WAL, or the
+ * cache, could not be read; no-space: the disk was too full to keep it.
+ */
+export type ColdReason =
+  | 'off'
+  | 'no-cache'
+  | 'unclean-stop'
+  | 'reboot'
+  | 'remount'
+  | 'moved'
+  | 'upgrade'
+  | 'other-volume'
+  | 'other-history'
+  | 'changed'
+  | 'unreadable'
+  | 'no-space';
+
+/** What must stay the same for files that were never synced to be as they were written. Null: unknown. */
+export interface Surroundings {
+  readonly boot: string | null;
+  readonly mount: string | null;
+  /** Identifies the run's directory; a copy of it has another value. */
+  readonly directory: string | null;
+  /** The release, the postgres executable, and the account that runs it. */
+  readonly programs: string;
+}
+
+export interface VolumeIdentity {
+  readonly volumeId: string;
+  readonly systemId: string;
+  readonly timeline: number;
+}
+
+/** Some of the last WAL that a run saw. */
+export interface WalSample {
+  readonly begin: Lsn;
+  readonly end: Lsn;
+  readonly digest: string;
+}
+
+/** The part of the WAL that a run's files reflect. */
+export interface Extent {
+  /** The files have every change before this LSN, which is a record boundary. */
+  readonly completeLsn: Lsn;
+  /** They have no change after this one, and all WAL before it is committed. */
+  readonly endLsn: Lsn;
+  /** The epoch that wrote the last byte before `endLsn`. */
+  readonly epoch: EpochEntry;
+  readonly sample: WalSample;
+}
+
+/** What a run records about its files once no process can change them any more. */
+export interface KeptCache extends Extent {
+  readonly surroundings: Surroundings;
+  readonly volume: VolumeIdentity;
+}
+
+/** What a start finds in storage. */
+export interface Evidence {
+  readonly history: EpochHistory;
+  /** The digest of the volume's WAL at the place of the sample. */
+  readonly digest: string;
+}
+
+/** The most WAL that a start reads for the sake of its cache. Most of it must be messages; see changes.ts. */
+export const SPAN_BYTES_MAX = 64 * 1024 * 1024;
+
+/** Returns why the files themselves cannot be trusted; null if they can. */
+export function doubtAboutFiles(then: Surroundings, now: Surroundings): ColdReason | null {
+  const differs = (name: keyof Surroundings): boolean => now[name] === null || now[name] !== then[name];
+  if (differs('boot')) return 'reboot';
+  if (differs('directory')) return 'moved';
+  if (differs('mount')) return 'remount';
+  return differs('programs') ? 'upgrade' : null;
+}
+
+/**
+ * Returns the WAL in which the files may differ from the volume as of `startLsn`, or why they are of no use.
+ * A replica may start before the end of what it had replayed. A primary starts after all committed WAL.
+ */
+export function spanToRead(
+  kept: KeptCache,
+  start: { volume: VolumeIdentity; lsn: Lsn; isPrimary: boolean },
+): { begin: Lsn; end: Lsn } | ColdReason {
+  const [then, now] = [kept.volume, start.volume];
+  if (then.volumeId !== now.volumeId || then.systemId !== now.systemId || then.timeline !== now.timeline)
+    return 'other-volume';
+  if (kept.completeLsn > kept.endLsn || (start.isPrimary && kept.endLsn > start.lsn)) return 'other-history';
+  const begin = Math.min(kept.completeLsn, start.lsn) as Lsn;
+  const end = Math.max(kept.endLsn, start.lsn) as Lsn;
+  return end - begin > SPAN_BYTES_MAX ? 'changed' : { begin, end };
+}
+
+/**
+ * Whether the WAL that the run saw is a prefix of the volume's. One writer wrote each epoch, so the epoch
+ * decides. The sample is for storage that was put back to an earlier state, and has used the epoch again.
+ */
+export function isSameHistory({ endLsn, epoch, sample }: Extent, { history, digest }: Evidence): boolean {
+  const found = history.findLast(({ startLsn }) => startLsn < endLsn);
+  return found?.epoch === epoch.epoch && found.startLsn === epoch.startLsn && digest === sample.digest;
+}

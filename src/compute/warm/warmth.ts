@@ -1,0 +1,203 @@
+/**
+ * What a run does for a warm cache, its own and the next run's. After a warm start it adopts the remaining
+ * files; after a cold one it fetches the blocks that were in use. At its end it describes what it leaves.
+ * None of this can fail a start or a stop.
+ */
+import { existsSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Logger } from 'pino';
+import { errorMessage } from '../../engine/errors.js';
+import { untilStopped } from '../../net/time/waiting.js';
+import type { ComputeConfig } from '../config.js';
+import type { RunDirs } from '../dirs.js';
+import type { PageinEnvironment } from '../pagein/build.js';
+import type { DatabaseDirectories } from '../pagein/database-directories.js';
+import type { DiskCache } from '../pagein/disk-cache.js';
+import type { PageAgent } from '../pagein/page-agent.js';
+import type { PgInstall } from '../postgres/install.js';
+import type { Adoption } from './adoption.js';
+import { keepCache } from './kept-cache.js';
+import { fetchHotBlocks, listHotBlocks, type PrewarmProgress } from './prewarm.js';
+import type { ColdReason, Extent, VolumeIdentity } from './rule.js';
+
+/** The list of hot blocks. It is in the compute's directory, so that it outlives those of the runs. */
+const HOT_BLOCKS = 'hot-blocks';
+/** Next to a data directory whose blocks say less than that list does, or the same. */
+const LISTED = 'listed';
+/** The clients that have waited for the start come first. */
+const HEAD_START_MS = 1000;
+/** The longest that the removal of the last run's directory, and a stop, wait for the list. */
+const LIST_MS = 10_000;
+const STOP_MS = 1000;
+
+/** How a run's cache began, and what has been done for it since. */
+export interface CacheStatus {
+  start: 'warm' | 'cold';
+  /** Null after a warm start. */
+  coldReason: ColdReason | null;
+  /** Bytes taken over from the last run so far. */
+  adoptedBytes: number;
+  /** Bytes fetched in the background after a cold start. */
+  prewarmedBytes: number;
+  /** How far that fetch is, from 0 to 1; null when none is under way. */
+  prewarmProgress: number | null;
+}
+
+export interface WarmthOptions {
+  readonly config: Pick<ComputeConfig, 'keepCache' | 'prewarmBytes'>;
+  readonly dirs: RunDirs;
+  readonly install: PgInstall;
+  readonly pagein: PageinEnvironment;
+  /** As of the start: a package may replace them while the run lasts. */
+  readonly programs: string;
+  readonly volume: VolumeIdentity;
+  readonly log: Logger;
+}
+
+export interface WarmthParts {
+  readonly directories: DatabaseDirectories;
+  readonly agent: PageAgent;
+  readonly cache: DiskCache | null;
+  /** Called before the first block is fetched in the background. */
+  readonly beforePrewarm?: () => Promise<void>;
+}
+
+export class Warmth {
+  /** Null after a cold start. */
+  readonly adoption: Adoption | null;
+  private readonly coldReason: ColdReason | null;
+  private readonly progress: PrewarmProgress = { fetchedBytes: 0, done: 0 };
+  private isPrewarming = false;
+  private readonly stopping = new AbortController();
+  private readonly closing = new AbortController();
+  private work: Promise<void> = Promise.resolve();
+  private lastWork: Promise<void> = Promise.resolve();
+
+  constructor(
+    private readonly options: WarmthOptions,
+    outcome: Adoption | ColdReason,
+  ) {
+    this.adoption = typeof outcome === 'string' ? null : outcome;
+    this.coldReason = typeof outcome === 'string' ? outcome : null;
+  }
+
+  get status(): CacheStatus {
+    return {
+      start: this.adoption ? 'warm' : 'cold',
+      coldReason: this.coldReason,
+      adoptedBytes: this.adoption?.bytes ?? 0,
+      prewarmedBytes: this.progress.fetchedBytes,
+      prewarmProgress: this.isPrewarming ? this.progress.done : null,
+    };
+  }
+
+  /**
+   * Begins the work in the background. PostgreSQL must be running, and `dirs.current` must still name the last
+   * run. Resolves when that run's directory is no longer needed; never rejects.
+   */
+  start(parts: WarmthParts): Promise<void> {
+    const { adoption } = this;
+    if (adoption) {
+      parts.cache?.adopted(adoption.bytes);
+      adoption.onAdopted = (bytes) => parts.cache?.adopted(bytes);
+      this.work = this.attempt('could not adopt all of the cache', async () => {
+        await this.headStart().catch(() => undefined); // a stop wants the files too
+        await adoption.adoptAll(parts.directories);
+      });
+      void this.work.then(() => this.attempt('could not remove the old cache', () => adoption.removeRest()));
+      return Promise.resolve();
+    }
+    const { config, dirs } = this.options;
+    const last = existsSync(path.join(dirs.current, 'base')) ? realpathSync(dirs.current) : null;
+    if (config.prewarmBytes === 0 || (last === null && !existsSync(this.listFile))) return Promise.resolve();
+    this.isPrewarming = true;
+    const listed = this.attempt('could not list the blocks of the last run', async () => {
+      writeFileSync(listedMarker(dirs.data), '');
+      await this.headStart();
+      if (last !== null)
+        await this.list(last, AbortSignal.any([this.stopping.signal, AbortSignal.timeout(LIST_MS)]));
+    });
+    this.work = listed.then(() => this.attempt('could not prewarm the cache', () => this.prewarm(parts)));
+    return listed;
+  }
+
+  /** Call this as an orderly stop begins; it may run while PostgreSQL shuts down. Never rejects. */
+  finish(): Promise<void> {
+    this.stopping.abort();
+    this.adoption?.hurry();
+    const signal = AbortSignal.any([this.closing.signal, AbortSignal.timeout(STOP_MS)]);
+    this.lastWork = this.attempt('could not list the blocks in use', async () => {
+      await untilStopped(this.work, signal);
+      if (this.options.config.prewarmBytes > 0) await this.list(this.options.dirs.data, signal);
+    });
+    return this.lastWork;
+  }
+
+  /** Afterwards nothing here changes a file of the run. Safe to repeat. */
+  async close(): Promise<void> {
+    this.stopping.abort();
+    this.closing.abort();
+    this.adoption?.close();
+    // An adoption may be waiting for storage, but it is closed.
+    await Promise.all([this.lastWork, this.adoption ? undefined : this.work]);
+  }
+
+  /** Offers the files to the next start. PostgreSQL and all services of the run must have ended. */
+  keep(extent: Extent): void {
+    const { config, dirs, programs, volume, log } = this.options;
+    try {
+      if (config.keepCache) keepCache(dirs.data, programs, volume, extent);
+    } catch (err) {
+      log.warn({ err: errorMessage(err) }, 'could not keep the cache for the next start');
+    }
+  }
+
+  private get listFile(): string {
+    return path.join(this.options.dirs.root, HOT_BLOCKS);
+  }
+
+  private headStart(): Promise<void> {
+    return sleep(HEAD_START_MS, undefined, { signal: this.stopping.signal });
+  }
+
+  private async list(dataDir: string, signal: AbortSignal): Promise<void> {
+    if (existsSync(listedMarker(dataDir))) return;
+    const { config, install } = this.options;
+    const pagein = { ...this.options.pagein, dataDir, mapsDir: path.join(path.dirname(dataDir), 'maps') };
+    await listHotBlocks({ install, pagein, signal }, this.listFile, config.prewarmBytes);
+    writeFileSync(listedMarker(dataDir), '');
+  }
+
+  private async prewarm({ agent, cache, beforePrewarm }: WarmthParts): Promise<void> {
+    const { config, dirs, install, pagein, log } = this.options;
+    const { signal } = this.stopping;
+    const limits = {
+      bytes: config.prewarmBytes,
+      hasRoom: () => cache?.hasRoom ?? true,
+      requests: () => agent.counters.requests,
+    };
+    try {
+      signal.throwIfAborted();
+      await beforePrewarm?.();
+      await fetchHotBlocks({ install, pagein, signal }, this.listFile, limits, this.progress);
+      log.info({ bytes: this.progress.fetchedBytes }, 'the cache is prewarmed');
+    } finally {
+      this.isPrewarming = false;
+      if (!signal.aborted) rmSync(listedMarker(dirs.data), { force: true });
+    }
+  }
+
+  /** Work that a stop has cut short is not worth a warning. */
+  private async attempt(failure: string, work: () => Promise<void>): Promise<void> {
+    try {
+      await work();
+    } catch (err) {
+      this.options.log[this.stopping.signal.aborted ? 'debug' : 'warn']({ err: errorMessage(err) }, failure);
+    }
+  }
+}
+
+function listedMarker(dataDir: string): string {
+  return path.join(path.dirname(dataDir), LISTED);
+}

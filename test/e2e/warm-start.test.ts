@@ -1,0 +1,264 @@
+/**
+ * Warm starts of real computes. After each, the blocks on the compute's disk are compared with storage's
+ * pages, and the answers with those from before.
+ */
+import { strict as assert } from 'node:assert';
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import path from 'node:path';
+import { startComputeNamed, stopComputeNamed } from '../../src/cluster/computes/computes.js';
+import { promote } from '../../src/cluster/computes/promote.js';
+import { suspendCompute } from '../../src/cluster/computes/sleep.js';
+import type { CacheStatus } from '../../src/compute/control/status.js';
+import { parseDataPath } from '../../src/compute/pagein/page-path.js';
+import { parseLsn } from '../../src/engine/lsn.js';
+import { BLCKSZ } from '../../src/engine/page/constants.js';
+import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { caughtUp, Computes } from '../helpers/computes.js';
+import { withEnvironment } from '../helpers/storage-settings.js';
+import { thorough } from '../helpers/thorough.js';
+
+const ROWS = 3000;
+const TABLE_BYTES = (ROWS / 8) * BLCKSZ;
+const ANSWERS = `select (select md5(string_agg(id || ':' || n, ',' order by id)) from big) as scan,
+  (select count(id)::int from big where id between 10 and 90) as by_index,
+  (select string_agg(id::text, ',' order by id) from small) as small`;
+
+describe('a warm start', function () {
+  this.timeout(PATIENCE_MS * 4);
+  let cluster: TestCluster;
+  let computes: Computes;
+  let root: string;
+  let expected: unknown;
+
+  before(async () => {
+    process.env['AURORA_WARM_START'] = 'on';
+    cluster = await TestCluster.start({ storageNodes: 1, settings: { autovacuum: 'off' } });
+    computes = new Computes(cluster);
+    root = cluster.layout.root;
+    const client = await cluster.client();
+    await client.query('set allow_in_place_tablespaces = on');
+    await client.query("create tablespace other location ''");
+    await write(
+      'primary',
+      `create table big (id int primary key, n int, filler char(900));
+      insert into big select g, 0, '' from generate_series(1, ${ROWS}) g;
+      create table small (id serial) tablespace other; insert into small default values;
+      create unlogged table loose (id serial)`,
+    );
+    await client.query('vacuum big');
+  });
+  afterEach(async function () {
+    if (this.currentTest?.state === 'failed') console.log(await cluster.logs(25));
+  });
+  after(async () => {
+    process.env['AURORA_WARM_START'] = 'off';
+    await computes?.close();
+    await cluster?.destroy();
+  });
+
+  async function ask(name: string, sql: string): Promise<Record<string, unknown>> {
+    const client = await computes.client(name);
+    const result = await client.query(sql).finally(() => client.end());
+    return ([result].flat().at(-1)!.rows[0] ?? {}) as Record<string, unknown>;
+  }
+  async function write(name: string, sql: string): Promise<void> {
+    expected = await ask(name, `${sql}; ${ANSWERS}`);
+  }
+  const stop = (name: string, mode: 'fast' | 'immediate' = 'fast'): Promise<unknown> =>
+    stopComputeNamed({ root, name, mode, timeoutMs: PATIENCE_MS });
+  const start = (name: string): Promise<unknown> =>
+    startComputeNamed({ root, name, timeoutMs: PATIENCE_MS, settings: { autovacuum: 'off' } });
+  const switchTo = (name: string, force = false): Promise<unknown> =>
+    promote({ root, name, force, timeoutMs: PATIENCE_MS });
+  const cacheOf = async (name: string): Promise<CacheStatus> => (await computes.report(name)).cache!;
+  const dirOf = (name: string): string => path.join(path.dirname(cluster.computeDir), name);
+
+  /** Checks the answers, and returns the number of blocks that they needed from storage. */
+  async function check(name: string): Promise<number> {
+    const served = async (): Promise<number> => (await computes.report(name)).pages!.blocksServed;
+    const before = await served();
+    assert.deepEqual(await ask(name, ANSWERS), expected);
+    return (await served()) - before;
+  }
+
+  async function checkWarm(name: string): Promise<void> {
+    const fetched = await check(name);
+    const { start: how, coldReason, adoptedBytes } = await cacheOf(name);
+    assert.deepEqual([how, coldReason], ['warm', null]);
+    assert.ok(adoptedBytes >= TABLE_BYTES, `${adoptedBytes} bytes were adopted`);
+    assert.ok(fetched < TABLE_BYTES / BLCKSZ / 3, `${fetched} blocks were fetched`);
+    await compareWithStorage(name);
+  }
+
+  /** Nothing has been written since the start. Hints apart, the LSN and the bounds identify a page's version. */
+  async function compareWithStorage(name: string): Promise<void> {
+    const lsn = parseLsn((await computes.report(name)).startLsn!);
+    const { files } = await ask(
+      name,
+      "select array[pg_relation_filepath('big'), pg_relation_filepath('big_pkey')] as files",
+    );
+    const version = (pages: Buffer, block: number): string =>
+      pages.toString('hex', block * BLCKSZ, block * BLCKSZ + 8) +
+      pages.toString('hex', block * BLCKSZ + 12, block * BLCKSZ + 18);
+    for (const file of files as string[]) {
+      const contents = parseDataPath(file);
+      assert.equal(contents.kind, 'relation');
+      const local = readFileSync(path.join(dirOf(name), 'pgdata', file));
+      const marks = readFileSync(`${dirOf(name)}/pgdata/../maps/${file}`);
+      const fork = { ...contents.rel, fork: 0, lsn };
+      await cluster.withNode('1', async (node) => {
+        const count = (await node.relationSize(fork))!;
+        assert.equal(local.length, count * BLCKSZ);
+        const stored = await node.getPages({ ...fork, blkno: 0, count });
+        for (let block = 0; block < count; block++)
+          if (marks[block] !== 0)
+            assert.equal(version(local, block), version(stored, block), `${file} ${block}`);
+      });
+    }
+  }
+
+  it('follows a clean stop, and keeps nothing that a cold start would not have', async () => {
+    assert.equal((await cacheOf('primary')).coldReason, 'no-cache');
+    await write('primary', 'update big set n = 1 where id % 500 = 0; insert into loose default values');
+    const open = await cluster.client();
+    await open.query(`create temp table scratch as select 1; begin; create table unborn as select 1;
+      update big set n = -1 where id < 20`);
+    const { rows } = await open.query("select pg_relation_filepath('unborn') as file");
+    await stop('primary');
+    await start('primary');
+    await checkWarm('primary');
+    const state = `select (select count(*)::int from loose) as loose, nextval('loose_id_seq')::int as again,
+      (select log_cnt::int from small_id_seq) as reserved, pg_stat_file('${rows[0].file}', true) as unborn`;
+    assert.deepEqual(await ask('primary', state), { loose: 0, again: 1, reserved: 0, unborn: null });
+  });
+
+  it('follows a sleep, also for a table that the run in between has not opened', async () => {
+    await write(
+      'primary',
+      'truncate loose restart identity; truncate small; insert into small default values',
+    );
+    for (let i = 0; i < 2; i++) {
+      await suspendCompute(root, 'primary', PATIENCE_MS);
+      await ask('primary', 'select');
+    }
+    await checkWarm('primary');
+    assert.equal((expected as { small: string }).small, '2');
+  });
+
+  it('follows a switchover, on both computes', async () => {
+    await computes.add('r1', { settings: { autovacuum: 'off' } });
+    assert.ok((await check('r1')) >= TABLE_BYTES / BLCKSZ);
+    await write('primary', 'update big set n = n + 1 where id % 100 = 0');
+    await switchTo('r1');
+    await checkWarm('r1');
+    await computes.is('primary', 'replica');
+    await checkWarm('primary');
+  });
+
+  it('leaves out what a promoted replica had not replayed, or had only in its buffers', async () => {
+    await write('r1', 'update big set n = n + 1 where id % 300 = 1');
+    await caughtUp(await computes.client('r1'), await computes.client('primary'));
+    await ask('primary', 'select pg_wal_replay_pause()');
+    await write(
+      'r1',
+      'update big set n = n + 1 where id % 300 = 50; delete from small; insert into small default values',
+    );
+    await stop('r1', 'immediate');
+    await switchTo('primary', true);
+    await checkWarm('primary');
+    await cluster.amcheck();
+  });
+
+  it('does not follow an immediate stop: the hot blocks are fetched in the background instead', async () => {
+    await write('primary', 'update big set n = n + 1 where id = 5');
+    await stop('primary', 'immediate');
+    await start('primary');
+    const cache = await eventually('the cache is prewarmed', async () => {
+      const now = await cacheOf('primary');
+      return now.prewarmProgress === null && now;
+    });
+    assert.deepEqual([cache.start, cache.coldReason, cache.adoptedBytes], ['cold', 'unclean-stop', 0]);
+    assert.ok(cache.prewarmedBytes >= TABLE_BYTES * 0.9, `${cache.prewarmedBytes} bytes were fetched`);
+    assert.ok((await check('primary')) < TABLE_BYTES / BLCKSZ / 3);
+    const runs = (): string[] => readdirSync(cluster.computeDir).filter((name) => name.startsWith('term-'));
+    await eventually('the old directory is removed', () => runs().length === 1);
+  });
+
+  thorough(
+    'needs the last directory, but the list of hot blocks does not; a limit bounds their fetch',
+    async () => {
+      await stop('primary');
+      for (const name of readdirSync(cluster.computeDir))
+        if (name.startsWith('term-')) rmSync(path.join(cluster.computeDir, name), { recursive: true });
+      const cacheBytes = 5 * 1024 * 1024;
+      await withEnvironment({ AURORA_COMPUTE_SETTINGS: JSON.stringify({ cacheBytes }) }, () =>
+        start('primary'),
+      );
+      await eventually(
+        'the cache is prewarmed',
+        async () => (await cacheOf('primary')).prewarmProgress === null,
+      );
+      const { coldReason, prewarmedBytes } = await cacheOf('primary');
+      assert.equal(coldReason, 'no-cache');
+      assert.ok(prewarmedBytes > 0 && prewarmedBytes <= cacheBytes, `${prewarmedBytes} bytes were fetched`);
+      await check('primary');
+    },
+  );
+
+  thorough('is right after evictions, and obeys a lower limit', async () => {
+    const cacheBytes = 1024 * 1024;
+    for (let round = 0; round < 3; round++) {
+      await write('primary', `update big set n = n + 1 where id % 7 = ${round}`);
+      await stop('primary');
+      await withEnvironment({ AURORA_COMPUTE_SETTINGS: JSON.stringify({ cacheBytes }) }, () =>
+        start('primary'),
+      );
+      assert.equal((await cacheOf('primary')).start, 'warm');
+      await check('primary');
+      await eventually('the cache is within its limit', () => cluster.bytesOnDisk() < 1.5 * cacheBytes);
+    }
+    await cluster.amcheck();
+    await stop('primary');
+    await start('primary');
+    await check('primary');
+  });
+
+  thorough('leaves out what another primary wrote meanwhile, and is cold if that was much', async () => {
+    for (const [sql, reason] of [
+      ['update big set n = n + 1 where id % 400 = 3; delete from big where id > 2900; truncate small', null],
+      ["update big set n = n + 1, filler = md5(n::text); update big set filler = 'x'", 'changed'],
+    ] as const) {
+      await start('r1');
+      await stop('primary');
+      await switchTo('r1', true);
+      await write('r1', sql);
+      await ask('r1', 'vacuum big');
+      await ask('r1', 'checkpoint');
+      await start('primary');
+      await check('primary');
+      assert.equal((await cacheOf('primary')).coldReason, reason);
+      await compareWithStorage('primary');
+      await switchTo('primary');
+      await check('primary');
+      await cluster.amcheck();
+      await computes.is('r1', 'replica');
+      await stop('r1');
+    }
+  });
+
+  thorough('is refused after a shutdown whose WAL reached no quorum', async () => {
+    const client = await cluster.client();
+    await client.query('set synchronous_commit = off');
+    await write('primary', 'insert into small default values');
+    const remove = 'delete from small where id > $1';
+    await client.query(remove, [1000]); // so that the next one needs no page from storage
+    await cluster.killStorage('1');
+    await client.query(remove, [0]);
+    await stop('primary');
+    assert.equal(existsSync(`${cluster.computeDir}/pgdata/../kept-cache.json`), false);
+    await cluster.startStorage('1');
+    await start('primary');
+    assert.equal((await cacheOf('primary')).coldReason, 'unclean-stop');
+    await check('primary');
+  });
+});
