@@ -1,10 +1,12 @@
 /** A connection of the storage protocol, for both of its ends: frames, keep-alive, and error reporting. */
 import { EventEmitter } from 'node:events';
+import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { WebSocket, type RawData } from 'ws';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { everyTick, type Cancel } from './time/clock.js';
-import { Failure, decodeFrame, encodeFrame, isFrameOf, type Frame, type Message } from './messages.js';
+import { Failure, Pages, decodeFrame, encodeFrame, isFrameOf, type Frame, type Message } from './messages.js';
+import { writePagesFrame } from './pages-frame.js';
 import type { Pace } from './time/pace.js';
 import type { Of, Shape } from './wire.js';
 
@@ -43,6 +45,8 @@ export class Connection extends EventEmitter<ConnectionEvents> {
     private readonly ws: WebSocket,
     readonly peerName: string,
     private readonly keepAlive?: KeepAlive,
+    /** The socket of `ws`, at the server's end only. */
+    private readonly serverSocket?: Socket,
   ) {
     super();
     ws.on('message', (data, isBinary) => this.receive(data, isBinary));
@@ -84,6 +88,12 @@ export class Connection extends EventEmitter<ConnectionEvents> {
 
   send<S extends Shape>(message: Message<S>, body: Of<S>, requestId = 0): void {
     this.sendEncoded(encodeFrame(message, body, requestId));
+  }
+
+  /** Like send() of Pages with at least one page, but without a copy where that is possible. */
+  sendPages(bytes: Buffer, requestId: number): void {
+    if (!this.serverSocket) this.send(Pages, { bytes }, requestId);
+    else if (this.isOpen) writePagesFrame(this.serverSocket, bytes, requestId);
   }
 
   /**

@@ -515,12 +515,15 @@ export interface Frame {
 
 export function encodeFrame<S extends Shape>(message: Message<S>, body: Of<S>, requestId = 0): Buffer {
   const out = message.struct.encode(body, HEADER_BYTES);
-  out.writeUInt8(PROTOCOL_VERSION, 0);
-  out.writeUInt8(message.code, 1);
-  out.writeUInt16LE(0, 2);
-  out.writeUInt32LE(0, 4);
-  out.writeUInt32LE(requestId, 8);
+  writeFrameHeader(out, 0, message.code, requestId);
   return out;
+}
+
+export function writeFrameHeader(out: Buffer, at: number, code: number, requestId: number): void {
+  out[at] = PROTOCOL_VERSION;
+  out[at + 1] = code;
+  for (let i = 2; i < 8; i++) out[at + i] = 0;
+  out.writeUInt32LE(requestId, at + 8);
 }
 
 /** Throws WIRE_SHORT, WIRE_VERSION, WIRE_UNKNOWN_CODE, WIRE_TOO_LONG, WIRE_TRAILING or WIRE_BAD_VALUE. */

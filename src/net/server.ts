@@ -270,7 +270,7 @@ export class FrameServer {
   private async handshake(ws: WebSocket, socket: Socket, stranger: Stranger): Promise<void> {
     const { options } = this;
     const { remote } = stranger;
-    const connection = new Connection(ws, remote, options.keepAlive ?? DEFAULT_KEEP_ALIVE);
+    const connection = new Connection(ws, remote, options.keepAlive ?? DEFAULT_KEEP_ALIVE, socket);
     const limit = m.HANDSHAKE_BYTES_MAX + socket.bytesRead;
     const meter = (): void => {
       // The frame limit is for authenticated peers. Until then a client gets a few kilobytes of memory, not

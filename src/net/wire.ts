@@ -158,10 +158,18 @@ export function struct<S extends Shape>(name: string, shape: S): Struct<S> {
       throw new DbError('WIRE_BAD_STRUCT', `${name}.${key}: a field without a length must come last`);
   });
 
-  function decodeAt(buf: Buffer, start: number): [Of<S>, number] {
+  const keys = Object.keys(shape);
+  const fields = Object.values(shape);
+  /** Where the struct that read() has just returned ends. */
+  let end = 0;
+
+  // Indexed loops: most messages are too rare for V8 to optimise iterators away.
+  function read(buf: Buffer, start: number): Of<S> {
     const out: Record<string, unknown> = {};
     let at = start;
-    for (const [key, field] of slots) {
+    for (let i = 0; i < fields.length; i++) {
+      const key = keys[i]!;
+      const field = fields[i]!;
       const head = field.kind === 'fixed' ? field.size : field.prefix;
       need(name, key, buf, at, head);
       if (field.kind === 'fixed') {
@@ -174,7 +182,8 @@ export function struct<S extends Shape>(name: string, shape: S): Struct<S> {
       out[key] = field.fromBytes(buf.subarray(at + head, at + head + length));
       at += head + length;
     }
-    return [out as Of<S>, at];
+    end = at;
+    return out as Of<S>;
   }
 
   return {
@@ -183,7 +192,9 @@ export function struct<S extends Shape>(name: string, shape: S): Struct<S> {
       const given = value as Record<string, unknown>;
       const parts: (Buffer | null)[] = [];
       let size = headroom;
-      for (const [key, field] of slots) {
+      for (let i = 0; i < fields.length; i++) {
+        const key = keys[i]!;
+        const field = fields[i]!;
         if (field.kind === 'fixed') {
           size += field.size;
           parts.push(null);
@@ -197,27 +208,28 @@ export function struct<S extends Shape>(name: string, shape: S): Struct<S> {
       }
       const out = Buffer.allocUnsafe(size); // every byte after the headroom is written below
       let at = headroom;
-      slots.forEach(([key, field], i) => {
+      for (let i = 0; i < fields.length; i++) {
+        const field = fields[i]!;
         if (field.kind === 'fixed') {
-          field.put(out, at, given[key]);
+          field.put(out, at, given[keys[i]!]);
           at += field.size;
-          return;
+          continue;
         }
         const part = parts[i]!;
         if (field.prefix === 2) out.writeUInt16LE(part.length, at);
         else if (field.prefix === 4) out.writeUInt32LE(part.length, at);
         at += field.prefix;
         at += part.copy(out, at);
-      });
+      }
       return out;
     },
     decode(buf, at = 0) {
-      const [value, end] = decodeAt(buf, at);
+      const value = read(buf, at);
       if (end !== buf.length)
         throw new DbError('WIRE_TRAILING', `${name}: ${buf.length - end} bytes after the end`);
       return value;
     },
-    decodeAt,
+    decodeAt: (buf, at) => [read(buf, at), end],
   };
 }
 

@@ -135,10 +135,10 @@ function logRoutes({ log, logService, logReader, committed }: RequestParts): Rou
 function pageRoutes({ pages, pageService, ingest }: RequestParts): Route[] {
   return [
     route(m.GetPages, ALL_ROLES, (body, reply) =>
-      pageService.getPages(body, reply.role === 'compute', (bytes) => reply.send(m.Pages, { bytes })),
+      pageService.getPages(body, reply.role === 'compute', (bytes) => reply.sendPages(bytes)),
     ),
     route(m.GetSlruPages, ALL_ROLES, async (body, reply) =>
-      reply.send(m.Pages, { bytes: await pageService.getSlruPages({ ...body, slru: slruName(body.slru) }) }),
+      reply.sendPages(await pageService.getSlruPages({ ...body, slru: slruName(body.slru) })),
     ),
     route(m.GetRelationSize, ALL_ROLES, async (body, reply) => {
       const nblocks = await pageService.relationSize(body);

@@ -36,14 +36,40 @@ export interface SessionParts {
   onFatal(err: unknown): void;
 }
 
-export interface Reply {
+/** The way back to the sender of one request. */
+export class Reply {
   /** The connection of the request, and the name that its client reported. */
   readonly via: Connection;
   readonly clientId: string;
   readonly role: Role;
-  send<S extends Shape>(message: m.Message<S>, body: Of<S>): void;
+
+  constructor(
+    session: Session,
+    private readonly requestId: number,
+  ) {
+    this.via = session.connection;
+    this.clientId = session.clientId;
+    this.role = session.role;
+  }
+
+  send<S extends Shape>(message: m.Message<S>, body: Of<S>): void {
+    this.via.send(message, body, this.requestId);
+  }
+
+  /** The caller may modify `bytes` afterwards. */
+  sendPages(bytes: Buffer): void {
+    this.via.sendPages(bytes, this.requestId);
+  }
+
   /** Sends a long answer in parts, at the reader's pace. */
-  sendParts(bytes: Buffer): Promise<void>;
+  async sendParts(bytes: Buffer): Promise<void> {
+    for (let at = 0, last = false; !last; at += SENT_PART_BYTES) {
+      if (at > 0) await turn();
+      last = at + SENT_PART_BYTES >= bytes.length;
+      this.send(m.Part, { last, bytes: bytes.subarray(at, at + SENT_PART_BYTES) });
+      await this.via.drained(UNSENT_BYTES_MAX);
+    }
+  }
 }
 
 /** A request: its message code, the roles that may send it, and its handler. */
@@ -205,8 +231,14 @@ export class Sessions {
         return;
       }
       if (!isRoutine(session, found)) pace.markActive();
+      this.requests += 1;
+      const serving =
+        connection.bufferedAmount > UNSENT_BYTES_MAX
+          ? connection.drained(UNSENT_BYTES_MAX).then(() => this.serve(session, frame, found, logger))
+          : this.serve(session, frame, found, logger);
+      if (!serving) return;
       inFlight += 1;
-      void this.serve(session, frame, found, logger).finally(() => {
+      void serving.finally(() => {
         inFlight -= 1;
       });
     });
@@ -293,38 +325,27 @@ export class Sessions {
     if (frame.requestId === 0) session.connection.close(err);
   }
 
-  private async serve(session: Session, frame: m.Frame, { handle }: Route, logger: Logger): Promise<void> {
-    const { connection } = session;
-    this.requests += 1;
-    const reply: Reply = {
-      via: connection,
-      role: session.role,
-      clientId: session.clientId,
-      send: (message, body) => connection.send(message, body, frame.requestId),
-      sendParts: async (bytes) => {
-        for (let at = 0, last = false; !last; at += SENT_PART_BYTES) {
-          if (at > 0) await turn();
-          last = at + SENT_PART_BYTES >= bytes.length;
-          connection.send(m.Part, { last, bytes: bytes.subarray(at, at + SENT_PART_BYTES) }, frame.requestId);
-          await connection.drained(UNSENT_BYTES_MAX);
-        }
-      },
-    };
+  /** Never fails. Returns a promise only if the handler does: most reads of a page are answered at once. */
+  private serve(session: Session, frame: m.Frame, { handle }: Route, logger: Logger): Promise<void> | void {
     try {
-      await connection.drained(UNSENT_BYTES_MAX);
       // Collect before, so that the request sees all acknowledged WAL. Collect after, so that the next write
       // wakes it if it waits for more.
       this.parts.logService.collect();
-      const handled = handle(frame.body, reply);
+      const handled = handle(frame.body, new Reply(session, frame.requestId));
+      const serving = handled?.catch((err: unknown) => this.failed(session, frame, err, logger));
       this.parts.logService.collect();
-      await handled;
+      return serving;
     } catch (err) {
-      this.failures += 1;
-      // Malformed fields are the client's fault, and it can send them at any rate.
-      if (isDbError(err) && err.code.startsWith('WIRE_')) this.refusals.refused(session.remote, err);
-      else if (!isDbError(err) || err.reaction === 'corrupt' || err.reaction === 'bug')
-        logger.error({ err, request: frame.message.name, body: frame.body }, `${frame.message.name} failed`);
-      connection.fail(err, frame.requestId);
+      this.failed(session, frame, err, logger);
     }
+  }
+
+  private failed({ connection, remote }: Session, frame: m.Frame, err: unknown, logger: Logger): void {
+    this.failures += 1;
+    // Malformed fields are the client's fault, and it can send them at any rate.
+    if (isDbError(err) && err.code.startsWith('WIRE_')) this.refusals.refused(remote, err);
+    else if (!isDbError(err) || err.reaction === 'corrupt' || err.reaction === 'bug')
+      logger.error({ err, request: frame.message.name, body: frame.body }, `${frame.message.name} failed`);
+    connection.fail(err, frame.requestId);
   }
 }
