@@ -32,12 +32,15 @@ export function writeU32(bytes: Buffer, value: number, at: number): void {
   bytes[at + 3] = value >>> 24;
 }
 
-/** As from.copy(to, at, begin, end), for buffers that do not overlap. */
+/** As from.copy(to, at, begin, end), for ranges that do not overlap. */
 export function copyBytes(from: Buffer, to: Buffer, at: number, begin: number, end: number): number {
   const length = end - begin;
   const isInside = at >= 0 && begin >= 0 && end <= from.length && at + length <= to.length;
-  if (length < 0 || length > SHORT_COPY || !isInside) return from.copy(to, at, begin, end);
-  for (let i = 0; i < length; i++) to[at + i] = from[begin + i]!;
+  if (length < 0 || !isInside) return from.copy(to, at, begin, end);
+  if (length <= SHORT_COPY) for (let i = 0; i < length; i++) to[at + i] = from[begin + i]!;
+  else if (from === to) to.copyWithin(at, begin, end);
+  else if (length === from.length) to.set(from, at);
+  else from.copy(to, at, begin, end);
   return length;
 }
 

@@ -78,13 +78,18 @@ export function addItemBytes(
   offnum: number,
   options: AddItemOptions = NO_OPTIONS,
 ): void {
-  checkPageBounds(page);
   if (start < 0 || length < 0 || start + length > source.length) {
     throw new DbError(
       'REDO_ADD_ITEM',
       `tuple of ${length} bytes does not lie in its source of ${source.length} bytes`,
     );
   }
+  copyBytes(source, page, reserveItem(page, length, offnum, options), start, start + length);
+}
+
+/** Like addItemBytes(), but returns the position of the item, whose bytes are the caller's to write. */
+export function reserveItem(page: Buffer, length: number, offnum: number, options: AddItemOptions): number {
+  checkPageBounds(page);
   const lower = pdLower(page);
   const limit = itemCount(page) + 1;
   if (!(offnum >= 1 && offnum <= limit)) {
@@ -117,9 +122,9 @@ export function addItemBytes(
     page.copyWithin(at + ITEM_ID_SIZE, at, at + (limit - offnum) * ITEM_ID_SIZE);
   }
   setItemId(page, offnum, upper, LP_NORMAL, length);
-  copyBytes(source, page, upper, start, start + length);
   setPdLower(page, newLower);
   setPdUpper(page, upper);
+  return upper;
 }
 
 /** The tests bufpage.c makes of an index item before it moves bytes around it. Returns its offset. */

@@ -75,8 +75,8 @@ export const INFOBITS_ALL = 0x1f;
 
 /** xl_heap_header: t_infomask2 u16, t_infomask u16, t_hoff u8. */
 export const SIZE_OF_HEAP_HEADER = 5;
-/** xl_multi_insert_tuple: datalen u16, then the same three. */
-export const SIZE_OF_MULTI_INSERT_TUPLE = 7;
+/** The position of t_hoff in it. */
+export const LOGGED_HOFF = 4;
 
 /** Exactly the blocks 0 .. count-1, none of them WILL_INIT but block 0 if `init`. Throws REDO_BAD_RECORD. */
 export function checkBlocks(rec: WalRecord, count: number, init = false): void {

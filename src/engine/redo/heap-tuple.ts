@@ -17,20 +17,19 @@ import {
   heapTupleAt,
   MAX_HEAP_TUPLE_SIZE,
   T_CID,
-  T_HOFF,
+  T_CTID,
   T_INFOMASK,
   T_INFOMASK2,
   T_XMAX,
   T_XMIN,
-  writeCtid,
 } from '../page/heap.js';
 import {
-  addItemBytes,
   checkOffset,
   LP_DEAD,
   LP_REDIRECT,
   LP_UNUSED,
   repairFragmentation,
+  reserveItem,
   setItemId,
   truncateLinePointerArray,
   type AddItemOptions,
@@ -40,54 +39,53 @@ import type { BlockRef, WalRecord } from '../wal/types.js';
 import { checkBlocks, checkFlags, checkMainData, INFOBIT, PRUNE_FLAG } from './heap-records.js';
 import { redoError } from './types.js';
 
-/**
- * A new tuple is assembled here and then copied to its page: redo is synchronous, and a buffer per tuple
- * would cost more.
- */
-export const newTuple = Buffer.alloc(MAX_HEAP_TUPLE_SIZE);
-
 /** Line pointers are reused in place, and heap pages have a limit of them. */
 const HEAP_ADD: AddItemOptions = { overwrite: true, heap: true };
 
-/** Checks that `newTuple` has space for `length` bytes, header included. Throws REDO_BAD_RECORD. */
-export function checkTupleFits(length: number): void {
-  if (length > MAX_HEAP_TUPLE_SIZE)
-    throw redoError('REDO_BAD_RECORD', `tuple of ${length} bytes, at most ${MAX_HEAP_TUPLE_SIZE} fit`);
-}
-
 /**
- * Throws REDO_BAD_RECORD unless a tuple of `length` bytes, header included, can lie on a page and has its
- * data inside.
+ * Adds item `offnum` for a tuple of `length` bytes, header included, with its data at `hoff`, and returns its
+ * position. The caller copies the logged bytes there, which are all from t_infomask2 on, and then calls
+ * completeTuple(). Throws REDO_BAD_RECORD, REDO_ADD_ITEM.
  */
-function checkTupleSize(length: number, hoff: number): void {
+export function reserveTuple(page: Buffer, length: number, hoff: number, offnum: number): number {
   if (length > MAX_HEAP_TUPLE_SIZE || hoff < HEAP_TUPLE_HEADER_SIZE || hoff > length)
-    throw redoError('REDO_BAD_RECORD', `tuple of ${length} bytes with its data at ${hoff}`);
+    throw badTuple(length, hoff);
+  return reserveItem(page, length, offnum, HEAP_ADD);
+}
+
+function badTuple(length: number, hoff: number): Error {
+  const fault =
+    length > MAX_HEAP_TUPLE_SIZE ? `, at most ${MAX_HEAP_TUPLE_SIZE} fit` : ` with its data at ${hoff}`;
+  return redoError('REDO_BAD_RECORD', `tuple of ${length} bytes${fault}`);
 }
 
 /**
- * Completes the tuple in `newTuple`, whose bytes from t_bits on are in place already, and adds it to the page
- * as item `offnum`. `data` holds t_infomask2, t_infomask and t_hoff at `headerAt`, as each record does. t_cid
- * is 0 as in PostgreSQL's redo: command ids matter only inside the inserting transaction and are not logged.
+ * Writes the fields of a new tuple that are not logged. t_cid is 0 as in PostgreSQL's redo: command ids matter
+ * only inside the inserting transaction.
  */
-export function addNewTuple(
+export function completeTuple(
   page: Buffer,
-  length: number,
-  data: Buffer,
-  headerAt: number,
+  at: number,
   xmin: number,
   xmax: number,
   blkno: number,
   offnum: number,
 ): void {
-  checkTupleSize(length, data[headerAt + 4]!);
-  writeU32(newTuple, xmin, T_XMIN);
-  writeU32(newTuple, xmax, T_XMAX);
-  writeU32(newTuple, 0, T_CID);
-  writeCtid(newTuple, 0, blkno, offnum);
-  writeU16(newTuple, readU16(data, headerAt), T_INFOMASK2);
-  writeU16(newTuple, readU16(data, headerAt + 2) & ~HEAP_COMBOCID, T_INFOMASK);
-  newTuple[T_HOFF] = data[headerAt + 4]!;
-  addItemBytes(page, newTuple, 0, length, offnum, HEAP_ADD);
+  setWord(page, at + T_XMIN, xmin);
+  setWord(page, at + T_XMAX, xmax);
+  setWord(page, at + T_CID, 0);
+  setWord(page, at + T_CTID, (blkno >>> 16) | (blkno << 16));
+  page[at + T_CTID + 4] = offnum;
+  page[at + T_CTID + 5] = offnum >>> 8;
+  page[at + T_INFOMASK]! &= ~HEAP_COMBOCID;
+}
+
+/** Without the checks of writeU32(), for a header that is known to lie on the page. */
+function setWord(page: Buffer, at: number, value: number): void {
+  page[at] = value;
+  page[at + 1] = value >>> 8;
+  page[at + 2] = value >>> 16;
+  page[at + 3] = value >>> 24;
 }
 
 /**

@@ -11,6 +11,7 @@ import {
   HEAP_XMAX_LOCK_ONLY,
   MOVED_PARTITIONS_OFFSET,
   T_HOFF,
+  T_INFOMASK2,
   T_XMAX,
   T_XMIN,
   writeCtid,
@@ -29,14 +30,14 @@ import {
   INIT_PAGE,
   INSERT_FLAG,
   LOCK_ALL_FROZEN_CLEARED,
+  LOGGED_HOFF,
   SIZE_OF_HEAP_HEADER,
   UPDATE_FLAG,
 } from './heap-records.js';
 import {
-  addNewTuple,
-  checkTupleFits,
   clearCid,
-  newTuple,
+  completeTuple,
+  reserveTuple,
   setInfomask2Bit,
   setPageAllVisible,
   setPrunable,
@@ -64,10 +65,11 @@ function redoInsert(page: Buffer, rec: WalRecord, block: BlockRef): void {
   if (data.length <= SIZE_OF_HEAP_HEADER)
     throw redoError('REDO_BAD_RECORD', `tuple data of ${data.length} bytes`);
   const length = HEAP_TUPLE_HEADER_SIZE + data.length - SIZE_OF_HEAP_HEADER;
-  checkTupleFits(length);
+  const offnum = readU16(rec.mainData, 0);
   if (block.willInit) pageInit(page, 0);
-  copyBytes(data, newTuple, HEAP_TUPLE_HEADER_SIZE, SIZE_OF_HEAP_HEADER, data.length);
-  addNewTuple(page, length, data, 0, rec.xid, 0, block.blkno, readU16(rec.mainData, 0));
+  const at = reserveTuple(page, length, data[LOGGED_HOFF]!, offnum);
+  page.set(data, at + T_INFOMASK2);
+  completeTuple(page, at, rec.xid, 0, block.blkno, offnum);
   if (rec.mainData[2]! & ALL_VISIBLE_CLEARED) setPageAllVisible(page, false);
 }
 
@@ -189,43 +191,32 @@ function addNewVersion(page: Buffer, rec: WalRecord, block: BlockRef, oldAt: num
     suffix = readU16(data, pos);
     pos += 2;
   }
-  const headerAt = pos;
-  pos += SIZE_OF_HEAP_HEADER;
-  const logged = data.length - pos;
-  const length = HEAP_TUPLE_HEADER_SIZE + logged + prefix + suffix;
+  const logged = data.length - pos - SIZE_OF_HEAP_HEADER;
   if (logged < 0) throw redoError('REDO_BAD_RECORD', `tuple data of ${data.length} bytes`);
-  checkTupleFits(length);
+  const hoff = data[pos + LOGGED_HOFF]!;
+  const bitmap = hoff - HEAP_TUPLE_HEADER_SIZE;
+  const oldLength = prefix + suffix > 0 ? itemLength(page, readU16(rec.mainData, 4)) : 0;
+  const oldHoff = prefix > 0 ? page[oldAt + T_HOFF]! : 0;
+  if (prefix > 0 && (bitmap < 0 || bitmap > logged || oldHoff + prefix > oldLength))
+    throw redoError(
+      'REDO_BAD_RECORD',
+      `prefix of ${prefix} bytes, null bitmap of ${bitmap}, exceed the old tuple or the record`,
+    );
+  if (suffix > oldLength)
+    throw redoError('REDO_BAD_RECORD', `suffix of ${suffix} bytes from a tuple of ${oldLength}`);
+  const offnum = readU16(rec.mainData, 12);
   if (block.willInit) pageInit(page, 0);
-  let to = HEAP_TUPLE_HEADER_SIZE;
+  const at = reserveTuple(page, HEAP_TUPLE_HEADER_SIZE + logged + prefix + suffix, hoff, offnum);
+  let to = at + T_INFOMASK2;
   if (prefix > 0) {
-    const bitmap = data[headerAt + 4]! - HEAP_TUPLE_HEADER_SIZE;
-    const oldHoff = page[oldAt + T_HOFF]!;
-    if (bitmap < 0 || bitmap > logged || oldHoff + prefix > itemLength(page, readU16(rec.mainData, 4)))
-      throw redoError(
-        'REDO_BAD_RECORD',
-        `prefix of ${prefix} bytes, null bitmap of ${bitmap}, exceed the old tuple or the record`,
-      );
-    to += copyBytes(data, newTuple, to, pos, pos + bitmap);
-    pos += bitmap;
-    to += copyBytes(page, newTuple, to, oldAt + oldHoff, oldAt + oldHoff + prefix);
+    const userData = pos + SIZE_OF_HEAP_HEADER + bitmap;
+    to += copyBytes(data, page, to, pos, userData);
+    to += copyBytes(page, page, to, oldAt + oldHoff, oldAt + oldHoff + prefix);
+    pos = userData;
   }
-  to += copyBytes(data, newTuple, to, pos, data.length);
-  if (suffix > 0) {
-    const oldLength = itemLength(page, readU16(rec.mainData, 4));
-    if (suffix > oldLength)
-      throw redoError('REDO_BAD_RECORD', `suffix of ${suffix} bytes from a tuple of ${oldLength}`);
-    copyBytes(page, newTuple, to, oldAt + oldLength - suffix, oldAt + oldLength);
-  }
-  addNewTuple(
-    page,
-    length,
-    data,
-    headerAt,
-    rec.xid,
-    readU32(rec.mainData, 8),
-    block.blkno,
-    readU16(rec.mainData, 12),
-  );
+  to += copyBytes(data, page, to, pos, data.length);
+  if (suffix > 0) copyBytes(page, page, to, oldAt + oldLength - suffix, oldAt + oldLength);
+  completeTuple(page, at, rec.xid, readU32(rec.mainData, 8), block.blkno, offnum);
   if (flags & UPDATE_FLAG.NEW_ALL_VISIBLE_CLEARED) setPageAllVisible(page, false);
 }
 

@@ -5,16 +5,16 @@
 import { readU16, readU32, writeU32 } from '../page/bytes.js';
 import { writePageLsn } from '../lsn.js';
 import { isNewPage, pageInit } from '../page/header.js';
-import { heapTupleAt, HEAP_TUPLE_HEADER_SIZE, T_XMAX } from '../page/heap.js';
+import { heapTupleAt, HEAP_TUPLE_HEADER_SIZE, T_INFOMASK2, T_XMAX } from '../page/heap.js';
 import { vmBitsOf, vmBlockOf, vmByteOf, vmShiftOf, VM_VALID_BITS } from '../page/vm.js';
+import { Memory } from '../wal/memory.js';
 import { ForkNumber, Rmgr, type BlockRef, type WalRecord } from '../wal/types.js';
 import { checkLock } from './heap.js';
 import {
-  addNewTuple,
   checkPrune,
-  checkTupleFits,
-  newTuple,
+  completeTuple,
   redoPrune,
+  reserveTuple,
   setPageAllVisible,
   setXmaxInfobits,
 } from './heap-tuple.js';
@@ -27,7 +27,8 @@ import {
   HEAP2_OP,
   INIT_PAGE,
   INSERT_FLAG,
-  SIZE_OF_MULTI_INSERT_TUPLE,
+  LOGGED_HOFF,
+  SIZE_OF_HEAP_HEADER,
   VISIBLE_CATALOG_REL,
 } from './heap-records.js';
 import { noEffect } from './no-effect.js';
@@ -85,25 +86,29 @@ function checkMultiInsert(rec: WalRecord): void {
   );
 }
 
-/** heap_xlog_multi_insert. Each tuple's header begins on an even position of the block data. */
+/**
+ * heap_xlog_multi_insert. Each tuple begins on an even position of the block data, with xl_multi_insert_tuple:
+ * the length of its bytes from t_bits on as a u16, then an xl_heap_header.
+ */
 function redoMultiInsert(page: Buffer, rec: WalRecord, block: BlockRef): void {
   const { mainData } = rec;
   const { data } = block;
   const flags = mainData[0]!;
   const count = readU16(mainData, 2);
   if (block.willInit) pageInit(page, 0);
+  const source = new Memory(data);
+  const target = new Memory(page);
   let pos = 0;
   for (let i = 0; i < count; i++) {
     const offnum = block.willInit ? i + 1 : readU16(mainData, 4 + 2 * i);
-    const header = (pos + 1) & ~1;
-    const start = header + SIZE_OF_MULTI_INSERT_TUPLE;
-    const size = readU16(data, header);
-    pos = start + size;
+    const header = ((pos + 1) & ~1) + 2;
+    const size = readU16(data, header - 2);
+    pos = header + SIZE_OF_HEAP_HEADER + size;
     if (pos > data.length)
       throw redoError('REDO_BAD_RECORD', `tuple ${i + 1} of ${count} exceeds the block data`);
-    checkTupleFits(HEAP_TUPLE_HEADER_SIZE + size);
-    data.copy(newTuple, HEAP_TUPLE_HEADER_SIZE, start, pos);
-    addNewTuple(page, HEAP_TUPLE_HEADER_SIZE + size, data, header + 2, rec.xid, 0, block.blkno, offnum);
+    const at = reserveTuple(page, HEAP_TUPLE_HEADER_SIZE + size, data[header + LOGGED_HOFF]!, offnum);
+    target.copy(at + T_INFOMASK2, source, header, pos - header);
+    completeTuple(page, at, rec.xid, 0, block.blkno, offnum);
   }
   if (pos !== data.length)
     throw redoError(
