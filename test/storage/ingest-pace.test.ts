@@ -138,7 +138,7 @@ describe('the pace of ingest', () => {
     log.flush();
     startLoop({});
     const service = new PageService(store, loop, 1000);
-    const read = (blkno: number, count: number, makesImages: boolean): Promise<void> =>
+    const read = (blkno: number, count: number, makesImages: boolean): Promise<void> | void =>
       service.getPages({ ...rel, fork: 0, blkno, count, lsn: store.appliedLsn }, makesImages, (bytes) => {
         for (let i = 0; i < count; i++)
           assert.ok(bytes.subarray(i * BLCKSZ, (i + 1) * BLCKSZ).includes(`${blkno + i}/100.`));

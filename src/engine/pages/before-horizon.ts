@@ -17,9 +17,9 @@
 import type { Lsn } from '../lsn.js';
 import { ForkNumber, type RelFileLocator } from '../wal/types.js';
 import { decodeRanges, FactClass, numberId, rangesHave } from './rows/facts.js';
-import { oldestVisible, type ForkVersion } from './versions/forks.js';
+import type { ForkVersion } from './versions/forks.js';
 import { goneError } from './rows/header.js';
-import { OLDEST, slruNumber, type PageVersionKey, type SlruVersionKey } from './rows/keys.js';
+import { OLDEST, slruNumber, type SlruVersionKey } from './rows/keys.js';
 import type { StoreParts } from './parts.js';
 import type { PageKey, RelationFork } from './types.js';
 import type { SlruName } from '../page/slru.js';
@@ -82,27 +82,23 @@ export function* forksBeforeHorizonInSteps(
 }
 
 /**
- * Whether the block lies beyond the fork's end, so that it reads as zeros. Returns only if the page at `at`
- * is the page at `horizon`.
+ * Throws PAGE_GONE_BY_GC unless the page at `at` is the page at `horizon`. `newest`: the LSN of its newest
+ * version at the horizon.
  */
-export function isBeyondEndBeforeHorizon(
-  parts: StoreParts,
-  fork: ForkBeforeHorizon,
+export function assertSameAtHorizon(
+  { version, changedAt }: ForkBeforeHorizon,
   key: PageKey,
-  pageKey: PageVersionKey,
+  newest: Lsn,
   at: Lsn,
   horizon: Lsn,
-): boolean {
-  const { version, changedAt } = fork;
-  const beyond = key.blkno >= version.nblocks;
+): void {
   // A free space map holds only hints, and changes without WAL for replicas: a later version is good enough.
-  if (key.fork === ForkNumber.fsm) return beyond;
-  if (beyond && changedAt <= at) return true;
-  const truncatedSince = version.floors.some((floor) => key.blkno >= floor.fromBlock && floor.lsn > at);
-  const same = !beyond && !truncatedSince;
-  if (same && parts.builder.newestVersion(pageKey, horizon, oldestVisible(version, key.blkno)) <= at)
-    return false;
-  throw goneError(`block ${key.blkno} of ${forkText(key, key.fork)}`, at, horizon);
+  if (key.fork === ForkNumber.fsm) return;
+  const isSame =
+    key.blkno >= version.nblocks
+      ? changedAt <= at
+      : newest <= at && !version.floors.some((floor) => key.blkno >= floor.fromBlock && floor.lsn > at);
+  if (!isSame) throw goneError(`block ${key.blkno} of ${forkText(key, key.fork)}`, at, horizon);
 }
 
 /** Whether the SLRU page exists. Returns only if the page at `at` is the page at `horizon`. */

@@ -13,7 +13,8 @@ import type { RedoContext } from '../redo/index.js';
 import type { RelFileLocator } from '../wal/types.js';
 import { PageBuilder } from './versions/builder.js';
 import { PageCache } from './versions/cache.js';
-import { Origin, type RowsAhead, type SharedPoint } from './versions/origin.js';
+import type { ChainReader } from './versions/chain-reader.js';
+import { Origin, type SharedPoint } from './versions/origin.js';
 import { RelationList } from './versions/relation-list.js';
 import { DEFAULT_POLICY } from './writing/image-queue.js';
 import { EMPTY_ID, FactClass, Facts, nameId, nameOfId, rangesHave } from './rows/facts.js';
@@ -37,9 +38,9 @@ import { finish } from './rows/scan.js';
 import type { StoreParts } from './parts.js';
 import { Points } from './rows/points.js';
 import {
+  assertSameAtHorizon,
   forkBeforeHorizon,
   forksBeforeHorizonInSteps,
-  isBeyondEndBeforeHorizon,
   sizeBeforeHorizon,
   slruPageExistsBeforeHorizon,
 } from './before-horizon.js';
@@ -62,8 +63,6 @@ import {
 import type { SlruName } from '../page/slru.js';
 
 const MIB = 1024 * 1024;
-/** From this many pages on, getPages() fetches the rows of several pages with one range read. */
-const AHEAD_PAGES = 8;
 
 // The deprecated overloads serve programs that pass a last argument `branch`. It is always 0, and ignored.
 export class PageStore implements PageReader {
@@ -191,10 +190,7 @@ export class PageStore implements PageReader {
   /** @deprecated Leave `branch` out. */
   getPage(key: PageKey, lsn: Lsn, branch: number | undefined): Buffer;
   getPage(key: PageKey, lsn: Lsn): Buffer {
-    if (this.isPast(lsn)) return this.getPages(key, key.fork, key.blkno, 1, lsn);
-    const out = Buffer.allocUnsafeSlow(BLCKSZ);
-    this.copyPage(this.forkAt(key, key.fork, lsn), key, lsn, out, 0);
-    return out;
+    return this.getPages(key, key.fork, key.blkno, 1, lsn);
   }
 
   getPages(rel: RelFileLocator, fork: number, first: number, count: number, lsn: Lsn, out?: Buffer): Buffer;
@@ -220,36 +216,52 @@ export class PageStore implements PageReader {
   ): Buffer {
     const given = typeof outOrBranch === 'object' ? outOrBranch : outAfterBranch;
     const out = given ?? Buffer.allocUnsafeSlow(BLCKSZ * count);
-    const key = { spcOid: rel.spcOid, dbOid: rel.dbOid, relNumber: rel.relNumber, fork, blkno: first };
-    if (this.isPast(lsn)) {
-      const past = forkBeforeHorizon(this.parts, rel, fork, lsn, this.kept);
-      for (let i = 0; i < count; i++, key.blkno++) {
-        const pageKey = this.pageKey.setPage(key, fork, key.blkno);
-        if (isBeyondEndBeforeHorizon(this.parts, past, key, pageKey, lsn, this.kept))
-          out.fill(0, i * BLCKSZ, (i + 1) * BLCKSZ);
-        else this.copyPage(past.version, key, this.kept, out, i * BLCKSZ);
-      }
-      return out;
-    }
-    const version = this.forkAt(rel, fork, lsn);
-    let ahead: RowsAhead | null = null;
-    if (count >= AHEAD_PAGES) {
-      const last = this.pageKey.setPage(key, fork, first + count - 1);
-      ahead = this.parts.builder.rowsAhead(Buffer.from(last.endOf(OLDEST)));
-    }
-    for (let i = 0; i < count; i++, key.blkno++) this.copyPage(version, key, lsn, out, i * BLCKSZ, ahead);
+    this.readPages(rel, fork, first, count, lsn, out, null);
     return out;
+  }
+
+  /**
+   * Like getPages(), but stops early, after one page at least, once `isTimeUp` returns true. Returns the
+   * number of pages that it has written to `out`. @internal
+   */
+  readPages(
+    rel: RelFileLocator,
+    fork: number,
+    first: number,
+    count: number,
+    lsn: Lsn,
+    out: Buffer,
+    isTimeUp: (() => boolean) | null,
+  ): number {
+    const { kept } = this;
+    const past = this.isPast(lsn) ? forkBeforeHorizon(this.parts, rel, fork, lsn, kept) : null;
+    const version = past ? past.version : this.forkAt(rel, fork, lsn);
+    const key = { spcOid: rel.spcOid, dbOid: rel.dbOid, relNumber: rel.relNumber, fork, blkno: first };
+    this.pageKey.setPage(key, fork, first);
+    let rows: ChainReader | null = null;
+    if (count > 1) {
+      const end = Buffer.from(this.pageKey.setBlock(first + count - 1).endOf(OLDEST));
+      rows = this.parts.builder.chainReader(end, count);
+    }
+    let done = 0;
+    while (done < count) {
+      key.blkno = first + done;
+      const newest = this.copyPage(version, key, past ? kept : lsn, out, done * BLCKSZ, rows);
+      if (past) assertSameAtHorizon(past, key, newest, lsn, kept);
+      if (++done < count && isTimeUp?.()) break;
+    }
+    return done;
   }
 
   /**
    * Runs reads without making any image due, so that inspecting a page does not change its
    * versions. @internal
    */
-  unnoticed(read: () => void): void {
+  unnoticed<T>(read: () => T): T {
     const { onBuilt } = this;
     this.onBuilt = null;
     try {
-      read();
+      return read();
     } finally {
       this.onBuilt = onBuilt;
     }
@@ -268,7 +280,8 @@ export class PageStore implements PageReader {
     const fork = this.parts.forks.asOf(key, key.fork, lsn);
     if (fork === null || key.blkno >= fork.nblocks) return null;
     const out = Buffer.allocUnsafeSlow(BLCKSZ);
-    this.copyPage(fork, key, lsn, out, 0);
+    this.pageKey.setPage(key, key.fork, key.blkno);
+    this.copyPage(fork, key, lsn, out, 0, null);
     return out;
   }
 
@@ -515,25 +528,26 @@ export class PageStore implements PageReader {
     );
   }
 
+  /** `pageKey` must be set to the page's fork. Returns the LSN of the page's newest version. */
   private copyPage(
     fork: ForkVersion,
     key: PageKey,
     lsn: Lsn,
-
     out: Buffer,
     at: number,
-    ahead: RowsAhead | null = null,
-  ): void {
+    rows: ChainReader | null,
+  ): Lsn {
     this.parts.counters.pagesRead++;
     if (key.blkno >= fork.nblocks) {
       out.fill(0, at, at + BLCKSZ);
-      return;
+      return INVALID_LSN;
     }
-    const pageKey = this.pageKey.setPage(key, key.fork, key.blkno);
-    const bulk = ahead && { rows: ahead, page: out.subarray(at, at + BLCKSZ) };
+    const pageKey = this.pageKey.setBlock(key.blkno);
+    const bulk = rows && { rows, page: out.subarray(at, at + BLCKSZ) };
     const built = this.parts.builder.build(pageKey, key, lsn, oldestVisible(fork, key.blkno), bulk);
     if (built.page !== bulk?.page) built.page.copy(out, at);
     if (built.version > Math.max(this.kept, this.sharedFrom?.lsn ?? 0)) this.onBuilt?.(key, built.deltas);
+    return built.version;
   }
 
   private assertApplied(lsn: Lsn): void {

@@ -98,7 +98,13 @@ export function writeInvertedLsn(key: Buffer, value: number, at: number): void {
 }
 
 export function readInvertedLsn(key: Buffer, at: number): Lsn {
-  return lsn((MAX_U32 - key.readUInt32BE(at)) * TWO_32 + (MAX_U32 - key.readUInt32BE(at + 4)));
+  return lsn((~int32At(key, at) >>> 0) * TWO_32 + (~int32At(key, at + 4) >>> 0));
+}
+
+/** Several times faster than Buffer's method, and as strict. */
+function int32At(key: Buffer, at: number): number {
+  if (at < 0 || at + 4 > key.length) return key.readInt32BE(at);
+  return (key[at]! << 24) | (key[at + 1]! << 16) | (key[at + 2]! << 8) | key[at + 3]!;
 }
 
 /**
@@ -140,6 +146,11 @@ export class VersionedKey {
 
 export function versionLsn(key: Buffer): Lsn {
   return readInvertedLsn(key, key.length - LSN_BYTES - 1);
+}
+
+/** The block number, or the SLRU's page number. */
+export function versionPageno(key: Buffer): number {
+  return int32At(key, key.length - PAGENO_BYTES - LSN_BYTES - 1) >>> 0;
 }
 
 export function versionKind(key: Buffer): number {

@@ -212,6 +212,11 @@ export class Rocks {
     return this.read(gte, lt, limit, bytes, 'rows').rows;
   }
 
+  /** Like range() with `bytes`, and also says whether the rows reach to `lt`. */
+  rangePart(gte: Buffer, lt: Buffer, bytes: number, fillsCache: boolean): ReadResult {
+    return this.read(gte, lt, UNLIMITED, bytes, fillsCache ? 'rows' : 'check');
+  }
+
   /**
    * Reads about `bytes` of keys and values from [gte, lt), which checks every block that they are in, without
    * caching any. Returns the key to continue at, null at the end.

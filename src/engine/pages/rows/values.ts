@@ -222,15 +222,15 @@ function newestInRun(key: Buffer, value: Buffer, upTo: Lsn): Lsn {
 }
 
 /**
- * Calls `use` for the deltas after `after` and not after `upTo`, oldest first; returns their number. Throws
- * PAGE_BAD_VALUE.
+ * Calls `use` for the deltas after `after` and not after `upTo`, oldest first, with the range of each in `value`.
+ * Returns their number. Throws PAGE_BAD_VALUE.
  */
 export function eachInRun(
   key: Buffer,
   value: Buffer,
   after: Lsn,
   upTo: Lsn,
-  use: (at: Lsn, kind: number, value: Buffer) => void,
+  use: (at: Lsn, kind: number, begin: number, end: number) => void,
 ): number {
   const count = runLength(key, value);
   const first = versionLsn(key);
@@ -242,7 +242,7 @@ export function eachInRun(
     if (at > upTo) return used;
     if (end > value.length) throw badRun(key, `its delta at ${formatLsn(at)} is cut off`);
     if (at > after) {
-      use(at, value[HEAD + ENTRY * i + KIND_AT]!, value.subarray(start, end));
+      use(at, value[HEAD + ENTRY * i + KIND_AT]!, start, end);
       used++;
     }
     start = end;
@@ -256,8 +256,8 @@ export function eachInRun(
  */
 export function restOfRun(key: Buffer, value: Buffer, at: Lsn): { first: Lsn; value: Buffer } | null {
   const deltas: { at: Lsn; kind: number; value: Buffer }[] = [];
-  eachInRun(key, value, at, runEnd(key, value), (deltaAt, kind, delta) => {
-    deltas.push({ at: deltaAt, kind, value: delta });
+  eachInRun(key, value, at, runEnd(key, value), (deltaAt, kind, begin, end) => {
+    deltas.push({ at: deltaAt, kind, value: value.subarray(begin, end) });
   });
   const [oldest] = deltas;
   if (!oldest) return null;

@@ -17,7 +17,6 @@ import { decodeRecord } from '../../wal/decode.js';
 import type { Facts } from '../rows/facts.js';
 import {
   spaceKey,
-  FIRST_DELTA_KIND,
   KeySpace,
   Kind,
   kindNames,
@@ -29,10 +28,11 @@ import {
   type VersionedKey,
 } from '../rows/keys.js';
 import type { Point, Points } from '../rows/points.js';
-import type { Rocks, RocksBatch, Rows } from '../rows/rocks.js';
+import type { Rocks, RocksBatch } from '../rows/rocks.js';
 import { eachInRun } from '../rows/values.js';
 import type { PageKey, VersionInfo } from '../types.js';
 import type { PageCache } from './cache.js';
+import type { ChainReader } from './chain-reader.js';
 import type { LentForks } from './fork-rows.js';
 import { oldestVisible, type ForkTable, type ForkVersion } from './forks.js';
 
@@ -50,8 +50,8 @@ export interface BuiltPage {
 
 /** Options for building a page into the caller's buffer. */
 export interface BulkRead {
-  /** Rows read ahead, when many pages are read in order. */
-  readonly rows: RowsAhead | null;
+  /** The source of its rows, when several pages are read in order. */
+  readonly rows: ChainReader | null;
   /** The buffer for the page, if it has to be built; it then does not go into the cache. */
   readonly page: Buffer;
 }
@@ -61,7 +61,7 @@ export interface PageSource {
   build(key: VersionedKey, target: PageKey | null, at: Lsn, oldest: Lsn, bulk?: BulkRead | null): BuiltPage;
   newestVersion(key: VersionedKey, at: Lsn, oldest: Lsn): Lsn;
   versions(key: VersionedKey, at: Lsn, oldest: Lsn): VersionInfo[];
-  rowsAhead(end: Buffer): RowsAhead;
+  chainReader(end: Buffer, pages: number): ChainReader;
 }
 
 /** The parent's point that a store shares pages from. */
@@ -238,55 +238,13 @@ export function parentGone(point: Point | null, dir: string, why = 'which no lon
   );
 }
 
-/** Bytes fetched at once: some pages, with unneeded old versions in between. */
-const AHEAD_BYTES = 131072;
-
-/** Read-ahead of the rows of consecutive pages: starting a range read costs more than building a page. */
-export class RowsAhead {
-  private rows: Rows = [];
-  private next = 0;
-  /** The read-ahead in the parent's store. */
-  parent: RowsAhead | null = null;
-
-  /** `end`: the first key after all pages that are going to be read. */
-  constructor(
-    private readonly db: Rocks,
-    readonly end: Buffer,
-  ) {}
-
-  /**
-   * Keys and values from `newest` back to a base version, or to the exclusive `oldest`. Returns null if they
-   * were not all read ahead, and must be read separately. Pages must be asked for in their order.
-   */
-  take(newest: Buffer, oldest: Buffer): Rows | null {
-    const { rows } = this;
-    while (this.next < rows.length && rows[this.next]!.compare(newest) < 0) this.next += 2;
-    if (this.next >= rows.length) {
-      this.rows = this.db.range(newest, this.end, undefined, AHEAD_BYTES);
-      this.next = 0;
-      if (this.rows.length === 0) return [];
-    }
-    return this.upToBase(oldest);
-  }
-
-  private upToBase(oldest: Buffer): Rows | null {
-    const { rows, next: from } = this;
-    for (let at = from; at < rows.length; at += 2) {
-      const key = rows[at]!;
-      const isOver = key.compare(oldest) >= 0;
-      if (!isOver && versionKind(key) >= FIRST_DELTA_KIND) continue;
-      this.next = isOver ? at : at + 2;
-      return rows.slice(from, this.next);
-    }
-    return null;
-  }
-}
-
 /** Describes the versions in a row for inspection: newest first, and not after `upTo`. */
 export function versionsInRow(key: Buffer, value: Buffer, upTo: Lsn): VersionInfo[] {
   if (versionKind(key) !== Kind.run) return [versionInfo(versionLsn(key), versionKind(key), value)];
   const run: VersionInfo[] = [];
-  eachInRun(key, value, OLDEST, upTo, (at, kind, delta) => run.push(versionInfo(at, kind, delta)));
+  eachInRun(key, value, OLDEST, upTo, (at, kind, begin, end) =>
+    run.push(versionInfo(at, kind, value.subarray(begin, end))),
+  );
   return run.reverse();
 }
 

@@ -46,7 +46,7 @@ export function* copyPagesInSteps(
   const fromKey = new PageVersionKey().setPage(from, from.fork, from.nblocks - 1);
   const toKey = new PageVersionKey().setPage(to, to.fork, 0);
   // Reading each page by itself takes several times as long.
-  const rows = parts.uncached.rowsAhead(Buffer.from(fromKey.endOf(OLDEST)));
+  const rows = parts.uncached.chainReader(Buffer.from(fromKey.endOf(OLDEST)), from.nblocks);
   for (let blkno = 0; blkno < from.nblocks; blkno++) {
     if (blkno % PAGES_PER_STEP === 0) yield;
     const oldest = oldestVisible(version, blkno);

@@ -24,15 +24,10 @@ import {
 import { PAGES_MAX } from '../../../net/messages.js';
 import { takeSteps } from '../take-steps.js';
 import type { IngestLoop } from './ingest-loop.js';
+import { PageRuns, TURN_MS, type UsePages } from './page-runs.js';
 
 /** Pages built before other work gets its turn. */
 const PAGES_PER_TURN = 32;
-/**
- * Pages built between two checks of the clock: one with a long chain costs as much as twenty with an image.
- */
-const PAGES_AT_ONCE = 8;
-/** Time spent building pages or counting versions before other work gets its turn. */
-const TURN_MS = 2;
 
 interface ForkAt {
   spcOid: number;
@@ -48,46 +43,33 @@ interface ForkAt {
  */
 export class PageService {
   pagesServed = 0;
-  private pagesOfOneTurn: Buffer | null = null;
+  private readonly runs: PageRuns;
 
   constructor(
     private readonly pages: PageStore,
     private readonly ingest: IngestLoop,
     private readonly waitMs: number,
-  ) {}
+  ) {
+    this.runs = new PageRuns(pages);
+  }
 
   /**
-   * `makesImages`: the pages may be read again, so long chains should get images. `use` gets the pages, and
-   * must copy any bytes that it needs after it returns.
+   * `makesImages`: the pages may be read again, so long chains should get images. Returns a promise only if
+   * `use` has not been called yet.
    */
-  async getPages(
+  getPages(
     run: ForkAt & { blkno: number; count: number },
     makesImages: boolean,
-    use: (bytes: Buffer) => void,
-  ): Promise<void> {
-    const { spcOid, dbOid, relNumber, fork, blkno, count, lsn } = run;
-    checkRange(blkno, count);
-    await this.ingest.waitApplied(lsn, this.waitMs);
-    this.pagesServed += count;
-    const length = count * BLCKSZ;
-    let isOwn = count > PAGES_PER_TURN;
-    let bytes = isOwn ? Buffer.allocUnsafeSlow(length) : this.scratch.subarray(0, length);
-    let since = performance.now();
-    for (let done = 0; done < count; done += PAGES_AT_ONCE) {
-      if (done > 0 && (done % PAGES_PER_TURN === 0 || performance.now() - since > TURN_MS)) {
-        if (!isOwn) bytes = Buffer.from(bytes); // other reads will use the scratch buffer
-        isOwn = true;
-        await turn();
-        since = performance.now();
-      }
-      const some = Math.min(PAGES_AT_ONCE, count - done);
-      const part = bytes.subarray(done * BLCKSZ, (done + some) * BLCKSZ);
-      const read = (): Buffer =>
-        this.pages.getPages({ spcOid, dbOid, relNumber }, fork, blkno + done, some, lsn, part);
-      if (makesImages) read();
-      else this.pages.unnoticed(read);
-    }
-    use(bytes);
+    use: UsePages,
+  ): Promise<void> | void {
+    checkRange(run.blkno, run.count);
+    const build = (): Promise<void> | void => {
+      this.pagesServed += run.count;
+      return this.runs.build(run, makesImages, use);
+    };
+    return run.lsn <= this.pages.appliedLsn
+      ? build()
+      : this.ingest.waitApplied(run.lsn, this.waitMs).then(build);
   }
 
   async getSlruPages(run: { slru: SlruName; pageno: number; count: number; lsn: Lsn }): Promise<Buffer> {
@@ -142,14 +124,6 @@ export class PageService {
       },
     };
     return countVersions(source, run, { first: run.first, count: run.count, at: run.lsn });
-  }
-
-  /**
-   * A buffer for answers that are made and sent in one turn: new memory for each would cost more than the
-   * pages do.
-   */
-  private get scratch(): Buffer {
-    return (this.pagesOfOneTurn ??= Buffer.allocUnsafeSlow(PAGES_PER_TURN * BLCKSZ));
   }
 
   /**

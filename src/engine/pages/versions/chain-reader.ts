@@ -1,0 +1,94 @@
+/**
+ * Reads the version chains of one page, or of consecutive pages of a fork. Starting a range read costs more
+ * than building a page, so one read fetches the rows of many pages, with unneeded versions in between.
+ */
+import type { Lsn } from '../../lsn.js';
+import { FIRST_DELTA_KIND, versionKind, versionLsn, versionPageno, type VersionedKey } from '../rows/keys.js';
+import type { Rocks, Rows } from '../rows/rocks.js';
+
+/** Enough for one image or a few dozen deltas. */
+const READ_BYTES_MIN = 6144;
+const READ_BYTES_MAX = 256 * 1024;
+/** The rest of a chain that was too long for one read is read in parts of at least this size. */
+const REST_BYTES = 64 * 1024;
+/** Reading this much costs about as much as starting another read. */
+const SEEK_BYTES = 32 * 1024;
+/** A read of this many pages does not fill the block cache: a scan would evict what other readers need. */
+const SCAN_PAGES = 8;
+/** Appended to a key: the first key after it. */
+const AFTER = Buffer.from([0]);
+
+export class ChainReader {
+  /** The reader of the same pages in the parent's store. */
+  parent: ChainReader | null = null;
+  private rows: Rows = [];
+  private next = 0;
+  /** Whether `rows` reach to `end`. */
+  private isFinished = false;
+  private readBytes: number;
+  /** Chains that were taken from the last read. */
+  private taken = 0;
+
+  /** `end`: the first key after the `pages` pages that are going to be read. */
+  constructor(
+    private readonly db: Rocks,
+    readonly end: Buffer,
+    readonly pages: number,
+  ) {
+    this.readBytes = pages === 1 ? READ_BYTES_MIN : Math.min(pages * SEEK_BYTES, READ_BYTES_MAX);
+  }
+
+  /**
+   * Keys and values, newest first, from `at` back to a base version or, if there is none, to `oldest`. The
+   * first may be a delta run that continues after `at`. Pages must be asked for in their order.
+   */
+  take(key: VersionedKey, at: Lsn, oldest: Lsn): Rows {
+    const pageno = versionPageno(key.bytes);
+    this.skipTo(pageno, at);
+    let end = this.chainEnd(pageno, oldest);
+    if (end < 0) {
+      // The rows that were read for an earlier page are not continued: garbage collection may have run since.
+      this.rows = this.read(key.newest(at), this.nextReadBytes());
+      this.next = this.taken = 0;
+      for (let bytes = REST_BYTES; (end = this.chainEnd(pageno, oldest)) < 0; bytes *= 2)
+        this.rows = this.rows.concat(this.read(Buffer.concat([this.rows.at(-2)!, AFTER]), bytes));
+    }
+    const chain = this.rows.slice(this.next, end);
+    this.next = end;
+    this.taken++;
+    return chain;
+  }
+
+  private skipTo(pageno: number, at: Lsn): void {
+    const { rows } = this;
+    for (; this.next < rows.length; this.next += 2) {
+      const key = rows[this.next]!;
+      const found = versionPageno(key);
+      if (found > pageno || (found === pageno && versionLsn(key) <= at)) return;
+    }
+  }
+
+  /** The position in `rows` after the chain that begins at `next`; -1 if it may continue beyond them. */
+  private chainEnd(pageno: number, oldest: Lsn): number {
+    const { rows } = this;
+    for (let i = this.next; i < rows.length; i += 2) {
+      const key = rows[i]!;
+      if (versionPageno(key) !== pageno || versionLsn(key) < oldest) return i;
+      if (versionKind(key) < FIRST_DELTA_KIND) return i + 2;
+    }
+    return this.isFinished ? rows.length : -1;
+  }
+
+  /** Reads get shorter where pages have so much history that seeking past it is cheaper. */
+  private nextReadBytes(): number {
+    if (this.taken === 0) return this.readBytes;
+    const wanted = this.taken * SEEK_BYTES >= this.readBytes ? this.readBytes * 2 : this.readBytes >> 2;
+    return (this.readBytes = Math.max(READ_BYTES_MIN, Math.min(wanted, READ_BYTES_MAX)));
+  }
+
+  private read(from: Buffer, bytes: number): Rows {
+    const { rows, finished } = this.db.rangePart(from, this.end, bytes, this.pages < SCAN_PAGES);
+    this.isFinished = finished || rows.length === 0;
+    return rows;
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * Builds runs of relation pages into buffers that are used again: new memory for each answer would cost more
+ * than its pages do. Long runs wait in one queue, which gets a limited time in each turn of the event loop. So
+ * however far the computes read ahead, a read of a single page and a heartbeat wait for one turn at most.
+ */
+import { BLCKSZ } from '../../../engine/page/constants.js';
+import type { PageStore } from '../../../engine/pages/store.js';
+import type { PageRun } from '../../../net/storage-client.js';
+
+/** Time spent on queued runs before other work gets its turn. */
+export const TURN_MS = 2;
+/** A run up to this length is built at once: a backend is probably waiting for it. */
+const SHORT_PAGES = 8;
+/** A longer run needs a buffer of its own, and goes to the end of the queue after each turn. */
+const SHARED_PAGES = 256;
+
+/** Gets the pages of a run, and must copy any bytes that it needs after it returns. */
+export type UsePages = (bytes: Buffer) => void;
+
+interface Queued {
+  readonly run: PageRun;
+  readonly makesImages: boolean;
+  readonly use: UsePages;
+  /** Null until the first pages are built. */
+  bytes: Buffer | null;
+  done: number;
+  resolve(): void;
+  reject(err: unknown): void;
+}
+
+/** Shared by all volumes, since a short run is built and sent without a pause. By the number of pages. */
+const SHORT = Buffer.allocUnsafeSlow(SHORT_PAGES * BLCKSZ);
+const SHORT_RUNS = Array.from({ length: SHORT_PAGES + 1 }, (_, count) => SHORT.subarray(0, count * BLCKSZ));
+
+export class PageRuns {
+  private readonly queue: Queued[] = [];
+  /** The buffer of the first run in the queue. */
+  private shared: Buffer | null = null;
+  private turnEndsMs = 0;
+  private readonly isTimeUp = (): boolean => performance.now() >= this.turnEndsMs;
+
+  constructor(private readonly pages: PageStore) {}
+
+  /**
+   * The run's LSN must be applied. Returns a promise only if the run has to wait. Throws, or rejects with, what
+   * the page store throws.
+   */
+  build(run: PageRun, makesImages: boolean, use: UsePages): Promise<void> | void {
+    if (run.count > SHORT_PAGES)
+      return new Promise((resolve, reject) => {
+        if (this.queue.length === 0) setImmediate(() => this.takeTurn());
+        this.queue.push({ run, makesImages, use, bytes: null, done: 0, resolve, reject });
+      });
+    const bytes = SHORT_RUNS[run.count]!;
+    this.read(run, 0, makesImages, bytes, null);
+    use(bytes);
+  }
+
+  private takeTurn(): void {
+    const { queue } = this;
+    this.turnEndsMs = performance.now() + TURN_MS;
+    do {
+      const first = queue[0]!;
+      try {
+        if (!this.advance(first)) {
+          if (first.run.count > SHARED_PAGES) queue.push(queue.shift()!);
+          break;
+        }
+        first.resolve();
+      } catch (err) {
+        first.reject(err);
+      }
+      queue.shift();
+    } while (queue.length > 0 && !this.isTimeUp());
+    if (queue.length > 0) setImmediate(() => this.takeTurn());
+  }
+
+  /** Builds pages until the turn ends. Returns true if the run is complete, and has been handed over. */
+  private advance(queued: Queued): boolean {
+    const { run, makesImages, done } = queued;
+    const bytes = (queued.bytes ??= this.bufferFor(run.count));
+    queued.done += this.read(run, done, makesImages, bytes.subarray(done * BLCKSZ), this.isTimeUp);
+    if (queued.done < run.count) return false;
+    queued.use(bytes);
+    return true;
+  }
+
+  private bufferFor(count: number): Buffer {
+    const length = count * BLCKSZ;
+    if (count > SHARED_PAGES) return Buffer.allocUnsafeSlow(length);
+    if (this.shared === null || this.shared.length < length) this.shared = Buffer.allocUnsafeSlow(length);
+    return this.shared.subarray(0, length);
+  }
+
+  /** Writes the run's pages from index `from` on to `out`, and returns their number. */
+  private read(
+    run: PageRun,
+    from: number,
+    makesImages: boolean,
+    out: Buffer,
+    isTimeUp: (() => boolean) | null,
+  ): number {
+    const { pages } = this;
+    const read = (): number =>
+      pages.readPages(run, run.fork, run.blkno + from, run.count - from, run.lsn, out, isTimeUp);
+    return makesImages ? read() : pages.unnoticed(read);
+  }
+}
