@@ -147,5 +147,14 @@ describe('the pace of ingest', () => {
     assert.deepEqual([store.stats.coalesceBacklog, store.stats.imagesCoalesced], [0, 0]);
     await read(0, 2, true);
     await eventually('both images are made', () => store.stats.imagesCoalesced === 2);
+
+    await read(PAGES, PAGES, true);
+    await eventually(
+      'the images of a scan are made after it',
+      () => store.stats.imagesCoalesced === 2 + PAGES,
+    );
+    const { deltasApplied } = store.stats;
+    await read(PAGES, PAGES, true);
+    assert.equal(store.stats.deltasApplied, deltasApplied, 'the next scan replays nothing');
   });
 });

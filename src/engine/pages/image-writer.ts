@@ -3,13 +3,17 @@
  * nothing: it is stored beside the newest version that it contains, and shortens the chain that a read has to
  * replay.
  */
+import { BLCKSZ } from '../page/constants.js';
 import type { CoalesceQueue, DuePage } from './writing/image-queue.js';
 import { oldestVisible } from './versions/forks.js';
 import { Kind, OLDEST, PageVersionKey, SlruVersionKey, type VersionedKey } from './rows/keys.js';
-import type { BuiltPage } from './versions/origin.js';
+import type { BuiltPage, BulkRead } from './versions/origin.js';
 import type { RocksBatch } from './rows/rocks.js';
 import type { PageStore } from './store.js';
 import { encodeImage } from './rows/values.js';
+
+const UNCACHED: BulkRead = { rows: null, page: Buffer.alloc(BLCKSZ) };
+const encoded = Buffer.alloc(BLCKSZ);
 
 /**
  * Writes an image of each page, as of the applied LSN, through `batch`. The pages come from the queue. A page
@@ -53,9 +57,12 @@ function coalescePage(
     queue.coalesced(fork, due.key.blkno, kept.page, kept.version);
     return;
   }
-  const built = builder.build(key, due.key, store.appliedLsn, oldestVisible(fork, due.key.blkno));
+  // The pages of a scan would fill the page cache, and the memory for kept pages.
+  const bulk = due.isRead ? UNCACHED : null;
+  const built = builder.build(key, due.key, store.appliedLsn, oldestVisible(fork, due.key.blkno), bulk);
   if (built.deltas !== 0) putImage(store, batch, key, built);
-  queue.coalesced(fork, due.key.blkno, built.page, built.version);
+  if (due.isRead) queue.base(queue.page(fork, due.key.blkno));
+  else queue.coalesced(fork, due.key.blkno, built.page, built.version);
 }
 
 function coalesceSlru(
@@ -89,6 +96,6 @@ function putImage(
   built: Pick<BuiltPage, 'page' | 'version'>,
 ): void {
   if (built.version <= store.horizon) return;
-  batch.put(key.set(built.version, Kind.coalesced), encodeImage(built.page));
+  batch.put(key.set(built.version, Kind.coalesced), encodeImage(built.page, encoded));
   store.parts.counters.imagesCoalesced++;
 }

@@ -8,7 +8,7 @@
  * gets one image where it would have got OVERDUE. On demand, a relation's page falls due only by a read: the
  * compute that changed it usually still has it, and a read goes to only one of the nodes.
  *
- * Pages that were coalesced recently are kept up to date in memory, SLRU pages too, and each delta is applied
+ * Pages that their changes have made due are kept up to date in memory, SLRU pages too, and each delta is applied
  * as it comes: the image that falls due later then costs no reading. Hot
  * pages need nothing else. Unless images are made on demand, the same goes for pages that were initialised by
  * a small record or image.
@@ -35,10 +35,12 @@ export const DEFAULT_POLICY = {
 const OWN_LIMITS = { ...DEFAULT_POLICY, kind: 'background', pageDeltas: 1 } as const;
 
 /** A page whose image is due. */
-export type DuePage = { readonly chain: PageState } & (
-  | { readonly kind: 'page'; readonly key: PageKey }
-  | { readonly kind: 'slru'; readonly slru: SlruName; readonly pageno: number }
-);
+export type DuePage = { readonly chain: PageState } &
+  /** `isRead`: a read has made it due, so nothing suggests that it will change again. */
+  (
+    | { readonly kind: 'page'; readonly key: PageKey; readonly isRead?: true }
+    | { readonly kind: 'slru'; readonly slru: SlruName; readonly pageno: number }
+  );
 
 const MAX_KNOWN_PAGES = 200_000;
 const OVERDUE = 8;
@@ -154,7 +156,7 @@ export class CoalesceQueue {
     const chain = this.page(fork, blkno);
     if (chain.due) return;
     chain.deltas = Math.max(chain.deltas, this.pageDeltas); // the count may be lost, or from before a restart
-    this.enqueue({ kind: 'page', chain, key: keyOf(fork, chain) });
+    this.enqueue({ kind: 'page', chain, key: keyOf(fork, chain), isRead: true });
   }
 
   /** Records a change of a visibility map page, as stored under `kind`. */

@@ -56,7 +56,7 @@ const HOLD_MS = 500;
  */
 const COPY_WAIT_MS = 20;
 const COPY_WAITS_MAX = 250;
-/** Images written at a time: two milliseconds, when their pages are not kept. */
+/** Images written at a time: up to a millisecond, when their pages are not kept. */
 const IMAGES_AT_ONCE = 4;
 /**
  * Share of the time, in percent, for images that can wait. Commits that come meanwhile are no backlog, but
@@ -64,6 +64,12 @@ const IMAGES_AT_ONCE = 4;
  */
 const IMAGES_DUTY = 10;
 const IMAGES_PAUSE_MS_MIN = 5;
+/**
+ * Those images also wait until a scan has paused for this long, so that they do not slow the scan that made
+ * them due. Scans that never pause postpone them only at first.
+ */
+const SCAN_PAUSE_MS = 100;
+const SCAN_WAIT_MS_MAX = 10_000;
 const STORE_FAULTS: ReadonlySet<string> = new Set([
   'NODE_DISK_FULL',
   'NODE_STORE_BUSY',
@@ -88,6 +94,9 @@ export class IngestLoop {
   private running: Promise<void> | null = null;
   private linger: NodeJS.Timeout | undefined;
   private imagesTimer: NodeJS.Timeout | undefined;
+  /** When the first and the latest run of pages were requested, of those without a pause between them. */
+  private scanBegunMs = -Infinity;
+  private scannedMs = -Infinity;
   private sliceRecords = SLICE_RECORDS_MIN;
   /** When the oldest unwritten record was put. */
   private heldSinceMs = 0;
@@ -106,8 +115,24 @@ export class IngestLoop {
     private readonly logger: Logger,
   ) {
     ingester.onImageWanted = () => {
-      if (this.active) this.imagesTimer ??= setTimeout(() => this.start(), IMAGES_PAUSE_MS_MIN);
+      if (this.active)
+        this.imagesTimer ??= setTimeout(
+          () => this.start(),
+          this.isScanning ? SCAN_PAUSE_MS : IMAGES_PAUSE_MS_MIN,
+        );
     };
+  }
+
+  /** To be called when a long run of pages is requested. */
+  scanned(): void {
+    const now = performance.now();
+    if (now - this.scannedMs > SCAN_PAUSE_MS) this.scanBegunMs = now;
+    this.scannedMs = now;
+  }
+
+  private get isScanning(): boolean {
+    const now = performance.now();
+    return now - this.scannedMs <= SCAN_PAUSE_MS && now - this.scanBegunMs < SCAN_WAIT_MS_MAX;
   }
 
   /** Starts the loop, now or after a while, if there is WAL to ingest or a batch to write. */
@@ -249,9 +274,15 @@ export class IngestLoop {
     if (this.options.isFull?.()) return;
     const due = this.ingester.coalesce(0);
     if (due === 0) return;
-    const begun = performance.now();
-    if (this.ingester.coalesce(IMAGES_AT_ONCE) >= due) return;
-    const pauseMs = (performance.now() - begun) * (100 / IMAGES_DUTY - 1);
+    let pauseMs = SCAN_PAUSE_MS;
+    if (!this.isScanning) {
+      const begun = performance.now();
+      let left = this.ingester.coalesce(IMAGES_AT_ONCE);
+      if (left >= due) return;
+      while (left > 0 && performance.now() - begun < this.options.sliceMs)
+        left = this.ingester.coalesce(IMAGES_AT_ONCE);
+      pauseMs = (performance.now() - begun) * (100 / IMAGES_DUTY - 1);
+    }
     clearTimeout(this.imagesTimer);
     this.imagesTimer = setTimeout(() => this.start(), Math.max(IMAGES_PAUSE_MS_MIN, pauseMs));
   }

@@ -10,7 +10,7 @@ import type { PageRun } from '../../../net/storage-client.js';
 /** Time spent on queued runs before other work gets its turn. */
 export const TURN_MS = 2;
 /** A run up to this length is built at once: a backend is probably waiting for it. */
-const SHORT_PAGES = 8;
+export const SHORT_PAGES = 8;
 /** A longer run needs a buffer of its own, and goes to the end of the queue after each turn. */
 const SHARED_PAGES = 256;
 

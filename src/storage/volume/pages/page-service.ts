@@ -24,7 +24,7 @@ import {
 import { PAGES_MAX } from '../../../net/messages.js';
 import { takeSteps } from '../take-steps.js';
 import type { IngestLoop } from './ingest-loop.js';
-import { PageRuns, TURN_MS, type UsePages } from './page-runs.js';
+import { PageRuns, SHORT_PAGES, TURN_MS, type UsePages } from './page-runs.js';
 
 /** Pages built before other work gets its turn. */
 const PAGES_PER_TURN = 32;
@@ -65,6 +65,7 @@ export class PageService {
     checkRange(run.blkno, run.count);
     const build = (): Promise<void> | void => {
       this.pagesServed += run.count;
+      if (run.count > SHORT_PAGES) this.ingest.scanned();
       return this.runs.build(run, makesImages, use);
     };
     return run.lsn <= this.pages.appliedLsn
