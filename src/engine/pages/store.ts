@@ -221,8 +221,8 @@ export class PageStore implements PageReader {
   }
 
   /**
-   * Like getPages(), but stops early, after one page at least, once `isTimeUp` returns true. Returns the
-   * number of pages that it has written to `out`. @internal
+   * Like getPages(), but stops early, after one page at least, once `isTimeUp` returns true. Returns the number
+   * of pages that it has written to `out`. `wastesRows`: stopping now discards rows that were read ahead. @internal
    */
   readPages(
     rel: RelFileLocator,
@@ -231,7 +231,7 @@ export class PageStore implements PageReader {
     count: number,
     lsn: Lsn,
     out: Buffer,
-    isTimeUp: (() => boolean) | null,
+    isTimeUp: ((wastesRows: boolean) => boolean) | null,
   ): number {
     const { kept } = this;
     const past = this.isPast(lsn) ? forkBeforeHorizon(this.parts, rel, fork, lsn, kept) : null;
@@ -248,7 +248,7 @@ export class PageStore implements PageReader {
       key.blkno = first + done;
       const newest = this.copyPage(version, key, past ? kept : lsn, out, done * BLCKSZ, rows);
       if (past) assertSameAtHorizon(past, key, newest, lsn, kept);
-      if (++done < count && isTimeUp?.()) break;
+      if (++done < count && isTimeUp?.(rows!.holds(first + done))) break;
     }
     return done;
   }

@@ -59,6 +59,13 @@ export class ChainReader {
     return chain;
   }
 
+  /** Whether the rows of this later page have been read already, here or in the parent that lends the pages. */
+  holds(pageno: number): boolean {
+    if (this.parent) return this.parent.holds(pageno);
+    const { rows } = this;
+    return this.next < rows.length && (this.isFinished || versionPageno(rows[rows.length - 2]!) > pageno);
+  }
+
   private skipTo(pageno: number, at: Lsn): void {
     const { rows } = this;
     for (; this.next < rows.length; this.next += 2) {

@@ -9,6 +9,8 @@ import type { PageRun } from '../../../net/storage-client.js';
 
 /** Time spent on queued runs before other work gets its turn. */
 export const TURN_MS = 2;
+/** A turn goes on for up to this much longer, rather than read the same rows again in the next one. */
+const OVERTIME_MS = 3;
 /** A run up to this length is built at once: a backend is probably waiting for it. */
 export const SHORT_PAGES = 8;
 /** A longer run needs a buffer of its own, and goes to the end of the queue after each turn. */
@@ -37,7 +39,8 @@ export class PageRuns {
   /** The buffer of the first run in the queue. */
   private shared: Buffer | null = null;
   private turnEndsMs = 0;
-  private readonly isTimeUp = (): boolean => performance.now() >= this.turnEndsMs;
+  private readonly isTimeUp = (wastesRows: boolean): boolean =>
+    performance.now() >= this.turnEndsMs + (wastesRows ? OVERTIME_MS : 0);
 
   constructor(private readonly pages: PageStore) {}
 
@@ -71,7 +74,7 @@ export class PageRuns {
         first.reject(err);
       }
       queue.shift();
-    } while (queue.length > 0 && !this.isTimeUp());
+    } while (queue.length > 0 && !this.isTimeUp(false));
     if (queue.length > 0) setImmediate(() => this.takeTurn());
   }
 
@@ -98,7 +101,7 @@ export class PageRuns {
     from: number,
     makesImages: boolean,
     out: Buffer,
-    isTimeUp: (() => boolean) | null,
+    isTimeUp: ((wastesRows: boolean) => boolean) | null,
   ): number {
     const { pages } = this;
     const read = (): number =>
