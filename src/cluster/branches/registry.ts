@@ -19,6 +19,13 @@ export interface OwnPassword {
   readonly role: string;
   /** The encrypted password, in base64. */
   readonly sealed: string;
+  /** The passwords that further roles were given later (catalog/roles.ts). */
+  readonly others?: readonly RolePassword[] | undefined;
+}
+
+export interface RolePassword extends Omit<OwnPassword, 'others'> {
+  /** The role was not privileged when it got the password, which therefore is never set for one that is. */
+  readonly isOrdinary: boolean;
 }
 
 /** The options of `branch create` that hold again after each reset or restore. */

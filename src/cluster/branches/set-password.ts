@@ -19,6 +19,17 @@ const UNLOGGED = [
   'compute_query_id = off',
 ];
 
+/** A database's owner can set the search path, and could then supply the operators of our statements. */
+const OWN_PATH = 'set search_path = pg_catalog;';
+
+/**
+ * An expression for a row `r` of pg_authid: the role is, or can become, one that reads the server's files or
+ * runs programs. All branches run under one account, so that is a way into main.
+ */
+export const IS_PRIVILEGED = `exists (select from pg_authid p where pg_has_role(r.oid, p.oid, 'member') and (
+  p.rolsuper or p.rolreplication
+  or p.rolname in ('pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files')))`;
+
 /** The salt is the same at each reset, so a verifier shows whether it is this branch's. */
 function saltOf({ sealed }: OwnPassword): Buffer {
   return createHash('sha256').update(sealed).digest().subarray(0, 16);
@@ -32,26 +43,57 @@ export async function removeInheritedPasswords(wire: Wire, own: OwnPassword): Pr
   const salt = pg.escapeLiteral(`:${saltOf(own).toString('base64')}$`);
   await sql(
     wire,
-    `update pg_catalog.pg_authid set rolpassword = null where rolpassword is not null
+    `${OWN_PATH} update pg_catalog.pg_authid set rolpassword = null where rolpassword is not null
      and not exists (select from pg_catalog.pg_authid where pg_catalog.strpos(rolpassword, ${salt}) > 0)`,
   );
 }
 
 /** A write quorum has it, and all earlier commits, on return. Throws USAGE_PASSWORD, SQL_FAILED. */
 export async function setOwnPassword(wire: Wire, home: string, own: OwnPassword): Promise<void> {
-  const settings = [...UNLOGGED, 'synchronous_commit = on'].map((setting) => `set ${setting};`);
-  const [row] = await sql(
-    wire,
-    `${settings.join(' ')} select pg_catalog.current_setting('scram_iterations')
-     from pg_catalog.pg_authid where rolname = ${pg.escapeLiteral(own.role)}`,
-  );
-  if (!row)
+  const isPrivileged = async (role: string): Promise<boolean | null> => {
+    const [row] = await sql(
+      wire,
+      `${OWN_PATH} select ${IS_PRIVILEGED} from pg_authid r where rolname = ${pg.escapeLiteral(role)}`,
+    );
+    return row ? row[0] === 't' : null;
+  };
+  if ((await isPrivileged(own.role)) === null)
     throw new DbError('USAGE_PASSWORD', `role "${own.role}" does not exist in the branch`, {
       hint: 'Name a role of its parent, or create the role with --init-sql.',
     });
-  const verifier = scramVerifier(openPassword(home, own), Number(row[0]), saltOf(own));
+  for (const other of own.others ?? []) {
+    const now = await isPrivileged(other.role);
+    if (now === null || (now && other.isOrdinary)) continue;
+    await sql(
+      wire,
+      `alter role ${pg.escapeIdentifier(other.role)} ${await passwordClause(wire, home, other)}`,
+    );
+  }
   await sql(
     wire,
-    `alter role ${pg.escapeIdentifier(own.role)} login password ${pg.escapeLiteral(verifier)} valid until 'infinity'`,
+    `alter role ${pg.escapeIdentifier(own.role)} login ${await passwordClause(wire, home, own)}`,
   );
+}
+
+/** Returns the end of a CREATE ROLE or ALTER ROLE that sets a password, and prepares the session for it. */
+export async function passwordClause(wire: Wire, home: string, stored: OwnPassword): Promise<string> {
+  const settings = [...UNLOGGED, 'synchronous_commit = on'].map((setting) => `set ${setting};`);
+  const [row] = await sql(wire, `${settings.join(' ')} show scram_iterations`);
+  const verifier = scramVerifier(openPassword(home, stored), Number(row![0]), saltOf(stored));
+  return `password ${pg.escapeLiteral(verifier)} valid until 'infinity'`;
+}
+
+/** Tells which password a role has. */
+export async function hasPassword(
+  wire: Wire,
+  role: string,
+  stored: OwnPassword | undefined,
+): Promise<'stored' | 'another' | 'none'> {
+  const [row] = await sql(
+    wire,
+    `${OWN_PATH} select rolpassword from pg_authid where rolname = ${pg.escapeLiteral(role)}`,
+  );
+  const verifier = row?.[0] ?? null;
+  if (verifier === null) return 'none';
+  return stored && verifier.includes(`:${saltOf(stored).toString('base64')}$`) ? 'stored' : 'another';
 }

@@ -105,6 +105,11 @@ export function whileResetting<T>(layout: ClusterLayout, work: () => Promise<T>)
   );
 }
 
+/** Runs `work` as the only API server of this directory. Throws CLUSTER_BUSY. */
+export function whileServingApi<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
+  return whileAlone(layout, 'api.lock', 'already has an API server on this host', work, retryFor(0));
+}
+
 const SET_UP_LOCK = 'set-up.lock';
 
 /** Takes the lock that shows that a command is setting a branch up. Returns the function that releases it. */

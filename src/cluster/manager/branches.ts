@@ -1,9 +1,11 @@
 /** The operations of a ClusterManager on branches. Those that name a branch can throw BRANCH_UNKNOWN. */
 import { isDbError } from '../../engine/errors.js';
-import type { AccessOptions } from '../branches/access.js';
+import type { Access, AccessOptions } from '../branches/access.js';
+import type { BranchEntry, BranchServer } from '../branches/entries.js';
 import type { BranchDetails, ListedBranch } from '../branches/list.js';
 import type { NewBranch } from '../branches/new-branch.js';
 import type { RestoreBranchOptions, RestoredBranch } from '../branches/restore.js';
+import type { RestoreTrace } from '../branches/restore-remains.js';
 import type { RestoredInPlace } from '../restore/in-place.js';
 import type { ShownBranch } from '../branches/shown.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
@@ -101,6 +103,21 @@ export class Branches {
     return (await import('../branches/list.js')).showBranch(root, name, warn, options);
   }
 
+  /** Lists main and all branches as the registry has them, which is much quicker than list(). */
+  async entries(): Promise<BranchEntry[]> {
+    return (await import('../branches/entries.js')).branchEntries(this.scope.root);
+  }
+
+  /** The address and state of a branch's primary; null if it has none. */
+  async server(name: string): Promise<BranchServer | null> {
+    return (await import('../branches/entries.js')).branchServer(this.scope.root, name);
+  }
+
+  /** The URLs that get() has, without the rest. */
+  async access(name: string, options: AccessOptions = {}): Promise<Access | null> {
+    return (await import('../branches/entries.js')).branchAccess(this.scope.root, name, options);
+  }
+
   /** As restore(), to the current state of the branch's parent. Throws BRANCH_NO_PARENT. */
   reset(name: string, options: ResetOptions = {}): Promise<RestoredBranch> {
     return this.restore(name, '^parent', options);
@@ -162,6 +179,20 @@ export class Branches {
       if (options.ifExists && isDbError(err, 'BRANCH_UNKNOWN')) return null;
       throw err;
     }
+  }
+
+  /**
+   * For a caller that outlives its own crashes: call this before restore(), and store the result. `keeps`: the
+   * previous state is to stay.
+   */
+  async traceRestore(name: string, keeps: boolean): Promise<RestoreTrace> {
+    return (await import('../branches/restore-remains.js')).traceRestore(this.scope.root, name, keeps);
+  }
+
+  /** Deletes the temporary branches of a restore that was killed, and starts the server if it ran before. */
+  async cleanUpRestore(trace: RestoreTrace, options: OperationOptions = {}): Promise<void> {
+    const { root, warn, cancellation } = begin(this.scope, options);
+    await (await import('../branches/restore-remains.js')).cleanUpRestore(root, trace, warn, cancellation);
   }
 
   private async replaceData(

@@ -1,7 +1,8 @@
 /**
- * The operations of a ClusterManager on the contents of databases. Those that read an earlier state start a
+ * The operations of a ClusterManager on databases and their contents. Those that read an earlier state start a
  * point-in-time compute, which is stopped when they return.
  */
+import type { Database } from '../catalog/databases.js';
 import type { RestoredTable } from '../point-in-time/restore-table.js';
 import type { DiffedDatabase } from '../schema/schema-diff.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
@@ -9,6 +10,8 @@ import { begin, type OperationOptions, type Scope } from './operation.js';
 export interface SchemaDiffOptions extends Omit<OperationOptions, 'timeoutMs'> {
   /** Default: all databases that accept connections, except templates. */
   readonly database?: string;
+  /** Leave out subscriptions and user mappings, which may contain passwords. */
+  readonly withoutSecrets?: boolean;
 }
 
 export interface SchemaDiff {
@@ -24,6 +27,38 @@ export interface TableRestoreOptions extends OperationOptions {
 export class Databases {
   constructor(private readonly scope: Scope) {}
 
+  /** Lists all but templates. This and the next three need a server that runs or sleeps. */
+  async list(): Promise<Database[]> {
+    return (await import('../catalog/databases.js')).listDatabases(this.scope.root);
+  }
+
+  /** Throws DATABASE_UNKNOWN. */
+  async get(name: string): Promise<Database> {
+    return (await import('../catalog/databases.js')).getDatabase(this.scope.root, name);
+  }
+
+  /** Throws DATABASE_EXISTS, ROLE_UNKNOWN. */
+  async create(name: string, owner: string): Promise<Database> {
+    return (await import('../catalog/databases.js')).createDatabase(this.scope.root, name, owner);
+  }
+
+  /** Ends its sessions, and drops it. Throws DATABASE_UNKNOWN. */
+  async delete(name: string): Promise<Database> {
+    return (await import('../catalog/databases.js')).dropDatabase(this.scope.root, name);
+  }
+
+  /** Returns one of the texts that diffSchemas() compares. Throws as that does. */
+  async dumpSchema(
+    branch: string,
+    database: string,
+    options: Omit<SchemaDiffOptions, 'database'> = {},
+  ): Promise<string> {
+    const { root, warn, cancellation } = begin(this.scope, options);
+    const { schemaOf } = await import('../schema/schema-diff.js');
+    const { withoutSecrets = false } = options;
+    return schemaOf(branch, database, { root, withoutSecrets, cancellation, warn: prefixed(warn) });
+  }
+
   /**
    * Compares the schemas of two branches, each given as BRANCH, BRANCH@TIME or BRANCH@LSN. A stopped branch is
    * started; cancelling undoes only that start. Throws BRANCH_UNKNOWN, CLUSTER_NOT_RUNNING, MOMENT_*,
@@ -32,8 +67,9 @@ export class Databases {
   async diffSchemas(from: string, to: string, options: SchemaDiffOptions = {}): Promise<SchemaDiff> {
     const { root, warn, cancellation } = begin(this.scope, options);
     const { schemaDiff } = await import('../schema/schema-diff.js');
-    const { database = null } = options;
-    return { databases: await schemaDiff({ root, from, to, database, cancellation, warn: prefixed(warn) }) };
+    const { database = null, withoutSecrets = false } = options;
+    const wanted = { root, from, to, database, withoutSecrets };
+    return { databases: await schemaDiff({ ...wanted, cancellation, warn: prefixed(warn) }) };
   }
 
   /**

@@ -32,6 +32,7 @@ import { Databases } from './databases.js';
 import { Hosts } from './hosts.js';
 import { Logs } from './logs.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
+import { Roles } from './roles.js';
 import { Settings } from './settings.js';
 import { Storage } from './storage.js';
 
@@ -76,6 +77,7 @@ export class ClusterManager {
   readonly storage: Storage;
   readonly backups: Backups;
   readonly databases: Databases;
+  readonly roles: Roles;
   readonly settings: Settings;
   readonly hosts: Hosts;
   readonly certificates: Certificates;
@@ -93,6 +95,7 @@ export class ClusterManager {
     this.storage = new Storage(this.scope);
     this.backups = new Backups(this.scope);
     this.databases = new Databases(this.scope);
+    this.roles = new Roles(this.scope);
     this.settings = new Settings(root);
     this.hosts = new Hosts(this.scope);
     this.certificates = new Certificates(this.scope);

@@ -23,15 +23,19 @@ export interface DiffedDatabase {
   readonly patch: string;
 }
 
-export interface DiffOptions {
+export interface DumpOptions {
   readonly root: string;
+  readonly withoutSecrets: boolean;
+  readonly cancellation: Cancellation;
+  readonly warn: (line: string) => void;
+}
+
+export interface DiffOptions extends DumpOptions {
   /** BRANCH, BRANCH@TIME or BRANCH@LSN. */
   readonly from: string;
   readonly to: string;
   /** Null: all databases. */
   readonly database: string | null;
-  readonly cancellation: Cancellation;
-  readonly warn: (line: string) => void;
 }
 
 /** A branch, and a point in time as the user wrote it. */
@@ -52,6 +56,18 @@ export async function schemaDiff(options: DiffOptions): Promise<DiffedDatabase[]
   }
 }
 
+/** `branch`: BRANCH, BRANCH@TIME or BRANCH@LSN. Throws as schemaDiff. */
+export async function schemaOf(branch: string, database: string, options: DumpOptions): Promise<string> {
+  const done = new AbortController();
+  try {
+    const pgDump = await findProgram('pg_dump', options.root);
+    const server = await serverOf(await splitBranchAt(options.root, branch), options, done.signal);
+    return await dumpSchema(pgDump, server, database, options.withoutSecrets);
+  } finally {
+    done.abort();
+  }
+}
+
 async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedDatabase[]> {
   const { root, from, to, database } = options;
   const sides = [await splitBranchAt(root, from), await splitBranchAt(root, to)];
@@ -64,11 +80,13 @@ async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedD
     const texts = await Promise.all(
       servers.map((server, i) =>
         // A database that only one side has is all difference. If neither has it, the server reports that.
-        lists[i]!.includes(name) || !lists.flat().includes(name) ? dumpSchema(pgDump, server, name) : '',
+        lists[i]!.includes(name) || !lists.flat().includes(name)
+          ? dumpSchema(pgDump, server, name, options.withoutSecrets)
+          : '',
       ),
     );
     const [before, after] = sides.map(
-      (side) => `${name} in ${side.name}${side.asOf ? ` at ${side.asOf}` : ''}`,
+      (side) => `${name} in ${side.name}${side.asOf ? ` at ${side.asOf.trim()}` : ''}`,
     );
     const patch = texts[0] === texts[1] ? '' : createTwoFilesPatch(before!, after!, texts[0]!, texts[1]!);
     diffs.push({ database: name, patch });
@@ -79,7 +97,7 @@ async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedD
 /** Returns a running server for one side. If that is a point-in-time compute, it stops when `done` fires. */
 async function serverOf(
   { name, asOf }: Side,
-  { root: home, cancellation, warn }: DiffOptions,
+  { root: home, cancellation, warn }: DumpOptions,
   done: AbortSignal,
 ): Promise<DefaultServer> {
   if (asOf === null) return defaultServer(await ensureRunning(home, name, undefined, cancellation))!;
@@ -115,7 +133,7 @@ async function withSession<T>(
 async function databasesOf(wire: Wire): Promise<string[]> {
   const rows = await sql(
     wire,
-    'select datname from pg_database where datallowconn and not datistemplate order by datname collate "C"',
+    'select datname from pg_catalog.pg_database where datallowconn and not datistemplate order by datname',
   );
   return rows.map(([name]) => name!);
 }

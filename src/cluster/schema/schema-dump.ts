@@ -22,11 +22,18 @@ const OPTIONS = [
 /** The comment before each object, which repeats its statement. */
 const HEADING = /^--\n-- Name: .*; Type: .*; Schema: .*; Owner: .*\n--\n\n/gm;
 
+/** pg_dump has no option that leaves out user mappings. */
+function dropSecrets(dump: string): string {
+  const entries = dump.split(/^(?=--\n-- (?:Name: .*; Type: |PostgreSQL database dump complete))/m);
+  return entries.filter((entry) => !/^--\n.*; Type: (?:USER MAPPING|SUBSCRIPTION); /.test(entry)).join('');
+}
+
 /** Throws SQL_FAILED in pg_dump's words. */
 export async function dumpSchema(
   pgDump: string,
   { host, port, user }: DefaultServer,
   database: string,
+  withoutSecrets: boolean,
 ): Promise<string> {
   // As an argument, a name with "=" in it would be taken for a connection string.
   const env = {
@@ -42,7 +49,7 @@ export async function dumpSchema(
       env,
       maxBuffer: constants.MAX_STRING_LENGTH,
     });
-    return stdout.replace(HEADING, '');
+    return (withoutSecrets ? dropSecrets(stdout) : stdout).replace(HEADING, '');
   } catch (cause) {
     const reason = (cause as { stderr?: string }).stderr?.trim() || errorMessage(cause);
     throw new DbError('SQL_FAILED', `could not read the schema of database "${database}": ${reason}`, {

@@ -1,0 +1,58 @@
+/** Listing, creating and dropping the databases of a running server. */
+import pg from 'pg';
+import { DbError } from '../../engine/errors.js';
+import type { Wire } from '../../psql/connection/wire.js';
+import { assertIdentifier } from '../branches/own-password.js';
+import { inSession } from '../branches/private-server.js';
+import { sql } from '../computes/wire-sql.js';
+import { defaultServer } from '../default-server.js';
+import { roleNamed } from './roles.js';
+import { inCatalog } from './session.js';
+
+export interface Database {
+  readonly oid: number;
+  readonly name: string;
+  readonly owner: string;
+}
+
+export function listDatabases(root: string): Promise<Database[]> {
+  return inCatalog(root, databasesOf);
+}
+
+export function getDatabase(root: string, name: string): Promise<Database> {
+  return inCatalog(root, (wire) => databaseNamed(wire, name));
+}
+
+export function createDatabase(root: string, name: string, owner: string): Promise<Database> {
+  assertIdentifier('database', name);
+  return inCatalog(root, async (wire) => {
+    await roleNamed(wire, owner);
+    if ((await databasesOf(wire)).some((other) => other.name === name))
+      throw new DbError('DATABASE_EXISTS', `database "${name}" already exists`, { reaction: 'usage' });
+    await sql(wire, `create database ${pg.escapeIdentifier(name)} owner ${pg.escapeIdentifier(owner)}`);
+    return databaseNamed(wire, name);
+  });
+}
+
+export async function dropDatabase(root: string, name: string): Promise<Database> {
+  const database = await getDatabase(root, name);
+  // A session cannot drop the database that it is connected to.
+  await inSession(defaultServer(root)!, name === 'postgres' ? 'template1' : null, (wire) =>
+    sql(wire, `drop database ${pg.escapeIdentifier(name)} with (force)`),
+  );
+  return database;
+}
+
+async function databasesOf(wire: Wire): Promise<Database[]> {
+  const rows = await sql(
+    wire,
+    'select oid, datname, pg_get_userbyid(datdba) from pg_database where not datistemplate order by datname',
+  );
+  return rows.map(([oid, name, owner]) => ({ oid: Number(oid), name: name!, owner: owner! }));
+}
+
+async function databaseNamed(wire: Wire, name: string): Promise<Database> {
+  const database = (await databasesOf(wire)).find((one) => one.name === name);
+  if (database) return database;
+  throw new DbError('DATABASE_UNKNOWN', `database "${name}" does not exist`, { reaction: 'usage' });
+}
