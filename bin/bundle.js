@@ -52,6 +52,13 @@ const charts = {
     onResolve({ filter: /\/draw\.js$/ }, () => ({ path: './charts.cjs', external: true }));
   },
 };
+/** So have the packages of the HTTP server, which only "aurora api" needs. */
+const framework = {
+  name: 'framework',
+  setup({ onResolve }) {
+    onResolve({ filter: /\/framework\.js$/ }, () => ({ path: './framework.cjs', external: true }));
+  },
+};
 const LIVE = `exports.showLive = async (...given) => (await import('../src/terminal/live.js')).showLive(...given);\n`;
 
 const commands = readdirSync(path.join(ROOT, 'commands'), { recursive: true })
@@ -96,7 +103,7 @@ const commandsMade = await build({
     sourcefile: 'main.js',
   },
   outfile: path.join(OUT, 'aurora.cjs'),
-  plugins: [liveViews, charts],
+  plugins: [liveViews, charts, framework],
 });
 const chartsMade = await build({
   ...COMMON,
@@ -104,6 +111,13 @@ const chartsMade = await build({
   outfile: path.join(OUT, 'charts.cjs'),
   sourcemap: false,
   minify: true,
+});
+const frameworkMade = await build({
+  ...COMMON,
+  entryPoints: [path.join(ROOT, 'src/api/framework.ts')],
+  outfile: path.join(OUT, 'framework.cjs'),
+  external: [],
+  sourcemap: false,
 });
 const daemonsMade = await build({
   ...COMMON,
@@ -146,5 +160,5 @@ function licences(...made) {
     return `== ${name} ${version}, ${license}\n\n${text}\n`;
   });
 }
-writeFileSync(path.join(OUT, 'LICENSES.txt'), licences(commandsMade, chartsMade).join('\n'));
+writeFileSync(path.join(OUT, 'LICENSES.txt'), licences(commandsMade, chartsMade, frameworkMade).join('\n'));
 writeFileSync(path.join(DAEMONS, 'LICENSES.txt'), licences(daemonsMade).join('\n'));

@@ -13,6 +13,7 @@ import { declared, docOf, filesIn, propertiesOf, treeOf, typeText, valueOf } fro
 /** Variables and their purposes. Each must be in the sources, and each AURORA_... of the sources must be here. */
 const ENVIRONMENT = [
   [['AURORA_HOME'], 'Directory of the cluster, as with `-D`.'],
+  [['AURORA_API_KEY'], 'The key for the [API server](API.md) that `--api` names.'],
   [
     ['AURORA_PG_BINDIR'],
     'Directory of the programs of the PostgreSQL 18 to use, in place of the first that is found.',

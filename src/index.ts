@@ -1,8 +1,20 @@
 /**
- * The exports of `import ... from 'openaurora'`: the engine as a library, without sockets or processes of its
- * own. docs/LIBRARY.md says how its parts fit together. All other names are private, and change without
+ * The exports of `import ... from 'openaurora'`: the management of clusters and branches, and the engine as a
+ * library. docs/LIBRARY.md says how its parts fit together. All other names are private, and change without
  * notice.
  */
+
+/** Clusters and their branches, on this host or through the HTTP API. */
+export { connectCluster, createCluster, openCluster } from './library/clusters.js';
+export type {
+  ApiOptions,
+  Branch,
+  BranchOptions,
+  Closable,
+  Cluster,
+  ClusterOptions,
+  LocalCluster,
+} from './library/types.js';
 
 /** Positions in the WAL, and the one type of error. */
 export { formatLsn, lsn, parseLsn, readPageLsn, type Lsn } from './engine/lsn.js';

@@ -1,6 +1,5 @@
 import { Flags } from '@oclif/core';
-import { ClusterCommand } from '../../src/cli/cluster-command.js';
-import { directoryFlag } from '../../src/cli/command.js';
+import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import { branchArg, initSqlFlag, lifetimeFlag } from '../../src/cli/branch-flags.js';
 import { initSqlIn, passwordIn } from '../../src/cli/input-files.js';
 import { newPortFlag, silentFlag, suspendAfterFlag, timeoutFlag } from '../../src/cli/flags.js';
@@ -21,7 +20,7 @@ interface CreatedBranchReport extends ShownBranch, Access {
   readonly isNew: boolean;
 }
 
-export default class BranchCreate extends ClusterCommand {
+export default class BranchCreate extends BranchCommand {
   static override summary = 'Make a writable copy of the whole database, within a second.';
   static override description =
     'Nothing is copied: the branch shares pages with its parent on the storage nodes, and uses disk space only for pages that either of them changes later. It has its own server, history, replicas and backups; every command takes it with --branch NAME. It inherits the settings of the point in time that it is created from, and the passwords too unless it gets one of its own. The command prints a URL for libpq, pg and postgres.js, and one for JDBC.';
@@ -33,7 +32,7 @@ export default class BranchCreate extends ClusterCommand {
   ];
   static override args = branchArg;
   static override flags = {
-    ...directoryFlag,
+    ...placeFlags,
     parent: Flags.string({
       description: 'branch to copy, optionally at a point in time: BRANCH@TIME or BRANCH@LSN',
       default: MAIN,
@@ -63,7 +62,7 @@ export default class BranchCreate extends ClusterCommand {
       default: true,
     }),
     port: { ...newPortFlag.port, description: 'port for its server (default: any that is free)' },
-    psql: Flags.boolean({ description: 'then open a session in it', exclusive: ['json'] }),
+    psql: Flags.boolean({ description: 'then open a session in it', exclusive: ['json', 'api'] }),
     ...timeoutFlag('seconds to wait for its server'),
     ...silentFlag,
   };
@@ -71,9 +70,10 @@ export default class BranchCreate extends ClusterCommand {
 
   async run(): Promise<CreatedBranchReport> {
     const { args, flags } = await this.parse(BranchCreate);
+    const service = await this.branches(flags);
     const { name } = args;
     const say = this.printer(flags);
-    const made = await this.cluster(flags.pgdata).branches.create(name, {
+    const made = await service.create(name, {
       parent: flags.parent,
       ifNotExists: flags['if-not-exists'],
       database: flags.database,
@@ -96,9 +96,12 @@ export default class BranchCreate extends ClusterCommand {
       if (flags.database !== undefined) process.env['PGDATABASE'] = flags.database;
       this.exit(await runPsqlOn(root, await databaseArguments(root), (line) => this.forBranch(line)));
     }
-    const hasDefault = process.env['PGDATABASE'] || defaultServer(root)!.user === 'postgres';
-    const database = branch.database === undefined && hasDefault ? '' : ` ${shellWord(connection.database)}`;
-    say(`connect: aurora psql --branch ${shellWord(name)}${database}, or port ${port}`);
+    if (flags.api === undefined) {
+      const hasDefault = process.env['PGDATABASE'] || defaultServer(root)!.user === 'postgres';
+      const database =
+        branch.database === undefined && hasDefault ? '' : ` ${shellWord(connection.database)}`;
+      say(`connect: aurora psql --branch ${shellWord(name)}${database}, or port ${port}`);
+    }
     say(`url: ${url}`);
     say(`jdbc: ${jdbcUrl}`);
     return { ...branch, directory: root, port, isNew, url, jdbcUrl, connection };

@@ -1,16 +1,15 @@
 import { Flags } from '@oclif/core';
-import { ClusterCommand } from '../../src/cli/cluster-command.js';
-import { directoryFlag } from '../../src/cli/command.js';
+import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import { BRANCH_COLUMNS, branchArg } from '../../src/cli/branch-flags.js';
 import type { BranchDetails } from '../../src/cluster/branches/list.js';
 
-export default class BranchGet extends ClusterCommand {
+export default class BranchGet extends BranchCommand {
   static override summary = 'Show one branch, with its URL.';
   static override description = 'The URL includes the password of a branch that has one of its own.';
   static override examples = ['<%= config.bin %> branch get dev -D ./aurora-data'];
   static override args = branchArg;
   static override flags = {
-    ...directoryFlag,
+    ...placeFlags,
     database: Flags.string({ char: 'd', description: 'another database for the URL', helpValue: 'DBNAME' }),
     role: Flags.string({ description: 'another role for the URL', helpValue: 'ROLE' }),
   };
@@ -18,7 +17,8 @@ export default class BranchGet extends ClusterCommand {
 
   async run(): Promise<BranchDetails> {
     const { args, flags } = await this.parse(BranchGet);
-    const branch = await this.cluster(flags.pgdata).branches.get(args.name, {
+    const service = await this.branches(flags);
+    const branch = await service.get(args.name, {
       database: flags.database,
       role: flags.role,
       warn: this.printWarning,

@@ -1,10 +1,9 @@
 import { Args } from '@oclif/core';
-import { ClusterCommand } from '../../src/cli/cluster-command.js';
-import { directoryFlag } from '../../src/cli/command.js';
+import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import { branchArg, setBackFlags } from '../../src/cli/branch-flags.js';
 import { initSqlIn } from '../../src/cli/input-files.js';
 
-export default class BranchRestore extends ClusterCommand {
+export default class BranchRestore extends BranchCommand {
   static override summary = 'Restore a branch to a point in time of itself, its parent or another branch.';
   static override description =
     'The branch keeps everything that "aurora branch reset" keeps, and its sessions are terminated. Its previous state is kept as another branch if it is restored from its own history, or with --preserve-under-name. To restore the main branch, use "aurora restore --to".';
@@ -20,14 +19,15 @@ export default class BranchRestore extends ClusterCommand {
     }),
   };
   static override flags = {
-    ...directoryFlag,
+    ...placeFlags,
     ...setBackFlags,
   };
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchRestore);
+    const service = await this.branches(flags);
     const say = this.printer(flags);
-    const { branch } = await this.cluster(flags.pgdata).branches.restore(args.name, args.source, {
+    const { branch } = await service.restore(args.name, args.source, {
       preserveAs: flags['preserve-under-name'],
       initSql: await initSqlIn(flags['init-sql']),
       timeoutMs: flags.timeout * 1000,

@@ -1,9 +1,8 @@
 import { Args, Flags } from '@oclif/core';
-import { ClusterCommand } from '../../src/cli/cluster-command.js';
-import { directoryFlag } from '../../src/cli/command.js';
+import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import type { DiffedDatabase } from '../../src/cluster/schema/schema-diff.js';
 
-export default class BranchSchemaDiff extends ClusterCommand {
+export default class BranchSchemaDiff extends BranchCommand {
   static override summary = 'Show how the schemas of two branches differ.';
   static override description =
     'Prints a patch from the first schema to the second, covering everything that "pg_dump --schema-only --create" shows. Rows and roles are not compared.';
@@ -16,7 +15,7 @@ export default class BranchSchemaDiff extends ClusterCommand {
     to: Args.string({ description: 'branch to compare with, in the same form', required: true }),
   };
   static override flags = {
-    ...directoryFlag,
+    ...placeFlags,
     database: Flags.string({
       char: 'd',
       description: 'only this database (default: all)',
@@ -27,7 +26,8 @@ export default class BranchSchemaDiff extends ClusterCommand {
 
   async run(): Promise<{ databases: DiffedDatabase[] }> {
     const { args, flags } = await this.parse(BranchSchemaDiff);
-    const { databases } = await this.cluster(flags.pgdata).databases.diffSchemas(args.from, args.to, {
+    const service = (await this.remote(flags)) ?? this.cluster(flags.pgdata).databases;
+    const { databases } = await service.diffSchemas(args.from, args.to, {
       database: flags.database,
       warn: this.printWarning,
     });

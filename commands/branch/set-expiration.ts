@@ -1,10 +1,9 @@
 import { Args } from '@oclif/core';
-import { ClusterCommand } from '../../src/cli/cluster-command.js';
-import { directoryFlag } from '../../src/cli/command.js';
+import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import { branchArg, parseLifetime } from '../../src/cli/branch-flags.js';
 import { localTime } from '../../src/cluster/point-in-time/start.js';
 
-export default class BranchSetExpiration extends ClusterCommand {
+export default class BranchSetExpiration extends BranchCommand {
   static override summary = 'Set the time at which a branch is deleted.';
   static override description =
     'It is deleted within seconds of that time while the cluster runs, unless it is protected or other branches share its pages.';
@@ -20,12 +19,13 @@ export default class BranchSetExpiration extends ClusterCommand {
       parse: async (input) => parseLifetime(input),
     })(),
   };
-  static override flags = { ...directoryFlag };
+  static override flags = { ...placeFlags };
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(BranchSetExpiration);
+    const service = await this.branches(flags);
     const expiresAt = args.time ?? null;
-    await this.cluster(flags.pgdata).branches.setExpiration(args.name, expiresAt);
+    await service.setExpiration(args.name, expiresAt);
     this.log(
       expiresAt === null
         ? 'It stays until it is deleted.'

@@ -67,7 +67,7 @@ describe('templates', () => {
       if (!statSync(file).isFile()) continue;
       for (const words of commandLines(readFileSync(file, 'utf8'))) {
         const line = `${name}: aurora ${words.join(' ')}`;
-        const id = [words.slice(0, 2).join(':'), words[0]!].find((one) => one in known);
+        const id = [3, 2, 1].map((count) => words.slice(0, count).join(':')).find((one) => one in known);
         assert.ok(id, line);
         const { flags } = known[id]!;
         for (const word of words.filter((one) => /^--?[a-z]/i.test(one))) {

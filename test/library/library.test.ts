@@ -6,6 +6,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import type { Results } from '../../lab/results/results.js';
+import { processesWith } from '../commands/cli.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
@@ -14,7 +15,7 @@ const run = promisify(execFile);
 /** Names that programs may rely on: one that is missing breaks them. */
 const PROMISED =
   `Acceptor DbError ForkNumber Ingester LogStore PageStore QuorumConfig Rmgr WalReader WalStreamDecoder WriterCore applyRecord
-  assertReplayable decodeRecord describeRecord fewestSessions formatLsn formatRecord importCluster isDbError lsn openSourceCluster openWalDirectory parseLsn
+  assertReplayable connectCluster createCluster decodeRecord describeRecord fewestSessions formatLsn formatRecord importCluster isDbError lsn openCluster openSourceCluster openWalDirectory parseLsn
   readPageLsn recordTypeName restoreImage rmgrName`.split(/\s+/);
 
 describe('the package as a library', function () {
@@ -59,6 +60,17 @@ describe('the package as a library', function () {
     );
   });
 
+  it('gives each test file its own copy of a seeded database, as the example shows', async () => {
+    const temporary = path.join(scratch, 'tmp');
+    await fs.mkdir(temporary);
+    // Under root, PostgreSQL's account must get through.
+    for (const directory of [scratch, temporary]) await fs.chmod(directory, 0o711);
+    const env = { ...process.env, TMPDIR: temporary };
+    const { stdout } = await run(process.execPath, [path.join(ROOT, 'examples/test-suite/run.mjs')], { env });
+    assert.match(stdout, /^. pass 2$/m);
+    assert.deepEqual([await fs.readdir(temporary), await processesWith(temporary)], [[], []]);
+  });
+
   it('reads a pg_wal directory beside a running server, as the example shows', async () => {
     const lines = (
       await node(path.join(ROOT, 'examples/transactions.mjs'), path.join(server.dataDir, 'pg_wal'))
@@ -79,7 +91,7 @@ describe('the package as a library', function () {
   it('keeps pages as they were, as the manual shows', async () => {
     await server.stop();
     const manual = await fs.readFile(path.join(ROOT, 'docs/LIBRARY.md'), 'utf8');
-    const text = /```js\n([^]*?)```/.exec(manual)![1]!;
+    const text = /```js\n(import \{ Ingester[^]*?)```/.exec(manual)![1]!;
     const given = [copy, path.join(server.dataDir, 'pg_wal'), path.join(scratch, 'pages')];
     const versions = (await program(text, ...given)).trim().split('\n');
     assert.match(versions.at(-1)!, / image | coalesced /, 'it begins with a whole page');

@@ -1,0 +1,108 @@
+/**
+ * The time from an API request for a new branch to the answer of the first query on it, for databases of several
+ * sizes. The branch gets a password of its own, and the query reads the last row of the data over TCP.
+ *
+ *   npm run bench:branch        (MB=100,5000 BRANCHES=11 FILL=100)
+ *
+ * Each page gets a single row and there is no index, which is the cheapest way to load a given size. FILL is the
+ * percentage of a page that the row takes: 10 makes as many pages from a tenth of the WAL.
+ */
+import pg from 'pg';
+import pino from 'pino';
+import { RemoteBranches } from '../../src/api/client/branches.js';
+import { serveApi } from '../../src/api/server/serve.js';
+import { ApiKeys } from '../../src/api/store/keys.js';
+import { freePort } from '../../src/cluster/ports.js';
+import type { AuroraCluster } from '../servers/aurora-cluster.js';
+import { DEFAULT_SETTINGS } from '../servers/postgres-instance.js';
+import { sql } from '../servers/sessions.js';
+import { quantile } from '../statistics.js';
+import {
+  describeMachine,
+  judge,
+  numberSetting,
+  numbersSetting,
+  onBench,
+  print,
+  say,
+  secondsText,
+  table,
+  timed,
+} from './benchmark.js';
+
+const sizes = numbersSetting('MB', '100,5000').sort((a, b) => a - b);
+const branchCount = numberSetting('BRANCHES', 11);
+const rowBytes = 80 * numberSetting('FILL', 100);
+const GOAL_MS = 1500;
+const PAGE_BYTES = 8192;
+const PAGES_A_STATEMENT = 10_000;
+
+async function addPages(cluster: AuroraCluster, from: number, to: number): Promise<void> {
+  for (let first = from; first < to; first += PAGES_A_STATEMENT)
+    await sql(
+      cluster,
+      `insert into filler select g, rpad('', ${rowBytes}, md5(g::text))::bytea
+       from generate_series(${first}, ${Math.min(first + PAGES_A_STATEMENT, to) - 1}) g`,
+    );
+  await cluster.settle();
+}
+
+async function firstQueryMs(branches: RemoteBranches, page: number): Promise<number> {
+  let client: pg.Client | undefined;
+  try {
+    return await timed(async () => {
+      client = new pg.Client((await branches.create('measured', { password: true })).url);
+      await client.connect();
+      const { rows } = await client.query<{ id: number }>(`select id from filler where ctid = '(${page},1)'`);
+      if (rows[0]?.id !== page) throw new Error(`the branch lacks page ${page}`);
+    });
+  } finally {
+    await client?.end();
+    await branches.delete('measured', { ifExists: true });
+  }
+}
+
+const machine = describeMachine();
+await onBench(async (bench) => {
+  const cluster = await bench.cluster({ settings: DEFAULT_SETTINGS });
+  const { root } = cluster;
+  await sql(
+    cluster,
+    'create table filler (id int, v bytea storage plain) with (fillfactor = 10, autovacuum_enabled = off)',
+  );
+  const { key } = ApiKeys.use(root, (keys) => keys.create('benchmark'));
+  const listen = { host: '127.0.0.1', port: await freePort() };
+  const project = { projectId: 'aurora', branchesMax: 1, gateway: null };
+  const log = pino({ level: 'error' }, process.stderr);
+  const results = await serveApi({ root, listen, tls: null, rate: 1e6, log, ...project }, async ({ url }) => {
+    const branches = new RemoteBranches({ url, key });
+    const measured: { mb: number; times: number[] }[] = [];
+    let pages = 0;
+    for (const mb of sizes) {
+      say(`loading up to ${mb} MB`);
+      const wanted = Math.ceil((mb * 1e6) / PAGE_BYTES);
+      await addPages(cluster, pages, wanted);
+      pages = wanted;
+      const times: number[] = [];
+      while (times.length < branchCount) times.push(await firstQueryMs(branches, pages - 1));
+      measured.push({ mb, times });
+    }
+    return measured;
+  });
+  print(
+    machine,
+    table(
+      ['Request to first answer', 'median, s', 'shortest, s', 'longest, s'],
+      results.map(({ mb, times }) => [
+        `${mb} MB, ${branchCount} branches`,
+        ...[quantile(times, 0.5), Math.min(...times), Math.max(...times)].map((ms) => secondsText(ms)),
+      ]),
+    ),
+    judge(
+      results.map(({ mb, times }) => [
+        `under 1.5 s at the median for ${mb} MB`,
+        quantile(times, 0.5) < GOAL_MS,
+      ]),
+    ),
+  );
+});

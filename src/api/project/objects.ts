@@ -1,0 +1,126 @@
+/** Turns the facade's results into the objects of the API. Pure. */
+import type { BranchEntry, BranchServer } from '../../cluster/branches/entries.js';
+import { identityOf, MAIN } from '../../cluster/branches/registry.js';
+import type { ShownBranch } from '../../cluster/branches/shown.js';
+import type { Database } from '../../cluster/catalog/databases.js';
+import type { Role } from '../../cluster/catalog/roles.js';
+import { DbError } from '../../engine/errors.js';
+import { addressText } from '../../net/routes.js';
+import type {
+  BranchObject,
+  DatabaseObject,
+  EndpointObject,
+  OperationObject,
+  RoleObject,
+} from '../schemas.js';
+import type { OperationRecord } from '../store/operations.js';
+
+export const REGION = 'local';
+/** Neon's command-line tool tells an ID from a name by this form: "br" and three words. */
+export const MAIN_ID = 'br-main-0-0';
+
+export function idOf(branch: ShownBranch): string {
+  return branch.name === MAIN ? MAIN_ID : `br-${identityOf(branch).slice(0, 18)}`;
+}
+
+/** PostgreSQL and the registry keep no times of changes, so everything is as old as the branch's data. */
+function timesOf({ createdAt }: ShownBranch): { created_at: string; updated_at: string } {
+  return { created_at: createdAt, updated_at: createdAt };
+}
+
+export function branchObject(projectId: string, branch: BranchEntry): BranchObject {
+  const isMain = branch.name === MAIN;
+  return {
+    id: idOf(branch),
+    project_id: projectId,
+    name: branch.name,
+    ...(branch.parent && {
+      parent_id: idOf(branch.parent),
+      parent_lsn: branch.lsn,
+      parent_timestamp: branch.committedAt ?? undefined,
+    }),
+    current_state: branch.state === 'ready' ? 'ready' : 'init',
+    default: isMain,
+    primary: isMain,
+    protected: branch.isProtected,
+    creation_source: 'aurora',
+    ...timesOf(branch),
+    state_changed_at: branch.createdAt,
+    expires_at: branch.expiresAt ?? undefined,
+    last_reset_at: branch.identity === undefined ? undefined : branch.createdAt,
+  };
+}
+
+/** Neon's objects have no field for a port. Clients put the host into a URL, where HOST:PORT works. */
+export function hostText(address: { host: string; port: number }): string {
+  return addressText(address).replace(/:5432$/, '');
+}
+
+export function endpointObject(projectId: string, branch: ShownBranch, server: BranchServer): EndpointObject {
+  const { suspendAfterMs, asleepSince } = server;
+  return {
+    id: branch.label,
+    project_id: projectId,
+    branch_id: idOf(branch),
+    type: 'read_write',
+    host: hostText(server),
+    current_state: server.isUp && asleepSince === null ? 'active' : 'idle',
+    suspend_timeout_seconds: suspendAfterMs === null ? -1 : Math.ceil(suspendAfterMs / 1000),
+    suspended_at: asleepSince ?? undefined,
+    region_id: REGION,
+    settings: {},
+    pooler_enabled: false,
+    disabled: false,
+    passwordless_access: false,
+    ...timesOf(branch),
+  };
+}
+
+export function roleObject(branch: ShownBranch, { name, isPrivileged }: Role): RoleObject {
+  return { branch_id: idOf(branch), name, protected: isPrivileged, ...timesOf(branch) };
+}
+
+export function databaseObject(branch: ShownBranch, { oid, name, owner }: Database): DatabaseObject {
+  return { id: oid, branch_id: idOf(branch), name, owner_name: owner, ...timesOf(branch) };
+}
+
+export function operationObject(projectId: string, record: OperationRecord): OperationObject {
+  const { id, action, state, error, createdAt, updatedAt } = record;
+  return {
+    id,
+    project_id: projectId,
+    branch_id: record.branchId ?? undefined,
+    action,
+    status: state === 'interrupted' ? 'failed' : state,
+    error: error ?? undefined,
+    failures_count: error === null ? 0 : 1,
+    created_at: createdAt,
+    updated_at: updatedAt,
+    total_duration_ms: Date.parse(updatedAt) - Date.parse(createdAt),
+  };
+}
+
+/**
+ * Returns a moment as the facade takes it; null if none is given. No branch's name has a space, so with the
+ * leading one the text cannot be mistaken for a name.
+ */
+export function momentText(lsn: string | undefined, time: string | undefined): string | null {
+  if (lsn !== undefined && time !== undefined)
+    throw new DbError('USAGE_API_REQUEST', 'invalid request: it has both an LSN and a timestamp');
+  const moment = lsn ?? time;
+  return moment === undefined ? null : ` ${moment}`;
+}
+
+/** BRANCH or BRANCH@MOMENT. */
+export function branchAt({ name }: ShownBranch, moment: string | null): string {
+  return moment === null ? name : `${name}@${moment}`;
+}
+
+/** Throws USAGE_API_REQUEST. */
+export function expiryOf(text: string | null | undefined): Date | null {
+  if (text === undefined || text === null) return null;
+  const time = new Date(text);
+  // The registry compares times as text, which needs years of four digits.
+  if (time.getTime() > Date.now() && time.getUTCFullYear() <= 9999) return time;
+  throw new DbError('USAGE_API_REQUEST', 'invalid request: expires_at must be a time in the future');
+}

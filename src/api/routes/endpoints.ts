@@ -1,0 +1,149 @@
+/** The routes for endpoints and connection URIs. Each branch has exactly one endpoint: its primary. */
+import type { BranchEntry } from '../../cluster/branches/entries.js';
+import type { ClusterManager } from '../../cluster/manager/manager.js';
+import { isDbError } from '../../engine/errors.js';
+import { Type } from '../framework.js';
+import { accessFor } from '../project/credentials.js';
+import { endpointObject, idOf, MAIN_ID } from '../project/objects.js';
+import type { Project } from '../project/project.js';
+import { notFound } from '../project/refusals.js';
+import { assertMayUse, mayUse } from '../project/rights.js';
+import { BranchPath, EndpointObject, OperationList, ProjectPath, Text, UriResponse } from '../schemas.js';
+import { BRANCH, PROJECT, type Api } from './route.js';
+
+const ENDPOINT = `${PROJECT}/endpoints/:endpoint_id`;
+const EndpointPath = Type.Object({ ...ProjectPath.properties, endpoint_id: Text });
+const EndpointList = Type.Object({ endpoints: Type.Array(EndpointObject) });
+const EndpointChange = Type.Object({ endpoint: EndpointObject, operations: OperationList });
+
+const PRIMARY = 'primary';
+/** A server that is in use does not sleep, and the request must not hold its place in the queue for long. */
+const SUSPEND_MS = 15_000;
+
+/** Ignores the error that says that a server is already in the wanted state. */
+const unless =
+  (code: string) =>
+  (err: unknown): void => {
+    if (!isDbError(err, code)) throw err;
+  };
+
+export function addEndpointRoutes(api: Api, project: Project): void {
+  const { cluster } = project;
+
+  async function endpointsOf(branch: BranchEntry): Promise<EndpointObject[]> {
+    const server = await cluster.branches.server(branch.name);
+    return server ? [endpointObject(project.id, branch, server)] : [];
+  }
+  async function endpointOf(branch: BranchEntry): Promise<{ endpoint: EndpointObject }> {
+    const [endpoint] = await endpointsOf(branch);
+    if (endpoint) return { endpoint };
+    throw notFound('endpoint', branch.label);
+  }
+  async function branchOf(endpointId: string): Promise<BranchEntry> {
+    const branch = (await cluster.branches.entries()).find(({ label }) => label === endpointId);
+    if (branch) return branch;
+    throw notFound('endpoint', endpointId);
+  }
+
+  api.get(
+    `${PROJECT}/endpoints`,
+    {
+      schema: {
+        summary: 'List the endpoints that the key may use',
+        params: ProjectPath,
+        response: { 200: EndpointList },
+      },
+    },
+    async ({ caller }) => {
+      const endpoints: EndpointObject[] = [];
+      for (const branch of await cluster.branches.entries())
+        if (mayUse(caller, branch)) endpoints.push(...(await endpointsOf(branch)));
+      return { endpoints };
+    },
+  );
+  api.get(
+    `${BRANCH}/endpoints`,
+    { schema: { summary: "List a branch's endpoints", params: BranchPath, response: { 200: EndpointList } } },
+    async ({ caller, params }) => {
+      const branch = await project.find(params.branch_id);
+      assertMayUse(caller, branch);
+      return { endpoints: await endpointsOf(branch) };
+    },
+  );
+  api.get(
+    ENDPOINT,
+    {
+      schema: {
+        summary: 'Get an endpoint',
+        params: EndpointPath,
+        response: { 200: Type.Object({ endpoint: EndpointObject }) },
+      },
+    },
+    async ({ caller, params }) => {
+      const branch = await branchOf(params.endpoint_id);
+      assertMayUse(caller, branch);
+      return endpointOf(branch);
+    },
+  );
+
+  const changes = [
+    [
+      'start',
+      'Start or wake an endpoint',
+      ({ computes }: ClusterManager) => computes.start(PRIMARY).catch(unless('CLUSTER_RUNNING')),
+    ],
+    [
+      'suspend',
+      'Put an endpoint to sleep, until its next connection',
+      ({ computes }: ClusterManager) =>
+        computes.suspend(PRIMARY, { timeoutMs: SUSPEND_MS }).catch(unless('CLUSTER_NOT_RUNNING')),
+    ],
+  ] as const;
+  for (const [verb, summary, change] of changes)
+    api.post(
+      `${ENDPOINT}/${verb}`,
+      { schema: { summary, params: EndpointPath, response: { 200: EndpointChange } } },
+      async ({ caller, params }) =>
+        project.withBranch(caller, idOf(await branchOf(params.endpoint_id)), (branch) =>
+          project.record(caller, { action: `${verb}_compute`, branch }, async () => {
+            const { name } = branch;
+            await change(await (verb === 'start' ? cluster.forRunningBranch(name) : cluster.forBranch(name)));
+            return endpointOf(branch);
+          }),
+        ),
+    );
+
+  api.get(
+    `${PROJECT}/connection_uri`,
+    {
+      schema: {
+        summary: 'Get a URI for a branch, with the password if one is stored',
+        params: ProjectPath,
+        querystring: Type.Object({
+          branch_id: Type.Optional(Type.String({ description: "Default: the endpoint's branch, or main." })),
+          endpoint_id: Type.Optional(Text),
+          database_name: Type.Optional(Text),
+          role_name: Type.Optional(Text),
+          pooled: Type.Optional(Type.Boolean({ description: 'Without effect.' })),
+          aurora_start: Type.Optional(
+            Type.Boolean({ description: 'Start a stopped branch. Default: true.' }),
+          ),
+        }),
+        response: { 200: UriResponse },
+      },
+    },
+    async ({ caller, query }) => {
+      const { endpoint_id: endpointId, aurora_start: start = true } = query;
+      const ofEndpoint = endpointId === undefined ? undefined : idOf(await branchOf(endpointId));
+      const id = query.branch_id ?? ofEndpoint ?? MAIN_ID;
+      if (ofEndpoint !== undefined && ofEndpoint !== id)
+        throw notFound('endpoint of that branch', endpointId!);
+      return project.withBranch(caller, id, async (branch) => {
+        if (start) await cluster.forRunningBranch(branch.name);
+        const wanted = { role: query.role_name, database: query.database_name };
+        const access = await accessFor(project, caller, branch, wanted);
+        return { uri: access.url, aurora: access };
+      });
+    },
+  );
+}

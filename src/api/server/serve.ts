@@ -1,0 +1,103 @@
+/** The life of the API server: its address and certificate, its start after a crash, and its stop. */
+import { readFileSync } from 'node:fs';
+import type { Server } from 'node:https';
+import { createSecureContext } from 'node:tls';
+import type { Logger } from 'pino';
+import { homeOf } from '../../cluster/branches/branch-directory.js';
+import { clusterLayout } from '../../cluster/directory/layout.js';
+import { whileServingApi } from '../../cluster/directory/lock.js';
+import { ClusterManager } from '../../cluster/manager/manager.js';
+import { DbError, errnoWords, errorMessage } from '../../engine/errors.js';
+import { addressText } from '../../net/routes.js';
+import { isLoopback } from '../../net/tls.js';
+import { Project, type ProjectOptions } from '../project/project.js';
+import { openApiDatabase } from '../store/database.js';
+import { ApiKeys } from '../store/keys.js';
+import { Operations } from '../store/operations.js';
+import { createApp } from './app.js';
+
+export interface CertificateFiles {
+  readonly certFile: string;
+  readonly keyFile: string;
+}
+
+export interface ServeOptions extends ProjectOptions {
+  /** The cluster's directory. */
+  readonly root: string;
+  readonly listen: { readonly host: string; readonly port: number };
+  readonly tls: CertificateFiles | null;
+  /** Requests a minute for each key. */
+  readonly rate: number;
+  readonly log: Logger;
+}
+
+export interface RunningApi {
+  /** The value for NEON_API_HOST and --api. */
+  readonly url: string;
+  /** Reads the certificate again. If it is unusable, the previous one stays. */
+  reload(): void;
+}
+
+/**
+ * Serves until `during` returns, and then finishes the requests that it has accepted. Throws CLUSTER_MISSING,
+ * CLUSTER_BUSY, CLUSTER_PORT, USAGE_TLS, USAGE_TLS_REQUIRED.
+ */
+export async function serveApi<T>(
+  options: ServeOptions,
+  during: (api: RunningApi) => Promise<T>,
+): Promise<T> {
+  const { listen, tls, rate, log } = options;
+  const address = addressText(listen);
+  if (tls === null && !isLoopback(listen.host))
+    throw new DbError(
+      'USAGE_TLS_REQUIRED',
+      `${listen.host} is not a loopback address, and there is no certificate for TLS`,
+      { hint: 'Give --tls-cert and --tls-key, or listen on 127.0.0.1 behind a proxy that has TLS.' },
+    );
+  const home = homeOf(options.root);
+  return whileServingApi(clusterLayout(home), async () => {
+    const db = openApiDatabase(home);
+    try {
+      const project = new Project(new ClusterManager(home), new Operations(db), log, options);
+      const app = await createApp({ project, keys: new ApiKeys(db), rate, tls: tls && load(tls), log });
+      try {
+        await project.recover();
+        await app.listen(listen).catch((cause: unknown) => {
+          throw new DbError('CLUSTER_PORT', `could not listen on ${address}: ${errorMessage(cause)}`, {
+            cause,
+          });
+        });
+        const url = `${tls ? 'https' : 'http'}://${address}/api/v2`;
+        log.info({ url, project: project.id }, 'listening');
+        const reload = (): void => {
+          try {
+            if (tls) (app.server as Server).setSecureContext(load(tls));
+            log.info('reloaded');
+          } catch (err) {
+            log.error({ err }, 'the previous certificate stays in use');
+          }
+        };
+        return await during({ url, reload });
+      } finally {
+        await app.close();
+        // Work whose client has gone is not among the open requests.
+        await project.idle();
+      }
+    } finally {
+      db.close();
+    }
+  });
+}
+
+/** Throws USAGE_TLS. */
+function load({ certFile, keyFile }: CertificateFiles): { cert: Buffer; key: Buffer } {
+  try {
+    const files = { cert: readFileSync(certFile), key: readFileSync(keyFile) };
+    createSecureContext(files);
+    return files;
+  } catch (cause) {
+    throw new DbError('USAGE_TLS', `cannot use "${certFile}" with "${keyFile}": ${errnoWords(cause)}`, {
+      cause,
+    });
+  }
+}

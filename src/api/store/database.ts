@@ -1,0 +1,59 @@
+/** api.db in the cluster's directory: the API's keys and its recent operations. It belongs to this host. */
+import { closeSync, openSync } from 'node:fs';
+import path from 'node:path';
+import type Database from 'better-sqlite3';
+import { homeOf } from '../../cluster/branches/branch-directory.js';
+import { DbError } from '../../engine/errors.js';
+import { openSqlite } from '../../engine/sqlite.js';
+
+const FORMAT = 1;
+
+const TABLES = `
+  create table api_key (
+    id integer primary key,
+    name text not null,
+    hash blob not null unique,
+    is_restricted integer not null,
+    created_at text not null,
+    expires_at text,
+    revoked_at text,
+    last_used_at text
+  ) strict;
+  create unique index api_key_name on api_key (name) where revoked_at is null;
+  create table operation (
+    number integer primary key,
+    id text not null unique,
+    key_id integer not null,
+    action text not null,
+    branch_name text not null,
+    branch_id text,
+    state text not null,
+    error text,
+    trace text,
+    created_at text not null,
+    updated_at text not null
+  ) strict;
+  create index operation_branch on operation (branch_name);
+  pragma user_version = ${FORMAT};`;
+
+/** Creates the file at its first use. Throws CLUSTER_MISSING, CLUSTER_FORMAT. */
+export function openApiDatabase(root: string): Database.Database {
+  const file = path.join(homeOf(root), 'api.db');
+  closeSync(openSync(file, 'a', 0o600));
+  const db = openSqlite(file);
+  try {
+    db.pragma('synchronous = FULL');
+    db.transaction(() => {
+      const format = db.pragma('user_version', { simple: true }) as number;
+      if (format === 0) db.exec(TABLES);
+      if (format > FORMAT)
+        throw new DbError('CLUSTER_FORMAT', `"${file}" was written by a newer release`, {
+          hint: 'Use that release, or a newer one.',
+        });
+    }).immediate();
+    return db;
+  } catch (err) {
+    db.close();
+    throw err;
+  }
+}

@@ -1,0 +1,34 @@
+/**
+ * The library's three ways to a cluster. Each loads its implementation when it is called, so that a program
+ * that only uses the engine does not pay for it.
+ */
+import type { ApiOptions, Cluster, ClusterOptions, LocalCluster } from './types.js';
+
+/** What implementation.ts exports. */
+export interface Implementation {
+  create(options: ClusterOptions): Promise<LocalCluster>;
+  open(directory: string): Promise<LocalCluster>;
+  connect(options: ApiOptions): Promise<Cluster>;
+}
+
+/** The compiler would follow a literal, and publish the types of all of src/cluster with the library's. */
+const IMPLEMENTATION: string = './implementation.js';
+
+async function load(): Promise<Implementation> {
+  return ((await import(IMPLEMENTATION)) as { implementation: Implementation }).implementation;
+}
+
+/** Creates a cluster on this host, and starts it. If the start fails, it is closed again. */
+export async function createCluster(options: ClusterOptions = {}): Promise<LocalCluster> {
+  return (await load()).create(options);
+}
+
+/** Opens an existing cluster on this host, without starting it. Throws CLUSTER_MISSING. */
+export async function openCluster(directory: string): Promise<LocalCluster> {
+  return (await load()).open(directory);
+}
+
+/** Uses a cluster through `aurora api`. The first request is sent when a method is called. */
+export async function connectCluster(options: ApiOptions): Promise<Cluster> {
+  return (await load()).connect(options);
+}

@@ -1,0 +1,92 @@
+/** The types with which programs manage clusters and branches; see docs/LIBRARY.md. */
+
+export interface ClusterOptions {
+  /** Must be empty or not exist. Default: a temporary directory, which close() deletes. */
+  readonly directory?: string;
+  /** Default: 3. One is enough for tests. */
+  readonly storageNodes?: number;
+  /** Main's port. Default: any that is free. */
+  readonly port?: number;
+  /** Default: postgres. */
+  readonly superuser?: string;
+  /** The superuser's, for connections over TCP. Default: none. */
+  readonly password?: string;
+  /** Options for PostgreSQL's initdb, such as `--locale=C` or `--set=shared_buffers=32MB`. */
+  readonly initdbArgs?: readonly string[];
+  /** The directory of PostgreSQL's programs. Default: the first PostgreSQL 18 that is found. */
+  readonly pgBindir?: string;
+  /** Default: true. */
+  readonly start?: boolean;
+  readonly signal?: AbortSignal;
+}
+
+export interface ApiOptions {
+  /** Such as https://db.example.org:8443. */
+  readonly url: string;
+  /** Default: the environment variable AURORA_API_KEY. */
+  readonly key?: string;
+  /** The certificates to trust, as PEM. Default: those of Node.js. */
+  readonly ca?: string;
+}
+
+/** The options of `aurora branch create`. */
+export interface BranchOptions {
+  /** Default: a random one. */
+  readonly name?: string;
+  /** BRANCH, BRANCH@TIME or BRANCH@LSN. Default: main. */
+  readonly parent?: string;
+  /** Use the branch of this name if there is one. */
+  readonly ifNotExists?: boolean;
+  /** The database of its URL. Default: postgres. */
+  readonly database?: string;
+  /** The role of its URL. Default: the superuser; for a restricted API key, the database's owner. */
+  readonly role?: string;
+  /** True (the default): a random password of its own. False: it keeps its parent's, and its URL has none. */
+  readonly password?: boolean | string;
+  /** SQL that runs before any client can connect, and again at each reset. */
+  readonly initSql?: string;
+  /** It is deleted then, even if this program has died. Default: never. */
+  readonly expiresAt?: Date;
+  /** The idle time after which its server sleeps. Default: never. */
+  readonly suspendAfterMs?: number;
+  readonly signal?: AbortSignal;
+}
+
+/** Something that `await using` closes. In JavaScript without that syntax, call close(). */
+export interface Closable {
+  /** Can be repeated. */
+  close(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+/** Closing it deletes the branch, if the call that returned it has created it. */
+export interface Branch extends Closable {
+  readonly name: string;
+  /** For libpq, pg and postgres.js. It stays the same over a reset. */
+  readonly url: string;
+  readonly jdbcUrl: string;
+  /** Replaces its data with the present state of its parent, and ends its sessions. */
+  reset(): Promise<void>;
+  /** Does nothing if it is gone already. */
+  delete(): Promise<void>;
+}
+
+/** A cluster on this host, or behind an API server. Closing it closes the branches that it has created. */
+export interface Cluster extends Closable {
+  createBranch(options?: BranchOptions): Promise<Branch>;
+  /** Returns an existing branch. Throws BRANCH_UNKNOWN. */
+  branch(name: string, options?: Pick<BranchOptions, 'database' | 'role'>): Promise<Branch>;
+  /** Lists the names of all branches but main. */
+  branchNames(): Promise<string[]>;
+}
+
+/** Closing one from createCluster() also stops it, and deletes its directory if that is temporary. */
+export interface LocalCluster extends Cluster {
+  readonly directory: string;
+  /** Returns a URL of main for libpq and pg. It names the superuser and the unix socket, which needs no password. */
+  url(database?: string): string;
+  /** Starts whatever is not running. */
+  start(): Promise<void>;
+  /** Does nothing if it is not running. */
+  stop(): Promise<void>;
+}

@@ -1,0 +1,257 @@
+/** What the API server refuses, on a directory that has a manifest and no daemons. */
+import assert from 'node:assert/strict';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import type { FastifyInstance } from 'fastify';
+import pino from 'pino';
+import { RemoteBranches } from '../../src/api/client/branches.js';
+import { idOf } from '../../src/api/project/objects.js';
+import { serveApi, type ServeOptions } from '../../src/api/server/serve.js';
+import { ApiKeys } from '../../src/api/store/keys.js';
+import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { clusterLayout } from '../../src/cluster/directory/layout.js';
+import { Manifest } from '../../src/cluster/directory/manifest.js';
+import { ClusterManager } from '../../src/cluster/manager/manager.js';
+import { freePort } from '../../src/cluster/ports.js';
+
+const PROJECT = '/projects/:project_id';
+const BRANCH = `${PROJECT}/branches/:branch_id`;
+/** The routes that a restricted key may use for main: they only read, or make a copy. */
+const OPEN = [
+  'GET /openapi.json',
+  'GET /users/me/organizations',
+  'GET /projects',
+  `GET ${PROJECT}`,
+  `GET ${PROJECT}/operations`,
+  `GET ${PROJECT}/operations/:operation_id`,
+  `GET ${PROJECT}/endpoints`,
+  `GET ${PROJECT}/branches`,
+  `POST ${PROJECT}/branches`,
+  `GET ${BRANCH}`,
+  `GET ${BRANCH}/schema`,
+  `GET ${BRANCH}/compare_schema`,
+];
+const BODIES: Record<string, object> = {
+  [`PATCH ${BRANCH}`]: { branch: { name: 'other', protected: false } },
+  [`POST ${BRANCH}/restore`]: { source_branch_id: 'br-main-0-0' },
+  [`POST ${BRANCH}/roles`]: { role: { name: 'app' } },
+  [`POST ${BRANCH}/databases`]: { database: { name: 'shop', owner_name: 'app' } },
+};
+const RATE = 150;
+
+describe('the API server', function () {
+  this.timeout(60_000);
+  let root: string;
+  let options: ServeOptions;
+  let app: FastifyInstance;
+  let url: string;
+  let stop: () => Promise<void>;
+  const routes: string[] = [];
+  const branches = new Map<string, { id: string; label: string }>();
+  let addresses = 0;
+
+  const newKey = (wanted: Parameters<ApiKeys['create']>[1] = {}): { key: string; name: string } =>
+    ApiKeys.use(root, (keys) => keys.create(`key${keys.list().length}`, wanted));
+
+  /** Each request comes from an address of its own, unless one is given: refusals are counted by address. */
+  async function ask(
+    route: string,
+    key: string | null,
+    { name = 'main', body = BODIES[route], from = '' } = {},
+  ) {
+    const [method, pattern] = route.split(' ') as ['GET', string];
+    const { id, label } = branches.get(name)!;
+    const values: Record<string, string> = { project_id: 'aurora', branch_id: id, endpoint_id: label };
+    const response = await app.inject({
+      method,
+      url: `/api/v2${pattern.replace(/:(\w+)/g, (_, part: string) => values[part] ?? 'x')}?branch_id=${id}`,
+      headers: key === null ? {} : { authorization: `Bearer ${key}` },
+      remoteAddress: from || `127.1.${++addresses >> 8}.${addresses & 255}`,
+      body,
+    });
+    const json = response.json<Record<string, unknown>>();
+    return { said: `${response.statusCode} ${String(json['code'] ?? '')}`.trim(), json, response };
+  }
+
+  before(async () => {
+    root = mkdtempSync(path.join(os.tmpdir(), 'oa-api-'));
+    const layout = clusterLayout(root);
+    mkdirSync(layout.run);
+    writeFileSync(layout.secret, 'a'.repeat(64), { mode: 0o600 });
+    const createdAt = new Date().toISOString();
+    const volume = {
+      volumeId: 'vol',
+      systemId: '1',
+      superuser: 'me',
+      pgBindir: null,
+      runAs: null,
+      createdAt,
+    };
+    Manifest.create(
+      layout,
+      { ...volume, copies: 1, writeQuorum: 1, readQuorum: 1, socketDir: path.join(root, 'sockets') },
+      [{ id: '1', host: '127.0.0.1', port: await freePort(), dir: path.join(root, 'node') }],
+      { name: 'compute1', role: 'primary', port: await freePort(), dir: path.join(root, 'compute') },
+    );
+    const origin = { parentId: 'vol', lsn: '0/1000000', committedAt: null, createdAt, expiresAt: null };
+    const entry = { ...origin, isProtected: false, state: 'ready' } as const;
+    BranchRegistry.use(root, (registry) => {
+      registry.add({ ...entry, name: 'staging', volumeId: 'v1', isProtected: true });
+      registry.add({ ...entry, name: 'kept', volumeId: 'v2', keptAt: createdAt });
+      registry.add({ ...entry, name: 'dev', volumeId: 'v3' });
+      registry.add({ ...entry, name: 'masked', volumeId: 'v4', initSqlDigest: 'digest' });
+    });
+    for (const one of await new ClusterManager(root).branches.entries())
+      branches.set(one.name, { id: idOf(one), label: one.label });
+
+    const onCreated = (message: unknown): void => {
+      ({ fastify: app } = message as { fastify: FastifyInstance });
+      app.addHook(
+        'onRoute',
+        (route) => void routes.push(`${String(route.method)} ${route.url.replace('/api/v2', '')}`),
+      );
+    };
+    subscribe('fastify.initialization', onCreated);
+    const listen = { host: '127.0.0.1', port: await freePort() };
+    const log = pino({ level: 'silent' });
+    options = {
+      root,
+      listen,
+      tls: null,
+      gateway: null,
+      projectId: 'aurora',
+      branchesMax: 4,
+      rate: RATE,
+      log,
+    };
+    await new Promise<void>((started, failed) => {
+      const served = serveApi(options, (api) => {
+        ({ url } = api);
+        started();
+        return new Promise<void>((resolve) => (stop = () => (resolve(), served)));
+      });
+      served.catch(failed);
+    }).finally(() => unsubscribe('fastify.initialization', onCreated));
+  });
+  after(async () => {
+    await stop?.();
+    rmSync(root, { recursive: true, force: true });
+  });
+
+  it('refuses a missing, wrong, revoked or expired key on every route, and on unknown paths', async () => {
+    const revoked = newKey();
+    assert.equal((await ask('GET /projects', revoked.key)).said, '200');
+    ApiKeys.use(root, (keys) => keys.revoke(revoked.name));
+    const expired = newKey({ expiresAt: new Date(Date.now() - 1) });
+    assert.ok(routes.length > 25, 'the routes are found');
+    for (const route of [...routes, 'GET /nothing'])
+      for (const key of [null, 'wrong', revoked.key, expired.key])
+        assert.equal((await ask(route, key)).said, '401 API_UNAUTHORIZED', route);
+  });
+
+  it('bars a restricted key from main, kept states and protected branches, on all routes but a known few', async () => {
+    const { key } = newKey({ isRestricted: true });
+    assert.deepEqual(
+      OPEN.filter((route) => !routes.includes(route)),
+      [],
+    );
+    for (const route of routes.filter((one) => !OPEN.includes(one)))
+      for (const name of ['main', 'kept', 'staging'])
+        assert.equal((await ask(route, key, { name })).said, '403 API_FORBIDDEN', `${route} for ${name}`);
+    assert.deepEqual((await ask(`GET ${PROJECT}/endpoints`, key)).json, { endpoints: [] });
+    assert.equal((await ask(`GET ${BRANCH}/endpoints`, key, { name: 'dev' })).said, '200');
+    assert.equal((await ask(`GET ${PROJECT}/connection_uri`, newKey().key)).said, '200');
+  });
+
+  it('gives a restricted key no other way to them', async () => {
+    const { key } = newKey({ isRestricted: true });
+    const create = `POST ${PROJECT}/branches`;
+    const source = { source_branch_id: 'br-main-0-0' };
+    const cases: [string, string, object, string?][] = [
+      [create, 'dev', { branch: { name: 'main' }, aurora: { if_not_exists: true } }],
+      [create, 'dev', { branch: { name: 'staging' }, aurora: { if_not_exists: true } }],
+      [create, 'dev', { branch: { protected: true } }],
+      [create, 'dev', { aurora: { init_sql: 'select 1' } }],
+      [create, 'dev', { aurora: { password: 'known' } }],
+      [create, 'dev', { aurora: { port: 5432 } }],
+      [`PATCH ${BRANCH}`, 'dev', { branch: { protected: true } }],
+      [`PATCH ${BRANCH}`, 'dev', { branch: { name: 'main' } }, '409 BRANCH_EXISTS'],
+      [`PATCH ${BRANCH}`, 'dev', { branch: { name: 'kept' } }, '409 BRANCH_EXISTS'],
+      [`POST ${BRANCH}/restore`, 'dev', { ...source, aurora: { init_sql: 'select 1' } }],
+      [`POST ${BRANCH}/restore`, 'masked', { source_branch_id: branches.get('dev')!.id }],
+    ];
+    for (const [route, name, body, expected = '403 API_FORBIDDEN'] of cases)
+      assert.equal((await ask(route, key, { name, body })).said, expected, JSON.stringify(body));
+  });
+
+  it('says what is not supported, and what is wrong with a request', async () => {
+    const { key } = newKey();
+    const create = `POST ${PROJECT}/branches`;
+    const cases: [string, object | undefined, string, RegExp][] = [
+      ['POST /projects', {}, '501 API_NOT_SUPPORTED', /^POST \/api\/v2\/projects is not supported$/],
+      [create, { branch: { masking: true } }, '501 API_NOT_SUPPORTED', /^body\.branch\.masking is/],
+      [create, { branch: { init_source: 'schema-only' } }, '501 API_NOT_SUPPORTED', /schema-only/],
+      [create, { endpoints: [{ type: 'read_only' }] }, '501 API_NOT_SUPPORTED', /read_write/],
+      [create, { branch: { parent_lsn: 'x' } }, '400 USAGE_API_REQUEST', /body\.branch\.parent_lsn/],
+      [create, { branch: { name: 'a\nb' } }, '400 USAGE_API_REQUEST', /body\.branch\.name/],
+      [create, { branch: { expires_at: '2001-01-01T00:00:00Z' } }, '400 USAGE_API_REQUEST', /future/],
+      [create, { branch: { parent_id: 'br-a-b-c' } }, '404 BRANCH_UNKNOWN', /br-a-b-c/],
+      [create, { aurora: { init_sql: 'x'.repeat(2 ** 20) } }, '413 API_TOO_LARGE', /too large/],
+      [create, undefined, '409 API_TOO_MANY_BRANCHES', /limit of 4/],
+      ['GET /projects/other', undefined, '404 API_NOT_FOUND', /project "other"/],
+    ];
+    for (const [route, body, expected, message] of cases) {
+      const { said, json } = await ask(route, key, { body });
+      assert.equal(said, expected, String(json['message']));
+      assert.match(String(json['message']), message);
+    }
+  });
+
+  it('limits the rate of each key, and of refusals from each address, apart from each other', async () => {
+    const route = 'GET /users/me/organizations';
+    const from = '127.2.0.1';
+    const { key } = newKey();
+    for (const [sent, allowed, usual] of [
+      [null, 60, '401 API_UNAUTHORIZED'],
+      [key, RATE, '200'],
+    ] as const) {
+      for (let i = 0; i < allowed; i++) assert.equal((await ask(route, sent, { from })).said, usual);
+      const { said, response } = await ask(route, sent, { from });
+      assert.equal(said, '429 API_RATE_LIMIT');
+      assert.ok(Number(response.headers['retry-after']) > 0);
+    }
+    assert.equal((await ask(route, newKey().key, { from })).said, '200');
+  });
+
+  it('describes every route in OpenAPI', async () => {
+    const { json } = await ask('GET /openapi.json', newKey().key);
+    const described = Object.entries(json['paths'] as Record<string, object>).flatMap(([place, methods]) =>
+      Object.keys(methods).map(
+        (method) => `${method.toUpperCase()} ${place.replace('/api/v2', '').replace(/\{(\w+)\}/g, ':$1')}`,
+      ),
+    );
+    assert.deepEqual(described.sort(), routes.toSorted());
+  });
+
+  it('stores only the hashes of keys, for their owner alone', () => {
+    const { key, name } = newKey();
+    const file = path.join(root, 'api.db');
+    assert.equal(statSync(file).mode & 0o777, 0o600);
+    assert.ok(!readFileSync(file, 'latin1').includes(key.slice(-32)));
+    assert.throws(() => ApiKeys.use(root, (keys) => keys.create(name)), { code: 'API_KEY_EXISTS' });
+    assert.throws(() => ApiKeys.use(root, (keys) => keys.revoke('none')), { code: 'API_KEY_UNKNOWN' });
+  });
+
+  it('needs TLS beyond loopback, as its client does, and runs once for a directory', async () => {
+    const never = (): Promise<never> => assert.fail('it serves');
+    const listen = { host: '0.0.0.0', port: options.listen.port };
+    await assert.rejects(serveApi({ ...options, listen }, never), { code: 'USAGE_TLS_REQUIRED' });
+    await assert.rejects(serveApi(options, never), { code: 'CLUSTER_BUSY' });
+    assert.throws(() => new RemoteBranches({ url: 'http://db.invalid', key: 'k' }), {
+      code: 'USAGE_TLS_REQUIRED',
+    });
+    await assert.rejects(new RemoteBranches({ url, key: 'k' }).list(), { code: 'API_UNAUTHORIZED' });
+  });
+});

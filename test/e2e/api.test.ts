@@ -1,0 +1,248 @@
+/** The HTTP API with a real cluster: through our commands, the library, and plain requests. */
+import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
+import path from 'node:path';
+import pg from 'pg';
+import { RemoteBranches } from '../../src/api/client/branches.js';
+import type { CreateResponse, OperationObject } from '../../src/api/schemas.js';
+import { ApiKeys } from '../../src/api/store/keys.js';
+import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry.js';
+import { freePort } from '../../src/cluster/ports.js';
+import { connectCluster } from '../../src/index.js';
+import { aurora } from '../commands/cli.js';
+import { ApiServer } from '../helpers/api-server.js';
+import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { thorough } from '../helpers/thorough.js';
+
+/** Git allows it, and it must stay text in shells, URLs, SQL and logs. */
+const NAME = `fix/#1;$(id)'"%2F@é`;
+const ODD = `a"b'; --/%`;
+
+async function query(url: string, text: string): Promise<unknown[]> {
+  const client = new pg.Client(url);
+  await client.connect();
+  try {
+    return (await client.query({ text, rowMode: 'array' })).rows?.flat() ?? [];
+  } finally {
+    await client.end();
+  }
+}
+
+describe('the HTTP API', function () {
+  this.timeout(180_000);
+  let cluster: TestCluster;
+  let server: ApiServer;
+  let api: string;
+  let full: string;
+  let restricted: string;
+  /** Of the branch NAME. */
+  let url: string;
+  let branch: string;
+
+  const stored = (): Branch[] => BranchRegistry.use(cluster.layout.root, ({ volumes }) => volumes);
+
+  async function ask<T>(key: string, request: string, expected: number, body?: object): Promise<T> {
+    const [method, place] = request.split(' ') as [string, string];
+    const headers = { authorization: `Bearer ${key}`, connection: 'close' };
+    const init = { method, headers, body: body && JSON.stringify(body) };
+    const response = await fetch(`${api}/api/v2/projects/aurora${place}`, init);
+    const text = await response.text();
+    assert.equal(response.status, expected, `${request}: ${text}`);
+    return JSON.parse(text) as T;
+  }
+
+  async function command(...args: string[]): Promise<string> {
+    const env = { AURORA_API_KEY: restricted };
+    const { status, stdout, stderr } = await aurora(['branch', ...args, '--api', api], { env });
+    assert.equal(status, 0, stderr);
+    return stdout;
+  }
+
+  before(async () => {
+    cluster = await TestCluster.start({ storageNodes: 1, password: 'of main' });
+    const { root } = cluster.layout;
+    await cluster.sql(`create role app login password 'of main'; alter database postgres owner to app;
+      create role operator login in role pg_execute_server_program; create role deputy login in role operator;
+      create foreign data wrapper w; create server s foreign data wrapper w;
+      create user mapping for operator server s options (password 'of main');
+      set role app; create table item (id int); insert into item values (1)`);
+    full = ApiKeys.use(root, (keys) => keys.create('full').key);
+    restricted = (await aurora(['api', 'key', 'create', 'ci', '--restricted', '-D', root])).stdout.trim();
+    const port = await freePort();
+    api = `http://127.0.0.1:${port}`;
+    server = new ApiServer(root, ['--listen', `127.0.0.1:${port}`]);
+    await server.start();
+  });
+  after(async () => {
+    await server?.stop('SIGKILL');
+    await cluster?.destroy();
+  });
+
+  it('creates a branch whose credentials do not open main, and shows its schema difference', async () => {
+    ({ url } = JSON.parse(await command('create', NAME, '--json')) as { url: string });
+    const again = await new RemoteBranches({ url: api, key: restricted }).create(NAME, { ifNotExists: true });
+    assert.deepEqual([again.isNew, again.url], [false, url]);
+    const { branches } = await ask<{ branches: { id: string }[] }>(
+      restricted,
+      'GET /branches?search=fix',
+      200,
+    );
+    branch = `/branches/${branches[0]!.id}`;
+
+    assert.deepEqual(await query(url, 'select current_user, id from item'), ['app', 1]);
+    const ofMain = Object.assign(new URL(url), { port: String(cluster.port) }).href;
+    await assert.rejects(query(ofMain, 'select'), { code: '28P01' });
+    await assert.rejects(query(url.replace(/app:\w+/, 'app:of%20main'), 'select'), { code: '28P01' });
+
+    await query(url, 'alter table item add price int');
+    assert.match(await command('schema-diff', 'main', NAME), /^\+ +price integer$/m);
+    const { sql } = await ask<{ sql: string }>(
+      restricted,
+      'GET /branches/br-main-0-0/schema?db_name=postgres',
+      200,
+    );
+    assert.match(sql, /CREATE SERVER s[^]*CREATE TABLE public\.item/);
+    assert.doesNotMatch(sql, /of main/);
+  });
+
+  it('gives a restricted key no role with rights on the host', async () => {
+    for (const role of [cluster.superuser, 'operator', 'deputy']) {
+      await ask(restricted, `GET ${branch}/roles/${role}/reveal_password`, 403);
+      await ask(restricted, `POST ${branch}/roles/${role}/reset_password`, 403);
+      await ask(restricted, `GET /connection_uri?branch_id=${path.basename(branch)}&role_name=${role}`, 403);
+    }
+    await ask(full, `GET ${branch}/roles/operator/reveal_password`, 200);
+    await ask(full, 'GET /branches/br-main-0-0/roles/app/reveal_password', 412);
+  });
+
+  it('manages roles and databases, whose names stay text', async () => {
+    const created = await ask<{ role: { password: string } }>(restricted, `POST ${branch}/roles`, 201, {
+      role: { name: ODD },
+    });
+    const database = { name: ODD, owner_name: ODD };
+    await ask(restricted, `POST ${branch}/databases`, 201, { database });
+    await ask(restricted, `POST ${branch}/databases`, 409, { database });
+    const odd = encodeURIComponent(ODD);
+    const { uri } = await ask<{ uri: string }>(
+      restricted,
+      `GET /connection_uri?branch_id=${path.basename(branch)}&role_name=${odd}`,
+      200,
+    );
+    assert.ok(uri.includes(created.role.password));
+    assert.deepEqual(
+      await query(uri, 'select datname from pg_database where pg_get_userbyid(datdba) = current_user'),
+      [ODD],
+    );
+    await ask(restricted, `POST ${branch}/roles/${odd}/reset_password`, 200);
+    await assert.rejects(query(uri, 'select'), { code: '28P01' });
+    await ask(restricted, `DELETE ${branch}/roles/${odd}`, 422);
+    await ask(restricted, `DELETE ${branch}/databases/${odd}`, 200);
+    await ask(restricted, `DELETE ${branch}/roles/${odd}`, 200);
+    await ask(restricted, `GET ${branch}/roles/${odd}`, 404);
+  });
+
+  it('suspends and starts an endpoint', async () => {
+    const { endpoints } = await ask<CreateResponse>(restricted, `GET ${branch}/endpoints`, 200);
+    for (const [verb, state] of [
+      ['suspend', 'idle'],
+      ['start', 'active'],
+    ]) {
+      const request = `POST /endpoints/${endpoints[0]!.id}/${verb}`;
+      const { endpoint } = await ask<{ endpoint: { current_state: string } }>(restricted, request, 200);
+      assert.equal(endpoint.current_state, state);
+    }
+  });
+
+  it('keeps the URL over a reset that is killed and repeated, but no password of a role that became privileged', async () => {
+    const { role } = await ask<{ role: { password: string } }>(restricted, `POST ${branch}/roles`, 201, {
+      role: { name: 'admin' },
+    });
+    await cluster.sql('create role admin login superuser');
+    const hasReplacement = (): boolean =>
+      stored().some(({ name, state }) => /_new_/.test(name) && state === 'ready');
+    await Promise.all([
+      command('reset', NAME),
+      server.killDuring('create_timeline', hasReplacement, PATIENCE_MS),
+    ]);
+    assert.deepEqual(
+      stored().map(({ name }) => name),
+      [NAME],
+    );
+    assert.deepEqual(await query(url, 'select * from item'), [1]);
+    await assert.rejects(query(url.replace(/app:\w+/, `admin:${role.password}`), 'select'), {
+      code: '28P01',
+    });
+    const { operations } = await ask<{ operations: OperationObject[] }>(
+      restricted,
+      'GET /operations?limit=2',
+      200,
+    );
+    assert.deepEqual(
+      operations.map(({ status }) => status),
+      ['finished', 'failed'],
+    );
+  });
+
+  it("deletes the library's branches when they go out of scope, and sets them up safely from a hostile parent", async () => {
+    await query(
+      url,
+      `create function trap(name, name) returns boolean language plpgsql as 'begin raise ''ran as %'', current_user; end';
+       create operator public.= (leftarg = name, rightarg = name, function = trap);
+       alter database postgres set search_path = public, pg_catalog`,
+    );
+    await using remote = await connectCluster({ url: api, key: restricted });
+    {
+      await using child = await remote.createBranch({ parent: NAME });
+      await using existing = await remote.branch(NAME);
+      assert.equal(existing.url, url);
+      assert.deepEqual(await query(child.url, 'select * from item'), [1]);
+      assert.deepEqual(await remote.branchNames(), [child.name, NAME]);
+    }
+    assert.deepEqual(await remote.branchNames(), [NAME]);
+  });
+
+  thorough("lets Neon's clients repeat a creation that a crash has cut off", async () => {
+    const body = { branch: { name: 'again' }, endpoints: [{ type: 'read_write' }] };
+    const isMade = (): boolean => stored().some(({ name, state }) => name === 'again' && state === 'ready');
+    await Promise.all([
+      assert.rejects(ask(full, 'POST /branches', 201, body), /fetch failed/),
+      server.killDuring('create_branch', isMade, PATIENCE_MS),
+    ]);
+    const created = await ask<CreateResponse>(full, 'POST /branches', 201, body);
+    assert.deepEqual(await query(created.connection_uris![0]!.connection_uri, 'select * from item'), [1]);
+    await ask(full, 'POST /branches', 409, body);
+    await ask(full, `DELETE /branches/${created.branch.id}`, 200);
+  });
+
+  it('leaves nothing behind, logs no secret, and stops in order', async () => {
+    assert.match(await command('delete', NAME), /deleted/);
+    assert.equal(await new RemoteBranches({ url: api, key: full }).delete(NAME, { ifExists: true }), null);
+    assert.deepEqual([stored(), readdirSync(path.join(cluster.layout.root, 'branches'))], [[], []]);
+    assert.equal(await server.stop(), 0);
+    for (const secret of [full, restricted, new URL(url).password]) assert.ok(!server.log.includes(secret));
+    const lines = server.log.trim().split('\n');
+    assert.deepEqual(
+      lines.filter((line) => (JSON.parse(line) as { level: string }).level === 'error'),
+      [],
+    );
+  });
+
+  thorough(
+    'restores main in place for a full key, and keeps a restricted one from the state that this keeps',
+    async () => {
+      await server.start();
+      const [row] = await cluster.sql('select pg_current_wal_flush_lsn() as lsn');
+      await cluster.sql('drop table item');
+      const body = {
+        source_branch_id: 'br-main-0-0',
+        source_lsn: row!['lsn'],
+        preserve_under_name: 'before',
+      };
+      await ask(full, 'POST /branches/br-main-0-0/restore', 200, body);
+      assert.deepEqual(await cluster.sql('select * from item'), [{ id: 1 }]);
+      await assert.rejects(new RemoteBranches({ url: api, key: restricted }).delete('before'), {
+        code: 'API_FORBIDDEN',
+      });
+    },
+  );
+});
