@@ -221,7 +221,7 @@ export class DiskCache implements PageSource {
   async fetch(file: string, firstBlock: number, count: number): Promise<Buffer> {
     if (this.volume && !this.closed && !this.unable && this.used > this.limit && !isCatalog(file))
       await this.writersFirst(count * BLCKSZ);
-    return this.options.source.fetch(file, firstBlock, count);
+    return await this.options.source.fetch(file, firstBlock, count);
   }
 
   /**

@@ -84,9 +84,13 @@ export class FirstReads {
     }
   }
 
-  /** Returns these blocks as `fetch` would, or null if some were not prefetched. */
-  async take(file: string, first: number, count: number): Promise<Buffer | null> {
-    this.record([file, first, count]);
+  /** Returns these blocks as `fetch` would, or null if some were not prefetched: at once, if the first was not. */
+  take(file: string, first: number, count: number): Promise<Buffer | null> | null {
+    this.record(file, first, count);
+    return this.pages.has(`${file} ${first}`) ? this.takeHeld(file, first, count) : null;
+  }
+
+  private async takeHeld(file: string, first: number, count: number): Promise<Buffer | null> {
     const keys = Array.from({ length: count }, (_, i) => `${file} ${first + i}`);
     const ahead = keys.flatMap((key) => this.pages.get(key) ?? []);
     for (const key of keys) this.pages.delete(key);
@@ -114,13 +118,14 @@ export class FirstReads {
     await fs.rename(fresh, file);
   }
 
-  private record(read: Read): void {
+  private record(file: string, first: number, count: number): void {
     const { recordMs = FIRST_MS, isRecorded } = this.options;
-    this.firstMs = Math.min(this.firstMs, performance.now());
-    if (performance.now() - this.firstMs > recordMs || this.blocks + read[2] > BLOCKS_MAX) return;
-    if (isRecorded && !isRecorded(read[0])) return;
-    this.blocks += read[2];
-    this.recorded.push(read);
+    const nowMs = performance.now();
+    this.firstMs = Math.min(this.firstMs, nowMs);
+    if (nowMs - this.firstMs > recordMs || this.blocks + count > BLOCKS_MAX) return;
+    if (isRecorded && !isRecorded(file)) return;
+    this.blocks += count;
+    this.recorded.push([file, first, count]);
   }
 
   private lastTime(): readonly Read[] {

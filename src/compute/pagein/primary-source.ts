@@ -57,11 +57,11 @@ export class PrimarySource extends VolumeSource {
   }
 
   override async fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
-    const ahead = await this.first.take(path, firstBlock, count);
-    const blocks = ahead ?? super.fetch(path, firstBlock, count);
+    const ahead = this.first.take(path, firstBlock, count);
+    const blocks = (ahead && (await ahead)) ?? super.fetch(path, firstBlock, count);
     // By its first request PostgreSQL is running, and needs little else from us until it accepts sessions.
     this.begun ??= this.first.begin();
-    return blocks;
+    return await blocks;
   }
 
   /** From now on changed blocks may be evicted, so prefetched blocks may be stale. */
@@ -79,7 +79,8 @@ export class PrimarySource extends VolumeSource {
   }
 
   protected override lsnOf(database: number): Lsn {
-    const [from, others] = [this.copies.get(database), super.lsnOf(database)];
+    const from = this.copies.get(database);
+    const others = super.lsnOf(database);
     // Only a base backup reads such files.
     if (from === null)
       throw new DbError('COMPUTE_NOT_READY', `database ${database} is being copied`, { reaction: 'retry' });

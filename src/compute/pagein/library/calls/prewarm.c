@@ -13,6 +13,7 @@
 #include "../base/server.h"
 #include "../cache/sweep-files.h"
 #include "../files/blocks.h"
+#include "../files/neighbours.h"
 
 /* The most blocks on one line. A client that wants one of them waits until all have arrived. */
 #define LINE_BLOCKS 64
@@ -89,6 +90,7 @@ int prewarm_main(const char *job)
     unsigned first, count;
     prctl(PR_SET_NAME, "aurora-prewarm");
     if (sscanf(job, "list %llu", &limit) == 1) return list_blocks(limit);
+    neighbours_disable(); /* they would not count towards the daemon's limit */
     while (fgets(line, sizeof line, stdin)) {
         if (sscanf(line, "%4095s %u %u", rel, &first, &count) != 3) return 2;
         if (fetch_range(rel, (struct range){first, first + count})) continue;

@@ -9,6 +9,9 @@
 #define DENSE_BLOCKS (REGION_BLOCKS / 8)
 
 static const struct range none = {0, 0};
+static bool is_disabled;
+
+void neighbours_disable(void) { is_disabled = true; }
 
 static uint32_t count_remote(const struct tracked *t, struct range r)
 {
@@ -19,8 +22,9 @@ static uint32_t count_remote(const struct tracked *t, struct range r)
 
 struct range group_of(const struct tracked *t, uint32_t block, uint32_t length)
 {
+    if (is_disabled || length < REGION_BLOCKS) return none;
     /* A block that follows a present one may be part of a scan, which the page agent reads ahead of. */
-    if (length < REGION_BLOCKS || block == 0 || state_of(t, block - 1) != REMOTE) return none;
+    if (block == 0 || state_of(t, block - 1) != REMOTE) return none;
     uint32_t region = block / REGION_BLOCKS * REGION_BLOCKS, first = block / GROUP_BLOCKS * GROUP_BLOCKS;
     if (region > length - REGION_BLOCKS) region = length - REGION_BLOCKS;
     uint32_t present = REGION_BLOCKS - count_remote(t, (struct range){region, region + REGION_BLOCKS});

@@ -11,6 +11,9 @@
 
 #pragma GCC visibility push(hidden)
 
+/* From now on this process fetches only the blocks that it reads. */
+void neighbours_disable(void);
+
 /*
  * The group of an absent block, in a file of `length` mapped blocks. Empty if the block should be fetched
  * alone. This is only advice, so it needs no lock.
