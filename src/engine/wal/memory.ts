@@ -33,12 +33,16 @@ export class Memory {
     }
     const from = source.words;
     const to = this.words;
-    let i = 0;
-    for (; i + 8 <= length; i += 8) {
+    if (length < 8) {
+      for (let i = 0; i < length; i++) to.setUint8(at + i, from.getUint8(begin + i));
+      return;
+    }
+    // The last eight bytes may overlap those before them.
+    for (let i = 0, last = length - 8; ; i = Math.min(i + 8, last)) {
       to.setInt32(at + i, from.getInt32(begin + i, true), true);
       to.setInt32(at + i + 4, from.getInt32(begin + i + 4, true), true);
+      if (i === last) return;
     }
-    for (; i < length; i++) to.setUint8(at + i, from.getUint8(begin + i));
   }
 }
 
