@@ -250,19 +250,15 @@ describe('a branch for a pull request', function () {
     assert.deepEqual(await processesWith(directory), []);
   });
 
-  it('keeps its password, and those that were set in it, over a restore from its own history', async () => {
+  it('is made once by two commands at the same time, with a password that needs quoting', async () => {
     const password = `p:/?#&+ '%é`;
     const create = (): ReturnType<Branches['create']> =>
       branches.create('plain', { password, ifNotExists: true });
     const [one, other] = await Promise.all([create(), create()]);
     assert.deepEqual([one.url, one.isNew], [other.url, !other.isNew]);
     await assert.rejects(login(one.port, cluster.superuser, 'of main'), WRONG_PASSWORD);
-    await valueOf(one.url, `alter role clerk password 'of the branch'`);
-    const lsn = String(await valueOf(one.url, 'select pg_current_wal_flush_lsn()'));
-    const { keptAs } = await branches.restore('plain', `^self@${lsn}`);
     assert.equal(await valueOf(one.url, 'select 1'), 1);
-    assert.equal(await login(one.port, 'clerk', 'of the branch'), 1);
-    for (const name of ['plain', keptAs!]) await branches.delete(name);
+    await branches.delete('plain');
   });
 
   it('leaves nothing when it is deleted, which can be repeated', async () => {

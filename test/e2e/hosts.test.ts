@@ -1,7 +1,10 @@
 /** Three hosts, one command each; clients and commands continue when the first one is cut off. */
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import { PROGRAM } from '../commands/cli.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
+import { thorough } from '../helpers/thorough.js';
 import { clusterOn, missingRows, statusOn, Writer } from '../hosts/cluster.js';
 import { Hosts, whyNoHosts } from '../hosts/network.js';
 
@@ -86,6 +89,31 @@ describe('a cluster on three hosts', function () {
     assert.equal(await port(), before, 'also the hosts that did not reset it keep their ports');
     await hosts!.aurora(1, 'branch', 'delete', 'tried');
     assert.deepEqual([await names(3), await names(2)], [[], []]);
+  });
+
+  thorough('has masked branches that other hosts reach by URL and gateway, and do not unmask', async () => {
+    const [file, mask] = [`${hosts!.root}/mask.sql`, 'create table masked (); grant all on masked to public'];
+    writeFileSync(file, mask);
+    const gateway = hosts!.spawn(2, process.execPath, [PROGRAM, 'gateway', '--branches', '--silent']);
+    try {
+      await hosts!.aurora(1, 'branch', 'create', 'fix/#1', '--password', '--init-sql', file);
+      const { url, label } = JSON.parse(await hosts!.aurora(3, 'branch', 'get', 'fix/#1', '--json')) as {
+        url: string;
+        label: string;
+      };
+      const front = `${Object.assign(new URL(url), { host: '127.0.0.1:6432' }).href}?options=endpoint%3D${label}`;
+      const count = (at: string): string => `aurora psql -Atc 'select count(*) from masked' '${at}'`;
+      for (const at of [url, front]) await prints(2, count(at), /^0$/m);
+      await hosts!.aurora(1, 'stop', '--branch', 'fix/#1');
+      await assert.rejects(hosts!.aurora(3, 'branch', 'reset', 'fix/#1'), /does not have the init SQL/);
+      await hosts!.aurora(3, 'branch', 'reset', 'fix/#1', '--init-sql', file);
+      await hosts!.aurora(3, 'start', '--branch', 'fix/#1');
+      await prints(2, count(front), /^0$/m);
+      await hosts!.aurora(3, 'branch', 'delete', 'fix/#1');
+      await prints(2, count(front), /there is no branch/);
+    } finally {
+      gateway.kill();
+    }
   });
 
   it('is restored in place from any host, and a host that is cut off meanwhile follows when it is back', async () => {

@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 
+export const PAGE = readFileSync(new URL('../../docs/STATE.md', import.meta.url), 'utf8');
+
 /** The value of a kind of state that is not there. */
 export const NONE = 'none';
 export const DISABLED = 'disabled';
@@ -50,7 +52,7 @@ export class StateTable {
   readonly explained: readonly string[];
   private readonly rows: string[][];
 
-  constructor(page = readFileSync(new URL('../../docs/STATE.md', import.meta.url), 'utf8')) {
+  constructor(page = PAGE) {
     const [head = [], ...rows] = tableOf(page, 'State');
     this.operations = head.slice(1);
     this.rows = rows;
@@ -72,7 +74,7 @@ export const hasValue = (word: string): boolean => word in RULES;
 export const holds = (word: string, values: Values): boolean => RULES[word]!(values);
 
 /** Returns the cells of the Markdown table whose first heading is `first`, headings included. */
-function tableOf(page: string, first: string): string[][] {
+export function tableOf(page: string, first: string): string[][] {
   const text = page.split('\n\n').find((block) => block.startsWith(`| ${first} |`));
   assert.ok(text !== undefined, `the page has no table "${first}"`);
   const lines = text.trim().split('\n');

@@ -87,13 +87,21 @@ async function createAndStart(home: string, wanted: WantedBranch, lasting: Lasti
   const { branch, root, port, clockWarning } = needsSetUp(lasting)
     ? await (await import('./set-up.js')).createAndSetUp(options)
     : await createBranch(options);
-  // Read while the server starts.
-  const notice = copyNotice(root, parseLsn(branch.lsn));
-  const result = { branch: shown(home, branch), root, port, clockWarning, isNew: true };
-  const access = accessAt(root, addressHere(root)!);
   await onDirectory?.(root);
-  if (start && !runsHere(root)) await startOrDelete(root, wanted);
-  return { ...result, ...access, notice: await notice };
+  const describe = async (): Promise<NewBranch> => {
+    const notice = await copyNotice(root, parseLsn(branch.lsn));
+    const access = accessAt(root, addressHere(root)!);
+    return { branch: shown(home, branch), root, port, clockWarning, isNew: true, notice, ...access };
+  };
+  const isRunning = needsSetUp(lasting) && runsHere(root);
+  // The result is read while the server starts.
+  const [started, described] = await Promise.allSettled([
+    start && !isRunning && startOrDelete(root, wanted),
+    describe(),
+  ]);
+  if (started.status === 'rejected') throw started.reason;
+  if (described.status === 'rejected') throw described.reason;
+  return described.value;
 }
 
 function shown(home: string, branch: Branch): ShownBranch {
