@@ -30,10 +30,10 @@ describe('harper beside nxtedition', function () {
     return JSON.parse(stdout);
   };
 
-  it('passes the tests of the contract, and those of a full disk', () => {
+  it('passes the tests of the contract, and those of disk space', () => {
     const mocha = createRequire(import.meta.url).resolve('mocha/bin/mocha.js');
-    const files = ['contract.test.ts', '../pages/full-disk.test.ts'].map((file) =>
-      path.join(import.meta.dirname, file),
+    const files = ['contract.test.ts', '../pages/full-disk.test.ts', '../pages/space-returned.test.ts'].map(
+      (file) => path.join(import.meta.dirname, file),
     );
     const { status, stdout, stderr } = spawnSync(
       process.execPath,

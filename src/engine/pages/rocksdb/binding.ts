@@ -36,6 +36,7 @@ export interface NativeStore {
   get(key: Buffer): Buffer | null;
   read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult;
   deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void;
+  reclaim(bytes: number): void;
   deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void;
   property(name: string): string;
   close(): Promise<void>;

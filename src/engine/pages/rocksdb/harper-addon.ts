@@ -18,7 +18,14 @@ export interface Database {
   /** Closes, and removes whatever is at the path. */
   destroy(): void;
   flush(resolve: () => void, reject: (err: Error) => void): void;
-  compact(resolve: () => void, reject: (err: Error) => void, start: Buffer, end: Buffer): void;
+  /** `bottommost` also rewrites the last level, and the blob files that it refers to. */
+  compact(
+    resolve: () => void,
+    reject: (err: Error) => void,
+    start: Buffer,
+    end: Buffer,
+    bottommost: boolean,
+  ): void;
   syncWalSync(): void;
   getSync(key: Buffer, flags: number): Buffer | undefined;
   getDBProperty(name: string): string | undefined;

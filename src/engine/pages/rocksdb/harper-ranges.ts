@@ -118,15 +118,28 @@ export class HiddenRanges {
         if (range.next) this.deleteSlice(range, range.next);
         else if (range.deleted < COMPACT_ROWS) this.forget(range);
         else {
-          await new Promise<void>((resolve, reject) =>
-            this.rows.db.compact(resolve, reject, range.gte, range.lt),
-          );
+          await this.compact(range.gte, range.lt, false);
+          if (!this.isStopped && this.isMostlyGarbage) await this.compact(FIRST_KEY, AFTER_LAST_KEY, true);
           range.deleted = 0;
         }
       }
     } finally {
       this.isWorking = false;
     }
+  }
+
+  private compact(gte: Buffer, lt: Buffer, bottommost: boolean): Promise<void> {
+    return new Promise((resolve, reject) => this.rows.db.compact(resolve, reject, gte, lt, bottommost));
+  }
+
+  /**
+   * A blob file stays as long as one of its pages does, and only a compaction of everything rewrites them all.
+   * That is worth it when it frees more than it writes.
+   */
+  private get isMostlyGarbage(): boolean {
+    const bytes = (name: string): number => Number(this.rows.db.getDBProperty(`rocksdb.${name}`));
+    const garbage = bytes('live-blob-file-garbage-size');
+    return garbage > bytes('live-blob-file-size') - garbage + bytes('live-sst-files-size');
   }
 
   private deleteSlice(range: Range, from: Buffer): void {

@@ -155,6 +155,9 @@ class HarperStore implements NativeStore {
     }
   }
 
+  /** HiddenRanges counts the rows that it deletes, and compacts by itself. */
+  reclaim(): void {}
+
   /** Begins a new store, since deleting row by row would read all of the old one. */
   deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void {
     const removed = this.dir + REMOVED;

@@ -14,6 +14,7 @@ import {
   type ReadResult,
   type StoreOptions,
 } from './binding.js';
+import { Flusher } from './nxtedition-flush.js';
 
 interface LevelBatch {
   _put(key: Buffer, value: Buffer): void;
@@ -61,7 +62,7 @@ export function loadNxtedition(): Binding {
       await db.open(levelOptions(options)).catch((err: unknown) => {
         throw err instanceof Error && err.cause !== undefined ? err.cause : err;
       });
-      return new LevelStore(db);
+      return new LevelStore(db, dir, options);
     },
   };
 }
@@ -122,7 +123,15 @@ class LevelStore implements NativeStore {
     asyncIO: false,
   };
 
-  constructor(private readonly db: Level) {}
+  private readonly flusher: Flusher;
+
+  constructor(
+    private readonly db: Level,
+    dir: string,
+    options: StoreOptions,
+  ) {
+    this.flusher = new Flusher(this, dir, options.memtableBytes, (err) => options.onError(err));
+  }
 
   batch(): NativeBatch {
     const batch = this.db.batch();
@@ -157,6 +166,10 @@ class LevelStore implements NativeStore {
     });
   }
 
+  reclaim(bytes: number): void {
+    this.flusher.deleted(bytes);
+  }
+
   deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void {
     this.deleteRange(gte, AFTER_LAST_KEY, failed);
   }
@@ -166,6 +179,7 @@ class LevelStore implements NativeStore {
   }
 
   close(): Promise<void> {
+    this.flusher.stop();
     return this.db.close();
   }
 }

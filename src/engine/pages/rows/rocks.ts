@@ -252,6 +252,14 @@ export class Rocks {
   }
 
   /**
+   * Reports that range deletions have just removed about `bytes`. Once that adds up to enough, the space is
+   * freed in the background, even if nothing more is written.
+   */
+  reclaim(bytes: number): void {
+    this.db.reclaim(bytes);
+  }
+
+  /**
    * Like deleteRange() up to the last key, for a store that is about to be filled again. Only few keys may
    * lie before `gte`, and a crash during the call may remove them too.
    */

@@ -3,6 +3,7 @@
  * point.
  */
 import type { Lsn } from '../../lsn.js';
+import { BLCKSZ } from '../../page/constants.js';
 import { COLD_PAGE_DELTAS } from '../rows/changes.js';
 import { rangesHave, type PageRange } from '../rows/facts.js';
 import {
@@ -11,6 +12,7 @@ import {
   Kind,
   LSN_BYTES,
   OLDEST,
+  PAGENO_BYTES,
   PageVersionKey,
   prefixEnd,
   REL_PREFIX,
@@ -285,8 +287,24 @@ function droppedFor(pass: Pass, name: Buffer): { readonly point: Lsn | null } | 
 function removeAtOnce(pass: Pass, name: Buffer): void {
   const keys = pass.parts.db.keys(name, prefixEnd(name), FEW_VERSIONS);
   if (keys.length < FEW_VERSIONS) for (const key of keys) pass.batch.delete(key);
-  else pass.parts.db.deleteRange(name, prefixEnd(name), pass.failed);
+  else {
+    const bytes = blocksAtLeast(pass, name) * BLCKSZ;
+    pass.parts.db.deleteRange(name, prefixEnd(name), pass.failed);
+    pass.parts.db.reclaim(bytes);
+  }
   pass.counters.forksRemoved++;
+}
+
+/** Estimates the length of a dropped fork to within a factor of two, with one search for each doubling. */
+function blocksAtLeast({ parts }: Pass, name: Buffer): number {
+  const [from, end] = [Buffer.concat([name, Buffer.alloc(PAGENO_BYTES)]), prefixEnd(name)];
+  let blocks = 0;
+  for (let next = FEW_VERSIONS; next < 2 ** 32; next *= 2) {
+    from.writeUInt32BE(next, name.length);
+    if (parts.db.keys(from, end, 1).length === 0) break;
+    blocks = next;
+  }
+  return blocks;
 }
 
 /** Removes the pages of the fork with this key, if it was dropped for good and there are any. */
