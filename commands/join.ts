@@ -3,7 +3,7 @@ import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { directoryFlag } from '../src/cli/command.js';
 import { silentFlag, timeoutFlag } from '../src/cli/flags.js';
 import { newClusterFlags } from '../src/cli/new-cluster-flags.js';
-import { networkFlags } from '../src/cli/storage-flags.js';
+import { networkFlags, walDirFlag } from '../src/cli/storage-flags.js';
 import type { Joined } from '../src/cluster/hosts/join/join.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 
@@ -32,6 +32,7 @@ export default class Join extends ClusterCommand {
       description: 'zone of the storage node (default: the emptiest)',
       helpValue: 'ZONE',
     }),
+    'wal-dir': walDirFlag(),
     'cache-size': newClusterFlags['cache-size'],
     'pg-bindir': newClusterFlags['pg-bindir'],
     'run-as': newClusterFlags['run-as'],
@@ -48,6 +49,7 @@ export default class Join extends ClusterCommand {
       advertise: flags.advertise,
       port: flags.port,
       zone: flags.zone,
+      walDir: flags['wal-dir'],
       cacheBytes: flags['cache-size'],
       pgBindir: flags['pg-bindir'],
       runAs: flags['run-as'],

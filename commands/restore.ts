@@ -42,7 +42,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       description:
         'restore the cluster in place: to "10 minutes ago", "2026-02-01 10:00", an LSN, or a branch',
       helpValue: 'MOMENT|NAME',
-      exclusive: ['target-time', 'target-lsn', 'target', 'give-up'],
+      exclusive: ['target-time', 'target-lsn', 'target', 'give-up', 'wal-dir'],
     }),
     'give-up': Flags.string({
       description: 'remove a state that an earlier restore has kept',

@@ -23,6 +23,7 @@ export default class StorageAdd extends ClusterCommand {
     const result = await this.cluster(flags.pgdata).storage.add({
       id: args.id,
       zone: flags.zone,
+      walDir: flags['wal-dir'],
       at: flags.address === undefined ? undefined : addressOf(flags.address),
       timeoutMs: flags.timeout * 1000,
       force: flags.force,

@@ -23,6 +23,7 @@ export default class StorageReplace extends ClusterCommand {
     const result = await this.cluster(flags.pgdata).storage.replace(args.id, {
       id: args.newid,
       zone: flags.zone,
+      walDir: flags['wal-dir'],
       at: flags.address === undefined ? undefined : addressOf(flags.address),
       deleteData: flags['delete-data'],
       timeoutMs: flags.timeout * 1000,

@@ -4,7 +4,7 @@ import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
 import { StandaloneNode } from '../../src/cluster/manager/standalone-node.js';
 import { givenTls } from '../../src/cli/new-cluster-flags.js';
-import { addressOf, volumeFlags } from '../../src/cli/storage-flags.js';
+import { addressOf, volumeFlags, walDirFlag } from '../../src/cli/storage-flags.js';
 import { DbError } from '../../src/engine/errors.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
 
@@ -49,6 +49,9 @@ With --join, starts a standalone node in its own directory (-D). It gets the lis
       helpValue: 'ID',
       dependsOn: ['join'],
     }),
+    'wal-dir': walDirFlag({
+      description: "first move each node's WAL to a subdirectory of DIR, where it then stays",
+    }),
     ...timeoutFlag(),
     ...silentFlag,
   };
@@ -58,6 +61,7 @@ With --join, starts a standalone node in its own directory (-D). It gets the lis
     const dir = this.requireCluster(flags.pgdata);
     const say = this.printer(flags);
     const timeoutMs = flags.timeout * 1000;
+    const walDir = flags['wal-dir'];
     const standalone = new StandaloneNode(dir, { handleSignals: true });
     if (flags.join !== undefined) {
       const needed = (name: 'listen' | 'secret-file' | 'volume' | 'node'): string => {
@@ -76,18 +80,18 @@ With --join, starts a standalone node in its own directory (-D). It gets the lis
         secretFile: path.resolve(needed('secret-file')),
         tls: givenTls(flags['tls-ca'], flags['tls-cert'], flags['tls-key']),
       };
-      const { pid } = await standalone.join(node, { timeoutMs });
+      const { pid } = await standalone.join(node, { timeoutMs, walDir });
       say(`storage node started (PID: ${pid})`);
       if (!(await standalone.hasJoined()))
         this.printNotice(`warning: no member answers at ${flags.join} yet; the node keeps trying`);
       return;
     }
     if (await standalone.exists()) {
-      const { pid } = await standalone.start({ timeoutMs });
+      const { pid } = await standalone.start({ timeoutMs, walDir });
       say(`storage node started (PID: ${pid})`);
       return;
     }
-    const started = await this.cluster(dir).storage.start(args.id, { timeoutMs, progress: say });
+    const started = await this.cluster(dir).storage.start(args.id, { timeoutMs, walDir, progress: say });
     if (started.length === 0) say('nothing to start: it is already running');
   }
 }

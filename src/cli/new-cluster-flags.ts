@@ -5,7 +5,7 @@ import { DbError } from '../engine/errors.js';
 import type { TlsFiles } from '../net/tls.js';
 import type { ClusterOptions } from '../cluster/create/create.js';
 import { cacheSizeFlag } from './flags.js';
-import { networkFlags } from './storage-flags.js';
+import { networkFlags, walDirFlag } from './storage-flags.js';
 import { networkOf } from '../cluster/network.js';
 import { isLoopback } from '../net/tls.js';
 import { terminalProgress } from '../terminal/progress.js';
@@ -52,6 +52,7 @@ export const newClusterFlags = {
     multiple: true,
     helpValue: 'ZONE',
   }),
+  'wal-dir': walDirFlag({ char: 'X' }),
   tls: Flags.boolean({
     description: "encrypt the traffic between daemons, with a certificate authority of the cluster's own",
   }),
@@ -91,6 +92,7 @@ interface NewClusterFlagValues {
   'read-quorum'?: number | undefined;
   zones?: number | undefined;
   zone?: string[] | undefined;
+  'wal-dir'?: string | undefined;
   'cache-size'?: number | undefined;
   'pg-bindir'?: string | undefined;
   'run-as'?: string | undefined;
@@ -119,6 +121,7 @@ export function clusterOptions(
     writeQuorum: flags['write-quorum'],
     readQuorum: flags['read-quorum'],
     zones: zoneNames(flags, storageNodes),
+    walDir: flags['wal-dir'],
     cacheBytes: flags['cache-size'],
     pgBindir: flags['pg-bindir'],
     runAs: flags['run-as'],

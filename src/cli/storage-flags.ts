@@ -1,6 +1,7 @@
 /**
  * Flags about storage nodes: members of a volume, access to them, their history window and their addresses.
  */
+import path from 'node:path';
 import { Flags } from '@oclif/core';
 import { DbError } from '../engine/errors.js';
 import { endpointOf } from '../storage/config.js';
@@ -15,7 +16,19 @@ export const changeFlags = {
   ...silentFlag,
 };
 
+/** --wal-dir, also under the name that PostgreSQL's initdb has for it. */
+export const walDirFlag = Flags.custom<string>({
+  aliases: ['waldir'],
+  description: "directory for the storage nodes' WAL, on a device of its own; each node gets a subdirectory",
+  helpValue: 'DIR',
+  parse: async (input) => {
+    if (input === '') throw new Error('expected the name of a directory');
+    return path.resolve(input);
+  },
+});
+
 export const newNodeFlags = {
+  'wal-dir': walDirFlag({ exclusive: ['address'] }),
   zone: Flags.string({ description: 'zone of the new node (default: the emptiest)', helpValue: 'ZONE' }),
   address: Flags.string({
     aliases: ['at'],

@@ -14,12 +14,14 @@ export const IDENTITY_FILE = 'identity.db';
 /**
  * 1: a new node. 2: the node has made a promise about the members' document; an older release would omit its
  * vote, leaving the others without a quorum. 3: the node has branches, which an older release would not
- * serve, and whose pages it would remove.
+ * serve, and whose pages it would remove. 4: the WAL is in a directory of its own, so an older release would
+ * take it for lost.
  */
 const FORMAT = 1;
 const FORMAT_DOCUMENT = 2;
 const FORMAT_BRANCHES = 3;
-const FORMATS: readonly number[] = [FORMAT, FORMAT_DOCUMENT, FORMAT_BRANCHES];
+const FORMAT_WAL_DIRECTORY = 4;
+const FORMATS: readonly number[] = [FORMAT, FORMAT_DOCUMENT, FORMAT_BRANCHES, FORMAT_WAL_DIRECTORY];
 
 const BRANCH_KEY = 'branch ';
 const IS_BRANCH = `key > '${BRANCH_KEY}' AND key < 'branch!'`;
@@ -211,6 +213,16 @@ export class Identity {
     else this.remove('pagesGivenUp');
   }
 
+  /** Whether the WAL has been given a directory of its own; see wal-directory.ts. */
+  get hasWalDirectory(): boolean {
+    return this.read<number>('formatVersion') === FORMAT_WAL_DIRECTORY;
+  }
+
+  /** Durable on return. */
+  markWalDirectory(): void {
+    if (!this.hasWalDirectory) this.write('formatVersion', FORMAT_WAL_DIRECTORY);
+  }
+
   /** This node's part in the members' document. */
   get document(): RegisterMemory {
     return {
@@ -271,7 +283,7 @@ export class Identity {
     const branch = this.db
       .prepare(`SELECT 1 FROM identity WHERE ${IS_BRANCH} AND json_extract(value, '$.state') <> 'dropped'`)
       .get();
-    if (branch && format !== FORMAT_BRANCHES) this.write('formatVersion', FORMAT_BRANCHES);
+    if (branch && format < FORMAT_BRANCHES) this.write('formatVersion', FORMAT_BRANCHES);
     else if (!branch && format === FORMAT_BRANCHES)
       this.write('formatVersion', this.get.get('document') ? FORMAT_DOCUMENT : FORMAT);
   }

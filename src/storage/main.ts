@@ -19,6 +19,7 @@ import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { daemonLogger, logCrashes, LogOutput } from '../net/daemon-log.js';
 import { writeOwnPid, PID_FILE_VARIABLE } from '../net/pid-file.js';
 import { loadStorageConfig } from './config.js';
+import { NODE_PID_FILE } from './directories.js';
 import { StorageNode } from './node/node.js';
 import { isRestartOn } from '../net/restart-policy.js';
 import { IDENTITY_FILE } from './identity.js';
@@ -56,7 +57,7 @@ export async function run(args: readonly string[]): Promise<number> {
       });
     if (pidFile !== undefined && isRestartOn()) watchdog = new Watchdog(pidFile, logger);
     // Under systemd, a crash is detected by the file that a clean shutdown removes.
-    const followsDeath = pidFile === undefined ? existsSync(path.join(config.dir, 'node.pid')) : isRestart;
+    const followsDeath = pidFile === undefined ? existsSync(path.join(config.dir, NODE_PID_FILE)) : isRestart;
     node = await StorageNode.start(config, logger);
     countStart(config.dir, followsDeath, logger);
     watchdog?.serving();

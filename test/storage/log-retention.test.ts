@@ -138,6 +138,7 @@ describe('old WAL of a storage node', function () {
         ...parts(),
         now: () => performance.now(),
         dir: directory.root,
+        logDir: directory.root,
         isHeld: () => true,
         isShort: () => false,
         pace: new Pace(),
@@ -159,7 +160,7 @@ describe('old WAL of a storage node', function () {
     const limits = { isHeld: () => false, isShort: () => false, pace: new Pace() };
     const window = { current: { version: 1, ...retention } };
     const service = new GcService(
-      { ...parts(), ...limits, window, dir: directory.root },
+      { ...parts(), ...limits, window, dir: directory.root, logDir: directory.root },
       retention,
       STORAGE_DEFAULTS.vacuum,
       pino({ level: 'silent' }),

@@ -25,6 +25,7 @@ import { defaultQuorum, QuorumConfig } from '../../engine/quorum/config.js';
 import { loadFileSecret, newSecret } from '../../net/secret.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 import { createNode, openSourceCluster, type ImportProgress } from '../../storage/import/import.js';
+import { walDirectoryOf } from '../../storage/wal-directory.js';
 import { makeComputeDirectories } from '../directory/compute-directories.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../directory/layout.js';
 import {
@@ -34,6 +35,7 @@ import {
   type StorageNodeInfo,
   type VolumeInfo,
 } from '../directory/manifest.js';
+import { checkWalDirectory, moveWal } from '../directory/move-wal.js';
 import { assertEmpty, NewClusterDirectory } from '../directory/new-directory.js';
 import { nodeAddress, type Network } from '../network.js';
 import { checkGivenTls } from '../tls/access.js';
@@ -53,6 +55,8 @@ export interface ClusterOptions {
   readQuorum?: number | undefined;
   /** The failure domains to which nodes are assigned in turn. Default: no zones. */
   zones?: readonly string[] | undefined;
+  /** Each storage node keeps its WAL in a subdirectory of this one. Default: in its own directory. */
+  walDir?: string | undefined;
   /** Name of the first compute. Default: compute1. */
   computeName?: string | undefined;
   superuser?: string | undefined;
@@ -169,6 +173,9 @@ export async function buildCluster(
   const layout = clusterLayout(options.root);
   assertEmpty(layout.root);
   const quorum = chooseQuorum(options);
+  if (options.walDir !== undefined)
+    for (const nodeId of quorum.voters)
+      checkWalDirectory({ dir: storageDir(layout, nodeId), nodeId }, options.walDir);
   assertSupportedPlatform();
   await assertPageinAvailable(options.pgBindir);
   const install = await findPostgres({
@@ -221,6 +228,12 @@ async function fillCluster(
     }
     const { signal, onImport } = options;
     const pages = await fillNodes(source, { volumeId, nodes, signal, say, onImport });
+    if (options.walDir !== undefined)
+      for (const { id, dir } of nodes) {
+        say(`moving the WAL of storage node ${id}`);
+        await moveWal({ dir, nodeId: id, volumeId }, options.walDir);
+        directory.add(walDirectoryOf(dir)!);
+      }
     const directories = await makeComputeDirectories(layout, install, volumeId.slice(0, 8));
     if (directories.outside !== null) directory.add(directories.outside);
     const computeDir = path.join(directories.computes, computeName);

@@ -18,7 +18,9 @@ export interface JoinHostOptions
   extends
     OperationOptions,
     Pick<JoinOptions, 'port'>,
-    Partial<Pick<JoinOptions, 'listen' | 'advertise' | 'zone' | 'cacheBytes' | 'pgBindir' | 'runAs'>> {}
+    Partial<
+      Pick<JoinOptions, 'listen' | 'advertise' | 'zone' | 'walDir' | 'cacheBytes' | 'pgBindir' | 'runAs'>
+    > {}
 
 export class Hosts {
   constructor(private readonly scope: Scope) {}

@@ -6,6 +6,7 @@ import path from 'node:path';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { LoneNode } from '../hosts/members/standalone-node.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
+import type { NodeStartOptions } from './storage.js';
 
 /** A member that can be reached answers at once. */
 const JOIN_MS = 5000;
@@ -33,9 +34,9 @@ export class StandaloneNode {
    * Creates the node, or changes its addresses, and starts it. If a new node fails to start or the call is
    * cancelled, its files are removed. Throws USAGE_ADDRESS, USAGE_DIR, CLUSTER_NODE, CLUSTER_RUNNING.
    */
-  async join(node: LoneNode, options: OperationOptions = {}): Promise<{ pid: number }> {
+  async join(node: LoneNode, options: NodeStartOptions = {}): Promise<{ pid: number }> {
     const { root, timeoutMs, cancellation } = begin(this.scope, options);
-    return (await implementation()).joinLoneNode(root, node, timeoutMs, cancellation);
+    return (await implementation()).joinLoneNode(root, node, timeoutMs, cancellation, options.walDir);
   }
 
   /** Waits a few seconds for a member to answer the node. Returns false if none has; the node keeps trying. */
@@ -44,9 +45,9 @@ export class StandaloneNode {
   }
 
   /** Throws CLUSTER_RUNNING. */
-  async start(options: OperationOptions = {}): Promise<{ pid: number }> {
+  async start(options: NodeStartOptions = {}): Promise<{ pid: number }> {
     const { root, timeoutMs } = begin(this.scope, options);
-    return (await implementation()).startLoneNode(root, timeoutMs);
+    return (await implementation()).startLoneNode(root, timeoutMs, options.walDir);
   }
 
   /** Returns false if the node was not running. Throws CLUSTER_TIMEOUT. */

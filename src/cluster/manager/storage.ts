@@ -15,7 +15,7 @@ export interface MemberOptions extends OperationOptions {
   readonly force?: boolean;
 }
 
-export interface NewNodeOptions extends MemberOptions, Pick<AddOptions, 'zone' | 'at'> {
+export interface NewNodeOptions extends MemberOptions, Pick<AddOptions, 'zone' | 'at' | 'walDir'> {
   /** The new node's name. Default: the next number. */
   readonly id?: string;
 }
@@ -23,6 +23,11 @@ export interface NewNodeOptions extends MemberOptions, Pick<AddOptions, 'zone' |
 export interface RemoveNodeOptions extends MemberOptions {
   /** Also delete the directory of the node that leaves. */
   readonly deleteData?: boolean;
+}
+
+export interface NodeStartOptions extends OperationOptions {
+  /** Moves each node's WAL to a subdirectory of this one before the start. It stays there afterwards. */
+  readonly walDir?: string | undefined;
 }
 
 export class Storage {
@@ -44,13 +49,13 @@ export class Storage {
   }
 
   /** Starts one node, or all on this host, and returns those that it started. Cancelling stops them again. */
-  async start(id?: string, options: OperationOptions = {}): Promise<string[]> {
+  async start(id?: string, options: NodeStartOptions = {}): Promise<string[]> {
     const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
     const { endingNewDaemons } = await import('../daemons/interrupt.js');
     const { startStorageNodes } = await import('../hosts/members/nodes.js');
     return endingNewDaemons(
       root,
-      (hooks) => startStorageNodes(root, id, timeoutMs, progress, hooks),
+      (hooks) => startStorageNodes(root, id, timeoutMs, progress, hooks, options.walDir),
       cancellation,
     );
   }
@@ -63,9 +68,9 @@ export class Storage {
 
   /** Adds a node, rebuilds it from the others, and makes it a voter. */
   async add(options: NewNodeOptions = {}): Promise<ChangeResult> {
-    const { id = 'auto', zone, at } = options;
+    const { id = 'auto', zone, at, walDir } = options;
     const { addStorageNode } = await import('../hosts/members/change.js');
-    return this.change(addStorageNode, { ...this.common(options), id, zone, at });
+    return this.change(addStorageNode, { ...this.common(options), id, zone, at, walDir });
   }
 
   /** Throws USAGE_NO_NODE, MEMBER_LAST, MEMBER_UNEVEN. */
@@ -77,9 +82,17 @@ export class Storage {
 
   /** Adds a new node, then removes `old`, which may be dead. */
   async replace(old: string, options: NewNodeOptions & RemoveNodeOptions = {}): Promise<ChangeResult> {
-    const { id = 'auto', zone, at, deleteData = false } = options;
+    const { id = 'auto', zone, at, walDir, deleteData = false } = options;
     const { replaceStorageNode } = await import('../hosts/members/change.js');
-    return this.change(replaceStorageNode, { ...this.common(options), old, id, zone, at, deleteData });
+    return this.change(replaceStorageNode, {
+      ...this.common(options),
+      old,
+      id,
+      zone,
+      at,
+      walDir,
+      deleteData,
+    });
   }
 
   /**

@@ -15,6 +15,7 @@ import { computePid, isStorageActive } from '../directory/running.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { IDENTITY_FILE } from '../../storage/identity.js';
 import { carryOver } from '../../storage/import/carry-over.js';
+import { removeWalDirectory } from '../../storage/wal-directory.js';
 
 export interface BackOptions {
   /** The present state is kept under this name. */
@@ -59,9 +60,15 @@ export async function bringBack(
 
 export async function removeKept(
   layout: ClusterLayout,
-  { name, volume, branches }: KeptVolume,
+  { name, volume, nodes, branches }: KeptVolume,
 ): Promise<void> {
   // Remove the files first, because no command could find them once the name is gone.
+  for (const { id } of nodes)
+    removeWalDirectory({
+      dir: storageDir(layout, id, volume.storageFolder),
+      nodeId: id,
+      volumeId: volume.volumeId,
+    });
   await fs.rm(path.dirname(storageDir(layout, '1', volume.storageFolder)), { recursive: true, force: true });
   for (const { volume_id: branch } of branches ?? [])
     await fs.rm(branchDirectory(layout, branch), { recursive: true, force: true });

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { fileSequence, HEADER_AREA, parseFileHeader } from '../../engine/log/format.js';
 import { formatLsn } from '../../engine/lsn.js';
 import type { NodeStatus } from '../../net/node-status.js';
-import { LOG_DIRECTORY } from '../../storage/directories.js';
+import { logDirectory } from '../../storage/directories.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/status/node-clients.js';
 
 export interface LeaseReport {
@@ -142,7 +142,7 @@ function nodeReport(id: string, status: NodeStatus | null): NodeFacts {
 
 /** Null when the directory is on another machine. A running node may begin, and remove, files meanwhile. */
 async function logFilesIn(nodeDir: string): Promise<LogFileReport[] | null> {
-  const dir = path.join(nodeDir, LOG_DIRECTORY);
+  const dir = logDirectory(nodeDir);
   if (!existsSync(dir)) return null;
   const files: LogFileReport[] = [];
   for (const name of (await fs.readdir(dir)).filter((file) => fileSequence(file) !== null).sort()) {

@@ -14,6 +14,7 @@ import { parsePageHeader } from '../../engine/wal/page-header.js';
 import { WalReader, type WalSource } from '../../engine/wal/reader.js';
 import { openWalDirectory, parseSegmentFileName } from '../../engine/wal/segments.js';
 import { ForkNumber, type RelFileLocator, type WalRecord } from '../../engine/wal/types.js';
+import { logDirectory } from '../../storage/directories.js';
 import type { VolumeTool } from '../volume/volume.js';
 
 export interface WalInput {
@@ -47,8 +48,11 @@ export async function openWalInput(
   const stat = await statOf(target);
   if (stat.isFile()) return openSegment(target);
   if (existsSync(path.join(target, 'cluster.db'))) return openVolume(target);
-  if (existsSync(path.join(target, 'log')) && existsSync(path.join(target, 'identity.db')))
-    return openNodeLog(path.join(target, 'log'));
+  if (existsSync(path.join(target, 'identity.db'))) {
+    const above = path.resolve(target, '..', '..');
+    const isBranch = existsSync(path.join(above, 'identity.db'));
+    return openNodeLog(logDirectory(target, isBranch ? above : target));
+  }
   if ((await readdir(target)).some((name) => /^\d{8}\.log$/.test(name))) return openNodeLog(target);
   return openDirectory(target);
 }

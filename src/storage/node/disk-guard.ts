@@ -19,10 +19,16 @@ const SHORT_MAX = 32;
  */
 const IDLE_INTERVALS = 10;
 
+interface Space {
+  readonly dir: string;
+  readonly freeBytes: number;
+  readonly totalBytes: number;
+}
+
 /**
  * Tracks whether the node's disk is full: less than the reserve is free, or a write was refused for lack of
  * space. A full node accepts no WAL and writes no pages, so it acknowledges nothing; it continues reading,
- * voting, and removing history.
+ * voting, and removing history. If the WAL has a device of its own, the one with less free space counts.
  */
 export class DiskGuard implements Disk {
   /** Null before the first check. */
@@ -30,7 +36,8 @@ export class DiskGuard implements Disk {
   /** Times that the disk became full. */
   timesFull = 0;
   private isFull = false;
-  private totalBytes = 0;
+  /** The latest measurement of each directory, the least free space first. */
+  private spaces: Space[] = [];
   private refusal: string | null = null;
   private refusedAtMs = -Infinity;
   private takenBytes = 0;
@@ -41,7 +48,7 @@ export class DiskGuard implements Disk {
 
   constructor(
     private readonly config: DiskConfig,
-    private readonly dir: string,
+    private readonly dirs: readonly string[],
     private readonly pace: Pace,
     private readonly logger: Logger,
   ) {}
@@ -53,20 +60,19 @@ export class DiskGuard implements Disk {
   /** True below a twentieth of the disk, but at least SHORT_MIN and at most SHORT_MAX times the reserve. */
   get short(): boolean {
     const { reserveBytes } = this.config;
-    const bound = Math.max(
-      SHORT_MIN * reserveBytes,
-      Math.min(this.totalBytes / 20, SHORT_MAX * reserveBytes),
-    );
-    return this.isFull || (this.freeBytes !== null && this.freeBytes < bound);
+    const bound = (totalBytes: number): number =>
+      Math.max(SHORT_MIN * reserveBytes, Math.min(totalBytes / 20, SHORT_MAX * reserveBytes));
+    return this.isFull || this.spaces.some(({ freeBytes, totalBytes }) => freeBytes < bound(totalBytes));
   }
 
   /** The reason why the disk counts as full; null if it does not. */
   get problem(): string | null {
     if (!this.isFull) return null;
+    const where = this.spaces.length > 1 ? ` in ${this.spaces[0]!.dir}` : '';
     const free =
       this.freeBytes === null
         ? ''
-        : `${mib(this.freeBytes)} are free, ${mib(this.config.reserveBytes)} are kept in reserve`;
+        : `${mib(this.freeBytes)} are free${where}, ${mib(this.config.reserveBytes)} are kept in reserve`;
     return [free, this.refusal].filter(Boolean).join('; ');
   }
 
@@ -109,16 +115,18 @@ export class DiskGuard implements Disk {
     this.checking = true;
     this.takenBytes = 0;
     try {
-      const { bavail, blocks, bsize } = await fs.statfs(this.dir);
-      this.totalBytes = blocks * bsize;
-      const free = (this.freeBytes = bavail * bsize);
+      this.spaces = (await Promise.all(this.dirs.map(spaceOf))).sort((a, b) => a.freeBytes - b.freeBytes);
+      const free = (this.freeBytes = this.spaces[0]!.freeBytes);
       const { reserveBytes } = this.config;
       // Resume only at a quarter more than the reserve, or each freed block would start and stop the node.
       if (free < reserveBytes) this.become(true);
       else if (free >= reserveBytes * 1.25 && performance.now() - this.refusedAtMs >= REFUSED_MS)
         this.become(false);
     } catch (err) {
-      this.logger.error({ err }, `the free space of ${this.dir} cannot be measured: ${errorMessage(err)}`);
+      this.logger.error(
+        { err },
+        `the free space of ${this.dirs.join(' and ')} cannot be measured: ${errorMessage(err)}`,
+      );
     } finally {
       this.checking = false;
     }
@@ -140,6 +148,11 @@ export class DiskGuard implements Disk {
     this.logger.warn({ freeBytes: this.freeBytes }, 'the disk has free space again: this node accepts WAL');
     for (const listener of this.listeners) listener();
   }
+}
+
+async function spaceOf(dir: string): Promise<Space> {
+  const { bavail, blocks, bsize } = await fs.statfs(dir);
+  return { dir, freeBytes: bavail * bsize, totalBytes: blocks * bsize };
 }
 
 function mib(bytes: number): string {

@@ -10,10 +10,12 @@ import { loadSecret } from '../../net/secret.js';
 import { wrongVolume, type Session } from '../../net/server.js';
 import { TlsCredentials } from '../../net/tls.js';
 import type { StorageConfig } from '../config.js';
+import { NODE_PID_FILE } from '../directories.js';
 import type { Route } from '../volume/sessions.js';
 import { LogThread } from '../volume/log/thread/log-thread.js';
 import { openStores, type VolumeStores } from '../volume/stores.js';
 import { Volume, type NodeServices } from '../volume/volume.js';
+import { walDirectoryOf } from '../wal-directory.js';
 import { lowerCompaction } from './compaction-priority.js';
 import { DiskGuard } from './disk-guard.js';
 import { Invitations } from './invitations.js';
@@ -64,7 +66,13 @@ export class StorageNode implements NodeServices, ReportingNode {
   ) {
     const { nodeId, volumeId: homeId } = config;
     const memory = stores.identity.branches;
-    this.disk = new DiskGuard(config.disk, config.dir, this.pace, logger);
+    const walDir = walDirectoryOf(config.dir);
+    this.disk = new DiskGuard(
+      config.disk,
+      walDir === null ? [config.dir] : [config.dir, walDir],
+      this.pace,
+      logger,
+    );
     this.logThread = new LogThread({ hasTls: tls !== null, syncUs: config.switches.syncUs }, logger);
     this.main = new MainBranch({
       volumeId: homeId,
@@ -214,6 +222,6 @@ export class StorageNode implements NodeServices, ReportingNode {
   }
 
   private get pidFile(): string {
-    return path.join(this.config.dir, 'node.pid');
+    return path.join(this.config.dir, NODE_PID_FILE);
   }
 }

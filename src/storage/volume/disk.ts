@@ -8,7 +8,7 @@ import type { Logger } from 'pino';
 import { isAbsent } from '../../engine/errors.js';
 import { openFilesProblem } from '../../net/node-problems.js';
 import type { DiskUse } from '../../net/node-status.js';
-import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
+import { PAGES_DIRECTORY } from '../directories.js';
 
 /** The node's disk, which all of its volumes share. */
 export interface Disk {
@@ -42,7 +42,7 @@ const WRITTEN_ONCE = /\.(sst|blob)$/;
 const SETTLED_MS = 60_000;
 
 /**
- * Measures the size of a directory repeatedly. Only files that may have changed are checked, so measuring
+ * Measures the size of directories repeatedly. Only files that may have changed are checked, so measuring
  * many files costs little more than listing them.
  */
 export class DirectoryUse {
@@ -50,17 +50,21 @@ export class DirectoryUse {
   files = 0;
   private settled = new Map<string, number>();
 
-  constructor(private readonly dir: string) {}
+  private readonly dirs: readonly string[];
+
+  constructor(...dirs: string[]) {
+    this.dirs = dirs;
+  }
 
   /**
-   * Returns the bytes of all files in and below the directory; 0 if it does not exist. Files may come and go
+   * Returns the bytes of all files in and below the directories; 0 if none exists. Files may come and go
    * meanwhile.
    */
   async bytes(): Promise<number> {
     const settled = new Map<string, number>();
     let bytes = 0;
     this.files = 0;
-    const directories = [this.dir];
+    const directories = [...this.dirs];
     for (let dir = directories.pop(); dir !== undefined; dir = directories.pop()) {
       // A store that was replaced numbers its files from the start again.
       const place = await fs.stat(dir).then(({ ino }) => ino, absent(0));
@@ -92,8 +96,11 @@ export class VolumeDiskUse {
   private readonly log: DirectoryUse;
   private readonly pages: DirectoryUse;
 
-  constructor(private readonly dir: string) {
-    this.log = new DirectoryUse(path.join(dir, LOG_DIRECTORY));
+  constructor(
+    private readonly dir: string,
+    private readonly logDir: string,
+  ) {
+    this.log = new DirectoryUse(logDir);
     this.pages = new DirectoryUse(path.join(dir, PAGES_DIRECTORY));
   }
 
@@ -103,12 +110,14 @@ export class VolumeDiskUse {
   }
 
   async measure(): Promise<DiskUse> {
-    const [logBytes, pagesBytes, { bavail, bsize }] = await Promise.all([
+    const [logBytes, pagesBytes, ...disks] = await Promise.all([
       this.log.bytes(),
       this.pages.bytes(),
       fs.statfs(this.dir),
+      fs.statfs(this.logDir).catch(absent(null)),
     ]);
-    return { logBytes, pagesBytes, freeBytes: bavail * bsize };
+    const freeBytes = Math.min(...disks.map((disk) => (disk ? disk.bavail * disk.bsize : Infinity)));
+    return { logBytes, pagesBytes, freeBytes };
   }
 }
 

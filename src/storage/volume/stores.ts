@@ -5,7 +5,7 @@
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { loadPolicy } from '../../engine/lab/own-policy.js';
 import { LogStore, type Damage, type Recovered } from '../../engine/log/index.js';
 import { formatLsn, lsn } from '../../engine/lsn.js';
@@ -14,8 +14,15 @@ import type { OnStoreFault, ReplayPolicy } from '../../engine/pages/types.js';
 import { Acceptor } from '../../engine/quorum/index.js';
 import type { StorageConfig } from '../config.js';
 import { openFilesLimit } from './disk.js';
-import { DAMAGED_PAGES_DIRECTORY, LOG_DIRECTORY, LOG_INDEX_FILE, PAGES_DIRECTORY } from '../directories.js';
+import {
+  DAMAGED_PAGES_DIRECTORY,
+  logDirectory,
+  LOG_INDEX_FILE,
+  PAGES_DIRECTORY,
+  WAL_LINK,
+} from '../directories.js';
 import { Identity } from '../identity.js';
+import { assertWalPresent, claimWalDirectory } from '../wal-directory.js';
 import type { LogUpkeep } from './log/log-upkeep.js';
 import { logDisk } from './log/pretended-disk.js';
 
@@ -25,9 +32,13 @@ export interface VolumeStores {
   readonly pages: PageStore;
   readonly acceptor: Acceptor;
   readonly faults: Faults;
+  /** The directory with the WAL files. */
+  readonly logDir: string;
 }
 
 export interface StoreOptions {
+  /** For a branch: the directory of its node. */
+  readonly nodeDir?: string;
   /** The page store that has the pages which this volume has not changed. */
   readonly parent?: PageStore | undefined;
   /** The state of a WAL that this process has just written. It avoids reading the files. */
@@ -62,13 +73,16 @@ export class Faults {
  */
 export async function openStores(
   config: StorageConfig,
-  { parent, knownLog }: StoreOptions,
+  { nodeDir, parent, knownLog }: StoreOptions,
   logger: Logger,
 ): Promise<VolumeStores> {
   const faults = new Faults();
   const onDamage = (damage: Damage): void => faults.report((to) => to.onLogDamage(damage));
   const onStoreFault: OnStoreFault = (fault, err) => faults.report((to) => to.onStoreFault(fault, err));
   const { dir, nodeId, volumeId } = config;
+  if (nodeDir !== undefined) assertWalPresent({ dir: nodeDir, nodeId });
+  const walDir = nodeDir === undefined ? claimWalDirectory(config) : null;
+  const logDir = logDirectory(dir, nodeDir);
   mkdirSync(dir, { recursive: true, mode: 0o700 });
   // Pages first, for their lock: a second process on this directory fails here.
   const pages = await openPages(config, onStoreFault, parent ?? null, logger);
@@ -81,7 +95,12 @@ export async function openStores(
       identity = Identity.open(dir, expected)!;
     }
     try {
-      const { log, lost } = await openLog(config, identity, onDamage, knownLog ?? null, logger);
+      if (walDir !== null) identity.markWalDirectory();
+      else if (identity.hasWalDirectory && !existsSync(logDir))
+        throw new DbError('USAGE_WAL_DIR', `the link from storage node ${nodeId} to its WAL is missing`, {
+          hint: `Make "${path.join(dir, WAL_LINK)}" a symbolic link to the node's WAL directory again. If the WAL is lost, run: aurora storage replace ${nodeId}`,
+        });
+      const { log, lost } = await openLog(config, logDir, identity, onDamage, knownLog ?? null, logger);
       const record = identity.record();
       // Pages prove nothing while they are known to be absent.
       const noPages = pages.appliedLsn === 0 && !identity.pagesGivenUp;
@@ -106,7 +125,7 @@ export async function openStores(
           },
           `this node is a learner (${learner}): it neither votes nor counts until it is repaired`,
         );
-      return { identity, log, pages, acceptor, faults };
+      return { identity, log, pages, acceptor, faults, logDir };
     } catch (err) {
       identity.close();
       throw err;
@@ -157,12 +176,12 @@ async function openPages(
 /** Replaces a lost WAL by an empty one, so that the node can start and report the loss. */
 async function openLog(
   config: StorageConfig,
+  dir: string,
   { generation, sharedLsn }: Identity,
   onDamage: (damage: Damage) => void,
   known: Recovered | null,
   logger: Logger,
 ): Promise<{ log: LogStore; lost: boolean }> {
-  const dir = path.join(config.dir, LOG_DIRECTORY);
   const { volumeId, nodeId, logFileBytes: fileBytes, logCacheBytes: cacheBytes } = config;
   const indexFile = path.join(config.dir, LOG_INDEX_FILE);
   const fs = logDisk(config.switches, fileBytes);

@@ -15,7 +15,12 @@ import { makeComputeDirectories } from '../../directory/compute-directories.js';
 import { Cluster } from '../../directory/cluster.js';
 import { clusterLayout, type ClusterLayout } from '../../directory/layout.js';
 import { Manifest, type VolumeInfo } from '../../directory/manifest.js';
-import { assertEmpty, NewClusterDirectory } from '../../directory/new-directory.js';
+import {
+  assertEmpty,
+  makeDirectories,
+  NewClusterDirectory,
+  removeEmpty,
+} from '../../directory/new-directory.js';
 import { followBranches } from '../../branches/hosts.js';
 import { withBranches } from '../../branches/members.js';
 import { addStorageNode } from '../members/change.js';
@@ -34,6 +39,8 @@ export interface JoinOptions {
   /** The port of this host's PostgreSQL. */
   readonly port: number;
   readonly zone?: string | undefined;
+  /** The storage node keeps its WAL in a subdirectory of this one. */
+  readonly walDir?: string | undefined;
   readonly cacheBytes?: number | undefined;
   readonly pgBindir?: string | undefined;
   readonly runAs?: string | undefined;
@@ -58,6 +65,8 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
   const layout = clusterLayout(root);
   assertEmpty(layout.root);
   const token = parseToken(options.token);
+  // A directory that cannot be made is reported before the token is used up.
+  if (options.walDir !== undefined) removeEmpty(makeDirectories(options.walDir, 0o700));
   const { sealed, localAddress, ...clock } = await fetchInvitation(token);
   const invitation = unseal(token, sealed);
   const warning = clockWarning(clock);
@@ -140,7 +149,14 @@ const IN_THE_WAY: ReadonlySet<string> = new Set(['CLUSTER_CHANGED', 'DOCUMENT_BU
 const PAUSE_MS = 1000;
 
 /** Adds this host's storage node. It waits for other hosts, because members change one at a time. */
-async function addOwnNode({ root, zone, timeoutMs, progress, cancellation }: JoinOptions): Promise<string> {
+async function addOwnNode({
+  root,
+  zone,
+  walDir,
+  timeoutMs,
+  progress,
+  cancellation,
+}: JoinOptions): Promise<string> {
   const deadline = Date.now() + timeoutMs;
   for (let isRetry = false; ; isRetry = true) {
     try {
@@ -150,6 +166,7 @@ async function addOwnNode({ root, zone, timeoutMs, progress, cancellation }: Joi
           root,
           id: 'auto',
           zone,
+          walDir,
           timeoutMs: remainingMs,
           force: false,
           cancellation,

@@ -21,12 +21,14 @@ import {
 } from '../../../engine/quorum/index.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import type { StorageClient } from '../../../net/storage-client.js';
+import { removeWalDirectory, walDirectoryOf, type NodeAt } from '../../../storage/wal-directory.js';
 import { changeDocument, readDocument } from '../document.js';
 import { nextDocument } from '../../directory/members-document.js';
 import { endDaemon } from '../../daemons/daemon-process.js';
 import { Interrupt, type Cancellation } from '../../daemons/interrupt.js';
 import type { ClusterLayout } from '../../directory/layout.js';
 import { whileChanging } from '../../directory/lock.js';
+import { checkWalDirectory, moveWal } from '../../directory/move-wal.js';
 import type { Manifest, StorageNodeInfo } from '../../directory/manifest.js';
 import type { VolumeRecord } from '../../directory/volume-record.js';
 import { assertEven, emptiestZone, zoneTolerance } from './zones.js';
@@ -70,6 +72,8 @@ export interface AddOptions extends ChangeOptions {
   zone?: string | undefined;
   /** A node that runs elsewhere (aurora storage start --join). */
   at?: { host: string; port: number } | undefined;
+  /** A node on this host keeps its WAL in a subdirectory of this one. Default: in its own directory. */
+  walDir?: string | undefined;
 }
 
 export interface ChangeResult {
@@ -174,7 +178,7 @@ class Change {
     }
     if (found) this.say(`storage node ${id} is being added already: continuing`);
     else await this.begin(id, options, replaces);
-    await this.startIfLocal(id);
+    await this.startIfLocal(id, options.walDir);
     await this.settled();
     await this.rebuilt(id);
     const { configuration } = this.record;
@@ -236,8 +240,13 @@ class Change {
     forgetDaemon(this.layout.run, name);
     if (row.dir === '')
       this.say(`storage node ${id} at ${row.host}:${row.port} can be stopped, and its data deleted`);
-    else if (deleteData) rmSync(row.dir, { recursive: true, force: true });
-    else this.say(`its data is left in ${row.dir}`);
+    else if (deleteData) {
+      removeWalDirectory(this.nodeAt(row));
+      rmSync(row.dir, { recursive: true, force: true });
+    } else {
+      const walDir = walDirectoryOf(row.dir);
+      this.say(`its data is left in ${row.dir}${walDir === null ? '' : ` and ${walDir}`}`);
+    }
     return this.result(id);
   }
 
@@ -290,6 +299,7 @@ class Change {
     // A storage node takes part in a branch once it learns that it is a member.
     if (at && !this.manifest.volume.isBranch) await this.assertServes(id, at);
     const dir = at ? '' : this.record.nodeDir(id);
+    if (!at && options.walDir !== undefined) checkWalDirectory({ dir, nodeId: id }, options.walDir);
     const { host, port } = at ?? (await nodeAddress(this.manifest.volume.network, this.localPorts()));
     const newcomer: Member = { id, host, port, zone, voter: false };
     const members = [...configuration.members, newcomer];
@@ -302,7 +312,7 @@ class Change {
         node,
         ...(replaces && { replaces }),
         before: () => dir !== '' && mkdirSync(dir, { recursive: true, mode: 0o700 }),
-        after: () => this.startIfLocal(id),
+        after: () => this.startIfLocal(id, options.walDir),
       },
     );
   }
@@ -423,12 +433,19 @@ class Change {
     }
   }
 
-  private async startIfLocal(id: string): Promise<void> {
+  private async startIfLocal(id: string, walDir?: string): Promise<void> {
     const node = this.record.storageNodes.find((n) => n.id === id)!;
-    if (node.dir === '' || storagePid(this.layout, id) !== null) return;
-    mkdirSync(node.dir, { recursive: true, mode: 0o700 });
+    if (node.dir === '') return;
+    const isRunning = storagePid(this.layout, id) !== null;
+    if (!isRunning) mkdirSync(node.dir, { recursive: true, mode: 0o700 });
+    if (walDir !== undefined) await moveWal(this.nodeAt(node), walDir, isStorageActive(this.layout, id));
+    if (isRunning) return;
     this.say(`starting storage node ${id}`);
     await startStorageNode(this.layout, this.manifest, this.manifest.volume, node, this.remainingMs());
+  }
+
+  private nodeAt({ id, dir }: StorageNodeInfo): NodeAt {
+    return { dir, nodeId: id, volumeId: this.record.volumeId };
   }
 
   /** Sends the recorded configuration to every node that can be reached, and returns their statuses. */

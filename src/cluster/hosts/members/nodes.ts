@@ -1,8 +1,10 @@
 /** `aurora storage list`, `status`, `start` and `stop` of the storage nodes of a local cluster. */
 import { DbError } from '../../../engine/errors.js';
+import { walDirectoryOf } from '../../../storage/wal-directory.js';
 import { endDaemon, cancelPendingRestart } from '../../daemons/daemon-process.js';
 import type { StartHooks } from '../../directory/lock.js';
 import type { Manifest, StorageNodeInfo } from '../../directory/manifest.js';
+import { moveWal } from '../../directory/move-wal.js';
 import { whileStartingHere } from '../../directory/new-place.js';
 import { startStorageNode } from '../../daemons/start.js';
 import { storageDaemonName, storagePid, isStorageActive } from '../../directory/running.js';
@@ -50,8 +52,8 @@ export function listStorageNodes(root: string): StorageList {
 }
 
 /**
- * Starts one node, or all that are not running, and returns those that it started. Throws USAGE_NO_NODE,
- * CLUSTER_BUSY, and a node's error.
+ * Starts one node, or all that are not running, and returns those that it started. With `walDir`, their
+ * WAL is moved there first. Throws USAGE_NO_NODE, USAGE_WAL_DIR, CLUSTER_BUSY, and a node's error.
  */
 export async function startStorageNodes(
   root: string,
@@ -59,12 +61,19 @@ export async function startStorageNodes(
   timeoutMs: number,
   progress?: (line: string) => void,
   hooks?: StartHooks,
+  walDir?: string,
 ): Promise<string[]> {
   return Cluster.use(root, async ({ layout, manifest }) => {
     chosen(manifest, id);
     return await whileStartingHere(layout, { timeoutMs, progress, hooks }, async () => {
       for (const node of chosen(manifest, id))
         await cancelPendingRestart(layout.run, storageDaemonName(node.id));
+      if (walDir !== undefined)
+        for (const { id: nodeId, dir } of chosen(manifest, id)) {
+          const { volumeId } = manifest.cluster.firstVolume;
+          await moveWal({ dir, nodeId, volumeId }, walDir, isStorageActive(layout, nodeId));
+          progress?.(`storage node ${nodeId} keeps its WAL in ${walDirectoryOf(dir)}`);
+        }
       const due = chosen(manifest, id).filter((node) => storagePid(layout, node.id) === null);
       for (const node of due) {
         progress?.(`starting storage node ${node.id}`);

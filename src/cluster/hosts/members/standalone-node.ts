@@ -13,8 +13,10 @@ import { loadSecret } from '../../../net/secret.js';
 import { TlsCredentials, type TlsFiles } from '../../../net/tls.js';
 import { StorageClient } from '../../../net/storage-client.js';
 import { endpointOf } from '../../../storage/config.js';
+import { removeWalDirectory, type NodeAt } from '../../../storage/wal-directory.js';
 import { endDaemon, signalTo, startDaemon } from '../../daemons/daemon-process.js';
 import { Interrupt, type Cancellation } from '../../daemons/interrupt.js';
+import { moveWal } from '../../directory/move-wal.js';
 import { makeDirectories, removeEmpty } from '../../directory/new-directory.js';
 import { storageDaemonName, runningPid, isStorageActive } from '../../directory/running.js';
 
@@ -38,6 +40,11 @@ export interface LoneNode {
 
 const fileOf = (dir: string): string => path.join(dir, 'node.json');
 const runDirOf = (dir: string): string => path.join(dir, 'run');
+const nodeAt = (dir: string, { nodeId, volumeId }: LoneNode): NodeAt => ({
+  dir: path.join(dir, 'node'),
+  nodeId,
+  volumeId,
+});
 
 /** Whether this is the directory of such a node. */
 export function isLoneNode(dir: string): boolean {
@@ -63,6 +70,7 @@ export async function joinLoneNode(
   node: LoneNode,
   timeoutMs: number,
   cancellation?: Cancellation,
+  walDir?: string,
 ): Promise<{ pid: number }> {
   const isNew = !isLoneNode(dir);
   const made = prepareLoneNode(dir, node);
@@ -72,12 +80,13 @@ export async function joinLoneNode(
     if (pid !== null) signalTo(pid, 'SIGTERM');
   }, cancellation);
   try {
-    const started = await startLoneNode(dir, timeoutMs);
+    const started = await startLoneNode(dir, timeoutMs, walDir);
     interrupt.check();
     return started;
   } catch (err) {
     if (isNew || interrupt.caught !== null) await endDaemon(runDirOf(dir), name, 'SIGTERM', timeoutMs);
     if (isNew) {
+      removeWalDirectory(nodeAt(dir, node));
       for (const part of PARTS) rmSync(path.join(dir, part), { recursive: true, force: true });
       removeEmpty(made);
     }
@@ -122,15 +131,23 @@ function prepareLoneNode(dir: string, node: LoneNode): string[] {
   return made;
 }
 
-/** Throws the node's error, and CLUSTER_RUNNING. */
-export async function startLoneNode(dir: string, timeoutMs: number): Promise<{ pid: number }> {
+/** With `walDir`, the node's WAL is moved there first. Throws the node's error, USAGE_WAL_DIR, CLUSTER_RUNNING. */
+export async function startLoneNode(
+  dir: string,
+  timeoutMs: number,
+  walDir?: string,
+): Promise<{ pid: number }> {
   const node = readLoneNode(dir);
   const name = storageDaemonName(node.nodeId);
   const runDir = runDirOf(dir);
   const pid = runningPid(runDir, name);
   if (pid !== null)
     throw new DbError('CLUSTER_RUNNING', `storage node ${node.nodeId} is already running (PID: ${pid})`);
-  const config = { ...node, dir: path.join(dir, 'node') };
+  const config = { ...node, ...nodeAt(dir, node) };
+  if (walDir !== undefined) {
+    makeDirectories(config.dir, 0o700);
+    await moveWal(config, walDir, isStorageActive({ run: runDir }, node.nodeId));
+  }
   const logFile = path.join(dir, 'log', `${name}.log`);
   return startDaemon({ kind: 'storage', name, runDir, logFile, config }, timeoutMs);
 }

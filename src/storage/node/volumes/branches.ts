@@ -17,7 +17,7 @@ import { BRANCHES_DIRECTORY } from '../../directories.js';
 import type { BranchMemory } from '../../identity.js';
 import { DirectoryUse } from '../../volume/disk.js';
 import type { Volume } from '../../volume/volume.js';
-import { buildBranch } from './build-branch.js';
+import { buildBranch, walApart } from './build-branch.js';
 import type { OpenBranch } from './open-branch.js';
 import type { Volumes, VolumeSpec } from './volumes.js';
 
@@ -247,7 +247,7 @@ export class Branches {
     const branch = this.byId.get(volumeId) ?? {
       row,
       made: null,
-      use: new DirectoryUse(this.directoryOf(volumeId)),
+      use: new DirectoryUse(...this.directoriesOf(volumeId)),
     };
     branch.row = row;
     this.byId.set(volumeId, branch);
@@ -304,7 +304,7 @@ export class Branches {
 
   /** Saves the row first, so that the node's next start resumes the build after a crash. */
   private async build(row: BranchRow): Promise<void> {
-    const { nodeId, memory, volumes } = this.parts;
+    const { dir: nodeDir, nodeId, memory, volumes } = this.parts;
     const { volumeId, parentId, at } = row;
     if (!volumes.has(parentId)) throw wrongVolume(parentId);
     const begun = performance.now();
@@ -318,7 +318,10 @@ export class Branches {
           await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o700 });
           // A directory that exists is complete: the crash came after the last step.
           if (!(await isThere(dir)))
-            branch.made = { log: await buildBranch({ dir, nodeId, volumeId }, parent, at), atMs: begun };
+            branch.made = {
+              log: await buildBranch({ dir, nodeDir, nodeId, volumeId }, parent, at),
+              atMs: begun,
+            };
         } catch (err) {
           releasePoint(parent.pages, volumeId);
           throw err;
@@ -341,7 +344,7 @@ export class Branches {
     const { volumeId, parentId } = branch.row;
     this.save({ ...branch.row, state: 'dropping', droppedMs: Date.now() });
     await volumes.remove(volumeId);
-    await fs.rm(this.directoryOf(volumeId), { recursive: true, force: true });
+    for (const dir of this.directoriesOf(volumeId)) await fs.rm(dir, { recursive: true, force: true });
     if (branch.row.shares && volumes.has(parentId))
       await volumes.with(parentId, (parent) => releasePoint(parent.pages, volumeId));
     this.save({ ...branch.row, state: 'dropped', shares: false });
@@ -361,6 +364,13 @@ export class Branches {
 
   private isOpen({ volumeId }: BranchRow): boolean {
     return this.parts.volumes.find(volumeId) !== null;
+  }
+
+  /** The branch's directory, and that of its WAL if it is on another device. */
+  private directoriesOf(volumeId: string): string[] {
+    const dir = this.directoryOf(volumeId);
+    const apart = walApart(dir, this.parts.dir);
+    return apart === null ? [dir] : [dir, apart];
   }
 
   private directoryOf(volumeId: string): string {

@@ -2,17 +2,18 @@
  * Builds the directory of a node's copy of a branch: pages shared with the parent, and the WAL that a compute
  * continues. The result is like a copy of the parent that has lost all later writes.
  */
-import { promises as fs } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { LogStore, type Recovered } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { DbError } from '../../../engine/errors.js';
 import { retainPoint, shareFrom, type Point } from '../../../engine/pages/upkeep/share.js';
 import { PageStore } from '../../../engine/pages/store.js';
-import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../../directories.js';
+import { LOG_DIRECTORY, logDirectory, PAGES_DIRECTORY } from '../../directories.js';
 import { Identity, IDENTITY_FILE } from '../../identity.js';
-import { buildDirectory } from '../../import/import.js';
+import { buildDirectory, syncDirectory } from '../../import/import.js';
 import { takeSteps } from '../../volume/take-steps.js';
+import { assertWalPresent } from '../../wal-directory.js';
 import { SMALL_STORE } from './open-branch.js';
 import type { Volume } from '../../volume/volume.js';
 
@@ -20,6 +21,8 @@ const READ_BYTES = 4 * 1024 * 1024;
 
 export interface BranchBirth {
   readonly dir: string;
+  /** The directory of the node. */
+  readonly nodeDir: string;
   readonly nodeId: string;
   readonly volumeId: string;
 }
@@ -30,24 +33,41 @@ export interface BranchBirth {
  * USAGE_NOT_RECORD_END.
  */
 export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): Promise<Recovered> {
-  const { dir, nodeId, volumeId } = birth;
+  const { dir, nodeDir, nodeId, volumeId } = birth;
+  assertWalPresent({ dir: nodeDir, nodeId });
+  const apart = walApart(dir, nodeDir);
   const control = await parent.logReader.controlState(at);
   retainPoint(parent.pages, volumeId, at, control);
   // A compute that starts at `at` continues in the middle of the segment of the last record.
   const last = Math.min(control.lastRecordLsn || at, at);
   const begin = lsn(last - (last % control.segmentSize));
-  return buildDirectory(dir, async (partial) => {
+  const build = async (partial: string): Promise<Recovered> => {
+    // WAL on another device is written in its final place. It counts only once the branch's directory exists.
+    if (apart !== null) await fs.rm(apart, { recursive: true, force: true });
     const [pages, log] = await Promise.allSettled([
       sharePages(path.join(partial, PAGES_DIRECTORY), parent.pages, { name: volumeId, lsn: at }),
-      copyLog(parent.log, path.join(partial, LOG_DIRECTORY), { volumeId, nodeId }, begin, at),
+      copyLog(parent.log, path.join(apart ?? partial, LOG_DIRECTORY), { volumeId, nodeId }, begin, at),
     ]);
     if (pages.status === 'rejected') throw pages.reason;
     if (log.status === 'rejected') throw log.reason;
+    if (apart !== null) for (const up of ['.', '..', '../..']) await syncDirectory(path.join(apart, up));
     Identity.create(partial, { nodeId, volumeId, importLsn: at }, false, false);
     const identity = await fs.open(path.join(partial, IDENTITY_FILE), 'r+');
     await identity.sync().finally(() => identity.close());
     return log.value;
-  });
+  };
+  try {
+    return await buildDirectory(dir, build);
+  } catch (err) {
+    if (apart !== null && !existsSync(dir)) await fs.rm(apart, { recursive: true, force: true });
+    throw err;
+  }
+}
+
+/** The counterpart of a branch's directory in the node's WAL directory; null if the node has none. */
+export function walApart(dir: string, nodeDir: string): string | null {
+  const apart = path.resolve(logDirectory(dir, nodeDir), '..');
+  return apart === path.resolve(dir) ? null : apart;
 }
 
 async function sharePages(dir: string, parent: PageStore, point: Point): Promise<void> {

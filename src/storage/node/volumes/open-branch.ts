@@ -64,7 +64,11 @@ export function branchOpener(
       settled: 1,
     };
     const logger = nodeLogger.child({ branch: row.volumeId });
-    const stores = await openStores(config, { parent: parent?.pages, knownLog }, logger);
+    const stores = await openStores(
+      config,
+      { nodeDir: nodeConfig.dir, parent: parent?.pages, knownLog },
+      logger,
+    );
     const volume = new Volume(stores, { config, turn, sharedParent: parent?.shared }, node, logger);
     volume.start();
     return volume;

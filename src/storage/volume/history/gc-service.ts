@@ -22,6 +22,7 @@ import type { LogTimes } from './moments.js';
 
 export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
   readonly dir: string;
+  readonly logDir: string;
   readonly times: LogTimes;
   readonly window: Pick<WindowSetting, 'current'>;
   /** Whether no page versions may be removed at present. */
@@ -81,7 +82,7 @@ export class GcService {
     private readonly logger: Logger,
   ) {
     const now = parts.now();
-    this.diskUse = new VolumeDiskUse(parts.dir);
+    this.diskUse = new VolumeDiskUse(parts.dir, parts.logDir);
     this.openFiles = new OpenFilesWatch(logger);
     this.leases = new Leases(retention.leaseMs, now);
     this.vacuum = new GarbageCollector(parts.pages);

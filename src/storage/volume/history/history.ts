@@ -57,6 +57,7 @@ export class History {
         window: this.window,
         times: this.times,
         dir: config.dir,
+        logDir: stores.logDir,
         log,
         pages,
         peers: () => parts.peers().all,
