@@ -299,9 +299,7 @@ export class AuroraCluster implements AuroraServer {
   }
 
   private compute<T>(start: () => Promise<T>): Promise<T> {
-    return this.options.compute === undefined
-      ? start()
-      : withDaemonSettings('compute', this.options.compute, start);
+    return withDaemonSettings('compute', this.options.compute, start);
   }
 
   private settings(more: Settings): Record<string, string> {
@@ -330,12 +328,17 @@ let turn: Promise<unknown> = Promise.resolve();
 /** Runs `start` with these settings for daemons of the kind that it starts; one at a time. */
 function withDaemonSettings<T>(
   kind: keyof typeof VARIABLES,
-  settings: DaemonSettings,
+  settings: DaemonSettings | undefined,
   start: () => Promise<T>,
 ): Promise<T> {
   const mine = turn.then(async () => {
-    // A node that dies must fail the experiment, not come back and spoil its figures.
-    const wanted = { [VARIABLES[kind]]: JSON.stringify(settings), AURORA_RESTART: 'off' };
+    // A node that dies must fail the experiment, not come back and spoil its figures. And experiments
+    // restart a compute in order to empty its cache.
+    const wanted = {
+      ...(settings && { [VARIABLES[kind]]: JSON.stringify(settings) }),
+      AURORA_RESTART: 'off',
+      AURORA_WARM_START: 'off',
+    };
     const before = { ...process.env };
     Object.assign(process.env, wanted);
     try {

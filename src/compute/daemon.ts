@@ -386,6 +386,7 @@ export class ComputeDaemon {
 
   private stopRun(mode: StopMode, withinMs: number | undefined): void {
     const run = (this.primary ?? this.replica)!;
+    if (this.lifecycle.stopMode === null) run.parts.warmth.expectNextRun();
     const stop = (how: StopMode): Promise<void> =>
       run
         .stop(how)

@@ -40,6 +40,7 @@ const storage = (info: number, ...words: number[]): NewRecord => ({
 
 class Wal {
   end = FIRST;
+  bytesRead = 0;
   history: EpochHistory = [IMPORT, EPOCH];
   private last = lsn(0);
   private readonly parts: Buffer[] = [];
@@ -74,6 +75,7 @@ class Wal {
   }
 
   private slice(begin: Lsn, end: Lsn): Buffer {
+    this.bytesRead += end - begin;
     return Buffer.concat(this.parts).subarray(begin - FIRST, end - FIRST);
   }
 }
@@ -154,6 +156,13 @@ describe('the rule for adopting a cache', () => {
     const asReplica = { lsn: startLsn, isPrimary: false };
     assert.deepEqual(blocksOf(await wal.compare(kept, asReplica), '100'), [2, 3]);
     assert.deepEqual(blocksOf(await wal.compare(wal.kept(), asReplica), '100'), [3, 4]);
+  });
+
+  it('reads little of a busy span before it gives up', async () => {
+    const kept = wal.kept();
+    wal.add(...Array<NewRecord>(RECORD_BYTES_MAX / 4096).fill(plain(Rmgr.Heap, 4096)));
+    assert.equal(await wal.compare(kept), 'changed');
+    assert.ok(wal.bytesRead < RECORD_BYTES_MAX / 4, `${wal.bytesRead} bytes were read`);
   });
 
   it('gives up at changes that it cannot list, and at too many, but not at large messages', async () => {

@@ -10,10 +10,11 @@ import { ForkNumber, Rmgr, type WalRecord } from '../../engine/wal/types.js';
 export type ReadWal = (begin: Lsn, end: Lsn) => Promise<Buffer>;
 
 /**
- * A client waits for the start, so the search gives up after this many bytes of records. Messages do not
- * count: they are few, and a clean stop appends large ones.
+ * A client waits for the start, so a longer span is read only if it is nearly all messages, as those that a
+ * clean stop appends are. The search then gives up after very few other records.
  */
 export const RECORD_BYTES_MAX = 2 * 1024 * 1024;
+const AMONG_MESSAGES_BYTES_MAX = 64 * 1024;
 const PIECE_BYTES = 256 * 1024;
 
 /** storage_xlog.h */
@@ -65,13 +66,14 @@ export async function changesIn(
 ): Promise<Changes | null> {
   const changes = new Changes();
   const decoder = new WalStreamDecoder({ startLsn: begin, segmentSize });
+  const limit = end - begin > RECORD_BYTES_MAX ? AMONG_MESSAGES_BYTES_MAX : RECORD_BYTES_MAX;
   let bytes = 0;
   for (let at = begin; at < end; at = lsn(at + PIECE_BYTES)) {
     decoder.push(await read(at, lsn(Math.min(end, at + PIECE_BYTES))));
     for (let record = decoder.next(); record; record = decoder.next()) {
       // Each counts for something, or a flood of small messages would take long.
-      bytes += record.rmid === Rmgr.LogicalMessage ? Math.min(record.raw.length, 256) : record.raw.length;
-      if (bytes > RECORD_BYTES_MAX || !changes.add(record)) return null;
+      bytes += record.rmid === Rmgr.LogicalMessage ? Math.min(record.raw.length, 64) : record.raw.length;
+      if (bytes > limit || !changes.add(record)) return null;
     }
   }
   return changes;

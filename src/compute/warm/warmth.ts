@@ -69,6 +69,7 @@ export class Warmth {
   private readonly coldReason: ColdReason | null;
   private readonly progress: PrewarmProgress = { fetchedBytes: 0, done: 0 };
   private isPrewarming = false;
+  private isLastRun = true;
   private readonly stopping = new AbortController();
   private readonly closing = new AbortController();
   private work: Promise<void> = Promise.resolve();
@@ -94,7 +95,7 @@ export class Warmth {
 
   /**
    * Begins the work in the background. PostgreSQL must be running, and `dirs.current` must still name the last
-   * run. Resolves when that run's directory is no longer needed; never rejects.
+   * run. Resolves when that run's directory may be removed; never rejects.
    */
   start(parts: WarmthParts): Promise<void> {
     const { adoption } = this;
@@ -106,7 +107,8 @@ export class Warmth {
         await adoption.adoptAll(parts.directories);
       });
       void this.work.then(() => this.attempt('could not remove the old cache', () => adoption.removeRest()));
-      return Promise.resolve();
+      // Removing gigabytes of old WAL would slow the first queries.
+      return this.work;
     }
     const { config, dirs } = this.options;
     const last = existsSync(path.join(dirs.current, 'base')) ? realpathSync(dirs.current) : null;
@@ -122,6 +124,11 @@ export class Warmth {
     return listed;
   }
 
+  /** The next run follows at once, so finish() makes no list. If that run is cold, it makes one itself. */
+  expectNextRun(): void {
+    this.isLastRun = false;
+  }
+
   /** Call this as an orderly stop begins; it may run while PostgreSQL shuts down. Never rejects. */
   finish(): Promise<void> {
     this.stopping.abort();
@@ -129,7 +136,8 @@ export class Warmth {
     const signal = AbortSignal.any([this.closing.signal, AbortSignal.timeout(STOP_MS)]);
     this.lastWork = this.attempt('could not list the blocks in use', async () => {
       await untilStopped(this.work, signal);
-      if (this.options.config.prewarmBytes > 0) await this.list(this.options.dirs.data, signal);
+      if (this.isLastRun && this.options.config.prewarmBytes > 0)
+        await this.list(this.options.dirs.data, signal);
     });
     return this.lastWork;
   }
