@@ -87,7 +87,14 @@ export class Activator {
   describe(status: ComputeStatus): void {
     // JSON omits undefined fields. The activator fills these in.
     const filledIn = { pid: undefined, state: undefined, asleepSince: undefined, problem: undefined };
-    const gone = { postgresPid: null, replica: null, storage: [], slots: [], clockMs: undefined };
+    const gone = {
+      postgresPid: null,
+      cache: null,
+      replica: null,
+      storage: [],
+      slots: [],
+      clockMs: undefined,
+    };
     this.send(`status ${JSON.stringify({ ...status, ...gone, ...filledIn })}`);
     const gauges = Object.entries({ up: 1, asleep: 1, primary: Number(status.role === 'primary') });
     const lines = gauges.map(([name, value]) => [`aurora_compute_${name}`, value] as const);
