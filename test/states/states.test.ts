@@ -1,10 +1,10 @@
 /**
- * Checks docs/STATE.md against the product. With THOROUGH, each operation runs once, in an order that the
- * seed chooses; `npm run soak:states` continues for an hour.
+ * docs/STATE.md against the product: some operations once each, in an order that the seed chooses. THOROUGH runs all of
+ * them, and `npm run soak:states` continues for an hour.
  */
 import assert from 'node:assert/strict';
 import { Random } from '../chaos/random.js';
-import { thorough } from '../helpers/thorough.js';
+import { THOROUGH } from '../helpers/thorough.js';
 import { KINDS } from './kinds.js';
 import { OPERATIONS } from './operations.js';
 import { Site } from './site.js';
@@ -12,7 +12,9 @@ import { StateTable, WORDS } from './table.js';
 import { Walk } from './walk.js';
 
 const SEED = Number(process.env['SEED'] ?? 1);
-const TRIED = Object.keys(OPERATIONS);
+/** One restart, rewind or copy of each kind. */
+const FEW = ['promote', 'reboot', 'restore --to', 'branch reset', 'branch create'];
+const TRIED = THOROUGH ? Object.keys(OPERATIONS) : FEW;
 
 describe('the table of states and operations', () => {
   it('has the rows, columns and words that the test knows, and no others', () => {
@@ -23,13 +25,12 @@ describe('the table of states and operations', () => {
     for (const kind of table.kinds) for (const operation of table.operations) table.cell(kind, operation);
   });
 
-  // In CI: e2e/branch-operations, e2e/copies, e2e/restore-in-place and e2e/publishing.
-  thorough('holds after each of a random sequence of operations', async function () {
+  it('holds after each of a random sequence of operations', async function () {
     this.timeout(900_000);
     const site = await Site.place();
-    const walk = new Walk(site, new Random(SEED));
+    const walk = new Walk(site, new Random(SEED), TRIED);
     try {
-      await walk.begin(3);
+      await walk.begin(THOROUGH ? 3 : 1);
       while (walk.steps.length < TRIED.length) await walk.step();
     } catch (cause) {
       console.error(await site.logs());
