@@ -7,11 +7,14 @@
  * Each page gets a single row and there is no index, which is the cheapest way to load a given size. FILL is the
  * percentage of a page that the row takes: 10 makes as many pages from a tenth of the WAL.
  */
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
 import pg from 'pg';
 import pino from 'pino';
 import { RemoteBranches } from '../../src/api/client/branches.js';
 import { serveApi } from '../../src/api/server/serve.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
+import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { AuroraCluster } from '../servers/aurora-cluster.js';
 import { DEFAULT_SETTINGS } from '../servers/postgres-instance.js';
@@ -36,6 +39,17 @@ const rowBytes = 80 * numberSetting('FILL', 100);
 const GOAL_MS = 1500;
 const PAGE_BYTES = 8192;
 const PAGES_A_STATEMENT = 10_000;
+
+/** The laboratory's clusters reject all TCP connections. */
+async function admitPasswords(cluster: AuroraCluster): Promise<void> {
+  const client = await cluster.client();
+  const { rows } = await client
+    .query<{ data_directory: string }>('show data_directory')
+    .finally(() => client.end());
+  const file = path.join(rows[0]!.data_directory, 'pg_hba.conf');
+  await fs.writeFile(file, `host all all 127.0.0.1/32 scram-sha-256\n${await fs.readFile(file, 'utf8')}`);
+  await new ClusterManager(cluster.root).computes.reload();
+}
 
 async function addPages(cluster: AuroraCluster, from: number, to: number): Promise<void> {
   for (let first = from; first < to; first += PAGES_A_STATEMENT)
@@ -66,6 +80,7 @@ const machine = describeMachine();
 await onBench(async (bench) => {
   const cluster = await bench.cluster({ settings: DEFAULT_SETTINGS });
   const { root } = cluster;
+  await admitPasswords(cluster);
   await sql(
     cluster,
     'create table filler (id int, v bytea storage plain) with (fillfactor = 10, autovacuum_enabled = off)',

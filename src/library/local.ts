@@ -2,7 +2,6 @@
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { removeDirectory } from '../cluster/branches/branch-directory.js';
 import { DEFAULT_DATABASE } from '../cluster/branches/url.js';
 import { defaultServer } from '../cluster/default-server.js';
 import { Cluster } from '../cluster/directory/cluster.js';
@@ -91,8 +90,9 @@ export class Local extends ClusterBranches implements LocalCluster {
     this.forgetBranches();
     // Where their paths are too long, sockets are in directories outside of the cluster's.
     const branches = Cluster.use(this.directory, ({ manifest }) => manifest.cluster.branches);
-    for (const { root } of [...branches, { root: this.directory }]) await removeDirectory(root);
-    await fs.rm(temporary, { recursive: true, force: true });
+    const roots = [...branches.map(({ root }) => root), this.directory];
+    const places = roots.map((root) => path.dirname(defaultServer(root)!.host));
+    for (const place of [...places, temporary]) await fs.rm(place, { recursive: true, force: true });
   }
 
   private async stopIn(mode: 'fast' | 'immediate'): Promise<void> {

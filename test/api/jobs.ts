@@ -44,6 +44,9 @@ assert.deepEqual(
 
 assert.equal(whyNoHosts(), null);
 const hosts = await Hosts.create(2);
+// Daemons are detached, and would outlive an interrupted run.
+const interrupted = (): void => void hosts.destroy().finally(() => process.exit(1));
+process.once('SIGINT', interrupted).once('SIGTERM', interrupted);
 const home = hosts.directory(SERVER);
 const stored = (): Branch[] => BranchRegistry.use(home, ({ volumes }) => volumes);
 

@@ -133,6 +133,9 @@ async function inside(installed: string, root: string): Promise<void> {
 async function outside(given: string | undefined): Promise<void> {
   assert.equal(whyNoHosts(), null);
   const hosts = await Hosts.create(1);
+  // Daemons are detached, and would outlive an interrupted run.
+  const interrupted = (): void => void hosts.destroy().finally(() => process.exit(1));
+  process.once('SIGINT', interrupted).once('SIGTERM', interrupted);
   try {
     const installed = path.resolve(given ?? path.join(hosts.root, 'clients'));
     if (given === undefined)

@@ -12,7 +12,7 @@ import { connectCluster } from '../../src/index.js';
 import { aurora } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
-import { thorough } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 /** Git allows it, and it must stay text in shells, URLs, SQL and logs. */
 const NAME = `fix/#1;$(id)'"%2F@é`;
@@ -141,7 +141,7 @@ describe('the HTTP API', function () {
     await ask(restricted, `GET ${branch}/roles/${odd}`, 404);
   });
 
-  it('suspends and starts an endpoint', async () => {
+  thorough('suspends and starts an endpoint', async () => {
     const { endpoints } = await ask<CreateResponse>(restricted, `GET ${branch}/endpoints`, 200);
     for (const [verb, state] of [
       ['suspend', 'idle'],
@@ -153,7 +153,7 @@ describe('the HTTP API', function () {
     }
   });
 
-  it('keeps the URL over a reset that is killed and repeated, but no password of a role that became privileged', async () => {
+  it('keeps the URL over a reset (thorough: killed and repeated), but no password of a role that became privileged', async () => {
     const { role } = await ask<{ role: { password: string } }>(restricted, `POST ${branch}/roles`, 201, {
       role: { name: 'admin' },
     });
@@ -162,7 +162,7 @@ describe('the HTTP API', function () {
       stored().some(({ name, state }) => /_new_/.test(name) && state === 'ready');
     await Promise.all([
       command('reset', NAME),
-      server.killDuring('create_timeline', hasReplacement, PATIENCE_MS),
+      THOROUGH && server.killDuring('create_timeline', hasReplacement, PATIENCE_MS),
     ]);
     assert.deepEqual(
       stored().map(({ name }) => name),
@@ -179,7 +179,7 @@ describe('the HTTP API', function () {
     );
     assert.deepEqual(
       operations.map(({ status }) => status),
-      ['finished', 'failed'],
+      ['finished', THOROUGH ? 'failed' : 'finished'],
     );
   });
 
