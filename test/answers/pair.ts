@@ -66,7 +66,8 @@ export class Pair {
     cluster.computeDir = cluster.withManifest(
       ({ computes }) => computes.find(({ name }) => name === this.primary)!.dir,
     );
-    await cluster.sql('select'); // wakes it
+    // This wakes it, and opens the file, which adopts it, without reading a block.
+    await cluster.sql(`select pg_read_binary_file('${table!['file'] as string}', 0, 0, true)`);
     const file = path.join(cluster.computeDir, 'pgdata', table!['file'] as string);
     return (statSync(file, { throwIfNoEntry: false })?.blocks ?? 0) > 0;
   }
