@@ -14,12 +14,14 @@ import {
 import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
+import { discardBranch } from '../../src/cluster/branches/delete.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry.js';
 import { urlsOf } from '../../src/cluster/branches/url.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import type { BranchDetails, Branches } from '../../src/cluster/manager/branches.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
+import { withNodes } from '../../src/cluster/status/node-clients.js';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import type { TlsFiles } from '../../src/net/tls.js';
 import { aurora, processesWith } from '../commands/cli.js';
@@ -261,8 +263,12 @@ describe('a branch for a pull request', function () {
     await branches.delete('plain');
   });
 
-  it('leaves nothing when it is deleted, which can be repeated', async () => {
-    await branches.delete(NAME);
+  it('leaves nothing when its deletion is interrupted, which can be repeated', async () => {
+    // As a deletion that is killed before it gets to the init volume.
+    const { root } = cluster.layout;
+    const entry = BranchRegistry.use(root, (registry) => registry.get(NAME));
+    await withNodes(root, 'test', (nodes) => discardBranch(root, entry, nodes));
+    assert.deepEqual(await branches.list(), []);
     assert.equal((await command(['delete', NAME, '--if-exists'])).status, 0);
     assert.equal(volumes(), 0);
     assert.deepEqual(readdirSync(path.join(cluster.layout.root, 'branches')), []);

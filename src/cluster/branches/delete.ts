@@ -25,7 +25,7 @@ import { assertHere, withComputes } from '../status/all-computes.js';
 import { withNodes, type NodeClients } from '../status/node-clients.js';
 import { memberTls } from '../tls/access.js';
 import { homeOf, removeDirectory, stopComputes } from './branch-directory.js';
-import { expiring, recordNextExpiry, settingUp } from './expiry.js';
+import { expiring, recordNextExpiry, unfinishedVolumes } from './expiry.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, MAIN, type Branch } from './registry.js';
 import { shownBranch, type ShownBranch } from './shown.js';
@@ -93,13 +93,14 @@ export async function removeExpired(home: string, warn: (line: string) => void):
   }
 }
 
-/** Also lists the branches whose creator was killed during their set-up. */
+/** Also lists what a command has left that was killed during a set-up, or before deleting an init volume. */
 function expired(home: string): Branch[] {
   const now = new Date().toISOString();
   return BranchRegistry.use(home, (registry) =>
-    [...settingUp(registry), ...expiring(registry).filter(({ expiresAt }) => expiresAt <= now)].filter(
-      (branch) => !isBeingSetUp(clusterLayout(registry.directory(branch))),
-    ),
+    [
+      ...unfinishedVolumes(registry),
+      ...expiring(registry).filter(({ expiresAt }) => expiresAt <= now),
+    ].filter((branch) => !isBeingSetUp(clusterLayout(registry.directory(branch)))),
   );
 }
 

@@ -16,9 +16,16 @@ export function expiring(registry: BranchRegistry): (Branch & { readonly expires
 /** The time after which a node checks whether the command that sets a branch up was killed. */
 const SET_UP_MS = 30_000;
 
-/** Lists the branches whose set-up has not ended. A child comes before its parent. */
-export function settingUp({ all }: BranchRegistry): Branch[] {
-  const unfinished = all.filter((branch) => branch.state === 'creating' && needsSetUp(branch));
+/**
+ * Lists the volumes that need a command to be at work on them: branches whose set-up has not ended, and init
+ * volumes whose branch is already deleted. A child comes before its parent.
+ */
+export function unfinishedVolumes(registry: BranchRegistry): Branch[] {
+  const unfinished = registry.volumes.filter((branch) =>
+    branch.isInitVolume
+      ? registry.sharing(branch.volumeId).length === 0
+      : branch.state === 'creating' && needsSetUp(branch),
+  );
   return unfinished.sort((a, b) => b.createdAt.localeCompare(a.createdAt));
 }
 
@@ -26,7 +33,9 @@ export function settingUp({ all }: BranchRegistry): Branch[] {
 export function recordNextExpiry(home: string): void {
   const times = BranchRegistry.use(home, (registry) => [
     ...expiring(registry).map(({ expiresAt }) => expiresAt),
-    ...settingUp(registry).map(({ createdAt }) => new Date(Date.parse(createdAt) + SET_UP_MS).toISOString()),
+    ...unfinishedVolumes(registry).map(({ createdAt }) =>
+      new Date(Date.parse(createdAt) + SET_UP_MS).toISOString(),
+    ),
   ]);
   writeExpiryFile(clusterLayout(home).run, times.sort()[0] ?? null);
 }
