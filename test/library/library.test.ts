@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import type { Results } from '../../lab/results/results.js';
 import { processesWith } from '../commands/cli.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { THOROUGH } from '../helpers/thorough.js';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const run = promisify(execFile);
@@ -105,7 +106,8 @@ describe('the package as a library', function () {
 
   it('runs experiments with policies of their own, as the examples show', async () => {
     for (const [name, figure] of [
-      ['balancing-policy', 'lag that a client sees, ms'],
+      // In CI, install/install runs this one.
+      ...(THOROUGH ? ([['balancing-policy', 'lag that a client sees, ms']] as const) : []),
       ['replay-policy', 'read of a changed page, us'],
     ] as const) {
       const file = path.join(scratch, `${name}.mjs`);

@@ -9,12 +9,12 @@ import type { ClusterLayout } from './layout.js';
 import { shellWord } from '../shell-word.js';
 
 const RETRY_MS = 25;
-/** Enough for dozens of commands about branches; the rebuild of a storage node may take longer. */
+/** Long enough for dozens of branch commands, but not always for the rebuild of a storage node. */
 const CHANGE_WAIT_MS = 120_000;
 
 /** Hooks of a command that starts daemons. */
 export interface StartHooks {
-  /** Fires when the start is not wanted any more. */
+  /** Cancels the start. */
   signal?: AbortSignal;
   /** Called when this command has the lock: no other command starts daemons from now on. */
   begun?: () => void;
@@ -28,10 +28,10 @@ export interface StartTurn {
 }
 
 /**
- * Runs `work` while no other start of this cluster is under way: two at once would each see nothing running,
- * and their computes would take the sockets from each other. Starts wait for each other, so that scripts may
- * run several side by side. The lock is SQLite's on a file of its own, so it goes with its holder, however
- * that ends. Throws CLUSTER_BUSY after the time-out, and the hooks' errors.
+ * Runs `work` while no other start of this cluster is in progress. Two concurrent starts would each find
+ * nothing running, and their computes would take over each other's sockets. Starts wait for each other, so
+ * scripts can run several in parallel. The lock is an SQLite lock on a separate file, so it is released
+ * however its holder exits. Throws CLUSTER_BUSY after the time-out, and the hooks' errors.
  */
 export async function whileStarting<T>(
   layout: ClusterLayout,
@@ -78,8 +78,8 @@ export function whileChanging<T>(
 }
 
 /**
- * Runs `work` while no other process of this host exchanges the names of branches with the other hosts: one
- * that had read them earlier would undo the change of another. Throws CLUSTER_BUSY.
+ * Runs `work` while no other process on this host synchronises branch names with the other hosts. Otherwise a
+ * process that had read the names earlier could undo another's change. Throws CLUSTER_BUSY.
  */
 export function whileNaming<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
   return whileAlone(
