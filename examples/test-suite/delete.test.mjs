@@ -5,6 +5,6 @@ import { ownDatabase } from './database.mjs';
 const { db, close } = await ownDatabase();
 after(close);
 
-test('deletes the seeded items, whose prices no other file has changed', async () => {
+void test('deletes the seeded items, whose prices no other file has changed', async () => {
   assert.equal((await db.query('delete from item where price = 10')).rowCount, 1000);
 });

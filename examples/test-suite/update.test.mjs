@@ -5,6 +5,6 @@ import { ownDatabase } from './database.mjs';
 const { db, close } = await ownDatabase();
 after(close);
 
-test('doubles the prices of the seeded items, which no other file has deleted', async () => {
+void test('doubles the prices of the seeded items, which no other file has deleted', async () => {
   assert.equal((await db.query('update item set price = 2 * price')).rowCount, 1000);
 });
