@@ -16,7 +16,7 @@ describe('heartbeats', () => {
     const client = {
       nodeId: '1',
       isOpen: true,
-      beat: () => new Promise<ComputesView>((resolve) => answers.push(() => resolve(view))),
+      heartbeat: () => new Promise<ComputesView>((resolve) => answers.push(() => resolve(view))),
     };
     const links = Object.assign(new EventEmitter(), { pace: new Pace(), connected: () => [client] });
     const beacon = new Beacon(links as unknown as StorageLinks, silent, () => ({}) as ComputeHeartbeat);

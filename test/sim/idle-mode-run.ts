@@ -141,7 +141,7 @@ export class SimCompute extends SimProcess {
     return {
       nodeId: node.id,
       isOpen: true,
-      beat,
+      heartbeat: beat,
       gossipView: () => ask(() => node.pace.markActive()),
       awaitActivity: () => ask(() => node.pace.awake()),
     } as unknown as StorageClient;
