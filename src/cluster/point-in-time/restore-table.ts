@@ -106,11 +106,11 @@ async function newName(
   const suffixed = wanted === undefined ? [await withSuffix(to, plain[0]!)] : plain;
   const quoted = await sql(
     to,
-    `select quote_ident(part::name) from unnest(array[${suffixed.map(literal).join(', ')}]) part`,
+    `select pg_catalog.quote_ident(part::pg_catalog.name) from pg_catalog.unnest(array[${suffixed.map(literal).join(', ')}]) part`,
   );
   const text = quoted.map(([part]) => part!);
   const as = text.length === 1 ? `${schema}.${text[0]}` : text.join('.');
-  const [row] = await sql(to, `select to_regclass(${literal(as)}) is not null`);
+  const [row] = await sql(to, `select pg_catalog.to_regclass(${literal(as)}) is not null`);
   if (row![0] === 't')
     throw new DbError('CLUSTER_TABLE_EXISTS', `there is a table ${as} already, and it stays as it is`, {
       hint: 'Choose another name with --as.',
@@ -123,14 +123,14 @@ async function newName(
  * encoding.
  */
 async function withSuffix(wire: Wire, name: string): Promise<string> {
-  const [row] = await sql(wire, `select ${literal(SUFFIX + name)}::name`);
+  const [row] = await sql(wire, `select ${literal(SUFFIX + name)}::pg_catalog.name`);
   return row![0]!.slice(SUFFIX.length) + SUFFIX;
 }
 
 /** Throws USAGE_TABLE for an invalid table name. */
 async function parts(wire: Wire, name: string): Promise<string[]> {
   try {
-    const rows = await sql(wire, `select unnest(parse_ident(${literal(name)}))`);
+    const rows = await sql(wire, `select pg_catalog.unnest(pg_catalog.parse_ident(${literal(name)}))`);
     if (rows.length <= 2) return rows.map(([part]) => part!);
   } catch (err) {
     if (!isDbError(err, 'SQL_FAILED')) throw err;
@@ -235,7 +235,7 @@ const SERIAL: Readonly<Record<string, string>> = {
  * `table`: as a user writes it, with or without a schema. Throws CLUSTER_NO_TABLE, USAGE_TABLE, SQL_FAILED.
  */
 async function readTable(wire: Wire, table: string): Promise<TableDefinition> {
-  const [found] = await sql(wire, `select to_regclass(${literal(table)})::oid`);
+  const [found] = await sql(wire, `select pg_catalog.to_regclass(${literal(table)})::pg_catalog.oid`);
   const oid = found?.[0];
   if (!oid) throw new DbError('CLUSTER_NO_TABLE', `there was no table "${table}" at that moment`);
   // Without a search path all names come with their schema.

@@ -37,7 +37,9 @@ const QUERY = `
                  order by a.attnum)
           from pg_attribute a left join pg_type t on t.oid = a.atttypid where a.attrelid = c.oid and a.attnum > 0) as attributes
   from pg_class c join pg_namespace n on n.oid = c.relnamespace left join pg_am am on am.oid = c.relam, pg_database d
-  where d.datname = current_database() and c.oid = to_regclass($1)`;
+  where d.datname = current_database() and c.oid = $1`;
+/** Only this runs with the user's search path, in which a database's owner may have put functions. */
+const OID_QUERY = 'select pg_catalog.to_regclass($1)::pg_catalog.oid as oid';
 
 /**
  * `text` is `SPC/DB/REL` in numbers, or a name as SQL writes it (resolved in `database` on `server`). Throws
@@ -94,7 +96,9 @@ async function lookUp(
     });
   }
   try {
-    const { rows } = await client.query<Row>(QUERY, [text]);
+    const named = await client.query<{ oid: number | null }>(OID_QUERY, [text]);
+    await client.query('set search_path to pg_catalog');
+    const { rows } = await client.query<Row>(QUERY, [named.rows[0]!.oid]);
     return { row: rows[0], dbname: options.dbname };
   } catch (err) {
     throw new DbError('USAGE_RELATION', `cannot look up relation "${text}": ${errorMessage(err)}`, {
