@@ -20,6 +20,9 @@ import { openBooks, runRound } from './one-round.js';
 import { allRounds, STORAGE_SETTINGS, type Round } from './all-rounds.js';
 import { MATRIX_LEGEND, matrixTable, rowOf, writeResults, type Row } from './report.js';
 
+// The helpers make every start cold. Here faults also meet adopted caches and the prewarmer, as a user's do.
+process.env['AURORA_WARM_START'] = 'on';
+
 /** The cluster of the round that runs. */
 let cluster: ChaosCluster | null = null;
 
