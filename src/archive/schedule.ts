@@ -18,7 +18,7 @@ const NAMED: Readonly<Record<string, string>> = {
 /** The last February 29 is at most this many days ago. */
 const DAYS_BACK = 366 * 8 + 2;
 
-/** The last time at or before `now` at which something was due. Throws USAGE_SCHEDULE. */
+/** Returns the schedule's latest time at or before `now`. Throws USAGE_SCHEDULE. */
 export function lastDue(schedule: string, now: Date): Date {
   const words = (NAMED[schedule.trim()] ?? schedule).trim().split(/\s+/);
   if (words.length !== FIELDS.length) throw wrong(schedule, 'it needs five fields');

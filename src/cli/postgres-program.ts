@@ -20,7 +20,7 @@ const NAMES_PORT = /^(-p\d*$|--port(=|$))/;
 
 export abstract class PostgresProgram extends AuroraCommand {
   static override description =
-    'Runs the program of this name that lies beside the server, with all arguments but --branch as they are (--help too), and ends as it ends. Without -h, and without PGHOST, it connects to the cluster of AURORA_HOME, as its superuser. -D does not name the cluster here: it means what it means to the program.';
+    "Runs PostgreSQL's program of this name, and exits with its status. All arguments except --branch are passed on, including --help and -D. Unless -h or PGHOST names a server, the program connects to the cluster in AURORA_HOME as its superuser.";
   static override strict = false;
   /** Declared only for the help and for completion; run() parses the command line itself. */
   static override flags = { ...branchFlag };

@@ -53,7 +53,7 @@ export function restoreBranch(
         const answer = answerOf(project, caller, await project.find(id), notice);
         return { ...answer, aurora: { ...answer.aurora, kept_as: keptAs ?? undefined } };
       });
-    return keeps ? project.withRoomFor(null, restore) : restore();
+    return keeps ? project.withinBranchLimit(null, restore) : restore();
   });
 }
 

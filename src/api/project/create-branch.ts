@@ -58,7 +58,7 @@ export function createBranch(
           throw err;
         }
       });
-    return existing ? create() : project.withRoomFor(name, create);
+    return existing ? create() : project.withinBranchLimit(name, create);
   });
 }
 

@@ -43,7 +43,7 @@ export function withPassword({ connection }: Access, password: string | null): A
   return { ...urlsOf(changed), connection: changed };
 }
 
-/** With a gateway the URLs lead there. `connection` has no room for the label, so it stays the server's own. */
+/** With a gateway the URLs lead there. `connection` has no field for the label, so it stays the server's own. */
 export function routed({ options: { gateway } }: Project, { label }: BranchEntry, access: Access): Access {
   return gateway ? { ...access, ...urlsOf({ ...access.connection, ...gateway }, label) } : access;
 }

@@ -14,7 +14,7 @@ import { idOf, operationObject } from './objects.js';
 import { WorkQueue } from './queue.js';
 import { assertMayUse, type Caller } from './rights.js';
 
-/** A start also waits for disks and storage nodes, so even two processors have room for a few. */
+/** A start also waits for disks and storage nodes, so even two processors can run a few at once. */
 const AT_ONCE = Math.min(Math.max(availableParallelism(), 4), 16);
 const WAITING_MAX = 200;
 
@@ -113,7 +113,7 @@ export class Project {
   }
 
   /** Runs `work`, which adds a branch, if the limit allows. Null: its name is not known yet. */
-  async withRoomFor<T>(name: string | null, work: () => Promise<T>): Promise<T> {
+  async withinBranchLimit<T>(name: string | null, work: () => Promise<T>): Promise<T> {
     const names = (await this.cluster.branches.entries()).map((branch) => branch.name);
     const added = name ?? Symbol();
     const { branchesMax } = this.options;

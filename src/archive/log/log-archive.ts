@@ -38,7 +38,7 @@ export interface CommittedSource {
   read(begin: Lsn, end: Lsn): Promise<Buffer>;
 }
 
-/** How long a node may need to learn a commit LSN that the archive has reached already. */
+/** The archive may be ahead of this node's commit LSN for this long, while the node catches up. */
 const BEHIND_MS = 30_000;
 /** This much of the archive's end is compared with our WAL before we continue it. */
 const COMPARED_BYTES = 65_536;

@@ -1,6 +1,6 @@
 /**
- * The directory of a branch on this host, with a manifest, computes and sockets of its own: made, found by
- * the branch's name, removed.
+ * Creates, finds and removes the directory of a branch on this host. It has a manifest, computes and sockets
+ * of its own.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -33,7 +33,7 @@ function firstOf({ members, writeQuorum, readQuorum }: Configuration): Configura
 export interface Origin {
   readonly volume: VolumeInfo;
   readonly configuration: Configuration;
-  /** Name of its first compute, for which there is a certificate if an external CA issues them. */
+  /** The name of its first compute. With an external CA, a certificate for that name must exist. */
   readonly compute: string;
 }
 
@@ -52,8 +52,8 @@ export async function ensureDirectory(home: string, volumeId: string): Promise<s
 }
 
 /**
- * Makes a branch's directory as `aurora join` makes a cluster's: with a compute, and storage nodes that
- * others start.
+ * Creates a branch's directory. Like one that `aurora join` creates, it has a compute, and lists storage
+ * nodes that it does not start itself.
  */
 export async function makeDirectory(
   home: string,
@@ -130,7 +130,7 @@ export async function removeDirectory(root: string): Promise<void> {
   if (existsSync(clusterLayout(root).manifest)) {
     const socketDir = Cluster.use(root, ({ manifest }) => manifest.volume.socketDir);
     unlinkSockets(clusterLayout(root), socketDir);
-    // A private directory where the branch's path is too long for sockets.
+    // If the branch's path is too long for sockets, they are in a private directory elsewhere.
     const sockets = path.dirname(socketDir);
     if (sockets !== clusterLayout(root).root) await fs.rm(sockets, { recursive: true, force: true });
   }
@@ -154,7 +154,7 @@ export interface BranchAt {
   readonly moment: Moment | null;
 }
 
-/** The directory of the cluster that `root` is, or is a branch of. Throws CLUSTER_MISSING. */
+/** Returns the cluster's directory. `root` is that directory, or a branch's. Throws CLUSTER_MISSING. */
 export function homeOf(root: string): string {
   return Cluster.use(root, ({ layout, manifest }) =>
     manifest.volume.isBranch ? homeOfBranch(layout) : layout.root,
@@ -171,7 +171,7 @@ export function rootOfBranch(root: string, name: string): string {
   return BranchRegistry.use(home, (registry) => registry.directory(registry.getReady(name)));
 }
 
-/** The name of the branch whose directory `root` is. */
+/** Returns the name of the branch in the directory `root`. */
 export function nameOfRoot(root: string): string {
   const home = homeOf(root);
   const { root: directory } = clusterLayout(root);

@@ -21,8 +21,8 @@ export function assertBranchName(name: string): void {
 
 /** Appends a suffix that begins with "_". A name that would get too long loses its last characters. */
 export function withSuffix(name: string, suffix: string): string {
-  const room = new Uint8Array(NAME_BYTES_MAX - Buffer.byteLength(suffix));
-  return name.slice(0, new TextEncoder().encodeInto(name, room).read) + suffix;
+  const prefix = new Uint8Array(NAME_BYTES_MAX - Buffer.byteLength(suffix));
+  return name.slice(0, new TextEncoder().encodeInto(name, prefix).read) + suffix;
 }
 
 /**

@@ -9,7 +9,7 @@ import type { PageRun } from '../../../net/storage-client.js';
 
 /** Time spent on queued runs before other work gets its turn. */
 export const TURN_MS = 2;
-/** A turn goes on for up to this much longer, rather than read the same rows again in the next one. */
+/** A turn continues for up to this much longer, rather than read the same rows again in the next one. */
 const OVERTIME_MS = 3;
 /** A run up to this length is built at once: a backend is probably waiting for it. */
 export const SHORT_PAGES = 8;
