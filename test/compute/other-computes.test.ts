@@ -28,7 +28,7 @@ class Node {
     const { promisedEpoch, promisedTo, computes_: computes } = this;
     return { promisedEpoch, promisedTo, commitLsn: lsn(100), computes };
   }
-  beat = (): Promise<ComputesView> => Promise.resolve(this.view);
+  heartbeat = (): Promise<ComputesView> => Promise.resolve(this.view);
   computes = (): Promise<ComputesView> => Promise.resolve(this.view);
 }
 
