@@ -14,16 +14,18 @@ const ARRIVAL_MS = 15_000;
 /**
  * Sessions of the daemon and of monitoring commands do not count as activity. `served` includes sessions that
  * came and went between two checks. A replica sees its primary's subscriptions and prepared transactions, but
- * leaves them to the primary.
+ * leaves them to the primary. A session that is starting has no name yet, and may be one of ours.
  */
 const QUERY = `with others as (
-    select * from pg_catalog.pg_stat_activity where application_name not in ('aurora', 'aurora status', 'aurora top')
+    select *, backend_type in ('client backend', 'walsender') and coalesce(state, 'starting') = 'starting' as is_starting
+    from pg_catalog.pg_stat_activity where application_name not in ('aurora', 'aurora status', 'aurora top')
   ), primary_only as (select not pg_catalog.pg_is_in_recovery() as counts)
   select
     coalesce(
-      (select 'a replication connection or base backup is open' from others where backend_type = 'walsender' limit 1),
+      (select 'a replication connection or base backup is open' from others
+        where backend_type = 'walsender' and not is_starting limit 1),
       (select 'process ' || pid || ' has a transaction open' from others
-        where xact_start is not null and backend_type <> 'autovacuum worker' limit 1),
+        where xact_start is not null and backend_type <> 'autovacuum worker' and not is_starting limit 1),
       (select 'session ' || pid || ' is not known to be idle (' || state || ')' from others
         where backend_type = 'client backend' and state not in ('idle', 'starting') limit 1),
       (select 'replication slot "' || slot_name || '" is in use' from pg_catalog.pg_replication_slots
@@ -40,7 +42,7 @@ const QUERY = `with others as (
     (select extract(epoch from pg_catalog.max(state_change))::pg_catalog.float8 from others
       where backend_type = 'client backend' and query_start is not null) as changed,
     array(select pid from pg_catalog.pg_stat_activity except
-      select pid from others where backend_type = 'client backend' and query_start is null) as settled`;
+      select pid from others where is_starting or backend_type = 'client backend' and query_start is null) as settled`;
 
 /** The files by which sessions show their state (pagein/library/sleep/session-state.h). */
 const SESSION_MARK = /^session\.(\d+)\.(listen|cursor)$/;
