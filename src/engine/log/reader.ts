@@ -10,6 +10,8 @@ import { replayFrames, scanFrames } from './recover.js';
 
 /** Bytes checked per step, which take a few milliseconds. */
 const SCRUB_CHUNK = 1024 * 1024;
+/** A read that had to wait for a busy machine would otherwise suspend the scrub for minutes. */
+const SCRUB_PAUSE_MS_MAX = 2000;
 
 export interface LogScrubReport {
   /** File bytes read and verified. */
@@ -76,7 +78,7 @@ export class LogReader {
       });
       if (buf) this.check(buf, range, () => undefined);
       bytesChecked += range.to - range.from;
-      const idleMs = (performance.now() - begun) * (100 / dutyPercent - 1);
+      const idleMs = Math.min(SCRUB_PAUSE_MS_MAX, (performance.now() - begun) * (100 / dutyPercent - 1));
       if (idleMs > 0) await sleep(idleMs, undefined, { signal: stop }).catch(() => undefined);
     }
     return { bytesChecked, found: this.extents.damages.filter((d) => !before.has(d)) };
