@@ -8,7 +8,7 @@ import { MAIN } from '../../src/cluster/branches/registry.js';
 import type { ShownBranch } from '../../src/cluster/branches/shown.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
-import { ownSession } from '../../src/cluster/computes/wire-sql.js';
+import { ownSession } from '../../src/cluster/computes/own-session.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { SERVER_VARIABLES } from '../../src/psql/as-of.js';
 import { shellWord } from '../../src/cluster/shell-word.js';

@@ -5,7 +5,7 @@ import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import { sql } from '../computes/wire-sql.js';
-import { inSession, openSession } from './private-server.js';
+import { inSession, ownSession } from '../computes/own-session.js';
 import { scriptError, stepsOf } from './sql-script.js';
 
 /** Results are discarded in portions of this many rows. */
@@ -62,7 +62,7 @@ async function rollBackPrepared(server: DefaultServer): Promise<void> {
 
 async function connectAt(line: number, server: DefaultServer, database: string): Promise<Wire> {
   try {
-    return await openSession(server, database);
+    return await ownSession(server, database, { hasUsersPath: true });
   } catch (err) {
     throw isDbError(err, 'PSQL_CONNECT') ? scriptError(line, errorMessage(err)) : err;
   }

@@ -1,8 +1,5 @@
 /** Runs the primary of a stopped branch for a command alone, to change the branch before clients see it. */
-import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
-import type { Wire } from '../../psql/connection/wire.js';
-import { ownSession } from '../computes/wire-sql.js';
 import { startCompute } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';
 import { Cluster } from '../directory/cluster.js';
@@ -30,24 +27,4 @@ export function withPrivateServer<T>(
       await stopCompute(layout, volume, compute, { mode, timeoutMs, wait: true });
     }
   });
-}
-
-/** Opens a superuser's session. Null: in any database. Throws PSQL_CONNECT. */
-export function openSession(server: DefaultServer, database: string | null): Promise<Wire> {
-  const open = (name: string): Promise<Wire> => ownSession(server, name, 'aurora branch');
-  return database === null ? inSomeDatabase(open, () => openDatabase(server)) : open(database);
-}
-
-/** Runs `work` in a session of openSession(). */
-export async function inSession<T>(
-  server: DefaultServer,
-  database: string | null,
-  work: (wire: Wire) => Promise<T>,
-): Promise<T> {
-  const wire = await openSession(server, database);
-  try {
-    return await work(wire);
-  } finally {
-    await wire.close();
-  }
 }

@@ -19,9 +19,6 @@ const UNLOGGED = [
   'compute_query_id = off',
 ];
 
-/** A database's owner can set the search path, and could then supply the operators of our statements. */
-const OWN_PATH = 'set search_path = pg_catalog;';
-
 /**
  * An expression for a row `r` of pg_authid: the role is, or can become, one that reads the server's files or
  * runs programs. All branches run under one account, so that is a way into main.
@@ -43,7 +40,7 @@ export async function removeInheritedPasswords(wire: Wire, own: OwnPassword): Pr
   const salt = pg.escapeLiteral(`:${saltOf(own).toString('base64')}$`);
   await sql(
     wire,
-    `${OWN_PATH} update pg_catalog.pg_authid set rolpassword = null where rolpassword is not null
+    `update pg_catalog.pg_authid set rolpassword = null where rolpassword is not null
      and not exists (select from pg_catalog.pg_authid where pg_catalog.strpos(rolpassword, ${salt}) > 0)`,
   );
 }
@@ -53,7 +50,7 @@ export async function setOwnPassword(wire: Wire, home: string, own: OwnPassword)
   const isPrivileged = async (role: string): Promise<boolean | null> => {
     const [row] = await sql(
       wire,
-      `${OWN_PATH} select ${IS_PRIVILEGED} from pg_authid r where rolname = ${pg.escapeLiteral(role)}`,
+      `select ${IS_PRIVILEGED} from pg_authid r where rolname = ${pg.escapeLiteral(role)}`,
     );
     return row ? row[0] === 't' : null;
   };
@@ -91,7 +88,7 @@ export async function hasPassword(
 ): Promise<'stored' | 'another' | 'none'> {
   const [row] = await sql(
     wire,
-    `${OWN_PATH} select rolpassword from pg_authid where rolname = ${pg.escapeLiteral(role)}`,
+    `select rolpassword from pg_authid where rolname = ${pg.escapeLiteral(role)}`,
   );
   const verifier = row?.[0] ?? null;
   if (verifier === null) return 'none';

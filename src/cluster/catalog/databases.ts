@@ -3,7 +3,7 @@ import pg from 'pg';
 import { DbError } from '../../engine/errors.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import { assertIdentifier } from '../branches/own-password.js';
-import { inSession } from '../branches/private-server.js';
+import { inSession } from '../computes/own-session.js';
 import { sql } from '../computes/wire-sql.js';
 import { defaultServer } from '../default-server.js';
 import { roleNamed } from './roles.js';

@@ -1,53 +1,11 @@
 /** Runs statements, and pipes COPY from one server to another. */
-import { sessionOptions, WITH_USERS_NAMES } from '../../compute/postgres/session-settings.js';
 import { DbError } from '../../engine/errors.js';
-import { connect } from '../../psql/connection/connect.js';
-import { resolveConnection, type DefaultServer } from '../../psql/connection/options.js';
 import type { ServerMessage } from '../../psql/connection/server-message.js';
-import { takeOver, Wire } from '../../psql/connection/wire.js';
+import type { Wire } from '../../psql/connection/wire.js';
 import type { TextRow } from '../../psql/connection/wire-types.js';
 
 /** Size of the pieces in which rows are passed on. */
 const PIECE_BYTES = 64 * 1024;
-
-/** Values must have the same text form on both sides, and a copy must not time out. */
-const SETTINGS = [
-  ...WITH_USERS_NAMES,
-  'xmloption=content',
-  'client_min_messages=error',
-  'row_security=off',
-  // In a point-in-time compute, only prepared transactions hold locks for long, and they never release them.
-  'lock_timeout=10s',
-];
-
-/** Opens a session as the cluster's superuser, over the unix socket. Throws PSQL_CONNECT. */
-export async function ownSession(
-  { host, port, user }: DefaultServer,
-  dbname: string,
-  applicationName = 'aurora table restore',
-): Promise<Wire> {
-  const options = {
-    host,
-    port,
-    user,
-    dbname,
-    applicationName,
-    sessionOptions: sessionOptions(SETTINGS),
-    clientEncoding: 'UTF8',
-  };
-  const wires: Wire[] = [];
-  const target = { ...resolveConnection({ ...options, dbname: undefined }, {}, null), database: dbname };
-  const client = await connect(target, {
-    ...options,
-    neverPassword: true,
-    onClient: (attempt) => wires.push(Wire.attach(attempt)),
-  });
-  const wire = wires.find((one) => one.client === client)!;
-  takeOver(wire);
-  // Event triggers were disabled only to skip login triggers.
-  await sql(wire, 'set event_triggers = on');
-  return wire;
-}
 
 /** Returns the rows of the last statement. Throws SQL_FAILED, with PostgreSQL's message. */
 export async function sql(wire: Wire, text: string): Promise<TextRow[]> {

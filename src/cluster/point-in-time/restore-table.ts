@@ -4,10 +4,12 @@
  */
 import type { PointInTimeStatus } from '../../compute/control/status.js';
 import { DbError, isDbError } from '../../engine/errors.js';
+import type { DefaultServer } from '../../psql/connection/options.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import { defaultServer } from '../default-server.js';
 import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from './start.js';
-import { copyBetween, ownSession, sql } from '../computes/wire-sql.js';
+import { ownSession } from '../computes/own-session.js';
+import { copyBetween, sql } from '../computes/wire-sql.js';
 
 const SUFFIX = '_restored';
 
@@ -47,13 +49,16 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
   const { root, database, asOf, timeoutMs, progress, warn } = options;
   const sessions: Wire[] = [];
   const done = new AbortController();
-  const open = async (...where: Parameters<typeof ownSession>): Promise<Wire> => {
-    const wire = await ownSession(...where);
+  const open = async (server: DefaultServer): Promise<Wire> => {
+    const wire = await ownSession(server, database, {
+      applicationName: 'aurora table restore',
+      hasUsersPath: true,
+    });
     sessions.push(wire);
     return wire;
   };
   try {
-    const to = await open(defaultServer(root)!, database);
+    const to = await open(defaultServer(root)!);
     progress?.('starting a compute as of that moment');
     const server = await startSessionPointInTime({
       root,
@@ -63,7 +68,7 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
       warn,
       done: done.signal,
     });
-    const from = await open(server, database);
+    const from = await open(server);
     const table = await readTable(from, options.table);
     const as = await newName(to, table, options.as);
     progress?.(`copying ${table.schema}.${table.name} to ${as}`);

@@ -3,7 +3,6 @@
  * second.
  */
 import { createTwoFilesPatch } from 'diff';
-import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import { splitBranchAt } from '../branches/branch-at.js';
@@ -14,7 +13,8 @@ import { findProgram } from '../client-program.js';
 import type { Cancellation } from '../daemons/interrupt.js';
 import { defaultServer } from '../default-server.js';
 import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from '../point-in-time/start.js';
-import { ownSession, sql } from '../computes/wire-sql.js';
+import { inSession } from '../computes/own-session.js';
+import { sql } from '../computes/wire-sql.js';
 import { dumpSchema } from './schema-dump.js';
 
 export interface DiffedDatabase {
@@ -73,7 +73,7 @@ async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedD
   const sides = [await splitBranchAt(root, from), await splitBranchAt(root, to)];
   const pgDump = await findProgram('pg_dump', root);
   const servers = await Promise.all(sides.map((side) => serverOf(side, options, done)));
-  const lists = await Promise.all(servers.map((server) => withSession(server, databasesOf)));
+  const lists = await Promise.all(servers.map((server) => inSession(server, null, databasesOf)));
   const names = database === null ? [...new Set(lists.flat())].sort() : [database];
   const diffs: DiffedDatabase[] = [];
   for (const name of names) {
@@ -112,21 +112,6 @@ async function serverOf(
   });
   if (server.past.clockWarning !== undefined) warn(server.past.clockWarning);
   return server;
-}
-
-async function withSession<T>(
-  server: DefaultServer,
-  work: (wire: Awaited<ReturnType<typeof ownSession>>) => Promise<T>,
-): Promise<T> {
-  const wire = await inSomeDatabase(
-    (database) => ownSession(server, database),
-    () => openDatabase(server),
-  );
-  try {
-    return await work(wire);
-  } finally {
-    await wire.close();
-  }
 }
 
 /** Databases that take connections, without templates. */

@@ -1,0 +1,74 @@
+/** Sessions that commands open as the cluster's superuser, over the unix socket. */
+import {
+  sessionOptions,
+  SUPERUSER_SESSION_SETTINGS,
+  WITH_USERS_NAMES,
+} from '../../compute/postgres/session-settings.js';
+import { inSomeDatabase, openDatabase } from '../../compute/postgres/some-database.js';
+import { connect } from '../../psql/connection/connect.js';
+import { resolveConnection, type DefaultServer } from '../../psql/connection/options.js';
+import { takeOver, Wire } from '../../psql/connection/wire.js';
+import { sql } from './wire-sql.js';
+
+/** Values must have the same text form on both sides of a copy. */
+const SETTINGS = [
+  'xmloption=content',
+  'client_min_messages=error',
+  'row_security=off',
+  // In a point-in-time compute, only prepared transactions hold locks for long, and they never release them.
+  'lock_timeout=10s',
+];
+
+export interface OwnSessionOptions {
+  readonly applicationName?: string;
+  /**
+   * Keeps the user's search path, for resolving the user's names. A database's owner can set that path and put
+   * functions and operators into it, so our own statements must then qualify theirs. Default: pg_catalog only.
+   */
+  readonly hasUsersPath?: boolean;
+}
+
+/** Throws PSQL_CONNECT. */
+export async function ownSession(
+  { host, port, user }: DefaultServer,
+  dbname: string,
+  { applicationName = 'aurora branch', hasUsersPath = false }: OwnSessionOptions = {},
+): Promise<Wire> {
+  const overrides = hasUsersPath ? WITH_USERS_NAMES : SUPERUSER_SESSION_SETTINGS;
+  const options = {
+    host,
+    port,
+    user,
+    dbname,
+    applicationName,
+    sessionOptions: sessionOptions([...overrides, ...SETTINGS]),
+    clientEncoding: 'UTF8',
+  };
+  const wires: Wire[] = [];
+  const target = { ...resolveConnection({ ...options, dbname: undefined }, {}, null), database: dbname };
+  const client = await connect(target, {
+    ...options,
+    neverPassword: true,
+    onClient: (attempt) => wires.push(Wire.attach(attempt)),
+  });
+  const wire = wires.find((one) => one.client === client)!;
+  takeOver(wire);
+  // Event triggers were disabled only to skip login triggers.
+  await sql(wire, 'set event_triggers = on');
+  return wire;
+}
+
+/** Runs `work` in a session of its own. A null `database` means any that accepts connections. */
+export async function inSession<T>(
+  server: DefaultServer,
+  database: string | null,
+  work: (wire: Wire) => Promise<T>,
+): Promise<T> {
+  const open = (name: string): Promise<Wire> => ownSession(server, name);
+  const wire = await (database === null ? inSomeDatabase(open, () => openDatabase(server)) : open(database));
+  try {
+    return await work(wire);
+  } finally {
+    await wire.close();
+  }
+}
