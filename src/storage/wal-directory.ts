@@ -5,11 +5,8 @@
  * A copy of the node's directory has the same link, so owner.json says which directory may use the WAL.
  */
 import {
-  closeSync,
   existsSync,
-  fsyncSync,
   lstatSync,
-  openSync,
   readFileSync,
   readlinkSync,
   realpathSync,
@@ -21,6 +18,7 @@ import {
 import path from 'node:path';
 import { DbError, errnoWords, isAbsent } from '../engine/errors.js';
 import { LOG_DIRECTORY, WAL_LINK } from './directories.js';
+import { syncPathNow } from '../engine/sync-path.js';
 
 const OWNER_FILE = 'owner.json';
 
@@ -101,19 +99,9 @@ export function writeOwner(node: NodeAt, walDir: string): void {
   try {
     writeFileSync(`${file}.new`, text, { mode: 0o600, flush: true });
     renameSync(`${file}.new`, file);
-    syncPath(walDir);
+    syncPathNow(walDir);
   } catch (cause) {
     throw inaccessible(walDir, cause);
-  }
-}
-
-/** Makes a file's contents durable, or the names in a directory. */
-export function syncPath(file: string): void {
-  const fd = openSync(file, 'r');
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
   }
 }
 

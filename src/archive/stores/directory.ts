@@ -4,6 +4,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
 import { assertName, isName, noObject, type ObjectStore, type StoredObject } from './object-store.js';
+import { syncPath } from '../../engine/sync-path.js';
 
 /** Prefix of the temporary file of put(). No object's name begins with it. */
 const UNFINISHED = '.unfinished-';
@@ -34,7 +35,7 @@ export class DirectoryStore implements ObjectStore {
       const made = await fs.mkdir(directory, { recursive: true, mode: 0o700 });
       // A new directory survives a power failure only if its entry in the parent is synced.
       for (let at = directory; made !== undefined && at.startsWith(made); at = path.dirname(at))
-        await syncDirectory(path.dirname(at));
+        await syncPath(path.dirname(at));
       const handle = await fs.open(unfinished, 'wx', 0o600);
       try {
         await handle.writeFile(bytes);
@@ -43,7 +44,7 @@ export class DirectoryStore implements ObjectStore {
         await handle.close();
       }
       await fs.rename(unfinished, file);
-      await syncDirectory(directory);
+      await syncPath(directory);
       return true;
     } catch (err) {
       await fs.rm(unfinished, { force: true }).catch(() => undefined); // the first error is the one to report
@@ -176,14 +177,5 @@ export class DirectoryStore implements ObjectStore {
       reaction: 'retry',
       cause,
     });
-  }
-}
-
-async function syncDirectory(directory: string): Promise<void> {
-  const handle = await fs.open(directory, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
   }
 }

@@ -4,7 +4,7 @@
  * Pure.
  */
 import { DbError } from '../../engine/errors.js';
-import { ScanInput, type ScanHost } from '../../psql/scan/input.js';
+import { NO_VARIABLES, ScanInput } from '../../psql/scan/input.js';
 import { SqlScanner } from '../../psql/scan/sql-scanner.js';
 
 /** `line` is where it ends, as in psql's messages. */
@@ -14,15 +14,6 @@ export type ScriptStep = { readonly line: number } & (
 );
 
 const CONNECT = /^c(?:onnect)?\s+(?:"((?:[^"]|"")+)"|([^\s"'`\\;=:]+))\s*;?\s*$/;
-
-const NO_VARIABLES: ScanHost = {
-  variable: () => undefined,
-  hasVariable: () => false,
-  backtick: () => '',
-  decode: (bytes) => bytes.toString(),
-  warn: () => undefined,
-  error: () => undefined,
-};
 
 export function scriptError(line: number, problem: string, hint?: string): DbError {
   return new DbError('USAGE_INIT_SQL', `init SQL failed at line ${line}: ${problem}`, {

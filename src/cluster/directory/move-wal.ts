@@ -12,9 +12,10 @@ import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
 import { isAlive } from '../../net/pid-file.js';
 import { BRANCHES_DIRECTORY, LOG_DIRECTORY, NODE_PID_FILE, WAL_LINK } from '../../storage/directories.js';
 import { Identity, IDENTITY_FILE } from '../../storage/identity.js';
-import { claimWalDirectory, syncPath, writeOwner, type NodeAt } from '../../storage/wal-directory.js';
+import { claimWalDirectory, writeOwner, type NodeAt } from '../../storage/wal-directory.js';
 import { makeDirectories, removeEmpty } from './new-directory.js';
 import { realPath, rebase } from './place.js';
+import { syncPath } from '../../engine/sync-path.js';
 
 /** Each node gets a subdirectory of the directory that the user names, which may thus be a mount point. */
 function walDirectoryIn(parent: string, nodeId: string): string {
@@ -74,7 +75,7 @@ export async function moveWal(node: NodeAt, parent: string, isRunning = false): 
     await fs.chmod(to, 0o700);
     writeOwner(node, to);
     for (const log of logsIn(from ?? dir)) await copyLog(path.join(from ?? dir, log), to, log);
-    for (const directory of made) syncPath(path.dirname(directory));
+    for (const directory of made) await syncPath(path.dirname(directory));
     keepOlderReleasesOut(node);
     await fs.rm(`${link}.new`, { force: true });
     await fs.symlink(to, `${link}.new`);
@@ -84,7 +85,7 @@ export async function moveWal(node: NodeAt, parent: string, isRunning = false): 
     removeEmpty(made);
     throw cause instanceof DbError ? cause : notMoved(nodeId, to, cause);
   }
-  syncPath(dir);
+  await syncPath(dir);
   await removeLogs(dir);
   if (from !== null) await remove(from);
 }
@@ -116,11 +117,11 @@ async function copyLog(from: string, root: string, log: string): Promise<void> {
   await fs.mkdir(path.join(root, log), { recursive: true, mode: 0o700 });
   for (const name of entriesOf(from)) {
     await fs.copyFile(path.join(from, name), path.join(root, log, name));
-    syncPath(path.join(root, log, name));
+    await syncPath(path.join(root, log, name));
   }
   for (let directory = log; directory !== '.'; directory = path.dirname(directory))
-    syncPath(path.join(root, directory));
-  syncPath(root);
+    await syncPath(path.join(root, directory));
+  await syncPath(root);
 }
 
 async function removeLogs(nodeDir: string): Promise<void> {

@@ -4,19 +4,15 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { syncPath } from '../../engine/sync-path.js';
 
 export async function markCopied(file: string): Promise<void> {
   await fs.writeFile(file, '', { mode: 0o600, flush: true });
-  await syncDirectory(path.dirname(file));
+  await syncPath(path.dirname(file));
 }
 
 /** Removes the marker durably, so that no later start disables what the user enables from now on. */
 export async function forgetCopied(file: string): Promise<void> {
   await fs.rm(file, { force: true });
-  await syncDirectory(path.dirname(file));
-}
-
-async function syncDirectory(dir: string): Promise<void> {
-  const handle = await fs.open(dir, 'r');
-  await handle.sync().finally(() => handle.close());
+  await syncPath(path.dirname(file));
 }

@@ -1,6 +1,6 @@
 /** The data that psql sends for COPY FROM STDIN and \copy. */
 import type { LineSource } from '../line-source.js';
-import { ScanInput, type ScanHost } from '../scan/input.js';
+import { NO_VARIABLES, ScanInput } from '../scan/input.js';
 import { SqlScanner } from '../scan/sql-scanner.js';
 import { renderPrompt } from '../terminal/prompt.js';
 import type { Session } from '../session.js';
@@ -10,15 +10,6 @@ import type { Wire } from '../connection/wire.js';
 const NEWLINE = Buffer.from('\n');
 /** Bytes sent to the server at once. */
 const CHUNK = 65536;
-/** The text has its variables expanded already. */
-const NO_VARIABLES: ScanHost = {
-  variable: () => undefined,
-  hasVariable: () => false,
-  backtick: () => '',
-  decode: (bytes) => bytes.toString(),
-  warn: () => undefined,
-  error: () => undefined,
-};
 
 /**
  * Feeds COPY FROM STDIN: from `source`, or from where commands

@@ -17,6 +17,16 @@ export interface ScanHost {
   error(message: string): void;
 }
 
+/** For text in which no variable is to be expanded. */
+export const NO_VARIABLES: ScanHost = {
+  variable: () => undefined,
+  hasVariable: () => false,
+  backtick: () => '',
+  decode: (bytes) => bytes.toString(),
+  warn: () => undefined,
+  error: () => undefined,
+};
+
 interface Level {
   text: string;
   at: number;

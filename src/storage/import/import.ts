@@ -45,6 +45,7 @@ import {
   type RelationFiles,
   type SourceCluster,
 } from './import-source.js';
+import { syncPath } from '../../engine/sync-path.js';
 
 export { openSourceCluster, type SourceCluster } from './import-source.js';
 
@@ -288,7 +289,7 @@ export async function buildDirectory<T>(dir: string, build: (partialDir: string)
     await syncDirectories(partial);
     if (await exists(dir)) await fs.rmdir(dir);
     await fs.rename(partial, dir);
-    await syncDirectory(path.dirname(dir));
+    await syncPath(path.dirname(dir));
     return result;
   } catch (err) {
     await fs.rm(partial, { recursive: true, force: true });
@@ -300,16 +301,7 @@ export async function buildDirectory<T>(dir: string, build: (partialDir: string)
 async function syncDirectories(dir: string): Promise<void> {
   for (const entry of await list(dir))
     if (entry.isDirectory()) await syncDirectories(path.join(dir, entry.name));
-  await syncDirectory(dir);
-}
-
-export async function syncDirectory(dir: string): Promise<void> {
-  const handle = await fs.open(dir, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  await syncPath(dir);
 }
 
 export { LOG_DIRECTORY, PAGES_DIRECTORY };

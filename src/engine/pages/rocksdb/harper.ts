@@ -5,7 +5,7 @@
  * no option for that. So a store is marked before this binding opens it, and must use this binding from then
  * on.
  */
-import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, renameSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, mkdirSync, openSync, renameSync, rmSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import {
@@ -21,6 +21,7 @@ import {
 import { loadAddon, type Addon, type Database } from './harper-addon.js';
 import { CollectedBatch, Family } from './harper-family.js';
 import { HiddenRanges } from './harper-ranges.js';
+import { syncPathNow } from '../../sync-path.js';
 
 const MARK_FILE = 'ROCKSDB-11';
 /**
@@ -59,21 +60,12 @@ export function loadHarper(): Binding {
   };
 }
 
-function syncDirectory(dir: string): void {
-  const fd = openSync(dir, 'r');
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
-}
-
 function mark(dir: string): void {
   const file = path.join(dir, MARK_FILE);
   if (existsSync(file)) return;
   mkdirSync(dir, { recursive: true });
   closeSync(openSync(file, 'w'));
-  syncDirectory(dir);
+  syncPathNow(dir);
 }
 
 /**
@@ -90,7 +82,7 @@ function forceClose(dir: string): void {
   }
   if (!existsSync(dir + CLOSING)) return;
   renameSync(dir + CLOSING, dir);
-  syncDirectory(path.dirname(dir));
+  syncPathNow(path.dirname(dir));
 }
 
 function familyOptions(name: string, { memtableBytes }: StoreOptions): Record<string, unknown> {
@@ -167,7 +159,7 @@ class HarperStore implements NativeStore {
       this.closeNow();
       renameSync(this.dir, removed);
       this.openNow();
-      syncDirectory(path.dirname(this.dir));
+      syncPathNow(path.dirname(this.dir));
       const batch = this.batch();
       for (let i = 0; i < kept.length; i += 2) batch.put(kept[i]!, kept[i + 1]!);
       batch.write(true);

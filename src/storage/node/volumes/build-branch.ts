@@ -11,11 +11,12 @@ import { retainPoint, shareFrom, type Point } from '../../../engine/pages/upkeep
 import { PageStore } from '../../../engine/pages/store.js';
 import { LOG_DIRECTORY, logDirectory, PAGES_DIRECTORY } from '../../directories.js';
 import { Identity, IDENTITY_FILE } from '../../identity.js';
-import { buildDirectory, syncDirectory } from '../../import/import.js';
+import { buildDirectory } from '../../import/import.js';
 import { takeSteps } from '../../volume/take-steps.js';
 import { assertWalPresent } from '../../wal-directory.js';
 import { SMALL_STORE } from './open-branch.js';
 import type { Volume } from '../../volume/volume.js';
+import { syncPath } from '../../../engine/sync-path.js';
 
 const READ_BYTES = 4 * 1024 * 1024;
 
@@ -50,7 +51,7 @@ export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): 
     ]);
     if (pages.status === 'rejected') throw pages.reason;
     if (log.status === 'rejected') throw log.reason;
-    if (apart !== null) for (const up of ['.', '..', '../..']) await syncDirectory(path.join(apart, up));
+    if (apart !== null) for (const up of ['.', '..', '../..']) await syncPath(path.join(apart, up));
     Identity.create(partial, { nodeId, volumeId, importLsn: at }, false, false);
     const identity = await fs.open(path.join(partial, IDENTITY_FILE), 'r+');
     await identity.sync().finally(() => identity.close());
