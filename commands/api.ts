@@ -1,7 +1,7 @@
 import { Flags } from '@oclif/core';
 import { serveApi } from '../src/api/server/serve.js';
 import { AuroraCommand, directoryFlag } from '../src/cli/command.js';
-import { daemonLogger, logCrashes, LogOutput } from '../src/net/daemon-log.js';
+import { daemonLogger, logCrashes, LogOutput } from '../src/net/daemon/daemon-log.js';
 import { endpointOf } from '../src/storage/config.js';
 
 const addressFlag = Flags.custom<{ host: string; port: number }>({

@@ -17,7 +17,7 @@ import type { BalancingPolicy } from '../src/gateway/routing.js';
 import { runGateway } from '../src/gateway/run.js';
 import { GatewayRecord } from '../src/gateway/record.js';
 import { superviseGateway, workerRestarts } from '../src/gateway/supervisor.js';
-import { isRestartOn } from '../src/net/restart-policy.js';
+import { isRestartOn } from '../src/net/daemon/restart-policy.js';
 import { FollowedBranch } from '../src/cluster/branches/follow.js';
 import { clusterLayout } from '../src/cluster/directory/layout.js';
 

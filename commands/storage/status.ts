@@ -7,7 +7,7 @@ import { formatLsn } from '../../src/engine/lsn.js';
 import { printable } from '../../src/engine/printable.js';
 import { problemText } from '../../src/net/node-problems.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
-import { restartsText } from '../../src/net/restart-policy.js';
+import { restartsText } from '../../src/net/daemon/restart-policy.js';
 
 /** As pg_ctl status: 3 = not running. */
 const EXIT_NOT_RUNNING = 3;

@@ -22,7 +22,7 @@ import { clusterStatus, type ClusterReport } from '../../src/cluster/status/stat
 import { controlSocketPath, type ComputeStatus } from '../../src/compute/control/status.js';
 import { postmasterOf } from '../../src/compute/postgres/former.js';
 import { DbError, isDbError } from '../../src/engine/errors.js';
-import { gone } from '../../src/net/pid-file.js';
+import { gone } from '../../src/net/daemon/pid-file.js';
 import type {
   AuroraServer,
   ClusterOptions,

@@ -6,7 +6,7 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { DbError } from '../../src/engine/errors.js';
-import { writePid } from '../../src/net/pid-file.js';
+import { writePid } from '../../src/net/daemon/pid-file.js';
 import { AuroraCluster } from './aurora-cluster.js';
 import { BuildCluster } from './build-cluster.js';
 import { load, pgbench, type PgbenchTarget } from './pgbench.js';

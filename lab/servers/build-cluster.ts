@@ -13,7 +13,7 @@ import type { ClusterReport, ComputeReport } from '../../src/cluster/status/stat
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { DbError } from '../../src/engine/errors.js';
 import type { Settings } from '../../src/experiment.js';
-import { gone } from '../../src/net/pid-file.js';
+import { gone } from '../../src/net/daemon/pid-file.js';
 import { processorMs, useOf } from './processor-time.js';
 import { Sessions, sql } from './sessions.js';
 import { until, untilIdle } from './waiting.js';

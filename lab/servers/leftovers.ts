@@ -5,7 +5,7 @@ import path from 'node:path';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
 import { postmasterOf } from '../../src/compute/postgres/former.js';
 import { errorMessage, isDbError } from '../../src/engine/errors.js';
-import { gone, isAlive, readIfThere } from '../../src/net/pid-file.js';
+import { gone, isAlive, readIfThere } from '../../src/net/daemon/pid-file.js';
 import { OWNER, PREFIX } from './bench.js';
 import { continueNodes } from './aurora-cluster.js';
 

@@ -7,7 +7,7 @@ import pg from 'pg';
 import { runInitdb } from '../../src/compute/postgres/initdb.js';
 import { credentials, findPostgres, giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
 import { DbError } from '../../src/engine/errors.js';
-import { serverEnvironment } from '../../src/net/environment.js';
+import { serverEnvironment } from '../../src/net/daemon/environment.js';
 import type { Settings } from '../../src/experiment.js';
 
 const run = promisify(execFile);

@@ -4,7 +4,7 @@ import type { ClusterReport } from '../cluster/status/status.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import { printable } from '../engine/printable.js';
 import { stateText } from '../net/node-problems.js';
-import { restartsText } from '../net/restart-policy.js';
+import { restartsText } from '../net/daemon/restart-policy.js';
 import { paintLines, tableLines, type Column } from '../terminal/table.js';
 import { shortBytes } from '../terminal/units.js';
 import { backupLine } from './backup-line.js';

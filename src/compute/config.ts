@@ -5,7 +5,7 @@ import { DEFAULT_FAILOVER_TIMES } from '../engine/computes/policy.js';
 import { computeSwitches, COMPUTE_SWITCHES, type ComputeSwitches } from '../engine/lab/switches.js';
 import { COMPUTE_ROLES, type ComputeRole } from '../engine/computes/types.js';
 import { DbError, errorMessage } from '../engine/errors.js';
-import { environmentSettings } from '../net/environment.js';
+import { environmentSettings } from '../net/daemon/environment.js';
 import { isRoutes, routed, type Routes } from '../net/routes.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
 import { requireTls, tlsFilesOf, type TlsFiles } from '../net/tls.js';

@@ -7,9 +7,9 @@
  */
 import { pathToFileURL } from 'node:url';
 import { DbError, errorMessage } from '../engine/errors.js';
-import { daemonLogger, logCrashes, LogOutput } from '../net/daemon-log.js';
-import { writeOwnPid } from '../net/pid-file.js';
-import { cleanOwnEnvironment } from '../net/environment.js';
+import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
+import { writeOwnPid } from '../net/daemon/pid-file.js';
+import { cleanOwnEnvironment } from '../net/daemon/environment.js';
 import { loadComputeConfig, type ComputeConfig } from './config.js';
 import type { ComputeDaemon } from './daemon.js';
 import type { PointInTimeDaemon } from './point-in-time-daemon.js';

@@ -19,7 +19,7 @@ import { untilStopped } from '../net/time/waiting.js';
 import { DbError, isDbError } from '../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../engine/lsn.js';
 import type { Moment } from '../engine/moment.js';
-import { daemonLogger } from '../net/daemon-log.js';
+import { daemonLogger } from '../net/daemon/daemon-log.js';
 import { loadFileSecret } from '../net/secret.js';
 import type { StorageClient } from '../net/storage-client.js';
 

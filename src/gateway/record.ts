@@ -2,8 +2,8 @@
 import { existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { errorMessage } from '../engine/errors.js';
-import { readIfThere, runsWith } from '../net/pid-file.js';
-import { NO_RESTARTS, restartAfter, type Restarts } from '../net/restart-policy.js';
+import { readIfThere, runsWith } from '../net/daemon/pid-file.js';
+import { NO_RESTARTS, restartAfter, type Restarts } from '../net/daemon/restart-policy.js';
 
 export interface GatewayReport {
   readonly host: string;

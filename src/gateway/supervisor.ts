@@ -12,7 +12,7 @@ import {
   RECOVERED_MS,
   restartAfter,
   type Restarts,
-} from '../net/restart-policy.js';
+} from '../net/daemon/restart-policy.js';
 import type { GatewayRecord } from './record.js';
 
 const WORKER_VARIABLE = 'AURORA_GATEWAY_WORKER';

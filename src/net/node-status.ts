@@ -2,7 +2,7 @@
 import { DbError } from '../engine/errors.js';
 import type { Lsn } from '../engine/lsn.js';
 import type { EpochHistory, LearnerReason, Configuration } from '../engine/quorum/types.js';
-import type { Restarts } from './restart-policy.js';
+import type { Restarts } from './daemon/restart-policy.js';
 
 export type Role = 'compute' | 'peer' | 'tool';
 

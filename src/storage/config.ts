@@ -5,7 +5,7 @@ import { DbError, errorMessage } from '../engine/errors.js';
 import { formatLsn, parseLsn } from '../engine/lsn.js';
 import { storageSwitches, STORAGE_SWITCHES, type StorageSwitches } from '../engine/lab/switches.js';
 import type { PageStoreOptions } from '../engine/pages/types.js';
-import { environmentSettings } from '../net/environment.js';
+import { environmentSettings } from '../net/daemon/environment.js';
 import { PAGES_MAX } from '../net/messages.js';
 import { isRoutes, type Routes } from '../net/routes.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';

@@ -6,7 +6,7 @@ import { promote } from '../../src/cluster/computes/promote.js';
 import { suspendCompute } from '../../src/cluster/computes/sleep.js';
 import { signalTo } from '../../src/cluster/daemons/daemon-process.js';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
-import { gone } from '../../src/net/pid-file.js';
+import { gone } from '../../src/net/daemon/pid-file.js';
 import { eventually } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
 import { ALL_ROWS } from './trial.js';

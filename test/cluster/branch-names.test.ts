@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import pg from 'pg';
 import { assertBranchName, splitAtMoment, withSuffix } from '../../src/cluster/branches/names.js';
 import { labelOf } from '../../src/cluster/branches/registry.js';
-import { stepsOf } from '../../src/cluster/branches/sql-script.js';
+import { stepsOf } from '../../src/cluster/branches/init-sql/statements.js';
 import { urlsOf } from '../../src/cluster/branches/url.js';
 
 describe('the name of a branch', () => {

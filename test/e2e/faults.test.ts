@@ -17,7 +17,7 @@ import { auditBank, createBank, runBank, type BankResult } from '../helpers/bank
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { freeze, hasSignalPending } from '../helpers/freeze.js';
-import { gone, isAlive } from '../../src/net/pid-file.js';
+import { gone, isAlive } from '../../src/net/daemon/pid-file.js';
 
 const CLIENTS = 8;
 const SEGMENT_BYTES = 16 * 1024 * 1024;

@@ -22,7 +22,7 @@ import { aurora } from '../commands/cli.js';
 import { auditBank, createBank, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH } from '../helpers/thorough.js';
-import { gone } from '../../src/net/pid-file.js';
+import { gone } from '../../src/net/daemon/pid-file.js';
 import { computeDaemonName } from '../../src/cluster/directory/running.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
 

@@ -27,7 +27,7 @@ import { postmasterOf } from '../../src/compute/postgres/former.js';
 import { defaultQuorum } from '../../src/engine/quorum/config.js';
 import { loadSecret } from '../../src/net/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
-import { gone, isAlive } from '../../src/net/pid-file.js';
+import { gone, isAlive } from '../../src/net/daemon/pid-file.js';
 import { storageDaemonName, computePid, storagePid } from '../../src/cluster/directory/running.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
 

@@ -15,9 +15,11 @@ import {
 import os from 'node:os';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { LogOutput } from '../../src/net/daemon-log.js';
+import { LogOutput } from '../../src/net/daemon/daemon-log.js';
 
-const MODULE = pathToFileURL(path.resolve(import.meta.dirname, '../../dist/src/net/daemon-log.js')).href;
+const MODULE = pathToFileURL(
+  path.resolve(import.meta.dirname, '../../dist/src/net/daemon/daemon-log.js'),
+).href;
 /** More than is kept of what cannot be written. */
 const LINES = 10_000;
 const DAEMON = `

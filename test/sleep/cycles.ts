@@ -11,7 +11,7 @@ import { computeStatus, controlRequest } from '../../src/cluster/daemons/control
 import { signalTo } from '../../src/cluster/daemons/daemon-process.js';
 import { controlSocketPath, type ComputeStatus } from '../../src/compute/control/status.js';
 import { isDbError } from '../../src/engine/errors.js';
-import { gone } from '../../src/net/pid-file.js';
+import { gone } from '../../src/net/daemon/pid-file.js';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
 import type { Random } from '../chaos/random.js';
 

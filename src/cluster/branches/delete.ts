@@ -11,7 +11,7 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { databaseDrop } from '../../engine/pages/effects/clusterwide.js';
 import type { DataDirManifest } from '../../engine/pages/types.js';
 import { Rmgr } from '../../engine/wal/types.js';
-import { daemonLogger } from '../../net/daemon-log.js';
+import { daemonLogger } from '../../net/daemon/daemon-log.js';
 import { loadSecret } from '../../net/secret.js';
 import { TlsCredentials } from '../../net/tls.js';
 import { Cluster } from '../directory/cluster.js';

@@ -14,7 +14,7 @@ import { copyNotice } from './copy-notice.js';
 import { createBranch, type CreatedBranch } from './create.js';
 import { deleteBranch } from './delete.js';
 import { followBranches } from './hosts.js';
-import { assertInitSql, digestOf } from './init-sql-file.js';
+import { assertInitSql, digestOf } from './init-sql/stored-script.js';
 import { assertIdentifier, openPassword, sealPassword } from './own-password.js';
 import { BranchRegistry, MAIN, needsSetUp, type Branch, type Lasting } from './registry.js';
 import { shownBranch, type ShownBranch } from './shown.js';

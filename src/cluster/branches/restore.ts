@@ -18,7 +18,7 @@ import { homeOf, stopComputes, type BranchAt } from './branch-directory.js';
 import { copyComputes, retireComputes } from './carry-over.js';
 import { assertGivenUp, assertUnused, deleteBranch, removeBranch } from './delete.js';
 import { changeBranches, followBranches } from './hosts.js';
-import { assertInitSql, digestOf, storedInitSql, storeInitSql } from './init-sql-file.js';
+import { assertInitSql, digestOf, storedInitSql, storeInitSql } from './init-sql/stored-script.js';
 import { withSuffix } from './names.js';
 import {
   BranchRegistry,

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { activatorSocketPath } from '../../compute/dirs.js';
 import { wakeByConnecting } from '../../compute/sleep/wake.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { gone } from '../../net/pid-file.js';
+import { gone } from '../../net/daemon/pid-file.js';
 import { computeStatus, controlRequest } from '../daemons/control-client.js';
 import { Cluster } from '../directory/cluster.js';
 import type { VolumeInfo } from '../directory/manifest.js';

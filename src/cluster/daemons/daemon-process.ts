@@ -9,8 +9,14 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { PointInTimeStatus } from '../../compute/control/status.js';
 import { packageRoot } from '../../engine/package-root.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { LOG_FILE_VARIABLE, PID_FILE_VARIABLE, writePid, gone, watchdogFile } from '../../net/pid-file.js';
-import { serverEnvironment } from '../../net/environment.js';
+import {
+  LOG_FILE_VARIABLE,
+  PID_FILE_VARIABLE,
+  writePid,
+  gone,
+  watchdogFile,
+} from '../../net/daemon/pid-file.js';
+import { serverEnvironment } from '../../net/daemon/environment.js';
 import { pidFile, configFile, readPid, runningPid, successorPid } from '../directory/running.js';
 
 /**

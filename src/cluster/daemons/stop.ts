@@ -13,7 +13,7 @@ import { endDaemon, signalTo } from './daemon-process.js';
 import { clusterLayout, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../directory/manifest.js';
 import { forgetPointInTime, pointInTimeComputes } from '../directory/point-in-time-records.js';
-import { gone } from '../../net/pid-file.js';
+import { gone } from '../../net/daemon/pid-file.js';
 import {
   computeDaemonName,
   storageDaemonName,

@@ -9,7 +9,7 @@ import { existsSync, promises as fs, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { lsn } from '../../engine/lsn.js';
 import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
-import { isAlive } from '../../net/pid-file.js';
+import { isAlive } from '../../net/daemon/pid-file.js';
 import { BRANCHES_DIRECTORY, LOG_DIRECTORY, NODE_PID_FILE, WAL_LINK } from '../../storage/directories.js';
 import { Identity, IDENTITY_FILE } from '../../storage/identity.js';
 import { claimWalDirectory, writeOwner, type NodeAt } from '../../storage/wal-directory.js';

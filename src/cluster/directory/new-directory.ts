@@ -5,7 +5,7 @@
 import { lstatSync, mkdirSync, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
-import { writePid, isAlive } from '../../net/pid-file.js';
+import { writePid, isAlive } from '../../net/daemon/pid-file.js';
 import { clusterLayout } from './layout.js';
 
 /** The pid file of the process that creates a cluster; removed once the cluster is complete. */

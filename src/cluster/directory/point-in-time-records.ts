@@ -9,7 +9,7 @@ import type { ComputeConfig } from '../../compute/config.js';
 import { computeDirs } from '../../compute/dirs.js';
 import { evictFormerPostgres } from '../../compute/postgres/former.js';
 import { isAbsent } from '../../engine/errors.js';
-import { readIfThere } from '../../net/pid-file.js';
+import { readIfThere } from '../../net/daemon/pid-file.js';
 import type { ClusterLayout } from './layout.js';
 import { realPath } from './place.js';
 import { computeDaemonName, computePid, configFile, forgetDaemon } from './running.js';

@@ -4,7 +4,7 @@ import { constants } from 'node:buffer';
 import { promisify } from 'node:util';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgres/session-settings.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { serverEnvironment } from '../../net/environment.js';
+import { serverEnvironment } from '../../net/daemon/environment.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
 
 const OPTIONS = [

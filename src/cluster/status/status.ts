@@ -13,7 +13,7 @@ import { addressText } from '../../net/routes.js';
 import { runningGateways, type GatewayReport } from '../../gateway/record.js';
 import { nodeHealth, nodeProblems, problemText, type NodeHealth } from '../../net/node-problems.js';
 import type { DiskUse, NodeStatus, ScrubFinding, ScrubStatus } from '../../net/node-status.js';
-import type { Restarts } from '../../net/restart-policy.js';
+import type { Restarts } from '../../net/daemon/restart-policy.js';
 import { lostAddress } from '../daemons/move-to-network.js';
 import { Cluster } from '../directory/cluster.js';
 import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';

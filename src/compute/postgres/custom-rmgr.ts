@@ -8,7 +8,7 @@ import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { DbError, isAbsent } from '../../engine/errors.js';
-import { serverEnvironment } from '../../net/environment.js';
+import { serverEnvironment } from '../../net/daemon/environment.js';
 import { credentials, giveTo, type PgInstall } from './install.js';
 
 const PROBE_MS = 20_000;

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import os from 'node:os';
 import path from 'node:path';
 import { DbError } from '../../engine/errors.js';
-import { serverEnvironment } from '../../net/environment.js';
+import { serverEnvironment } from '../../net/daemon/environment.js';
 import { credentials, type PgInstall } from './install.js';
 
 /** Runs initdb. Throws CLUSTER_INITDB with its message. */

@@ -10,8 +10,8 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
 import { PG_MAJOR } from '../../engine/page/constants.js';
-import { serverEnvironment } from '../../net/environment.js';
-import { isAlive, readIfThere } from '../../net/pid-file.js';
+import { serverEnvironment } from '../../net/daemon/environment.js';
+import { isAlive, readIfThere } from '../../net/daemon/pid-file.js';
 import {
   condaTool,
   ENVIRONMENT_LINK,

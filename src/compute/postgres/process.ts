@@ -3,7 +3,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { closeSync, fstatSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
-import { isRotated } from '../../net/daemon-log.js';
+import { isRotated } from '../../net/daemon/daemon-log.js';
 import { notWaitedFor } from '../../net/time/waiting.js';
 import { serverCommand, type PgInstall } from './install.js';
 import { endLateSenders } from './late-senders.js';

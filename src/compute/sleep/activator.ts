@@ -10,7 +10,7 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { PID_FILE_VARIABLE, writePid } from '../../net/pid-file.js';
+import { PID_FILE_VARIABLE, writePid } from '../../net/daemon/pid-file.js';
 import { heldBy, type ComputeConfig } from '../config.js';
 import { controlSocketPath, type ComputeStatus } from '../control/status.js';
 import { activatorSocketPath } from '../dirs.js';

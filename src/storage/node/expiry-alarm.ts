@@ -10,7 +10,7 @@ import path from 'node:path';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
 import { packageRoot } from '../../engine/package-root.js';
-import { readIfThere } from '../../net/pid-file.js';
+import { readIfThere } from '../../net/daemon/pid-file.js';
 
 const NEVER = 'never';
 /**

@@ -10,8 +10,8 @@ import { once } from 'node:events';
 import { renameSync, rmSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
-import { PID_FILE_VARIABLE, pidIn, watchdogFile, writePid } from '../../net/pid-file.js';
-import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../net/restart-policy.js';
+import { PID_FILE_VARIABLE, pidIn, watchdogFile, writePid } from '../../net/daemon/pid-file.js';
+import { DEATHS_MAX, pauseSeconds, RECOVERED_MS } from '../../net/daemon/restart-policy.js';
 
 const DEATHS_VARIABLE = 'AURORA_DEATHS';
 /** The last line that the node wrote counts. */

@@ -4,7 +4,7 @@ import { errorMessage, isDbError, type DbError } from '../../../engine/errors.js
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { StoreFault } from '../../../engine/pages/types.js';
 import { pause } from '../../../engine/timers.js';
-import { pauseSeconds } from '../../../net/restart-policy.js';
+import { pauseSeconds } from '../../../net/daemon/restart-policy.js';
 import type { Disk } from '../disk.js';
 import type { IngestLoop } from './ingest-loop.js';
 

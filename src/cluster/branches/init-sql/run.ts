@@ -1,12 +1,12 @@
 /** Runs a branch's init SQL, as the superuser, up to the first error. */
 import pg from 'pg';
-import { errorMessage, isDbError } from '../../engine/errors.js';
-import { parseLsn, type Lsn } from '../../engine/lsn.js';
-import type { DefaultServer } from '../../psql/connection/options.js';
-import type { Wire } from '../../psql/connection/wire.js';
-import { sql } from '../computes/wire-sql.js';
-import { inSession, ownSession } from '../computes/own-session.js';
-import { scriptError, stepsOf } from './sql-script.js';
+import { errorMessage, isDbError } from '../../../engine/errors.js';
+import { parseLsn, type Lsn } from '../../../engine/lsn.js';
+import type { DefaultServer } from '../../../psql/connection/options.js';
+import type { Wire } from '../../../psql/connection/wire.js';
+import { sql } from '../../computes/wire-sql.js';
+import { inSession, ownSession } from '../../computes/own-session.js';
+import { scriptError, stepsOf } from './statements.js';
 
 /** Results are discarded in portions of this many rows. */
 const PORTION_ROWS = 1000;

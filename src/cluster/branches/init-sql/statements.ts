@@ -3,9 +3,9 @@
  * allowed: the others could run programs, reach other servers, or read files that a later reset does not have.
  * Pure.
  */
-import { DbError } from '../../engine/errors.js';
-import { NO_VARIABLES, ScanInput } from '../../psql/scan/input.js';
-import { SqlScanner } from '../../psql/scan/sql-scanner.js';
+import { DbError } from '../../../engine/errors.js';
+import { NO_VARIABLES, ScanInput } from '../../../psql/scan/input.js';
+import { SqlScanner } from '../../../psql/scan/sql-scanner.js';
 
 /** `line` is where it ends, as in psql's messages. */
 export type ScriptStep = { readonly line: number } & (
