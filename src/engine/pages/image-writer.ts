@@ -47,9 +47,10 @@ function coalescePage(
 
   due: Extract<DuePage, { kind: 'page' }>,
 ): void {
-  const { forks, builder } = store.parts;
+  const { forks, builder, holdings } = store.parts;
   const fork = forks.current(due.key, due.key.fork);
   if (!fork.exists || due.key.blkno >= fork.nblocks) return;
+  if (!holdings.holds(fork.relNumber, fork.fork, due.key.blkno)) return;
   const key = new PageVersionKey().setPage(due.key, due.key.fork, due.key.blkno);
   const kept = queue.keptPage(fork, due.key.blkno);
   if (kept) {

@@ -136,6 +136,12 @@ export class Ingester {
       store.parts.counters.coalesceBacklog = this.queue.length;
       this.onImageWanted?.();
     };
+    store.holdings.beforeChange = () => {
+      if (this.ahead)
+        throw new DbError('NODE_STORE_BUSY', `the page store in ${store.dir} is copying a database`);
+      this.write();
+      this.forget();
+    };
   }
 
   /**

@@ -4,6 +4,7 @@ import type { PageCache } from './versions/cache.js';
 import type { ChangeList } from './rows/changes.js';
 import type { Facts } from './rows/facts.js';
 import type { ForkTable } from './versions/forks.js';
+import type { Holdings } from './rows/holdings.js';
 import type { Origin } from './versions/origin.js';
 import type { RelationList } from './versions/relation-list.js';
 import type { Points } from './rows/points.js';
@@ -27,6 +28,8 @@ export interface StoreParts {
   readonly points: Points;
   /** The source of pages that this store does not have itself. */
   readonly origin: Origin;
+  /** The groups of pages that this store holds. */
+  readonly holdings: Holdings;
   readonly counters: Counters;
   readonly redo: RedoContext;
 }

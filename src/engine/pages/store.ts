@@ -9,6 +9,7 @@ import type { ControlState } from '../control/state.js';
 import { DbError } from '../errors.js';
 import { formatLsn, INVALID_LSN, readForeignLsn, readLsn, type Lsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
+import type { Share } from '../placement/placement.js';
 import type { RedoContext } from '../redo/index.js';
 import type { RelFileLocator } from '../wal/types.js';
 import { PageBuilder } from './versions/builder.js';
@@ -30,6 +31,7 @@ import {
   type Marker,
   type Position,
 } from './rows/header.js';
+import { Holdings } from './rows/holdings.js';
 import { packForksInSteps, unpackForks } from './rows/packed-forks.js';
 import { BaseImporter } from './writing/import.js';
 import { FORMAT_KEY, markerKey, OLDEST, PageVersionKey, SlruVersionKey } from './rows/keys.js';
@@ -111,6 +113,7 @@ export class PageStore implements PageReader {
       const changes = new ChangeList();
       const redo = options.redoContext ?? { walLogHints: false, checksums: false };
       const origin = new Origin(db, parent && parent.parts);
+      const holdings = new Holdings(db, () => origin.holdings);
       const rows = new ForkRows(db, origin);
       const forks = new ForkTable(rows, changes, options.relationCacheEntries ?? 50_000);
       const parts: StoreParts = {
@@ -121,10 +124,11 @@ export class PageStore implements PageReader {
         changes,
         times: new CommitTimes(db),
         cache,
-        builder: new PageBuilder(db, cache, redo, counters, origin, 'builder'),
-        uncached: new PageBuilder(db, new PageCache(0), redo, newCounters(), origin, 'uncached'),
+        builder: new PageBuilder(db, cache, redo, counters, origin, holdings, 'builder'),
+        uncached: new PageBuilder(db, new PageCache(0), redo, newCounters(), origin, holdings, 'uncached'),
         points: new Points(db),
         origin,
+        holdings,
         counters,
         redo,
       };
@@ -171,6 +175,11 @@ export class PageStore implements PageReader {
   /** The parent's point from which this store shares pages; null when all pages are here. */
   get sharedFrom(): SharedPoint | null {
     return this.parts.origin.from;
+  }
+
+  /** The groups of pages that it holds. */
+  get holdings(): Holdings {
+    return this.parts.holdings;
   }
 
   /** Grows when an ancestor's store is reopened: reads that failed there may be tried again. */
@@ -233,8 +242,10 @@ export class PageStore implements PageReader {
     out: Buffer,
     isTimeUp: ((wastesRows: boolean) => boolean) | null,
   ): number {
-    const { kept } = this;
-    const past = this.isPast(lsn) ? forkBeforeHorizon(this.parts, rel, fork, lsn, kept) : null;
+    // A group that was copied from another node is like a store whose horizon is the LSN of that copy.
+    const since = this.holdings.heldSince(rel.relNumber, fork, first, count);
+    const kept = since > this.kept ? since : this.kept;
+    const past = lsn < since || this.isPast(lsn) ? forkBeforeHorizon(this.parts, rel, fork, lsn, kept) : null;
     const version = past ? past.version : this.forkAt(rel, fork, lsn);
     const key = { spcOid: rel.spcOid, dbOid: rel.dbOid, relNumber: rel.relNumber, fork, blkno: first };
     this.pageKey.setPage(key, fork, first);
@@ -270,7 +281,7 @@ export class PageStore implements PageReader {
   /**
    * Returns a copy of the page as of the applied LSN, or null if the fork or the block does not exist then.
    * Unlike getPage() it may be called in the middle of a batch, and does not see that batch. Throws REDO_* on
-   * damage.
+   * damage, PAGE_NOT_HERE.
    */
   appliedPage(key: PageKey): Buffer | null;
   /** @deprecated Leave `branch` out. */
@@ -391,6 +402,16 @@ export class PageStore implements PageReader {
     return new BaseImporter(this.parts, commit, lsn);
   }
 
+  /** Like beginImport(), for a store that keeps only the common part and some groups of the pages that it is given. */
+  beginImportOf(share: Share, lsn: Lsn): BaseImport {
+    const importer = this.beginImport(lsn);
+    const batch = this.parts.db.batch();
+    this.holdings.putFirst(batch, share);
+    batch.write(false);
+    this.holdings.load();
+    return importer;
+  }
+
   /**
    * Empties the store at once and durably; readers must expect that. `failed` receives the error when the
    * space cannot be freed; beginImport() then tries again.
@@ -445,6 +466,7 @@ export class PageStore implements PageReader {
     relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
     points.load();
     origin.load();
+    this.holdings.load();
   }
 
   /** A store that is being filled already has a horizon, but must still look empty to readers. */
@@ -486,11 +508,14 @@ export class PageStore implements PageReader {
 
   /**
    * Raises the horizon, if it is lower: garbage collection may then remove the history before it. The new
-   * horizon becomes durable no later than any removal. Throws RangeError if it is beyond the applied LSN.
+   * horizon becomes durable no later than any removal. It stops at the LSN of a fill (upkeep/fill.ts). Throws
+   * RangeError if it is beyond the applied LSN.
    */
-  raiseHorizon(horizon: Lsn): void {
+  raiseHorizon(wanted: Lsn): void {
+    if (wanted <= this.kept) return;
+    if (wanted > this.appliedLsn) throw new RangeError(`horizon ${wanted} beyond ${this.appliedLsn}`);
+    const horizon = Math.min(wanted, this.holdings.fillLsn ?? wanted) as Lsn;
     if (horizon <= this.kept) return;
-    if (horizon > this.appliedLsn) throw new RangeError(`horizon ${horizon} beyond ${this.appliedLsn}`);
     const batch = this.parts.db.batch();
     putHorizon(batch, horizon);
     batch.write(false);

@@ -216,7 +216,7 @@ export interface PageReader {
   /**
    * 8192 bytes, the caller's own copy. Zeros for a block that was never logged or lies beyond the relation's
    * size. Throws PAGE_NOT_APPLIED when lsn > appliedLsn, PAGE_NO_RELATION when the fork does not exist at
-   * lsn, REDO_* on damage.
+   * lsn, PAGE_NOT_HERE when the store does not hold the page's group, REDO_* on damage.
    */
   getPage(key: PageKey, lsn: Lsn): Buffer;
   /** `count` consecutive pages in one buffer, in `out` if that is given; errors as getPage. */

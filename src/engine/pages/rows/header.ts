@@ -23,7 +23,9 @@ const FORMAT_SHARED = Buffer.from('aurora pages 3');
  * miss them.
  */
 const FORMAT_LENT_FORKS = Buffer.from('aurora pages 4');
-const READ = [FORMAT, FORMAT_SHARED, FORMAT_LENT_FORKS];
+/** FORMAT_LENT_FORKS with holdings (holdings.ts). Older releases would read zeros for the pages that it lacks. */
+const FORMAT_HOLDINGS = Buffer.from('aurora pages 5');
+const READ = [FORMAT, FORMAT_SHARED, FORMAT_LENT_FORKS, FORMAT_HOLDINGS];
 
 /**
  * Marks the store as one of this format, if it is older or empty. Throws PAGE_FORMAT, VOLUME_OTHER_POSTGRES.
@@ -33,7 +35,7 @@ export function checkFormat(db: Rocks): void {
   if (found && READ.some((format) => format.equals(found))) return checkMajorVersion(db);
   if (found && !found.equals(FORMAT_WITHOUT_RUNS))
     throw new DbError('PAGE_FORMAT', `the page store in ${db.dir} has format "${found.toString()}"`, {
-      hint: `This release reads up to "${FORMAT_LENT_FORKS.toString()}".`,
+      hint: `This release reads up to "${FORMAT_HOLDINGS.toString()}".`,
     });
   // Written before the first delta run: a release that does not support them must not open the store after
   // that.
@@ -55,12 +57,17 @@ function checkMajorVersion(db: Rocks): void {
 
 /** Marks the format, in the first batch in which the store shares pages with another one. */
 export function putSharedFormat(db: Rocks, batch: RocksBatch): void {
-  if (!db.get(FORMAT_KEY)?.equals(FORMAT_LENT_FORKS)) batch.put(FORMAT_KEY, FORMAT_SHARED);
+  if ((db.get(FORMAT_KEY) ?? FORMAT).compare(FORMAT_SHARED) < 0) batch.put(FORMAT_KEY, FORMAT_SHARED);
 }
 
 /** Marks the format, in the first batch of a store that reads forks from another one. */
 export function putLentForksFormat(batch: RocksBatch): void {
   batch.put(FORMAT_KEY, FORMAT_LENT_FORKS);
+}
+
+/** Marks the format, in each batch with holdings. It must follow any other mark in that batch. */
+export function putHoldingsFormat(batch: RocksBatch): void {
+  batch.put(FORMAT_KEY, FORMAT_HOLDINGS);
 }
 
 // The horizon: history before it is no longer kept. Garbage collection removes the versions that no read at

@@ -15,6 +15,8 @@
  *   origin    0a zero:4 [01]                                                  see origin.ts
  *   relations 0b zero:4 spc:4 db:4 group:4                                    see relation-list.ts
  *   listed    0c zero:4 spc:4 db:4                                            see relation-list.ts
+ *   holdings  0d zero:4                                                       see holdings.ts
+ *   fill      0e zero:4 part:1 ...                                            see fill-rows.ts
  *   page      10 zero:4 spc:4 db:4 rel:4 fork:1 block:4 ~lsn:8 kind:1         31 bytes
  *   slru      20 zero:4 slru:1 page:4 ~lsn:8 kind:1                           19 bytes
  *   fork      30 zero:4 spc:4 db:4 rel:4 fork:1 ~lsn:8                        26 bytes, see forks.ts
@@ -45,6 +47,8 @@ export const KeySpace = {
   origin: 0x0a,
   relations: 0x0b,
   listed: 0x0c,
+  holdings: 0x0d,
+  fill: 0x0e,
   page: 0x10,
   slru: 0x20,
   fork: 0x30,

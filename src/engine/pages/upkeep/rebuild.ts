@@ -4,7 +4,8 @@
  * beside the copied data (key space `rebuild`), so a node that is killed continues where it was. Until
  * finish() the store reports that it is empty, and its content cannot be read.
  *
- * A store that shares the pages of another one on this node gets only those that differ (share.ts).
+ * A store that shares the pages of another one on this node gets only those that differ (share.ts). With a
+ * placement, a store gets the common part and the groups of its share; others can be added later (fill.ts).
  *
  * Each version keeps its original LSN, and the horizon is the LSN of the copy: reads before it are answered
  * as after garbage collection (before-horizon.ts).
@@ -15,14 +16,22 @@
 import type { ControlState } from '../../control/state.js';
 import { DbError } from '../../errors.js';
 import { formatLsn, type Lsn } from '../../lsn.js';
+import type { Share } from '../../placement/placement.js';
 import { assertVersion, checkBaseRow, type BaseImage, type BaseRow } from './base.js';
 import { EMPTY_ID, FactClass } from '../rows/facts.js';
 import { putHorizon, putSharedFormat } from '../rows/header.js';
 import { spaceKey, KeySpace, Kind, PageVersionKey, SlruVersionKey } from '../rows/keys.js';
+import type { RocksBatch } from '../rows/rocks.js';
 import { finish } from '../rows/scan.js';
 import type { PageStore } from '../store.js';
 import type { RelationFork, SlruPages } from '../types.js';
-import { hideInSteps, lentVersions, putHidden, type SharedParent } from './share.js';
+import {
+  hidePagesInSteps,
+  hideSlruPagesInSteps,
+  lentVersions,
+  putHidden,
+  type SharedParent,
+} from './share.js';
 
 interface Plan {
   readonly lsn: Lsn;
@@ -74,10 +83,45 @@ export function* partsInSteps(
   return parts;
 }
 
+/** Like partsInSteps(), without the stripes that the store does not hold. */
+function* heldPartsInSteps(store: PageStore, at: Lsn): Generator<void, RebuildStep[]> {
+  const parts: RebuildStep[] = [];
+  for (const [i, part] of (yield* partsInSteps(store, at)).entries()) {
+    if (part.kind === 'slru') parts.push(part);
+    else
+      for (const [first, count] of store.holdings.heldRanges(part.rel.relNumber, part.rel.fork, part.count))
+        parts.push({ ...part, first, count });
+    if (i % ROWS_PER_WRITE === 0) yield;
+  }
+  return parts;
+}
+
+/** Puts the pages that basePages() has returned for a step as of `at`. Throws PAGE_BAD_IMPORT. */
+export function putCopiedPages(
+  store: PageStore,
+  batch: RocksBatch,
+  step: RebuildStep,
+  images: readonly BaseImage[],
+  at: Lsn,
+): void {
+  const [pageKey, slruKey] = [new PageVersionKey(), new SlruVersionKey()];
+  for (const { blkno, version, image } of images) {
+    const isHidden = version === 0 && store.sharedFrom !== null;
+    if (!isHidden) assertVersion(version, at);
+    if (blkno < step.first || blkno >= step.first + step.count)
+      throw new DbError('PAGE_BAD_IMPORT', `block ${blkno} was not asked for`, { reaction: 'retry' });
+    const key =
+      step.kind === 'slru'
+        ? slruKey.setPage(step.slru, blkno)
+        : pageKey.setPage(step.rel, step.rel.fork, blkno);
+    if (isHidden) putHidden(batch, key, at);
+    else batch.put(key.set(version, Kind.coalesced), image);
+    store.parts.counters.versionsWritten++;
+  }
+}
+
 export class PageRebuild {
   readonly pagesTotal: number;
-  private readonly pageKey = new PageVersionKey();
-  private readonly slruKey = new SlruVersionKey();
 
   private constructor(
     readonly store: PageStore,
@@ -91,7 +135,8 @@ export class PageRebuild {
 
   /**
    * Clears the store, which must already look empty to readers, and writes everything except pages. `rows`
-   * and `control` must be as of `at`; `parent`: the store whose pages are shared. Throws
+   * and `control` must be as of `at`; `parent`: the store whose pages are shared. `share`: null for all pages; with a
+   * parent, only its striping counts, and the store begins without groups. Throws
    * PAGE_STORE_NOT_EMPTY, PAGE_BAD_IMPORT.
    */
   static begin(...given: Parameters<typeof PageRebuild.beginInSteps>): PageRebuild {
@@ -105,6 +150,7 @@ export class PageRebuild {
     rows: readonly BaseRow[],
     control: ControlState,
     parent: SharedParent | null = null,
+    share: Share | null = null,
   ): Generator<void, PageRebuild> {
     if (control.lastRecordEnd !== at)
       throw new DbError(
@@ -137,16 +183,19 @@ export class PageRebuild {
     putHorizon(batch, at);
     batch.put(PLAN_KEY, Buffer.from(JSON.stringify(plan)));
     batch.put(CURSOR_KEY, Buffer.from(JSON.stringify(cursor)));
-    const { origin } = store.parts;
+    const { origin, holdings } = store.parts;
     if (parent) {
       putSharedFormat(store.parts.db, batch);
       origin.put(batch, parent.point);
       origin.lentBy(parent.store.parts);
     }
+    const striping = share?.striping ?? parent?.store.holdings.striping;
+    if (striping) holdings.putFirst(batch, { striping, groups: parent ? [] : share!.groups });
     batch.write(false);
     origin.load();
+    holdings.load();
     store.parts.forks.forget();
-    return new PageRebuild(store, plan, cursor, yield* partsInSteps(store, at));
+    return new PageRebuild(store, plan, cursor, yield* heldPartsInSteps(store, at));
   }
 
   /** Resumes the rebuild that an earlier process left unfinished; null if there is none. */
@@ -155,7 +204,7 @@ export class PageRebuild {
     const [plan, cursor] = [db.get(PLAN_KEY), db.get(CURSOR_KEY)];
     if (store.appliedLsn !== 0 || !plan || !cursor) return null;
     const planned = JSON.parse(plan.toString()) as Plan;
-    const parts = yield* partsInSteps(store, planned.lsn);
+    const parts = yield* heldPartsInSteps(store, planned.lsn);
     return new PageRebuild(store, planned, JSON.parse(cursor.toString()) as Cursor, parts);
   }
 
@@ -192,7 +241,6 @@ export class PageRebuild {
    * PAGE_PARENT_GONE.
    */
   known(step: RebuildStep): Lsn[] {
-    if (this.store.sharedFrom === null) return [];
     return lentVersions(this.store, step, step.first, step.count, this.lsn);
   }
 
@@ -202,19 +250,7 @@ export class PageRebuild {
    */
   put(step: RebuildStep, images: readonly BaseImage[]): void {
     const batch = this.store.parts.db.batch();
-    for (const { blkno, version, image } of images) {
-      const isHidden = version === 0 && this.store.sharedFrom !== null;
-      if (!isHidden) assertVersion(version, this.lsn);
-      if (blkno < step.first || blkno >= step.first + step.count)
-        throw new DbError('PAGE_BAD_IMPORT', `block ${blkno} was not asked for`, { reaction: 'retry' });
-      const key =
-        step.kind === 'slru'
-          ? this.slruKey.setPage(step.slru, blkno)
-          : this.pageKey.setPage(step.rel, step.rel.fork, blkno);
-      if (isHidden) putHidden(batch, key, this.lsn);
-      else batch.put(key.set(version, Kind.coalesced), image);
-      this.store.parts.counters.versionsWritten++;
-    }
+    putCopiedPages(this.store, batch, step, images, this.lsn);
     const { cursor } = this;
     cursor.done += step.count;
     cursor.pages += step.count;
@@ -235,7 +271,12 @@ export class PageRebuild {
   *finishInSteps(): Generator<void, void> {
     if (this.cursor.part < this.parts.length) throw new Error('the rebuild is not finished');
     const { store, plan } = this;
-    if (store.sharedFrom !== null) yield* hideInSteps(store, plan.lsn);
+    if (store.sharedFrom !== null) {
+      yield* hidePagesInSteps(store, plan.lsn, (rel, blkno) =>
+        store.holdings.stores(rel.relNumber, rel.fork, blkno),
+      );
+      yield* hideSlruPagesInSteps(store, plan.lsn);
+    }
     const { db, facts, relations } = store.parts;
     yield* relations.prepareInSteps(() => plan.lsn);
     const batch = db.batch();

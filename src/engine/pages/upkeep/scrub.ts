@@ -3,7 +3,7 @@
  * the same bytes, so a page as of one LSN is the same everywhere bit for bit, and nothing is masked.
  */
 import { crc32c } from '../../native-crc32c.js';
-import { isDbError } from '../../errors.js';
+import { DbError, isDbError } from '../../errors.js';
 import { lsn, type Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';
@@ -48,10 +48,12 @@ export interface RowsDigest {
   readonly crc: number;
 }
 
-/** Error codes that concern the whole store, not only the page being read. */
+/** Error codes that concern the store, and are no sign that the page being read is damaged. */
 const OF_THE_STORE: ReadonlySet<string> = new Set([
   'PAGE_STORE_DAMAGED',
   'PAGE_PARENT_GONE',
+  'PAGE_NOT_HERE',
+  'PAGE_GONE_BY_GC',
   'NODE_STORE_BUSY',
   'NODE_STORE_REFUSED',
 ]);
@@ -101,7 +103,7 @@ export class PageScrub {
   }
 
   /**
-   * Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, PAGE_STORE_DAMAGED, PAGE_PARENT_GONE, NODE_STORE_BUSY. Blocks
+   * Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, PAGE_STORE_DAMAGED, PAGE_PARENT_GONE, PAGE_NOT_HERE, NODE_STORE_BUSY. Blocks
    * that do not exist count as zeros.
    */
   digest(run: ScrubRun, at: Lsn): RunDigest {
@@ -145,10 +147,18 @@ export class PageScrub {
    * Later deltas stay, since they come from the WAL; later images are removed, since they may have been made
    * from the wrong page. Versions that a point sees, from before the image's version, stay too: if they are
    * wrong, the stores that read them find out in their own scrub. Durable on return. Never call it in the
-   * middle of an ingest batch; a caller that keeps pages in memory must forget this one.
+   * middle of an ingest batch; a caller that keeps pages in memory must forget this one. Throws NODE_STORE_BUSY
+   * during a fill, which keeps the horizon from rising, and PAGE_NOT_HERE.
    */
   replace(run: ScrubRun, image: BaseImage, at: Lsn): void {
-    const { db, cache, origin } = this.store.parts;
+    const { db, cache, origin, holdings } = this.store.parts;
+    if (at > (holdings.fillLsn ?? at))
+      throw new DbError('NODE_STORE_BUSY', `the page store in ${this.store.dir} is being filled with groups`);
+    if (run.kind === 'pages' && at < holdings.heldSince(run.rel.relNumber, run.fork, image.blkno, 1))
+      throw new DbError(
+        'NODE_STORE_BUSY',
+        `${runText(run, image.blkno)} has just been copied from another node`,
+      );
     // Durable with the batch below, and before it: a horizon alone does no harm.
     this.store.raiseHorizon(at);
     const { key, target } = this.place(run, image.blkno);

@@ -28,6 +28,7 @@ import type { RocksBatch } from '../rows/rocks.js';
 import { newestInSteps } from '../rows/scan.js';
 import { EMPTY_VALUE } from '../rows/values.js';
 import type { PageStore } from '../store.js';
+import type { RelationFork } from '../types.js';
 import { oldestVisible } from '../versions/forks.js';
 import { parentGone, type SharedPoint } from '../versions/origin.js';
 import { isControl } from './base.js';
@@ -100,7 +101,7 @@ export function* shareFrom(
   // removes them row by row.
   if (child.appliedLsn === 0) child.reset(() => undefined);
   child.beginImport(at);
-  const { db, facts, origin } = child.parts;
+  const { db, facts, origin, holdings } = child.parts;
   const batch = db.batch();
   putLentForksFormat(batch);
   const steps = newestInSteps(parent.parts.db, spaceKey(KeySpace.fact), at, (key, value) => {
@@ -119,10 +120,12 @@ export function* shareFrom(
   origin.put(batch, { ...point, upTo: at });
   origin.putForks(batch);
   origin.lentBy(parent.parts);
+  holdings.putShared(batch, parent.holdings, at);
   const { lastRecordLsn } = JSON.parse(control.data.toString()) as ControlState;
   child.commit(batch, { appliedLsn: at, lastRecordLsn });
   child.sync();
   origin.load();
+  holdings.load();
   child.parts.forks.forget();
   child.raiseHorizon(at);
 }
@@ -163,8 +166,8 @@ export function pointAgain(parent: PageStore, name: string, upTo: Lsn): SharedPa
 }
 
 /**
- * The LSN of each page's newest version as a reader of `child` gets it, which is the parent's where the child
- * stores nothing; 0: there is none. Throws PAGE_PARENT_GONE.
+ * The LSN of each page's newest version in the parent, as `child` would share it; 0: there is none. Empty if the
+ * child shares nothing. Throws PAGE_PARENT_GONE.
  */
 export function lentVersions(
   child: PageStore,
@@ -173,51 +176,62 @@ export function lentVersions(
   count: number,
   at: Lsn,
 ): Lsn[] {
+  if (child.sharedFrom === null) return [];
   const { uncached, forks } = child.parts;
   const blocks = Array.from({ length: count }, (_, i) => first + i);
   if (run.kind === 'slru') {
     const key = new SlruVersionKey();
-    return blocks.map((pageno) => uncached.newestVersion(key.setPage(run.slru, pageno), at, OLDEST));
+    return blocks.map((pageno) => uncached.lentVersion(key.setPage(run.slru, pageno), OLDEST));
   }
   const fork = forks.asOf(run.rel, run.rel.fork, at)!;
   const key = new PageVersionKey().setPage(run.rel, run.rel.fork, first);
-  return blocks.map((blkno) => uncached.newestVersion(key.setBlock(blkno), at, oldestVisible(fork, blkno)));
+  return blocks.map((blkno) => uncached.lentVersion(key.setBlock(blkno), oldestVisible(fork, blkno)));
 }
 
 type Fork = RelFileLocator & { readonly fork: number };
 
 /**
- * Hides the pages that the child has truncated or dropped as of `at`, and the parent has not: if they come
- * back, they must start as zeros. Safe to repeat; it is not durable before the next durable batch. Throws
- * PAGE_PARENT_GONE.
+ * Hides the pages that the child has truncated as of `at`, and an ancestor has not: if they come back, they must
+ * start as zeros. Only blocks for which `isCopied` is true are considered. Safe to repeat; it is not durable before
+ * the next durable batch. Throws PAGE_PARENT_GONE.
  */
-export function* hideInSteps(child: PageStore, at: Lsn): Generator<void, void> {
-  const { db, forks, facts, origin, uncached } = child.parts;
-  const { lender: parent, point } = origin.kept();
+export function* hidePagesInSteps(
+  child: PageStore,
+  at: Lsn,
+  isCopied: (rel: RelationFork, blkno: number) => boolean,
+): Generator<void, void> {
+  const { db, forks, origin, uncached } = child.parts;
   const batch = db.batch();
   let looked = 0;
-  const hide = (key: VersionedKey, oldest: Lsn): void => {
-    if (uncached.newestVersion(key, at, oldest) > 0) putHidden(batch, key, at);
-  };
   const key = new PageVersionKey();
   for (const rel of yield* forks.listInSteps(at)) {
-    const version = forks.asOf(rel, rel.fork, at)!;
-    const above = parent.forks.rowAt(rel, rel.fork, point.lsn)?.version;
+    const version = forks.rowAt(rel, rel.fork, at)!.version;
     key.setPage(rel, rel.fork, 0);
-    for (let blkno = rel.nblocks; above?.exists && blkno < above.nblocks; blkno++) {
+    for (let blkno = rel.nblocks, end = origin.blocksLent(rel, rel.fork); blkno < end; blkno++) {
       const oldest = oldestVisible(version, blkno);
       if (!origin.lends(oldest)) break; // a floor hides all later blocks too
-      hide(key.setBlock(blkno), oldest);
+      if (isCopied(rel, blkno) && uncached.lentVersion(key.setBlock(blkno), oldest) > 0)
+        putHidden(batch, key, at);
       if (++looked % PAGES_PER_STEP === 0) yield;
     }
     if (++looked % PAGES_PER_STEP === 0) yield;
   }
-  const slruKey = new SlruVersionKey();
+  batch.write(false);
+}
+
+/** Like hidePagesInSteps(), for the pages of SLRUs. */
+export function* hideSlruPagesInSteps(child: PageStore, at: Lsn): Generator<void, void> {
+  const { db, facts, origin, uncached } = child.parts;
+  const { lender: parent, point } = origin.kept();
+  const batch = db.batch();
+  let looked = 0;
+  const key = new SlruVersionKey();
   for (const { slru, ranges } of parent.facts.allSlruPages(point.lsn)) {
     const own = facts.slruPages(slru, at);
     for (const [first, last] of ranges)
       for (let pageno = first; pageno <= last; pageno++) {
-        if (!rangesHave(own, pageno)) hide(slruKey.setPage(slru, pageno), OLDEST);
+        if (!rangesHave(own, pageno) && uncached.lentVersion(key.setPage(slru, pageno), OLDEST) > 0)
+          putHidden(batch, key, at);
         if (++looked % PAGES_PER_STEP === 0) yield;
       }
   }

@@ -259,7 +259,9 @@ export class PageSweep extends VersionSweep {
     const blkno = key.readUInt32BE(REL_PREFIX);
     const points = all.map((point) => ({ at: point.at, oldest: oldestVisible(point.version, blkno) }));
     if (!version) return { oldest: NEWEST, visible: false, points, isDropped };
-    return { oldest: oldestVisible(version, blkno), visible: blkno < version.nblocks, points };
+    const visible =
+      blkno < version.nblocks && this.pass.parts.holdings.holds(relOf(key).relNumber, key[17]!, blkno);
+    return { oldest: oldestVisible(version, blkno), visible, points };
   }
 
   /** A recreated fork already hides its earlier pages. */

@@ -3,6 +3,9 @@
  * versions in order. A cached page saves the work up to its version. Where a store shares pages (origin.ts),
  * the parent's page takes the place of a missing base version. README.md in the parent directory has an
  * example.
+ *
+ * Every page that leaves a store is built here. So this is where a page that the store does not hold is refused
+ * (rows/holdings.ts), which would otherwise look as if it had never been written.
  */
 import { lsn, type Lsn } from '../../lsn.js';
 import type { RedoContext } from '../../redo/types.js';
@@ -10,7 +13,17 @@ import type { PageCache } from './cache.js';
 import { ChainReader } from './chain-reader.js';
 import { versionsInRow, type BuiltPage, type BulkRead, type Origin, type PageSource } from './origin.js';
 import { RowReplay } from './row-replay.js';
-import { FIRST_DELTA_KIND, Kind, versionKind, versionLsn, type VersionedKey } from '../rows/keys.js';
+import { goneError } from '../rows/header.js';
+import type { Holdings } from '../rows/holdings.js';
+import {
+  FIRST_DELTA_KIND,
+  KeySpace,
+  Kind,
+  REL_PREFIX,
+  versionKind,
+  versionLsn,
+  type VersionedKey,
+} from '../rows/keys.js';
 import type { Rocks, Rows } from '../rows/rocks.js';
 import { newestInRow, runEnd, ZERO_PAGE } from '../rows/values.js';
 import type { Counters, PageKey, VersionInfo } from '../types.js';
@@ -19,6 +32,16 @@ const NO_VERSION = 0 as Lsn;
 const NEVER_WRITTEN: BuiltPage = { page: ZERO_PAGE, version: NO_VERSION, deltas: 0 };
 
 export class PageBuilder implements PageSource {
+  /**
+   * The source for stores that share these pages. Their own holdings vouch for what they read, which may be older
+   * than the history of a group here.
+   */
+  readonly forChildren: PageSource = {
+    build: (key, target, at, oldest, bulk = null) => this.assemble(key, target, at, oldest, bulk),
+    newestVersion: (key, at, oldest) => this.findNewest(key, at, oldest),
+    versions: (key, at, oldest) => this.listVersions(key, at, oldest),
+    chainReader: (end, pages) => this.chainReader(end, pages),
+  };
   /** The value of Origin.repairs when the cache was last cleared. */
   private repairs = 0;
   private readonly replay: RowReplay;
@@ -29,6 +52,7 @@ export class PageBuilder implements PageSource {
     redo: RedoContext,
     private readonly counters: Counters,
     private readonly origin: Origin,
+    private readonly holdings: Holdings,
     /** Which of the parent's builders to read shared pages with. */
     private readonly kind: 'builder' | 'uncached',
   ) {
@@ -37,7 +61,8 @@ export class PageBuilder implements PageSource {
 
   /**
    * The page that `key` names, as of `at`; versions before `oldest` do not count. `target` is the relation
-   * page, null for an SLRU page. Throws REDO_*, WAL_* or PAGE_* on damage, PAGE_PARENT_GONE.
+   * page, null for an SLRU page. Throws REDO_*, WAL_* or PAGE_* on damage, PAGE_PARENT_GONE,
+   * PAGE_NOT_HERE, and PAGE_GONE_BY_GC for an LSN before the page's group was copied.
    */
   build(
     key: VersionedKey,
@@ -45,6 +70,47 @@ export class PageBuilder implements PageSource {
     at: Lsn,
     oldest: Lsn,
     bulk: BulkRead | null = null,
+  ): BuiltPage {
+    this.assertHeld(key, at);
+    return this.assemble(key, target, at, oldest, bulk);
+  }
+
+  /** LSN of the page's newest version from `oldest` to `at`; 0 if there is none. Throws like build(). */
+  newestVersion(key: VersionedKey, at: Lsn, oldest: Lsn): Lsn {
+    this.assertHeld(key, at);
+    return this.findNewest(key, at, oldest);
+  }
+
+  /** Lists the versions that build() uses, newest first. Throws like build(). */
+  versions(key: VersionedKey, at: Lsn, oldest: Lsn): VersionInfo[] {
+    this.assertHeld(key, at);
+    return this.listVersions(key, at, oldest);
+  }
+
+  /** Like newestVersion() for a page without versions in this store, held or not. Throws PAGE_PARENT_GONE. */
+  lentVersion(key: VersionedKey, oldest: Lsn): Lsn {
+    const loan = this.origin.lends(oldest) ? this.origin.loan(this.kind, key, oldest) : null;
+    const lent = loan === null ? NO_VERSION : loan.source.newestVersion(key, loan.at, loan.oldest);
+    return loan === null || lent > loan.upTo ? NO_VERSION : lent;
+  }
+
+  chainReader(end: Buffer, pages: number): ChainReader {
+    return new ChainReader(this.db, end, pages);
+  }
+
+  private assertHeld({ bytes }: VersionedKey, at: Lsn): void {
+    if (this.holdings.striping === null || bytes[0] !== KeySpace.page) return;
+    const blkno = bytes.readUInt32BE(REL_PREFIX);
+    const since = this.holdings.heldSince(bytes.readUInt32BE(13), bytes[REL_PREFIX - 1]!, blkno, 1);
+    if (at < since) throw goneError(`block ${blkno}`, at, since);
+  }
+
+  private assemble(
+    key: VersionedKey,
+    target: PageKey | null,
+    at: Lsn,
+    oldest: Lsn,
+    bulk: BulkRead | null,
   ): BuiltPage {
     if (this.origin.repairs !== this.repairs) {
       this.cache.clear();
@@ -97,18 +163,13 @@ export class PageBuilder implements PageSource {
     return { page, version: newest, deltas };
   }
 
-  /** LSN of the page's newest version from `oldest` to `at`; 0 if there is none. Throws PAGE_PARENT_GONE. */
-  newestVersion(key: VersionedKey, at: Lsn, oldest: Lsn): Lsn {
+  private findNewest(key: VersionedKey, at: Lsn, oldest: Lsn): Lsn {
     const end = Buffer.from(key.endOf(oldest));
     const [row, value] = this.db.range(key.newest(at), end, 1);
-    if (row && value) return newestInRow(row, value, at);
-    const loan = this.origin.lends(oldest) ? this.origin.loan(this.kind, key, oldest) : null;
-    const lent = loan === null ? NO_VERSION : loan.source.newestVersion(key, loan.at, loan.oldest);
-    return loan === null || lent > loan.upTo ? NO_VERSION : lent;
+    return row && value ? newestInRow(row, value, at) : this.lentVersion(key, oldest);
   }
 
-  /** Lists the versions that build() uses, newest first. Throws PAGE_PARENT_GONE. */
-  versions(key: VersionedKey, at: Lsn, oldest: Lsn): VersionInfo[] {
+  private listVersions(key: VersionedKey, at: Lsn, oldest: Lsn): VersionInfo[] {
     const rows = this.chain(key, at, oldest);
     const chain: VersionInfo[] = [];
     for (let i = 0; i < rows.length; i += 2) chain.push(...versionsInRow(rows[i]!, rows[i + 1]!, at));
@@ -117,10 +178,6 @@ export class PageBuilder implements PageSource {
     if (loan === null) return chain;
     const lent = loan.source.versions(key, loan.at, loan.oldest);
     return lent.length > 0 && lent[0]!.lsn > loan.upTo ? chain : [...chain, ...lent];
-  }
-
-  chainReader(end: Buffer, pages: number): ChainReader {
-    return new ChainReader(this.db, end, pages);
   }
 
   /**

@@ -14,7 +14,9 @@ import { DbError } from '../../errors.js';
 import { formatLsn, lsn, readLsn, writeLsn, type Lsn } from '../../lsn.js';
 import { recordTypeName } from '../../redo/index.js';
 import { decodeRecord } from '../../wal/decode.js';
+import type { RelFileLocator } from '../../wal/types.js';
 import type { Facts } from '../rows/facts.js';
+import type { Holdings } from '../rows/holdings.js';
 import {
   spaceKey,
   KeySpace,
@@ -84,11 +86,12 @@ interface Lender {
   readonly forks: Pick<ForkTable, 'rowAt' | 'rows'>;
   readonly relations: LentForks['relations'];
   readonly facts: Pick<Facts, 'allSlruPages'>;
-  readonly builder: PageSource;
-  readonly uncached: PageSource;
+  readonly builder: { readonly forChildren: PageSource };
+  readonly uncached: { readonly forChildren: PageSource };
+  readonly holdings: Holdings;
   readonly cache: Pick<PageCache, 'repairs'>;
   readonly db: Pick<Rocks, 'openings'>;
-  readonly origin: Pick<Origin, 'repairs' | 'openings'>;
+  readonly origin: Pick<Origin, 'repairs' | 'openings' | 'blocksLent'>;
 }
 
 const NEVER = Number.MAX_SAFE_INTEGER as Lsn;
@@ -181,6 +184,19 @@ export class Origin {
     return lender !== null && point !== null && lender.points.find(point.name) === point.lsn;
   }
 
+  /** The parent's holdings; null unless it keeps pages for this store. */
+  get holdings(): Holdings | null {
+    return this.isKept ? this.lender!.holdings : null;
+  }
+
+  /** The number of a fork's blocks for which any ancestor may have a page. Throws PAGE_PARENT_GONE. */
+  blocksLent(rel: RelFileLocator, fork: number): number {
+    if (this.point === null) return 0;
+    const { lender, point } = this.kept();
+    const version = lender.forks.rowAt(rel, fork, point.lsn)?.version;
+    return version?.exists ? Math.max(version.nblocks, lender.origin.blocksLent(rel, fork)) : 0;
+  }
+
   /** The parent, which keeps its pages as of the point. Throws PAGE_PARENT_GONE. */
   kept(): { readonly lender: Lender; readonly point: SharedPoint } {
     const { lender, point } = this;
@@ -197,7 +213,7 @@ export class Origin {
     const { lender, point } = this.kept();
     const { lsn: at, upTo } = point;
     const since = at === upTo ? oldest : this.visibleSince(lender, key.bytes, at, oldest);
-    return since > upTo ? null : { source: lender[kind], at, oldest: since, upTo };
+    return since > upTo ? null : { source: lender[kind].forChildren, at, oldest: since, upTo };
   }
 
   /**

@@ -35,29 +35,37 @@ export function isBehind(db: Rocks): boolean {
   );
 }
 
-/** Puts the pages of one fork as of `applied` into the batch, as those of another at `at`. */
+/** Puts the pages of one fork as of `applied` into the batch, as those of another at `at`: all that the store holds. */
 export function* copyPagesInSteps(
   parts: StoreParts,
   batch: RocksBatch,
   { from, to, applied, at }: { from: RelationFork; to: RelationFork; applied: Lsn; at: Lsn },
 ): Generator<void, void> {
-  if (from.nblocks === 0) return yield;
+  const ranges = parts.holdings.heldRanges(from.relNumber, from.fork, from.nblocks);
+  if (ranges.length === 0) return yield;
   const { version } = parts.forks.rowAt(from, from.fork, applied)!;
-  const fromKey = new PageVersionKey().setPage(from, from.fork, from.nblocks - 1);
+  const fromKey = new PageVersionKey().setPage(from, from.fork, 0);
   const toKey = new PageVersionKey().setPage(to, to.fork, 0);
-  // Reading each page by itself takes several times as long.
-  const rows = parts.uncached.chainReader(Buffer.from(fromKey.endOf(OLDEST)), from.nblocks);
-  for (let blkno = 0; blkno < from.nblocks; blkno++) {
-    if (blkno % PAGES_PER_STEP === 0) yield;
-    const oldest = oldestVisible(version, blkno);
-    // Bypasses the cache: these pages would evict those that readers want.
-    const { page } = parts.uncached.build(fromKey.setBlock(blkno), { ...from, blkno }, applied, oldest, {
-      rows,
-      page: scratch,
-    });
-    // A page of zeros is implied by the fork's size.
-    if (isZeroPage(page)) continue;
-    batch.put(toKey.setBlock(blkno).set(at, Kind.image), encodeImage(page));
-    parts.counters.versionsWritten++;
+  for (const [first, count] of ranges) {
+    // Reading each page by itself takes several times as long.
+    const rows = parts.uncached.chainReader(
+      Buffer.from(fromKey.setBlock(first + count - 1).endOf(OLDEST)),
+      count,
+    );
+    for (let blkno = first; blkno < first + count; blkno++) {
+      if ((blkno - first) % PAGES_PER_STEP === 0) yield;
+      // The parent of a store that shares pages may drop a group between two steps.
+      if (!parts.holdings.holds(from.relNumber, from.fork, blkno)) break;
+      const oldest = oldestVisible(version, blkno);
+      // Bypasses the cache: these pages would evict those that readers want.
+      const { page } = parts.uncached.build(fromKey.setBlock(blkno), { ...from, blkno }, applied, oldest, {
+        rows,
+        page: scratch,
+      });
+      // A page of zeros is implied by the fork's size.
+      if (isZeroPage(page)) continue;
+      batch.put(toKey.setBlock(blkno).set(at, Kind.image), encodeImage(page));
+      parts.counters.versionsWritten++;
+    }
   }
 }

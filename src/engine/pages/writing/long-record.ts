@@ -11,6 +11,7 @@ import type { Lsn } from '../../lsn.js';
 import { ForkNumber, Rmgr, type RelFileLocator, type WalRecord } from '../../wal/types.js';
 import type { Effect } from '../effects/types.js';
 import type { StoreParts } from '../parts.js';
+import { putCopiedDatabase } from '../rows/fill-rows.js';
 import { KeySpace } from '../rows/keys.js';
 import type { ForkNow } from '../rows/packed-forks.js';
 import type { RocksBatch } from '../rows/rocks.js';
@@ -43,6 +44,7 @@ export class LongRecord {
   private readonly steps: Generator<void, void>;
   private readonly dropped: (RelFileLocator & { fork: number })[] = [];
   private readonly created: RelationFork[] = [];
+  private readonly copies: DatabaseEntry[] = [];
   /** Prefixes of the keys of whole databases that garbage collection must visit. */
   private readonly changed: Buffer[] = [];
   /** Set when the forks were written ahead. */
@@ -81,6 +83,9 @@ export class LongRecord {
   /** Takes the remaining steps, and puts the record's changes of forks into its batch. */
   put(batch: RocksBatch, pages: PageWriter): void {
     while (!this.done) this.step(() => false);
+    if (this.copies.length > 0) this.parts.holdings.followParent();
+    if (this.parts.holdings.fillLsn !== null)
+      for (const copy of this.copies) putCopiedDatabase(batch, { ...copy, lsn: this.at });
     if (this.putList) {
       this.putList(batch);
       for (const prefix of this.changed) this.parts.changes.thing(prefix);
@@ -129,6 +134,7 @@ export class LongRecord {
       yield* copyPagesInSteps(parts, batch, { from, to, applied, at });
       this.created.push(to);
     }
+    this.copies.push({ spcOid, dbOid });
     this.changed.push(databasePrefix(KeySpace.fork, target));
   }
 

@@ -126,6 +126,7 @@ export class PageWriter {
     if (!fork.exists || nblocks >= fork.nblocks) return;
     if (fork.nblocks - nblocks <= MAX_CUT_BLOCKS || fork.floors.length >= MAX_FLOORS) {
       for (let blkno = nblocks; blkno < fork.nblocks; blkno++) {
+        if (!this.stores(fork, blkno)) continue;
         const page = this.queue.page(fork, blkno);
         this.put(fork, page, at, Kind.zero, 0, 0);
         this.queue.base(page);
@@ -144,7 +145,7 @@ export class PageWriter {
    */
   page(rel: RelFileLocator, forkNumber: number, blkno: number, image: Readonly<Buffer>, at: Lsn): void {
     const fork = this.grown(rel, forkNumber, blkno, at);
-    if (isZeroPage(image)) return;
+    if (!this.stores(fork, blkno) || isZeroPage(image)) return;
     this.batch.put(fork.pageKey.setBlock(blkno).set(at, Kind.image), encodeImage(image, this.encoded));
     this.parts.counters.versionsWritten++;
   }
@@ -157,7 +158,8 @@ export class PageWriter {
   unloggedBlock(rel: RelFileLocator, forkNumber: number, blkno: number, page: Buffer, at: Lsn): void {
     const owner = forkNumber === ForkNumber.init ? ForkNumber.init : ForkNumber.main;
     if (!this.fork(rel, owner).exists) return;
-    this.wholePage(this.grown(rel, forkNumber, blkno, at), blkno, page, at);
+    const fork = this.grown(rel, forkNumber, blkno, at);
+    if (this.stores(fork, blkno)) this.wholePage(fork, blkno, page, at);
   }
 
   /** Makes the fork exist from `at` on, with at least `nblocks` blocks. */
@@ -204,6 +206,11 @@ export class PageWriter {
     return this.parts.forks.current(rel, fork);
   }
 
+  /** False for a block of a group that is not here. Its fork has the same size in all stores nevertheless. */
+  private stores(fork: Fork, blkno: number): boolean {
+    return this.parts.holdings.stores(fork.relNumber, fork.fork, blkno);
+  }
+
   /** Returns the fork, first creating or extending it to include `blkno`, as PostgreSQL's recovery does. */
   private grown(rel: RelFileLocator, forkNumber: number, blkno: number, at: Lsn): Fork {
     const fork = this.parts.forks.current(rel, forkNumber);
@@ -220,6 +227,7 @@ export class PageWriter {
    */
   private change(block: ChangedBlock, at: Lsn, value: number, rec: WalRecord | null, index: number): void {
     const fork = this.grown(block, block.fork, block.blkno, at);
+    if (!this.stores(fork, block.blkno)) return;
     if (block.applyImage) return this.image(fork, rec!, rec!.blocks[index]!);
     const page = this.queue.page(fork, block.blkno);
     const length = recordLength(this.bytes, value);
