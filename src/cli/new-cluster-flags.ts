@@ -2,15 +2,18 @@
 import path from 'node:path';
 import { Flags } from '@oclif/core';
 import { DbError } from '../engine/errors.js';
+import { MEMBERS_MAX } from '../engine/quorum/membership.js';
 import type { TlsFiles } from '../net/tls.js';
 import type { ClusterOptions } from '../cluster/create/create.js';
 import { cacheSizeFlag } from './flags.js';
-import { networkFlags, walDirFlag } from './storage-flags.js';
+import { copiesFlag, networkFlags, walDirFlag } from './storage-flags.js';
 import { networkOf } from '../cluster/network.js';
 import { isLoopback } from '../net/tls.js';
 import { terminalProgress } from '../terminal/progress.js';
 
 const USUAL_COPIES = 3;
+/** The limit of nodes that each hold every page. */
+const FULL_NODES_MAX = 9;
 
 export const newClusterFlags = {
   port: Flags.integer({
@@ -25,11 +28,12 @@ export const newClusterFlags = {
   ...networkFlags,
   'storage-nodes': Flags.integer({
     description:
-      'number of storage nodes, each with a copy (default: 3; with --listen 1, for other hosts bring their own)',
+      'number of storage nodes, each with a copy unless --copies is given (default: 3; with --listen 1, for other hosts bring their own)',
     min: 1,
-    max: 9,
+    max: MEMBERS_MAX,
     helpValue: 'N',
   }),
+  copies: copiesFlag,
   'write-quorum': Flags.integer({
     description: 'copies that must be on disk before a commit returns (default: a majority; 4 of 6)',
     min: 1,
@@ -88,6 +92,7 @@ interface NewClusterFlagValues {
   listen?: string | undefined;
   advertise?: string | undefined;
   'storage-nodes'?: number | undefined;
+  copies?: number | undefined;
   'write-quorum'?: number | undefined;
   'read-quorum'?: number | undefined;
   zones?: number | undefined;
@@ -110,7 +115,11 @@ export function clusterOptions(
 ): ClusterOptions {
   const progress = terminalProgress(say);
   const network = networkOf(flags.listen, flags.advertise);
-  const storageNodes = flags['storage-nodes'] ?? (network ? 1 : USUAL_COPIES);
+  const storageNodes = flags['storage-nodes'] ?? (network ? 1 : (flags.copies ?? USUAL_COPIES));
+  if (flags.copies === undefined && storageNodes > FULL_NODES_MAX)
+    throw new DbError('USAGE_ARGUMENTS', `at most ${FULL_NODES_MAX} storage nodes can each hold every page`, {
+      hint: 'To spread the pages over more nodes, add: --copies 3',
+    });
   const given = givenTls(flags['tls-ca'], flags['tls-cert'], flags['tls-key']);
   const isOpen = network !== null && !isLoopback(network.listen);
   return {
@@ -118,6 +127,7 @@ export function clusterOptions(
     port: flags.port,
     network,
     storageNodes,
+    copies: flags.copies,
     writeQuorum: flags['write-quorum'],
     readQuorum: flags['read-quorum'],
     zones: zoneNames(flags, storageNodes),

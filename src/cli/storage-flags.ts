@@ -4,6 +4,7 @@
 import path from 'node:path';
 import { Flags } from '@oclif/core';
 import { DbError } from '../engine/errors.js';
+import { COPIES_MAX, COPIES_MIN } from '../engine/placement/placement.js';
 import { endpointOf } from '../storage/config.js';
 import { directoryFlag } from './command.js';
 import { silentFlag, SIZE_UNITS, timeoutFlag } from './flags.js';
@@ -25,6 +26,13 @@ export const walDirFlag = Flags.custom<string>({
     if (input === '') throw new Error('expected the name of a directory');
     return path.resolve(input);
   },
+});
+
+export const copiesFlag = Flags.integer({
+  description: 'keep each page on only N storage nodes, in different zones, so that more nodes add capacity',
+  min: COPIES_MIN,
+  max: COPIES_MAX,
+  helpValue: 'N',
 });
 
 export const newNodeFlags = {

@@ -82,9 +82,7 @@ function* segments(source: ExportSource, fork: RelationFork, as: number, at: Lsn
       pages: Math.min(RELSEG_SIZE, fork.nblocks - firstBlock),
       firstBlock,
       read: (first, count) =>
-        source.read(`pages of ${name}`, (node) =>
-          node.getPages({ ...fork, blkno: firstBlock + first, count, lsn: at }),
-        ),
+        source.getPages(`pages of ${name}`, { ...fork, blkno: firstBlock + first, count, lsn: at }),
     };
   }
 }

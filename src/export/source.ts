@@ -21,7 +21,7 @@ import { formatLsn, lsn, type Lsn } from '../engine/lsn.js';
 import type { Moment } from '../engine/moment.js';
 import { daemonLogger } from '../net/daemon/daemon-log.js';
 import { loadFileSecret } from '../net/secret.js';
-import type { StorageClient } from '../net/storage-client.js';
+import type { PageRun, StorageClient } from '../net/storage-client.js';
 
 const CLIENT = 'export';
 /** The export gives up when no node has answered for this long: longer than a node takes to restart. */
@@ -143,11 +143,20 @@ export class ExportSource {
   }
 
   /** Reads from any node, and retries for up to a minute while none answers. Throws NODE_NONE_READABLE. */
-  async read<T>(what: string, question: (node: StorageClient) => Promise<T>): Promise<T> {
+  read<T>(what: string, question: (node: StorageClient) => Promise<T>): Promise<T> {
+    return this.retried(() => this.router.read(what, question));
+  }
+
+  /** Like read(), for pages of a relation. */
+  getPages(what: string, run: PageRun): Promise<Buffer> {
+    return this.retried(() => this.router.getPages(what, run));
+  }
+
+  private async retried<T>(read: () => Promise<T>): Promise<T> {
     for (;;) {
       this.stop.throwIfAborted();
       try {
-        const answer = await untilStopped(this.router.read(what, question), this.stop);
+        const answer = await untilStopped(read(), this.stop);
         this.answeredMs = performance.now();
         return answer;
       } catch (err) {

@@ -62,6 +62,9 @@ export const APPEND_CHANNEL_FEATURE = 'lane';
  */
 export const TIMELINES_FEATURE = 'timelines';
 
+/** GetPlacement, AnnouncePlacement and GetGroupSizes: the node can hold a share of the pages (engine/placement). */
+export const PLACEMENT_FEATURE = 'placement';
+
 /** A name is never changed, and not removed while a release that asks for it may still be in use. */
 export const FEATURES: readonly Feature[] = [
   BLOCKS_FEATURE,
@@ -81,6 +84,7 @@ export const FEATURES: readonly Feature[] = [
   RELEASES_FEATURE,
   APPEND_CHANNEL_FEATURE,
   TIMELINES_FEATURE,
+  PLACEMENT_FEATURE,
 ];
 
 /** Any string, because a peer's feature may be newer than this file. */

@@ -34,6 +34,7 @@ import type { ControlState } from '../engine/control/state.js';
 import { CONDITIONS, MESSAGE_KINDS, STATUSES, type GossipView } from '../engine/gossip/types.js';
 import { COMPUTE_ROLES, RESIGNATIONS } from '../engine/computes/types.js';
 import type { VersionInfo } from '../engine/pages/types.js';
+import { parsePlacement } from '../engine/placement/placement.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
 import type { DiskGeneration, Configuration } from '../engine/quorum/types.js';
 import { parseAccepted, parseBallot, parseDiskGenerations, parseValue } from '../engine/register/value.js';
@@ -504,6 +505,26 @@ export const GetChangedSlruPages = message(216, 'GetChangedSlruPages', {
   lsn,
   known: list(knownVersion),
 });
+
+// The placement of pages (engine/placement). Only for nodes that have PLACEMENT_FEATURE.
+export const GetPlacement = message(224, 'GetPlacement', {});
+/** Null: the node knows of none. */
+export const PlacementOf = message(
+  225,
+  'Placement',
+  { placement: orNull(parsePlacement) },
+  DOCUMENT_BYTES_MAX,
+);
+/** Tells a node of a placement that the members' document has. The answer is the newest that it knows then. */
+export const AnnouncePlacement = message(
+  226,
+  'AnnouncePlacement',
+  { placement: json(parsePlacement) },
+  DOCUMENT_BYTES_MAX,
+);
+/** Counts the blocks of the connection's volume in each group, whether the node holds it or not. */
+export const GetGroupSizes = message(227, 'GetGroupSizes', {});
+export const GroupSizes = message(228, 'GroupSizes', { groups: list(struct('GroupSize', { blocks: u64 })) });
 
 export interface Frame {
   readonly message: Message<Shape>;

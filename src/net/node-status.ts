@@ -1,6 +1,8 @@
 /** The status that a storage node reports, and the validation of a status received from another node. */
 import { DbError } from '../engine/errors.js';
 import type { Lsn } from '../engine/lsn.js';
+import type { GroupMask } from '../engine/placement/group-mask.js';
+import { parseHeldGroups, type HeldGroups } from '../engine/placement/held-groups.js';
 import type { EpochHistory, LearnerReason, Configuration } from '../engine/quorum/types.js';
 import type { Restarts } from './daemon/restart-policy.js';
 
@@ -68,12 +70,39 @@ export interface NodeStatus {
   mainBranch?: MainBranchStatus;
   /** A hash of the node's list of branches; absent if there never was one. */
   branches?: string;
+  /** The groups of pages that it holds of this volume. Absent if it holds every page. */
+  holdings?: HeldGroups;
+  /** The version of the newest placement that it knows. Absent if it knows none. */
+  placementVersion?: number;
+  /** Its work towards that placement, in all volumes. Absent without a placement. */
+  moves?: MoveStatus;
   /**
    * The version of the node's last gossip vector, which is older than this status. Absent from older
    * releases.
    */
   gossipVersion?: number;
   metrics: Record<string, number>;
+}
+
+/** A node's copying and dropping of groups of pages, over all volumes that it has, open or closed. */
+export interface MoveStatus {
+  /** waiting: it has work that it cannot do yet; paused: it has work, and the placement is paused. */
+  state: 'idle' | 'copying' | 'deleting' | 'waiting' | 'paused';
+  /** The groups that it serves in every volume. */
+  heldInAll: GroupMask;
+  /** The groups that it serves in at least one volume. */
+  heldInAny: GroupMask;
+  /** The volume that it is working on, or ''. */
+  volumeId: string;
+  /** An estimate of the pages that it has yet to copy, in bytes before compression. */
+  bytesLeft: number;
+  /** The recent rate of copying, in the same unit; 0 if it is not copying. */
+  bytesPerSecond: number;
+  /** Bytes of page images received from peers since the process started. */
+  copiedBytes: number;
+  /** What it is waiting for, in words. */
+  waitingFor: string | null;
+  lastError: string | null;
 }
 
 /** The volume that the computes in the cluster's own directories serve. A restore changes it. */
@@ -276,5 +305,5 @@ export function checkNodeStatus(status: NodeStatus): NodeStatus {
       if (!wanted.split(' or ').includes(found))
         throw new DbError('WIRE_BAD_VALUE', `a status whose "${field}" is ${found}, not ${wanted}`);
     }
-  return status;
+  return status.holdings === undefined ? status : { ...status, holdings: parseHeldGroups(status.holdings) };
 }

@@ -12,6 +12,7 @@ import type {
   StartEpochAnswer,
   Configuration,
 } from '../engine/quorum/types.js';
+import type { Placement } from '../engine/placement/placement.js';
 import type { Accept, Prepare, RegisterState } from '../engine/register/types.js';
 import type { VersionCounts } from '../engine/pages/versions/count.js';
 import type { RunDigest, ScrubRun } from '../engine/pages/upkeep/scrub.js';
@@ -403,6 +404,22 @@ export class StorageClient extends RequestClient {
   /** All branches that the node has a copy of, whichever volume they come from. */
   async branches(timeoutMs?: number): Promise<BranchStatus[]> {
     return (await this.request(m.GetBranches, {}, m.BranchesOf, timeoutMs)).branches;
+  }
+
+  /** The newest placement that the node knows. As the next two, only for nodes that have PLACEMENT_FEATURE. */
+  async placement(timeoutMs?: number): Promise<Placement | null> {
+    return (await this.request(m.GetPlacement, {}, m.PlacementOf, timeoutMs)).placement;
+  }
+
+  /** Sends a placement that the members' document has. Answers with the node's own afterwards. */
+  async announcePlacement(placement: Placement, timeoutMs?: number): Promise<Placement | null> {
+    return (await this.request(m.AnnouncePlacement, { placement }, m.PlacementOf, timeoutMs)).placement;
+  }
+
+  /** The number of the volume's blocks in each group; empty without a placement. Throws NODE_NO_PAGES. */
+  async groupSizes(timeoutMs?: number): Promise<number[]> {
+    const { groups } = await this.request(m.GetGroupSizes, {}, m.GroupSizes, timeoutMs);
+    return groups.map(({ blocks }) => blocks);
   }
 
   /** A peer's list of branches. As the next one, for storage nodes. */

@@ -5,6 +5,7 @@ import type Database from 'better-sqlite3';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { openSqlite } from '../engine/sqlite.js';
 import { INVALID_LSN, lsn, type Lsn } from '../engine/lsn.js';
+import type { Placement } from '../engine/placement/placement.js';
 import type { IdentityRecord } from '../engine/quorum/index.js';
 import type { HistoryWindow } from '../net/node-status.js';
 import type { BranchRow } from './branch-row.js';
@@ -15,13 +16,21 @@ export const IDENTITY_FILE = 'identity.db';
  * 1: a new node. 2: the node has made a promise about the members' document; an older release would omit its
  * vote, leaving the others without a quorum. 3: the node has branches, which an older release would not
  * serve, and whose pages it would remove. 4: the WAL is in a directory of its own, so an older release would
- * take it for lost.
+ * take it for lost. 5: the node knows a placement, so its peers may lack pages that an older release would expect
+ * them to have.
  */
 const FORMAT = 1;
 const FORMAT_DOCUMENT = 2;
 const FORMAT_BRANCHES = 3;
 const FORMAT_WAL_DIRECTORY = 4;
-const FORMATS: readonly number[] = [FORMAT, FORMAT_DOCUMENT, FORMAT_BRANCHES, FORMAT_WAL_DIRECTORY];
+const FORMAT_PLACEMENT = 5;
+const FORMATS: readonly number[] = [
+  FORMAT,
+  FORMAT_DOCUMENT,
+  FORMAT_BRANCHES,
+  FORMAT_WAL_DIRECTORY,
+  FORMAT_PLACEMENT,
+];
 
 const BRANCH_KEY = 'branch ';
 const IS_BRANCH = `key > '${BRANCH_KEY}' AND key < 'branch!'`;
@@ -39,6 +48,13 @@ export interface WindowMemory {
   load(): HistoryWindow | null;
   /** Durable on return. */
   save(window: HistoryWindow): void;
+}
+
+/** The stored placement; see node/placement/known-placement.ts. */
+export interface PlacementMemory {
+  load(): Placement | null;
+  /** Durable on return. */
+  save(placement: Placement): void;
 }
 
 /** The stored list of branches; see branch-row.ts. */
@@ -80,7 +96,12 @@ export class Identity {
    * NODE_EXISTS if there is one. Durable on return, unless the caller syncs the file itself so as not to
    * block.
    */
-  static create(dir: string, birth: NodeBirth, amnesia: boolean, isSynced = true): void {
+  static create(
+    dir: string,
+    { placement, ...birth }: NodeBirth & { placement?: Placement | undefined },
+    amnesia: boolean,
+    isSynced = true,
+  ): void {
     const file = path.join(dir, IDENTITY_FILE);
     if (existsSync(file))
       throw new DbError('NODE_EXISTS', `${dir} already holds a storage node`, { reaction: 'usage' });
@@ -97,12 +118,13 @@ export class Identity {
           floor: { epoch: amnesia ? -1 : 0, scl: amnesia ? lsn(0) : birth.importLsn },
         };
         for (const [key, value] of Object.entries({
-          formatVersion: FORMAT,
+          formatVersion: placement ? FORMAT_PLACEMENT : FORMAT,
           birth,
           generation: 0,
           record,
           commitLsn: amnesia ? 0 : birth.importLsn,
           ...(amnesia && { branchesForgotten: true }),
+          ...(placement && { placement }),
         }))
           put.run(key, JSON.stringify(value));
       })();
@@ -215,12 +237,18 @@ export class Identity {
 
   /** Whether the WAL has been given a directory of its own; see wal-directory.ts. */
   get hasWalDirectory(): boolean {
-    return this.read<number>('formatVersion') === FORMAT_WAL_DIRECTORY;
+    return (
+      this.read<number>('formatVersion') === FORMAT_WAL_DIRECTORY ||
+      this.get.get('walDirectory') !== undefined
+    );
   }
 
   /** Durable on return. */
   markWalDirectory(): void {
-    if (!this.hasWalDirectory) this.write('formatVersion', FORMAT_WAL_DIRECTORY);
+    if (this.hasWalDirectory) return;
+    if (this.read<number>('formatVersion') < FORMAT_WAL_DIRECTORY)
+      this.write('formatVersion', FORMAT_WAL_DIRECTORY);
+    else this.write('walDirectory', true);
   }
 
   /** This node's part in the members' document. */
@@ -267,6 +295,19 @@ export class Identity {
     return {
       load: () => (this.get.get('historyWindow') ? this.read<HistoryWindow>('historyWindow') : null),
       save: (window) => this.write('historyWindow', window),
+    };
+  }
+
+  /** The newest placement that this node knows. It is kept in the home volume only. */
+  get placement(): PlacementMemory {
+    return {
+      load: () => (this.get.get('placement') ? this.read<Placement>('placement') : null),
+      save: (placement) =>
+        this.db.transaction(() => {
+          if (this.hasWalDirectory) this.write('walDirectory', true); // the format no longer says so
+          this.write('formatVersion', FORMAT_PLACEMENT);
+          this.write('placement', placement);
+        })(),
     };
   }
 

@@ -41,13 +41,12 @@ describe('the blocks that a primary reads first', () => {
   }
   /** A block is filled with the thousands of the LSN that it was asked as of. */
   const start = (): PrimarySource => {
-    const node = {
-      getPages: ({ relNumber, blkno, count, lsn }: Run): Promise<Buffer> => {
+    const reader = {
+      getPages: (_: string, { relNumber, blkno, count, lsn }: Run): Promise<Buffer> => {
         asked.push(`${relNumber} ${blkno} ${count}`);
         return Promise.resolve(Buffer.alloc(count * BLCKSZ, lsn / 1000));
       },
     };
-    const reader = { readPages: (_: string, ask: (of: typeof node) => Promise<Buffer>) => ask(node) };
     const source = new PrimarySource(
       reader as unknown as ReadRouter,
       START,

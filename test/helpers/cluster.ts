@@ -39,6 +39,7 @@ process.env['AURORA_RESTART'] = 'off';
 process.env['AURORA_WARM_START'] = 'off';
 
 const run = promisify(execFile);
+export const SMALL_STRIPES = { stripeBlocks: 16, groups: 32 };
 const INITDB_ARGS = ['-E', 'UTF8', '--locale', 'C'];
 
 /** Timeout for steps that take a second: tests run beside others, on machines with few cores. */
@@ -47,6 +48,10 @@ export const PATIENCE_MS = 60_000;
 export interface TestClusterOptions {
   /** Default: 3. A test that is not about copies needs only 1. */
   storageNodes?: number;
+  /** Spreads the pages, in stripes so small that any table of a test is on all nodes. */
+  copies?: number;
+  /** The zones to which the nodes are assigned in turn. */
+  zones?: string[];
   writeQuorum?: number;
   /** Settings on PostgreSQL's command line at each start. */
   settings?: Record<string, string>;
@@ -107,6 +112,9 @@ export class TestCluster {
         root: cluster.layout.root,
         port: cluster.port,
         storageNodes: options.storageNodes ?? 3,
+        copies: options.copies,
+        striping: SMALL_STRIPES,
+        zones: options.zones,
         writeQuorum: options.writeQuorum,
       };
       const isSmall = DROPS_TEMPLATES && !options.hasTemplates;

@@ -18,7 +18,16 @@ export async function readCopy(
   lsn: Lsn,
   timeoutMs = APPLIED_MS,
 ): Promise<Copy & { state: ControlState }> {
-  const reader: Pick<ReadRouter, 'read'> = { read: (_, question) => nodes.askOne(question, () => true) };
+  const reader: Pick<ReadRouter, 'read' | 'getPages'> = {
+    read: (_, question) => nodes.askOne(question, () => true),
+    // One page at a time, because no node need hold two consecutive ones. These catalogs are small.
+    async getPages(what, run) {
+      const pages: Buffer[] = [];
+      for (let blkno = run.blkno; blkno < run.blkno + run.count; blkno++)
+        pages.push(await this.read(what, (node) => node.getPages({ ...run, blkno, count: 1 })));
+      return Buffer.concat(pages);
+    },
+  };
   const [frame, state] = await reader.read('the list of databases', async (node) => {
     await node.waitApplied({ lsn, timeoutMs });
     return Promise.all([node.dataDirFrame({ lsn }), node.controlState({ lsn })]);

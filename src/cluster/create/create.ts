@@ -21,25 +21,21 @@ import { refuseNewInFile } from '../../compute/postgres/refused-settings.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { labVolumeId } from '../../engine/lab/switches.js';
-import { defaultQuorum, QuorumConfig } from '../../engine/quorum/config.js';
+import type { Placement } from '../../engine/placement/placement.js';
+import type { Striping } from '../../engine/placement/striping.js';
 import { loadFileSecret, newSecret } from '../../net/secret.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 import { createNode, openSourceCluster, type ImportProgress } from '../../storage/import/import.js';
 import { walDirectoryOf } from '../../storage/wal-directory.js';
 import { makeComputeDirectories } from '../directory/compute-directories.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../directory/layout.js';
-import {
-  Manifest,
-  type ClusterTls,
-  type MembershipInfo,
-  type StorageNodeInfo,
-  type VolumeInfo,
-} from '../directory/manifest.js';
+import { Manifest, type ClusterTls, type StorageNodeInfo, type VolumeInfo } from '../directory/manifest.js';
 import { checkWalDirectory, moveWal } from '../directory/move-wal.js';
 import { assertEmpty, NewClusterDirectory } from '../directory/new-directory.js';
 import { nodeAddress, type Network } from '../network.js';
 import { checkGivenTls } from '../tls/access.js';
 import { CertificateAuthority, hostNames } from '../tls/certificates.js';
+import { firstMembers, type FirstMembers } from './first-members.js';
 import { checkAdoptedSettings, superuserOf } from './import-checks.js';
 import { readTemplate } from './templates.js';
 import { unloggedRelations } from './source-catalogs.js';
@@ -51,6 +47,10 @@ export interface ClusterOptions {
   /** Null: the cluster listens only on the loopback interface. */
   network?: Network | null;
   storageNodes: number;
+  /** Each page is kept on this many nodes, and as many nodes have a vote. Default: all nodes hold every page. */
+  copies?: number | undefined;
+  /** For tests, which have little data. */
+  striping?: Striping | undefined;
   writeQuorum?: number | undefined;
   readQuorum?: number | undefined;
   /** The failure domains to which nodes are assigned in turn. Default: no zones. */
@@ -172,9 +172,9 @@ export async function buildCluster(
 ): Promise<CreatedCluster> {
   const layout = clusterLayout(options.root);
   assertEmpty(layout.root);
-  const quorum = chooseQuorum(options);
+  const first = firstMembers(options);
   if (options.walDir !== undefined)
-    for (const nodeId of quorum.voters)
+    for (const { id: nodeId } of first.members)
       checkWalDirectory({ dir: storageDir(layout, nodeId), nodeId }, options.walDir);
   assertSupportedPlatform();
   await assertPageinAvailable(options.pgBindir);
@@ -186,7 +186,7 @@ export async function buildCluster(
   await usablePagein(install);
   const directory = NewClusterDirectory.claim(layout.root);
   try {
-    const created = await fillCluster(options, { layout, quorum, install, directory }, prepare);
+    const created = await fillCluster(options, { layout, first, install, directory }, prepare);
     options.signal?.throwIfAborted();
     directory.complete();
     return created;
@@ -200,10 +200,10 @@ async function fillCluster(
   options: ClusterOptions,
   {
     layout,
-    quorum,
+    first: { members, quorum, placement },
     install,
     directory,
-  }: { layout: ClusterLayout; quorum: QuorumConfig; install: PgInstall; directory: NewClusterDirectory },
+  }: { layout: ClusterLayout; first: FirstMembers; install: PgInstall; directory: NewClusterDirectory },
   prepare: (install: PgInstall, scratch: string) => Promise<Prepared>,
 ): Promise<CreatedCluster> {
   const say = (line: string): void => {
@@ -217,17 +217,23 @@ async function fillCluster(
     const volumeId = options.laboratory ? labVolumeId(randomUUID()) : randomUUID();
     const computeName = options.computeName ?? firstComputeName(options.tls ?? null);
     const network = options.network ?? undefined;
-    const tls = await prepareTls(layout, volumeId, quorum.voters, computeName, options.tls ?? null);
+    const tls = await prepareTls(
+      layout,
+      volumeId,
+      members.map(({ id }) => id),
+      computeName,
+      options.tls ?? null,
+    );
     const secrets = fileSecret === null ? [newSecret()] : [newSecret(), fileSecret];
     writeFileSync(layout.secret, `${secrets.join('\n')}\n`, { mode: 0o600, flag: 'wx' });
     const source = await open(loadFileSecret(layout.secret), say);
     const nodes: StorageNodeInfo[] = [];
-    for (const id of quorum.voters) {
+    for (const { id } of members) {
       const taken = [options.port, ...nodes.map(({ port }) => port)];
       nodes.push({ id, ...(await nodeAddress(network, taken)), dir: storageDir(layout, id) });
     }
     const { signal, onImport } = options;
-    const pages = await fillNodes(source, { volumeId, nodes, signal, say, onImport });
+    const pages = await fillNodes(source, { volumeId, nodes, placement, signal, say, onImport });
     if (options.walDir !== undefined)
       for (const { id, dir } of nodes) {
         say(`moving the WAL of storage node ${id}`);
@@ -249,7 +255,8 @@ async function fillCluster(
       runAs: options.runAs ?? null,
       socketDir: directories.sockets,
       createdAt: new Date().toISOString(),
-      membership: firstMembership(quorum.voters, options.zones ?? []),
+      membership: { generation: 1, members, settled: 1, retired: [] },
+      ...(placement ? { isSpread: true } : {}),
       ...(tls ? { tls } : {}),
       ...(network ? { network } : {}),
       ...(options.cacheBytes === undefined ? {} : { cacheBytes: options.cacheBytes }),
@@ -265,13 +272,6 @@ async function fillCluster(
   } finally {
     await fs.rm(scratch, { recursive: true, force: true });
   }
-}
-
-/** The members of a new volume. */
-function firstMembership(ids: readonly string[], zones: readonly string[]): MembershipInfo {
-  const zone = (i: number): string => (zones.length === 0 ? '' : zones[i % zones.length]!);
-  const members = ids.map((id, i) => ({ id, zone: zone(i), voter: true }));
-  return { generation: 1, members, settled: 1, retired: [] };
 }
 
 /** If the user supplied a certificate, the compute must have the name that is in it. */
@@ -301,17 +301,6 @@ async function prepareTls(
   for (const id of nodeIds) await authority.issue(`node:${id}`, hostNames('127.0.0.1'));
   for (const identity of others) await authority.issue(identity, []);
   return { kind: 'own' };
-}
-
-function chooseQuorum(options: ClusterOptions): QuorumConfig {
-  const copies = options.storageNodes;
-  const write = options.writeQuorum ?? defaultQuorum(copies).writeQuorum;
-  const read = options.readQuorum ?? copies - write + 1;
-  return new QuorumConfig({
-    voters: Array.from({ length: copies }, (_, i) => String(i + 1)),
-    writeQuorum: write,
-    readQuorum: read,
-  });
 }
 
 async function initdbInto(
@@ -353,7 +342,7 @@ export interface DataSource {
   /** Describes how a node's directory is filled, for progress messages. */
   readonly what: string;
   fill(
-    node: { dir: string; nodeId: string; volumeId: string },
+    node: { dir: string; nodeId: string; volumeId: string; placement?: Placement | undefined },
     onProgress: (progress: ImportProgress) => void,
   ): Promise<{ readonly pages: number }>;
 }
@@ -378,6 +367,7 @@ async function dataDirectory(pgdata: string, secret: Buffer, say: Say): Promise<
 interface NodesToFill {
   readonly volumeId: string;
   readonly nodes: readonly { readonly id: string; readonly dir: string }[];
+  readonly placement: Placement | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly say: Say;
   readonly onImport?: ((nodeId: string, progress: ImportProgress) => void) | undefined;
@@ -388,7 +378,7 @@ interface NodesToFill {
  * `signal`'s reason.
  */
 async function fillNodes(source: DataSource, options: NodesToFill): Promise<number> {
-  const { volumeId, signal, say, onImport } = options;
+  const { volumeId, placement, signal, say, onImport } = options;
   let pages = 0;
   for (const { id, dir } of options.nodes) {
     await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o700 });
@@ -397,7 +387,7 @@ async function fillNodes(source: DataSource, options: NodesToFill): Promise<numb
       signal?.throwIfAborted();
       onImport?.(id, progress);
     };
-    const birth = { dir, nodeId: id, volumeId };
+    const birth = { dir, nodeId: id, volumeId, placement };
     pages = (await withUmask(0o077, () => source.fill(birth, onProgress))).pages;
   }
   return pages;

@@ -30,6 +30,11 @@ export interface VolumeInfo {
   readonly leaveOut?: readonly string[];
   /** Absent: as created, all nodes vote (generation 1). */
   readonly membership?: MembershipInfo;
+  /**
+   * Stored in a cluster's file only: the storage nodes have a placement (engine/placement). A member without a vote
+   * is then a page node.
+   */
+  readonly isSpread?: boolean;
   /** Daemons speak TLS; absent: plain text on loopback. */
   readonly tls?: ClusterTls;
   /** See ComputeConfig; for computes that have no limit of their own. */

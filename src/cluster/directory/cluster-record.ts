@@ -32,6 +32,11 @@ export class ClusterRecord {
     };
   }
 
+  /** Whether the storage nodes have a placement, as far as this host knows. */
+  get isSpread(): boolean {
+    return this.file.info.isSpread === true;
+  }
+
   /** The volume that the computes in the cluster's directory serve. A restore in place changes it. */
   get mainId(): string {
     const { mainId, volumeId } = this.file.info;

@@ -12,6 +12,8 @@
  * 6: a volume with backups has changed its timeline. An older release's "backup configure" would change the
  *    names of its segments.
  * 7: a branch has its own password or init SQL. An older release would reset it without them.
+ * 8: the cluster has a placement. An older release would give page nodes a vote, and remove nodes that have the only
+ *    copies of pages.
  */
 export const FORMAT = 1;
 export const FORMAT_SECRETS = 2;
@@ -20,6 +22,7 @@ export const FORMAT_BRANCH = 4;
 export const FORMAT_MAIN = 5;
 export const FORMAT_TIMELINE = 6;
 export const FORMAT_SET_UP = 7;
+export const FORMAT_SPREAD = 8;
 export const FORMATS: readonly (number | undefined)[] = [
   FORMAT,
   FORMAT_SECRETS,
@@ -28,4 +31,5 @@ export const FORMATS: readonly (number | undefined)[] = [
   FORMAT_MAIN,
   FORMAT_TIMELINE,
   FORMAT_SET_UP,
+  FORMAT_SPREAD,
 ];

@@ -11,7 +11,7 @@ import { DbError, errorMessage } from '../../engine/errors.js';
 import { openSqlite } from '../../engine/sqlite.js';
 import { shellWord } from '../shell-word.js';
 import type { ComputeInfo, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
-import { FORMAT, FORMAT_BRANCH, FORMAT_HOSTS, FORMATS } from './format.js';
+import { FORMAT, FORMAT_BRANCH, FORMAT_HOSTS, FORMAT_SPREAD, FORMATS } from './format.js';
 import { clusterDenied, storageDir, type ClusterLayout } from './layout.js';
 import { placeOf, realPath, rebase, standingOf, type Standing } from './place.js';
 
@@ -43,7 +43,13 @@ export class RecordFile {
     `);
     db.transaction(() => {
       db.prepare('insert into volume values (?, ?)').run(
-        volume.isBranch ? FORMAT_BRANCH : compute === null ? FORMAT_HOSTS : FORMAT,
+        volume.isBranch
+          ? FORMAT_BRANCH
+          : volume.isSpread
+            ? FORMAT_SPREAD
+            : compute === null
+              ? FORMAT_HOSTS
+              : FORMAT,
         JSON.stringify({ ...volume, place: placeOf(layout) }),
       );
       const addNode = db.prepare('insert into storage_node values (@id, @host, @port, @dir)');

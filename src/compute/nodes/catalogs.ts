@@ -7,7 +7,7 @@ import type { ReadRouter } from './read-router.js';
 const PAGES_AT_ONCE = 32;
 
 export function catalogsAt(
-  reader: Pick<ReadRouter, 'read'>,
+  reader: Pick<ReadRouter, 'read' | 'getPages'>,
   { relmaps, lsn }: Pick<DataDirFrame, 'relmaps' | 'lsn'>,
 ): CatalogSource {
   const what = 'a system catalog';
@@ -19,7 +19,7 @@ export function catalogsAt(
       const pages: Buffer[] = [];
       for (let blkno = 0; blkno < size; blkno += PAGES_AT_ONCE) {
         const run = { ...fork, blkno, count: Math.min(PAGES_AT_ONCE, size - blkno) };
-        pages.push(...splitPages(await reader.read(what, (node) => node.getPages(run))));
+        pages.push(...splitPages(await reader.getPages(what, run)));
       }
       return pages;
     },

@@ -1,8 +1,10 @@
 /** The choice of a storage node for each read, and of a second one when the first is slow or fails. */
 import { DbError, isDbError } from '../../engine/errors.js';
 import { LOAD_MAX, type GossipView } from '../../engine/gossip/types.js';
-import type { StorageClient } from '../../net/storage-client.js';
+import { isStriped, stripesOf } from '../../engine/placement/striping.js';
+import type { PageRun, StorageClient } from '../../net/storage-client.js';
 import { Deadline } from '../../net/time/deadline.js';
+import { Holders } from './holders.js';
 
 /** Weight of the newest sample in a node's latency average. */
 const EWMA_ALPHA = 0.2;
@@ -38,6 +40,8 @@ const GOSSIP_VALID_MS = 5000;
 interface Candidate {
   readonly nodeId: string;
   client: StorageClient;
+  /** A member without a vote may still be empty, so it is asked only for groups that it reports to hold. */
+  isVoter: boolean;
   latencyMs: number;
   sampledAtMs: number;
   /** Requests without an answer. */
@@ -61,6 +65,8 @@ interface Attempt {
 /** A read, from its first request to its answer. */
 interface Read<T> {
   readonly what: string;
+  /** Null: every node with pages can answer. */
+  readonly group: number | null;
   readonly ask: (client: StorageClient) => Promise<T>;
   /** The latencies of reads like it; null: it is not hedged. */
   readonly recent: RecentLatencies | null;
@@ -110,6 +116,7 @@ export interface ReadShare {
  */
 export class ReadRouter {
   private readonly nodes = new Map<string, Candidate>();
+  private readonly holders = new Holders();
   private readonly shortReads = new RecentLatencies();
   private readonly longReads = new RecentLatencies();
   private hedgesLeft = HEDGES_SAVED;
@@ -129,9 +136,11 @@ export class ReadRouter {
   }
 
   /** Adds a connected node. */
-  add(client: StorageClient): void {
+  add(client: StorageClient, isVoter = true): void {
     const known = this.nodes.get(client.nodeId);
+    if (known) known.isVoter = isVoter;
     if (known?.client === client) return;
+    if (!isVoter || this.holders.striping) void this.holders.refresh(client);
     if (known) {
       Object.assign(known, { client, inFlight: 0, shunnedUntilMs: 0, gossip: null });
       return;
@@ -139,6 +148,7 @@ export class ReadRouter {
     this.nodes.set(client.nodeId, {
       nodeId: client.nodeId,
       client,
+      isVoter,
       latencyMs: 0,
       sampledAtMs: 0,
       inFlight: 0,
@@ -169,24 +179,61 @@ export class ReadRouter {
    * Runs a read of unknown cost on one node after the other, until one answers. Throws NODE_NONE_READABLE.
    */
   read<T>(what: string, read: (client: StorageClient) => Promise<T>): Promise<T> {
-    return this.run(what, read, null);
+    return this.run(what, read, null, null);
   }
 
   /**
    * Runs a hedged read of `count` pages, whose cost is predictable. Throws NODE_NONE_READABLE with the last
    * node's reason.
    */
-  readPages<T>(what: string, read: (client: StorageClient) => Promise<T>, count = 1): Promise<T> {
+  readPages<T>(
+    what: string,
+    read: (client: StorageClient) => Promise<T>,
+    count = 1,
+    group: number | null = null,
+  ): Promise<T> {
     const recent = count > SHORT_READ_PAGES ? this.longReads : this.shortReads;
-    return this.run(what, read, this.hedges ? recent : null);
+    return this.run(what, read, this.hedges ? recent : null, group);
   }
 
-  private run<T>(what: string, ask: Read<T>['ask'], recent: RecentLatencies | null): Promise<T> {
+  /** Like readPages(), for pages of a relation: each stripe is read from a node that holds it. */
+  async getPages(what: string, run: PageRun): Promise<Buffer> {
+    const { striping } = this.holders;
+    const read = (part: PageRun, group: number | null): Promise<Buffer> =>
+      this.readPages(what, (node) => node.getPages(part), part.count, group);
+    if (striping && isStriped(run.fork)) {
+      const stripes = [...stripesOf(striping, run.relNumber, run.blkno, run.count)];
+      const parts = await Promise.all(
+        stripes.map(({ first, count, group }) => read({ ...run, blkno: first, count }, group)),
+      );
+      return parts.length === 1 ? parts[0]! : Buffer.concat(parts);
+    }
+    try {
+      return await read(run, null);
+    } catch (err) {
+      if (striping || !answeredWith(err, 'PAGE_NOT_HERE')) throw err;
+      await this.refreshHolders();
+      if (!this.holders.striping) throw err;
+      return this.getPages(what, run);
+    }
+  }
+
+  private async refreshHolders(): Promise<void> {
+    await Promise.all([...this.nodes.values()].map(({ client }) => this.holders.refresh(client)));
+  }
+
+  private run<T>(
+    what: string,
+    ask: Read<T>['ask'],
+    recent: RecentLatencies | null,
+    group: number | null,
+  ): Promise<T> {
     return new Promise((resolve, reject) => {
       const begunMs = this.now();
       const hedge = new Deadline(() => this.hedge(read));
       const read: Read<T> = {
         what,
+        group,
         ask,
         recent,
         begunMs,
@@ -205,7 +252,7 @@ export class ReadRouter {
 
   /** Continues a read that has no request running. */
   private askNext<T>(read: Read<T>): void {
-    const node = this.pick(read.attempts);
+    const node = this.pick(read);
     if (!node) {
       this.end(read);
       return read.reject(noneReadable(read.what, read.failures, this.copies()));
@@ -224,7 +271,7 @@ export class ReadRouter {
   /** Asks a second node. The first request stays in the race: the first answer wins. */
   private hedge<T>(read: Read<T>): void {
     if (this.hedgesLeft < 1 && this.now() - read.begunMs < HEDGE_MS_MAX) return this.planHedge(read);
-    const node = this.pick(read.attempts);
+    const node = this.pick(read);
     if (!node) return;
     node.hedges++;
     this.hedgesLeft = Math.max(0, this.hedgesLeft - 1);
@@ -258,7 +305,8 @@ export class ReadRouter {
   private failed<T>(read: Read<T>, node: Candidate, error: unknown): void {
     // The caller's own mistake would fail on every node alike.
     const isMistake = isDbError(error) && error.reaction === 'usage';
-    if (!isMistake) {
+    if (isDbError(error, 'PAGE_NOT_HERE')) void this.refreshHolders();
+    else if (!isMistake) {
       node.failures++;
       node.shunnedUntilMs = this.now() + FAILURE_PENALTY_MS;
     }
@@ -312,14 +360,16 @@ export class ReadRouter {
    * Picks one of two nodes. Nodes that gossip doubts come after the others, and those that just failed come
    * last.
    */
-  private pick(tried: readonly Attempt[]): Candidate | null {
+  private pick({ attempts: tried, group }: Pick<Read<unknown>, 'attempts' | 'group'>): Candidate | null {
     const now = this.now();
     let choice: Candidate[] = [];
     let best = Infinity;
     for (const node of this.nodes.values()) {
       if (!node.client.isOpen || (tried.length > 0 && tried.some((attempt) => attempt.node === node)))
         continue;
-      const rank = rankOf(node, now);
+      if (group === null && !node.isVoter) continue;
+      const lacks = group !== null && !(this.holders.holds(node.nodeId, group) ?? node.isVoter);
+      const rank = lacks ? 3 : rankOf(node, now);
       if (rank < best) choice = [node];
       else if (rank === best) choice.push(node);
       best = Math.min(best, rank);

@@ -1,7 +1,6 @@
 /** The page agent's source of blocks: paths become page reads, which storage nodes answer. */
 import type { Lsn } from '../../engine/lsn.js';
 import { ForkNumber } from '../../engine/wal/types.js';
-import type { StorageClient } from '../../net/storage-client.js';
 import type { PageSource } from './page-agent.js';
 import { parseDataPath, type FileContents } from './page-path.js';
 import type { ReadRouter } from '../nodes/read-router.js';
@@ -40,24 +39,29 @@ export class VolumeSource implements PageSource {
     const at = file.firstBlock + firstBlock;
     const since =
       file.kind === 'relation' && file.fork === ForkNumber.main ? this.lsnOf(file.rel.dbOid) : this.lsn;
-    return await readUnchanged(since, this.position, (lsn) =>
-      this.reader.readPages(path, (node) => getPages(node, file, at, count, lsn), count),
-    );
+    return await readUnchanged(since, this.position, (lsn) => this.read(path, file, at, count, lsn));
   }
 
   putFile(name: string, content: Buffer): Promise<void> {
     return this.storeFile(name, content);
   }
-}
 
-function getPages(
-  node: StorageClient,
-  file: FileContents,
-  first: number,
-  count: number,
-  lsn: Lsn,
-): Promise<Buffer> {
-  if (file.kind === 'slru') return node.getSlruPages({ slru: file.slru, pageno: first, count, lsn });
-  const { spcOid, dbOid, relNumber } = file.rel;
-  return node.getPages({ spcOid, dbOid, relNumber, fork: file.fork, blkno: first, count, lsn });
+  private read(path: string, file: FileContents, first: number, count: number, lsn: Lsn): Promise<Buffer> {
+    if (file.kind === 'slru')
+      return this.reader.readPages(
+        path,
+        (node) => node.getSlruPages({ slru: file.slru, pageno: first, count, lsn }),
+        count,
+      );
+    const { spcOid, dbOid, relNumber } = file.rel;
+    return this.reader.getPages(path, {
+      spcOid,
+      dbOid,
+      relNumber,
+      fork: file.fork,
+      blkno: first,
+      count,
+      lsn,
+    });
+  }
 }

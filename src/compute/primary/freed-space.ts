@@ -132,9 +132,13 @@ async function freeSpaceOn(
   );
   await Promise.all(
     samples.map(async (blkno) => {
-      const page = await reader.readPages('a page with freed space', (node) =>
-        node.getPages({ ...rel, fork: ForkNumber.main, blkno, count: 1, lsn }),
-      );
+      const page = await reader.getPages('a page with freed space', {
+        ...rel,
+        fork: ForkNumber.main,
+        blkno,
+        count: 1,
+        lsn,
+      });
       known.set(blkno, heapPageCategory(page));
     }),
   );

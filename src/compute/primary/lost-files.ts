@@ -275,9 +275,13 @@ class CatalogRows {
     const name = pageName(rel, blkno);
     const known = this.pages.get(name);
     if (known) return known;
-    const read = this.reader.readPages('a system catalog', (node) =>
-      node.getPages({ ...rel, fork: ForkNumber.main, blkno, count: 1, lsn: this.lsn }),
-    );
+    const read = this.reader.getPages('a system catalog', {
+      ...rel,
+      fork: ForkNumber.main,
+      blkno,
+      count: 1,
+      lsn: this.lsn,
+    });
     this.pages.set(name, read);
     return read;
   }

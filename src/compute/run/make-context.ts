@@ -39,15 +39,12 @@ export async function makeContext(
   );
   const copies = (): number => knownQuorum({ config, links }).voters.length;
   const reader = new ReadRouter({ hedges: switches.hedgedReads, gossip: true, copies });
-  // A node that is not a voter yet may have no pages.
-  const serves = (id: string): boolean =>
+  const votes = (id: string): boolean =>
     links.configuration?.members.some((member) => member.id === id && member.voter) ?? true;
-  links.on('up', (client) => serves(client.nodeId) && reader.add(client));
+  links.on('up', (client) => reader.add(client, votes(client.nodeId)));
   links.on('down', (client) => reader.remove(client));
   links.on('configuration', () => {
-    for (const client of links.connected())
-      if (serves(client.nodeId)) reader.add(client);
-      else reader.remove(client);
+    for (const client of links.connected()) reader.add(client, votes(client.nodeId));
   });
   // A user is waiting for a point-in-time compute, and it needs no listeners before it connects.
   if (config.past !== null) links.open();

@@ -1,5 +1,6 @@
 /** The document stored in a volume's register, which lists its members. */
 import { DbError, errorMessage } from '../errors.js';
+import { parsePlacement, type Placement } from '../placement/placement.js';
 import { parseConfiguration, sameConfiguration, type Configuration } from '../quorum/index.js';
 
 /** A later release may add fields, so a change must preserve the fields that it does not know. */
@@ -13,6 +14,17 @@ export interface MembersDocument {
   readonly homes: Readonly<Record<string, string>>;
   /** Cluster directories whose commands have changed the document. */
   readonly hosts: readonly string[];
+  /** In the home volume's document only. Absent until the placement is first changed; see newestPlacement(). */
+  readonly placement?: Placement;
+}
+
+/**
+ * The placement that the next change starts from. `known` is the newest that a node has: a new cluster's first
+ * placement is on its nodes only.
+ */
+export function newestPlacement(document: MembersDocument | null, known: Placement | null): Placement | null {
+  const stored = document?.placement ?? null;
+  return (stored?.version ?? 0) >= (known?.version ?? 0) ? stored : known;
 }
 
 /**
@@ -51,7 +63,17 @@ export function parseDocument(text: string): MembersDocument {
       throw new DbError('WIRE_BAD_VALUE', '"retired" or "hosts" is not a list of names');
     if (!isTextByName(replacing) || !isTextByName(homes))
       throw new DbError('WIRE_BAD_VALUE', '"replacing" or "homes" is not a map of names to strings');
-    return { ...value, configuration: parseConfiguration(configuration), retired, replacing, homes, hosts };
+    const placement =
+      value['placement'] === undefined ? {} : { placement: parsePlacement(value['placement']) };
+    return {
+      ...value,
+      configuration: parseConfiguration(configuration),
+      retired,
+      replacing,
+      homes,
+      hosts,
+      ...placement,
+    };
   } catch (cause) {
     throw new DbError(
       'DOCUMENT_UNREADABLE',

@@ -2,5 +2,12 @@
 export * from './types.js';
 export { RegisterAcceptor, type RegisterMemory } from './acceptor.js';
 export { DocumentChange, refillOf, Round, type Apply, type Proposal } from './proposer.js';
-export { asOf, isCurrent, leavers, parseDocument, type MembersDocument } from './document.js';
+export {
+  asOf,
+  isCurrent,
+  leavers,
+  newestPlacement,
+  parseDocument,
+  type MembersDocument,
+} from './document.js';
 export { TEXT_BYTES_MAX, parseAccepted, parseBallot, parseDiskGenerations, parseValue } from './value.js';

@@ -30,6 +30,7 @@ import {
 } from '../../engine/page/slru.js';
 import { PageStore } from '../../engine/pages/store.js';
 import type { BaseImport, PageStoreOptions } from '../../engine/pages/types.js';
+import { shareOf, type Placement } from '../../engine/placement/placement.js';
 import { parseHistoryFileName } from '../../engine/wal/segments.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
 import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
@@ -308,15 +309,21 @@ export { LOG_DIRECTORY, PAGES_DIRECTORY };
 
 /**
  * Creates the directory of a new storage node from a cleanly stopped data directory: pages and WAL as of its
- * last checkpoint, and an identity that has promised nothing. `dir` is created atomically. Throws IMPORT_*,
+ * last checkpoint, and an identity that has promised nothing. With a placement it keeps only its share of the pages. `dir` is created atomically. Throws IMPORT_*,
  * LOG_WRITE_FAILED.
  */
 export async function createNode(
-  options: { dir: string; nodeId: string; volumeId: string; pages?: PageStoreOptions },
+  options: {
+    dir: string;
+    nodeId: string;
+    volumeId: string;
+    placement?: Placement | undefined;
+    pages?: PageStoreOptions;
+  },
   cluster: SourceCluster,
   onProgress?: (progress: ImportProgress) => void,
 ): Promise<ImportResult> {
-  const { dir, nodeId, volumeId } = options;
+  const { dir, nodeId, volumeId, placement } = options;
   return buildDirectory(dir, async (partial) => {
     const store = await PageStore.open(path.join(partial, PAGES_DIRECTORY), options.pages);
     try {
@@ -326,12 +333,14 @@ export async function createNode(
       ]);
       try {
         const target = {
-          pages: store.beginImport(cluster.lsn),
+          pages: placement
+            ? store.beginImportOf(shareOf(placement, nodeId), cluster.lsn)
+            : store.beginImport(cluster.lsn),
           appendLog: (begin: typeof start, bytes: Buffer) => log.append(begin, Buffer.from(bytes)),
         };
         const result = await importCluster(cluster, target, onProgress);
         await log.sync();
-        Identity.create(partial, { nodeId, volumeId, importLsn: result.lsn }, false);
+        Identity.create(partial, { nodeId, volumeId, importLsn: result.lsn, placement }, false);
         return result;
       } finally {
         await log.close();

@@ -20,6 +20,7 @@ import { lowerCompaction } from './compaction-priority.js';
 import { DiskGuard } from './disk-guard.js';
 import { Invitations } from './invitations.js';
 import { LoopDelay } from './loop-delay.js';
+import { KnownPlacement } from './placement/known-placement.js';
 import { nodeRoutes } from './requests.js';
 import { NodeServer } from './server.js';
 import { metricsRegistry } from './status/metrics.js';
@@ -39,6 +40,7 @@ export class StorageNode implements NodeServices, ReportingNode {
   readonly loopDelay = new LoopDelay(this.pace);
   readonly disk: DiskGuard;
   readonly logThread: LogThread;
+  readonly placement: KnownPlacement;
   readonly volumes: Volumes;
   readonly branches: Branches;
   /**
@@ -79,6 +81,7 @@ export class StorageNode implements NodeServices, ReportingNode {
       told: config.mainVolumeId,
       document: () => this.home.document.text,
     });
+    this.placement = new KnownPlacement(stores.identity.placement, logger);
     this.volumes = new Volumes(() => this.main.volumeId, logger);
     const { volumes, invitations } = this;
     const open = branchOpener(config, this, () => this.home.membership.others, logger);
@@ -86,6 +89,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     this.home = new Volume(stores, { config, isHome: true }, this, logger);
     volumes.pin(this.home);
     const { branches, home } = this;
+    home.peers.on('update', () => this.placement.learn(home.peers.connected));
     this.upkeep = new BranchUpkeep(
       { volumes, branches, home, memory, pace: this.pace, idleMs: config.branches.idleMs },
       logger,
@@ -182,6 +186,7 @@ export class StorageNode implements NodeServices, ReportingNode {
       volumes: this.volumes,
       branches: this.branches,
       invitations: this.invitations,
+      placement: this.placement,
     });
   }
 

@@ -1,13 +1,16 @@
 /**
- * The requests that concern the node as a whole: status, branches and invitations. Every volume's sessions
+ * The requests that concern the node as a whole: status, branches, invitations and the placement. Every volume's sessions
  * accept them.
  */
 import { DbError } from '../../engine/errors.js';
+import { groupBlocksInSteps } from '../../engine/pages/upkeep/group-sizes.js';
 import * as m from '../../net/messages.js';
 import { announced } from '../branch-row.js';
 import { ALL_ROLES, PEERS, PEERS_AND_TOOLS, route, TOOLS, type Route } from '../volume/sessions.js';
+import { takeSteps } from '../volume/take-steps.js';
 import type { Volume } from '../volume/volume.js';
 import type { Invitations } from './invitations.js';
+import type { KnownPlacement } from './placement/known-placement.js';
 import type { Branches } from './volumes/branches.js';
 import type { Volumes } from './volumes/volumes.js';
 
@@ -15,10 +18,14 @@ export interface NodeParts {
   readonly volumes: Volumes;
   readonly branches: Branches;
   readonly invitations: Invitations;
+  readonly placement: KnownPlacement;
 }
 
 /** `volume`: the volume of the connection. */
-export function nodeRoutes(volume: Volume, { volumes, branches, invitations }: NodeParts): Route[] {
+export function nodeRoutes(
+  volume: Volume,
+  { volumes, branches, invitations, placement }: NodeParts,
+): Route[] {
   return [
     route(m.GetStatus, ALL_ROLES, (_, reply) => reply.send(m.Status, { status: volume.status() })),
     route(m.OfferInvitation, TOOLS, ({ id, ttlMs, sealed }, reply) => {
@@ -44,6 +51,18 @@ export function nodeRoutes(volume: Volume, { volumes, branches, invitations }: N
     route(m.OpenBranch, PEERS_AND_TOOLS, async ({ volumeId }, reply) => {
       await volumes.open(volumeId);
       reply.send(m.Done, {});
+    }),
+    route(m.GetPlacement, ALL_ROLES, (_, reply) =>
+      reply.send(m.PlacementOf, { placement: placement.current }),
+    ),
+    route(m.AnnouncePlacement, PEERS_AND_TOOLS, (body, reply) =>
+      reply.send(m.PlacementOf, { placement: placement.adopt(body.placement) }),
+    ),
+    route(m.GetGroupSizes, PEERS_AND_TOOLS, async (_, reply) => {
+      if (volume.pages.appliedLsn === 0) throw new DbError('NODE_NO_PAGES', 'this node has no pages yet');
+      const striping = placement.current?.striping;
+      const sizes = striping ? await takeSteps(groupBlocksInSteps(volume.pages, striping)) : [];
+      reply.send(m.GroupSizes, { groups: sizes.map((blocks) => ({ blocks })) });
     }),
   ];
 }

@@ -9,6 +9,7 @@ import { describeDamage, type Damage, type LogStore } from '../../engine/log/ind
 import { INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import type { SharedParent } from '../../engine/pages/upkeep/share.js';
+import type { Placement } from '../../engine/placement/placement.js';
 import type { LiveVerifier } from '../../engine/verify/index.js';
 import type { NodeStatus, RebuildStatus } from '../../net/node-status.js';
 import type { Pace } from '../../net/time/pace.js';
@@ -53,6 +54,8 @@ export interface NodeServices {
   /** Shared by all volumes: the node is in idle mode while nothing happens in any of them. */
   readonly pace: Pace;
   readonly logThread: LogThread;
+  /** The newest placement that the node knows; null: every node holds every page. */
+  readonly placement: { readonly current: Placement | null };
   /** host:port at which peers reach the node. */
   readonly address: string;
   statusOf(volume: Volume): NodeStatus;

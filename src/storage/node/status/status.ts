@@ -8,6 +8,7 @@ import { FEATURES } from '../../../net/features.js';
 import type { MainBranchStatus, NodeStatus } from '../../../net/node-status.js';
 import { daysUntil } from '../../../net/tls.js';
 import type { Volume } from '../../volume/volume.js';
+import type { KnownPlacement } from '../placement/known-placement.js';
 import { ownRestarts } from '../restart-count.js';
 import { statusMetrics, type MeasuredNode } from './metrics.js';
 import { ownRelease } from '../../../engine/package-root.js';
@@ -17,6 +18,7 @@ const RELEASE = ownRelease();
 export interface ReportingNode extends MeasuredNode {
   readonly isStopping: boolean;
   readonly mainBranch: MainBranchStatus;
+  readonly placement: Pick<KnownPlacement, 'current'>;
 }
 
 export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
@@ -37,6 +39,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     disk: { freeBytes: disk.freeBytes, reserveBytes: volume.config.disk.reserveBytes, problem: disk.problem },
     mainBranch: node.mainBranch,
     branches: node.branches.digest,
+    placementVersion: node.placement.current?.version,
     // The volume
     volumeId: volume.id,
     generation: identity.generation,
@@ -50,6 +53,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     appliedLsn: pages.appliedLsn,
     logStart: log.startLsn,
     gcLsn: pages.horizon,
+    holdings: pages.holdings.summary ?? undefined,
     damaged: log.damages.map(({ begin, end, file }) => ({ begin, end, file })),
     ingestError: volume.ingest.error,
     writeError: volume.logService.writeError,

@@ -38,6 +38,8 @@ interface Facts extends Pick<
   | 'damaged'
   | 'ingestError'
   | 'branches'
+  | 'holdings'
+  | 'placementVersion'
 > {
   readonly membership: Pick<MembershipStatus, 'configuration' | 'settled'>;
   readonly rebuild: Pick<RebuildStatus, 'cause' | 'state'> | null;
@@ -107,6 +109,8 @@ function factsOf(status: NodeStatus): Facts {
     damaged: status.damaged,
     ingestError: status.ingestError,
     branches: status.branches,
+    holdings: status.holdings,
+    placementVersion: status.placementVersion,
     membership: { configuration: membership.configuration, settled: membership.settled },
     rebuild: rebuild && { cause: rebuild.cause, state: rebuild.state },
     window: status.vacuum.window,
