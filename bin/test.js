@@ -119,10 +119,13 @@ const LEFT_TO_THOROUGH = new Set([
   'storage/database-copy.test.ts', // engine/pages/database-copy, e2e/create-database
 ]);
 
+/** Each e2e/spread-* repeats one subject on a spread cluster, of which e2e/spread takes the main paths. */
+const isLeftToThorough = (name) => LEFT_TO_THOROUGH.has(name) || name.startsWith('e2e/spread-');
+
 /** Lists the test files of a whole run, in an order that keeps all JOBS busy until the end. */
 function allTests() {
   const found = readdirSync(path.join(root, 'test'), { recursive: true }).filter(
-    (name) => name.endsWith('.test.ts') && (process.env.THOROUGH || !LEFT_TO_THOROUGH.has(name)),
+    (name) => name.endsWith('.test.ts') && (process.env.THOROUGH || !isLeftToThorough(name)),
   );
   const rank = (name) => LONG_FIRST.indexOf(name.split(path.sep)[0]) + 1 || LONG_FIRST.length + 1;
   const bySize = (a, b) => rank(a) - rank(b) || (a < b ? -1 : 1);
