@@ -10,7 +10,7 @@ import { findPostgres } from '../../compute/postgres/install.js';
 import { copyTried, lastInstall } from '../../compute/run/tried-postgres.js';
 import { DbError } from '../../engine/errors.js';
 import type { Moment } from '../../engine/moment.js';
-import type { Configuration } from '../../engine/quorum/index.js';
+import { votersOf, type Configuration } from '../../engine/quorum/index.js';
 import { stopCluster } from '../daemons/stop.js';
 import { Cluster } from '../directory/cluster.js';
 import { unassignedPort } from '../directory/cluster-ports.js';
@@ -24,9 +24,15 @@ import { BranchRegistry, MAIN } from './registry.js';
 
 const STOP_MS = 30_000;
 
-/** Returns a new branch's first configuration: the present voters. */
-function firstOf({ members, writeQuorum, readQuorum }: Configuration): Configuration {
-  return { generation: 1, members: members.filter(({ voter }) => voter), writeQuorum, readQuorum };
+/** Returns a new branch's first configuration: the present voters, and the page nodes of a spread cluster. */
+export function firstOf({ configuration, isSpread }: VolumeRecord): Configuration {
+  const { members, writeQuorum, readQuorum } = configuration;
+  return {
+    generation: 1,
+    members: members.filter(({ voter }) => voter || isSpread),
+    writeQuorum,
+    readQuorum,
+  };
 }
 
 /** The settings that a branch inherits from its parent. */
@@ -37,9 +43,9 @@ export interface Origin {
   readonly compute: string;
 }
 
-export function originOf({ volume, computes }: Manifest, { configuration }: VolumeRecord): Origin {
+export function originOf({ volume, computes }: Manifest, record: VolumeRecord): Origin {
   const usual = volume.network ? nameOfHost(volume.network) : 'compute1';
-  return { volume, configuration: firstOf(configuration), compute: computes[0]?.name ?? usual };
+  return { volume, configuration: firstOf(record), compute: computes[0]?.name ?? usual };
 }
 
 /** Returns the directory of a volume that exists, and makes it if this host has none yet. */
@@ -97,7 +103,7 @@ export async function makeDirectory(
       ...(cacheBytes !== undefined && { cacheBytes }),
       socketDir: directories.sockets,
       createdAt: new Date().toISOString(),
-      copies: members.length,
+      copies: votersOf(configuration).length,
       writeQuorum,
       readQuorum,
       membership: {

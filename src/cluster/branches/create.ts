@@ -6,16 +6,20 @@ import { randomUUID } from 'node:crypto';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
+import { votersOf } from '../../engine/quorum/index.js';
 import { BRANCH_FEATURE, lacking } from '../../net/features.js';
+import type { NodeStatus } from '../../net/node-status.js';
 import { Cluster } from '../directory/cluster.js';
 import { assertUnassigned } from '../directory/cluster-ports.js';
 import { whileChanging } from '../directory/lock.js';
 import { assertPortFree } from '../ports.js';
 import { shellWord } from '../shell-word.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
+import { takeOverMembers } from '../status/follow-members.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer, type NodeClients } from '../status/node-clients.js';
 import { homeOf, makeDirectory, originOf, rootOfBranch, type BranchAt } from './branch-directory.js';
 import { discardBranch, removeExpired, removeRemains } from './delete.js';
 import { inHistory } from './former.js';
+import { awaitHolders } from './holders.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, type Branch, type Lasting } from './registry.js';
 
@@ -86,7 +90,12 @@ export async function makeFrom(
   const { name, from, expiresAt, port, isAwaited, suspendAfterMs } = options;
   const volumeId = randomUUID();
   return withNodes(parent, 'branch create', async (nodes) => {
-    await assertAble(nodes);
+    const statuses = await nodes.ask((client) => client.status(ASK_TIMEOUT_MS));
+    assertAble(statuses);
+    const isSpread = statuses.some(({ value }) => value?.placementVersion);
+    // A node may have passed a vote on, with a command on another host.
+    if (isSpread)
+      Cluster.use(parent, ({ layout, manifest }) => takeOverMembers(layout, manifest.served, statuses));
     const lease = `branch ${volumeId}`;
     const { lsn, committedAt, clockWarning } = await momentOf(nodes, from.moment, lease);
     if (clockWarning !== null) options.progress(`warning: ${clockWarning}`);
@@ -107,14 +116,27 @@ export async function makeFrom(
     try {
       const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
       const place = makeDirectory(home, volumeId, found, port);
-      const made = await nodes.askAllSettled((client) =>
-        client.makeBranch({ volumeId, at: lsn, configuration: found.configuration }, MAKE_MS),
-      );
+      const { configuration } = found;
+      const voters = votersOf(configuration);
+      const made = await nodes.askAllSettled(async (client) => {
+        const { nodeId } = client;
+        // It gets the branch from its peers later, so it is not worth the wait.
+        if (
+          isSpread &&
+          !voters.includes(nodeId) &&
+          statuses.some(({ id, value }) => id === nodeId && value?.appliedLsn === 0)
+        )
+          throw new DbError('NODE_NO_PAGES', 'it is being rebuilt');
+        return client.makeBranch({ volumeId, at: lsn, configuration }, MAKE_MS);
+      });
       const { port: taken } = await place;
       if (suspendAfterMs !== undefined)
         Cluster.use(root, ({ manifest }) => manifest.setSuspendAfter(found.compute, suspendAfterMs));
       const missing = made.filter(({ value }) => value === null);
-      if (made.length - missing.length < found.configuration.writeQuorum) throw missing[0]!.cause;
+      const have = made.filter(({ value }) => value !== null).map(({ id }) => id);
+      if (have.filter((id) => voters.includes(id)).length < configuration.writeQuorum)
+        throw (missing.find(({ id }) => voters.includes(id)) ?? missing[0]!).cause;
+      if (isSpread) await awaitHolders(nodes, { root, made: have, missing }, options.progress);
       for (const { id, problem } of missing)
         options.progress(`warning: storage node ${id} has no part of the branch yet: ${problem}`);
       await nodes.askAllSettled(async (client) => {
@@ -139,8 +161,7 @@ export async function makeFrom(
   });
 }
 
-async function assertAble(nodes: NodeClients): Promise<void> {
-  const answers = await nodes.ask((client) => client.status(ASK_TIMEOUT_MS));
+function assertAble(answers: readonly NodeAnswer<NodeStatus>[]): void {
   const older = lacking(
     BRANCH_FEATURE,
     answers.flatMap(({ id, value: status }) => (status ? [{ id, status }] : [])),

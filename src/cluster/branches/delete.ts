@@ -10,6 +10,7 @@ import { writeOn } from '../../compute/primary/write-on.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { databaseDrop } from '../../engine/pages/effects/clusterwide.js';
 import type { DataDirManifest } from '../../engine/pages/types.js';
+import { votersOf } from '../../engine/quorum/index.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import { daemonLogger } from '../../net/daemon/daemon-log.js';
 import { loadSecret } from '../../net/secret.js';
@@ -179,11 +180,13 @@ function abandoned(registry: BranchRegistry, volumeId: string): Branch | undefin
 export async function discardBranch(home: string, branch: Branch, nodes: NodeClients): Promise<void> {
   const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
   await stopComputes(root);
-  const { writeQuorum } = nodes.members().volume;
+  const { writeQuorum, membership } = nodes.members().volume;
   const answers = await nodes.askAllSettled((client) => client.dropBranch(branch.volumeId, DROP_MS));
   const failed = answers.filter(({ problem }) => problem !== null);
+  const votes = (id: string): boolean => !membership?.members.some((m) => m.id === id && !m.voter);
   // The other nodes learn of it from these.
-  if (answers.length - failed.length < writeQuorum) throw failed[0]!.cause;
+  if (answers.filter(({ id, problem }) => problem === null && votes(id)).length < writeQuorum)
+    throw failed[0]!.cause;
   await removeDirectory(root);
   await changeBranches(home, (registry) => registry.remove(branch));
 }
@@ -306,7 +309,7 @@ export async function whileWritten<T>(
       },
       manifest.configuration,
     );
-    const quorum = { voters: members.length, write, read };
+    const quorum = { voters: votersOf(manifest.configuration).length, write, read };
     const config = { name: compute.name, storage, quorum, electTimeoutMs: timeoutMs };
     const undo: (() => void)[] = [];
     links.open();

@@ -1,4 +1,4 @@
-/** Branches follow the members of their cluster: each is held by the cluster's voting storage nodes. */
+/** Branches follow the members of their cluster: each has its voters, and its page nodes if it is spread. */
 import { DbError } from '../../engine/errors.js';
 import type { Configuration } from '../../engine/quorum/index.js';
 import { whileAwake } from '../computes/sleep.js';
@@ -6,6 +6,7 @@ import { Cluster } from '../directory/cluster.js';
 import { branchDirectory } from '../directory/layout.js';
 import { addStorageNode, removeStorageNode, type ChangeOptions } from '../hosts/members/change.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
+import { firstOf } from './branch-directory.js';
 import { followBranches } from './hosts.js';
 import { whileWritten } from './delete.js';
 import { BranchRegistry, MAIN } from './registry.js';
@@ -25,14 +26,14 @@ export function withBranches<O extends ChangeOptions, R>(
 }
 
 /**
- * Gives each branch the cluster's voters. `without`: a node that is about to be removed; data of a branch
+ * Gives each branch the cluster's members. `without`: a node that is about to be removed; data of a branch
  * that only it has must be elsewhere by then. Throws MEMBER_*, CLUSTER_*, QUORUM_LOST.
  */
 async function followClusterMembers(options: ChangeOptions, without?: string): Promise<void> {
   const { root: home, progress } = options;
   await followBranches(home);
-  const { configuration, firstId } = Cluster.use(home, ({ manifest: { stored } }) => ({
-    configuration: stored.configuration,
+  const { members: all, firstId } = Cluster.use(home, ({ manifest: { stored } }) => ({
+    members: firstOf(stored).members,
     firstId: stored.volumeId,
   }));
   const branches = BranchRegistry.use(home, (registry) =>
@@ -41,18 +42,20 @@ async function followClusterMembers(options: ChangeOptions, without?: string): P
       .map((branch) => ({ ...branch, root: registry.directory(branch) })),
   );
   if (without !== undefined && !options.force) await assertAllKnown(home, without);
-  const wanted = configuration.members.filter(({ id, voter }) => voter && id !== without);
+  const wanted = all.filter(({ id }) => id !== without);
   for (const { name, root, isGivenUp } of branches) {
     const { members }: Configuration = Cluster.use(root, ({ manifest }) => manifest.configuration);
-    const joining = wanted.filter(({ id }) => !members.some((member) => member.id === id && member.voter));
+    const joining = wanted.filter(
+      ({ id, voter }) => !members.some((m) => m.id === id && (m.voter || !voter)),
+    );
     const leaving = members.filter(({ id }) => !wanted.some((member) => member.id === id));
     if (joining.length + leaving.length === 0) continue;
     progress?.(isGivenUp ? 'a branch that was given up follows' : `branch "${name}" follows`);
     const change = { ...options, root, progress: undefined };
     // The computes in the cluster's own directory write in the main branch.
     await whileWritten(name === MAIN ? home : root, options.timeoutMs, async () => {
-      for (const { id, host, port, zone } of joining)
-        await addStorageNode({ ...change, id, zone, at: { host, port } });
+      for (const { id, host, port, zone, voter } of joining)
+        await addStorageNode({ ...change, id, zone, at: { host, port }, votes: voter });
       for (const { id } of leaving) await removeStorageNode({ ...change, id, deleteData: false });
     });
   }

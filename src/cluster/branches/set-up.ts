@@ -18,7 +18,7 @@ import { assertUnassigned } from '../directory/cluster-ports.js';
 import { clusterLayout } from '../directory/layout.js';
 import { lockSetUp, whileChanging } from '../directory/lock.js';
 import { shellWord } from '../shell-word.js';
-import { homeOf } from './branch-directory.js';
+import { firstOf, homeOf } from './branch-directory.js';
 import { createBranch, makeFrom, type CreateBranchOptions, type CreatedBranch } from './create.js';
 import { removeBranch } from './delete.js';
 import { changeBranches } from './hosts.js';
@@ -149,12 +149,16 @@ async function withInitSql(
  * follow. Throws CLUSTER_CHANGED.
  */
 function assertUndisturbed(home: string, { branch, root }: CreatedBranch): void {
-  const voters = (dir: string): string =>
+  const members = (dir: string): string =>
     Cluster.use(dir, ({ manifest }) =>
-      String(manifest.configuration.members.flatMap(({ id, voter }) => (voter ? id : [])).sort()),
+      String(
+        firstOf(manifest.served)
+          .members.map(({ id, voter }) => `${id} ${voter}`)
+          .sort(),
+      ),
     );
   const isThere = BranchRegistry.use(home, ({ all }) => all.some((one) => one.volumeId === branch.volumeId));
-  if (isThere && voters(root) === voters(home)) return;
+  if (isThere && members(root) === members(home)) return;
   const what = isThere ? 'the storage nodes were changed' : 'the branch was deleted';
   throw new DbError('CLUSTER_CHANGED', `${what} while branch "${branch.name}" was being created`, {
     hint: 'Run the command again.',

@@ -6,6 +6,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../engine/errors.js';
+import { votersOf } from '../../engine/quorum/index.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
 import { recordAutostart } from './autostart.js';
 import { controlRequest } from './control-client.js';
@@ -73,7 +74,9 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
         stopped.abort(),
       ),
       ...(hurries
-        ? running.map(({ name }) => hurryWithoutQuorum(volume, name, stopped.signal, options))
+        ? running.map(({ name }) =>
+            hurryWithoutQuorum(volume, votersOf(manifest.configuration), name, stopped.signal, options),
+          )
         : []),
     ]);
     if (options.wait) await Promise.all(past.map((compute) => forgetPointInTime(layout, compute)));
@@ -110,6 +113,7 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
  */
 async function hurryWithoutQuorum(
   { socketDir, writeQuorum }: VolumeInfo,
+  voters: readonly string[],
   name: string,
   stopped: AbortSignal,
   { progress }: Pick<StopOptions, 'progress'>,
@@ -127,11 +131,11 @@ async function hurryWithoutQuorum(
         '/status',
         ASK_IMMEDIATE_MS,
       );
-      const up = storage.filter(({ connected }) => connected).length;
+      const up = storage.filter(({ id, connected }) => connected && voters.includes(id)).length;
       const lacks = role === 'primary' && up < writeQuorum;
       if (lacks && lacked) {
         progress?.(
-          `${up} of ${storage.length} storage nodes are left: the primary stops without a last checkpoint`,
+          `${up} of ${voters.length} storage nodes are left: the primary stops without a last checkpoint`,
         );
         await controlRequest(socket, 'POST', '/stop?mode=immediate', ASK_IMMEDIATE_MS);
         return;

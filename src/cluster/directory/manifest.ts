@@ -196,7 +196,7 @@ export class Manifest {
 
   /** Marks the format, durably, before a feature is first used that older releases would misread. */
   markFormat(format: number): void {
-    this.file.db.prepare('update volume set format = max(format, ?)').run(format);
+    this.file.markFormat(format);
   }
 
   /** Stores the ports and directories for the cluster's current location, in one transaction. */

@@ -98,6 +98,11 @@ export class RecordFile {
     this.db.prepare('update volume set info = ?').run(JSON.stringify({ ...this.info, ...change }));
   }
 
+  /** Never lowers the format. */
+  markFormat(format: number): void {
+    this.db.prepare('update volume set format = max(format, ?)').run(format);
+  }
+
   /** Runs `work` as one transaction, which holds the write lock from its start. */
   atomically(work: () => void): void {
     this.db.transaction(work).immediate();

@@ -2,6 +2,7 @@
 import { DbError } from '../../engine/errors.js';
 import { checkStep, parseConfiguration, votersOf, type Configuration } from '../../engine/quorum/index.js';
 import type { MembershipInfo, StorageNodeInfo, VolumeInfo } from './cluster-info.js';
+import { FORMAT_SPREAD } from './format.js';
 import type { RecordFile } from './record-file.js';
 
 export class VolumeRecord {
@@ -19,6 +20,25 @@ export class VolumeRecord {
   get info(): Pick<VolumeInfo, 'volumeId' | 'copies' | 'writeQuorum' | 'readQuorum' | 'membership'> {
     const { volumeId, copies, writeQuorum, readQuorum, membership } = this.file.info;
     return { volumeId, copies, writeQuorum, readQuorum, membership };
+  }
+
+  /** Whether the cluster has a placement, as far as this host knows. A member without a vote is then a page node. */
+  get isSpread(): boolean {
+    return this.addresses.info.isSpread === true;
+  }
+
+  /** Makes older releases refuse the cluster's directory. This precedes the first placement, which may still fail. */
+  markSpreadFormat(): void {
+    this.addresses.markFormat(FORMAT_SPREAD);
+  }
+
+  /** Records that the storage nodes have a placement. They never lose it. */
+  markSpread(): void {
+    if (this.isSpread) return;
+    this.addresses.atomically(() => {
+      this.markSpreadFormat();
+      this.addresses.update({ isSpread: true });
+    });
   }
 
   /** Members, and former members that still have to be stopped. */

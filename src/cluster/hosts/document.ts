@@ -96,6 +96,7 @@ class Attempt {
     const { access, quorum, change } = this;
     const { layout, record } = access;
     const statuses = await this.statuses();
+    if (statuses.some(({ placementVersion }) => placementVersion)) record.markSpread();
     const newest = statuses
       .map(({ membership }) => membership.configuration)
       .reduce((a, b) => ((b?.generation ?? 0) > (a?.generation ?? 0) ? b : a), null);
@@ -144,6 +145,7 @@ class Attempt {
     this.highest = round.highest;
     if (!round.isAccepted) return null;
     const document = parseDocument(value.text);
+    if (document.placement) record.markSpread();
     // The command stores its own change in the record, because only it knows the details.
     if (then === 'behind' || this.isRead) follow(layout, record, document);
     return then === 'behind' ? null : { isKept: true, document };

@@ -24,9 +24,10 @@ export function takeOverMembers(
   const before = record.membership.generation;
   for (const { value } of answers) {
     const { configuration = null, settled = 0 } = value?.membership ?? {};
-    if (!configuration || configuration.generation <= record.membership.generation) continue;
     const { replacing = {} } = record.membership;
     try {
+      if (value?.placementVersion) record.markSpread();
+      if (!configuration || configuration.generation <= record.membership.generation) continue;
       follow(layout, record, {
         configuration: parseConfiguration(configuration),
         retired: [],

@@ -74,6 +74,8 @@ export interface AddOptions extends ChangeOptions {
   at?: { host: string; port: number } | undefined;
   /** A node on this host keeps its WAL in a subdirectory of this one. Default: in its own directory. */
   walDir?: string | undefined;
+  /** False: it stays a page node. */
+  votes?: boolean;
 }
 
 export interface ChangeResult {
@@ -182,10 +184,11 @@ class Change {
     await this.settled();
     await this.rebuilt(id);
     const { configuration } = this.record;
-    await this.step(
-      configuration.members.map((m) => (m.id === id ? { ...m, voter: true } : m)),
-      `storage node ${id} gets its vote`,
-    );
+    if (options.votes !== false)
+      await this.step(
+        configuration.members.map((m) => (m.id === id ? { ...m, voter: true } : m)),
+        `storage node ${id} gets its vote`,
+      );
     await this.options.others?.();
     return this.result(id);
   }
@@ -290,7 +293,7 @@ class Change {
   private async begin(id: string, options: AddOptions, replaces: string | undefined): Promise<void> {
     const { configuration } = this.record;
     const other = configuration.members.find(({ voter }) => !voter);
-    if (other)
+    if (other && !this.record.isSpread)
       throw new DbError('MEMBER_CHANGING', `storage node ${other.id} is being added: one change at a time`, {
         hint: `Finish it with "aurora storage add ${other.id}", or give it up with "aurora storage remove ${other.id}".`,
       });
