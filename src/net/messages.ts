@@ -525,6 +525,17 @@ export const AnnouncePlacement = message(
 /** Counts the blocks of the connection's volume in each group, whether the node holds it or not. */
 export const GetGroupSizes = message(227, 'GetGroupSizes', {});
 export const GroupSizes = message(228, 'GroupSizes', { groups: list(struct('GroupSize', { blocks: u64 })) });
+/**
+ * Asks which of some groups a peer holds in a volume, before a fill or a drop (engine/placement/moves.ts). If it holds
+ * any in a closed branch, it opens that for a few seconds.
+ */
+export const GetHoldings = message(229, 'GetHoldings', { volumeId: str, groups: str });
+export const Holdings = message(230, 'Holdings', {
+  version: u64,
+  isSound: bool,
+  appliedLsn: lsn,
+  held: list(struct('HeldGroup', { group: u32, since: lsn, isNamed: bool })),
+});
 
 export interface Frame {
   readonly message: Message<Shape>;

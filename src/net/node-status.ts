@@ -88,7 +88,7 @@ export interface NodeStatus {
 export interface MoveStatus {
   /** waiting: it has work that it cannot do yet; paused: it has work, and the placement is paused. */
   state: 'idle' | 'copying' | 'deleting' | 'waiting' | 'paused';
-  /** The groups that it serves in every volume. */
+  /** The groups that it serves in every volume; none while a volume is being rebuilt, or is not here yet. */
   heldInAll: GroupMask;
   /** The groups that it serves in at least one volume. */
   heldInAny: GroupMask;
@@ -125,6 +125,8 @@ export interface BranchStatus {
   isOpen: boolean;
   /** Its own disk usage, excluding shared pages. */
   bytes: number;
+  /** The groups of pages that it holds; none while it is being rebuilt. Absent if it holds every page. */
+  holdings?: HeldGroups | undefined;
 }
 
 /** The state of the volume's backups, as one node sees it. */

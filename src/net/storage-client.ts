@@ -12,6 +12,8 @@ import type {
   StartEpochAnswer,
   Configuration,
 } from '../engine/quorum/types.js';
+import type { GroupMask } from '../engine/placement/group-mask.js';
+import type { HoldingsAnswer } from '../engine/placement/moves.js';
 import type { Placement } from '../engine/placement/placement.js';
 import type { Accept, Prepare, RegisterState } from '../engine/register/types.js';
 import type { VersionCounts } from '../engine/pages/versions/count.js';
@@ -420,6 +422,11 @@ export class StorageClient extends RequestClient {
   async groupSizes(timeoutMs?: number): Promise<number[]> {
     const { groups } = await this.request(m.GetGroupSizes, {}, m.GroupSizes, timeoutMs);
     return groups.map(({ blocks }) => blocks);
+  }
+
+  /** Which of these groups a peer holds in a volume. Only for nodes that have PLACEMENT_FEATURE. */
+  holdings(volumeId: string, groups: GroupMask, timeoutMs?: number): Promise<HoldingsAnswer> {
+    return this.request(m.GetHoldings, { volumeId, groups }, m.Holdings, timeoutMs);
   }
 
   /** A peer's list of branches. As the next one, for storage nodes. */

@@ -21,6 +21,7 @@ import type {
   BackupStatus,
   HistoryWindow,
   MembershipStatus,
+  MoveStatus,
   NodeStatus,
   RebuildStatus,
 } from '../../../net/node-status.js';
@@ -43,6 +44,7 @@ interface Facts extends Pick<
 > {
   readonly membership: Pick<MembershipStatus, 'configuration' | 'settled'>;
   readonly rebuild: Pick<RebuildStatus, 'cause' | 'state'> | null;
+  readonly moves?: Pick<MoveStatus, 'state' | 'heldInAll' | 'heldInAny'> | undefined;
   readonly window: HistoryWindow | undefined;
   /** Undefined for a release without backups. */
   readonly backup?: Pick<BackupStatus, 'version' | 'problem' | 'base' | 'lost'> | null | undefined;
@@ -95,7 +97,7 @@ export function positionsOf(
 }
 
 function factsOf(status: NodeStatus): Facts {
-  const { membership, rebuild, backup } = status;
+  const { membership, rebuild, backup, moves } = status;
   return {
     // These two tie the hash to one run of the peer: versions of vectors count from 1 in each.
     pid: status.pid,
@@ -111,6 +113,7 @@ function factsOf(status: NodeStatus): Facts {
     branches: status.branches,
     holdings: status.holdings,
     placementVersion: status.placementVersion,
+    moves: moves && { state: moves.state, heldInAll: moves.heldInAll, heldInAny: moves.heldInAny },
     membership: { configuration: membership.configuration, settled: membership.settled },
     rebuild: rebuild && { cause: rebuild.cause, state: rebuild.state },
     window: status.vacuum.window,
