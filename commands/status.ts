@@ -49,6 +49,7 @@ export default class Status extends ClusterCommand {
     const isWell =
       report.cannotCommit === null &&
       report.missingCopies.length === 0 &&
+      !report.placement?.groupsLackingCopies &&
       report.computes.every(({ unreadable }) => unreadable === null);
     process.exitCode = !report.running ? EXIT_NOT_RUNNING : flags.check && !isWell ? EXIT_CHECK_FAILED : 0;
     return report;

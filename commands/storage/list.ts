@@ -23,8 +23,9 @@ export default class StorageList extends ClusterCommand {
     const { flags } = await this.parse(StorageList);
     const list = await this.cluster(flags.pgdata).storage.list();
     this.log(tableText(COLUMNS, list.nodes));
+    const isSpread = list.nodes.some(({ member }) => member === 'page node');
     this.log(
-      `\n${list.copies} copies, write quorum ${list.writeQuorum}, read quorum ${list.readQuorum}, generation ${list.generation}`,
+      `\n${list.copies} ${isSpread ? 'voters' : 'copies'}, write quorum ${list.writeQuorum}, read quorum ${list.readQuorum}, generation ${list.generation}`,
     );
     return list;
   }

@@ -5,7 +5,8 @@ import { StandaloneNode, type StandaloneReport } from '../../src/cluster/manager
 import type { StorageNodeReport } from '../../src/cluster/status/status.js';
 import { formatLsn } from '../../src/engine/lsn.js';
 import { printable } from '../../src/engine/printable.js';
-import { problemText } from '../../src/net/node-problems.js';
+import { groupsLine } from '../../src/inspect/placement/summary-text.js';
+import { isPageNode, problemText } from '../../src/net/node-problems.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
 import { restartsText } from '../../src/net/daemon/restart-policy.js';
 
@@ -35,6 +36,7 @@ export default class StorageStatus extends ClusterCommand {
       this.log(`storage ${node.id}: ${node.state}, ${node.member}${zone}, ${node.host}:${node.port}`);
       if (node.scl)
         this.log(`  epoch ${node.epoch}  SCL ${node.scl}  commit ${node.commit}  applied ${node.applied}`);
+      if (node.groups) this.log(`  ${groupsLine(node.groups)}`);
       if (node.restarts?.count) this.log(`  ${printable(restartsText(node.restarts))}`);
       if (node.problem) this.log(`  ${printable(node.problem)}`);
     }
@@ -43,9 +45,8 @@ export default class StorageStatus extends ClusterCommand {
   }
 
   private printStandalone({ nodeId, advertise, status }: StandaloneReport): NodeStatus | null {
-    this.log(
-      `storage ${nodeId}: ${status?.state ?? 'down'}${status ? `, ${status.membership.state}` : ''}, ${advertise}`,
-    );
+    const member = status ? `, ${isPageNode(status) ? 'page node' : status.membership.state}` : '';
+    this.log(`storage ${nodeId}: ${status?.state ?? 'down'}${member}, ${advertise}`);
     if (status) {
       const { promisedEpoch, scl, commitLsn, appliedLsn } = status;
       this.log(

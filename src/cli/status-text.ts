@@ -1,11 +1,12 @@
 /** The text of `aurora status`. Its tables leave out their least important columns to fit; --json has all. */
 import chalk from 'chalk';
 import type { ClusterReport } from '../cluster/status/status.js';
+import { groupsText, placementLine } from '../inspect/placement/summary-text.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import { printable } from '../engine/printable.js';
 import { stateText } from '../net/node-problems.js';
 import { restartsText } from '../net/daemon/restart-policy.js';
-import { paintLines, tableLines, type Column } from '../terminal/table.js';
+import { paintLines, tableLines, type Column, type TonePiece } from '../terminal/table.js';
 import { shortBytes } from '../terminal/units.js';
 import { backupLine } from './backup-line.js';
 import { cacheLines } from './cache-lines.js';
@@ -24,7 +25,7 @@ type Node = ClusterReport['storage'][number];
 
 const STORAGE_COLUMNS: readonly Column<Node>[] = [
   { title: 'storage', cell: ({ id }) => id },
-  { title: 'state', cell: (node) => statePiece(nodeState(node)) },
+  { title: 'state', cell: (node) => stateCell(node) },
   { title: 'pid', rank: 3, cell: ({ pid }) => orDash(pid) },
   { title: 'address', cell: ({ host, port }) => `${host}:${port}` },
   { title: 'SCL', cell: ({ scl }) => orDash(scl) },
@@ -34,6 +35,7 @@ const STORAGE_COLUMNS: readonly Column<Node>[] = [
   RELEASE_COLUMN,
 ];
 const ZONE_COLUMN: Column<Node> = { title: 'zone', cell: ({ zone }) => zone };
+const GROUPS_COLUMN: Column<Node> = { title: 'groups', rank: 2, cell: ({ groups }) => groupsText(groups) };
 
 export function statusText(report: ClusterReport): string {
   const lines: string[] = [];
@@ -44,11 +46,12 @@ export function statusText(report: ClusterReport): string {
     if (problem || hint) lines.push(chalk.yellow(`${member}: ${printable(problem ?? state)}`));
     if (hint) lines.push(`  hint: ${printable(hint)}`);
   };
-  const { volume } = report;
+  const { volume, placement } = report;
   lines.push(`aurora: ${printable(headline(report))}`);
   lines.push(
-    `\nvolume ${volume.id}  copies ${volume.copies}, write quorum ${volume.writeQuorum}, read quorum ${volume.readQuorum}`,
+    `\nvolume ${volume.id}  ${isSpread(report) ? 'voters' : 'copies'} ${volume.copies}, write quorum ${volume.writeQuorum}, read quorum ${volume.readQuorum}`,
   );
+  if (placement) lines.push(placementLine(placement));
   if (volume.commitLsn)
     lines.push(`epoch ${volume.epoch}  commit ${volume.commitLsn}  applied ${volume.appliedLsn}`);
   const history = oldestHistory(report);
@@ -60,7 +63,7 @@ export function statusText(report: ClusterReport): string {
     lines.push(`members: generation ${volume.generation}, which no primary has confirmed yet`);
   const zones = report.storage.some((node) => node.zone !== '');
   const columns = zones ? [STORAGE_COLUMNS[0]!, ZONE_COLUMN, ...STORAGE_COLUMNS.slice(1)] : STORAGE_COLUMNS;
-  lines.push(`\n${table(columns, report.storage)}`);
+  lines.push(`\n${table(placement ? [...columns, GROUPS_COLUMN] : columns, report.storage)}`);
   lines.push(`\n${table(computeSummaryColumns(report.computes), report.computes)}`);
   lines.push(...cacheLines(report.computes));
   const slots = report.computes.flatMap(({ name, role, slots: own }) =>
@@ -88,6 +91,7 @@ export function statusText(report: ClusterReport): string {
     lines.push(`\n${backupLine(report.backup)}`);
     if (report.backup.problem) lines.push(chalk.red(`backup: ${printable(report.backup.problem)}`));
   }
+  if (placement) trouble('pages', { state: '', ...placement });
   for (const node of report.storage) trouble(`storage ${node.id}`, node);
   for (const compute of [...report.computes, ...report.past]) trouble(`compute ${compute.name}`, compute);
   for (const clock of report.wrongClocks) trouble(`host ${clock.host}`, { state: '', ...clock });
@@ -113,11 +117,34 @@ function oldestHistory({ storage }: ClusterReport): Node['history'] {
   return kept.reduce<Node['history']>((a, b) => (a?.since && a.since <= b.since! ? a : b), null);
 }
 
-function nodeState(node: Node): string {
-  return node.member === 'voter' ? stateText(node) : `${node.state}, ${node.member}`;
+function isSpread({ placement, storage }: ClusterReport): boolean {
+  return placement !== undefined || storage.some(({ member }) => member === 'page node');
 }
 
-function headline({ running, computes, cannotCommit, missingCopies, volume }: ClusterReport): string {
+function stateCell(node: Node): TonePiece {
+  const { state, member, groups } = node;
+  const cell = statePiece(
+    member === 'voter' || member === 'page node' ? stateText(node) : `${state}, ${member}`,
+  );
+  const notes = `${member === 'page node' ? ', page node' : ''}${groups?.draining ? ', draining' : ''}`;
+  return { ...cell, text: cell.text + notes };
+}
+
+/** `, with 2 of 3 copies`; empty if none is missing. */
+function missingText(report: ClusterReport): string {
+  const { missingCopies, placement, volume } = report;
+  const missing = [];
+  if (missingCopies.length > 0)
+    missing.push(
+      `${volume.copies - missingCopies.length} of ${volume.copies} ${isSpread(report) ? 'voters' : 'copies'}`,
+    );
+  if (placement?.groupsLackingCopies)
+    missing.push(`${placement.fewestCopies} of ${placement.copies} copies of some pages`);
+  return missing.length === 0 ? '' : `, with ${missing.join(' and ')}`;
+}
+
+function headline(report: ClusterReport): string {
+  const { running, computes, cannotCommit, missingCopies, placement, volume } = report;
   if (!running) return 'no server running';
   const [first] = computes;
   // Without a write quorum no promotion helps, and the primary may only be out of this host's reach.
@@ -125,9 +152,6 @@ function headline({ running, computes, cannotCommit, missingCopies, volume }: Cl
   if (first?.state === 'stopped' && hasQuorum)
     return 'the primary is not running, replicas are; start it with "aurora start", or make another one the primary with "aurora promote NAME"';
   if (cannotCommit !== null) return `cannot commit: ${cannotCommit}`;
-  const missing =
-    missingCopies.length === 0
-      ? ''
-      : `, with ${volume.copies - missingCopies.length} of ${volume.copies} copies`;
+  const missing = placement?.groupsUnavailable ? ', but some pages are unavailable' : missingText(report);
   return `cluster is running (PID: ${orDash(first?.pid)})${missing}${first?.state === 'asleep' ? '; its primary is asleep, ready to wake' : ''}`;
 }

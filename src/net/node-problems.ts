@@ -131,6 +131,11 @@ export function problemText(status: NodeStatus): string | null {
   return problems.length === 0 ? null : problems.map(({ text }) => text).join('; ');
 }
 
+/** Whether the node is a member without a vote in a spread cluster. In other clusters such a member is joining. */
+export function isPageNode({ membership, placementVersion }: NodeStatus): boolean {
+  return membership.state === 'joining' && placementVersion !== undefined;
+}
+
 /** A node's state in a table: `running`, `running, learner`, `running, degraded`. */
 export function stateText(node: { state: string; voter: boolean | null; health: NodeHealth | null }): string {
   const { state, voter, health } = node;

@@ -10,8 +10,17 @@ export interface ClusterState {
     commitLsn: string | null;
     appliedLsn: string | null;
   };
+  /** Only in a spread cluster. */
+  placement?: {
+    copies: number;
+    groups: number;
+    groupsMoving: number;
+    problem: string | null;
+    hint: string | null;
+  };
   storage: {
     id: string;
+    member?: string;
     host: string;
     port: number;
     state: string;

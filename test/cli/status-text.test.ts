@@ -63,6 +63,10 @@ function replica(more: Partial<ComputeReport> = {}): ComputeReport {
 
 /** The text for a cluster with these computes. Fails if a line is too long. */
 function shown(...computes: ComputeReport[]): string {
+  return shownWith({ computes });
+}
+
+function shownWith(more: Partial<ClusterReport>): string {
   const report: ClusterReport = {
     directory: '/srv/aurora',
     running: true,
@@ -83,7 +87,7 @@ function shown(...computes: ComputeReport[]): string {
       scl: LSN,
     },
     storage: ['1', '2', '3'].map(node),
-    computes,
+    computes: [compute('compute1')],
     past: [],
     gateways: [],
     certificateWarnings: [],
@@ -91,6 +95,7 @@ function shown(...computes: ComputeReport[]): string {
     endpoints: { writer: DSN, reader: DSN.repeat(3), any: DSN.repeat(3) },
     socketDir: '/srv/aurora/sockets',
     superuser: 'postgres',
+    ...more,
   };
   const text = stripVTControlCharacters(statusText(report));
   assert.deepEqual(
@@ -134,5 +139,58 @@ describe('the text of aurora status', () => {
   it('fits 100 columns with a replica on another host', () => {
     const text = shown(compute('compute1'), replica({ elsewhere: true, host: '192.168.100.102' }));
     assert.match(text, /^reader1 +192\.168\.100\.102 +replica +running .*5433 .*19806 B, 12 ms/m);
+  });
+});
+
+describe('the text of aurora status for a spread cluster', () => {
+  const WELL: NonNullable<ClusterReport['placement']> = {
+    version: 4,
+    copies: 3,
+    groups: 256,
+    paused: false,
+    fewestCopies: 3,
+    groupsLackingCopies: 0,
+    groupsUnavailable: 0,
+    groupsMoving: 0,
+    bytesLeft: 0,
+    problem: null,
+    hint: null,
+  };
+  const groups = { held: 192, named: 192, draining: false };
+  const storage = (fourth: Partial<StorageNodeReport> = {}): StorageNodeReport[] => [
+    ...['1', '2', '3'].map((id) => ({ ...node(id), groups })),
+    { ...node('4'), member: 'page node', groups, ...fourth },
+  ];
+
+  it('names page nodes and voters, and shows a move without calling it a problem', () => {
+    const text = shownWith({
+      storage: storage({ groups: { held: 150, named: 0, draining: true } }),
+      placement: { ...WELL, groupsMoving: 150, bytesLeft: 2 ** 30 },
+    });
+    assert.match(text, /^aurora: cluster is running \(PID: 4194303\)$/m);
+    assert.match(text, /voters 3, write quorum 2/);
+    assert.match(text, /^pages in 256 groups, 3 copies of each; 150 moving, 1.0 GB left to copy$/m);
+    assert.match(text, /^4 +eu-west-1a +running, page node, draining /m);
+  });
+
+  it('says in its first line that pages lack copies, or are unavailable', () => {
+    const lack = {
+      ...WELL,
+      fewestCopies: 2,
+      groupsLackingCopies: 192,
+      problem: 'too few',
+      hint: 'Start it.',
+    };
+    const text = shownWith({ storage: storage({ state: 'down' }), placement: lack });
+    assert.match(text, /^aurora: cluster is running \(PID: 4194303\), with 2 of 3 copies of some pages$/m);
+    assert.match(text, /^pages: too few\n {2}hint: Start it\.$/m);
+    assert.match(
+      shownWith({ storage: storage(), missingCopies: ['1'], placement: lack }),
+      /, with 2 of 3 voters and 2 of 3 copies of some pages$/m,
+    );
+    assert.match(
+      shownWith({ storage: storage(), placement: { ...lack, groupsUnavailable: 1 } }),
+      /^aurora: .*, but some pages are unavailable$/m,
+    );
   });
 });

@@ -83,14 +83,18 @@ export class NodeClients {
     throw this.noNode(first);
   }
 
+  /** The cluster's own directory, where the commands for its storage nodes run. */
+  get home(): string {
+    return this.members().volume.isBranch ? homeOfBranch(this.layout) : this.layout.root;
+  }
+
   /** Builds INSPECT_NO_NODE, with the reason from `first`. */
   noNode(first?: NodeAnswer<unknown>): DbError {
-    const home = this.members().volume.isBranch ? homeOfBranch(this.layout) : this.layout.root;
     const which = this.node === undefined ? 'no storage node' : `storage node ${this.node}`;
     return new DbError(
       'INSPECT_NO_NODE',
       `${which} of cluster "${this.layout.root}" ${this.node === undefined ? 'can' : 'cannot'} be reached (${first?.problem ?? 'all connections are lost'})`,
-      { hint: `Start the cluster with: aurora start -D ${shellWord(home)}` },
+      { hint: `Start the cluster with: aurora start -D ${shellWord(this.home)}` },
     );
   }
 

@@ -27,6 +27,7 @@ import { withClock, wrongClocks, type WrongClock } from './clocks.js';
 import { takeOverMembers } from './follow-members.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from './node-clients.js';
 import { addPeerViews } from './peer-views.js';
+import { askSpread, type NodeGroups, type PlacementSummary } from './spread.js';
 import {
   computeHint,
   explainWaiting,
@@ -43,8 +44,13 @@ export interface StorageNodeReport {
   port: number;
   /** Failure domain; '' when there are none. */
   zone: string;
-  /** voter, joining (without a vote yet), or leaving (taken out, and not stopped yet). */
-  member: 'voter' | 'joining' | 'leaving';
+  /**
+   * voter, page node (without a vote, in a spread cluster), joining (without a vote yet), or leaving (taken out,
+   * and not stopped yet).
+   */
+  member: 'voter' | 'page node' | 'joining' | 'leaving';
+  /** Only in a spread cluster, while some node answers. */
+  groups?: NodeGroups;
   pid: number | null;
   /** running, disk-full, draining, down, or unreachable (a process is there but does not answer). */
   state: string;
@@ -169,10 +175,13 @@ export interface ClusterReport {
   cannotCommit: string | null;
   /** The voting storage nodes that are not healthy, or cannot be asked. */
   missingCopies: string[];
+  /** Only in a spread cluster, while some node answers. */
+  placement?: PlacementSummary;
   wrongClocks: WrongClock[];
   volume: {
     id: string;
     systemIdentifier: string;
+    /** The number of voters. Each has a copy of the WAL, and of all pages unless the cluster is spread. */
     copies: number;
     writeQuorum: number;
     readQuorum: number;
@@ -214,13 +223,21 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
   let answers = await askNodes(layout, nodes);
   if (takeOverMembers(layout, manifest.served, answers.values())) answers = await askNodes(layout, nodes);
   const { volume, storageNodes, membership } = manifest;
+  const spread = await askSpread(nodes, membership.members, [...answers.values()]);
   const reports = storageNodes.map((node) => nodeReport(layout, membership, node, answers.get(node.id)));
+  for (const report of reports) {
+    if (report.member === 'joining' && (spread || manifest.cluster.isSpread)) report.member = 'page node';
+    if (spread) report.groups = spread.groupsOf(report.id);
+  }
+  const pageNodes = reports.filter(({ member }) => member === 'page node').map(({ id }) => id);
   await addPeerViews(reports, nodes);
   const live = [...answers.values()].flatMap(({ value }) => (value ? [value] : []));
   const computes = new Computes(cluster, nodes);
   const listed = await computes.list();
   const all = computes.unremoved(listed);
-  const computeReports = await Promise.all(all.map((compute) => askCompute(computes, volume, compute)));
+  const computeReports = await Promise.all(
+    all.map((compute) => askCompute(computes, volume, compute, pageNodes)),
+  );
   const past = await Promise.all(
     pointInTimeComputes(layout).map((compute) => askPointInTime(computes, volume, compute)),
   );
@@ -237,7 +254,8 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
   computeReports.sort((a, b) => primaryFirst(a) - primaryFirst(b));
   const running = computeReports.some(({ state }) => state !== 'stopped');
   if (running) {
-    const isCutOff = 2 * live.length <= reports.length;
+    const isCutOff =
+      2 * live.filter(({ id }) => !pageNodes.includes(id)).length <= reports.length - pageNodes.length;
     const home = volume.isBranch ? homeOfBranch(layout) : layout.root;
     for (const [i, report] of reports.entries())
       report.hint =
@@ -260,6 +278,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     running,
     cannotCommit: whyNoCommits(reports, computeReports, volume.writeQuorum),
     missingCopies: missingCopies(reports),
+    ...(spread && { placement: spread.summary }),
     wrongClocks: wrongClocks(volume.network?.advertise ?? '127.0.0.1', [...reports, ...computeReports]),
     volume: {
       id: volume.volumeId,
@@ -443,6 +462,7 @@ async function askCompute(
   computes: Computes,
   volume: VolumeInfo,
   compute: Omit<AnyCompute, 'role'> & { readonly role: string },
+  pageNodes: readonly string[] = [],
 ): Promise<ComputeReport> {
   const { host, port, isHere, isRunning, pid } = compute;
   const report: ComputeReport = {
@@ -481,7 +501,7 @@ async function askCompute(
       computes.ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS),
     );
     const { role, postgresPid, state, epoch, startLsn, commitLsn, pages, replica, past = null } = status;
-    const problem = isHere ? await whyStarting(status, volume, port) : status.problem;
+    const problem = isHere ? await whyStarting(status, volume, port, pageNodes) : status.problem;
     Object.assign(report, {
       role,
       asleepSince: status.asleepSince ?? null,
@@ -519,13 +539,15 @@ async function whyStarting(
   { role, storage, state, problem }: ComputeStatus,
   { socketDir, superuser, copies, readQuorum }: VolumeInfo,
   port: number,
+  pageNodes: readonly string[],
 ): Promise<string | null> {
   // An activator, which answers for a daemon that is just starting, knows no storage.
   if (state !== 'starting' || storage.length === 0) return problem;
-  const up = storage.filter(({ connected }) => connected).length;
+  const voters = storage.filter(({ id }) => !pageNodes.includes(id));
+  const up = voters.filter(({ connected }) => connected).length;
   const needed = electQuorumOf(copies, readQuorum);
   if (role === 'primary' && up < needed)
-    return `waits for storage nodes: ${up} of ${storage.length} are connected, ${needed} are needed`;
+    return `waits for storage nodes: ${up} of ${voters.length}${pageNodes.length > 0 ? ' voters' : ''} are connected, ${needed} are needed`;
   if (problem !== null || role !== 'replica') return problem;
   return whyNoReaders({ host: socketDir, port, user: superuser });
 }

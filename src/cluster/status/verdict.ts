@@ -35,8 +35,9 @@ export function whyNoCommits(
 ): string | null {
   const voters = nodes.filter(({ member }) => member === 'voter');
   const taking = voters.filter(({ voter, health }) => voter === true && health !== 'unavailable').length;
+  const which = nodes.some(({ member }) => member === 'page node') ? 'voters' : 'storage nodes';
   if (taking < writeQuorum)
-    return `${taking} of ${voters.length} storage nodes answer this host and accept WAL, ${writeQuorum} are needed`;
+    return `${taking} of ${voters.length} ${which} answer this host and accept WAL, ${writeQuorum} are needed`;
   const primary = computes.find(({ role }) => role === 'primary');
   if (!primary) return 'there is no primary';
   if (primary.state === 'asleep' && primary.problem !== null)
@@ -69,7 +70,7 @@ export function nodeHint(
   if (home === null)
     return isCutOff
       ? checkHostHint(host)
-      : `${checkHostHint(host)} If that host is lost for good, let another join, then: aurora storage remove ${id}`;
+      : `${checkHostHint(host)} If that host is lost for good${member === 'page node' ? '' : ', let another join, then'}: aurora storage remove ${id}`;
   const where = `${id} -D ${shellWord(home)}`;
   return state === 'down'
     ? `Start it: aurora storage start ${where}`

@@ -4,6 +4,7 @@
  */
 import { stateText } from '../../net/node-problems.js';
 import { piece, tableLines, type Column, type Tone, type ToneLine } from '../../terminal/table.js';
+import { groupsText, placementLine } from '../placement/summary-text.js';
 import type { TopCompute, TopNode, TopReport } from './top.js';
 import { percent, shortBytes, shortCount, shortMs } from '../../terminal/units.js';
 
@@ -30,7 +31,7 @@ const STATES: Readonly<Record<string, Tone>> = {
 
 const NODE_COLUMNS: readonly Column<TopNode>[] = [
   { title: 'STORAGE', cell: (n) => piece(n.id, 'strong') },
-  { title: 'STATE', cell: (n) => stateCell(stateText(n)) },
+  { title: 'STATE', cell: nodeStateCell },
   { title: 'ADDRESS', rank: 9, cell: (n) => n.address },
   { title: 'EPOCH', rank: 8, align: 'right', cell: (n) => number(n.epoch) },
   { title: 'SCL', cell: (n) => n.scl ?? '-' },
@@ -63,6 +64,13 @@ const NODE_COLUMNS: readonly Column<TopNode>[] = [
       ),
   },
 ];
+
+const GROUPS_COLUMN: Column<TopNode> = {
+  title: 'GROUPS',
+  rank: 3,
+  align: 'right',
+  cell: (n) => groupsText(n.groups),
+};
 
 const COMPUTE_COLUMNS: readonly Column<TopCompute>[] = [
   { title: 'COMPUTE', cell: (c) => piece(c.name, 'strong') },
@@ -121,8 +129,8 @@ export class TopHistory {
 
 /** At most `rows` lines of at most `columns` characters. `history`: also draw charts if they fit. */
 export function topLines(report: TopReport, { columns, rows }: Size, history?: TopHistory): ToneLine[] {
-  const { volume, storage, computes } = report;
-  const quorum = `${volume.copies} copies, write ${volume.writeQuorum}, read ${volume.readQuorum}`;
+  const { volume, placement, storage, computes } = report;
+  const quorum = `${volume.copies} ${placement ? 'voters' : 'copies'}, write ${volume.writeQuorum}, read ${volume.readQuorum}`;
   const lines: ToneLine[] = [
     [piece(fit(report.directory, columns), 'strong')],
     [
@@ -133,12 +141,14 @@ export function topLines(report: TopReport, { columns, rows }: Size, history?: T
         ),
       ),
     ],
+    ...(placement ? [[piece(fit(placementLine(placement), columns))]] : []),
     [],
-    ...tableLines(NODE_COLUMNS, storage, columns),
+    ...tableLines(placement ? [...NODE_COLUMNS, GROUPS_COLUMN] : NODE_COLUMNS, storage, columns),
     [],
     ...tableLines(computeColumns(computes), computes, columns),
   ];
   const problems = [
+    ...(placement?.problem ? [`pages: ${placement.problem}`, `  hint: ${placement.hint}`] : []),
     ...storage.map(({ id, problem }) => (problem === null ? null : `storage ${id}: ${problem}`)),
     ...computes.map(({ name, problem }) => (problem === null ? null : `compute ${name}: ${problem}`)),
   ].filter((problem) => problem !== null);
@@ -174,6 +184,14 @@ function curveLine({ label, value, text }: Curve, history: TopHistory, columns: 
 
 function stateCell(state: string): ReturnType<typeof piece> {
   return piece(state, STATES[state] ?? 'doubtful');
+}
+
+function nodeStateCell(node: TopNode): ReturnType<typeof piece> {
+  const { text, tone } = stateCell(stateText(node));
+  return piece(
+    `${text}${node.pageNode ? ', page node' : ''}${node.groups?.draining ? ', draining' : ''}`,
+    tone,
+  );
 }
 
 function lagCell(bytes: number | null): ReturnType<typeof piece> {

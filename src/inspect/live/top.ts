@@ -2,11 +2,23 @@
 import type { VolumeInfo } from '../../cluster/directory/manifest.js';
 import { pointInTimeComputes } from '../../cluster/directory/point-in-time-records.js';
 import { withComputes, type AnyCompute, type Computes } from '../../cluster/status/all-computes.js';
+import {
+  askSpread,
+  type NodeGroups,
+  type PlacementSummary,
+  type Spread,
+} from '../../cluster/status/spread.js';
 import { leaseOf } from '../../cluster/status/status.js';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { isDbError } from '../../engine/errors.js';
 import { formatLsn, parseLsn } from '../../engine/lsn.js';
-import { nodeHealth, nodeProblems, problemText, type NodeHealth } from '../../net/node-problems.js';
+import {
+  isPageNode,
+  nodeHealth,
+  nodeProblems,
+  problemText,
+  type NodeHealth,
+} from '../../net/node-problems.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { ASK_TIMEOUT_MS, NodeClients, type NodeAnswer } from '../../cluster/status/node-clients.js';
 import { ServerSampler, type ServerSample } from '../../cluster/status/server-counters.js';
@@ -44,6 +56,10 @@ export interface TopNode {
   /** As in `aurora status`. */
   health: NodeHealth | null;
   problem: string | null;
+  /** Only in a spread cluster, as the next one. */
+  groups?: NodeGroups;
+  /** Whether it is a member without a vote; null if it did not answer. */
+  pageNode?: boolean | null;
 }
 
 export interface TopCompute {
@@ -101,6 +117,8 @@ export interface TopReport {
     commitLsn: string | null;
     appliedLsn: string | null;
   };
+  /** Only in a spread cluster. */
+  placement?: PlacementSummary;
   storage: TopNode[];
   computes: TopCompute[];
 }
@@ -118,6 +136,7 @@ interface ComputeSample {
 interface Sample {
   atMs: number;
   nodes: NodeAnswer<NodeStatus>[];
+  spread: Spread | null;
   computes: ComputeSample[];
 }
 
@@ -139,21 +158,20 @@ export class TopTool {
       withComputes(cluster, (computes, all) => {
         const past = pointInTimeComputes(cluster.layout).filter(({ pid }) => pid !== null);
         const asked = [...all, ...past.map((compute) => ({ ...compute, isHere: true }))];
-        return this.checkHostHint(cluster.manifest.volume, computes, asked);
+        return this.sample(cluster, computes, asked);
       }),
     );
   }
 
-  private async checkHostHint(
-    volume: VolumeInfo,
-    computes: Computes,
-    all: readonly Asked[],
-  ): Promise<TopReport> {
+  private async sample({ manifest }: Cluster, computes: Computes, all: readonly Asked[]): Promise<TopReport> {
+    const { volume, membership } = manifest;
     const [nodes, sampled] = await Promise.all([
       this.nodes.askAllSettled((client) => client.status(ASK_TIMEOUT_MS)),
       Promise.all(all.map((compute) => this.askCompute(volume, computes, compute))),
     ]);
-    const sample: Sample = { atMs: performance.now(), nodes, computes: sampled };
+    const atMs = performance.now();
+    const spread = await askSpread(this.nodes, membership.members, nodes);
+    const sample: Sample = { atMs, nodes, spread, computes: sampled };
     const report = reportOf(this.nodes.layout.root, volume, sample, this.before);
     this.before = sample;
     return report;
@@ -212,6 +230,7 @@ function reportOf(directory: string, volume: VolumeInfo, now: Sample, before: Sa
       commitLsn: text(commit),
       appliedLsn: text(highest((status) => status.appliedLsn)),
     },
+    ...(now.spread && { placement: now.spread.summary }),
     storage: now.nodes.map((answer) => nodeReport(answer, commit ?? 0, reads, now, before)),
     computes: now.computes.map((compute) =>
       computeReport(compute, now, before, leaseOf(compute.info.name, live), commit),
@@ -270,6 +289,7 @@ function nodeReport(
     freeBytes: disk?.freeBytes ?? null,
     health: value ? nodeHealth(nodeProblems(value)) : null,
     problem: value ? problemText(value) : problem,
+    ...(now.spread && { groups: now.spread.groupsOf(id), pageNode: value && isPageNode(value) }),
   };
 }
 

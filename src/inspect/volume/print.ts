@@ -30,11 +30,16 @@ function leaseColumns(leases: readonly LeaseReport[]): readonly Column<LeaseRepo
 
 export function volumeText(report: VolumeReport, width: number): string {
   const { copies, writeQuorum, readQuorum } = report;
+  const isSpread = report.nodes.some(({ pageNode }) => pageNode !== undefined);
   return paintLines([
     [piece(`volume ${report.id}`, 'strong')],
     [piece(`in ${report.directory}, made ${report.createdAt}`)],
     [piece(`system identifier ${report.systemIdentifier}`)],
-    [piece(`${copies} copies, write quorum ${writeQuorum}, read quorum ${readQuorum}`)],
+    [
+      piece(
+        `${copies} ${isSpread ? 'voters' : 'copies'}, write quorum ${writeQuorum}, read quorum ${readQuorum}`,
+      ),
+    ],
     ...report.nodes.flatMap((node) => [[], ...nodeLines(node, width)]),
   ]);
 }
@@ -53,13 +58,14 @@ export function leasesText(report: VolumeReport, width: number): string {
 function nodeLines(node: VolumeNodeReport, width: number): ToneLine[] {
   const title = piece(`node ${node.id}`, 'strong');
   if (node.problem !== null) return [[title, piece(` does not answer: ${node.problem}`, 'bad')]];
-  const role = node.voter ? 'voter' : 'learner';
+  const role = !node.voter ? 'learner' : node.pageNode ? 'page node' : 'voter';
   const { retention, vacuum } = node;
   const lines: ToneLine[] = [
     [title, piece(` (${node.address}), ${role}, epoch ${node.epoch}`)],
     fact('WAL', `${node.logStart} to ${node.scl}, committed to ${node.commit}`),
     fact('epochs', node.history.map(({ epoch, startLsn }) => `${epoch} from ${startLsn}`).join(', ')),
     fact('pages', `applied to ${node.applied}, any LSN from ${node.horizon} on`),
+    ...(node.groups ? [fact('groups', `${node.groups.held} of ${node.groups.all}`)] : []),
     fact(
       'disk',
       `WAL ${shortBytes(node.logBytes)}, pages ${shortBytes(node.pagesBytes)}, free ${shortBytes(node.freeBytes)}`,

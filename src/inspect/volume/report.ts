@@ -6,6 +6,8 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { fileSequence, HEADER_AREA, parseFileHeader } from '../../engine/log/format.js';
 import { formatLsn } from '../../engine/lsn.js';
+import { groupsIn } from '../../engine/placement/group-mask.js';
+import { isPageNode } from '../../net/node-problems.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { logDirectory } from '../../storage/directories.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/status/node-clients.js';
@@ -58,6 +60,10 @@ export interface VolumeNodeReport {
   vacuum: { state: string; passes: number; lastError: string | null } | null;
   leases: LeaseReport[];
   damaged: { begin: string; end: string; file: string }[];
+  /** Only for a node of a spread cluster that answers: whether it is a member without a vote. */
+  pageNode?: boolean;
+  /** The groups of pages that it serves, and how many there are. Absent if it holds every page. */
+  groups?: { held: number; all: number };
 }
 
 export interface VolumeReport {
@@ -137,6 +143,10 @@ function nodeReport(id: string, status: NodeStatus | null): NodeFacts {
         end: formatLsn(end),
         file,
       })) ?? [],
+    ...(status?.placementVersion !== undefined && { pageNode: isPageNode(status) }),
+    ...(status?.holdings && {
+      groups: { held: groupsIn(status.holdings.held).length, all: status.holdings.striping.groups },
+    }),
   };
 }
 

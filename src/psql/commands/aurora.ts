@@ -32,7 +32,7 @@ async function showServer(session: Session): Promise<SlashResult> {
 
 async function showCluster(
   session: Session,
-  { volume, storage, computes, directory }: ClusterState,
+  { volume, placement, storage, computes, directory }: ClusterState,
 ): Promise<void> {
   const show = async (title: string, headers: string[], rows: (string | null)[][]): Promise<void> => {
     const cells = rows.map((row) => row.map((cell) => cell ?? ''));
@@ -45,7 +45,15 @@ async function showCluster(
   };
   await show(
     `Cluster in ${directory}`,
-    ['Volume', 'Copies', 'Write quorum', 'Read quorum', 'Epoch', 'Commit LSN', 'Applied LSN'],
+    [
+      'Volume',
+      placement ? 'Voters' : 'Copies',
+      'Write quorum',
+      'Read quorum',
+      'Epoch',
+      'Commit LSN',
+      'Applied LSN',
+    ],
     [
       [
         volume.id,
@@ -58,12 +66,17 @@ async function showCluster(
       ],
     ],
   );
+  if (placement) {
+    const { copies, groups, groupsMoving, problem, hint } = placement;
+    const row = [String(copies), String(groups), String(groupsMoving), problem && `${problem}\n${hint}`];
+    await show('Pages', ['Copies', 'Groups', 'Moving', 'Problem'], [row]);
+  }
   await show(
     'Storage nodes',
     ['Node', 'State', 'Address', 'Log to', 'Pages to', 'Problem'],
     storage.map((node) => [
       node.id,
-      node.voter === false ? `${node.state}, learner` : node.state,
+      `${node.state}${node.voter === false ? ', learner' : ''}${node.member === 'page node' ? ', page node' : ''}`,
       `${node.host}:${node.port}`,
       node.scl,
       node.applied,

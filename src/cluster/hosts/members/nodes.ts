@@ -14,7 +14,7 @@ import { Cluster } from '../../directory/cluster.js';
 export interface ListedNode {
   id: string;
   zone: string;
-  member: 'voter' | 'joining' | 'leaving';
+  member: 'voter' | 'page node' | 'joining' | 'leaving';
   host: string;
   port: number;
   pid: number | null;
@@ -34,12 +34,13 @@ export interface StorageList {
 export function listStorageNodes(root: string): StorageList {
   return Cluster.use(root, ({ layout, manifest }) => {
     const { info, membership, storageNodes } = manifest.stored;
+    const withoutVote = manifest.cluster.isSpread ? 'page node' : 'joining';
     const nodes = storageNodes.map(({ id, host, port, dir }): ListedNode => {
       const member = membership.members.find((m) => m.id === id);
       return {
         id,
         zone: member?.zone ?? '',
-        member: !member ? 'leaving' : member.voter ? 'voter' : 'joining',
+        member: !member ? 'leaving' : member.voter ? 'voter' : withoutVote,
         host,
         port,
         pid: storagePid(layout, id),

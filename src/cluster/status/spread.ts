@@ -1,0 +1,143 @@
+/** What every status says about a spread cluster: whether all pages have their copies, and what helps if not. */
+import { coverageOf, type Coverage } from '../../engine/placement/coverage.js';
+import { namedGroups, type Placement } from '../../engine/placement/placement.js';
+import type { NodeStatus } from '../../net/node-status.js';
+import { longAge } from '../../terminal/units.js';
+import { shellWord } from '../shell-word.js';
+import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from './node-clients.js';
+
+/** The pages of a spread cluster. The numbers of groups cover all branches. */
+export interface PlacementSummary {
+  version: number;
+  /** The number of nodes that each page should be on. */
+  copies: number;
+  /** The number of groups that the pages are divided into. */
+  groups: number;
+  /** Whether the balancer is paused. */
+  paused: boolean;
+  /** The copies of the group that has the fewest. */
+  fewestCopies: number;
+  /** Groups with too few copies, including the unavailable ones. */
+  groupsLackingCopies: number;
+  /** Groups that no node serves. Queries that need their pages wait or fail. */
+  groupsUnavailable: number;
+  /** Groups that a node has yet to copy or to delete. That alone is no problem. */
+  groupsMoving: number;
+  /** An estimate of the pages that the nodes have yet to copy, before compression. */
+  bytesLeft: number;
+  problem: string | null;
+  /** The command that helps. */
+  hint: string | null;
+}
+
+/** A storage node's part in a spread cluster. */
+export interface NodeGroups {
+  /** The groups that it serves; null when it cannot be asked. */
+  held: number | null;
+  /** The groups that it should hold. */
+  named: number;
+  /** Whether it is being emptied, to be removed. */
+  draining: boolean;
+}
+
+/** A member of the volume, and its status if it has answered. */
+export interface AskedMember {
+  readonly id: string;
+  readonly status: NodeStatus | null;
+}
+
+export interface Spread {
+  readonly placement: Placement;
+  readonly members: readonly AskedMember[];
+  readonly coverage: Coverage;
+  readonly summary: PlacementSummary;
+  groupsOf(nodeId: string): NodeGroups;
+}
+
+/**
+ * Fetches the newest placement that the members know, and compares their statuses with it. Null, without a request,
+ * if none has reported a placement.
+ */
+export async function askSpread(
+  nodes: NodeClients,
+  configured: readonly { readonly id: string }[],
+  statuses: readonly NodeAnswer<NodeStatus>[],
+): Promise<Spread | null> {
+  const members = configured.map(({ id }) => ({
+    id,
+    status: statuses.find((answer) => answer.id === id)?.value ?? null,
+  }));
+  const knowing = members.filter(({ status }) => status?.placementVersion !== undefined);
+  if (knowing.length === 0) return null;
+  const answers = await nodes.askAllSettled(
+    (client) => client.placement(ASK_TIMEOUT_MS),
+    ({ id }) => knowing.some((member) => member.id === id),
+  );
+  const [newest] = answers.flatMap(({ value }) => value ?? []).sort((a, b) => b.version - a.version);
+  return newest ? spreadOf(newest, members, nodes.home) : null;
+}
+
+/** `home` is the cluster's directory, for the hint. */
+export function spreadOf(placement: Placement, members: readonly AskedMember[], home: string): Spread {
+  const coverage = coverageOf(placement, members);
+  const { groups, lacking, unavailable, moving } = coverage;
+  return {
+    placement,
+    members,
+    coverage,
+    summary: {
+      version: placement.version,
+      copies: placement.copies,
+      groups: groups.length,
+      paused: placement.isPaused,
+      fewestCopies: Math.min(...groups.map(({ copies }) => copies)),
+      groupsLackingCopies: lacking.length,
+      groupsUnavailable: unavailable.length,
+      groupsMoving: moving.length,
+      bytesLeft: members.reduce((sum, { status }) => sum + (status?.moves?.bytesLeft ?? 0), 0),
+      problem: lackText(coverage),
+      hint: lackHint(placement, coverage, members, `-D ${shellWord(home)}`),
+    },
+    groupsOf: (nodeId) => ({
+      held: members.some(({ id, status }) => id === nodeId && status)
+        ? groups.filter(({ holders }) => holders.includes(nodeId)).length
+        : null,
+      named: namedGroups(placement, nodeId).length,
+      draining: placement.draining.includes(nodeId),
+    }),
+  };
+}
+
+function lackText({ wanted, groups, lacking, unavailable }: Coverage): string | null {
+  if (lacking.length === 0) return null;
+  const some = ({ length }: readonly unknown[]): string => `${length} of ${groups.length} groups`;
+  return unavailable.length > 0
+    ? `${some(unavailable)} ${unavailable.length === 1 ? 'is' : 'are'} unavailable: no holder answers`
+    : `${some(lacking)} ${lacking.length === 1 ? 'has' : 'have'} fewer than ${wanted} copies`;
+}
+
+function lackHint(
+  { isPaused, replaceAfterMs }: Placement,
+  { wanted, lacking, unavailable }: Coverage,
+  members: readonly AskedMember[],
+  directory: string,
+): string | null {
+  if (lacking.length === 0) return null;
+  const silent = members.filter(({ status }) => status === null).map(({ id }) => id);
+  const which = (ids: readonly string[]): string =>
+    `storage node${ids.length === 1 ? '' : 's'} ${ids.join(', ')}`;
+  // A former holder may have the only copy, although the placement no longer names it.
+  if (unavailable.length > 0 && silent.length > 0)
+    return `Start ${which(silent)}. Pages whose holders are all lost must be restored from a backup.`;
+  const awaited = silent.filter((id) => lacking.some(({ named }) => named.includes(id)));
+  if (awaited.length === 0)
+    return isPaused && lacking.some(({ named }) => named.length < wanted)
+      ? `Resume the balancer: aurora storage configure --balancer resume ${directory}`
+      : `See what the nodes are copying: aurora inspect placement ${directory}`;
+  const start = `Start ${which(awaited)}`;
+  if (members.length - silent.length < wanted)
+    return `${start}, or add a node: aurora storage add ${directory}`;
+  return isPaused
+    ? `${start}, or let the others take over: aurora storage configure --balancer resume ${directory}`
+    : `${start}, or wait for the others to take over after ${longAge(replaceAfterMs)}: aurora inspect placement ${directory}`;
+}
