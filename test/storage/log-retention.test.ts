@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import path from 'node:path';
 import { pino } from 'pino';
 import { LogStore } from '../../src/engine/log/index.js';
-import { lsn, type Lsn } from '../../src/engine/lsn.js';
+import { formatLsn, lsn, type Lsn } from '../../src/engine/lsn.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
@@ -124,6 +124,22 @@ describe('old WAL of a storage node', function () {
     about(await keptFrom(retention), 4);
     now = PEER_MS + 1;
     assert.ok((await keptFrom(retention)) >= 8, 'it was away for too long');
+  });
+
+  it('is kept for the holders of groups beyond the limits that apply to peers', async () => {
+    let need = lsn(START + 2 * MIB);
+    const lines: string[] = [];
+    const retention = new LogRetention(
+      { ...parts(), groupsNeed: () => need },
+      { timeMs: 1, leaseMs: 1, bytes: MIB, peerMs: PEER_MS },
+      pino({}, { write: (line) => lines.push(line) }),
+    );
+    pages.raiseHorizon(pages.appliedLsn);
+    for (let round = 0; round < 3; round++) about(await keptFrom(retention), 2);
+    assert.ok(lines[0]!.includes(`"groups":"${formatLsn(need)}"`), lines[0]);
+    assert.equal(lines.filter((line) => line.includes('beyond its retention')).length, 1);
+    need = log.endLsn;
+    assert.ok((await keptFrom(retention)) >= 8);
   });
 
   it('is removed even while garbage collection can do nothing', async () => {

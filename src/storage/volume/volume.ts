@@ -26,6 +26,7 @@ import { LogUpkeep } from './log/log-upkeep.js';
 import type { LogThread } from './log/thread/log-thread.js';
 import { DocumentService } from './members/document-service.js';
 import { GossipService } from './members/gossip-service.js';
+import { Holders } from './members/holders.js';
 import { MembershipService } from './members/membership-service.js';
 import { gossipStateOf } from './members/peer-status.js';
 import { Peers } from './members/peers.js';
@@ -233,6 +234,7 @@ export class Volume {
     );
 
     // Repair
+    const holders = new Holders({ nodeId, acceptor, log, pages, placement: node.placement, peers });
     this.catchUp = new CatchUp(
       acceptor,
       log,
@@ -253,11 +255,13 @@ export class Volume {
         logService,
         ingest: () => ingest,
         peers,
+        holders,
         onLogReady: () => this.catchUp.wake(),
         recordPagesGivenUp: (givenUp) => identity.recordPagesGivenUp(givenUp),
         sharedParent: () => sharedParent?.() ?? null,
         asideDirectory: path.join(config.dir, DAMAGED_PAGES_DIRECTORY),
         isFull,
+        isShort: () => disk.short,
       },
       { ...config.rebuild, nodeId, volumeId, rejoinQuorum: () => this.rejoinQuorum },
       logger,
@@ -279,8 +283,9 @@ export class Volume {
 
     // History and archive
     const archiveNeeds = (): Lsn | null => this.backup.neededLsn();
+    const groupsNeed = (): Lsn | null => (this.rebuild.needsOldLog ? INVALID_LSN : holders.walNeed());
     this.history = new History(
-      { config, stores, logReader, ingest, membership, disk, pace, peers, archiveNeeds },
+      { config, stores, logReader, ingest, membership, disk, pace, peers, archiveNeeds, groupsNeed },
       logger,
     );
     const { history, base } = this;

@@ -288,6 +288,8 @@ export class GcService {
 //            there, too. Point-in-time leases hold pages only. Replicas and nodes that are
 //            rebuilt hold the horizon by a lease, so what they read is among this.
 //   peers    The WAL that a recently connected peer lacks, but no more than the retention allows.
+//   groups   In a spread cluster, the WAL that two holders of some group do not have yet, without any limit
+//            (engine/placement/wal-need.ts).
 //   archive  The WAL that is not in the volume's backups yet, up to a bound (volume/archive).
 //   pages    The WAL whose pages are not synced yet: they are made from it again after a crash.
 //   slots    The WAL from which replication slots decode, unless the disk is nearly full: then they are lost.
@@ -300,6 +302,8 @@ export interface LogRetentionParts {
   readonly pages: PageStore;
   readonly starts: Pick<StartHorizon, 'neededLog'>;
   peers(): readonly Peer[];
+  /** First LSN that the holders of groups still need; null unless the cluster is spread. */
+  groupsNeed?(): Lsn | null;
   /** First LSN that backups still need; null without backups. */
   archiveNeeds?(): Lsn | null;
   /** First LSN that replication slots still need; null without any. */
@@ -312,6 +316,8 @@ export class LogRetention {
   /** When each peer was last connected. A peer that never was counts from this node's start. */
   private readonly peersSeenMs = new Map<string, number>();
   private readonly begunMs: number;
+  /** The need of the groups that was last warned about. */
+  private heldAt: Lsn | null = null;
 
   constructor(
     private readonly parts: LogRetentionParts,
@@ -329,8 +335,19 @@ export class LogRetention {
     const peers = this.peersNeed();
     const archive = this.parts.archiveNeeds?.() ?? log.durableEnd;
     const slots = this.parts.slotsNeed?.() ?? log.durableEnd;
-    const needed = lsn(Math.min(starts, peers, archive, slots, log.durableEnd));
-    if (needed <= log.startLsn || !log.hasFilesBefore(needed)) return;
+    const others = lsn(Math.min(starts, peers, archive, slots, log.durableEnd));
+    if (others <= log.startLsn || !log.hasFilesBefore(others)) return;
+    const groups = this.parts.groupsNeed?.() ?? null;
+    const needed = lsn(Math.min(others, groups ?? others));
+    const isHeld = needed <= log.startLsn || !log.hasFilesBefore(needed);
+    if (isHeld && others - needed > this.retention.bytes && this.heldAt !== needed) {
+      this.heldAt = needed;
+      this.logger.warn(
+        { from: formatLsn(lsn(Math.max(needed, log.startLsn))) },
+        'WAL is kept beyond its retention, until two holders of each group of pages have it',
+      );
+    }
+    if (isHeld) return;
     const synced = pages.sync();
     const dropped = await log.dropBefore(lsn(Math.min(needed, synced)));
     this.droppedBytes += dropped;
@@ -338,6 +355,7 @@ export class LogRetention {
     const neededBy = {
       starts: formatLsn(starts),
       peers: formatLsn(peers),
+      ...(groups !== null && { groups: formatLsn(groups) }),
       archive: formatLsn(archive),
       slots: formatLsn(slots),
       pages: formatLsn(synced),

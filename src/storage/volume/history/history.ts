@@ -29,6 +29,8 @@ export interface HistoryParts {
   peers(): Peers;
   /** WAL from here on is kept for the backups; null: none is. */
   archiveNeeds(): Lsn | null;
+  /** WAL from here on is kept for the holders of groups; null: none is. */
+  groupsNeed(): Lsn | null;
 }
 
 export class History {
@@ -62,6 +64,7 @@ export class History {
         pages,
         peers: () => parts.peers().all,
         archiveNeeds: () => parts.archiveNeeds(),
+        groupsNeed: () => parts.groupsNeed(),
         slotsNeed: () =>
           disk.short ? null : heldBySlots(pages.newestFile(SLOTS_FILE), config.volumeId, log.startLsn),
         now: () => performance.now(),

@@ -90,10 +90,18 @@ export class RebuildSource {
       });
   }
 
-  /** A healthy peer whose WAL continues from `at`, and is committed there; null if there is none. */
-  withLog(at: Lsn): ConnectedPeer | null {
+  /**
+   * A healthy peer whose WAL continues from `at`, and is committed there; null if there is none. Of those, one that
+   * has the most of the WAL from `wanted` on.
+   */
+  withLog(at: Lsn, wanted: Lsn | null = null): ConnectedPeer | null {
     const able = ({ status }: ConnectedPeer): boolean => status.appliedLsn >= at && status.logStart <= at;
-    return this.candidates().find(able) ?? null;
+    const begin = ({ status }: ConnectedPeer): number => Math.max(status.logStart, wanted ?? at);
+    return (
+      this.candidates()
+        .filter(able)
+        .sort((a, b) => begin(a) - begin(b))[0] ?? null
+    );
   }
 
   /** Whether a healthy peer has applied `at`. A peer that has not may still get the missing WAL later. */

@@ -17,12 +17,14 @@
  * voter, because its WAL and its promises are intact. The damaged store serves what it can until there is a
  * peer to copy from, and is then kept aside until the new one is complete.
  *
+ * In a spread cluster, step 2 copies only the common part; the node then fills its groups like any other
+ * (storage/node/placement). It gives up its pages only if it can get each of its groups back
+ * (engine/placement/last-copies.ts).
+ *
  * Any part that is still good is kept: pages without WAL, WAL without pages, or both without the identity.
  * Each step is durable before the next one relies on it, so a node that is killed resumes where it was, with
  * the same R as long as any peer still serves it.
  */
-import { existsSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
@@ -30,27 +32,27 @@ import type { ControlState } from '../../../engine/control/index.js';
 import { heldBySlots, SLOTS_FILE } from '../../../engine/control/slots.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { LogStore } from '../../../engine/log/index.js';
-import type { BaseImage } from '../../../engine/pages/upkeep/base.js';
-import { PageRebuild, type RebuildStep } from '../../../engine/pages/upkeep/rebuild.js';
-import type { SharedParent } from '../../../engine/pages/upkeep/share.js';
+import { PageRebuild } from '../../../engine/pages/upkeep/rebuild.js';
+import { retainedPoints, type SharedParent } from '../../../engine/pages/upkeep/share.js';
 import type { PageStore } from '../../../engine/pages/store.js';
+import { irreplaceableGroups, type OtherCopy } from '../../../engine/placement/last-copies.js';
 import type { Acceptor } from '../../../engine/quorum/index.js';
 import type { RebuildStatus } from '../../../net/node-status.js';
 import type { IngestLoop } from '../pages/ingest-loop.js';
 import type { LogService } from '../log/log-service.js';
+import type { Holders } from '../members/holders.js';
 import type { ConnectedPeer, Peers } from '../members/peers.js';
 import { Registration } from './catch-up.js';
+import { DamagedStore } from './damaged-store.js';
+import { copyPages, type PageCopyOptions } from './page-copy.js';
 import { takeSteps } from '../take-steps.js';
 import { noPeer, RebuildSource } from './rebuild-source.js';
 
-export interface RebuildOptions {
+export interface RebuildOptions extends PageCopyOptions {
   nodeId: string;
   volumeId: string;
   /** QuorumConfig.rejoinQuorum, as of now. */
   rejoinQuorum: () => number;
-  /** Maximum rate of copying page images from peers; 0 = no limit. */
-  bytesPerSecond: number;
-  batchPages: number;
 }
 
 export interface RebuildParts {
@@ -60,6 +62,7 @@ export interface RebuildParts {
   logService: LogService;
   ingest: () => IngestLoop;
   peers: () => Peers;
+  holders: Holders;
   /** The WAL may be fetched from peers now. */
   onLogReady(): void;
   /**
@@ -72,20 +75,22 @@ export interface RebuildParts {
   /** The directory that keeps damaged pages during the rebuild. */
   asideDirectory: string;
   isFull(): boolean;
+  /** Whether the disk is nearly full. */
+  isShort(): boolean;
 }
 
 const BACKOFF_MS_MIN = 200;
 const BACKOFF_MS_MAX = 5000;
 const PROGRESS_MS = 10_000;
-/** Fetches in progress at a time; the images of as many batches are in memory. */
-const FETCHES_AHEAD = 8;
 /** A node gives up after it was left behind for this many rounds of gossip in a row. */
 const BEHIND_ROUNDS = 5;
+const OVERTAKEN = 'the pages are now spread over the nodes';
 
 export class Rebuild {
   private readonly stopping = new AbortController();
   private readonly source: RebuildSource;
   private readonly registration: Registration;
+  private readonly aside: DamagedStore;
   private running: Promise<void> | null = null;
   private confirming: Promise<void> | null = null;
   private current: PageRebuild | null = null;
@@ -99,7 +104,8 @@ export class Rebuild {
   private pagesMissing: boolean;
   /** The reason why the pages must be rebuilt. */
   private damage: string | null = null;
-  private asideIsLost = false;
+  /** The reason why the pages are about to be exchanged for the damaged ones. */
+  private exchange: string | null = null;
 
   constructor(
     private readonly parts: RebuildParts,
@@ -112,12 +118,18 @@ export class Rebuild {
       logger,
     );
     this.registration = new Registration(parts, options, logger);
+    this.aside = new DamagedStore(parts, logger);
     this.pagesMissing = parts.pages.appliedLsn === 0;
   }
 
   /** Whether committed WAL may become pages. */
   get pagesReady(): boolean {
     return !this.pagesMissing;
+  }
+
+  /** Whether all WAL must be kept, because a damaged store with groups of pages may have to continue from it. */
+  get needsOldLog(): boolean {
+    return this.aside.canBeTakenBack && this.parts.holders.striping !== null && !this.parts.isShort();
   }
 
   /** Starts a rebuild of damaged pages from a peer's. */
@@ -129,11 +141,12 @@ export class Rebuild {
 
   /** Null when nothing is to be rebuilt. */
   get status(): RebuildStatus | null {
-    if (!this.hasLostMemory && this.damage === null && !this.pagesMissing) return null;
+    const cause = this.damage ?? this.exchange;
+    if (!this.hasLostMemory && cause === null && !this.pagesMissing) return null;
     const { current } = this;
     return {
-      cause: this.damage,
-      state: this.isWhole && this.damage === null ? 'following' : this.step,
+      cause,
+      state: this.isWhole && cause === null ? 'following' : this.step,
       peer: this.source.peerId,
       lsn: current?.lsn ?? this.parts.pages.appliedLsn,
       pagesDone: current?.pagesDone ?? 0,
@@ -177,8 +190,8 @@ export class Rebuild {
       this.registration.wake();
       this.tryRejoin();
     }
-    if (this.running || !this.hasWork) return;
-    this.running = this.run().finally(() => {
+    if (this.running || !(this.hasWork || this.isAsideDue)) return;
+    this.running = (this.hasWork ? this.run() : this.reviewAside()).finally(() => {
       this.running = null;
     });
   }
@@ -209,6 +222,12 @@ export class Rebuild {
     return this.damage !== null || this.pagesMissing || (this.hasLostMemory && !this.isWhole);
   }
 
+  /** Whether a damaged store that has outlasted the rebuild may be due for removal, or needed again. */
+  private get isAsideDue(): boolean {
+    if (!this.aside.isKept) return false;
+    return this.aside.isWorthAsking(this.parts.peers().connected.map(({ status }) => status));
+  }
+
   /** Whether there are pages, and a WAL that connects to them and can be continued. */
   private get isWhole(): boolean {
     return !this.pagesMissing && this.logServes(this.parts.pages.appliedLsn);
@@ -222,11 +241,15 @@ export class Rebuild {
 
   /** Whether some peer has more WAL, and none of those still keeps the bytes that come next here. */
   private isLeftBehind(): boolean {
-    const { log } = this.parts;
+    const { log, acceptor, holders } = this.parts;
     const { connected } = this.parts.peers();
     const ahead = connected.filter(({ status }) => status.scl > log.endLsn);
-    if (connected.length < this.options.rejoinQuorum() || ahead.length === 0) return false;
-    return ahead.every(({ status }) => status.logStart > log.endLsn);
+    if (ahead.length === 0 || ahead.some(({ status }) => status.logStart <= log.endLsn)) return false;
+    // Page nodes may be many and new, so their lack of old WAL says nothing about the voters'.
+    const members = holders.striping && acceptor.membership.current?.members;
+    const counts = (id: string): boolean =>
+      members?.some((member) => member.id === id && member.voter) ?? true;
+    return connected.filter(({ id }) => counts(id)).length >= this.options.rejoinQuorum();
   }
 
   /**
@@ -273,8 +296,8 @@ export class Rebuild {
         this.step = 'waiting';
         this.lastError = errorMessage(err);
         this.logger.warn({ err, failures }, `rebuild: ${this.lastError}`);
-        if (this.source.needsWhatIsAside(isDbError(err, 'PAGE_STORE_DAMAGED')))
-          await this.takeBack(this.lastError);
+        const isNeeded = this.source.needsWhatIsAside(isDbError(err, 'PAGE_STORE_DAMAGED'));
+        if (isNeeded && this.pagesMissing) await this.takeBack(this.lastError);
         const ceiling = Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** Math.min(failures, 10));
         await sleep(ceiling, undefined, { signal }).catch(() => undefined);
       }
@@ -285,11 +308,12 @@ export class Rebuild {
 
   /** Sets the damaged pages aside once there is a peer to copy from; see RebuildSource. */
   private async setPagesAside(): Promise<void> {
-    const { pages, ingest, recordPagesGivenUp, asideDirectory } = this.parts;
+    const { ingest, recordPagesGivenUp, asideDirectory } = this.parts;
     const peer = this.source.candidates()[0];
-    if (!peer) {
+    const refusal = peer ? await this.refusalToGiveUp() : noPeer(INVALID_LSN);
+    if (!peer || refusal) {
       ingest().reset(); // as far as it gets: the damage may be elsewhere
-      throw noPeer(INVALID_LSN);
+      throw refusal;
     }
     this.logger.error(
       { peer: peer.id, aside: asideDirectory },
@@ -297,24 +321,68 @@ export class Rebuild {
     );
     recordPagesGivenUp(true);
     this.pagesMissing = true;
-    this.asideIsLost = false;
     ingest().suspend();
-    await pages.openAgain(asideDirectory);
+    await this.aside.setAside();
     ingest().reset();
+  }
+
+  /** Null if the node could get all of its groups back from its peers. */
+  private async refusalToGiveUp(): Promise<DbError | null> {
+    const { holders, peers } = this.parts;
+    if (holders.striping === null) return null;
+    const others = await this.askHolders();
+    // An earlier damaged store would make way for this one.
+    const groups = [...new Set([...holders.held, ...((this.aside.isKept && holders.named) || [])])];
+    const own = { id: this.options.nodeId, groups, isDamaged: this.damage !== null };
+    const { length } = irreplaceableGroups(own, others, peers().all.length);
+    if (length === 0) return null;
+    return new DbError(
+      'REBUILD_NO_PEER',
+      `this node keeps its pages for now: ${length} of its groups have no sound holder among the connected peers`,
+      { reaction: 'retry', hint: '"aurora inspect placement" shows which nodes hold each group.' },
+    );
+  }
+
+  /** Branches that share this store's pages lose them with it. */
+  private askHolders(): Promise<OtherCopy[]> {
+    return this.parts.holders.ask(retainedPoints(this.parts.pages).length > 0);
+  }
+
+  /** Removes the damaged store when its groups are held again, or takes it back if one has no other copy left. */
+  private async reviewAside(): Promise<void> {
+    const { peers, holders, ingest, recordPagesGivenUp } = this.parts;
+    try {
+      const others = await this.askHolders();
+      if (this.stopping.signal.aborted) return;
+      if (this.aside.isDispensable(others)) {
+        await this.aside.remove();
+        this.logger.info('the damaged pages are removed: their groups are held again');
+        return;
+      }
+      const { length } = peers().all;
+      const lost = this.aside.lostGroups(others).length;
+      if (lost === 0 || others.length < length || !this.aside.canBeTakenBack) return;
+      // The status reports it before the peers are asked, as for any pages that are given up.
+      this.exchange = `${lost} groups have no copy except in the damaged pages of this node`;
+      const own = { id: this.options.nodeId, groups: holders.held, isDamaged: false };
+      if (irreplaceableGroups(own, await this.askHolders(), length).length > 0) return;
+      recordPagesGivenUp(true);
+      this.pagesMissing = true;
+      ingest().suspend();
+      await this.takeBack(this.exchange);
+    } catch (err) {
+      this.logger.error({ err }, `rebuild: ${errorMessage(err)}`);
+    } finally {
+      this.exchange = null;
+    }
   }
 
   /** Puts the damaged pages back into service until a peer is intact, if they can still be opened. */
   private async takeBack(why: string): Promise<void> {
-    const { pages, ingest, recordPagesGivenUp, asideDirectory } = this.parts;
-    if (!this.pagesMissing || this.asideIsLost || !existsSync(asideDirectory)) return;
+    const { pages, ingest, recordPagesGivenUp } = this.parts;
+    if (!this.aside.canBeTakenBack) return;
     this.current = null;
-    try {
-      await pages.takeBack(asideDirectory);
-    } catch (err) {
-      this.asideIsLost = true;
-      this.logger.error({ err }, `the damaged pages cannot be put back into service: ${errorMessage(err)}`);
-      return;
-    }
+    if (!(await this.aside.takeBack())) return;
     this.damage ??= why;
     this.pagesMissing = false;
     recordPagesGivenUp(false);
@@ -330,12 +398,15 @@ export class Rebuild {
     const { pages, ingest } = this.parts;
     const at = pages.appliedLsn;
     const control = pages.controlSnapshot(at);
-    const peer = this.source.withLog(at);
+    const peer = this.source.withLog(at, this.parts.holders.walNeed());
     if (peer && control) {
       await this.rebaseLog(peer, at, control.state);
       return;
     }
     if (!this.source.hasReached(at)) throw noPeer(at);
+    const refusal = await this.refusalToGiveUp();
+    if (refusal) throw refusal;
+    if (this.isWhole) return; // a peer with that WAL has connected meanwhile
     this.logger.error(
       { applied: formatLsn(at) },
       'no peer has the WAL after the applied LSN of this node: its pages are discarded',
@@ -359,7 +430,10 @@ export class Rebuild {
     // Replication slots would lose their WAL with the last node that is replaced.
     const held =
       heldBySlots(this.parts.pages.newestFile(SLOTS_FILE), this.options.volumeId, logStart) ?? segment;
-    const begin = lsn(Math.max(Math.min(segment, held), logStart));
+    // So would the holders of a group that are all away.
+    const forHolders = this.parts.holders.walNeed() ?? segment;
+    const wanted = Math.min(segment, held, Math.floor(forHolders / segmentSize) * segmentSize);
+    const begin = lsn(Math.max(wanted, logStart));
     if (begin > at)
       throw new DbError('REBUILD_LOG_GONE', `node ${peer.id} no longer has the WAL at ${formatLsn(at)}`, {
         reaction: 'retry',
@@ -370,27 +444,29 @@ export class Rebuild {
   }
 
   private async copy(): Promise<void> {
-    const { pages, ingest } = this.parts;
+    const { pages, ingest, holders } = this.parts;
     this.step = 'copying';
     this.current ??= await takeSteps(PageRebuild.resumeInSteps(pages));
     if (this.current?.isOrphan) this.startOver('the pages that were going to be shared were discarded');
+    if (this.current && this.isOvertaken) this.startOver(OVERTAKEN);
     if (this.current)
       this.logger.info(this.progress(), `rebuild continues as of ${formatLsn(this.current.lsn)}`);
     else this.current = await this.begin();
     const { current } = this;
     const serves = this.logServes(current.lsn);
-    const peer = serves || !this.hasLostMemory ? null : this.source.withLog(current.lsn);
+    const peer = serves || !this.hasLostMemory ? null : this.source.withLog(current.lsn, holders.walNeed());
     if (peer) await this.rebaseLog(peer, current.lsn, current.control);
     else if (!this.source.hasReached(current.lsn)) throw noPeer(current.lsn);
-    if (!this.logServes(current.lsn) || !(await this.copyPages(current))) {
-      this.startOver(`no peer keeps the state as of ${formatLsn(current.lsn)}`);
+    const obstacle = this.logServes(current.lsn) ? await this.copyPages(current) : gone(current.lsn);
+    if (obstacle !== null) {
+      this.startOver(obstacle);
       return;
     }
     for (const steps = current.finishInSteps(); !steps.next().done; await turn())
       if (this.stopping.signal.aborted) throw new DbError('NODE_STOPPING', 'this node is stopping');
     this.current = null;
     this.parts.recordPagesGivenUp(false);
-    await rm(this.parts.asideDirectory, { recursive: true, force: true });
+    if (pages.holdings.striping === null) await this.aside.remove();
     this.pagesMissing = false;
     this.damage = null;
     ingest().reset();
@@ -398,6 +474,12 @@ export class Rebuild {
       { lsn: formatLsn(pages.appliedLsn), copiedBytes: this.copiedBytes },
       `pages are rebuilt as of ${formatLsn(pages.appliedLsn)}`,
     );
+  }
+
+  /** Whether the rebuild in progress copies all pages, although the cluster has become spread. */
+  private get isOvertaken(): boolean {
+    const { striping } = this.parts.holders;
+    return striping !== null && this.parts.pages.holdings.groups('absent').length < striping.groups;
   }
 
   private startOver(why: string): void {
@@ -409,9 +491,13 @@ export class Rebuild {
   }
 
   private async begin(): Promise<PageRebuild> {
+    const striping = await this.parts.holders.findStriping();
+    const share = striping && { striping, groups: [] };
     const parent = this.parts.sharedParent();
     const { peer, at, rows, control } = await this.source.begin();
-    const begun = await takeSteps(PageRebuild.beginInSteps(this.parts.pages, at, rows, control, parent));
+    const begun = await takeSteps(
+      PageRebuild.beginInSteps(this.parts.pages, at, rows, control, parent, share),
+    );
     this.logger.warn(
       { peer, lsn: formatLsn(at), pages: begun.pagesTotal },
       `rebuild begins: ${begun.pagesTotal} pages of node ${peer} as of ${formatLsn(at)}`,
@@ -419,50 +505,28 @@ export class Rebuild {
     return begun;
   }
 
-  /** False when no peer serves that LSN any more, so that all must begin again. */
-  private async copyPages(current: PageRebuild): Promise<boolean> {
-    const { signal } = this.stopping;
-    const begun = performance.now();
-    let bytes = 0;
-    let told = begun;
-    // A small database has a thousand forks of a page or two: one at a time, each would cost a round trip.
-    const steps = current.steps(this.options.batchPages);
-    const fetched: { step: RebuildStep; images: Promise<BaseImage[] | null> }[] = [];
-    const fetchMore = async (): Promise<void> => {
-      while (fetched.length < FETCHES_AHEAD) {
-        const next = steps.next();
-        if (next.done) return;
-        const known = current.known(next.value);
-        if (known.length > 0) await turn(); // finding them takes a millisecond or two
-        const images = this.source.fetch(next.value, current.lsn, known);
-        images.catch(() => undefined); // awaited below, unless one before it fails
-        fetched.push({ step: next.value, images });
-      }
-    };
-    for (await fetchMore(); fetched.length > 0; await fetchMore()) {
-      const { step, images: pending } = fetched.shift()!;
-      const images = await pending;
-      if (signal.aborted) throw new DbError('NODE_STOPPING', 'this node is stopping');
-      if (images === null) return false;
-      current.put(step, images);
-      const copied = images.reduce((sum, { image }) => sum + image.length, 0);
-      bytes += copied;
-      this.copiedBytes += copied;
+  /** Returns the reason why all must begin again; null when the pages are copied. */
+  private async copyPages(current: PageRebuild): Promise<string | null> {
+    const copiesAll = this.parts.pages.holdings.striping === null;
+    let told = performance.now();
+    for await (const bytes of copyPages(current, this.source, this.options, this.stopping.signal)) {
+      if (bytes === null) return gone(current.lsn);
+      if (copiesAll && this.parts.holders.striping !== null) return OVERTAKEN;
+      this.copiedBytes += bytes;
       this.lastError = null;
-      const now = performance.now();
-      if (now - told > PROGRESS_MS) {
-        told = now;
-        this.logger.info(this.progress(), 'rebuild continues');
-      }
-      const { bytesPerSecond } = this.options;
-      const dueMs = bytesPerSecond > 0 ? begun + (bytes / bytesPerSecond) * 1000 - now : 0;
-      if (dueMs > 1) await sleep(dueMs, undefined, { signal });
+      if (performance.now() - told <= PROGRESS_MS) continue;
+      told = performance.now();
+      this.logger.info(this.progress(), 'rebuild continues');
     }
-    return true;
+    return null;
   }
 
   private progress(): Record<string, unknown> {
     const { pagesDone = 0, pagesTotal = 0 } = this.current ?? {};
     return { peer: this.source.peerId, pagesDone, pagesTotal };
   }
+}
+
+function gone(at: Lsn): string {
+  return `no peer keeps the state as of ${formatLsn(at)}`;
 }
