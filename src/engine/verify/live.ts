@@ -19,6 +19,8 @@ export interface AppliedPages {
   readonly appliedLsn: Lsn;
   /** Returns a copy of the page as of appliedLsn; null when the fork or block does not exist then. */
   appliedPage(key: PageKey): Buffer | null;
+  /** Pages that the store does not hold are left to the nodes that do. Default: it holds all. */
+  readonly holdings?: { holds(relNumber: number, fork: number, blkno: number): boolean };
 }
 
 export interface LiveVerifierOptions {
@@ -104,7 +106,8 @@ class LivePages implements VerifyPages {
     private readonly maxPages: number,
   ) {}
 
-  page(rel: RelFileLocator, fork: number, blkno: number, whole: boolean): Buffer {
+  page(rel: RelFileLocator, fork: number, blkno: number, whole: boolean): Buffer | null {
+    if (!this.isHere(rel, fork, blkno)) return whole ? Buffer.alloc(BLCKSZ) : null;
     const held = this.find(forkKey(rel, fork), blkno);
     if (held !== null) return held;
     const page = whole ? null : this.store.appliedPage(pageKey(rel, fork, blkno));
@@ -112,6 +115,7 @@ class LivePages implements VerifyPages {
   }
 
   existing(rel: RelFileLocator, fork: number, blkno: number): Buffer | null {
+    if (!this.isHere(rel, fork, blkno)) return null;
     const held = this.find(forkKey(rel, fork), blkno);
     if (held !== null) return held;
     const page = this.store.appliedPage(pageKey(rel, fork, blkno));
@@ -145,6 +149,10 @@ class LivePages implements VerifyPages {
   clear(): void {
     this.held.clear();
     this.byFork.clear();
+  }
+
+  private isHere({ relNumber }: RelFileLocator, fork: number, blkno: number): boolean {
+    return this.store.holdings?.holds(relNumber, fork, blkno) ?? true;
   }
 
   private find(fork: string, blkno: number): Buffer | null {

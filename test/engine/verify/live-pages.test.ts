@@ -76,6 +76,17 @@ describe('the verifier inside ingest, with its pages,', () => {
     assert.match(shown[0]![0]!, /blk 3/);
   });
 
+  it('skips the pages that the store does not hold, and still compares the others', () => {
+    const holdings = { holds: (_rel: number, _fork: number, blkno: number): boolean => blkno !== 1 };
+    const store = Object.assign(new Store(), { holdings });
+    const check = new LiveVerifier(store, { redo: CTX, onMismatch: NEVER });
+    check.record(insert(1, 6, heapPage(5)));
+    check.record(insert(1, 9, heapPage(8)));
+    assert.deepEqual([store.asked, check.compared], [0, 0]);
+    check.record(insert(2, 3, heapPage(2)));
+    assert.deepEqual([store.asked, check.compared], [1, 1]);
+  });
+
   it('asks for a write after drops and copies', () => {
     const check = new LiveVerifier(new Store(), { redo: CTX, onMismatch: NEVER });
     const database = (info: number, main: number[]): WalRecord => record({ rmid: Rmgr.Database, info, main });
