@@ -132,6 +132,24 @@ describe('the page store, with other formats,', () => {
     for (const store of [old, oldParent, now.store, whole.store]) await directory.close(store);
   });
 
+  it('marks format 5 with its first holdings, and keeps that mark', async () => {
+    const formatOf = (store: PageStore): string | undefined => store.parts.db.get(FORMAT_KEY)?.toString();
+    const striping = { stripeBlocks: 2, groups: 4 };
+    const parent = await emptyVolume(directory, 'divided');
+    writeParentHistory(parent.log);
+    assert.equal(formatOf(parent.store), 'aurora pages 2');
+    parent.store.holdings.divide(striping);
+    const branch = await branchOf(parent, directory, 'divided-branch');
+    retain(branch.store);
+    const imported = await directory.store('share');
+    importNothing(imported, undefined, { striping, groups: [1] });
+    for (const store of [branch.store, parent.store, imported]) {
+      await store.openAgain();
+      assert.equal(formatOf(store), 'aurora pages 5');
+      await directory.close(store);
+    }
+  });
+
   it('refuses a volume of another major version of PostgreSQL, and its branch', async () => {
     const store = await directory.store('major-19');
     const control = { ...controlAt(START), postgresMajor: 19 };
@@ -148,11 +166,11 @@ describe('the page store, with other formats,', () => {
   });
 
   it('refuses a later format, with its name and a hint', async () => {
-    await write('later', [[FORMAT_KEY, Buffer.from('aurora pages 5')]]);
+    await write('later', [[FORMAT_KEY, Buffer.from('aurora pages 6')]]);
     await assert.rejects(directory.store('later'), (err: Error & { code?: string; hint?: string }) => {
       assert.equal(err.code, 'PAGE_FORMAT');
-      assert.match(err.message, /aurora pages 5/);
-      assert.match(err.hint ?? '', /aurora pages 4/);
+      assert.match(err.message, /aurora pages 6/);
+      assert.match(err.hint ?? '', /aurora pages 5/);
       return true;
     });
   });

@@ -14,6 +14,8 @@ export const RELATIONS: readonly RelFileLocator[] = [0, 1, 2].map((i) => ({
   relNumber: rel.relNumber + i,
 }));
 const BLOCKS = 8;
+/** A truncation from here to one of the other blocks leaves a floor. */
+export const FAR_BLOCK = 1040;
 /** Pages of pg_xact, in several segments of 32. */
 const CLOG_PAGES = [60, 61, 62, 63, 64, 65, 96, 97];
 export const QUESTIONS: Questions = {
@@ -42,18 +44,20 @@ export function random(seed: number): () => number {
 export class RandomHistory {
   readonly ends: Lsn[] = [];
   /** By relation: tuples on each page, null when it does not exist. */
-  private readonly tuples: (number[] | null)[] = RELATIONS.map(() => null);
+  private readonly tuples: ((number | undefined)[] | null)[] = RELATIONS.map(() => null);
   private readonly vm = RELATIONS.map(() => false);
 
   constructor(
     readonly log: WrittenLog,
     private readonly chance: () => number,
     private readonly relations = RELATIONS,
+    /** Relations may skip blocks when they grow, and are truncated more often. */
+    private readonly hasGaps = false,
   ) {}
 
   /** A copy that continues from here on its own: in the WAL of a branch, or on copies of the relations. */
   branch(log: WrittenLog, relations = this.relations): RandomHistory {
-    const branch = new RandomHistory(log, this.chance, relations);
+    const branch = new RandomHistory(log, this.chance, relations, this.hasGaps);
     this.tuples.forEach((tuples, i) => (branch.tuples[i] = tuples && [...tuples]));
     this.vm.forEach((vm, i) => (branch.vm[i] = vm));
     return branch;
@@ -65,6 +69,11 @@ export class RandomHistory {
 
   private pick(n: number): number {
     return Math.floor(this.chance() * n);
+  }
+
+  private blockOf(pages: readonly unknown[]): number {
+    const blkno = this.pick(BLOCKS);
+    return this.hasGaps && this.pick(3) === 0 ? blkno : Math.min(blkno, pages.length);
   }
 
   private one(): Lsn {
@@ -87,8 +96,14 @@ export class RandomHistory {
       this.tuples[i] = null;
       return log.drop(target);
     }
-    if (dice < 25 && pages.length > 0) {
-      const to = this.pick(pages.length);
+    if (this.hasGaps && dice === 99 && pages.length <= FAR_BLOCK) {
+      pages[FAR_BLOCK] = 1;
+      return log.insert(target, FAR_BLOCK, 1, `far ${this.ends.length}`);
+    }
+    // A long relation takes long to copy, so it does not stay for long.
+    const cutsFrom = pages.length > FAR_BLOCK ? 50 : this.hasGaps ? 95 : 100;
+    if ((dice < 25 || dice >= cutsFrom) && pages.length > 0) {
+      const to = this.pick(Math.min(pages.length, BLOCKS));
       pages.length = to;
       return log.truncate(target, to);
     }
@@ -102,16 +117,19 @@ export class RandomHistory {
         this.vm[i] = true;
         return log.image(target, fork, 0, page);
       }
-      const blkno = Math.min(this.pick(BLOCKS), pages.length);
+      const blkno = this.blockOf(pages);
       pages[blkno] = 0; // no tuple to be followed there: the next insert begins the page again
       return log.image(target, fork, blkno, page);
     }
     if (dice < 36 && pages.length > 0) {
-      this.vm[i] = true;
-      return log.visible(target, this.pick(pages.length));
+      const heapBlk = this.pick(pages.length);
+      if (pages[heapBlk] !== undefined) {
+        this.vm[i] = true;
+        return log.visible(target, heapBlk);
+      }
     }
     // Half of all rows go to one page, so that batches have delta runs for it.
-    const blkno = this.pick(2) === 0 ? 0 : Math.min(this.pick(BLOCKS), pages.length);
+    const blkno = this.pick(2) === 0 ? 0 : this.blockOf(pages);
     const offset = (pages[blkno] = ((pages[blkno] ?? 0) % 30) + 1);
     return log.insert(target, blkno, offset, `row ${this.ends.length}`, this.vm[i]! && this.pick(2) === 0);
   }

@@ -19,36 +19,17 @@ import { PageRebuild, partsInSteps } from '../../../src/engine/pages/upkeep/rebu
 import { pointAgain, releasePoint, retainPoint, shareFrom } from '../../../src/engine/pages/upkeep/share.js';
 import { PageScrub } from '../../../src/engine/pages/upkeep/scrub.js';
 import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
-import type { WalRecord } from '../../../src/engine/wal/types.js';
 import { imagesFor } from './branched-volume.js';
-import { QUESTIONS, random, RandomHistory, RELATIONS } from './random-history.js';
+import { ASKED, DATABASES, IS_LONG, optionsOf, Oracle, seedsOf } from './oracle.js';
+import { random } from './random-history.js';
 import { StoreDirectory } from './recorded-log.js';
-import { difference, pagesOf, stateOf, type Questions } from './volume-state.js';
-import { importNothing, rel, START, WrittenLog } from './written-log.js';
+import { difference, pagesOf, stateOf } from './volume-state.js';
+import { importNothing } from './written-log.js';
 
-const POLICIES: readonly PageStoreOptions[] = [
-  { coalesce: { kind: 'lazy' }, pageCachePages: 0 },
-  { coalesce: { kind: 'background', pageDeltas: 5, slruDeltas: 6 }, pageCachePages: 4 },
-  { coalesce: { kind: 'lazy' }, pageCachePages: 1000 },
-  { coalesce: { kind: 'eager' }, pageCachePages: 1000 },
-];
-const COPY = { spcOid: rel.spcOid, dbOid: 77 };
-const COPIES = RELATIONS.map((r) => ({ ...r, ...COPY }));
-const ASKED: Questions = {
-  ...QUESTIONS,
-  forks: QUESTIONS.forks.flatMap((fork) => [fork, { ...fork, ...COPY }]),
-};
 const VOLUMES_MAX = 5;
-const IS_LONG = (process.env['THOROUGH'] ?? process.env['SEED']) !== undefined;
 const ROUNDS = IS_LONG ? 40 : 20;
 /** Length of a marker without a list of changes. */
 const OLD_MARKER = 16;
-
-/** A position at which a branch can begin: after `records` records of the volume. */
-interface Mark {
-  readonly records: number;
-  readonly history: RandomHistory;
-}
 
 interface Volume {
   readonly name: string;
@@ -58,16 +39,8 @@ interface Volume {
   /** Where it began. */
   readonly at: Lsn;
   store: PageStore;
-  /** With a copy of everything, and all history from `at` on. */
-  readonly whole: PageStore;
-  readonly wholeIngester: Ingester;
-  log: WrittenLog;
-  history: RandomHistory;
-  /** The history of the copied database, once there is one. */
-  copies: RandomHistory | null;
-  /** From the begin of the first volume on. */
-  readonly records: WalRecord[];
-  marks: Mark[];
+  ingester: Ingester;
+  readonly oracle: Oracle;
   vacuum: GarbageCollector;
 }
 
@@ -91,7 +64,7 @@ describe('stores that share pages, compared with full copies,', function () {
 
     constructor(readonly seed: number) {
       this.chance = random(seed);
-      this.options = { memtableBytes: 4 << 20, ...POLICIES[seed % POLICIES.length]! };
+      this.options = optionsOf(seed);
     }
 
     pick(n: number): number {
@@ -100,9 +73,8 @@ describe('stores that share pages, compared with full copies,', function () {
 
     async begin(): Promise<void> {
       const store = await this.open('v0', null);
-      const whole = await this.open('w0', null);
-      for (const each of [store, whole]) importNothing(each);
-      this.add('v0', null, START, store, whole, [], (log) => new RandomHistory(log, this.chance));
+      importNothing(store);
+      this.add('v0', null, store, Oracle.first(await this.open('w0', null), this.chance));
     }
 
     async step(round: number): Promise<void> {
@@ -113,9 +85,9 @@ describe('stores that share pages, compared with full copies,', function () {
       else if (dice < 60 && this.volumes.length < VOLUMES_MAX) await this.branch(volume);
       else if (dice < 80) this.clean(volume);
       else if (dice < 86) await this.drop(volume);
-      else if (dice < 92) await this.renew(volume, this.chance() < 0.5 ? volume.store : volume.whole);
+      else if (dice < 92) await this.renew(volume, this.chance() < 0.5 ? volume.store : volume.oracle.whole);
       else if (dice < 96) await this.reopen();
-      else volume.log.ingester.coalesce(this.pick(20));
+      else volume.ingester.coalesce(this.pick(20));
       this.compare(this.volumes[this.pick(this.volumes.length)]!);
     }
 
@@ -125,7 +97,7 @@ describe('stores that share pages, compared with full copies,', function () {
       while (this.volumes.length > 1) await this.drop(this.volumes.at(-1)!);
       const [first] = this.volumes as [Volume];
       this.clean(first, first.store.appliedLsn);
-      first.log.ingester.coalesce(1000);
+      first.ingester.coalesce(1000);
       this.where = `SEED=${this.seed}, at the end`;
       this.compare(first);
       assert.equal(this.keysIn(KeySpace.held) + this.keysIn(KeySpace.points), 0, this.where);
@@ -137,7 +109,7 @@ describe('stores that share pages, compared with full copies,', function () {
       const left = this.clean(first, first.store.appliedLsn);
       assert.deepEqual([left.versionsRemoved, left.forksRemoved, left.imagesWritten], [0, 0, 0], this.where);
       await directory.close(first.store);
-      await directory.close(first.whole);
+      await directory.close(first.oracle.whole);
       return held;
     }
 
@@ -150,68 +122,24 @@ describe('stores that share pages, compared with full copies,', function () {
       return directory.store(`${this.seed}-${name}`, this.options, parent?.store);
     }
 
-    private add(
-      name: string,
-      parent: Volume | null,
-      at: Lsn,
-      store: PageStore,
-      whole: PageStore,
-      records: WalRecord[],
-      historyOf: (log: WrittenLog) => RandomHistory,
-    ): void {
-      const log = new WrittenLog(new Ingester(store, { secret: null }), records.at(-1));
+    private add(name: string, parent: Volume | null, store: PageStore, oracle: Oracle): void {
+      this.volumes.push({ name, point: name, parent, at: oracle.at, oracle, ...this.working(store) });
+    }
+
+    private working(store: PageStore): Pick<Volume, 'store' | 'ingester' | 'vacuum'> {
       const vacuum = new GarbageCollector(store, 1 + this.pick(30));
-      const wholeIngester = new Ingester(whole, { secret: null });
-      const history = historyOf(log);
-      this.volumes.push({
-        name,
-        point: name,
-        parent,
-        at,
-        store,
-        whole,
-        wholeIngester,
-        log,
-        history,
-        copies: null,
-        records,
-        marks: [],
-        vacuum,
-      });
+      return { store, ingester: new Ingester(store, { secret: null }), vacuum };
     }
 
     private write(volume: Volume): void {
-      const { log, records } = volume;
-      const before = log.records.length;
-      const known = records.length;
-      for (let parts = 1 + this.pick(3); parts > 0; parts--) {
-        volume.history.grow(1 + this.pick(30));
-        if (this.chance() < 0.1) {
-          log.copyDatabase(rel, COPY);
-          volume.copies = volume.history.branch(log, COPIES);
-        } else if (volume.copies && this.pick(10) === 0) {
-          log.dropDatabase(COPY);
-          volume.copies = null;
-        }
-        volume.copies?.grow(this.pick(10));
-        const mark = { records: known + log.records.length - before, history: volume.history.branch(log) };
-        volume.marks = [...volume.marks.slice(-5), mark];
-      }
-      log.flush();
-      const added = log.records.slice(before);
-      records.push(...added);
-      volume.wholeIngester.ingestBatch(added);
+      volume.ingester.ingestBatch(volume.oracle.write());
     }
 
     private async branch(parent: Volume): Promise<void> {
-      const mark = parent.marks[this.pick(parent.marks.length)];
-      if (!mark) return;
-      const records = parent.records.slice(0, mark.records);
-      const at = records.at(-1)!.endLsn;
+      if (parent.oracle.records.length === 0) return;
       const name = `v${++this.count}`;
-      const whole = await this.open(`w${this.count}`, null);
-      importNothing(whole);
-      new Ingester(whole, { secret: null }).ingestBatch(records);
+      const oracle = parent.oracle.branch(await this.open(`w${this.count}`, null));
+      const { at, whole } = oracle;
       const retain = (): void => retainPoint(parent.store, name, at, whole.controlSnapshot(at)!.state);
       if (parent.store.isPast(at)) {
         assert.throws(retain, { code: 'PAGE_GONE_BY_GC' }, this.where);
@@ -232,7 +160,7 @@ describe('stores that share pages, compared with full copies,', function () {
         finish(shareFrom(store, parent.store, name, at));
       }
       assert.equal(store.appliedLsn, at);
-      this.add(name, parent, at, store, whole, records, (log) => mark.history.branch(log));
+      this.add(name, parent, store, oracle);
       this.compare(this.volumes.at(-1)!);
     }
 
@@ -250,7 +178,7 @@ describe('stores that share pages, compared with full copies,', function () {
     private async drop(volume: Volume): Promise<void> {
       if (!volume.parent || this.volumes.some(({ parent }) => parent === volume)) return;
       this.volumes.splice(this.volumes.indexOf(volume), 1);
-      for (const store of [volume.store, volume.whole]) {
+      for (const store of [volume.store, volume.oracle.whole]) {
         await directory.close(store);
         await fs.rm(store.dir, { recursive: true });
       }
@@ -259,7 +187,8 @@ describe('stores that share pages, compared with full copies,', function () {
 
     /** A node that has lost its store of the volume copies `source`, and shares what it can. */
     private async renew(volume: Volume, source: PageStore): Promise<void> {
-      const { parent, store: lost, records, point } = volume;
+      const { parent, store: lost, point } = volume;
+      const { records } = volume.oracle;
       const isWhole = (at: Lsn): boolean =>
         at >= volume.at && !source.isPast(at) && source.controlSnapshot(at)?.state.lastRecordEnd === at;
       const ends = records.map(({ endLsn }) => endLsn).filter(isWhole);
@@ -292,15 +221,11 @@ describe('stores that share pages, compared with full copies,', function () {
         rebuild = finish(PageRebuild.resumeInSteps(store))!;
       }
       rebuild.finish();
-      const ingester = new Ingester(store, { secret: null });
+      Object.assign(volume, this.working(store));
       const missing = records.filter(({ endLsn }) => endLsn > at);
-      if (missing.length > 0) ingester.ingestBatch(missing);
-      volume.store = store;
-      volume.log = new WrittenLog(ingester, records.at(-1));
-      volume.history = volume.history.branch(volume.log);
-      volume.copies = volume.copies && volume.copies.branch(volume.log);
-      volume.vacuum = new GarbageCollector(store, 1 + this.pick(30));
-      for (const child of this.volumes) if (child.parent === volume) await this.renew(child, child.whole);
+      if (missing.length > 0) volume.ingester.ingestBatch(missing);
+      for (const child of this.volumes)
+        if (child.parent === volume) await this.renew(child, child.oracle.whole);
       await directory.close(lost);
       await fs.rm(lost.dir, { recursive: true });
       if (parent) releasePoint(parent.store, point);
@@ -310,18 +235,13 @@ describe('stores that share pages, compared with full copies,', function () {
     /** As after a crash: parents come before their children. */
     private async reopen(): Promise<void> {
       for (const { store } of this.volumes) await directory.close(store);
-      for (const volume of this.volumes) {
-        const from = volume.records.at(-1);
-        volume.store = await this.open(volume.point, volume.parent);
-        volume.log = new WrittenLog(new Ingester(volume.store, { secret: null }), from);
-        volume.history = volume.history.branch(volume.log);
-        volume.copies = volume.copies && volume.copies.branch(volume.log);
-        volume.vacuum = new GarbageCollector(volume.store, 1 + this.pick(30));
-      }
+      for (const volume of this.volumes)
+        Object.assign(volume, this.working(await this.open(volume.point, volume.parent)));
     }
 
     private compare(volume: Volume): void {
-      const { store, whole, records, name } = volume;
+      const { store, name } = volume;
+      const { whole, records } = volume.oracle;
       const kept = records.map(({ endLsn }) => endLsn).filter((at) => !store.isPast(at) && at >= volume.at);
       const children = this.volumes.filter(({ parent }) => parent === volume);
       const points = children.map((child) => child.store.sharedFrom!.lsn);
@@ -330,7 +250,7 @@ describe('stores that share pages, compared with full copies,', function () {
       const at = some[this.pick(4)] ?? store.appliedLsn;
       const message = `${this.where}: ${name} at ${formatLsn(at)}, horizon ${formatLsn(store.horizon)}`;
       const parts = finish(partsInSteps(whole, at));
-      for (const { spcOid, dbOid } of [rel, COPY]) {
+      for (const { spcOid, dbOid } of DATABASES) {
         const [listed, known] = [store, whole].map((of) => finish(of.relationsInSteps(at, spcOid, dbOid)));
         assert.deepEqual(unpackForks(listed!), unpackForks(known!), message);
       }
@@ -351,11 +271,7 @@ describe('stores that share pages, compared with full copies,', function () {
     }
   }
 
-  /** SEED=7 or SEED=7-20: these only. */
-  const [first, last] = (process.env['SEED'] ?? (process.env['THOROUGH'] ? '0-400' : '0-3'))
-    .split('-')
-    .map(Number);
-  const seeds = Array.from({ length: (last ?? first!) - first! + 1 }, (_, i) => first! + i);
+  const seeds = seedsOf('0-4', '0-400');
   it(`return the same results (${seeds.length} histories)`, async () => {
     let [held, shared] = [0, 0];
     for (const seed of seeds) {

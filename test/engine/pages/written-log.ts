@@ -9,6 +9,7 @@ import { databaseDrop } from '../../../src/engine/pages/effects/clusterwide.js';
 import type { Ingester } from '../../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { DatabaseEntry } from '../../../src/engine/pages/types.js';
+import type { Share } from '../../../src/engine/placement/placement.js';
 import { decodeRecord } from '../../../src/engine/wal/decode.js';
 import { ForkNumber, Rmgr, type RelFileLocator, type WalRecord } from '../../../src/engine/wal/types.js';
 import {
@@ -64,9 +65,12 @@ export function controlAt(at: Lsn, nextXid = 1000): ControlState {
 }
 
 /** An empty volume at START. */
-export function importNothing(store: PageStore, nextXid?: number): void {
+export function importNothing(store: PageStore, nextXid?: number, share?: Share): void {
   const control = controlAt(START, nextXid);
-  store.beginImport(START).finish(control, control.lastRecordLsn);
+  (share ? store.beginImportOf(share, START) : store.beginImport(START)).finish(
+    control,
+    control.lastRecordLsn,
+  );
 }
 
 export const rel: RelFileLocator = { spcOid: 1663, dbOid: 5, relNumber: 20001 };

@@ -23,7 +23,7 @@ export type GroupState = 'absent' | 'filling' | 'held' | 'dropping';
 
 interface Entry {
   readonly state: GroupState;
-  /** The LSN as of which the group was copied; 0: the store has had it from its beginning. */
+  /** The LSN as of which the group was copied; 0: it was imported. A shared group has its parent's. */
   readonly since: Lsn;
   /** The number of the fill that copied it; 0: none did. */
   readonly fill: number;
@@ -80,6 +80,11 @@ export class Holdings {
     return this.row?.entries.find(({ state }) => state === 'filling')?.since ?? null;
   }
 
+  /** Counts the fills that have begun. */
+  get fills(): number {
+    return this.row?.fills ?? 0;
+  }
+
   state(group: number): GroupState {
     const { state, parentFill } = this.entry(group);
     const parent = this.parent();
@@ -106,6 +111,13 @@ export class Holdings {
     return state === 'held' || state === 'filling';
   }
 
+  /** Whether ingest stores a block whose group was copied from another node at or after `at`. */
+  isCopiedSince(relNumber: number, fork: number, blkno: number, at: Lsn): boolean {
+    const { row } = this;
+    if (row === null || !isStriped(fork) || !this.stores(relNumber, fork, blkno)) return false;
+    return this.since(groupOf(row.striping, relNumber, blkno)) >= at;
+  }
+
   /** Whether a block can be built. */
   holds(relNumber: number, fork: number, blkno: number): boolean {
     const { striping } = this;
@@ -128,16 +140,21 @@ export class Holdings {
 
   /** The ranges of a fork's blocks that can be built, as [first, count]. */
   heldRanges(relNumber: number, fork: number, nblocks: number): [first: number, count: number][] {
-    const { striping } = this;
-    if (!striping || !isStriped(fork)) return nblocks > 0 ? [[0, nblocks]] : [];
-    return [...stripesOf(striping, relNumber, 0, nblocks)]
-      .filter(({ group }) => this.state(group) === 'held')
-      .map(({ first, count }) => [first, count]);
+    return this.ranges(relNumber, fork, nblocks, (blkno) => this.holds(relNumber, fork, blkno));
   }
 
-  /** Puts the row of a new store that shares no page of these groups. Call load() when it is written. */
-  putFirst(batch: RocksBatch, { striping, groups }: Share): void {
-    const entries = allGroups(striping).map((group) => (groups.includes(group) ? ALWAYS_HELD : ABSENT));
+  /** Like heldRanges(), for the blocks that ingest stores. These do not depend on the parent's holdings. */
+  storedRanges(relNumber: number, fork: number, nblocks: number): [first: number, count: number][] {
+    return this.ranges(relNumber, fork, nblocks, (blkno) => this.stores(relNumber, fork, blkno));
+  }
+
+  /**
+   * Puts the row of a new store that shares no page of these groups. `since`: the LSN as of which they are copied
+   * from other nodes, if they are. Call load() when it is written.
+   */
+  putFirst(batch: RocksBatch, { striping, groups }: Share, since = INVALID_LSN): void {
+    const held = { ...ALWAYS_HELD, since };
+    const entries = allGroups(striping).map((group) => (groups.includes(group) ? held : ABSENT));
     this.put(batch, { striping, fills: 0, entries });
   }
 
@@ -147,7 +164,7 @@ export class Holdings {
     if (!striping) return;
     const entries = allGroups(striping).map((group) =>
       parent.state(group) === 'held' && parent.since(group) <= at
-        ? { ...ALWAYS_HELD, parentFill: parent.entry(group).fill }
+        ? { ...ALWAYS_HELD, since: parent.since(group), parentFill: parent.entry(group).fill }
         : ABSENT,
     );
     this.put(batch, { striping, fills: 0, entries });
@@ -167,7 +184,7 @@ export class Holdings {
   /** Writes `batch` with the groups' new state, durably. `since` counts for a fill only. Call prepare() first. */
   change(batch: RocksBatch, groups: readonly number[], state: GroupState, since = INVALID_LSN): void {
     const striping = this.striping!;
-    const fills = (this.row?.fills ?? 0) + (state === 'filling' ? 1 : 0);
+    const fills = this.fills + (state === 'filling' ? 1 : 0);
     const changed = (group: number): Entry =>
       state === 'filling'
         ? { state, since, fill: fills, parentFill: this.parent()?.entry(group).fill ?? 0 }
@@ -190,6 +207,25 @@ export class Holdings {
   /** Ends the batch of ingest, which may advance the applied LSN. Throws NODE_STORE_BUSY. */
   prepare(): void {
     this.beforeChange?.();
+  }
+
+  /** Adjacent stripes form one range, so dividing a store does not change the result. */
+  private ranges(
+    relNumber: number,
+    fork: number,
+    nblocks: number,
+    has: (blkno: number) => boolean,
+  ): [first: number, count: number][] {
+    const { striping } = this;
+    if (!striping || !isStriped(fork)) return nblocks > 0 ? [[0, nblocks]] : [];
+    const ranges: [first: number, count: number][] = [];
+    for (const { first, count } of stripesOf(striping, relNumber, 0, nblocks)) {
+      if (!has(first)) continue;
+      const last = ranges.at(-1);
+      if (last && last[0] + last[1] === first) last[1] += count;
+      else ranges.push([first, count]);
+    }
+    return ranges;
   }
 
   private entry(group: number): Entry {

@@ -5,6 +5,7 @@
 import { DbError } from '../../errors.js';
 import { BLCKSZ } from '../../page/constants.js';
 import { groupOf, isStriped } from '../../placement/striping.js';
+import { deleteFillRows } from '../rows/fill-rows.js';
 import { KeySpace, PAGENO_BYTES, prefixEnd, REL_PREFIX, spaceKey } from '../rows/keys.js';
 import type { Rocks, RocksBatch } from '../rows/rocks.js';
 import type { PageStore } from '../store.js';
@@ -36,6 +37,11 @@ export function* deleteDroppedInSteps(store: PageStore): Generator<void, void> {
   dropGroups(store, groups);
   const striping = holdings.striping!;
   const dropped = new Set(groups);
+  // Another deletion may have finished meanwhile, and the groups may be filled again.
+  const assertCurrent = (): void => {
+    if (store.replacements !== replacements || groups.some((group) => holdings.state(group) !== 'dropping'))
+      throw new DbError('NODE_STORE_BUSY', `the page store in ${store.dir} has changed during a drop`);
+  };
   const batch = db.batch();
   const failures: Error[] = [];
   const end = prefixEnd(spaceKey(KeySpace.page));
@@ -53,14 +59,14 @@ export function* deleteDroppedInSteps(store: PageStore): Generator<void, void> {
     if (searches % SEARCHES_PER_STEP !== 0) continue;
     if (batch.length > 0) batch.write(false);
     yield;
-    if (store.replacements !== replacements)
-      throw new DbError('NODE_STORE_BUSY', `the page store in ${store.dir} was replaced during a drop`);
+    assertCurrent();
   }
   if (batch.length > 0) batch.write(false);
   yield; // a range deletion reports its failure after the call
   if (failures[0]) throw failures[0];
-  if (store.replacements !== replacements) return;
+  assertCurrent();
   holdings.prepare();
+  if (holdings.fillLsn === null) deleteFillRows(db, batch);
   holdings.change(batch, groups, 'absent');
 }
 

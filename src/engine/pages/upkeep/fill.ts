@@ -50,6 +50,8 @@ export class GroupFill {
   private readonly wanted: ReadonlySet<number>;
   private readonly striping: Striping;
   private readonly replacements: number;
+  /** Holdings.fills at its beginning: an idle store may begin another fill at the same LSN. */
+  private readonly number: number;
 
   private constructor(
     private readonly store: PageStore,
@@ -60,6 +62,7 @@ export class GroupFill {
     this.wanted = new Set(groups);
     this.striping = store.holdings.striping!;
     this.replacements = store.replacements;
+    this.number = store.holdings.fills;
   }
 
   /** Begins to fill groups for which Holdings.canFill() is true. Durable on return. Throws NODE_STORE_BUSY. */
@@ -78,6 +81,8 @@ export class GroupFill {
   /** The fill that was begun and has not ended; null if there is none. */
   static resume(store: PageStore): GroupFill | null {
     const { holdings } = store;
+    // The cursor is about to pass the pages of groups that the parent has dropped.
+    if (holdings.fillLsn !== null) holdings.followParent();
     const groups = holdings.groups('filling');
     return groups.length === 0 ? null : new GroupFill(store, groups, holdings.fillLsn!);
   }
@@ -170,7 +175,7 @@ export class GroupFill {
   private assertCurrent(): void {
     const { store } = this;
     const isFilling = this.groups.every((group) => store.holdings.state(group) === 'filling');
-    if (store.replacements !== this.replacements || !isFilling || store.holdings.fillLsn !== this.lsn)
+    if (store.replacements !== this.replacements || !isFilling || store.holdings.fills !== this.number)
       throw new DbError('NODE_STORE_BUSY', `the page store in ${store.dir} has changed during a fill`);
   }
 }

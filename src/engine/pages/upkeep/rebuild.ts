@@ -24,7 +24,8 @@ import { spaceKey, KeySpace, Kind, PageVersionKey, SlruVersionKey } from '../row
 import type { RocksBatch } from '../rows/rocks.js';
 import { finish } from '../rows/scan.js';
 import type { PageStore } from '../store.js';
-import type { RelationFork, SlruPages } from '../types.js';
+import type { RelationFork, SlruPages, VersionInfo } from '../types.js';
+import { oldestVisible } from '../versions/forks.js';
 import {
   hidePagesInSteps,
   hideSlruPagesInSteps,
@@ -83,13 +84,13 @@ export function* partsInSteps(
   return parts;
 }
 
-/** Like partsInSteps(), without the stripes that the store does not hold. */
+/** Like partsInSteps(), without the stripes that the store leaves out. A cursor indexes this list. */
 function* heldPartsInSteps(store: PageStore, at: Lsn): Generator<void, RebuildStep[]> {
   const parts: RebuildStep[] = [];
   for (const [i, part] of (yield* partsInSteps(store, at)).entries()) {
     if (part.kind === 'slru') parts.push(part);
     else
-      for (const [first, count] of store.holdings.heldRanges(part.rel.relNumber, part.rel.fork, part.count))
+      for (const [first, count] of store.holdings.storedRanges(part.rel.relNumber, part.rel.fork, part.count))
         parts.push({ ...part, first, count });
     if (i % ROWS_PER_WRITE === 0) yield;
   }
@@ -114,11 +115,22 @@ export function putCopiedPages(
       step.kind === 'slru'
         ? slruKey.setPage(step.slru, blkno)
         : pageKey.setPage(step.rel, step.rel.fork, blkno);
-    if (isHidden) putHidden(batch, key, at);
-    else batch.put(key.set(version, Kind.coalesced), image);
+    if (!isHidden) batch.put(key.set(version, Kind.coalesced), image);
+    // A needless version at `at` would make the page look changed to a compute that started earlier.
+    else if (step.kind === 'slru' || !readsAsZeros(store, step.rel, blkno, at)) putHidden(batch, key, at);
     store.parts.counters.versionsWritten++;
   }
 }
+
+/** Whether the page is zeros as it is, in a store that has none of its versions up to `at`. */
+function readsAsZeros({ parts }: PageStore, rel: RelationFork, blkno: number, at: Lsn): boolean {
+  const key = new PageVersionKey().setPage(rel, rel.fork, blkno);
+  const oldest = oldestVisible(parts.forks.asOf(rel, rel.fork, at)!, blkno);
+  return parts.uncached.forChildren.versions(key, at, oldest).every(isZeros);
+}
+
+const isZeros = ({ kind, bytes }: VersionInfo): boolean =>
+  kind === 'zero' || (kind === 'coalesced' && bytes === 0);
 
 export class PageRebuild {
   readonly pagesTotal: number;
@@ -190,7 +202,7 @@ export class PageRebuild {
       origin.lentBy(parent.store.parts);
     }
     const striping = share?.striping ?? parent?.store.holdings.striping;
-    if (striping) holdings.putFirst(batch, { striping, groups: parent ? [] : share!.groups });
+    if (striping) holdings.putFirst(batch, { striping, groups: parent ? [] : share!.groups }, at);
     batch.write(false);
     origin.load();
     holdings.load();

@@ -2,6 +2,7 @@
  * Removes versions of relation and SLRU pages that no read at or after the horizon can see, nor one as of a
  * point.
  */
+import { isDbError } from '../../errors.js';
 import type { Lsn } from '../../lsn.js';
 import { BLCKSZ } from '../../page/constants.js';
 import { COLD_PAGE_DELTAS } from '../rows/changes.js';
@@ -196,8 +197,9 @@ abstract class VersionSweep extends KeySweep {
       const built = parts.uncached.build(key, target, horizon, page.oldest);
       image = encodeImage(built.page);
       version = built.version;
-    } catch {
-      counters.failures++;
+    } catch (err) {
+      // The page's group may have been dropped, and even filled again, since the sweep reached the page.
+      if (!isDbError(err, 'PAGE_NOT_HERE') && !isDbError(err, 'PAGE_GONE_BY_GC')) counters.failures++;
       return;
     }
     batch.put(key.set(version, Kind.coalesced), image);

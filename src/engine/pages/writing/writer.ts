@@ -22,6 +22,7 @@ import { hasSeparateData, recordLength, withDataOf } from './stored-record.js';
 import { VersionPuts } from '../versions/version-puts.js';
 import {
   appendVmClear,
+  EMPTY_VALUE,
   encodeImage,
   hasCheckImages,
   isZeroPage,
@@ -36,6 +37,8 @@ const FORKS = Object.values(ForkNumber);
  */
 const MAX_CUT_BLOCKS = 1024;
 const MAX_FLOORS = 16;
+/** Only a hash index skips more blocks at once, and vacuum never truncates one. */
+const MAX_GAP_BLOCKS = 1024;
 
 interface VmClears {
   readonly fork: Fork;
@@ -216,9 +219,24 @@ export class PageWriter {
     const fork = this.parts.forks.current(rel, forkNumber);
     if (fork.exists && blkno < fork.nblocks) return fork;
     if (!fork.exists) fork.create(at);
+    else if (blkno > fork.nblocks) this.markGap(fork, blkno, at);
     if (blkno >= fork.nblocks) fork.grow(blkno + 1, at);
     this.dirty.push(fork);
     return fork;
+  }
+
+  /**
+   * Gives a 'zero' version to the blocks that a fork skips when it grows to include `end`, in groups that were
+   * copied from another node. The copy lacks the versions of blocks that were truncated then. Without any, such a
+   * block would look as if it had always been zeros to a read before the horizon (before-horizon.ts). The
+   * versions lie just before the record, which may write these blocks too.
+   */
+  private markGap(fork: Fork, end: number, at: Lsn): void {
+    const { holdings } = this.parts;
+    if (holdings.striping === null) return;
+    for (let blkno = fork.nblocks; blkno < Math.min(end, fork.nblocks + MAX_GAP_BLOCKS); blkno++)
+      if (holdings.isCopiedSince(fork.relNumber, fork.fork, blkno, fork.since))
+        this.batch.put(fork.versionKey(blkno).set(at - 1, Kind.zero), EMPTY_VALUE);
   }
 
   /**
