@@ -56,7 +56,15 @@ export interface NodeStatus {
   certificateDays?: number | null;
   catchUp: CatchUpStatus;
   /** The free space on the node's disk. */
-  disk: { freeBytes: number | null; reserveBytes: number; problem: string | null };
+  disk: {
+    freeBytes: number | null;
+    reserveBytes: number;
+    problem: string | null;
+    /** The size of the disk that has its pages. Absent without a placement. */
+    totalBytes?: number;
+    /** The free space there, which is more than `freeBytes` if the WAL's own device has less. Absent likewise. */
+    pagesFreeBytes?: number;
+  };
   membership: MembershipStatus;
   /** Null unless this node has lost data and is being rebuilt. */
   rebuild: RebuildStatus | null;
@@ -76,12 +84,29 @@ export interface NodeStatus {
   placementVersion?: number;
   /** Its work towards that placement, in all volumes. Absent without a placement. */
   moves?: MoveStatus;
+  /** Absent without a placement, and for volumes other than the node's first. */
+  balancer?: BalancerStatus;
   /**
    * The version of the node's last gossip vector, which is older than this status. Absent from older
    * releases.
    */
   gossipVersion?: number;
   metrics: Record<string, number>;
+}
+
+/** A node's part in deciding which nodes hold each group of pages, and which of them vote. */
+export interface BalancerStatus {
+  /** Whether it plans the moves: the first live voter does. */
+  isActive: boolean;
+  /**
+   * True if it is active, has examined the present members and placement, and has nothing to change until a move ends
+   * or a problem goes away. False also while a member is starting or being rebuilt.
+   */
+  isSettled: boolean;
+  /** What it should do but cannot, in words. A node that is not active may have failed to pass a vote. */
+  problems: string[];
+  /** The groups of main that it copied so recently that it lacks part of their history. */
+  recentGroups: GroupMask;
 }
 
 /** A node's copying and dropping of groups of pages, over all volumes that it has, open or closed. */

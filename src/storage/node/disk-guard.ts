@@ -65,6 +65,11 @@ export class DiskGuard implements Disk {
     return this.isFull || this.spaces.some(({ freeBytes, totalBytes }) => freeBytes < bound(totalBytes));
   }
 
+  /** The disk of the node's own directory, which has the pages. Null before the first check. */
+  get ofPages(): Space | null {
+    return this.spaces.find(({ dir }) => dir === this.dirs[0]) ?? null;
+  }
+
   /** The reason why the disk counts as full; null if it does not. */
   get problem(): string | null {
     if (!this.isFull) return null;

@@ -20,6 +20,7 @@ import { lowerCompaction } from './compaction-priority.js';
 import { DiskGuard } from './disk-guard.js';
 import { Invitations } from './invitations.js';
 import { LoopDelay } from './loop-delay.js';
+import { Balancer } from './placement/balancer.js';
 import { KnownPlacement } from './placement/known-placement.js';
 import { nodeRoutes } from './requests.js';
 import { NodeServer } from './server.js';
@@ -49,6 +50,7 @@ export class StorageNode implements NodeServices, ReportingNode {
    * until a restore.
    */
   readonly home: Volume;
+  readonly balancer: Balancer;
   private readonly main: MainBranch;
   private readonly upkeep: BranchUpkeep;
   private readonly invitations = new Invitations();
@@ -94,6 +96,15 @@ export class StorageNode implements NodeServices, ReportingNode {
       { volumes, branches, home, memory, pace: this.pace, idleMs: config.branches.idleMs },
       logger,
     );
+    this.balancer = new Balancer(
+      {
+        home,
+        placement: this.placement,
+        clock: this.pace.clock,
+        main: () => volumes.find(this.main.volumeId),
+      },
+      logger,
+    );
     this.server = new NodeServer(
       {
         config,
@@ -132,6 +143,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     node.lowering = lowerCompaction(node.pace, node.stopping.signal, logger);
     node.branches.start();
     node.upkeep.start();
+    node.balancer.start();
     const { scl, commitLsn, appliedLsn, logStart, voter } = node.status();
     logger.info(
       {
@@ -199,12 +211,14 @@ export class StorageNode implements NodeServices, ReportingNode {
     this.stopping.abort();
     this.loopDelay.stop();
     this.server.drain();
+    const balancerEnded = this.balancer.stop();
     const upkeepEnded = this.upkeep.stop();
     await Promise.all([this.branches.stop(), this.volumes.stopOpening()]);
     await this.volumes.closeAll();
     await this.disk.stop();
     await this.home.drain(); // also fails the upkeep's requests to peers
     await upkeepEnded;
+    await balancerEnded;
     await this.lowering;
     await Promise.all([this.server.closeAll(), this.logThread.stop()]);
     await this.home.close();

@@ -247,12 +247,8 @@ function memberRoutes({ logService, membership, gossip, document }: RequestParts
     }),
     route(m.GetConfiguration, ALL_ROLES, (_, reply) => reply.send(m.ConfigurationOf, known())),
     route(m.GetDocument, ALL_ROLES, (_, reply) => reply.send(m.DocumentState, document.read())),
-    route(m.PrepareDocument, COMPUTES_AND_TOOLS, (body, reply) =>
-      reply.send(m.DocumentState, document.prepare(body)),
-    ),
-    route(m.AcceptDocument, COMPUTES_AND_TOOLS, (body, reply) =>
-      reply.send(m.DocumentState, document.accept(body)),
-    ),
+    route(m.PrepareDocument, ALL_ROLES, (body, reply) => reply.send(m.DocumentState, document.prepare(body))),
+    route(m.AcceptDocument, ALL_ROLES, (body, reply) => reply.send(m.DocumentState, document.accept(body))),
   ];
 }
 

@@ -8,6 +8,7 @@ import { FEATURES } from '../../../net/features.js';
 import type { MainBranchStatus, NodeStatus } from '../../../net/node-status.js';
 import { daysUntil } from '../../../net/tls.js';
 import type { Volume } from '../../volume/volume.js';
+import type { Balancer } from '../placement/balancer.js';
 import type { KnownPlacement } from '../placement/known-placement.js';
 import { ownRestarts } from '../restart-count.js';
 import { statusMetrics, type MeasuredNode } from './metrics.js';
@@ -17,6 +18,8 @@ const RELEASE = ownRelease();
 
 export interface ReportingNode extends MeasuredNode {
   readonly isStopping: boolean;
+  readonly home: Volume;
+  readonly balancer: Pick<Balancer, 'status'>;
   readonly mainBranch: MainBranchStatus;
   readonly placement: Pick<KnownPlacement, 'current'>;
 }
@@ -25,6 +28,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
   const { disk, tls } = node;
   const { acceptor, log, pages, identity } = volume.stores;
   const { state } = acceptor;
+  const space = node.placement.current && disk.ofPages;
   return {
     // The node
     id: volume.config.nodeId,
@@ -36,7 +40,13 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     restarts: ownRestarts(),
     state: node.isStopping || volume.isStopping ? 'draining' : disk.full ? 'disk-full' : 'running',
     certificateDays: tls && daysUntil(tls.notAfter),
-    disk: { freeBytes: disk.freeBytes, reserveBytes: volume.config.disk.reserveBytes, problem: disk.problem },
+    disk: {
+      freeBytes: disk.freeBytes,
+      reserveBytes: volume.config.disk.reserveBytes,
+      problem: disk.problem,
+      ...(space && { totalBytes: space.totalBytes, pagesFreeBytes: space.freeBytes }),
+    },
+    balancer: volume === node.home ? node.balancer.status : undefined,
     mainBranch: node.mainBranch,
     branches: node.branches.digest,
     placementVersion: node.placement.current?.version,

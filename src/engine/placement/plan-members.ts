@@ -1,0 +1,59 @@
+/** What the balancer knows about the members when it plans, and the rules about members that are away. */
+import type { GroupMask } from './group-mask.js';
+import { namedGroups, type Placement } from './placement.js';
+
+export interface PlanMember {
+  readonly id: string;
+  /** '' if it has none. */
+  readonly zone: string;
+  readonly host: string;
+  readonly voter: boolean;
+  /** Null if it answers. Otherwise the time for which it has been dead: 0 until gossip agrees. */
+  readonly deadMs: number | null;
+  /** It answers, has the common part, and applies WAL. False while it is being rebuilt or its disk is full. */
+  readonly isReady: boolean;
+  /** The disk of its pages; null if that is not known. */
+  readonly disk: PlanDisk | null;
+  /** The groups that it serves in every volume, and in at least one. Ignored unless it answers. */
+  readonly heldInAll: GroupMask;
+  readonly heldInAny: GroupMask;
+  /** The groups that it copied so recently that it lacks part of their history. */
+  readonly recent: GroupMask;
+}
+
+export interface PlanDisk {
+  readonly totalBytes: number;
+  readonly freeBytes: number;
+  /** The node stops writing when less than this is free. */
+  readonly reserveBytes: number;
+}
+
+export function isAway({ deadMs }: PlanMember): boolean {
+  return deadMs !== null;
+}
+
+/** Whether it has been dead for long enough to be replaced. */
+export function isOverdue({ deadMs }: Pick<PlanMember, 'deadMs'>, { replaceAfterMs }: Placement): boolean {
+  return deadMs !== null && deadMs > 0 && deadMs >= replaceAfterMs;
+}
+
+/**
+ * Says why no dead node may be replaced now; null if they may. Many nodes at once are more likely cut off than lost,
+ * and copying their pages would fill the other disks. A dead node that has handed over everything no longer counts.
+ */
+export function outageOf(placement: Placement, members: readonly PlanMember[]): string | null {
+  const counted = members.filter(
+    (member) => !isAway(member) || member.voter || namedGroups(placement, member.id).length > 0,
+  );
+  const away = counted.filter((member) => isAway(member) && !placement.draining.includes(member.id));
+  const lost = away.find(
+    ({ zone }) => zone !== '' && members.every((member) => member.zone !== zone || isAway(member)),
+  );
+  if (lost) return `all of zone ${lost.zone} is away`;
+  return 3 * away.length > counted.length ? `${away.length} of the ${counted.length} nodes are away` : null;
+}
+
+/** "node 4", "nodes 4, 5". */
+export function nodesText(nodes: readonly { readonly id: string }[]): string {
+  return `${nodes.length === 1 ? 'node' : 'nodes'} ${nodes.map(({ id }) => id).join(', ')}`;
+}

@@ -1,0 +1,129 @@
+/**
+ * A storage node as a proposer in the home volume's register (engine/register), for the placement in the members'
+ * document. Unlike a command (cluster/hosts/document.ts), it makes one attempt at a time, and need not learn what became
+ * of one that failed: the balancer plans again from whatever was chosen. It never decides without a quorum, so it does
+ * not count among the document's `hosts`.
+ */
+import { randomUUID } from 'node:crypto';
+import { DbError } from '../../../engine/errors.js';
+import type { Placement } from '../../../engine/placement/placement.js';
+import { quorumOf, type Configuration } from '../../../engine/quorum/index.js';
+import {
+  asOf,
+  DocumentChange,
+  newestPlacement,
+  parseDocument,
+  Round,
+  type Apply,
+  type RegisterState,
+} from '../../../engine/register/index.js';
+import type { StorageClient } from '../../../net/storage-client.js';
+import type { ConnectedPeer } from '../../volume/members/peers.js';
+import type { Volume } from '../../volume/volume.js';
+import type { KnownPlacement } from './known-placement.js';
+
+const ASK_MS = 2000;
+
+/** A placement that was planned from its predecessor. */
+export interface Planned {
+  readonly from: Placement;
+  readonly next: Placement;
+}
+
+/** The change that stores the planned placement unless another has come first. With null it only reads. */
+export function placementChange(configuration: Configuration, planned: Planned | null): Apply {
+  return (now) =>
+    planned && newestPlacement(now, planned.from)?.version === planned.from.version
+      ? { ...asOf(configuration, now), placement: planned.next }
+      : null;
+}
+
+/** The peers that are worth asking. */
+export function livePeers({ peers }: Pick<Volume, 'peers'>): ConnectedPeer[] {
+  return peers.connected.filter(({ isSuspected }) => !isSuspected);
+}
+
+export class Proposer {
+  /** The highest ballot's number that a node has reported. */
+  private highest = 0;
+  private accepted: { readonly text: string | null; readonly version: number } = { text: null, version: 0 };
+
+  constructor(
+    private readonly home: Volume,
+    private readonly known: KnownPlacement,
+  ) {}
+
+  /**
+   * Whether this node has accepted a placement that nobody has announced. If that lasts, its proposer has died, and only
+   * a read of the document can tell whether it was chosen. A chosen one was accepted by a quorum, so some node notices.
+   */
+  get hasUnannounced(): boolean {
+    const { text } = this.home.document;
+    if (text !== this.accepted.text)
+      this.accepted = { text, version: text === null ? 0 : (parseDocument(text).placement?.version ?? 0) };
+    return this.accepted.version > (this.known.current?.version ?? 0);
+  }
+
+  /**
+   * Applies placementChange(), then adopts and announces the placement that the document has. `configuration`: the
+   * members for which it was planned. Returns whether the planned one was chosen. Throws DOCUMENT_*.
+   */
+  async propose(configuration: Configuration, planned: Planned | null): Promise<boolean> {
+    const { document, logService, membership } = this.home;
+    const quorum = quorumOf(configuration);
+    const name = randomUUID();
+    const number = Math.max(this.highest, document.read().promised?.number ?? 0) + 1;
+    const round = new Round({ number, by: name }, quorum);
+    const prepare = round.prepare();
+    await this.gather(
+      round,
+      () => document.prepare(prepare),
+      (client) => client.prepareDocument(prepare, ASK_MS),
+      (id, state) => (round.onPrepared(id, state), round.isPrepared),
+    );
+    const change = new DocumentChange(name, placementChange(configuration, planned));
+    const { value, next, then } = change.proposal(round.read, quorum);
+    if (!value) return false;
+    const accept = round.accept(value, next);
+    await this.gather(
+      round,
+      () => document.accept(accept),
+      (client) => client.acceptDocument(accept, ASK_MS),
+      (id, state) => (round.onAccepted(id, state), round.isAccepted),
+    );
+    const chosen = parseDocument(value.text);
+    // A command has changed the members, and may have died before it told the nodes. No round works until they know.
+    if (then === 'behind') logService.configure(chosen.configuration, membership.status.settled);
+    if (chosen.placement) await this.announce(this.known.adopt(chosen.placement));
+    return value.changes.includes(name);
+  }
+
+  /** Asks this node and its peers, until `count` returns true. Throws DOCUMENT_BUSY, DOCUMENT_TOO_FEW. */
+  private async gather(
+    round: Round,
+    askSelf: () => RegisterState,
+    ask: (client: StorageClient) => Promise<RegisterState>,
+    count: (id: string, state: RegisterState) => boolean,
+  ): Promise<void> {
+    const { home } = this;
+    if (count(home.config.nodeId, askSelf())) return;
+    const isEnough = await new Promise<boolean>((resolve) => {
+      const asked = livePeers(home).map(async ({ id, client }) => {
+        if (count(id, await ask(client))) resolve(true);
+      });
+      void Promise.allSettled(asked).then(() => resolve(false));
+    });
+    this.highest = Math.max(this.highest, round.highest);
+    if (isEnough) return;
+    throw round.highest > round.ballot.number
+      ? new DbError('DOCUMENT_BUSY', 'others are changing the members or the placement at this moment')
+      : new DbError('DOCUMENT_TOO_FEW', 'too few of the storage nodes with a vote take part');
+  }
+
+  /** A peer that misses this learns it by gossip. */
+  private async announce(placement: Placement): Promise<void> {
+    await Promise.allSettled(
+      livePeers(this.home).map(({ client }) => client.announcePlacement(placement, ASK_MS)),
+    );
+  }
+}
