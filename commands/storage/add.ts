@@ -5,8 +5,9 @@ import { addressOf, changeFlags, newNodeFlags } from '../../src/cli/storage-flag
 
 export default class StorageAdd extends ClusterCommand {
   static override summary = 'Add a storage node to a running cluster.';
-  static override description =
-    'The node is rebuilt from the others while clients work, and then gets its vote. If the command is interrupted, run it again to continue.';
+  static override description = `The node is rebuilt from the others while clients work, and then gets its vote. If the command is interrupted, run it again to continue.
+
+In a cluster whose pages are spread, it gets a vote only while there are fewer voters than copies, and its pages are copied in the background. With the name of a node that "aurora storage remove" is draining, the command takes that node back.`;
   static override examples = [
     '<%= config.bin %> storage add -D ./aurora-data',
     '<%= config.bin %> storage add 7 --zone b',
@@ -29,7 +30,11 @@ export default class StorageAdd extends ClusterCommand {
       force: flags.force,
       progress: this.printer(flags),
     });
-    if (!flags.silent) this.log(`storage node ${result.id} added: ${result.copies} copies`);
+    const { id, copies, isPageNode } = result;
+    const outcome = isPageNode
+      ? ', as a page node'
+      : `: ${copies} ${isPageNode === undefined ? 'copies' : 'voters'}`;
+    if (!flags.silent) this.log(`storage node ${id} added${outcome}`);
     return result;
   }
 }

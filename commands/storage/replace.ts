@@ -5,8 +5,9 @@ import { addressOf, changeFlags, deleteDataFlag, newNodeFlags } from '../../src/
 
 export default class StorageReplace extends ClusterCommand {
   static override summary = 'Replace a storage node, which may be dead, by a new one.';
-  static override description =
-    'The new node is added and rebuilt from the others, then the old one is removed. If the command is interrupted, run it again to continue.';
+  static override description = `The new node is added and rebuilt from the others, then the old one is removed. If the command is interrupted, run it again to continue.
+
+In a cluster whose pages are spread, the new node gets the old one's vote, and the old one is drained before it is removed.`;
   static override examples = [
     '<%= config.bin %> storage replace 2 -D ./aurora-data',
     '<%= config.bin %> storage replace 2 4 --address 10.0.0.4:5440',

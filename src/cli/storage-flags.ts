@@ -108,6 +108,30 @@ export const historyFlags = {
   })(),
 };
 
+/** Gossip needs a few seconds to agree that a node is dead, and a restart should not move its pages. */
+const REPLACE_AFTER_MS_MIN = 10_000;
+
+/** The settings of a spread cluster, which hold for all of its branches. */
+export const placementFlags = {
+  copies: { ...copiesFlag, exclusive: ['branch'] },
+  'replace-after': Flags.custom<number>({
+    description:
+      'how long a node must be dead before others take over its pages and its vote (at first: 10min)',
+    helpValue: 'TIME',
+    exclusive: ['branch'],
+    parse: async (input) => {
+      const ms = measure(input, TIME_UNITS);
+      if (ms >= REPLACE_AFTER_MS_MIN && Number.isSafeInteger(ms)) return ms;
+      throw new Error(`invalid delay "${input}": use 10s or more, in s, min, h or d`);
+    },
+  })(),
+  balancer: Flags.string({
+    description: 'stop or continue moving pages, and replacing dead nodes',
+    options: ['pause', 'resume'],
+    exclusive: ['branch'],
+  }),
+};
+
 /**
  * Parses a number with one of `units`, in the format of PostgreSQL's settings. Returns NaN if it is invalid.
  */

@@ -1,35 +1,26 @@
 /**
  * Removing a branch: deleting it, giving it up when others share its pages, and the name, expiry and
- * protection that decide about it. Also the writer without a server that giving up, and changes of members,
- * need.
+ * protection that decide about it.
  */
 import { existsSync, promises as fs } from 'node:fs';
-import { StorageLinks } from '../../compute/nodes/links.js';
-import { beginEpoch, type BegunEpoch } from '../../compute/primary/epoch.js';
 import { writeOn } from '../../compute/primary/write-on.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { databaseDrop } from '../../engine/pages/effects/clusterwide.js';
 import type { DataDirManifest } from '../../engine/pages/types.js';
-import { votersOf } from '../../engine/quorum/index.js';
 import { Rmgr } from '../../engine/wal/types.js';
-import { daemonLogger } from '../../net/daemon/daemon-log.js';
-import { loadSecret } from '../../net/secret.js';
-import { TlsCredentials } from '../../net/tls.js';
 import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { isBeingSetUp, whileChanging, whileNaming } from '../directory/lock.js';
-import { whileAwake } from '../computes/sleep.js';
-import { computePid } from '../directory/running.js';
 import { configureHistory } from '../hosts/members/history-window.js';
 import { shellWord } from '../shell-word.js';
 import { assertHere, withComputes } from '../status/all-computes.js';
 import { withNodes, type NodeClients } from '../status/node-clients.js';
-import { memberTls } from '../tls/access.js';
 import { homeOf, removeDirectory, stopComputes } from './branch-directory.js';
 import { expiring, recordNextExpiry, unfinishedVolumes } from './expiry.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, MAIN, type Branch } from './registry.js';
 import { shownBranch, type ShownBranch } from './shown.js';
+import { whileWritten } from './writer.js';
 
 const DROP_MS = 30_000;
 /** A list is not worth a long wait for another command. */
@@ -276,53 +267,4 @@ function placesOf({ databases, relations }: DataDirManifest): Map<number, Set<nu
   for (const { dbOid, spcOid } of [...databases, ...relations])
     if (dbOid !== 0) places.set(dbOid, (places.get(dbOid) ?? new Set()).add(spcOid));
   return places;
-}
-
-/** The writer logs nothing: its command reports errors. */
-const SILENT = daemonLogger('branch', 'silent', {}, { write: () => undefined });
-
-/**
- * Runs `work` while the branch has a writer, because a configuration holds only once a writer has committed
- * in it. An idle branch gets a writer without PostgreSQL, which is elected and commits a checkpoint. `work`
- * gets its epoch, or null when a server writes already. Throws CLUSTER_*, QUORUM_LOST.
- */
-export async function whileWritten<T>(
-  root: string,
-  timeoutMs: number,
-  work: (epoch: BegunEpoch | null) => Promise<T>,
-): Promise<T> {
-  return Cluster.use(root, async ({ layout, manifest }) => {
-    const [compute] = manifest.computes;
-    if (!compute || computePid(layout, compute.name) !== null) return whileAwake(root, () => work(null));
-    const { volume } = manifest;
-    const { members, writeQuorum: write, readQuorum: read } = manifest.configuration;
-    const storage = members.map(({ id, host, port }) => ({ id, host, port }));
-    const tls = await memberTls(layout, volume, `compute:${compute.name}`);
-    const links = new StorageLinks(
-      storage,
-      {
-        secret: loadSecret(layout.secret),
-        tls: tls === null ? null : TlsCredentials.load(tls),
-        volumeId: volume.volumeId,
-        clientId: compute.name,
-        log: SILENT,
-      },
-      manifest.configuration,
-    );
-    const quorum = { voters: votersOf(manifest.configuration).length, write, read };
-    const config = { name: compute.name, storage, quorum, electTimeoutMs: timeoutMs };
-    const undo: (() => void)[] = [];
-    links.open();
-    try {
-      const epoch = await beginEpoch({ config, links, log: SILENT }, (step) => undo.push(step));
-      undo.push(
-        () => epoch.writer.close(),
-        () => epoch.lease.close(),
-      );
-      return await work(epoch);
-    } finally {
-      for (const step of undo.reverse()) step();
-      await links.close();
-    }
-  });
 }

@@ -139,6 +139,7 @@ export interface KeptVolume {
     | 'leaveOut'
     | 'storageFolder'
     | 'mainId'
+    | 'isSpread'
   >;
   readonly nodes: readonly Omit<StorageNodeInfo, 'dir'>[];
   /** The branches that its storage nodes hold, as rows of the table in branches/registry.ts. */

@@ -57,6 +57,7 @@ export class KeptVolumes {
           leaveOut,
           storageFolder,
           mainId,
+          isSpread,
         } = now;
         const before: KeptVolume = {
           name,
@@ -72,6 +73,7 @@ export class KeptVolumes {
             leaveOut,
             storageFolder,
             mainId,
+            isSpread,
           },
           nodes: (this.db.prepare('select * from storage_node').all() as StorageNodeInfo[]).map(
             ({ id, host, port }) => ({ id, host, port }),
@@ -86,6 +88,7 @@ export class KeptVolumes {
           leaveOut: undefined,
           storageFolder: undefined,
           mainId: undefined,
+          isSpread: undefined,
         };
         const { volume } = next;
         this.db.prepare('update volume set info = ?').run(JSON.stringify({ ...now, ...unsaid, ...volume }));

@@ -4,7 +4,7 @@
  */
 import { DbError } from '../../engine/errors.js';
 import { checkStep, type Configuration } from '../../engine/quorum/index.js';
-import { asOf, isCurrent, leavers, type MembersDocument } from '../../engine/register/index.js';
+import { asOf, isCurrent, leavers, stillPassing, type MembersDocument } from '../../engine/register/index.js';
 import type { ClusterLayout } from './layout.js';
 import type { StorageNodeInfo } from './manifest.js';
 import { placeOf } from './place.js';
@@ -68,6 +68,7 @@ export function nextDocument(
   return {
     ...before,
     configuration: next,
+    ...(before.passing && { passing: stillPassing(before, next) }),
     retired: [...before.retired, ...leavers(configuration, next)],
     replacing: { ...Object.fromEntries(replacing), ...(node && replaces && { [replaces]: node.id }) },
     homes: { ...before.homes, ...(node && node.dir !== '' && { [node.id]: homeOf(layout) }) },

@@ -6,6 +6,7 @@ import { DbError } from '../../engine/errors.js';
 import type { AddOptions, ChangeOptions, ChangeResult } from '../hosts/members/change.js';
 import type { HistorySetting, WantedHistory } from '../hosts/members/history-window.js';
 import type { StorageList } from '../hosts/members/nodes.js';
+import type { PlacementSetting, WantedPlacement } from '../spread/configure.js';
 import type { StorageNodeReport } from '../status/status.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
 
@@ -29,6 +30,8 @@ export interface NodeStartOptions extends OperationOptions {
   /** Moves each node's WAL to a subdirectory of this one before the start. It stays there afterwards. */
   readonly walDir?: string | undefined;
 }
+
+const changes = () => import('../change-members.js');
 
 export class Storage {
   constructor(private readonly scope: Scope) {}
@@ -66,25 +69,25 @@ export class Storage {
     return (await import('../hosts/members/nodes.js')).stopStorageNodes(root, id, timeoutMs, progress);
   }
 
-  /** Adds a node, rebuilds it from the others, and makes it a voter. */
+  /**
+   * Adds a node, and rebuilds it from the others. It becomes a voter, unless the cluster is spread and has enough of
+   * them.
+   */
   async add(options: NewNodeOptions = {}): Promise<ChangeResult> {
     const { id = 'auto', zone, at, walDir } = options;
-    const { addStorageNode } = await import('../hosts/members/change.js');
-    return this.change(addStorageNode, { ...this.common(options), id, zone, at, walDir });
+    return (await changes()).addMember({ ...this.common(options), id, zone, at, walDir });
   }
 
-  /** Throws USAGE_NO_NODE, MEMBER_LAST, MEMBER_UNEVEN. */
+  /** A node of a spread cluster is drained first. Throws USAGE_NO_NODE, MEMBER_*. */
   async remove(id: string, options: RemoveNodeOptions = {}): Promise<ChangeResult> {
     const { deleteData = false } = options;
-    const { removeStorageNode } = await import('../hosts/members/change.js');
-    return this.change(removeStorageNode, { ...this.common(options), id, deleteData });
+    return (await changes()).removeMember({ ...this.common(options), id, deleteData });
   }
 
   /** Adds a new node, then removes `old`, which may be dead. */
   async replace(old: string, options: NewNodeOptions & RemoveNodeOptions = {}): Promise<ChangeResult> {
     const { id = 'auto', zone, at, walDir, deleteData = false } = options;
-    const { replaceStorageNode } = await import('../hosts/members/change.js');
-    return this.change(replaceStorageNode, {
+    return (await changes()).replaceMember({
       ...this.common(options),
       old,
       id,
@@ -93,6 +96,19 @@ export class Storage {
       walDir,
       deleteData,
     });
+  }
+
+  /** Passes a vote to a page node. `from` may be dead. Throws USAGE_NOT_SPREAD, USAGE_NO_NODE, USAGE_VOTE, MEMBER_*. */
+  async passVote(from: string, to: string, options: MemberOptions = {}): Promise<ChangeResult> {
+    return (await changes()).passMembersVote({ ...this.common(options), from, to });
+  }
+
+  /**
+   * Sets on how many nodes each page is, and what the balancer does, and returns the result. Settings that are not
+   * given stay unchanged. Null: the cluster is not spread.
+   */
+  async configurePlacement(wanted: WantedPlacement = {}): Promise<PlacementSetting | null> {
+    return (await import('../spread/configure.js')).configurePlacement(this.scope.root, wanted);
   }
 
   /**
@@ -105,12 +121,5 @@ export class Storage {
   private common(options: MemberOptions): ChangeOptions {
     const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
     return { root, timeoutMs, progress, cancellation, force: options.force ?? false };
-  }
-
-  private async change<Options extends ChangeOptions>(
-    apply: (options: Options) => Promise<ChangeResult>,
-    options: Options,
-  ): Promise<ChangeResult> {
-    return (await import('../branches/members.js')).withBranches(apply, options);
   }
 }

@@ -32,6 +32,8 @@ export interface AnyCompute {
 export class Computes {
   /** What the storage nodes reported at the last list(), in a cluster with several hosts. */
   isPrimaryAsleep = false;
+  /** The last primary is on another host, and has neither stopped nor fallen asleep. It may be cut off. */
+  mayHavePrimaryElsewhere = false;
 
   constructor(
     private readonly cluster: Pick<Cluster, 'layout' | 'manifest'>,
@@ -62,6 +64,8 @@ export class Computes {
     // primary, the one with the newer epoch is right; the other is cut off or gone.
     const primary = primaryOf(known);
     this.isPrimaryAsleep = primary?.state === 'asleep';
+    this.mayHavePrimaryElsewhere =
+      primary?.resigned === 'no' && !this.isPrimaryAsleep && !here.some(({ name }) => name === primary.name);
     const role = (compute: AnyCompute): ComputeRole => {
       if (primary?.name === compute.name) return 'primary';
       return primary ? 'replica' : compute.role;

@@ -2,6 +2,7 @@
 import type { ComputeHeartbeat, ComputeRole, Resignation } from '../../engine/computes/types.js';
 import { formatLsn, INVALID_LSN } from '../../engine/lsn.js';
 import { ownRelease } from '../../engine/package-root.js';
+import { PLACEMENT_FEATURE } from '../../net/features.js';
 import type { PointInTimeRun } from '../point-in-time/run.js';
 import type { RunParts } from '../primary/start.js';
 import type { PrimaryRun } from '../primary/run.js';
@@ -50,6 +51,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     name: config.name,
     role: present.role,
     release: RELEASE,
+    features: [PLACEMENT_FEATURE],
     clockMs: Date.now(),
     pid: process.pid,
     postgresPid: postgres?.running ? postgres.pid : null,

@@ -16,6 +16,8 @@ export interface ComputeStatus {
   role: ComputeRole | 'past';
   /** The version of OpenAurora that it runs. Absent from older releases. */
   release?: string;
+  /** Those features of storage nodes (net/features.ts) that need its support. Absent from older releases. */
+  features?: readonly string[];
   /** The time of day on its host. Absent from older releases. */
   clockMs?: number;
   pid: number;

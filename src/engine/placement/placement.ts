@@ -19,6 +19,8 @@ export interface Placement {
   readonly nodes: readonly NamedNode[];
   /** The nodes that are being emptied, to be removed. */
   readonly draining: readonly string[];
+  /** A node that is not a member of all branches yet. The balancer gives it no groups. */
+  readonly adding?: string | undefined;
   /** While it is set, the balancer changes nothing, and nodes copy only groups that lack copies. */
   readonly isPaused: boolean;
   /** How long a node must be dead before others take over its groups and its vote. */
@@ -111,6 +113,7 @@ export function parsePlacement(value: unknown): Placement {
   if (typeof isPaused !== 'boolean' || !whole(replaceAfterMs, 0)) return bad('its settings are invalid');
   if (!isShort(given.nodes) || !isShort(draining) || !draining.every(isName))
     return bad('its lists of nodes are invalid');
+  if (given.adding !== undefined && !isName(given.adding)) return bad('its new node has an invalid name');
   const nodes = given.nodes.map((node): NamedNode => {
     const { id, groups } = (node ?? {}) as Partial<Record<keyof NamedNode, unknown>>;
     return isName(id) ? { id, groups: parseMask(groups, striping) } : bad('a node has an invalid name');

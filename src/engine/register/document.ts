@@ -16,6 +16,24 @@ export interface MembersDocument {
   readonly hosts: readonly string[];
   /** In the home volume's document only. Absent until the placement is first changed; see newestPlacement(). */
   readonly placement?: Placement;
+  /** In the home volume's document only, while both of these nodes have a vote. */
+  readonly passing?: PassingVote | undefined;
+}
+
+/** A vote that is on its way from one member to another. */
+export interface PassingVote {
+  readonly from: string;
+  readonly to: string;
+}
+
+/** The document's passing vote, unless `configuration` has ended or undone it. */
+export function stillPassing(
+  document: MembersDocument | null,
+  { members }: Configuration,
+): PassingVote | undefined {
+  const { passing } = document ?? {};
+  const votes = (id: string): boolean => members.some((member) => member.id === id && member.voter);
+  return passing && votes(passing.from) && votes(passing.to) ? passing : undefined;
 }
 
 /**
@@ -63,6 +81,8 @@ export function parseDocument(text: string): MembersDocument {
       throw new DbError('WIRE_BAD_VALUE', '"retired" or "hosts" is not a list of names');
     if (!isTextByName(replacing) || !isTextByName(homes))
       throw new DbError('WIRE_BAD_VALUE', '"replacing" or "homes" is not a map of names to strings');
+    if (value['passing'] !== undefined && !isTextByName(value['passing']))
+      throw new DbError('WIRE_BAD_VALUE', '"passing" does not name two nodes');
     const placement =
       value['placement'] === undefined ? {} : { placement: parsePlacement(value['placement']) };
     return {

@@ -8,6 +8,8 @@ export {
   leavers,
   newestPlacement,
   parseDocument,
+  stillPassing,
   type MembersDocument,
+  type PassingVote,
 } from './document.js';
 export { TEXT_BYTES_MAX, parseAccepted, parseBallot, parseDiskGenerations, parseValue } from './value.js';

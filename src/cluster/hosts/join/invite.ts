@@ -44,7 +44,7 @@ export function createToken({ root, parts, name, ttlMs }: InviteOptions): Promis
       });
     return withNodes(root, { clientId: 'token', volumeId }, async (nodes) => {
       await followMembers({ layout, manifest }, nodes);
-      const { configuration, membership } = record;
+      const { configuration, membership, isSpread } = record;
       const invitation: Invitation = {
         parts,
         name,
@@ -55,6 +55,7 @@ export function createToken({ root, parts, name, ttlMs }: InviteOptions): Promis
           createdAt,
           ...(redoVerify && { redoVerify }),
           ...(leaveOut && { leaveOut }),
+          ...(isSpread && { isSpread }),
         },
         configuration,
         settled: membership.settled,
@@ -74,7 +75,7 @@ export function createToken({ root, parts, name, ttlMs }: InviteOptions): Promis
         await client.offerInvitation({ id: token.id, ttlMs, sealed }, ASK_TIMEOUT_MS);
         return client.endpoint;
       });
-      return tokenText({ ...token, nodes: answers.flatMap(({ value }) => (value ? [value] : [])) });
+      return tokenText({ ...token, nodes: answers.flatMap(({ value }) => (value ? [value] : [])) }, isSpread);
     });
   });
 }

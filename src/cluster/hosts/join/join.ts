@@ -22,8 +22,7 @@ import {
   removeEmpty,
 } from '../../directory/new-directory.js';
 import { followBranches } from '../../branches/hosts.js';
-import { withBranches } from '../../branches/members.js';
-import { addStorageNode } from '../members/change.js';
+import { addMember } from '../../change-members.js';
 import { nameOfHost, networkOf, type Network } from '../../network.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
 import { withComputes } from '../../status/all-computes.js';
@@ -57,7 +56,7 @@ export interface Joined {
 }
 
 /**
- * Throws USAGE_TOKEN, NET_CONNECT, CLUSTER_CLOCK, CLUSTER_NOT_EMPTY, and what addReplica and addStorageNode
+ * Throws USAGE_TOKEN, NET_CONNECT, CLUSTER_CLOCK, CLUSTER_NOT_EMPTY, and what addReplica and addMember
  * throw.
  */
 export async function joinCluster(options: JoinOptions): Promise<Joined> {
@@ -162,7 +161,7 @@ async function addOwnNode({
     try {
       const remainingMs = Math.max(1000, deadline - Date.now());
       return (
-        await withBranches(addStorageNode, {
+        await addMember({
           root,
           id: 'auto',
           zone,

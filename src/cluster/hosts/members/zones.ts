@@ -2,35 +2,48 @@
 import { DbError } from '../../../engine/errors.js';
 import { quorumOf, votersOf, type Configuration } from '../../../engine/quorum/index.js';
 
-/** Counts the voting and joining members in each zone. The result is empty if there are no zones. */
-function zoneCounts(configuration: Pick<Configuration, 'members'>): Map<string, number> {
+export interface Zoned {
+  /** '' if it has none. */
+  readonly zone: string;
+}
+
+interface Members {
+  readonly members: readonly Zoned[];
+}
+
+/** Counts the members in each zone. The result is empty if there are no zones. */
+export function zoneCounts(configuration: Members): Map<string, number> {
   const counts = new Map<string, number>();
   for (const { zone } of configuration.members)
     if (zone !== '') counts.set(zone, (counts.get(zone) ?? 0) + 1);
   return counts;
 }
 
-/** The zone with the fewest members, the first by name; '' when there are no zones. */
-export function emptiestZone(configuration: Pick<Configuration, 'members'>): string {
-  return [...zoneCounts(configuration)].sort(([a, n], [b, k]) => n - k || a.localeCompare(b))[0]?.[0] ?? '';
+/** The zone with the fewest members, the first by name; '' when there are no zones. `known` zones may have none. */
+export function emptiestZone(configuration: Members, known: Iterable<string> = []): string {
+  const counts = new Map([...[...known].map((zone) => [zone, 0] as const), ...zoneCounts(configuration)]);
+  return [...counts].sort(([a, n], [b, k]) => n - k || a.localeCompare(b))[0]?.[0] ?? '';
 }
 
 /** Difference between the fullest and the emptiest zone. */
-function unevenness(configuration: Pick<Configuration, 'members'>): number {
+function unevenness(configuration: Members): number {
   const counts = [...zoneCounts(configuration).values()];
   return counts.length === 0 ? 0 : Math.max(...counts) - Math.min(...counts);
 }
 
-/**
- * Throws MEMBER_UNEVEN if `next` spreads the copies less evenly than possible, and less evenly than before.
- */
-export function assertEven(
-  before: Pick<Configuration, 'members'>,
-  next: Pick<Configuration, 'members'>,
-): void {
-  const now = unevenness(next);
-  const gone = [...zoneCounts(before).keys()].filter((zone) => !zoneCounts(next).has(zone));
-  if (gone.length === 0 && (now <= 1 || now <= unevenness(before))) return;
+function zonesGone(before: Members, next: Members): string[] {
+  return [...zoneCounts(before).keys()].filter((zone) => !zoneCounts(next).has(zone));
+}
+
+/** Whether `next` keeps every zone, and spreads the copies as evenly as possible, or as evenly as before. */
+export function isEven(before: Members, next: Members): boolean {
+  return zonesGone(before, next).length === 0 && unevenness(next) <= Math.max(1, unevenness(before));
+}
+
+/** Throws MEMBER_UNEVEN. */
+export function assertEven(before: Members, next: Members): void {
+  if (isEven(before, next)) return;
+  const gone = zonesGone(before, next);
   const spread = [...zoneCounts(next)].map(([zone, count]) => `${count} in ${zone}`).join(', ');
   throw new DbError(
     'MEMBER_UNEVEN',

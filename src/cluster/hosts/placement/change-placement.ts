@@ -84,6 +84,6 @@ export async function changePlacementWith(
 }
 
 /** One node is enough, because nodes pass it on. Throws INSPECT_NO_NODE. */
-async function announce(nodes: NodeClients, placement: Placement): Promise<void> {
+export async function announce(nodes: NodeClients, placement: Placement): Promise<void> {
   await nodes.ask((client) => client.announcePlacement(placement, ASK_TIMEOUT_MS));
 }

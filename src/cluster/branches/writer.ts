@@ -1,0 +1,89 @@
+/**
+ * A writer without PostgreSQL, for a volume that has no server. A configuration holds only once a writer has committed
+ * in it, and a few commands write WAL of their own.
+ */
+import { StorageLinks } from '../../compute/nodes/links.js';
+import { beginEpoch, type BegunEpoch } from '../../compute/primary/epoch.js';
+import { votersOf } from '../../engine/quorum/index.js';
+import { daemonLogger } from '../../net/daemon/daemon-log.js';
+import { loadSecret } from '../../net/secret.js';
+import { TlsCredentials } from '../../net/tls.js';
+import { whileAwake } from '../computes/sleep.js';
+import { Cluster } from '../directory/cluster.js';
+import { computePid } from '../directory/running.js';
+import { memberTls } from '../tls/access.js';
+
+/** The writer logs nothing: its command reports errors. */
+const SILENT = daemonLogger('branch', 'silent', {}, { write: () => undefined });
+
+export interface OwnWriter {
+  readonly epoch: BegunEpoch;
+  close(): Promise<void>;
+}
+
+/**
+ * Runs `work` while the branch has a writer. Unless this host's compute of it runs, that is a writer of the command's
+ * own. `work` gets its epoch, or null when a server writes already. Throws CLUSTER_*, QUORUM_LOST.
+ */
+export async function whileWritten<T>(
+  root: string,
+  timeoutMs: number,
+  work: (epoch: BegunEpoch | null) => Promise<T>,
+): Promise<T> {
+  return Cluster.use(root, async (cluster) => {
+    const [compute] = cluster.manifest.computes;
+    if (!compute || computePid(cluster.layout, compute.name) !== null)
+      return whileAwake(root, () => work(null));
+    const writer = await openWriter(cluster, { clientId: compute.name, name: compute.name }, timeoutMs);
+    try {
+      return await work(writer.epoch);
+    } finally {
+      await writer.close();
+    }
+  });
+}
+
+/**
+ * Wins an election, which fences any other writer, and commits a checkpoint. It connects as the compute `clientId`;
+ * the nodes remember `name` as the compute that wrote last. Throws CLUSTER_*, QUORUM_LOST.
+ */
+export async function openWriter(
+  { layout, manifest }: Cluster,
+  { clientId, name }: { readonly clientId: string; readonly name: string },
+  timeoutMs: number,
+): Promise<OwnWriter> {
+  const { volume, configuration } = manifest;
+  const { members, writeQuorum: write, readQuorum: read } = configuration;
+  const storage = members.map(({ id, host, port }) => ({ id, host, port }));
+  const tls = await memberTls(layout, volume, `compute:${clientId}`);
+  const links = new StorageLinks(
+    storage,
+    {
+      secret: loadSecret(layout.secret),
+      tls: tls === null ? null : TlsCredentials.load(tls),
+      volumeId: volume.volumeId,
+      clientId,
+      log: SILENT,
+    },
+    configuration,
+  );
+  const quorum = { voters: votersOf(configuration).length, write, read };
+  const config = { name, storage, quorum, electTimeoutMs: timeoutMs };
+  const undo: (() => void)[] = [];
+  const close = async (): Promise<void> => {
+    for (const step of undo.reverse()) step();
+    await links.close();
+  };
+  links.open();
+  try {
+    const epoch = await beginEpoch({ config, links, log: SILENT }, (step) => undo.push(step));
+    undo.push(
+      () => epoch.writer.close(),
+      () => epoch.lease.close(),
+    );
+    return { epoch, close };
+  } catch (err) {
+    await close();
+    throw err;
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * Gives a volume a writer while a change of its members waits for one. It wakes a sleeping primary, and stands in for
+ * a stopped one (branches/writer.ts). It starts no compute, and it never competes with one: while any compute runs, a
+ * failover may be under way, and an election would fence its winner.
+ */
+import { computeOfWriter } from '../../engine/computes/types.js';
+import { isDbError } from '../../engine/errors.js';
+import { openWriter, type OwnWriter } from '../branches/writer.js';
+import { wakeComputes } from '../computes/sleep.js';
+import { Cluster } from '../directory/cluster.js';
+import { whileStarting } from '../directory/lock.js';
+import { statusesOf } from '../hosts/members/steps.js';
+import { nameOfHost } from '../network.js';
+import { withComputes } from '../status/all-computes.js';
+import { withNodes } from '../status/node-clients.js';
+
+const LOOK_MS = 2000;
+/** A start of the volume's computes waits for the election. */
+const ELECT_MS = 20_000;
+
+export class AnyWriter {
+  private own: OwnWriter | null = null;
+  private lookedMs = -Infinity;
+
+  /** `root`: the directory whose computes serve the volume. */
+  constructor(private readonly root: string) {}
+
+  /** To be called in each round of a wait. Throws COMPUTE_WAKE, QUORUM_LOST, CLUSTER_NOT_RUNNING. */
+  async ensure(): Promise<void> {
+    if (performance.now() - this.lookedMs < LOOK_MS) return;
+    this.lookedMs = performance.now();
+    if (this.own && this.own.epoch.core.phase !== 'fenced') return;
+    await this.close();
+    await Cluster.use(this.root, async (cluster) => {
+      if (await hasServer(cluster)) return;
+      try {
+        await whileStarting(cluster.layout, { timeoutMs: 0 }, async () => {
+          if (!(await hasServer(cluster))) this.own = await standIn(cluster);
+        });
+      } catch (err) {
+        if (!isDbError(err, 'CLUSTER_BUSY')) throw err; // a server is being started
+      }
+    });
+  }
+
+  async close(): Promise<void> {
+    await this.own?.close();
+    this.own = null;
+  }
+}
+
+/** Wakes the primary if it sleeps. */
+function hasServer(cluster: Cluster): Promise<boolean> {
+  return withComputes(cluster, async (computes, all) => {
+    const primary = all.filter(({ role }) => role === 'primary');
+    if (await wakeComputes(cluster, computes, primary)) return true;
+    return computes.mayHavePrimaryElsewhere || all.some(({ isRunning }) => isRunning);
+  });
+}
+
+/** Writes under the last writer's name. A primary that found another name at its next start would yield to it. */
+async function standIn(cluster: Cluster): Promise<OwnWriter> {
+  const { layout, manifest } = cluster;
+  const statuses = [...(await withNodes(layout.root, 'storage', statusesOf)).values()];
+  const { promisedWriter } = statuses.reduce((a, b) => (b.promisedEpoch > a.promisedEpoch ? b : a));
+  const clientId = manifest.computes[0]?.name ?? nameOfHost(manifest.volume.network!);
+  return openWriter(cluster, { clientId, name: computeOfWriter(promisedWriter) ?? '' }, ELECT_MS);
+}

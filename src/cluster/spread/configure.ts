@@ -1,0 +1,192 @@
+/** `aurora storage configure --copies`, `--replace-after` and `--balancer`: the settings that the placement has. */
+import { DbError, isDbError } from '../../engine/errors.js';
+import { allGroups } from '../../engine/placement/group-mask.js';
+import {
+  COPIES_MAX,
+  COPIES_MIN,
+  firstPlacement,
+  nodesFrom,
+  type Placement,
+} from '../../engine/placement/placement.js';
+import type { Striping } from '../../engine/placement/striping.js';
+import { votersOf } from '../../engine/quorum/index.js';
+import { lacking, PLACEMENT_FEATURE } from '../../net/features.js';
+import { followBranches } from '../branches/hosts.js';
+import { Cluster } from '../directory/cluster.js';
+import { whileChanging } from '../directory/lock.js';
+import type { VolumeRecord } from '../directory/volume-record.js';
+import type { DocumentAccess } from '../hosts/document.js';
+import { assertNoneUnfinished } from '../hosts/members/entry-and-exit.js';
+import { statusesOf } from '../hosts/members/steps.js';
+import {
+  announcedPlacement,
+  changePlacementWith,
+  readPlacement,
+  withPlacementAccess,
+} from '../hosts/placement/change-placement.js';
+import { olderComputes } from './older-computes.js';
+import { notSpread } from './session.js';
+
+export interface WantedPlacement {
+  /** Spreads the cluster if it is not spread yet. That cannot be undone. */
+  readonly copies?: number | undefined;
+  readonly replaceAfterMs?: number | undefined;
+  readonly isPaused?: boolean | undefined;
+  /** For the first placement. Only tests need another than the default. */
+  readonly striping?: Striping;
+}
+
+export interface PlacementSetting {
+  /** How many storage nodes each page is on. */
+  copies: number;
+  /** How long a node must be dead before others take over its pages and its vote. */
+  replaceAfterMs: number;
+  balancer: 'running' | 'paused';
+  /** The number of members, and of those that have a vote. */
+  storageNodes: number;
+  voters: number;
+}
+
+/**
+ * Changes the settings that are given, and returns all. Without any it only reads them, and returns null for a branch
+ * or a cluster that is not spread. Throws USAGE_*, CLUSTER_OLD_NODES, COMPUTE_OLDER, MEMBER_CHANGING, DOCUMENT_*.
+ */
+export async function configurePlacement(
+  root: string,
+  wanted: WantedPlacement,
+): Promise<PlacementSetting | null> {
+  const { copies, replaceAfterMs, isPaused } = wanted;
+  const { isBranch, isSpread } = Cluster.use(root, ({ manifest }) => ({
+    isBranch: manifest.volume.isBranch,
+    isSpread: manifest.cluster.isSpread,
+  }));
+  if ([copies, replaceAfterMs, isPaused].every((value) => value === undefined))
+    return isBranch || !isSpread ? null : withPlacementAccess(root, show);
+  if (isBranch)
+    throw new DbError(
+      'USAGE_BRANCH',
+      'copies and the balancer are set for the whole cluster, not for a branch',
+      {
+        hint: "Omit --branch, and give the cluster's own directory.",
+      },
+    );
+  assertValid(wanted);
+  const changed = (now: Placement): Placement => ({
+    ...now,
+    copies: copies ?? now.copies,
+    replaceAfterMs: replaceAfterMs ?? now.replaceAfterMs,
+    isPaused: isPaused ?? now.isPaused,
+  });
+  return withPlacementAccess(root, async (access) => {
+    const { layout, record, nodes } = access;
+    const change = (): Promise<Placement | null> =>
+      changePlacementWith(access, (now) => {
+        const next = changed(now ?? everywhere(record, wanted));
+        return JSON.stringify(next) === JSON.stringify(now) ? null : next;
+      });
+    await statusesOf(nodes);
+    if (await readPlacement(access)) return settingOf((await change())!, record);
+    if (copies === undefined) throw notSpread();
+    await followBranches(root);
+    return whileChanging(layout, async () => {
+      await assertAllAble(access);
+      return settingOf((await change())!, record);
+    });
+  });
+}
+
+async function show(access: DocumentAccess): Promise<PlacementSetting | null> {
+  const placement = await readPlacement(access).catch((err: unknown) => {
+    if (!isDbError(err, 'DOCUMENT_TOO_FEW')) throw err;
+    return announcedPlacement(access.nodes);
+  });
+  return placement && settingOf(placement, access.record);
+}
+
+function settingOf(
+  { copies, replaceAfterMs, isPaused }: Placement,
+  { configuration }: VolumeRecord,
+): PlacementSetting {
+  return {
+    copies,
+    replaceAfterMs,
+    balancer: isPaused ? 'paused' : 'running',
+    storageNodes: configuration.members.length,
+    voters: votersOf(configuration).length,
+  };
+}
+
+function assertValid({ copies = COPIES_MIN, replaceAfterMs = 0 }: WantedPlacement): void {
+  if (!Number.isInteger(copies) || copies < COPIES_MIN || copies > COPIES_MAX)
+    throw new DbError(
+      'USAGE_PLACEMENT',
+      `invalid number of copies ${copies}: use ${COPIES_MIN} to ${COPIES_MAX}`,
+    );
+  if (!Number.isSafeInteger(replaceAfterMs) || replaceAfterMs < 0)
+    throw new DbError(
+      'USAGE_PLACEMENT',
+      `invalid delay ${replaceAfterMs}: use a whole number of milliseconds`,
+    );
+}
+
+/** The first placement says what is: every node holds every group. The balancer then takes names away. */
+function everywhere(
+  { configuration: { members } }: VolumeRecord,
+  { copies, striping }: WantedPlacement,
+): Placement {
+  // Another host may have begun to add a node since the check.
+  assertNoneUnfinished(members.filter(({ voter }) => !voter).map(({ id }) => id));
+  const first = firstPlacement(members, copies!, striping);
+  const all = members.map(({ id }) => id);
+  return { ...first, nodes: nodesFrom(allGroups(first.striping).map(() => all)) };
+}
+
+async function assertAllAble({ layout, record, nodes }: DocumentAccess): Promise<void> {
+  const statuses = await statusesOf(nodes);
+  const { members, generation } = record.configuration;
+  assertNoneUnfinished(members.filter(({ voter }) => !voter).map(({ id }) => id));
+  const replaced = Object.keys(record.membership.replacing ?? {}).find((old) =>
+    members.some(({ id }) => id === old),
+  );
+  const settled = Math.max(
+    record.membership.settled,
+    ...[...statuses.values()].map(({ membership }) => membership.settled),
+  );
+  if (replaced !== undefined || settled < generation)
+    throw new DbError('MEMBER_CHANGING', 'a change of the storage nodes is not finished', {
+      hint: `Run its command again${replaced === undefined ? ', while the primary runs' : `: aurora storage replace ${replaced}`}`,
+    });
+  const unable = lacking(
+    PLACEMENT_FEATURE,
+    members.map(({ id }) => ({ id, status: statuses.get(id) ?? null })),
+  );
+  const silent = unable.filter((id) => !statuses.has(id));
+  if (silent.length > 0)
+    throw new DbError(
+      'MEMBER_TOO_FEW',
+      `all storage nodes must answer before pages are spread; these do not: ${silent.join(', ')}`,
+      {
+        reaction: 'usage',
+        hint: 'Start them with "aurora storage start", or remove them with "aurora storage remove".',
+      },
+    );
+  if (unable.length > 0)
+    throw new DbError(
+      'CLUSTER_OLD_NODES',
+      `these storage nodes run a release that cannot spread pages: ${unable.join(', ')}`,
+      {
+        reaction: 'usage',
+        hint: 'Restart one after the other with this release, on its host: aurora storage stop ID, aurora storage start ID.',
+      },
+    );
+  const computes = await olderComputes(layout.root);
+  if (computes.length > 0)
+    throw new DbError(
+      'COMPUTE_OLDER',
+      `these computes may run a release that cannot read spread pages: ${computes.join(', ')}`,
+      {
+        reaction: 'usage',
+        hint: 'Restart each with this release, on its host: aurora compute stop NAME, aurora compute start NAME, with --branch for a branch. Point-in-time computes only have to be stopped.',
+      },
+    );
+}

@@ -1,0 +1,139 @@
+/** Empties a storage node of a spread cluster. The command only marks it and watches: the nodes move the pages. */
+import { DbError } from '../../engine/errors.js';
+import { allGroups, groupsIn, hasGroup } from '../../engine/placement/group-mask.js';
+import { namedGroups } from '../../engine/placement/placement.js';
+import { shortBytes } from '../../terminal/units.js';
+import { statusesOf, type Statuses } from '../hosts/members/steps.js';
+import {
+  announcedPlacement,
+  changePlacementWith,
+  withPlacementAccess,
+} from '../hosts/placement/change-placement.js';
+import { followMembers } from '../status/follow-members.js';
+import { Cluster } from '../directory/cluster.js';
+import { staying } from './rules.js';
+import type { Session, SpreadState } from './session.js';
+
+/** A node that is only restarting answers again within this time. */
+const DEAD_MS = 5000;
+
+type Holdings = Pick<SpreadState, 'members' | 'statuses' | 'placement' | 'adding'>;
+
+/** The groups that keep node `id` from leaving: those that it has, or if it is dead, those that lack copies. */
+export function groupsLeft(state: Holdings, id: string): number[] {
+  const { statuses, placement } = state;
+  const all = allGroups(placement.striping);
+  const status = statuses.get(id);
+  if (!status) {
+    const wanted = Math.min(placement.copies, staying(state).filter((member) => member.id !== id).length);
+    return all.filter((group) => otherHolders(statuses, id, group) < Math.max(1, wanted));
+  }
+  // With an older placement it could still begin to fill a group.
+  if (!status.moves || (status.placementVersion ?? 0) < placement.version) return all;
+  return [...new Set([...groupsIn(status.moves.heldInAny), ...namedGroups(placement, id)])];
+}
+
+function otherHolders(statuses: Statuses, id: string, group: number): number {
+  return [...statuses.values()].filter(
+    (other) => other.id !== id && hasGroup(other.moves?.heldInAll ?? '', group),
+  ).length;
+}
+
+/** The number of groups that no running node but `id` has in all branches. */
+function lastCopies({ statuses, placement }: Holdings, id: string): number {
+  return allGroups(placement.striping).filter((group) => otherHolders(statuses, id, group) === 0).length;
+}
+
+/** Throws MEMBER_LAST, MEMBER_PAUSED. */
+export function assertMayDrain(state: Holdings, id: string): void {
+  const last = state.statuses.has(id) ? 0 : lastCopies(state, id);
+  if (last > 0)
+    throw new DbError(
+      'MEMBER_LAST',
+      `storage node ${id} does not answer, and no running node has ${last} groups of pages`,
+      {
+        reaction: 'usage',
+        hint: 'Start the nodes that are down. With --force the node is removed anyway, and pages that only it has are lost.',
+      },
+    );
+  assertNotPaused(state, id);
+}
+
+function assertNotPaused(state: Holdings, id: string): void {
+  if (!state.placement.isPaused || groupsLeft(state, id).length === 0) return;
+  throw new DbError(
+    'MEMBER_PAUSED',
+    `the balancer is paused, so no other node would take the pages of node ${id}`,
+    {
+      reaction: 'usage',
+      hint: 'Resume it with "aurora storage configure --balancer resume", and run the command again.',
+    },
+  );
+}
+
+/** Whether a node that did not answer at first stays silent. Warns of pages that only it may have. */
+export function staysDead({ home, waiter }: Session, state: SpreadState, id: string): Promise<boolean> {
+  return withPlacementAccess(home, async ({ nodes }) => {
+    let { statuses } = state;
+    for (const endMs = performance.now() + DEAD_MS; !statuses.has(id) && performance.now() < endMs;) {
+      await waiter.wait(`storage node ${id} does not answer`);
+      statuses = await statusesOf(nodes);
+    }
+    if (statuses.has(id)) return false;
+    const last = lastCopies({ ...state, statuses }, id);
+    if (last > 0)
+      waiter.say(`warning: no running node has ${last} groups of pages, which may be lost for good`);
+    return true;
+  });
+}
+
+/** Marks the node as draining, and waits until it may leave. Throws MEMBER_PAUSED, CLUSTER_*. */
+export function drain({ home, waiter }: Session, id: string): Promise<void> {
+  return withPlacementAccess(home, async (access) => {
+    const { nodes, record } = access;
+    let placement = (await changePlacementWith(access, (now) =>
+      !now || now.draining.includes(id) ? null : { ...now, draining: [...now.draining, id] },
+    ))!;
+    for (;;) {
+      const statuses = await statusesOf(nodes);
+      const reports = [...statuses.values()];
+      if (
+        reports.some(
+          ({ membership }) => (membership.configuration?.generation ?? 0) > record.membership.generation,
+        )
+      )
+        await Cluster.use(home, (cluster) => followMembers(cluster, nodes));
+      if (reports.some(({ placementVersion = 0 }) => placementVersion > placement.version)) {
+        const announced = await announcedPlacement(nodes);
+        if (announced && announced.version > placement.version) placement = announced;
+      }
+      const { members } = record.configuration;
+      if (!members.some((member) => member.id === id)) return;
+      if (!placement.draining.includes(id)) throw takenBack(id);
+      const state = { members, statuses, placement, adding: placement.adding ? [placement.adding] : [] };
+      const left = groupsLeft(state, id).length;
+      if (left === 0) return;
+      assertNotPaused(state, id);
+      await waiter.wait(progressText(state, id, left));
+    }
+  });
+}
+
+export function takenBack(id: string): DbError {
+  return new DbError('CLUSTER_CHANGED', `another command has taken storage node ${id} back`, {
+    hint: 'Run the same command again if it is still to be removed.',
+  });
+}
+
+function progressText({ members, statuses }: Holdings, id: string, left: number): string {
+  const rate = [...statuses.values()].reduce((sum, { moves }) => sum + (moves?.bytesPerSecond ?? 0), 0);
+  const silent = members.filter((member) => member.id !== id && !statuses.has(member.id));
+  const groups = `${left} ${left === 1 ? 'group' : 'groups'}`;
+  return [
+    statuses.has(id)
+      ? `draining storage node ${id}: ${groups} left`
+      : `storage node ${id} does not answer: ${groups} left to copy from the others`,
+    ...(rate > 0 ? [`copying ${shortBytes(Math.round(rate))}/s`] : []),
+    ...silent.map((member) => `node ${member.id} does not answer`),
+  ].join(', ');
+}

@@ -1,0 +1,128 @@
+/** Gives every branch of a spread cluster the members of the cluster, with the same votes. */
+import { isDbError } from '../../engine/errors.js';
+import { sameConfiguration, type Member } from '../../engine/quorum/index.js';
+import { followBranches } from '../branches/hosts.js';
+import { BranchRegistry, MAIN, type Branch } from '../branches/registry.js';
+import { Cluster } from '../directory/cluster.js';
+import { enter, retire, takeOut } from '../hosts/members/entry-and-exit.js';
+import { statusesOf, type Steps } from '../hosts/members/steps.js';
+import type { Session, SpreadState, VolumeAt } from './session.js';
+
+export interface FollowOptions {
+  /** A node that is about to leave the cluster. */
+  readonly without?: string;
+  /** A new node, whose rebuild in each branch is waited for. */
+  readonly awaited?: string;
+  /** Each branch gets one turn, and one that fails is left to a later call. */
+  readonly isFirstTry?: boolean;
+}
+
+type BranchAt = VolumeAt & { readonly volumeId: string; readonly label: string };
+
+/**
+ * Takes one turn for each branch, so one that is stuck does not hold up the others. Branches that are made meanwhile
+ * follow too. Throws MEMBER_*, CLUSTER_*, QUORUM_LOST, after it has tried all.
+ */
+export async function letBranchesFollow(session: Session, options: FollowOptions = {}): Promise<void> {
+  const ended = new Set<string>();
+  const failures: unknown[] = [];
+  for (;;) {
+    await followBranches(session.home);
+    const due = branchesOf(session.home).filter(({ volumeId }) => !ended.has(volumeId));
+    if (due.length === 0) break;
+    for (const { volumeId } of due)
+      try {
+        const done = await session.turn(async () => {
+          // It may have been deleted or become main since the last turn.
+          const branch = branchesOf(session.home).find((one) => one.volumeId === volumeId);
+          if (branch) await session.withSteps(branch, (steps) => follow(session, steps, branch, options));
+        });
+        if (done || options.isFirstTry) ended.add(volumeId);
+      } catch (err) {
+        if (!isDbError(err) || ['INTERRUPTED', 'CLUSTER_TIMEOUT'].includes(err.code)) throw err;
+        ended.add(volumeId);
+        failures.push(err);
+      }
+  }
+  if (failures.length > 0 && !options.isFirstTry) throw failures[0];
+}
+
+/** Parents come first, because a new node's copy of a branch shares the pages of its parent. */
+function branchesOf(home: string): BranchAt[] {
+  const firstId = Cluster.use(home, ({ manifest }) => manifest.stored.volumeId);
+  return BranchRegistry.use(home, (registry) => {
+    const { volumes } = registry;
+    const depthOf = ({ parentId }: Branch): number => {
+      const parent = volumes.find(({ volumeId }) => volumeId === parentId);
+      return parent && parentId !== firstId ? 1 + depthOf(parent) : 0;
+    };
+    return volumes
+      .filter(({ state, volumeId }) => state === 'ready' && volumeId !== firstId)
+      .sort((a, b) => depthOf(a) - depthOf(b))
+      .map((branch) => ({
+        volumeId: branch.volumeId,
+        root: registry.directory(branch),
+        servedIn: branch.name === MAIN ? home : registry.directory(branch),
+        label: branch.isGivenUp ? 'a branch that was given up' : `branch "${branch.name}"`,
+      }));
+  });
+}
+
+async function follow(
+  session: Session,
+  steps: Steps,
+  { label }: BranchAt,
+  options: FollowOptions,
+): Promise<void> {
+  await correctFirstGeneration(steps);
+  await steps.catchUp();
+  // Read after the branch: another host changes the cluster first, so its change cannot be undone here.
+  const state = await session.readHome(async (_, now) => now);
+  const wanted = wantedMembers(state, options.without);
+  const isWanted = (id: string): boolean => wanted.some((member) => member.id === id);
+  // A node that is being removed leaves the branches first.
+  const missing = wanted.filter(
+    ({ id, voter }) => !steps.member(id) && (voter || !state.placement.draining.includes(id)),
+  );
+  const gaining = wanted.filter(({ id, voter }) => voter && !steps.member(id)?.voter);
+  const losing = wanted.filter(({ id, voter }) => !voter && steps.member(id)?.voter);
+  const leaving = steps.members.filter(({ id }) => !isWanted(id));
+  if (missing.length + gaining.length + losing.length + leaving.length > 0)
+    session.waiter.say(`${label} follows`);
+  await retireFormer(steps);
+  for (const { id, zone, host, port } of missing) await enter(steps, { id, zone, at: { host, port } });
+  await steps.settled();
+  if (options.awaited !== undefined && steps.member(options.awaited)) await steps.rebuilt(options.awaited);
+  for (const { id } of gaining) {
+    await steps.rebuilt(id);
+    await steps.setVote(id, true);
+  }
+  for (const { id } of losing) await steps.setVote(id, false);
+  for (const { id } of leaving) await takeOut(steps, id);
+  await retireFormer(steps);
+}
+
+/** The cluster's members as they will be once a vote that is being passed has arrived. */
+function wantedMembers({ members, passing }: SpreadState, without: string | undefined): Member[] {
+  const giver = passing?.to === without ? undefined : passing?.from;
+  return members
+    .filter(({ id }) => id !== without)
+    .map((member) => (member.id === giver ? { ...member, voter: false } : member));
+}
+
+async function retireFormer(steps: Steps): Promise<void> {
+  for (const node of steps.record.storageNodes) if (!steps.member(node.id)) await retire(steps, node, false);
+}
+
+/**
+ * A host that learns of another's branch assumes that it began with the cluster's present members. The nodes know
+ * better, if those have changed since.
+ */
+async function correctFirstGeneration({ record, nodes }: Steps): Promise<void> {
+  if (record.membership.generation > 1) return;
+  const reported = [...(await statusesOf(nodes)).values()].map(({ membership }) => membership.configuration);
+  const first = reported.find((configuration) => configuration?.generation === 1);
+  if (!first || sameConfiguration(first, record.configuration)) return;
+  const put = first.members.map(({ id, host, port }) => ({ id, host, port, dir: '' }));
+  record.follow(first, { retired: [] }, { put, gone: record.storageNodes.map(({ id }) => id) });
+}

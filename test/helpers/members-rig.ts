@@ -1,0 +1,89 @@
+/** Runs the commands that change members on a test cluster, under a load that knows what was acknowledged. */
+import assert from 'node:assert/strict';
+import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { withNodes } from '../../src/cluster/status/node-clients.js';
+import { aurora } from '../commands/cli.js';
+import { auditBank, createBank, runBank } from './bank.js';
+import { PATIENCE_MS, type TestCluster } from './cluster.js';
+
+/** The longest pause between two transfers. */
+const IDLE_MS = 300;
+
+export class MembersRig {
+  private readonly acknowledged = new Set<number>();
+  private rounds = 0;
+
+  private constructor(private readonly cluster: TestCluster) {}
+
+  static async of(cluster: TestCluster): Promise<MembersRig> {
+    await createBank(await cluster.client());
+    return new MembersRig(cluster);
+  }
+
+  /** Returns the output of a command that must succeed. */
+  async aurora(...args: string[]): Promise<string> {
+    const { status, stdout, stderr } = await aurora([...args, '-D', this.cluster.layout.root]);
+    assert.equal(status, 0, `${args.join(' ')}: ${stdout}${stderr}`);
+    return stdout;
+  }
+
+  async refuses(why: RegExp, ...args: string[]): Promise<void> {
+    const { status, stdout, stderr } = await aurora([...args, '-D', this.cluster.layout.root]);
+    assert.notEqual(status, 0, `${args.join(' ')}: ${stdout}`);
+    assert.match(stderr, why);
+  }
+
+  /** Kills a command as soon as it prints `line`. */
+  async killedAt(line: RegExp, ...args: string[]): Promise<void> {
+    let kill = (): unknown => undefined;
+    const { status, stdout, stderr } = await aurora([...args, '-D', this.cluster.layout.root], {
+      started: (child) => (kill = () => child.kill('SIGKILL')),
+      onOutput: (text) => line.test(text) && kill(),
+    });
+    assert.equal(status, null, `${args.join(' ')}: ${stdout}${stderr}`);
+  }
+
+  /** No client may get an error while `work` runs. */
+  async underLoad(work: () => Promise<void>): Promise<void> {
+    const stop = new AbortController();
+    const load = runBank([await this.cluster.client()], 1_000_000 * ++this.rounds, stop.signal, IDLE_MS);
+    await work().finally(() => stop.abort());
+    const { errors, acknowledged } = await load;
+    assert.deepEqual(errors, []);
+    assert.ok(acknowledged.size > 0);
+    for (const id of acknowledged) this.acknowledged.add(id);
+  }
+
+  async audit(): Promise<void> {
+    await auditBank(await this.cluster.client(), this.acknowledged, new Set());
+  }
+
+  /**
+   * The settled members of the cluster's volumes as their nodes report them, with page nodes in parentheses. Volumes
+   * with the same members share an entry.
+   */
+  async members(): Promise<string[]> {
+    const { root } = this.cluster.layout;
+    const firstId = Cluster.use(root, ({ manifest }) => manifest.stored.volumeId);
+    const others = BranchRegistry.use(root, ({ volumes }) => volumes.map(({ volumeId }) => volumeId));
+    const found = new Set<string>();
+    for (const volumeId of new Set([firstId, ...others])) {
+      const answers = await withNodes(root, { volumeId }, (nodes) =>
+        nodes.ask((node) => node.status(PATIENCE_MS)),
+      );
+      const known = answers.flatMap(({ value }) => value?.membership ?? []);
+      const { generation, members } = known
+        .flatMap(({ configuration }) => configuration ?? [])
+        .reduce((a, b) => (b.generation > a.generation ? b : a));
+      assert.ok(known.some(({ settled }) => settled === generation));
+      const sorted = [...members].sort((a, b) => a.id.localeCompare(b.id));
+      found.add(sorted.map(({ id, voter }) => (voter ? id : `(${id})`)).join(' '));
+    }
+    return [...found];
+  }
+
+  destroy(): Promise<void> {
+    return this.cluster.destroy();
+  }
+}
