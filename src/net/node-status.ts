@@ -332,5 +332,8 @@ export function checkNodeStatus(status: NodeStatus): NodeStatus {
       if (!wanted.split(' or ').includes(found))
         throw new DbError('WIRE_BAD_VALUE', `a status whose "${field}" is ${found}, not ${wanted}`);
     }
+  const isMask = (mask: unknown): boolean => typeof mask === 'string' && /^[\da-f]{0,256}$/.test(mask);
+  if (status.moves !== undefined && !(isMask(status.moves?.heldInAll) && isMask(status.moves.heldInAny)))
+    throw new DbError('WIRE_BAD_VALUE', 'a status with invalid sets of groups');
   return status.holdings === undefined ? status : { ...status, holdings: parseHeldGroups(status.holdings) };
 }

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { DbError } from '../engine/errors.js';
 import { lsn, type Lsn } from '../engine/lsn.js';
+import type { HeldGroups } from '../engine/placement/held-groups.js';
 import { parseConfiguration, type Configuration } from '../engine/quorum/index.js';
 
 /**
@@ -35,6 +36,11 @@ export interface BranchRow {
    * True while the pages of this node's copy are being rebuilt. The node's next start resumes the rebuild.
    */
   readonly inRepair?: boolean;
+  /**
+   * The groups of pages that this node's copy holds, for use while it is closed (node/placement/inventory.ts).
+   * Absent: every page. Null: not known.
+   */
+  readonly holdings?: HeldGroups | null | undefined;
   /** When it was dropped, in milliseconds since 1970; 0: it was not. */
   readonly droppedMs: number;
 }
@@ -68,7 +74,11 @@ export function isGone({ state }: Pick<BranchRow, 'state'>): boolean {
 export function announced(rows: readonly BranchRow[], nowMs: number): BranchRow[] {
   return rows
     .filter((row) => row.state !== 'making' && !isForgotten(row, nowMs))
-    .map(({ inRepair: _, ...row }) => ({ ...row, shares: false, state: isGone(row) ? 'dropped' : 'ready' }));
+    .map(({ inRepair: _, holdings: __, ...row }) => ({
+      ...row,
+      shares: false,
+      state: isGone(row) ? 'dropped' : 'ready',
+    }));
 }
 
 /** Returns a hash that is equal on two nodes that know the same branches; undefined if there are none. */

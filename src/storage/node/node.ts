@@ -21,7 +21,9 @@ import { DiskGuard } from './disk-guard.js';
 import { Invitations } from './invitations.js';
 import { LoopDelay } from './loop-delay.js';
 import { Balancer } from './placement/balancer.js';
+import { Inventory } from './placement/inventory.js';
 import { KnownPlacement } from './placement/known-placement.js';
+import { Mover } from './placement/mover.js';
 import { nodeRoutes } from './requests.js';
 import { NodeServer } from './server.js';
 import { metricsRegistry } from './status/metrics.js';
@@ -51,6 +53,8 @@ export class StorageNode implements NodeServices, ReportingNode {
    */
   readonly home: Volume;
   readonly balancer: Balancer;
+  readonly mover: Mover;
+  private readonly inventory: Inventory;
   private readonly main: MainBranch;
   private readonly upkeep: BranchUpkeep;
   private readonly invitations = new Invitations();
@@ -88,10 +92,16 @@ export class StorageNode implements NodeServices, ReportingNode {
     const { volumes, invitations } = this;
     const open = branchOpener(config, this, () => this.home.membership.others, logger);
     this.branches = new Branches({ dir: config.dir, nodeId, homeId, volumes, memory, open }, logger);
+    const holder = { nodeId, homeId, volumes, branches: this.branches, placement: this.placement };
+    this.inventory = new Inventory(holder);
     this.home = new Volume(stores, { config, isHome: true }, this, logger);
     volumes.pin(this.home);
     const { branches, home } = this;
     home.peers.on('update', () => this.placement.learn(home.peers.connected));
+    const { inventory, disk, pace } = this;
+    this.mover = new Mover({ ...holder, home, inventory, disk, pace, stop: this.stopping.signal, logger });
+    home.peers.on('update', () => this.mover.wake());
+    this.placement.on('change', () => this.mover.wake());
     this.upkeep = new BranchUpkeep(
       { volumes, branches, home, memory, pace: this.pace, idleMs: config.branches.idleMs },
       logger,
@@ -199,6 +209,7 @@ export class StorageNode implements NodeServices, ReportingNode {
       branches: this.branches,
       invitations: this.invitations,
       placement: this.placement,
+      inventory: this.inventory,
     });
   }
 
@@ -219,6 +230,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     await this.home.drain(); // also fails the upkeep's requests to peers
     await upkeepEnded;
     await balancerEnded;
+    await this.mover.stopped();
     await this.lowering;
     await Promise.all([this.server.closeAll(), this.logThread.stop()]);
     await this.home.close();

@@ -10,6 +10,7 @@ import { ALL_ROLES, PEERS, PEERS_AND_TOOLS, route, TOOLS, type Route } from '../
 import { takeSteps } from '../volume/take-steps.js';
 import type { Volume } from '../volume/volume.js';
 import type { Invitations } from './invitations.js';
+import type { Inventory } from './placement/inventory.js';
 import type { KnownPlacement } from './placement/known-placement.js';
 import type { Branches } from './volumes/branches.js';
 import type { Volumes } from './volumes/volumes.js';
@@ -19,12 +20,13 @@ export interface NodeParts {
   readonly branches: Branches;
   readonly invitations: Invitations;
   readonly placement: KnownPlacement;
+  readonly inventory: Inventory;
 }
 
 /** `volume`: the volume of the connection. */
 export function nodeRoutes(
   volume: Volume,
-  { volumes, branches, invitations, placement }: NodeParts,
+  { volumes, branches, invitations, placement, inventory }: NodeParts,
 ): Route[] {
   return [
     route(m.GetStatus, ALL_ROLES, (_, reply) => reply.send(m.Status, { status: volume.status() })),
@@ -43,7 +45,7 @@ export function nodeRoutes(
       reply.send(m.Done, {});
     }),
     route(m.GetBranches, PEERS_AND_TOOLS, async (_, reply) =>
-      reply.send(m.BranchesOf, { branches: await branches.list() }),
+      reply.send(m.BranchesOf, { branches: inventory.describe(await branches.list()) }),
     ),
     route(m.GetBranchUpdate, PEERS, (_, reply) =>
       reply.send(m.BranchUpdate, { branches: announced(branches.rows, Date.now()) }),
@@ -58,6 +60,10 @@ export function nodeRoutes(
     route(m.AnnouncePlacement, PEERS_AND_TOOLS, (body, reply) =>
       reply.send(m.PlacementOf, { placement: placement.adopt(body.placement) }),
     ),
+    route(m.GetHoldings, PEERS, async ({ volumeId, groups }, reply) => {
+      const answer = await inventory.answer(reply.clientId, volumeId, groups);
+      reply.send(m.Holdings, { ...answer, held: [...answer.held] });
+    }),
     route(m.GetGroupSizes, PEERS_AND_TOOLS, async (_, reply) => {
       if (volume.pages.appliedLsn === 0) throw new DbError('NODE_NO_PAGES', 'this node has no pages yet');
       const striping = placement.current?.striping;

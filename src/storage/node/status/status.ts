@@ -10,6 +10,7 @@ import { daysUntil } from '../../../net/tls.js';
 import type { Volume } from '../../volume/volume.js';
 import type { Balancer } from '../placement/balancer.js';
 import type { KnownPlacement } from '../placement/known-placement.js';
+import type { Mover } from '../placement/mover.js';
 import { ownRestarts } from '../restart-count.js';
 import { statusMetrics, type MeasuredNode } from './metrics.js';
 import { ownRelease } from '../../../engine/package-root.js';
@@ -22,6 +23,7 @@ export interface ReportingNode extends MeasuredNode {
   readonly balancer: Pick<Balancer, 'status'>;
   readonly mainBranch: MainBranchStatus;
   readonly placement: Pick<KnownPlacement, 'current'>;
+  readonly mover: Pick<Mover, 'status'>;
 }
 
 export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
@@ -50,6 +52,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     mainBranch: node.mainBranch,
     branches: node.branches.digest,
     placementVersion: node.placement.current?.version,
+    moves: node.mover.status,
     // The volume
     volumeId: volume.id,
     generation: identity.generation,

@@ -6,6 +6,7 @@
 import type { Logger } from 'pino';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
 import { retainedPoints } from '../../../engine/pages/upkeep/share.js';
+import { votersOf } from '../../../engine/quorum/membership.js';
 import type { Cancel } from '../../../net/time/clock.js';
 import { BRANCH_FEATURE, lacking } from '../../../net/features.js';
 import type { Pace } from '../../../net/time/pace.js';
@@ -79,8 +80,13 @@ export class BranchUpkeep {
       const isLearned = !isNew || (await this.watched(`update from node ${id}`, () => this.learnFrom(peer)));
       if (isLearned && fresh.includes(peer)) this.recalledFrom.add(id);
     }
-    // A rejoin quorum together knows every branch that ever had a writer.
-    if (this.stopping || !this.isForgetful || this.recalledFrom.size < home.rejoinQuorum) return;
+    // A rejoin quorum of voters together knows every branch that ever had a writer.
+    if (this.stopping || !this.isForgetful) return;
+    const { configuration } = home.membership;
+    const voters = [...this.recalledFrom].filter(
+      (id) => !configuration || votersOf(configuration).includes(id),
+    );
+    if (voters.length < home.rejoinQuorum) return;
     memory.remembered();
     this.isForgetful = false;
     this.logger.info({ from: [...this.recalledFrom] }, 'this node knows all branches again');

@@ -4,11 +4,13 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/errors.js';
 import type { Recovered } from '../../../engine/log/index.js';
 import { formatLsn, type Lsn } from '../../../engine/lsn.js';
 import { pointAgain, releasePoint, type SharedParent } from '../../../engine/pages/upkeep/share.js';
+import type { HeldGroups } from '../../../engine/placement/held-groups.js';
 import { sameConfiguration, type Configuration } from '../../../engine/quorum/index.js';
 import type { BranchStatus } from '../../../net/node-status.js';
 import { wrongVolume } from '../../../net/server.js';
@@ -233,7 +235,15 @@ export class Branches {
         // The branch may be in repair again, and share pages by now.
         if (isWhole() && !isShared()) releasePoint(parent.pages, volumeId);
       });
-    if (isWhole()) this.save({ ...branch.row, shares: isShared(), inRepair: false });
+    if (!isWhole()) return;
+    const holdings = volumes.find(volumeId)!.pages.holdings.summary ?? undefined;
+    this.save({ ...branch.row, shares: isShared(), inRepair: false, holdings });
+  }
+
+  /** Sets BranchRow.holdings of a branch that is ready. Durable on return. */
+  recordHoldings(volumeId: string, holdings: HeldGroups | null | undefined): void {
+    const row = this.byId.get(volumeId)?.row;
+    if (row?.state === 'ready' && !isDeepStrictEqual(row.holdings, holdings)) this.save({ ...row, holdings });
   }
 
   /** Adds or replaces a row. Durable on return. */
@@ -312,16 +322,15 @@ export class Branches {
     const dir = this.directoryOf(volumeId);
     const lease = `branch ${volumeId}`;
     try {
-      await volumes.with(parentId, async (parent) => {
+      const holdings = await volumes.with(parentId, async (parent) => {
         parent.hold(lease, at);
         try {
           await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o700 });
           // A directory that exists is complete: the crash came after the last step.
-          if (!(await isThere(dir)))
-            branch.made = {
-              log: await buildBranch({ dir, nodeDir, nodeId, volumeId }, parent, at),
-              atMs: begun,
-            };
+          if (await isThere(dir)) return parent.pages.holdings.striping ? null : undefined;
+          const built = await buildBranch({ dir, nodeDir, nodeId, volumeId }, parent, at);
+          branch.made = { log: built.log, atMs: begun };
+          return built.holdings ?? undefined;
         } catch (err) {
           releasePoint(parent.pages, volumeId);
           throw err;
@@ -329,7 +338,7 @@ export class Branches {
           parent.hold(lease, null);
         }
       });
-      this.save({ ...branch.row, state: 'ready' });
+      this.save({ ...branch.row, state: 'ready', holdings });
     } catch (err) {
       memory.remove(volumeId);
       this.byId.delete(volumeId);
@@ -347,7 +356,7 @@ export class Branches {
     for (const dir of this.directoriesOf(volumeId)) await fs.rm(dir, { recursive: true, force: true });
     if (branch.row.shares && volumes.has(parentId))
       await volumes.with(parentId, (parent) => releasePoint(parent.pages, volumeId));
-    this.save({ ...branch.row, state: 'dropped', shares: false });
+    this.save({ ...branch.row, state: 'dropped', shares: false, holdings: undefined });
     this.logger.info({ branch: volumeId }, 'branch dropped');
   }
 

@@ -9,6 +9,7 @@ import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import { DbError } from '../../../engine/errors.js';
 import { retainPoint, shareFrom, type Point } from '../../../engine/pages/upkeep/share.js';
 import { PageStore } from '../../../engine/pages/store.js';
+import type { HeldGroups } from '../../../engine/placement/held-groups.js';
 import { LOG_DIRECTORY, logDirectory, PAGES_DIRECTORY } from '../../directories.js';
 import { Identity, IDENTITY_FILE } from '../../identity.js';
 import { buildDirectory } from '../../import/import.js';
@@ -28,12 +29,18 @@ export interface BranchBirth {
   readonly volumeId: string;
 }
 
+export interface BuiltBranch {
+  /** The state of the new WAL, for its first opening. */
+  readonly log: Recovered;
+  /** Null: it holds every page. */
+  readonly holdings: HeldGroups | null;
+}
+
 /**
  * Leaves a complete directory or none. From the first step on the parent retains its pages as of `at`.
- * Returns the state of the new WAL, for its first opening. Throws PAGE_GONE_BY_GC, LOG_GONE,
- * USAGE_NOT_RECORD_END.
+ * Throws PAGE_GONE_BY_GC, LOG_GONE, USAGE_NOT_RECORD_END.
  */
-export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): Promise<Recovered> {
+export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): Promise<BuiltBranch> {
   const { dir, nodeDir, nodeId, volumeId } = birth;
   assertWalPresent({ dir: nodeDir, nodeId });
   const apart = walApart(dir, nodeDir);
@@ -42,7 +49,7 @@ export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): 
   // A compute that starts at `at` continues in the middle of the segment of the last record.
   const last = Math.min(control.lastRecordLsn || at, at);
   const begin = lsn(last - (last % control.segmentSize));
-  const build = async (partial: string): Promise<Recovered> => {
+  const build = async (partial: string): Promise<BuiltBranch> => {
     // WAL on another device is written in its final place. It counts only once the branch's directory exists.
     if (apart !== null) await fs.rm(apart, { recursive: true, force: true });
     const [pages, log] = await Promise.allSettled([
@@ -55,7 +62,7 @@ export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): 
     Identity.create(partial, { nodeId, volumeId, importLsn: at }, false, false);
     const identity = await fs.open(path.join(partial, IDENTITY_FILE), 'r+');
     await identity.sync().finally(() => identity.close());
-    return log.value;
+    return { log: log.value, holdings: pages.value };
   };
   try {
     return await buildDirectory(dir, build);
@@ -71,10 +78,11 @@ export function walApart(dir: string, nodeDir: string): string | null {
   return apart === path.resolve(dir) ? null : apart;
 }
 
-async function sharePages(dir: string, parent: PageStore, point: Point): Promise<void> {
+async function sharePages(dir: string, parent: PageStore, point: Point): Promise<HeldGroups | null> {
   const store = await PageStore.open(dir, SMALL_STORE, parent);
   try {
     await takeSteps(shareFrom(store, parent, point.name, point.lsn));
+    return store.holdings.summary;
   } finally {
     await store.close();
   }

@@ -26,12 +26,22 @@ interface Slot {
   turn: Promise<unknown>;
   /** The number of open children and running tasks. */
   holds: number;
-  /** When the volume was last needed. */
+  /** When the volume was last needed; -Infinity if only visitors have used it since it was closed. */
   neededMs: number;
 }
 
+interface Visit {
+  readonly slot: Slot;
+  untilMs: number;
+}
+
+/** How long a volume stays open after a visit, in case the visitor comes back. */
+const LINGER_MS = 10_000;
+
 export class Volumes {
   private readonly slots = new Map<string, Slot>();
+  /** The last visit of each visitor. */
+  private readonly visits = new Map<string, Visit>();
   private stopping = false;
 
   constructor(
@@ -48,7 +58,7 @@ export class Volumes {
       open: null,
       turn: Promise.resolve(),
       holds: 0,
-      neededMs: performance.now(),
+      neededMs: -Infinity,
     });
   }
 
@@ -92,6 +102,25 @@ export class Volumes {
     }
   }
 
+  /**
+   * Like with(), for work that goes through many closed branches. A visitor keeps one of them open at most: unless
+   * something else needs it, it is closed when the visitor goes to another, or soon after the work.
+   */
+  async visit<T>(visitor: string, volumeId: string, work: (volume: Volume) => T | Promise<T>): Promise<T> {
+    const slot = this.slots.get(volumeId);
+    if (!slot) throw wrongVolume(volumeId);
+    if (slot.holds === Infinity) return work(slot.open!.volume);
+    const left = this.visits.get(visitor)?.slot;
+    const visit = { slot, untilMs: Infinity };
+    this.visits.set(visitor, visit);
+    try {
+      if (left?.neededMs === -Infinity) await this.closeUnused(left);
+      return await work(await this.inTurn(slot, () => this.opened(slot)));
+    } finally {
+      visit.untilMs = performance.now() + LINGER_MS;
+    }
+  }
+
   /** Opens the volume until it is idle again. Throws the same errors as with(). */
   open(volumeId: string): Promise<void> {
     return this.with(volumeId, () => undefined);
@@ -123,14 +152,10 @@ export class Volumes {
   /** Closes the volumes that have not been needed for `idleMs`. */
   async closeIdle(idleMs: number): Promise<void> {
     const now = performance.now();
-    const mainId = this.mainId();
-    const isNeeded = ({ spec, open, holds }: Slot): boolean =>
-      holds > 0 || spec.volumeId === mainId || open?.volume.isNeeded === true;
     const closing: Promise<void>[] = [];
     for (const slot of this.openSlots)
-      if (isNeeded(slot)) slot.neededMs = now;
-      else if (now - slot.neededMs >= idleMs)
-        closing.push(this.inTurn(slot, async () => (isNeeded(slot) ? undefined : this.close(slot))));
+      if (this.isNeeded(slot)) slot.neededMs = now;
+      else if (now - slot.neededMs >= idleMs) closing.push(this.closeUnused(slot));
     await Promise.all(closing);
   }
 
@@ -152,6 +177,16 @@ export class Volumes {
 
   private get openSlots(): Slot[] {
     return [...this.slots.values()].filter(({ open }) => open !== null);
+  }
+
+  private isNeeded({ spec, open, holds }: Slot): boolean {
+    return holds > 0 || spec.volumeId === this.mainId() || open?.volume.isNeeded === true;
+  }
+
+  private closeUnused(slot: Slot): Promise<void> {
+    const isVisited = (): boolean =>
+      [...this.visits.values()].some((visit) => visit.slot === slot && visit.untilMs > performance.now());
+    return this.inTurn(slot, async () => (this.isNeeded(slot) || isVisited() ? undefined : this.close(slot)));
   }
 
   private async opened(slot: Slot): Promise<Volume> {
@@ -183,6 +218,7 @@ export class Volumes {
       await volume.close();
     } finally {
       slot.open = null;
+      slot.neededMs = -Infinity;
       if (parent) release(parent);
     }
     this.logger.info({ branch: volume.id }, 'branch closed');
