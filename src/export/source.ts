@@ -11,9 +11,12 @@ import { followMembers } from '../cluster/status/follow-members.js';
 import { ASK_TIMEOUT_MS, NodeClients } from '../cluster/status/node-clients.js';
 import { toolAccess } from '../cluster/tls/access.js';
 import { LeaseKeeper } from '../compute/nodes/lease.js';
+import { linkedRouter } from '../compute/nodes/linked-router.js';
 import { StorageLinks } from '../compute/nodes/links.js';
 import { MemberFeatures } from '../compute/nodes/member-features.js';
-import { ReadRouter } from '../compute/nodes/read-router.js';
+import type { ReadRouter } from '../compute/nodes/read-router.js';
+import { connectedVoters } from '../compute/nodes/voters.js';
+import { ConfigurationWatch } from '../compute/nodes/watches.js';
 import { findMoment } from '../compute/point-in-time/moment.js';
 import { untilStopped } from '../net/time/waiting.js';
 import { DbError, isDbError } from '../engine/errors.js';
@@ -39,7 +42,9 @@ const LOG_WAIT_MS = 2000;
 const SILENT = daemonLogger(CLIENT, 'silent', {}, { write: () => undefined });
 
 export class ExportSource {
-  private readonly router = new ReadRouter();
+  private readonly router: ReadRouter;
+  /** Set in a spread cluster, whose pages may move to new members during the export. */
+  private members: ConfigurationWatch | null = null;
   private lease: LeaseKeeper | null = null;
   private readonly leaseName = `export ${os.hostname()} ${process.pid}`;
   private answeredMs = performance.now();
@@ -53,15 +58,15 @@ export class ExportSource {
     private readonly warn: (line: string) => void,
   ) {
     setMaxListeners(0, stop); // each pending read adds a listener
-    links.on('up', (client) => this.router.add(client));
-    links.on('down', (client) => this.router.remove(client));
+    this.router = linkedRouter(links);
+    links.holders.once('spread', () => (this.members = new ConfigurationWatch(links, SILENT)));
   }
 
   /** Connects to all storage nodes that can be reached. Throws CLUSTER_MISSING, INSPECT_NO_NODE, NET_AUTH. */
   static async open(root: string, stop: AbortSignal, warn: (line: string) => void): Promise<ExportSource> {
     const clients = new NodeClients(root, { clientId: CLIENT });
     try {
-      await clients.ask((client) => client.status(ASK_TIMEOUT_MS));
+      const answers = await clients.ask((client) => client.status(ASK_TIMEOUT_MS));
       await Cluster.use(root, (cluster) => followMembers(cluster, clients));
       const { volume, nodes } = clients.members();
       const access = toolAccess(clients.layout, volume);
@@ -69,6 +74,7 @@ export class ExportSource {
       const source = new ExportSource(volume, loadFileSecret(clients.layout.secret), links, stop, warn);
       try {
         await source.connect(nodes.length);
+        if (answers.some(({ value }) => value?.placementVersion !== undefined)) await source.findHolders();
       } catch (err) {
         await source.close();
         throw err;
@@ -102,9 +108,10 @@ export class ExportSource {
   private async newest(): Promise<Lsn> {
     const { copies, writeQuorum } = this.volume;
     const tails = await this.ask((node) => node.logTail(FIND_MS));
-    if (tails.length < copies - writeQuorum + 1)
+    const voters = connectedVoters(this.links).length > 0 ? tails.length : 0;
+    if (voters < copies - writeQuorum + 1)
       this.warn(
-        `only ${tails.length} of ${copies} storage nodes can be reached: commits that none of them has are missing`,
+        `only ${voters} of ${copies} storage nodes can be reached: commits that none of them has are missing`,
       );
     const end = Math.max(...tails.map(({ recordEnd }) => recordEnd));
     let applied = 0;
@@ -121,9 +128,12 @@ export class ExportSource {
     }
   }
 
-  /** Returns the answers of all nodes that respond. Throws the last error if none does. */
+  /** Asks the voters, or the page nodes if no voter is connected. Throws the last error if none answers. */
   private async ask<T>(question: (node: StorageClient) => Promise<T>): Promise<T[]> {
-    const asked = await Promise.allSettled(this.links.connected().map(question));
+    const voters = connectedVoters(this.links);
+    const asked = await Promise.allSettled(
+      (voters.length > 0 ? voters : this.links.connected()).map(question),
+    );
     const answers = asked.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
     const refused = asked.find((one) => one.status === 'rejected');
     if (answers.length > 0) return answers;
@@ -185,7 +195,15 @@ export class ExportSource {
 
   async close(): Promise<void> {
     this.lease?.close();
+    this.members?.close();
     await this.links.close();
+  }
+
+  /** Learns who holds each group, and who votes. */
+  private async findHolders(): Promise<void> {
+    const { holders } = this.links;
+    await holders.refresh(() => holders.isSpread && holders.sets.every((nodeIds) => nodeIds.length > 0));
+    await this.members?.poll();
   }
 
   private async connect(wanted: number): Promise<void> {

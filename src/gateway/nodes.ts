@@ -50,8 +50,10 @@ interface Answer {
   readonly via: StorageClient;
   /** Answers on this connection so far. */
   readonly count: number;
-  /** The node is a voter, and has all of its pages. */
+  /** The node is no learner, and is not being rebuilt. */
   readonly isWhole: boolean;
+  /** The node knows a placement, so it needs no vote to be of use. */
+  readonly isSpread: boolean;
   /** The node has the WAL that was known to be committed when it was asked. */
   readonly hasCaughtUp: boolean;
   /** The node's commit LSN at its last status. */
@@ -152,7 +154,8 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     return own.flatMap(({ id, voter }) => {
       const answer = this.answers.get(id);
       if (!answer || performance.now() - answer.atMs > FRESH_MS) return `storage node ${id} does not answer`;
-      if (!voter || !answer.isWhole) return `storage node ${id} is being rebuilt from its peers`;
+      if (!(voter || answer.isSpread) || !answer.isWhole)
+        return `storage node ${id} is being rebuilt from its peers`;
       return answer.hasCaughtUp ? [] : `storage node ${id} is catching up with the WAL`;
     });
   }
@@ -160,7 +163,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
   /** The last answers of the nodes that vote. */
   reports(): NodeReport[] {
     const now = performance.now();
-    const voters = this.configuration && quorumOf(this.configuration).voters;
+    const { voters } = this;
     return [...this.answers]
       .filter(([nodeId]) => voters?.includes(nodeId) ?? true)
       .map(([nodeId, { view, atMs, firstMs }]) => ({
@@ -171,6 +174,11 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
       }));
   }
 
+  /** Undefined until a node has reported the members. */
+  private get voters(): readonly string[] | undefined {
+    return this.configuration ? quorumOf(this.configuration).voters : undefined;
+  }
+
   /** Connects to the new main after a restore. */
   private followMain(nodeId: string, reported: MainBranchStatus): void {
     if (this.access.isFixed) {
@@ -179,7 +187,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     }
     this.isMain ||= reported.volumeId === this.main.volumeId;
     this.main.report(nodeId, reported);
-    const next = this.main.successor(this.readQuorum);
+    const next = this.main.successor(this.readQuorum, this.voters);
     if (this.isMain && next) this.changeVolume(next.volumeId);
   }
 
@@ -235,7 +243,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
     try {
       const before = this.answers.get(nodeId);
       const count = before?.via === client ? before.count : 0;
-      let { isWhole = false, hasCaughtUp = false, commitLsn = 0 } = before ?? {};
+      let { isWhole = false, isSpread = false, hasCaughtUp = false, commitLsn = 0 } = before ?? {};
       if (count % MEMBERS_EVERY === 0) {
         const committed = Math.max(0, ...[...this.answers.values()].map((answer) => answer.commitLsn));
         const status = await client.status(ANSWER_MS);
@@ -244,6 +252,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         hasCaughtUp = count > 0 && status.scl >= committed;
         commitLsn = status.commitLsn;
         isWhole = voter && rebuild === null;
+        isSpread = status.placementVersion !== undefined;
         const { configuration } = membership;
         if (configuration && configuration.generation > (this.configuration?.generation ?? 0)) {
           this.configuration = configuration;
@@ -262,6 +271,7 @@ export class StorageNodes extends EventEmitter<NodesEvents> {
         via: client,
         count: count + 1,
         isWhole,
+        isSpread,
         hasCaughtUp,
         commitLsn,
       });

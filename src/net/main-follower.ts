@@ -30,10 +30,12 @@ export class MainFollower {
 
   /**
    * Returns the new main, with its newest members, once `quorum` nodes name the same one; null until then. A
-   * single node may have accepted a change that never took effect.
+   * single node may have accepted a change that never took effect. If `voters` are given, only they count.
    */
-  successor(quorum: number): MainBranchStatus | null {
-    const reports = [...this.others.values()].sort((a, b) => generationOf(b) - generationOf(a));
+  successor(quorum: number, voters?: readonly string[]): MainBranchStatus | null {
+    const reports = [...this.others]
+      .flatMap(([nodeId, main]) => ((voters?.includes(nodeId) ?? true) ? [main] : []))
+      .sort((a, b) => generationOf(b) - generationOf(a));
     const votes = ({ volumeId }: MainBranchStatus): number =>
       reports.filter((other) => other.volumeId === volumeId).length;
     const [first, ...rest] = reports.filter((main) => votes(main) >= quorum);

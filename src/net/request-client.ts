@@ -11,6 +11,7 @@ import { errorOf, type Connection } from './connection.js';
 import type { Endpoint } from './dial.js';
 import { gossipIn, learnerOf } from './codecs.js';
 import * as m from './messages.js';
+import type { NodeStatus } from './node-status.js';
 import { Deadline } from './time/deadline.js';
 import type { Pace } from './time/pace.js';
 import type { Of, Shape } from './wire.js';
@@ -212,6 +213,8 @@ export interface StorageClientEvents {
   gap: [AnswerOf<'gap'>];
   /** The node has not adopted this epoch's history: send startEpoch. */
   notStarted: [AnswerOf<'not-started'>];
+  /** The node has answered a request for its status, whoever made it. */
+  status: [NodeStatus];
   /** A message of the gossip between storage nodes. */
   gossip: [GossipMessage];
   /** A command's question to this compute; answerQuestion() sends the answer. */

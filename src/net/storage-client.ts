@@ -64,7 +64,9 @@ export class StorageClient extends RequestClient {
   }
 
   async status(timeoutMs?: number): Promise<NodeStatus> {
-    return (await this.request(m.GetStatus, {}, m.Status, timeoutMs)).status;
+    const { status } = await this.request(m.GetStatus, {}, m.Status, timeoutMs);
+    this.emit('status', status);
+    return status;
   }
 
   /** The node's view of all members. */

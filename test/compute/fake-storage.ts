@@ -4,6 +4,7 @@
  */
 import { EventEmitter } from 'node:events';
 import { pino } from 'pino';
+import { Holders } from '../../src/compute/nodes/holders.js';
 import type { StorageLinks } from '../../src/compute/nodes/links.js';
 import type { ControlState } from '../../src/engine/control/index.js';
 import { DbError } from '../../src/engine/errors.js';
@@ -201,6 +202,7 @@ export class FakeClient extends EventEmitter {
 
 export class FakeLinks extends EventEmitter {
   readonly pace = new Pace();
+  readonly holders = new Holders();
   readonly unusable = new Map<string, DbError>();
   private readonly clients = new Map<string, FakeClient>();
 

@@ -4,7 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ReadRouter, RecentLatencies } from '../../src/compute/nodes/read-router.js';
+import { RecentLatencies } from '../../src/compute/nodes/hedging.js';
+import { ReadRouter } from '../../src/compute/nodes/read-router.js';
 import { DbError } from '../../src/engine/errors.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 

@@ -1,6 +1,7 @@
 /**
  * A compute's heartbeats. They go to all storage nodes, which answer with the last heartbeats of the other
- * computes.
+ * computes. Only the voters' answers count. Page nodes get fewer heartbeats, enough for them to know the computes
+ * when they are given a vote.
  */
 import { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
@@ -16,6 +17,7 @@ import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { Cancel } from '../../net/time/clock.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { StorageLinks } from '../nodes/links.js';
+import { isVoter } from '../nodes/voters.js';
 
 const HEARTBEAT_MS = 250;
 /** The longest interval in idle mode. It is below FRESH_MS, and short enough for gateways of any release. */
@@ -43,7 +45,7 @@ interface Answer {
 }
 
 interface BeaconEvents {
-  /** A node has answered. */
+  /** A voter has answered. */
   update: [];
 }
 
@@ -57,6 +59,7 @@ export class Beacon extends EventEmitter<BeaconEvents> {
   /** Set while a heartbeat in idle mode is unanswered. */
   private stopWaiting: Cancel | null = null;
   private alertedMs = -Infinity;
+  private pageNodesDueMs = -Infinity;
 
   constructor(
     private readonly links: StorageLinks,
@@ -69,37 +72,39 @@ export class Beacon extends EventEmitter<BeaconEvents> {
   /** Sends four heartbeats a second, or one in idle mode. Prevents idle mode while a failover is possible. */
   start(name: string, times: FailoverTimes): void {
     const idleMs = Math.max(HEARTBEAT_MS, Math.min(IDLE_MS_MAX, times.silentMs / HEARTBEATS_PER_SILENCE));
-    this.stopHeartbeats ??= this.links.pace.every(HEARTBEAT_MS, idleMs, () => this.tick(name, times));
+    this.stopHeartbeats ??= this.links.pace.every(HEARTBEAT_MS, idleMs, () => this.tick(name, times, idleMs));
     this.links.on('up', this.onUp);
     this.heartbeat();
   }
 
   /** Sends a heartbeat to all connected nodes now. */
-  heartbeat(): void {
+  heartbeat(withPageNodes = true): void {
     for (const client of this.links.connected())
-      if ((this.asked.get(client) ?? 0) < UNANSWERED_MAX) void this.send(client);
+      if ((withPageNodes || !this.isPageNode(client)) && (this.asked.get(client) ?? 0) < UNANSWERED_MAX)
+        void this.send(client);
   }
 
   /**
-   * Sends a heartbeat that as many nodes as possible must get. Resolves when all connected nodes have it, or
+   * Sends a heartbeat that as many nodes as possible must get. Resolves when all connected voters have it, or
    * after a short timeout.
    */
   async broadcast(): Promise<void> {
-    await Promise.all(
-      this.links.connected().map((client) =>
-        client.heartbeat(this.compose(), LAST_WORDS_MS).then(
-          (view) => this.record(client, view),
-          (err: unknown) =>
-            this.log.debug({ node: client.nodeId, err: errorMessage(err) }, 'a heartbeat was not delivered'),
-        ),
-      ),
-    );
+    const awaited = this.links.connected().flatMap((client) => {
+      const sent = client.heartbeat(this.compose(), LAST_WORDS_MS).then(
+        (view) => this.record(client, view),
+        (err: unknown) =>
+          this.log.debug({ node: client.nodeId, err: errorMessage(err) }, 'a heartbeat was not delivered'),
+      );
+      return this.isPageNode(client) ? [] : [sent];
+    });
+    await Promise.all(awaited);
   }
 
-  /** Returns the last answer of each node. */
+  /** Returns the last answer of each voter. */
   reports(): NodeReport[] {
     const { now } = this;
-    return [...this.answers].map(([nodeId, { view, atMs, firstMs }]) => ({
+    const ofVoters = [...this.answers].filter(([nodeId]) => isVoter(this.links, nodeId));
+    return ofVoters.map(([nodeId, { view, atMs, firstMs }]) => ({
       nodeId,
       sinceMs: now - atMs,
       heardForMs: atMs - firstMs,
@@ -117,9 +122,9 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     return lsn(Math.max(0, ...[...this.answers.values()].map(({ view }) => view.commitLsn)));
   }
 
-  /** Waits until `enough` nodes have answered, or until the timeout. */
+  /** Waits until `enough` voters have answered, or until the timeout. */
   async answered(enough: number, timeoutMs: number): Promise<void> {
-    await this.heard(() => this.answers.size >= enough, timeoutMs);
+    await this.heard(() => this.reports().length >= enough, timeoutMs);
   }
 
   /** Waits until answers of nodes make `is` true, or until the timeout. Returns whether it is true. */
@@ -150,12 +155,18 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     return this.links.pace.clock.now();
   }
 
-  private tick(name: string, times: FailoverTimes): void {
+  private isPageNode({ nodeId }: StorageClient): boolean {
+    return !isVoter(this.links, nodeId) && this.links.holders.isSpread;
+  }
+
+  private tick(name: string, times: FailoverTimes, idleMs: number): void {
     const { pace } = this.links;
     const isLate = this.asked.size > 0;
     if (isLate) this.alert();
     if (isLate || !mayEnterIdleMode(this.computes(), name, times)) pace.markActive();
-    this.heartbeat();
+    const withPageNodes = this.now >= this.pageNodesDueMs;
+    if (withPageNodes) this.pageNodesDueMs = this.now + idleMs - HEARTBEAT_MS / 2;
+    this.heartbeat(withPageNodes);
     this.stopWaiting?.();
     this.stopWaiting = pace.isIdleMode ? pace.markActiveAfter(HEARTBEAT_MS) : null;
   }
@@ -202,6 +213,6 @@ export class Beacon extends EventEmitter<BeaconEvents> {
     const before = this.answers.get(client.nodeId);
     const firstMs = before?.via === client ? before.firstMs : now;
     this.answers.set(client.nodeId, { view, atMs: now, via: client, firstMs });
-    this.emit('update');
+    if (isVoter(this.links, client.nodeId)) this.emit('update');
   }
 }

@@ -5,9 +5,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FRESH_MS, hasEnded, isHeard, otherPrimary, primaryOf } from '../../engine/computes/policy.js';
 import { computeOfWriter, type ComputeRole } from '../../engine/computes/types.js';
+import { askVoters } from '../nodes/voters.js';
 import type { Beacon } from './beacon.js';
 import { readRoster } from './roster.js';
-import { enoughAnswers, untilStopped } from '../../net/time/waiting.js';
+import { untilStopped } from '../../net/time/waiting.js';
 import { type RunContext, knownQuorum } from '../run/context.js';
 
 /** How long a start waits for reports about other computes. */
@@ -59,10 +60,9 @@ export class OtherComputes {
 
   /** Waits, for as long as it takes, until a read quorum of nodes answers. Throws as untilStopped. */
   async reachable(stop: AbortSignal): Promise<void> {
-    const { voters, readQuorum } = knownQuorum(this.context);
     const answers = (): boolean =>
-      this.beacon.reports().filter(({ nodeId, sinceMs }) => voters.includes(nodeId) && sinceMs <= FRESH_MS)
-        .length >= readQuorum;
+      this.beacon.reports().filter(({ sinceMs }) => sinceMs <= FRESH_MS).length >=
+      knownQuorum(this.context).readQuorum;
     let reached = false;
     while (!reached) reached = await untilStopped(this.beacon.heard(answers, ANSWER_MS), stop);
   }
@@ -148,10 +148,10 @@ export class OtherComputes {
     return follows;
   }
 
-  /** Asks all nodes for the newest promise. `by`: the compute, null when none is known. */
+  /** Asks all voters for the newest promise. `by`: the compute, null when none is known. */
   private async newestPromise(): Promise<{ by: string | null; epoch: number }> {
     const { links } = this.context;
-    const views = await enoughAnswers(links.connected().map((client) => client.computes(ANSWER_MS)));
+    const views = await askVoters(links, (client) => client.computes(ANSWER_MS));
     const newest = views.sort((a, b) => b.promisedEpoch - a.promisedEpoch)[0];
     return newest
       ? { by: computeOfWriter(newest.promisedTo), epoch: newest.promisedEpoch }

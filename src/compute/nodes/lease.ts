@@ -5,6 +5,7 @@ import { DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { Cancel } from '../../net/time/clock.js';
 import type { StorageClient } from '../../net/storage-client.js';
+import { cover } from './coverage.js';
 import type { StorageLinks } from './links.js';
 
 /**
@@ -17,7 +18,7 @@ const ANSWER_MS = 3000;
 const GRACE_MS = 50;
 
 /**
- * Holds a lease on history with every storage node, so that garbage collection keeps the page versions that
+ * Holds a lease on history with every member, voter or not, so that garbage collection keeps the page versions that
  * this compute may still read.
  *
  * A writer needs the lease while it starts, because its data directory is built from reads at its start LSN.
@@ -46,25 +47,22 @@ export class LeaseKeeper {
 
   /**
    * Takes the lease on all connected nodes. Throws NODE_HISTORY_GONE if none of them still has all history
-   * from the LSN on.
+   * from the LSN on, or in a spread cluster none of the holders of some group.
    */
   async take(): Promise<void> {
     const at = this.needed();
-    const known: Lsn[] = [];
-    const asked = this.links.connected().map(async (client) => {
+    const hasHistory = new Map<string, boolean>();
+    const ask = async (client: StorageClient): Promise<void> => {
       const horizon = await this.renew(client);
-      if (horizon !== null) known.push(horizon);
+      if (horizon !== null) hasHistory.set(client.nodeId, horizon <= at);
       if (horizon === null || horizon > at) throw new Error('no lease here');
-    });
-    const all = Promise.allSettled(asked);
-    // A hanging node must not delay the start; it will not be read from anyway.
-    const enough = Promise.any(asked).then(
-      () => sleep(GRACE_MS),
-      () => all,
-    );
-    await Promise.race([all, enough]);
+    };
+    const { links } = this;
+    await (links.holders.isSpread ? cover(links, ask) : firstAndOthers(links.connected().map(ask)));
     this.schedule();
-    if (known.length > 0 && known.every((horizon) => horizon > at))
+    const isGone = (nodeIds: readonly string[]): boolean =>
+      nodeIds.some((id) => hasHistory.has(id)) && !nodeIds.some((id) => hasHistory.get(id));
+    if (isGone([...hasHistory.keys()]) || links.holders.sets.some(isGone))
       throw new DbError(
         'NODE_HISTORY_GONE',
         `no storage node has history from ${formatLsn(at)} on any more`,
@@ -133,4 +131,14 @@ export class LeaseKeeper {
       return null;
     }
   }
+}
+
+/** A hanging node must not delay the start; it will not be read from anyway. */
+async function firstAndOthers(asked: readonly Promise<void>[]): Promise<void> {
+  const all = Promise.allSettled(asked);
+  const enough = Promise.any(asked).then(
+    () => sleep(GRACE_MS),
+    () => all,
+  );
+  await Promise.race([all, enough]);
 }

@@ -9,6 +9,7 @@ import { routed, type Routes } from '../../net/routes.js';
 import type { DelayLine } from '../../net/time/delay-line.js';
 import type { TlsCredentials } from '../../net/tls.js';
 import type { Configuration } from '../../engine/quorum/types.js';
+import { Holders } from './holders.js';
 
 export interface StorageNodeEndpoint extends Endpoint {
   readonly id: string;
@@ -44,6 +45,7 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
    * The pace of all polling over these links. It enters idle mode only under an ActivityWatch (activity.ts).
    */
   readonly pace = new Pace();
+  readonly holders = new Holders();
   private readonly clients = new Map<string, StorageClient>();
   private readonly refused = new Map<string, DbError>();
   private readonly keepers = new Map<string, ConnectionKeeper>();
@@ -56,6 +58,7 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
     private newest: Configuration | null = null,
   ) {
     super();
+    this.holders.setMembers(nodes.map(({ id }) => id));
   }
 
   /** May be repeated. */
@@ -81,6 +84,7 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
     const before = this.nodes;
     this.newest = configuration;
     this.nodes = configuration.members.map(({ id, host, port }) => ({ id, host, port }));
+    this.holders.setMembers(this.nodes.map(({ id }) => id));
     log.info(
       { generation: configuration.generation, nodes: this.nodes.map(({ id }) => id) },
       'the volume has another configuration',
@@ -108,13 +112,17 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
           current = client;
           this.refused.delete(node.id);
           this.clients.set(node.id, client);
+          client.on('status', (status) => this.holders.heard(node.id, status));
+          this.holders.add(client);
           this.emit('up', client);
         },
         onClose: (reason) => {
           log.warn({ node: node.id, reason: reason?.message }, 'storage node lost');
           if (this.clients.get(node.id) === current) this.clients.delete(node.id);
           this.pace.markActive();
-          if (current) this.emit('down', current);
+          if (!current) return;
+          this.holders.remove(current);
+          this.emit('down', current);
         },
         onRefused: (err) => {
           log.error({ node: node.id, code: err.code }, err.message);

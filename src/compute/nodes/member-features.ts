@@ -1,11 +1,21 @@
 /** The check that all storage nodes of a volume support a feature, before a compute uses it. */
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { HEAP_MAPS_FEATURE, lacking, type Feature, type HeardMember } from '../../net/features.js';
+import {
+  FEATURES,
+  HEAP_MAPS_FEATURE,
+  lacking,
+  PLACEMENT_FEATURE,
+  type Feature,
+  type HeardMember,
+} from '../../net/features.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { enoughAnswers } from '../../net/time/waiting.js';
 import type { StorageLinks } from './links.js';
+import { isVoter, type VoterLinks } from './voters.js';
 
+/** A cluster is spread only once all members have these features, and older releases cannot join it. */
+const BEFORE_PLACEMENT = FEATURES.slice(0, FEATURES.indexOf(PLACEMENT_FEATURE) + 1);
 const ASK_MS = 5000;
 /** How long a start waits for the last node. One that does not answer counts as unavailable. */
 const GRACE_MS = 500;
@@ -21,7 +31,9 @@ export class MemberFeatures {
   private readonly heard = new Map<string, { from: StorageClient; status: HeardMember['status'] }>();
 
   constructor(
-    private readonly links: Pick<StorageLinks, 'connected' | 'endpoints'>,
+    private readonly links: VoterLinks &
+      Pick<StorageLinks, 'endpoints'> &
+      Partial<Pick<StorageLinks, 'holders'>>,
     private readonly log: Logger,
   ) {}
 
@@ -30,13 +42,18 @@ export class MemberFeatures {
    * may be used. An unavailable node is judged by its last answer. Each connection is asked once.
    */
   async lacking(feature: Feature): Promise<string[]> {
+    if (this.links.holders?.isSpread && BEFORE_PLACEMENT.includes(feature)) return this.refusing(feature);
     await Promise.all(this.links.connected().map((node) => this.ask(node)));
     return this.unable(feature);
   }
 
   /** Returns the members that have answered and lack `feature`. Unavailable nodes are not included. */
   async refusing(feature: Feature): Promise<string[]> {
-    const asked = this.links.connected().map((node) => this.ask(node));
+    const { links } = this;
+    const asked = links.connected().flatMap((node) => {
+      const answer = this.ask(node);
+      return links.holders?.isSpread && !isVoter(links, node.nodeId) ? [] : [answer];
+    });
     await enoughAnswers(asked, Math.floor(asked.length / 2) + 1, GRACE_MS);
     return this.unable(feature).filter((id) => this.heard.has(id));
   }

@@ -1,59 +1,22 @@
-/** The choice of a storage node for each read, and of a second one when the first is slow or fails. */
-import { DbError, isDbError } from '../../engine/errors.js';
+/** Sends each read to a storage node that can serve it, and to another one when the first is slow or fails. */
+import { isDbError } from '../../engine/errors.js';
 import { LOAD_MAX, type GossipView } from '../../engine/gossip/types.js';
-import { isStriped, stripesOf } from '../../engine/placement/striping.js';
+import { isStriped, stripesOf, type Striping } from '../../engine/placement/striping.js';
 import type { PageRun, StorageClient } from '../../net/storage-client.js';
 import { Deadline } from '../../net/time/deadline.js';
+import { Hedging, type ReadSize } from './hedging.js';
 import { Holders } from './holders.js';
+import { Candidate, preferredHolder, quickerOfTwo } from './node-choice.js';
+import { groupUnreadable, noneReadable, type Failure } from './read-errors.js';
 
-/** Weight of the newest sample in a node's latency average. */
-const EWMA_ALPHA = 0.2;
-/** The time in which the latency of an unused node decays to 1/e, since it may have become faster. */
-const FADING_MS = 2000;
-/** How long a node that failed is asked last. */
-const FAILURE_PENALTY_MS = 2000;
-/** Heartbeats are answered at least once a second, so a node that is silent this long may be cut off. */
-const SILENT_MS = 1500;
-/** No second request before this: below it, a timer's own inaccuracy would send many. */
-const HEDGE_MS_MIN = 5;
-/** Wait before a second request, until there are enough samples for a percentile. */
-const HEDGE_MS_UNKNOWN = 50;
-/**
- * Second requests are limited to a share of all reads: under load, more of them would slow everything
- * further. HEDGES_SAVED may come at once, when a node stalls.
- */
-const HEDGE_SHARE = 0.05;
-const HEDGES_SAVED = 32;
-/** A read that has waited this long gets a second request in any case. */
-const HEDGE_MS_MAX = 250;
-/**
- * Reads of more pages than this are compared with each other, not with short ones. Repeating one costs more, so
- * it must take this many times their 95th percentile.
- */
+/** A read of more pages than this is a long one. */
 const SHORT_READ_PAGES = 16;
-const LONG_READ_PATIENCE = 2;
+/** Two holders of a group may hang while commits go on, so a hedged read tries a further one after this time. */
+const NEXT_HOLDER_MS = 250;
 /** While there are reads, one node is asked this often for its gossip about all of them. */
 const GOSSIP_EVERY_MS = 1000;
 /** Gossip that is older than this does not count. */
 const GOSSIP_VALID_MS = 5000;
-
-interface Candidate {
-  readonly nodeId: string;
-  client: StorageClient;
-  /** A member without a vote may still be empty, so it is asked only for groups that it reports to hold. */
-  isVoter: boolean;
-  latencyMs: number;
-  sampledAtMs: number;
-  /** Requests without an answer. */
-  inFlight: number;
-  reads: number;
-  hedges: number;
-  failures: number;
-  /** The node is asked last until then. */
-  shunnedUntilMs: number;
-  /** `load`: from 0 to 1. `isDoubtful`: its peers suspect it, or it reports a full disk or damage. */
-  gossip: { readonly load: number; readonly isDoubtful: boolean; readonly untilMs: number } | null;
-}
 
 /** One node's part in a read. */
 interface Attempt {
@@ -62,21 +25,30 @@ interface Attempt {
   isRunning: boolean;
 }
 
+/** The group of the pages that a read asks for, and their LSN. */
+interface Stripe {
+  readonly group: number;
+  readonly lsn: number;
+}
+
 /** A read, from its first request to its answer. */
 interface Read<T> {
   readonly what: string;
-  /** Null: every node with pages can answer. */
-  readonly group: number | null;
   readonly ask: (client: StorageClient) => Promise<T>;
-  /** The latencies of reads like it; null: it is not hedged. */
-  readonly recent: RecentLatencies | null;
+  /** Null: its cost is unknown, so it is not hedged. */
+  readonly size: ReadSize | null;
+  /** Null: every node with pages can answer. */
+  readonly stripe: Stripe | null;
   readonly begunMs: number;
   /** At most one for each node. */
   readonly attempts: Attempt[];
-  readonly failures: unknown[];
+  /** Without the nodes that do not hold the group. */
+  readonly failures: Failure[];
   readonly hedge: Deadline;
   readonly resolve: (value: T) => void;
   readonly reject: (err: unknown) => void;
+  /** The nodes have been asked for their groups on its behalf. */
+  hasSearched: boolean;
   isOver: boolean;
 }
 
@@ -89,8 +61,12 @@ export interface ReadRouterOptions {
   hedges?: boolean;
   /** Whether the storage nodes' gossip is fetched and counts in the choice. Default false. */
   gossip?: boolean;
-  /** The number of nodes that have pages, connected or not. Default: those that are connected. */
+  /** The number of voters, connected or not. Default: the nodes that are connected. */
   copies?: () => number;
+  /** Default: the router's own, which it fills when a node first refuses a page. */
+  holders?: Holders;
+  /** Whether each group is read from one of its holders if possible. Default true. */
+  prefersHolders?: boolean;
 }
 
 export interface ReadShare {
@@ -103,65 +79,44 @@ export interface ReadShare {
 }
 
 /**
- * Sends each read to a storage node, and to another one if that fails. A read specifies its LSN, so every
- * node that has applied the WAL that far returns the same bytes.
- *
- * Two nodes are picked at random, and one of them is chosen with odds that are the inverse square of its
- * expected wait: the EWMA of its latency x its requests in flight, up to doubled by the load that gossip
- * reports. That comes close to the best choice without sending all computes to the same node. A node that was
- * slow once is still asked occasionally, which corrects its record.
- *
- * A page read that takes longer than 95% of recent ones is hedged: it is also sent to a second node, and the
- * first answer wins. So a stalled node costs its readers no more than that wait.
+ * A read specifies its LSN, so every node that has the page and has applied the WAL that far returns the same bytes.
+ * The router finds the nodes that can serve a read and are in the least trouble; node-choice.ts picks one of them.
+ * A slow page read is hedged: it is also sent to a second node, and the first answer wins. So a stalled node costs
+ * its readers no more than that wait.
  */
 export class ReadRouter {
   private readonly nodes = new Map<string, Candidate>();
-  private readonly holders = new Holders();
-  private readonly shortReads = new RecentLatencies();
-  private readonly longReads = new RecentLatencies();
-  private hedgesLeft = HEDGES_SAVED;
+  private readonly holders: Holders;
+  private readonly hedging: Hedging | null;
   private readonly random: () => number;
   private readonly now: () => number;
-  private readonly hedges: boolean;
   private readonly copies: () => number;
+  private readonly prefersHolders: boolean;
   private gossipDueMs: number;
   private gossipTurn = 0;
 
   constructor(options: ReadRouterOptions = {}) {
     this.random = options.random ?? Math.random;
     this.now = options.now ?? ((): number => performance.now());
-    this.hedges = options.hedges ?? true;
+    this.holders = options.holders ?? new Holders(this.now);
+    this.hedging = (options.hedges ?? true) ? new Hedging() : null;
     this.copies = options.copies ?? ((): number => this.nodes.size);
+    this.prefersHolders = options.prefersHolders ?? true;
     this.gossipDueMs = options.gossip ? -Infinity : Infinity;
   }
 
-  /** Adds a connected node. */
+  /** Adds a connected node. Call it again when the node's vote changes. */
   add(client: StorageClient, isVoter = true): void {
-    const known = this.nodes.get(client.nodeId);
-    if (known) known.isVoter = isVoter;
-    if (known?.client === client) return;
-    if (!isVoter || this.holders.striping) void this.holders.refresh(client);
-    if (known) {
-      Object.assign(known, { client, inFlight: 0, shunnedUntilMs: 0, gossip: null });
-      return;
-    }
-    this.nodes.set(client.nodeId, {
-      nodeId: client.nodeId,
-      client,
-      isVoter,
-      latencyMs: 0,
-      sampledAtMs: 0,
-      inFlight: 0,
-      reads: 0,
-      hedges: 0,
-      failures: 0,
-      shunnedUntilMs: 0,
-      gossip: null,
-    });
+    const node = this.nodes.get(client.nodeId) ?? new Candidate(client, isVoter);
+    node.isVoter = isVoter;
+    if (node.client !== client) node.reconnected(client);
+    this.nodes.set(client.nodeId, node);
+    this.holders.add(client);
   }
 
   remove(client: StorageClient): void {
     if (this.nodes.get(client.nodeId)?.client === client) this.nodes.delete(client.nodeId);
+    this.holders.remove(client);
   }
 
   /** Reads per node, for metrics. */
@@ -176,7 +131,8 @@ export class ReadRouter {
   }
 
   /**
-   * Runs a read of unknown cost on one node after the other, until one answers. Throws NODE_NONE_READABLE.
+   * Runs a read of unknown cost on one node after the other, until one answers. Like the next, it is for data that
+   * all nodes have. Throws NODE_NONE_READABLE.
    */
   read<T>(what: string, read: (client: StorageClient) => Promise<T>): Promise<T> {
     return this.run(what, read, null, null);
@@ -186,66 +142,58 @@ export class ReadRouter {
    * Runs a hedged read of `count` pages, whose cost is predictable. Throws NODE_NONE_READABLE with the last
    * node's reason.
    */
-  readPages<T>(
-    what: string,
-    read: (client: StorageClient) => Promise<T>,
-    count = 1,
-    group: number | null = null,
-  ): Promise<T> {
-    const recent = count > SHORT_READ_PAGES ? this.longReads : this.shortReads;
-    return this.run(what, read, this.hedges ? recent : null, group);
+  readPages<T>(what: string, read: (client: StorageClient) => Promise<T>, count = 1): Promise<T> {
+    return this.run(what, read, sizeOf(count), null);
   }
 
   /** Like readPages(), for pages of a relation: each stripe is read from a node that holds it. */
-  async getPages(what: string, run: PageRun): Promise<Buffer> {
-    const { striping } = this.holders;
-    const read = (part: PageRun, group: number | null): Promise<Buffer> =>
-      this.readPages(what, (node) => node.getPages(part), part.count, group);
-    if (striping && isStriped(run.fork)) {
-      const stripes = [...stripesOf(striping, run.relNumber, run.blkno, run.count)];
-      const parts = await Promise.all(
-        stripes.map(({ first, count, group }) => read({ ...run, blkno: first, count }, group)),
-      );
-      return parts.length === 1 ? parts[0]! : Buffer.concat(parts);
-    }
-    try {
-      return await read(run, null);
-    } catch (err) {
-      if (striping || !answeredWith(err, 'PAGE_NOT_HERE')) throw err;
-      await this.refreshHolders();
-      if (!this.holders.striping) throw err;
-      return this.getPages(what, run);
-    }
+  getPages(what: string, run: PageRun): Promise<Buffer> {
+    const { holders } = this;
+    if (holders.striping && isStriped(run.fork)) return this.getStripes(what, run, holders.striping);
+    return this.readPages(what, (node) => node.getPages(run), run.count).catch(async (err: unknown) => {
+      if (!isDbError(err, 'PAGE_NOT_HERE')) throw err;
+      // The cluster is spread, perhaps only since a moment ago.
+      if (!holders.striping) await holders.refresh(() => holders.striping !== null);
+      if (holders.striping) return this.getStripes(what, run, holders.striping);
+      throw noneReadable(what, [{ nodeId: '', error: err }], this.copies());
+    });
   }
 
-  private async refreshHolders(): Promise<void> {
-    await Promise.all([...this.nodes.values()].map(({ client }) => this.holders.refresh(client)));
+  private getStripes(what: string, run: PageRun, striping: Striping): Promise<Buffer> {
+    const parts: Promise<Buffer>[] = [];
+    for (const { first, count, group } of stripesOf(striping, run.relNumber, run.blkno, run.count)) {
+      const part = count === run.count ? run : { ...run, blkno: first, count };
+      parts.push(this.run(what, (node) => node.getPages(part), sizeOf(count), { group, lsn: run.lsn }));
+    }
+    return parts.length === 1 ? parts[0]! : Promise.all(parts).then((pages) => Buffer.concat(pages));
   }
 
   private run<T>(
     what: string,
     ask: Read<T>['ask'],
-    recent: RecentLatencies | null,
-    group: number | null,
+    size: ReadSize | null,
+    stripe: Stripe | null,
   ): Promise<T> {
     return new Promise((resolve, reject) => {
       const begunMs = this.now();
       const hedge = new Deadline(() => this.hedge(read));
       const read: Read<T> = {
         what,
-        group,
         ask,
-        recent,
+        size,
+        stripe,
         begunMs,
         attempts: [],
         failures: [],
         hedge,
         resolve,
         reject,
+        hasSearched: false,
         isOver: false,
       };
       if (begunMs >= this.gossipDueMs) void this.fetchGossip();
-      if (recent) this.hedgesLeft = Math.min(HEDGES_SAVED, this.hedgesLeft + HEDGE_SHARE);
+      this.holders.keepFresh(begunMs);
+      if (size) this.hedging?.begun();
       this.askNext(read);
     });
   }
@@ -253,45 +201,60 @@ export class ReadRouter {
   /** Continues a read that has no request running. */
   private askNext<T>(read: Read<T>): void {
     const node = this.pick(read);
-    if (!node) {
-      this.end(read);
-      return read.reject(noneReadable(read.what, read.failures, this.copies()));
+    if (node) {
+      this.planHedge(read);
+      return void this.attempt(read, node);
     }
-    this.planHedge(read);
-    void this.attempt(read, node);
+    read.hedge.clear();
+    const { what, stripe, failures, attempts } = read;
+    // A holder that we do not know yet has less history than those that we have asked.
+    const isTooOld = failures.length === attempts.length && failures.some(({ error }) => isGoneHere(error));
+    if (stripe && !read.hasSearched && !isTooOld) {
+      read.hasSearched = true;
+      const found = this.holders.refresh(() => this.candidates(read).length > 0);
+      return void found.then(() => this.askNext(read), read.reject);
+    }
+    this.end(read);
+    read.reject(
+      stripe
+        ? groupUnreadable(what, stripe.group, failures, this.holders)
+        : noneReadable(what, failures, this.copies()),
+    );
   }
 
-  private planHedge<T>({ recent, hedge }: Read<T>): void {
-    if (!recent || this.nodes.size < 2) return;
-    const p95 = recent.p95();
-    if (recent === this.shortReads) hedge.set(Math.max(HEDGE_MS_MIN, p95 ?? HEDGE_MS_UNKNOWN));
-    else hedge.set(p95 === null ? HEDGE_MS_MAX : Math.max(HEDGE_MS_MIN, LONG_READ_PATIENCE * p95));
+  private planHedge<T>({ size, hedge }: Read<T>): void {
+    if (size && this.hedging && this.nodes.size > 1) hedge.set(this.hedging.delayMs(size));
   }
 
   /** Asks a second node. The first request stays in the race: the first answer wins. */
   private hedge<T>(read: Read<T>): void {
-    if (this.hedgesLeft < 1 && this.now() - read.begunMs < HEDGE_MS_MAX) return this.planHedge(read);
+    const hedging = this.hedging!;
+    if (!hedging.allows(this.now() - read.begunMs)) return this.planHedge(read);
+    if (read.stripe) {
+      read.hedge.set(NEXT_HOLDER_MS);
+      this.holders.keepFresh(this.now());
+    }
     const node = this.pick(read);
     if (!node) return;
     node.hedges++;
-    this.hedgesLeft = Math.max(0, this.hedgesLeft - 1);
+    hedging.sent();
     void this.attempt(read, node);
   }
 
   /** Never rejects: a loser's result only goes into the node's record. */
   private async attempt<T>(read: Read<T>, node: Candidate): Promise<void> {
-    const { client } = node;
+    const { client, nodeId } = node;
+    const { stripe, size } = read;
     const attempt: Attempt = { node, begunMs: this.now(), isRunning: true };
     read.attempts.push(attempt);
     node.reads++;
     node.inFlight++;
+    if (stripe && !this.holders.hasApplied(nodeId, stripe.lsn)) this.holders.emit('wanted', stripe.lsn);
     try {
       const value = await read.ask(client);
+      if (stripe) this.holders.reached(nodeId, stripe.lsn);
       if (read.isOver) return;
-      attempt.isRunning = false;
-      const tookMs = this.now() - attempt.begunMs;
-      this.sample(node, tookMs);
-      read.recent?.add(tookMs);
+      if (size) this.hedging?.answered(size, this.now() - attempt.begunMs);
       this.end(read);
       read.resolve(value);
     } catch (error) {
@@ -303,34 +266,30 @@ export class ReadRouter {
   }
 
   private failed<T>(read: Read<T>, node: Candidate, error: unknown): void {
-    // The caller's own mistake would fail on every node alike.
-    const isMistake = isDbError(error) && error.reaction === 'usage';
-    if (isDbError(error, 'PAGE_NOT_HERE')) void this.refreshHolders();
-    else if (!isMistake) {
-      node.failures++;
-      node.shunnedUntilMs = this.now() + FAILURE_PENALTY_MS;
-    }
+    const { stripe } = read;
+    const isNotHere = isDbError(error, 'PAGE_NOT_HERE');
+    // The caller's own mistake would fail on every node alike. And only getPages() can split a read.
+    const isForCaller = (isDbError(error) && error.reaction === 'usage') || (isNotHere && !stripe);
+    if (isNotHere && stripe) this.holders.refused(node.nodeId, stripe.group);
+    // A new holder lacks the older history of some groups, which says nothing against its other reads.
+    else if (!isForCaller && !(stripe && isGoneHere(error))) node.failed(this.now());
     if (read.isOver) return;
-    if (isMistake) {
+    if (isForCaller) {
       this.end(read);
       return read.reject(error);
     }
-    read.failures.push(error);
+    if (!isNotHere) read.failures.push({ nodeId: node.nodeId, error });
     if (read.attempts.some(({ isRunning }) => isRunning)) this.planHedge(read);
     else this.askNext(read);
   }
 
-  /** The time so far of a node that was overtaken becomes a sample now, because its answer may never come. */
+  /** Records the winner's time, and the time so far of a node that it overtook, whose answer may never come. */
   private end<T>(read: Read<T>): void {
     read.isOver = true;
     read.hedge.clear();
+    const nowMs = this.now();
     for (const { node, begunMs, isRunning } of read.attempts)
-      if (isRunning) this.sample(node, this.now() - begunMs);
-  }
-
-  private sample(node: Candidate, tookMs: number): void {
-    node.latencyMs += EWMA_ALPHA * (tookMs - node.latencyMs);
-    node.sampledAtMs = this.now();
+      if (isRunning) node.sample(nowMs - begunMs, read.size === 'short', nowMs);
   }
 
   /**
@@ -339,7 +298,7 @@ export class ReadRouter {
    */
   private async fetchGossip(): Promise<void> {
     this.gossipDueMs = this.now() + GOSSIP_EVERY_MS;
-    const open = [...this.nodes.values()].filter(({ client }) => client.isOpen);
+    const open = [...this.nodes.values()].filter((node) => node.client.isOpen && this.hasPages(node));
     if (open.length < 2) return; // there is no choice to make
     let view: GossipView;
     try {
@@ -356,108 +315,47 @@ export class ReadRouter {
     }
   }
 
-  /**
-   * Picks one of two nodes. Nodes that gossip doubts come after the others, and those that just failed come
-   * last.
-   */
-  private pick({ attempts: tried, group }: Pick<Read<unknown>, 'attempts' | 'group'>): Candidate | null {
-    const now = this.now();
+  private pick<T>(read: Read<T>): Candidate | null {
+    const nodes = this.candidates(read);
+    if (nodes.length <= 1) return nodes[0] ?? null;
+    return read.stripe && this.prefersHolders
+      ? preferredHolder(nodes, read.stripe.group, read.size === 'short', this.now(), this.random)
+      : quickerOfTwo(nodes, this.now(), this.random);
+  }
+
+  /** The nodes of the lowest rank among those that can serve a read and have not been asked. */
+  private candidates<T>({ attempts, stripe }: Read<T>): Candidate[] {
+    const nowMs = this.now();
+    const holders = stripe && this.holders.of(stripe.group);
     let choice: Candidate[] = [];
     let best = Infinity;
     for (const node of this.nodes.values()) {
-      if (!node.client.isOpen || (tried.length > 0 && tried.some((attempt) => attempt.node === node)))
-        continue;
-      if (group === null && !node.isVoter) continue;
-      const lacks = group !== null && !(this.holders.holds(node.nodeId, group) ?? node.isVoter);
-      const rank = lacks ? 3 : rankOf(node, now);
+      if (!node.client.isOpen || !(holders ? holders.includes(node.nodeId) : this.hasPages(node))) continue;
+      if (attempts.length > 0 && attempts.some((attempt) => attempt.node === node)) continue;
+      const rank = 3 * node.trouble(nowMs) + this.lateness(node, stripe);
       if (rank < best) choice = [node];
       else if (rank === best) choice.push(node);
       best = Math.min(best, rank);
     }
-    if (choice.length <= 1) return choice[0] ?? null;
-    const first = Math.floor(this.random() * choice.length);
-    const second = (first + 1 + Math.floor(this.random() * (choice.length - 1))) % choice.length;
-    const a = choice[first]!;
-    const b = choice[second]!;
-    const forA = expectedWait(b, now) ** 2;
-    const forB = expectedWait(a, now) ** 2;
-    // Neither has a latency yet.
-    if (forA + forB === 0) return loadOf(b, now) < loadOf(a, now) ? b : a;
-    return this.random() * (forA + forB) < forA ? a : b;
+    return choice;
+  }
+
+  /** From 0 to 2: how long a read may have to wait for the WAL. Page nodes get it later than voters. */
+  private lateness({ nodeId, isVoter }: Candidate, stripe: Stripe | null): number {
+    if (stripe && this.holders.hasApplied(nodeId, stripe.lsn)) return 0;
+    return isVoter ? 1 : 2;
+  }
+
+  /** Without a placement, a member without a vote is still joining. */
+  private hasPages({ nodeId, isVoter }: Candidate): boolean {
+    return isVoter || (this.holders.isSpread && this.holders.hasPages(nodeId));
   }
 }
 
-/** Only the nodes of the lowest rank are candidates. */
-function rankOf(node: Candidate, now: number): number {
-  if (node.shunnedUntilMs > now || node.client.silentMs > SILENT_MS) return 2;
-  return gossipOf(node, now)?.isDoubtful ? 1 : 0;
+function sizeOf(pages: number): ReadSize {
+  return pages > SHORT_READ_PAGES ? 'long' : 'short';
 }
 
-function expectedWait(node: Candidate, now: number): number {
-  const latencyMs = node.latencyMs * Math.exp((node.sampledAtMs - now) / FADING_MS);
-  return latencyMs * (node.inFlight + 1) * (1 + loadOf(node, now));
-}
-
-function gossipOf({ gossip }: Candidate, now: number): Candidate['gossip'] {
-  return gossip && now < gossip.untilMs ? gossip : null;
-}
-
-function loadOf(node: Candidate, now: number): number {
-  return gossipOf(node, now)?.load ?? 0;
-}
-
-/** Errors that a node will repeat: the history is gone, or the WAL cannot be replayed. */
-const LASTING = /^(PAGE_GONE_BY_GC$|INGEST_STOPPED$|REDO_|PAGE_BAD_)/;
-
-function noneReadable(what: string, failures: readonly unknown[], copies: number): DbError {
-  const last = failures.at(-1);
-  const codes = failures.map((err) => (isDbError(err) ? err.code : ''));
-  // One node's answer is not enough while most are unavailable: they may have what it lacks.
-  const isLasting = codes.length > copies / 2 && codes.every((code) => LASTING.test(code));
-  return new DbError(
-    'NODE_NONE_READABLE',
-    `no storage node could serve ${what}${last instanceof Error ? `: ${last.message}` : ': none is connected'}`,
-    { cause: last, hint: 'Check the storage nodes with: aurora status', details: { codes, isLasting } },
-  );
-}
-
-const KEPT = 256;
-/** Samples needed for an answer: fewer say nothing about the slow end. */
-const NEEDED = 32;
-/** New samples between two sorts: sorting a few hundred numbers is cheap, but too much for each read. */
-const STRIDE = 32;
-
-/** The last few hundred latencies in milliseconds, and their 95th percentile. */
-export class RecentLatencies {
-  private readonly ring = new Float64Array(KEPT);
-  private count = 0;
-  private known: number | null = null;
-
-  add(ms: number): void {
-    this.ring[this.count++ % KEPT] = ms;
-    if (this.count < NEEDED || this.count % STRIDE !== 0) return;
-    const sorted = this.ring.slice(0, Math.min(this.count, KEPT)).sort();
-    this.known = sorted[Math.floor(sorted.length * 0.95)]!;
-  }
-
-  /** Null while too few are known. A few dozen samples old at most. */
-  p95(): number | null {
-    return this.known;
-  }
-}
-
-/** Whether a read failed permanently, because the storage nodes no longer keep the history that it needs. */
-export function isGone(err: unknown): err is DbError {
-  return isDbError(err) && (err.code === 'PAGE_GONE_BY_GC' || (err.cause !== undefined && isGone(err.cause)));
-}
-
-/** Whether a read failed on every node, and on one of them with this code. */
-export function answeredWith(err: unknown, code: string): boolean {
-  const codes = isDbError(err, 'NODE_NONE_READABLE') ? err.details?.['codes'] : undefined;
-  return Array.isArray(codes) && codes.includes(code);
-}
-
-/** Whether a read failed in a way that waiting cannot fix. */
-export function isLasting(err: unknown): err is DbError {
-  return isDbError(err, 'NODE_NONE_READABLE') && err.details?.['isLasting'] === true;
+function isGoneHere(error: unknown): boolean {
+  return isDbError(error, 'PAGE_GONE_BY_GC');
 }

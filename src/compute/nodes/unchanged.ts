@@ -4,13 +4,14 @@
  * Storage serves them as of that LSN indefinitely, unless it has created a version of its own and the horizon
  * has since passed it. That happens for a visibility map page whose bits were already clear, a free space map
  * that the primary logged, and a page that PostgreSQL has changed only in its buffers and that is read ahead.
+ * A node that has copied a group has a later horizon for its pages.
  * Since the compute has not written the block, any LSN up to the compute's own position is equally good. So
  * the read is repeated at that position, which its lease protects. Storage cannot choose the LSN itself,
  * because its horizon may be ahead of a replica's replay.
  */
 import { isDbError } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
-import { answeredWith } from './read-router.js';
+import { answeredWith } from './read-errors.js';
 
 /** How far a compute has got: a primary's commit LSN, a replica's replay. LeaseKeeper is one. */
 export interface Position {

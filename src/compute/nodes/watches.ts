@@ -5,8 +5,8 @@ import type { Cancel } from '../../net/time/clock.js';
 import { MainFollower } from '../../net/main-follower.js';
 import type { MainBranchStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
-import { enoughAnswers } from '../../net/time/waiting.js';
 import type { StorageLinks } from './links.js';
+import { askVoters, connectedVoters, type VoterLinks } from './voters.js';
 
 const CONFIGURATION_EVERY_MS = 2000;
 const ANSWER_MS = 2000;
@@ -39,9 +39,9 @@ export class ConfigurationWatch {
     this.links.off('up', this.onUp);
   }
 
-  /** Asks all connected nodes now. */
+  /** Asks all connected voters now. */
   async poll(): Promise<void> {
-    await enoughAnswers(this.links.connected().map((client) => this.ask(client)));
+    await askVoters(this.links, (client) => this.ask(client));
   }
 
   private readonly onUp = (client: StorageClient): void => void this.ask(client);
@@ -62,7 +62,7 @@ export class ConfigurationWatch {
 const MAIN_EVERY_MS = 1000;
 
 export interface MainWatchParts {
-  readonly links: Pick<StorageLinks, 'pace' | 'connected' | 'on' | 'off'>;
+  readonly links: VoterLinks & Pick<StorageLinks, 'pace' | 'on' | 'off'>;
   /** The volume that the compute serves. */
   readonly volumeId: string;
   readonly log: Logger;
@@ -83,7 +83,7 @@ export class MainWatch {
   constructor(private readonly parts: MainWatchParts) {
     const { links } = parts;
     this.stopAsking = links.pace.every(MAIN_EVERY_MS, IDLE_MS, () => {
-      const connected = links.connected();
+      const connected = connectedVoters(links);
       const client = connected[this.turn++ % connected.length];
       if (client) this.askOne(client);
     });
@@ -96,14 +96,11 @@ export class MainWatch {
     this.parts.links.off('up', this.askOne);
   }
 
-  /** Asks all nodes. */
+  /** Asks all voters. */
   async poll(): Promise<void> {
     const { links, volumeId, readQuorum, onOther } = this.parts;
     const follower = new MainFollower(volumeId, 'agreed');
-    await enoughAnswers(
-      links.connected().map((client) => this.ask(client, follower)),
-      readQuorum(),
-    );
+    await askVoters(links, (client) => this.ask(client, follower), readQuorum());
     const main = follower.successor(readQuorum());
     if (main && !this.closed) onOther(main);
   }

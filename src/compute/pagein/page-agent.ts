@@ -18,7 +18,7 @@ import net from 'node:net';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
-import { isLasting } from '../nodes/read-router.js';
+import { isLasting } from '../nodes/read-errors.js';
 import { AgentConnection, OP, STATUS, type AgentHandlers, type Request } from './agent-connection.js';
 import type { DatabaseDirectories } from './database-directories.js';
 import { parseDataPath } from './page-path.js';

@@ -9,6 +9,8 @@ export interface ReadAheadOptions {
   windowMax?: number;
   /** Blocks kept for requests that have not come yet. Default 4096 (32 MiB). */
   cacheBlocks?: number;
+  /** No fetch ahead crosses a multiple of this many blocks, where it would have to be split. Default Infinity. */
+  stripeBlocks?: () => number;
   /** Milliseconds that only grow. Default performance.now. */
   now?: () => number;
 }
@@ -62,6 +64,7 @@ export class ReadAhead {
     prefetchErrors: 0,
   };
   private readonly cacheBlocks: number;
+  private readonly stripeBlocks: () => number;
   private readonly now: () => number;
   /** Null: nothing is read ahead. */
   private readonly maps: RemoteMaps | null;
@@ -76,9 +79,15 @@ export class ReadAhead {
   constructor(
     private readonly fetch: FetchBlocks,
     maps: RemoteMaps | null,
-    { windowMax = 1024, cacheBlocks = 4096, now = (): number => performance.now() }: ReadAheadOptions = {},
+    {
+      windowMax = 1024,
+      cacheBlocks = 4096,
+      stripeBlocks = (): number => Infinity,
+      now = (): number => performance.now(),
+    }: ReadAheadOptions = {},
   ) {
     this.cacheBlocks = cacheBlocks;
+    this.stripeBlocks = stripeBlocks;
     this.now = now;
     this.maps = windowMax === 0 ? null : maps;
     this.scans = new Scans({ windowMax, windowsMax: cacheBlocks / 2 });
@@ -158,14 +167,18 @@ export class ReadAhead {
 
   private fetchRemote(path: string, range: BlockRange, fetchBlocks: number, isScan: boolean): void {
     if (!this.maps) return;
+    const stripe = this.stripeBlocks();
     try {
       for (let at = range.first; at < range.end;) {
         const run = this.maps.remoteRun(path, at, range.end - at);
         if (!run) return;
         at = run.first + run.count;
         for (const { first, end } of this.unasked(path, run.first, at))
-          for (let block = first; block < end; block += fetchBlocks)
-            this.add(path, block, Math.min(fetchBlocks, end - block), isScan);
+          for (let block = first; block < end;) {
+            const count = Math.min(fetchBlocks, end - block, stripe - (block % stripe));
+            this.add(path, block, count, isScan);
+            block += count;
+          }
       }
     } catch {
       this.counters.prefetchErrors++; // an unreadable map; the library complains about it where it matters

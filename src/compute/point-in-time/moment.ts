@@ -6,6 +6,7 @@ import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
 import { MOMENTS_FEATURE } from '../../net/features.js';
+import { votersFirst } from '../nodes/voters.js';
 import type { RunContext } from '../run/context.js';
 
 /** A node may have to read a lot of WAL to find the LSN of a time. */
@@ -48,7 +49,7 @@ async function askNodes(
   { links, features, log }: Context,
   { moment, lease }: { moment: Moment; lease: string },
 ): Promise<FoundMoment> {
-  const nodes = links.connected();
+  const nodes = votersFirst(links);
   if (nodes.length === 0)
     throw new DbError('NODE_NONE_READABLE', 'no storage node can be reached', { reaction: 'retry' });
   let last: unknown = null;

@@ -56,8 +56,11 @@ export async function elect(
       highestEpoch = Math.max(highestEpoch, status.promisedEpoch);
       return status;
     });
+    // The other members are not waited for. One that knows a higher epoch also says so when it is asked to promise.
+    void Promise.allSettled(seen);
+    const ofVoters = links.connected().flatMap(({ nodeId }, i) => (config.isVoter(nodeId) ? [seen[i]!] : []));
     // Checked before asking for a promise, which would fence the volume's own primary.
-    for (const status of await enoughAnswers(seen, config.electQuorum, GRACE_MS))
+    for (const status of await enoughAnswers(ofVoters, config.electQuorum, GRACE_MS))
       requireOurMajor(status, 'the volume');
     const core = new WriterCore({ config, writerId, epoch: highestEpoch + 1 });
     await gatherPromises(core, links, log);
@@ -124,7 +127,7 @@ async function leadFromDonor(
 }
 
 /**
- * Asks every connected node. Returns once all have answered, or some time after enough have: more
+ * Asks every connected node. Returns once all voters have answered, or some time after enough have: more
  * grants may name a better donor (less to copy), but a node that hangs must not hold up the election.
  */
 async function gatherPromises(core: WriterCore, links: StorageLinks, log: Logger): Promise<void> {
@@ -141,7 +144,8 @@ async function gatherPromises(core: WriterCore, links: StorageLinks, log: Logger
   const limit = new Promise<void>((resolve) => (proceed = resolve));
   const late = setTimeout(proceed, ATTEMPT_MS);
   const asked = links.connected().filter(({ nodeId }) => core.isMember(nodeId));
-  await Promise.race([limit, Promise.all(asked.map(ask))]);
+  const ofVoters = asked.map(ask).filter((_, i) => core.quorum.isVoter(asked[i]!.nodeId));
+  await Promise.race([limit, Promise.all(ofVoters)]);
   clearTimeout(late);
   clearTimeout(grace);
 }
@@ -169,8 +173,8 @@ async function enoughNodes(links: StorageLinks, config: QuorumConfig, deadline: 
     };
     // One node that refuses us is no reason to give up as long as the others can elect us.
     const onUnusable = (): void => {
-      const refused = links.unusable;
-      if (config.voters.length - refused.size < config.electQuorum) done([...refused.values()].at(-1));
+      const refused = [...links.unusable].filter(([nodeId]) => config.isVoter(nodeId));
+      if (config.voters.length - refused.length < config.electQuorum) done(refused.at(-1)![1]);
     };
     const timer = setTimeout(
       () => done(quorumLost(links, config, 0)),

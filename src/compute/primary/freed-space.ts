@@ -19,7 +19,7 @@ import { recordsBackwards, type LogPart } from '../../engine/wal/backwards.js';
 import { databaseDir, relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber, Rmgr, type RelFileLocator, type WalRecord } from '../../engine/wal/types.js';
 import type { RunDirs } from '../dirs.js';
-import { enoughAnswers } from '../../net/time/waiting.js';
+import { askVoters } from '../nodes/voters.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import { LateFiles, markPresent, RemoteFiles, type FileOwner } from '../pagein/files.js';
@@ -252,7 +252,7 @@ export async function freedBeforeCrash(
   enough?: AbortSignal,
 ): Promise<FreedBlocks> {
   try {
-    const statuses = await enoughAnswers(links.connected().map((node) => node.status(STATUS_MS)));
+    const statuses = await askVoters(links, (node) => node.status(STATUS_MS));
     const start = lsn(Math.max(0, ...statuses.map(({ logStart }) => logStart)));
     return await freedBlocks({ start, end: recoveryLsn, segmentSize: state.segmentSize, read }, log, enough);
   } catch (err) {

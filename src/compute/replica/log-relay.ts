@@ -8,6 +8,7 @@ import type { EpochEntry, EpochHistory } from '../../engine/quorum/types.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { CommittedSource } from '../replication/server.js';
 import type { StorageLinks } from '../nodes/links.js';
+import { isVoter } from '../nodes/voters.js';
 
 const PIECE_BYTES = 1024 * 1024;
 /** If a node sends nothing for this long, the relay switches to another node that has more. */
@@ -139,10 +140,14 @@ export class LogRelay implements CommittedSource {
       );
   }
 
+  /** Page nodes get the WAL later, so they are read only while no voter can be. */
   private choose(failed: ReadonlyMap<string, unknown>): StorageClient | null {
+    const votes = ({ nodeId }: StorageClient): boolean => isVoter(this.links, nodeId);
     const now = this.nodeId === null ? undefined : this.links.client(this.nodeId);
-    if (now?.isOpen) return now;
-    const others = this.links.connected().filter((client) => client.isOpen && !failed.has(client.nodeId));
+    if (now?.isOpen && votes(now)) return now;
+    const able = this.links.connected().filter((client) => client.isOpen && !failed.has(client.nodeId));
+    if (now?.isOpen && !able.some(votes)) return now;
+    const others = able.some(votes) ? able.filter(votes) : able;
     const next = others[Math.floor(this.random() * others.length)] ?? null;
     this.nodeId = next?.nodeId ?? null;
     if (next) this.switches++;

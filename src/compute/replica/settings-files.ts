@@ -6,7 +6,7 @@ import type { DataDirManifest } from '../../engine/pages/types.js';
 import { writeFiles } from '../files/file-bundle.js';
 import type { FileOwner } from '../pagein/files.js';
 import { CONFIG_FILES } from '../files/volume-files.js';
-import { enoughAnswers } from '../../net/time/waiting.js';
+import { askVoters } from '../nodes/voters.js';
 import { namedFiles } from '../files/named-files.js';
 import { knownContents, settingsFilesIn, writeBaseline } from '../settings/edits.js';
 import { withoutEffect } from '../settings/without-effect.js';
@@ -25,7 +25,7 @@ export async function newestFiles(
   { links, reader }: Pick<RunContext, 'links' | 'reader'>,
   from: Lsn,
 ): Promise<VolumeFiles> {
-  const statuses = await enoughAnswers(links.connected().map((node) => node.status(ASK_MS)));
+  const statuses = await askVoters(links, (node) => node.status(ASK_MS));
   const at = lsn(Math.max(from, ...statuses.map(({ appliedLsn }) => appliedLsn)));
   const { files } = await reader.read('the settings files', (node) => node.packedManifest({ lsn: at }));
   return files;

@@ -11,7 +11,8 @@ import { LeaseKeeper } from '../nodes/lease.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import { highestLimits, type Limits } from '../postgres/standby-limits.js';
 import type { StorageLinks } from '../nodes/links.js';
-import { enoughAnswers, untilStopped } from '../../net/time/waiting.js';
+import { askVoters } from '../nodes/voters.js';
+import { untilStopped } from '../../net/time/waiting.js';
 
 const ASK_MS = 5000;
 /** How long to wait for the primary to make a checkpoint that a replica needs. */
@@ -113,7 +114,7 @@ async function lastCheckpoint({
   links,
   reader,
 }: ReplicaPointParts): Promise<{ checkpoint: CheckpointAt | null; commitLsn: Lsn } | null> {
-  const statuses = await enoughAnswers(links.connected().map((client) => client.status(ASK_MS)));
+  const statuses = await askVoters(links, (client) => client.status(ASK_MS));
   const applied = Math.max(0, ...statuses.map((status) => status.appliedLsn));
   const commitLsn = lsn(Math.max(0, ...statuses.map((status) => status.commitLsn)));
   if (applied === 0) return null;

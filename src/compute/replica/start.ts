@@ -4,7 +4,7 @@ import { DbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { relaySocketDir, type RunDirs } from '../dirs.js';
 import { setEditsAside } from '../settings/take-edits.js';
-import { isGone } from '../nodes/read-router.js';
+import { isGone } from '../nodes/read-errors.js';
 import type { LeaseKeeper } from '../nodes/lease.js';
 import { readUnchanged } from '../nodes/unchanged.js';
 import { LogRelay } from './log-relay.js';

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import { ForkNumber } from '../../engine/wal/types.js';
+import { allGroupsApplied } from '../nodes/waits.js';
 import type { CachedVolume } from '../pagein/disk-cache.js';
 import type { PageAgent } from '../pagein/page-agent.js';
 import type { Progress } from '../pagein/sweeper.js';
@@ -67,8 +68,11 @@ export function cachedVolume(
     progress: () => find(sessions, closing.signal),
     /**
      * One node is enough to read from, but the others get a moment to catch up so that they share the load.
+     * In a spread cluster, the router avoids the holders that have not answered yet.
      */
     async applied(lsn) {
+      if (links.holders.isSpread)
+        return untilStopped(allGroupsApplied(links, lsn, APPLIED_MS), closing.signal);
       const nodes = links.connected().map((node) => node.waitApplied({ lsn, timeoutMs: APPLIED_MS }));
       const all = Promise.allSettled(nodes);
       await untilStopped(Promise.any(nodes), closing.signal);

@@ -8,9 +8,9 @@ import { TlsCredentials } from '../../net/tls.js';
 import type { ComputeConfig } from '../config.js';
 import { computeDirs, activatorSocketPath } from '../dirs.js';
 import { Distances } from '../nodes/distances.js';
+import { linkedRouter } from '../nodes/linked-router.js';
 import { StorageLinks } from '../nodes/links.js';
 import { MemberFeatures } from '../nodes/member-features.js';
-import { ReadRouter } from '../nodes/read-router.js';
 import { evictFormerPostgres } from '../postgres/former.js';
 import { StandbyLimits } from '../postgres/standby-limits.js';
 import { SettingsWarnings } from '../settings/trial.js';
@@ -38,13 +38,11 @@ export async function makeContext(
     configuration,
   );
   const copies = (): number => knownQuorum({ config, links }).voters.length;
-  const reader = new ReadRouter({ hedges: switches.hedgedReads, gossip: true, copies });
-  const votes = (id: string): boolean =>
-    links.configuration?.members.some((member) => member.id === id && member.voter) ?? true;
-  links.on('up', (client) => reader.add(client, votes(client.nodeId)));
-  links.on('down', (client) => reader.remove(client));
-  links.on('configuration', () => {
-    for (const client of links.connected()) reader.add(client, votes(client.nodeId));
+  const reader = linkedRouter(links, {
+    hedges: switches.hedgedReads,
+    prefersHolders: switches.preferredHolders,
+    gossip: true,
+    copies,
   });
   // A user is waiting for a point-in-time compute, and it needs no listeners before it connects.
   if (config.past !== null) links.open();

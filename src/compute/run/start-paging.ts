@@ -63,7 +63,7 @@ export async function makeDiskCache(
 
 /** Starts the agent that answers the page-in library. It is closed if the start fails. */
 export async function startAgent(
-  { install, log }: Pick<RunContext, 'install' | 'log'>,
+  { install, links, log }: Pick<RunContext, 'install' | 'links' | 'log'>,
   dirs: RunDirs,
   {
     source,
@@ -80,6 +80,7 @@ export async function startAgent(
     directories,
     slots,
     maps: new MapFiles(dirs.maps, dirs.data),
+    readAhead: { stripeBlocks: () => links.holders.striping?.stripeBlocks ?? Infinity },
     onRefused: (err) => refusals.refused(dirs.agentSocket, err),
     ...(onError && { onError }),
   });

@@ -10,9 +10,7 @@
  */
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { lsn, writeLsn, type Lsn } from '../../engine/lsn.js';
-import type { WriterCore } from '../../engine/quorum/writer.js';
 import type { BackPressureOptions } from '../config.js';
-import type { StorageLinks } from '../nodes/links.js';
 import { QuorumWindow } from './quorum-window.js';
 
 /** A limit is published again when it has changed by this share. */
@@ -269,50 +267,5 @@ export class WalGate implements BulkLoadBounds {
   private write(value: number, at = 0): void {
     writeLsn(this.field, value, 0);
     writeSync(this.fd, this.field, 0, 8, at);
-  }
-}
-
-/**
- * A node that has applied nothing for this long, although it could, does not count for back-pressure: slowing
- * writers would not help it.
- */
-const STUCK_MS = 10_000;
-
-/** Tracks how far the storage nodes have applied the WAL to pages, from their acknowledgements. */
-export class PageProgress {
-  private readonly applied = new Map<string, { lsn: Lsn; movedAtMs: number }>();
-
-  constructor(
-    private readonly core: WriterCore,
-    private readonly links: StorageLinks,
-  ) {}
-
-  observe(nodeId: string, at: Lsn): void {
-    const known = this.applied.get(nodeId);
-    const moved = !known || at > known.lsn || at >= this.core.commitLsn;
-    this.applied.set(nodeId, { lsn: at, movedAtMs: moved ? performance.now() : known.movedAtMs });
-  }
-
-  appliedBy(nodeId: string): Lsn | null {
-    return this.applied.get(nodeId)?.lsn ?? null;
-  }
-
-  /**
-   * How far a write quorum has applied the WAL; null while too little is known. With a quorum, the next start
-   * finds a node that is not far behind even if some are lost. Nodes that are disconnected or stuck do not
-   * count.
-   */
-  get ofQuorum(): { applied: Lsn; lag: number } | null {
-    const { commitLsn } = this.core;
-    const now = performance.now();
-    const able: Lsn[] = [];
-    for (const { nodeId } of this.links.connected()) {
-      const known = this.applied.get(nodeId);
-      if (known && (known.lsn >= commitLsn || now - known.movedAtMs < STUCK_MS)) able.push(known.lsn);
-    }
-    if (able.length === 0) return null;
-    able.sort((a, b) => b - a);
-    const applied = able[Math.min(this.core.quorum.writeQuorum, able.length) - 1]!;
-    return { applied, lag: Math.max(0, commitLsn - applied) };
   }
 }

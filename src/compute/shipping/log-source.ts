@@ -133,7 +133,10 @@ export class HistoryReader {
    * none.
    */
   async piece(begin: Lsn, end: Lsn, except: string | null): Promise<Buffer | null> {
-    for (const nodeId of this.core.sources(begin)) {
+    const { quorum } = this.core;
+    const votersFirst = (a: string, b: string): number =>
+      Number(quorum.isVoter(b)) - Number(quorum.isVoter(a));
+    for (const nodeId of this.core.sources(begin).sort(votersFirst)) {
       const source = nodeId === except ? undefined : this.links.client(nodeId);
       if (!source) continue;
       try {

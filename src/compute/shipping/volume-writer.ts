@@ -12,7 +12,8 @@ import { CommitLatency } from './commit-latency.js';
 import { begun, CommitNotifier, committed, type VolumeWriterEvents } from './commits.js';
 import { AppendChannels, NodeLink } from './append-channels.js';
 import { HistoryReader, LogBuffer } from './log-source.js';
-import { PageProgress } from './back-pressure.js';
+import { PageNodeBatches } from './page-node-batches.js';
+import { PageProgress } from './page-progress.js';
 import type { StorageLinks } from '../nodes/links.js';
 
 /** Bytes sent in one append when a node is behind. */
@@ -63,7 +64,8 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
   private readonly history: HistoryReader;
   private readonly stopHeartbeat: () => void;
   /** Sends a new commit LSN when no append carries it in time. */
-  readonly commitNotifier = new CommitNotifier(() => this.sendCommitLsn());
+  readonly commitNotifier = new CommitNotifier(() => this.sendCommitLsn(false));
+  private readonly batches = new PageNodeBatches(this, () => this.sendBatch());
   /** End of the last round that was sent to the connected nodes. */
   private roundEnd: Lsn;
   private lastFrame: (Append & { isForChannel: boolean; frame: Buffer }) | null = null;
@@ -106,7 +108,8 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     );
     links.on('up', this.nodeUp);
     links.on('down', this.nodeDown);
-    this.stopHeartbeat = links.pace.every(HEARTBEAT_MS, HEARTBEAT_IDLE_MS, () => this.sendCommitLsn());
+    links.holders.on('wanted', this.batches.want);
+    this.stopHeartbeat = links.pace.every(HEARTBEAT_MS, HEARTBEAT_IDLE_MS, () => this.sendCommitLsn(true));
     for (const client of links.connected()) this.nodeUp(client);
   }
 
@@ -232,6 +235,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     this.roundEnd = end;
     const nowMs = performance.now();
     this.sendToAll(nowMs, this.channels.beginRound(nowMs, this.commitNotifier.withinMs));
+    if (this.links.holders.isSpread) this.batches.moved();
   }
 
   /** The quorum comes first, because each write to a socket takes time. */
@@ -240,10 +244,24 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     if (withSpares) this.links.pace.markActive();
     let allSent = true;
     for (const link of this.nodeLinks.values())
-      if (!link.isSpare) allSent = this.sendNew(link, nowMs) && allSent;
+      if (!link.isSpare && !this.isPageNode(link)) allSent = this.sendNew(link, nowMs) && allSent;
     for (const link of this.nodeLinks.values())
-      if (link.isSpare) allSent = withSpares && this.sendNew(link, nowMs) && allSent;
+      if (link.isSpare && !this.isPageNode(link))
+        allSent = withSpares && this.sendNew(link, nowMs) && allSent;
     if (allSent) this.commitNotifier.told();
+  }
+
+  /** Without a placement, a member without a vote is about to get one, and must keep up. */
+  private isPageNode({ client }: NodeLink): boolean {
+    return this.links.holders.isSpread && !this.core.quorum.isVoter(client.nodeId);
+  }
+
+  private sendBatch(): void {
+    if (this.closed || this.isFenced) return;
+    const nowMs = performance.now();
+    this.links.holders.keepFresh(nowMs); // for back-pressure
+    for (const link of this.nodeLinks.values())
+      if (this.isPageNode(link) && !this.sendNew(link, nowMs)) this.sendEmpty(link);
   }
 
   /** Returns whether an append was sent, and with it the current commit LSN. */
@@ -312,13 +330,15 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     if (this.closed) return;
     this.channels.close();
     // Without this message nodes would not apply the last commits until the next writer starts.
-    if (this.core.phase === 'leading') this.sendCommitLsn();
+    if (this.core.phase === 'leading') this.sendCommitLsn(true);
     this.closed = true;
     for (const off of this.detach.values()) off();
     this.detach.clear();
     this.emit('closed');
     this.stopHeartbeat();
     this.commitNotifier.close();
+    this.batches.close();
+    this.links.holders.off('wanted', this.batches.want);
     this.links.off('up', this.nodeUp);
     this.links.off('down', this.nodeDown);
   }
@@ -369,7 +389,7 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
     link.acknowledged(ack.scl, nowMs);
     const left = this.roundEnd - this.core.progress(client.nodeId).nextLsn;
     // It fell behind, perhaps because its socket was full, and can continue now.
-    if (left > (link.isSpare ? HELD_BACK_BYTES : 0)) this.sendNew(link, nowMs);
+    if (left > (link.isSpare || this.isPageNode(link) ? HELD_BACK_BYTES : 0)) this.sendNew(link, nowMs);
     this.sendRound();
   }
 
@@ -456,26 +476,32 @@ export class VolumeWriter extends EventEmitter<VolumeWriterEvents> {
       if (this.core.commitLsn - this.trimmedAt >= TRIM_BYTES) this.trim();
       this.latency.durable(this.core.commitLsn);
       this.commitNotifier.moved();
+      if (this.links.holders.isSpread) this.batches.moved();
     }
   }
 
   /** Sends empty appends, which carry the commit LSN and whose answers show that the node is alive. */
-  private sendCommitLsn(): void {
+  private sendCommitLsn(withPageNodes: boolean): void {
     this.announceSettled();
     this.commitNotifier.told();
     this.channels.check(performance.now());
-    for (const { client, channel } of this.nodeLinks.values()) {
-      const progress = this.core.progress(client.nodeId);
-      if (!progress.started) void this.start(client);
-      if (!progress.started || this.pumping.has(client)) continue;
-      client.sendLog({
-        epoch: this.core.epoch,
-        begin: channel ? progress.scl : progress.nextLsn, // it may overtake the channel, and would seem to leave a gap
-        commitLsn: this.core.commitLsn,
-        bytes: Buffer.alloc(0),
-      });
-      this.startPump(client);
+    for (const link of this.nodeLinks.values()) {
+      if (!withPageNodes && this.isPageNode(link)) continue;
+      if (!this.core.isStarted(link.client.nodeId)) void this.start(link.client);
+      this.sendEmpty(link);
     }
+  }
+
+  private sendEmpty({ client, channel }: NodeLink): void {
+    const progress = this.core.progress(client.nodeId);
+    if (!progress.started || this.pumping.has(client)) return;
+    client.sendLog({
+      epoch: this.core.epoch,
+      begin: channel ? progress.scl : progress.nextLsn, // it may overtake the channel, and would seem to leave a gap
+      commitLsn: this.core.commitLsn,
+      bytes: Buffer.alloc(0),
+    });
+    this.startPump(client);
   }
 
   private startPump(client: StorageClient): void {

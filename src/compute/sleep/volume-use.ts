@@ -2,11 +2,10 @@
 import { isHeard } from '../../engine/computes/policy.js';
 import type { KnownCompute } from '../../engine/computes/types.js';
 import { errorMessage } from '../../engine/errors.js';
-import { routed } from '../../net/routes.js';
 import { loadSecret } from '../../net/secret.js';
 import { StorageClient } from '../../net/storage-client.js';
 import { TlsCredentials } from '../../net/tls.js';
-import { enoughAnswers } from '../../net/time/waiting.js';
+import { askVoters, votersFirst } from '../nodes/voters.js';
 import type { Activity } from '../control/status.js';
 import type { RunContext } from '../run/context.js';
 
@@ -28,14 +27,14 @@ export function replicasActivity(context: RunContext, known: readonly KnownCompu
 
 /** Storage nodes relay requests for tools only, so this one goes over a connection of its own. */
 async function ask({ config, links }: RunContext, compute: string): Promise<Activity> {
-  const { volumeId, secretFile, routes, name } = config;
+  const { volumeId, secretFile, name } = config;
   const tls = config.tls && TlsCredentials.load(config.tls);
   const access = { secret: loadSecret(secretFile), tls, volumeId, role: 'tool', clientId: name } as const;
   let holder = 'no storage node is connected';
-  for (const node of routed(links.endpoints, routes).filter(({ id }) => links.client(id))) {
+  for (const { endpoint } of votersFirst(links)) {
     let client: StorageClient | undefined;
     try {
-      client = await StorageClient.connect(node, { ...access, connectTimeoutMs: ANSWER_MS });
+      client = await StorageClient.connect(endpoint, { ...access, connectTimeoutMs: ANSWER_MS });
       const question = { compute, method: 'GET', path: '/activity', timeoutMs: ANSWER_MS };
       const { status, body } = await client.askCompute(question);
       const answer = JSON.parse(body) as Activity & { error: { message: string } };
@@ -53,7 +52,7 @@ async function ask({ config, links }: RunContext, compute: string): Promise<Acti
  * Describes an export or base backup in progress, which shows in its lease on history; null if there is none.
  */
 export async function copyUnderWay({ links }: Pick<RunContext, 'links'>): Promise<string | null> {
-  const statuses = await enoughAnswers(links.connected().map((client) => client.status(ANSWER_MS)));
+  const statuses = await askVoters(links, (client) => client.status(ANSWER_MS));
   const names = statuses.flatMap(({ vacuum }) => vacuum.leases.map(({ name }) => name));
   if (names.some((name) => name.startsWith('export '))) return 'an export is under way';
   return names.includes('backup') ? 'a base backup is under way' : null;

@@ -8,8 +8,7 @@ import { DbError } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import { parseSegmentFileName } from '../../engine/wal/segments.js';
 import { lacking, SLOTS_FEATURE } from '../../net/features.js';
-import { enoughAnswers } from '../../net/time/waiting.js';
-import type { StorageLinks } from '../nodes/links.js';
+import { askVoters, type VoterLinks } from '../nodes/voters.js';
 import type { FileOwner } from '../pagein/files.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
 
@@ -27,15 +26,13 @@ export interface NodeLog {
   readonly keepsForSlots: boolean;
 }
 
-/** Asks the connected nodes where their logs begin. A node that does not answer is left out. */
-export function nodeLogs(links: Pick<StorageLinks, 'connected'>): Promise<NodeLog[]> {
-  return enoughAnswers(
-    links.connected().map(async (node) => {
-      const status = await node.status(ASK_MS);
-      const keepsForSlots = lacking(SLOTS_FEATURE, [{ id: node.nodeId, status }]).length === 0;
-      return { logStart: status.logStart, keepsForSlots };
-    }),
-  );
+/** Asks the connected voters where their logs begin. One that does not answer is left out. */
+export function nodeLogs(links: VoterLinks): Promise<NodeLog[]> {
+  return askVoters(links, async (node) => {
+    const status = await node.status(ASK_MS);
+    const keepsForSlots = lacking(SLOTS_FEATURE, [{ id: node.nodeId, status }]).length === 0;
+    return { logStart: status.logStart, keepsForSlots };
+  });
 }
 
 export interface OldLogOptions {
@@ -45,7 +42,7 @@ export interface OldLogOptions {
   readonly owner: FileOwner | null;
   readonly timeline: number;
   readonly segmentSize: number;
-  readonly links: Pick<StorageLinks, 'connected'>;
+  readonly links: VoterLinks;
   readonly writer: Pick<VolumeWriter, 'readLog' | 'commitLsn'>;
   writeQuorum(): number;
 }

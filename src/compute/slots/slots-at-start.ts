@@ -15,7 +15,7 @@ import type { DataDirFrame } from '../../engine/pages/types.js';
 import { unzipFiles } from '../files/file-bundle.js';
 import type { NamedFile } from '../files/named-files.js';
 import { settingAtStart } from '../settings/check.js';
-import type { RunContext } from '../run/context.js';
+import { knownQuorum, type RunContext } from '../run/context.js';
 import { nodeLogs } from './old-log.js';
 
 const WAL_LEVEL_LOGICAL = 2;
@@ -40,8 +40,8 @@ export async function slotsAtStart(
   const forSize = decodeKept(file(SLOTS_FILE), config.volumeId);
   if (stored.length === 0) return { slots: [], mappings: [], forSize, isChanged: false };
   const logs = await nodeLogs(links);
-  // A node that is away may still have the WAL.
-  const isAllKnown = logs.length >= links.endpoints.length;
+  // A voter that is away may still have the WAL.
+  const isAllKnown = logs.length >= knownQuorum({ config, links }).voters.length;
   const slots = stored
     .filter(({ isPersistent }) => isPersistent)
     .map((slot) => {

@@ -29,6 +29,11 @@ export interface ComputeSwitches {
   /** Whether a page read that takes longer than most is also sent to a second storage node. */
   hedgedReads: boolean;
   /**
+   * Whether reads in a spread cluster prefer one holder of each group, so that the nodes' caches add up. Otherwise
+   * all holders share them.
+   */
+  preferredHolders: boolean;
+  /**
    * Extra round-trip time to a storage node, in microseconds: for all nodes, or by a node's id. In the
    * laboratory only.
    */
@@ -43,7 +48,11 @@ export const STORAGE_SWITCHES = {
 } as const satisfies StorageSwitches;
 
 /** The production defaults. */
-export const COMPUTE_SWITCHES = { hedgedReads: true, roundTripUs: 0 } as const satisfies ComputeSwitches;
+export const COMPUTE_SWITCHES = {
+  hedgedReads: true,
+  preferredHolders: true,
+  roundTripUs: 0,
+} as const satisfies ComputeSwitches;
 
 /** Longer than the delay of any usable disk or network. */
 const DELAY_US_MAX = 1_000_000;
@@ -65,8 +74,9 @@ export function storageSwitches(given: unknown, volumeId: string): StorageSwitch
 /** Like storageSwitches(). */
 export function computeSwitches(given: unknown, volumeId: string): ComputeSwitches {
   const switches = filled<ComputeSwitches>(given, COMPUTE_SWITCHES, volumeId, ['roundTripUs']);
-  const { hedgedReads, roundTripUs } = switches;
+  const { hedgedReads, preferredHolders, roundTripUs } = switches;
   check(typeof hedgedReads === 'boolean', 'hedgedReads', 'true or false');
+  check(typeof preferredHolders === 'boolean', 'preferredHolders', 'true or false');
   const byNode = isObject(roundTripUs) ? Object.values(roundTripUs) : [roundTripUs];
   check(byNode.every(isDelay), 'roundTripUs', `${DELAY}, or an object of such numbers by node`);
   return switches;
