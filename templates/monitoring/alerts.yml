@@ -44,6 +44,28 @@ groups:
         annotations:
           summary: "Storage node {{ $labels.node }}: {{ $labels.kind }}"
           description: "aurora status describes the problem"
+      # A node that is cut off misses all its peers, so these two take the best view of any node. Only spread clusters have them.
+      - alert: AuroraPagesUnavailable
+        expr: min(aurora_storage_groups_unavailable) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} groups of pages are on no running storage node"
+          description: "aurora status names the nodes to start"
+      - alert: AuroraPagesLackCopies
+        expr: min(aurora_storage_groups_lacking_copies) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} groups of pages have too few copies"
+          description: "aurora inspect placement shows whether other nodes are copying them"
+      - alert: AuroraBalancerPaused
+        expr: max(aurora_storage_balancer_paused) == 1
+        for: 12h
+        labels: { severity: warning }
+        annotations:
+          summary: "The balancer is paused, and replaces no dead node"
+          description: "aurora storage configure --balancer resume"
       - alert: AuroraDiskFilling
         expr: predict_linear(aurora_disk_free_bytes[1h], 6 * 3600) < aurora_storage_disk_reserve_bytes
         for: 30m

@@ -1,9 +1,19 @@
 /** The Prometheus metrics of a storage node for one volume, as tables of name, help text and value. */
 import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client';
 import type { Lsn } from '../../../engine/lsn.js';
+import {
+  coverageOf,
+  type Coverage,
+  type CoveredMember,
+  type HolderStatus,
+} from '../../../engine/placement/coverage.js';
+import { allGroups } from '../../../engine/placement/group-mask.js';
+import { holdsGroup } from '../../../engine/placement/held-groups.js';
+import type { Striping } from '../../../engine/placement/striping.js';
+import { namedGroups, type Placement } from '../../../engine/placement/placement.js';
 import { addTlsMetrics } from '../../../net/metrics.js';
 import { nodeProblems, PROBLEM_KINDS } from '../../../net/node-problems.js';
-import type { BackupStatus } from '../../../net/node-status.js';
+import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
 import type { TlsCredentials } from '../../../net/tls.js';
 import type { BackupService } from '../../volume/archive/backup-service.js';
 import type { GcService } from '../../volume/history/gc-service.js';
@@ -11,6 +21,7 @@ import type { GossipService } from '../../volume/members/gossip-service.js';
 import type { Volume } from '../../volume/volume.js';
 import type { DiskGuard } from '../disk-guard.js';
 import type { LoopDelay } from '../loop-delay.js';
+import type { KnownPlacement } from '../placement/known-placement.js';
 import type { Branches } from '../volumes/branches.js';
 
 export interface MeasuredNode {
@@ -19,6 +30,7 @@ export interface MeasuredNode {
   readonly loopDelay: LoopDelay;
   readonly branches: Branches;
   readonly refusedConnections: number;
+  readonly placement: Pick<KnownPlacement, 'current'>;
 }
 
 interface Measured {
@@ -80,7 +92,7 @@ const IN_STATUS: Readonly<Record<string, Metric<Measured, number>>> = {
   scrubPagesDisputed: counter('scrub_pages_disputed_total', 'Pages that differ without a majority', ({ volume }) => volume.scrub.status.pagesDisputed),
   scrubBytesVerified: counter('scrub_verified_bytes_total', 'Bytes of the page store read to check them', ({ volume }) => volume.scrub.status.bytesVerified),
   timesDiskFull: counter('disk_full_total', 'Times that the disk became full', ({ node }) => node.disk.timesFull),
-  voter: gauge('voter', '1 when this node counts for quorums, 0 as a learner', ({ volume }) => volume.votes ? 1 : 0),
+  voter: gauge('voter', '1 when this node counts for quorums, 0 as a learner or a page node', ({ node, volume }) => volume.votes && !(node.placement.current && volume.membership.status.state === 'joining') ? 1 : 0),
   redoVerify: gauge('redo_verify', '1 when replayed pages are compared with the images in the WAL', ({ volume }) => volume.verifier === null ? 0 : 1),
   ingestStopped: gauge('ingest_stopped', '1 when a record cannot be replayed', ({ volume }) => volume.ingest.error ? 1 : 0),
   damagedRanges: gauge('log_damaged_ranges', 'Damaged WAL ranges not repaired yet', ({ volume }) => volume.log.damages.length),
@@ -182,6 +194,26 @@ export const BACKUP_METRICS: Table<MeasuredBackups> = { prefix: 'aurora_backup_'
   counter('failures_total', 'Failed attempts on this node to archive WAL or to take a base backup', ({ backup }) => backup.failures),
 ] };
 
+interface MeasuredPlacement {
+  placement(): Placement | null;
+  status(): Pick<NodeStatus, 'id' | 'moves'> & HolderStatus;
+  /** The other members; one that this node suspects, or is not connected to, has no status. */
+  peers(): CoveredMember[];
+}
+
+/** They have no samples unless the cluster is spread. */
+// prettier-ignore
+export const PLACEMENT_METRICS: Table<MeasuredPlacement> = { prefix: 'aurora_storage_', metrics: [
+  gauge('placement_version', 'Version of the newest placement that this node knows', ifSpread(({ version }) => version)),
+  gauge('balancer_paused', '1 while the balancer is paused', ifSpread(({ isPaused }) => Number(isPaused))),
+  gauge('groups_held', 'Groups of pages that this node serves', ifSpread(({ striping }, { status }) => heldCount(striping, status()))),
+  gauge('groups_named', 'Groups of pages that this node should hold', ifSpread((placement, { status }) => namedGroups(placement, status().id).length)),
+  gauge('groups_lacking_copies', 'Groups with too few copies in some branch, as this node sees its peers', ifSpread((placement, source) => coverageSeen(placement, source).lacking.length)),
+  gauge('groups_unavailable', 'Groups that no node serves, as this node sees its peers', ifSpread((placement, source) => coverageSeen(placement, source).unavailable.length)),
+  gauge('move_left_bytes', 'Estimate of the pages that this node has yet to copy from peers', ifSpread((_, { status }) => status().moves?.bytesLeft ?? 0)),
+  counter('move_copied_bytes_total', 'Page images copied from peers to take over groups', ifSpread((_, { status }) => status().moves?.copiedBytes ?? 0)),
+] };
+
 /** Makes a registry of its own, so that several nodes in one process (tests) do not mix. */
 export function metricsRegistry(measured: Measured): Registry {
   const { node, volume } = measured;
@@ -193,6 +225,15 @@ export function metricsRegistry(measured: Measured): Registry {
   addMetrics(registry, GC_METRICS, volume.history.vacuum);
   addMetrics(registry, DISK_METRICS, volume.history.vacuum);
   addMetrics(registry, BACKUP_METRICS, { backup: volume.backup, commitLsn: () => commitLsnOf(volume) });
+  addMetrics(registry, PLACEMENT_METRICS, {
+    placement: () => node.placement.current,
+    status: () => volume.status(),
+    peers: () =>
+      volume.peers.all.map(({ id, client, status, isSuspected }) => ({
+        id,
+        status: client?.isOpen && !isSuspected ? status : null,
+      })),
+  });
   addTlsMetrics(registry, STORAGE_METRICS.prefix, node.tls);
   return registry;
 }
@@ -237,6 +278,24 @@ function problemFlags(volume: Volume): Record<string, number> {
 function newsAges(gossip: GossipService): Record<string, number> {
   const others = gossip.view().members.filter(({ self, newsAgeMs }) => !self && newsAgeMs !== null);
   return Object.fromEntries(others.map(({ id, newsAgeMs }) => [id, newsAgeMs! / 1000]));
+}
+
+function ifSpread(
+  value: (placement: Placement, source: MeasuredPlacement) => number,
+): (source: MeasuredPlacement) => number | null {
+  return (source) => {
+    const placement = source.placement();
+    return placement && value(placement, source);
+  };
+}
+
+function heldCount(striping: Striping, status: HolderStatus): number {
+  return allGroups(striping).filter((group) => holdsGroup(status, group)).length;
+}
+
+function coverageSeen(placement: Placement, source: MeasuredPlacement): Coverage {
+  const status = source.status();
+  return coverageOf(placement, [{ id: status.id, status }, ...source.peers()]);
 }
 
 /** Returns no sample while backups are off. */

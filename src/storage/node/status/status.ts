@@ -9,7 +9,6 @@ import type { MainBranchStatus, NodeStatus } from '../../../net/node-status.js';
 import { daysUntil } from '../../../net/tls.js';
 import type { Volume } from '../../volume/volume.js';
 import type { Balancer } from '../placement/balancer.js';
-import type { KnownPlacement } from '../placement/known-placement.js';
 import type { Mover } from '../placement/mover.js';
 import { ownRestarts } from '../restart-count.js';
 import { statusMetrics, type MeasuredNode } from './metrics.js';
@@ -22,7 +21,6 @@ export interface ReportingNode extends MeasuredNode {
   readonly home: Volume;
   readonly balancer: Pick<Balancer, 'status'>;
   readonly mainBranch: MainBranchStatus;
-  readonly placement: Pick<KnownPlacement, 'current'>;
   readonly mover: Pick<Mover, 'status'>;
 }
 
