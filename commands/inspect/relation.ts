@@ -9,7 +9,7 @@ import { resolveRelation } from '../../src/inspect/page/relation.js';
 export default class InspectRelation extends AuroraCommand {
   static override summary = 'Show a relation in storage: forks, blocks, versions and bytes per node.';
   static override description =
-    "Versions are full pages (images) and the changes on top of them, from the requested LSN back to the start of the node's history. Bytes are counted before compression. Every node scans all pages, which takes a while for a large relation. RELATION is a name, which PostgreSQL resolves, or SPC/DB/REL in numbers, which needs only running storage nodes.";
+    "Versions are full pages (images) and the changes on top of them, from the requested LSN back to the start of the node's history. Bytes are counted before compression. Every node scans all pages that it holds, which takes a while for a large relation. RELATION is a name, which PostgreSQL resolves, or SPC/DB/REL in numbers, which needs only running storage nodes.";
   static override examples = [
     '<%= config.bin %> inspect relation -D ./aurora-data --db mydb public.accounts',
     '<%= config.bin %> inspect relation -D ./aurora-data 1663/5/1259 --node 1 --json',

@@ -25,12 +25,13 @@ export function formatPage(report: PageReport): string {
   return out.map((line) => fit(printable(line))).join('\n');
 }
 
-function title({ relation, fork, block, blocks, lsn, page }: PageReport): string[] {
+function title({ relation, fork, block, blocks, lsn, place, page }: PageReport): string[] {
   const { spcOid, dbOid, relNumber, name } = relation;
   const numbers = `${spcOid}/${dbOid}/${relNumber}`;
   return [
     ...fold(`relation ${name === null ? numbers : `${name} (${numbers})`}`, ''),
     `fork ${fork}  block ${block} of ${blocks}  as of LSN ${lsn}  (${page.type} page)`,
+    ...(place ? [`group ${place.group}, on storage nodes ${place.holders.join(', ')}`] : []),
   ];
 }
 

@@ -1,7 +1,10 @@
 /** The report of `inspect relation`: a relation's forks, and on each node the versions of its pages. */
-import { DbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { countVersions, type VersionSource } from '../../engine/pages/versions/count.js';
+import { hasGroup } from '../../engine/placement/group-mask.js';
+import type { HeldGroups } from '../../engine/placement/held-groups.js';
+import { isStriped, stripesOf } from '../../engine/placement/striping.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { VERSION_COUNTS_FEATURE } from '../../net/features.js';
 import type { StorageClient } from '../../net/storage-client.js';
@@ -29,7 +32,7 @@ export interface RelationNodeReport {
   address: string;
   /** The main, fsm, vm and init forks at `lsn`. */
   forks: ForkReport[];
-  /** Pages examined, and how many of them have any version. */
+  /** The pages that it holds, which are all unless the cluster is spread, and how many have any version. */
   pages: number;
   storedPages: number;
   /** The versions of those pages that the node stores: full images, and deltas. */
@@ -111,7 +114,7 @@ async function countNode(
   at: Lsn,
   onProgress: (done: number, total: number) => void,
 ): Promise<Counted> {
-  const { gcLsn, features = [] } = await client.status();
+  const { gcLsn, holdings, features = [] } = await client.status();
   const counted: Counted = {
     forks: [],
     pages: 0,
@@ -128,9 +131,11 @@ async function countNode(
     const blocks = await client.relationSize({ ...rel, fork: number, lsn: at });
     if (blocks === null) continue;
     counted.forks.push({ fork, blocks, bytes: blocks * 8192 });
-    counted.pages += blocks;
-    for (let first = 0; first < blocks; first += atOnce)
-      runs.push({ fork, number, first, count: Math.min(atOnce, blocks - first) });
+    for (const { first: start, count } of heldRanges(holdings, rel.relNumber, number, blocks)) {
+      counted.pages += count;
+      for (let first = start; first < start + count; first += atOnce)
+        runs.push({ fork, number, first, count: Math.min(atOnce, start + count - first) });
+    }
   }
   const source: VersionSource = {
     horizon: gcLsn,
@@ -144,8 +149,12 @@ async function countNode(
       const { fork, number, first, count } = runs[next++]!;
       const of = { ...rel, fork: number };
       const found = countsItself
-        ? await client.countVersions({ ...of, first, count, lsn: at }, COUNT_MS)
+        ? await client.countVersions({ ...of, first, count, lsn: at }, COUNT_MS).catch(nullIfDropped)
         : await countVersions(source, of, { first, count, at });
+      if (found === null) {
+        counted.pages -= count;
+        continue;
+      }
       for (const key of ['storedPages', 'images', 'deltas', 'bytes'] as const) counted[key] += found[key];
       if (found.longest > (counted.longest?.versions ?? 0))
         counted.longest = { fork, block: found.longestBlock, versions: found.longest };
@@ -155,6 +164,24 @@ async function countNode(
   };
   await Promise.all(Array.from({ length: countsItself ? 1 : PARALLEL }, work));
   return counted;
+}
+
+function heldRanges(
+  holdings: HeldGroups | undefined,
+  relNumber: number,
+  fork: number,
+  blocks: number,
+): { first: number; count: number }[] {
+  if (!holdings || !isStriped(fork)) return [{ first: 0, count: blocks }];
+  return [...stripesOf(holdings.striping, relNumber, 0, blocks)].filter(({ group }) =>
+    hasGroup(holdings.held, group),
+  );
+}
+
+/** A node may hand a stripe over while its versions are counted. */
+function nullIfDropped(err: unknown): null {
+  if (isDbError(err, 'PAGE_NOT_HERE')) return null;
+  throw err;
 }
 
 function nameOf({ name, rel }: InspectedRelation): string {

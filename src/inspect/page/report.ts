@@ -13,6 +13,8 @@ export interface PageReport {
   /** The size of the fork in blocks, as of `lsn`. */
   blocks: number;
   lsn: string;
+  /** Only for a page of a main fork in a spread cluster: its group, and the nodes that serve it. */
+  place?: { group: number; holders: string[] };
   page: DecodedPage;
   versions: { lsn: string; kind: string; bytes: number; record?: string }[];
   /** Why there is no version chain. */
@@ -59,7 +61,9 @@ async function reportAt(
 ): Promise<PageReport> {
   const { rel } = relation;
   const name = relation.name ?? `${rel.spcOid}/${rel.dbOid}/${rel.relNumber}`;
-  return volume.ask(async (client) => {
+  const block = { relNumber: rel.relNumber, fork, blkno };
+  const place = volume.placeOf(block);
+  return volume.askHolder(block, async (client) => {
     const blocks = await client.relationSize({ ...rel, fork, lsn });
     if (blocks === null)
       throw new DbError(
@@ -79,6 +83,7 @@ async function reportAt(
       block: blkno,
       blocks,
       lsn: formatLsn(lsn),
+      ...(place && { place }),
       page: decodePage(page, { fork, blkno, kind: relation.kind, attributes: relation.attributes }),
       versions: versions.map((v) => ({ ...v, lsn: formatLsn(v.lsn) })),
       versionsProblem: problem,

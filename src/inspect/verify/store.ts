@@ -83,7 +83,7 @@ function baseOf(state: ControlState, from: Lsn, where: string): Omit<VerifyBase,
 
 /**
  * The page store of the node in `dir` as of `start`, or of where its pages begin when that is later. A string
- * says why there is no base: the node runs, has no pages, or has not applied that far.
+ * says why there is no base: the node runs, lacks pages, or has not applied that far.
  */
 export async function openNodeBase(
   dir: string,
@@ -93,6 +93,11 @@ export async function openNodeBase(
   const opened = await openStoppedStore(dir);
   if (typeof opened === 'string') return opened;
   const { store, close } = opened;
+  const { striping } = store.holdings;
+  if (striping && store.holdings.groups('held').length < striping.groups) {
+    await close();
+    return `${dir} holds only its share of a spread cluster's pages`;
+  }
   try {
     const state = store.controlSnapshot(store.appliedLsn)?.state;
     const at = state && (await beginning(source, start, state));
@@ -166,7 +171,7 @@ class FetchedPages extends ForkSizes implements BasePages {
 
   private async fetch(run: Run): Promise<void> {
     const { fork, blkno, count } = run;
-    const bytes = await this.volume.ask((client) => client.getPages({ ...run, lsn: this.at }));
+    const bytes = await this.volume.askHolder(run, (client) => client.getPages({ ...run, lsn: this.at }));
     for (let i = 0; i < count; i++)
       this.fetched.set(
         `${forkKey(run, fork)}:${blkno + i}`,
@@ -186,10 +191,13 @@ class FetchedPages extends ForkSizes implements BasePages {
     };
     for (const rec of records) this.eachRead(rec, want);
     const runs: Run[] = [];
+    // The next stripe is on other nodes.
+    const stripeBlocks = this.volume.striping?.stripeBlocks ?? Infinity;
     for (const { fork, blocks } of wanted.values()) {
       let run: Run | null = null;
       for (const blkno of [...blocks].sort((a, b) => a - b)) {
-        if (run !== null && blkno === run.blkno + run.count && run.count < RUN) run.count++;
+        if (run !== null && blkno === run.blkno + run.count && run.count < RUN && blkno % stripeBlocks !== 0)
+          run.count++;
         else runs.push((run = { ...fork, blkno, count: 1 }));
       }
     }

@@ -1,8 +1,10 @@
 /** A cluster's volume as a tool sees it: the storage nodes that answer, and how far the WAL is committed. */
 import { type VolumeInfo } from '../../cluster/directory/manifest.js';
 import { computeStatus } from '../../cluster/daemons/control-client.js';
-import { isDbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
+import { holdsGroup } from '../../engine/placement/held-groups.js';
+import { groupOf, isStriped, type Striping } from '../../engine/placement/striping.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { ASK_TIMEOUT_MS, NodeClients } from '../../cluster/status/node-clients.js';
@@ -11,6 +13,14 @@ import { Cluster } from '../../cluster/directory/cluster.js';
 interface LiveNode {
   readonly client: StorageClient;
   status: NodeStatus;
+}
+
+type Question<T> = (client: StorageClient, status: NodeStatus) => Promise<T>;
+
+interface Block {
+  readonly relNumber: number;
+  readonly fork: number;
+  readonly blkno: number;
 }
 
 export class VolumeTool {
@@ -71,6 +81,20 @@ export class VolumeTool {
     return Math.max(...this.nodes.map((node) => node.status.appliedLsn)) as Lsn;
   }
 
+  /** Null if every node that answers holds every page. */
+  get striping(): Striping | null {
+    return this.nodes.find(({ status }) => status.holdings)?.status.holdings?.striping ?? null;
+  }
+
+  /** The group of a block, and the nodes that serve it. Null if every node holds it. */
+  placeOf({ relNumber, fork, blkno }: Block): { group: number; holders: string[] } | null {
+    const { striping } = this;
+    if (striping === null || !isStriped(fork)) return null;
+    const group = groupOf(striping, relNumber, blkno);
+    const holders = this.nodes.filter(({ status }) => holdsGroup(status, group));
+    return { group, holders: holders.map(({ status }) => status.id) };
+  }
+
   /**
    * Updates the commit LSN from the nodes and the running computes. Nodes learn of a commit only with the
    * writer's next message.
@@ -91,23 +115,47 @@ export class VolumeTool {
    * same on every node (`usage`) ends the search. Throws the last node's error, INSPECT_NO_NODE when all
    * connections are gone.
    */
-  async ask<T>(question: (client: StorageClient, status: NodeStatus) => Promise<T>): Promise<T> {
+  ask<T>(question: Question<T>): Promise<T> {
+    return this.askInTurn(question, []);
+  }
+
+  /**
+   * As ask(), for a question about the stripe of this block. Its holders are asked first, and then the others, to which
+   * it may have moved. Throws PAGE_NOT_HERE if none has it.
+   */
+  async askHolder<T>(block: Block, question: Question<T>): Promise<T> {
+    try {
+      return await this.askInTurn(question, this.placeOf(block)?.holders ?? []);
+    } catch (cause) {
+      if (!isDbError(cause, 'PAGE_NOT_HERE')) throw cause;
+      throw new DbError(
+        'PAGE_NOT_HERE',
+        `no storage node that answers holds block ${block.blkno} of relation file ${block.relNumber}`,
+        { hint: '"aurora inspect placement" shows which nodes are missing.', cause },
+      );
+    }
+  }
+
+  close(): void {
+    this.clients.close();
+  }
+
+  private async askInTurn<T>(question: Question<T>, preferred: readonly string[]): Promise<T> {
     const open = this.nodes.filter((node) => node.client.isOpen);
-    open.sort((a, b) => Number(b.status.voter) - Number(a.status.voter) || b.status.scl - a.status.scl);
+    const rank = ({ status }: LiveNode): number =>
+      2 * Number(preferred.includes(status.id)) + Number(status.voter);
+    open.sort((a, b) => rank(b) - rank(a) || b.status.scl - a.status.scl);
     let failure: unknown = null;
     for (const { client, status } of open) {
       try {
         return await question(client, status);
       } catch (err) {
         if (!isDbError(err) || err.reaction === 'usage') throw err;
-        failure = err;
+        // A holder's reason says more than another node's refusal.
+        if (failure === null || err.code !== 'PAGE_NOT_HERE') failure = err;
       }
     }
     throw failure ?? this.clients.noNode();
-  }
-
-  close(): void {
-    this.clients.close();
   }
 }
 

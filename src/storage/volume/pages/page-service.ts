@@ -121,7 +121,9 @@ export class PageService {
           await turn();
           since = performance.now();
         }
-        return at < pages.horizon ? [] : pages.versions(page, at); // it may have moved on meanwhile
+        // The horizon may have moved on meanwhile, and a group that was copied here has no older history.
+        const heldSince = pages.holdings.heldSince(page.relNumber, page.fork, page.blkno, 1);
+        return at < Math.max(pages.horizon, heldSince) ? [] : pages.versions(page, at);
       },
     };
     return countVersions(source, run, { first: run.first, count: run.count, at: run.lsn });
