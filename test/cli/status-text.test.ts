@@ -148,6 +148,7 @@ describe('the text of aurora status for a spread cluster', () => {
     copies: 3,
     groups: 256,
     paused: false,
+    replaceAfterMs: 600_000,
     fewestCopies: 3,
     groupsLackingCopies: 0,
     groupsUnavailable: 0,

@@ -2,7 +2,6 @@
 import { coverageOf, type Coverage } from '../../engine/placement/coverage.js';
 import { namedGroups, type Placement } from '../../engine/placement/placement.js';
 import type { NodeStatus } from '../../net/node-status.js';
-import { longAge } from '../../terminal/units.js';
 import { shellWord } from '../shell-word.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from './node-clients.js';
 
@@ -15,6 +14,8 @@ export interface PlacementSummary {
   groups: number;
   /** Whether the balancer is paused. */
   paused: boolean;
+  /** How long a node must be dead before others take over its groups and its vote. */
+  replaceAfterMs: number;
   /** The copies of the group that has the fewest. */
   fewestCopies: number;
   /** Groups with too few copies, including the unavailable ones. */
@@ -90,6 +91,7 @@ export function spreadOf(placement: Placement, members: readonly AskedMember[], 
       copies: placement.copies,
       groups: groups.length,
       paused: placement.isPaused,
+      replaceAfterMs: placement.replaceAfterMs,
       fewestCopies: Math.min(...groups.map(({ copies }) => copies)),
       groupsLackingCopies: lacking.length,
       groupsUnavailable: unavailable.length,
@@ -117,7 +119,7 @@ function lackText({ wanted, groups, lacking, unavailable }: Coverage): string | 
 }
 
 function lackHint(
-  { isPaused, replaceAfterMs }: Placement,
+  { isPaused }: Placement,
   { wanted, lacking, unavailable }: Coverage,
   members: readonly AskedMember[],
   directory: string,
@@ -139,5 +141,5 @@ function lackHint(
     return `${start}, or add a node: aurora storage add ${directory}`;
   return isPaused
     ? `${start}, or let the others take over: aurora storage configure --balancer resume ${directory}`
-    : `${start}, or wait for the others to take over after ${longAge(replaceAfterMs)}: aurora inspect placement ${directory}`;
+    : `${start}, or see when the others take over: aurora inspect placement ${directory}`;
 }

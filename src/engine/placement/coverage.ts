@@ -60,8 +60,11 @@ export function coverageOf(placement: Placement, members: readonly CoveredMember
         : extentOf(status, group) !== 'none' || hasGroup(status.holdings?.dropping ?? '', group),
     );
     const copies = copiesOn(current, group, named);
-    const lack = copiesOn(live, group, named) === 0 ? 'unavailable' : copies < wanted ? 'lacks copies' : null;
     const holders = live.filter(({ status }) => holdsGroup(status, group)).map(({ id }) => id);
+    // While all nodes answer, a branch without holders is one that they are still creating.
+    const isLost =
+      holders.length === 0 || (live.length < members.length && copiesOn(live, group, named) === 0);
+    const lack = isLost ? 'unavailable' : copies < wanted ? 'lacks copies' : null;
     const covered = { group, named, holders, copies, state: lack ?? (isMoving ? 'moving' : 'ok') } as const;
     if (isMoving) moving.push(covered);
     return covered;

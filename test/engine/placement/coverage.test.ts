@@ -54,6 +54,7 @@ describe('the coverage of a placement', () => {
   it('finds a lack in another branch', () => {
     assert.equal(judged(ALL, ALL, SOME, null), 'lacks copies: 2');
     assert.equal(judged(null, null, SOME, NONE), 'unavailable: 0');
+    assert.equal(judged(SOME, SOME, SOME, NONE), 'lacks copies: 0');
   });
 
   it('does not count a copy that has stopped following the WAL, although it can still be read', () => {
