@@ -26,6 +26,8 @@ export interface Kind {
   change?(place: BranchPlace): Promise<unknown>;
   /** Its change is a command, which is slow: only some steps make one. */
   readonly isChangedByCommand?: boolean;
+  /** All branches have the same value. It exists only in a spread cluster. */
+  readonly isOfSpreadCluster?: boolean;
   /** Takes it away, so that the compute may sleep. */
   remove?(place: BranchPlace): Promise<unknown>;
   read(place: Place): Promise<string>;
@@ -194,6 +196,27 @@ export const KINDS: Record<string, Kind> = {
       site.on(branch, 'storage', 'configure', '--history-window', `${600 + (site.next() % 600)}s`),
     read: ({ server }) =>
       Promise.resolve([...new Set(reportOf(server).storage.map((node) => node.retention?.timeMs))].join()),
+  },
+  placement: {
+    isChangedByCommand: true,
+    isOfSpreadCluster: true,
+    change({ site, server }) {
+      const balancer = reportOf(server).placement!.paused ? 'resume' : 'pause';
+      return site.run([
+        'storage',
+        'configure',
+        '--balancer',
+        balancer,
+        '--replace-after',
+        `${3600 + site.next()}s`,
+      ]);
+    },
+    read({ server }) {
+      const { placement } = reportOf(server);
+      if (!placement) return Promise.resolve(NONE);
+      const { copies, paused, replaceAfterMs } = placement;
+      return Promise.resolve(JSON.stringify({ copies, paused, replaceAfterMs }));
+    },
   },
   'replica, ports': {
     async read({ server }) {

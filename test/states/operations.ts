@@ -7,35 +7,11 @@ import { computePid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { clusterStatus } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';
-import type { Random } from '../chaos/random.js';
 import { eventually } from '../helpers/cluster.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
-import { branchFlag, killTrees, primaryOf, sql, type Branch, type Server, type Site } from './site.js';
-
-export interface Step {
-  readonly site: Site;
-  readonly random: Random;
-  readonly target: Branch;
-  /** The moment to copy, for operations that take one. */
-  readonly lsn: string;
-  /** Checks a copy while it exists. */
-  inspect(copy: Server): Promise<void>;
-}
-
-export interface Operation {
-  /** Default: any branch. */
-  readonly target?: 'main' | 'other';
-  /** What it copies: the target at an earlier moment, the target now, or main now. Absent: it copies nothing. */
-  readonly source?: 'earlier' | 'now' | 'main';
-  /** It leaves the target as it is, and passes a copy to `inspect`. */
-  readonly makesCopy?: boolean;
-  /** It restarts all branches. */
-  readonly isOfHost?: boolean;
-  /** Default: it is tried on a sleeping branch, too. */
-  readonly sleep?: 'always' | 'never';
-  /** Returns what the commands printed. */
-  run(step: Step): Promise<string>;
-}
+import { branchFlag, killTrees, primaryOf, sql } from './site.js';
+import { balancing } from './spread-operations.js';
+import type { Operation, Step } from './step.js';
 
 /** Names that `branch create` accepts, up to the longest. */
 const NAMES = ['dev', 'feature/pr-', 'Release_1.', 'x'.repeat(56)];
@@ -108,14 +84,18 @@ export const OPERATIONS: Record<string, Operation> = {
     async run(step) {
       const { site, random, target } = step;
       const roles = await computesOf(step);
-      const ids = (await site.server(target)).report.storage.map(({ id }) => id);
+      const { storage, placement } = (await site.server(target)).report;
+      const ids = storage.map(({ id }) => id);
       const victim = ids[random.below(ids.length)]!;
       const changes = [
         ['replace', victim, '--delete-data'],
         ...(ids.length < 4 ? [['add']] : []),
         ...(ids.length > 1 ? [['remove', victim, '--delete-data']] : []),
       ];
-      const said = await site.run(['storage', ...changes[random.below(changes.length)]!]);
+      // A spread cluster has columns of its own for adding and removing.
+      const said = placement
+        ? await balancing(step, () => site.run(['storage', ...changes[0]!]))
+        : await site.run(['storage', ...changes[random.below(changes.length)]!]);
       assert.deepEqual(await computesOf(step), roles);
       return said;
     },

@@ -1,6 +1,6 @@
 /**
  * docs/STATE.md against the product: some operations once each, in an order that the seed chooses. THOROUGH runs all of
- * them, and `npm run soak:states` continues for an hour.
+ * them, and `npm run soak:states` continues for an hour; its `--spread` walks on a spread cluster.
  */
 import assert from 'node:assert/strict';
 import { Random } from '../chaos/random.js';
@@ -8,6 +8,7 @@ import { THOROUGH } from '../helpers/thorough.js';
 import { KINDS } from './kinds.js';
 import { OPERATIONS } from './operations.js';
 import { Site } from './site.js';
+import { SPREAD_OPERATIONS } from './spread-operations.js';
 import { StateTable, WORDS } from './table.js';
 import { Walk } from './walk.js';
 
@@ -21,8 +22,10 @@ describe('the table of states and operations', () => {
     const table = new StateTable();
     assert.deepEqual([...table.kinds].sort(), Object.keys(KINDS).sort());
     assert.deepEqual(table.operations, Object.keys(OPERATIONS));
+    assert.deepEqual(table.spreadOperations, Object.keys(SPREAD_OPERATIONS));
     assert.deepEqual([...table.explained].sort(), [...WORDS].sort());
-    for (const kind of table.kinds) for (const operation of table.operations) table.cell(kind, operation);
+    for (const kind of table.kinds)
+      for (const operation of [...table.operations, ...table.spreadOperations]) table.cell(kind, operation);
   });
 
   it('holds after each of a random sequence of operations', async function () {

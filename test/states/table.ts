@@ -38,6 +38,7 @@ const RULES: Record<string, (values: Values) => boolean> = {
   empty: is(EMPTY),
   unreadable: is(UNREADABLE),
   new: ({ before, source, after }) => +after > Math.max(+before, +source),
+  made: ({ before, after }) => (before === NONE ? after !== NONE : after === before),
   // The operation has removed it in order to sleep, and `before` was read after that.
   awake: ({ before, after }) => after === before,
 };
@@ -47,6 +48,8 @@ export const WORDS: readonly string[] = [...Object.keys(RULES), ...WITHOUT_VALUE
 
 export class StateTable {
   readonly operations: readonly string[];
+  /** The columns of the second table, which is about spread clusters. */
+  readonly spreadOperations: readonly string[];
   readonly kinds: readonly string[];
   /** The words that the page explains. */
   readonly explained: readonly string[];
@@ -55,7 +58,11 @@ export class StateTable {
   constructor(page = PAGE) {
     const [head = [], ...rows] = tableOf(page, 'State');
     this.operations = head.slice(1);
-    this.rows = rows;
+    const [spreadHead = [], ...spreadRows] = tableOf(page, 'State of a spread cluster');
+    this.spreadOperations = spreadHead.slice(1);
+    const spreadRow = (name: string): string[] | undefined =>
+      spreadRows.find(([kind]) => kind === name)?.slice(1);
+    this.rows = rows.map((row) => [...row, ...(spreadRow(row[0]!) ?? spreadRow('all other state') ?? [])]);
     this.kinds = rows.map(([kind]) => kind!);
     this.explained = tableOf(page, 'Cell')
       .slice(1)
@@ -63,7 +70,8 @@ export class StateTable {
   }
 
   cell(kind: string, operation: string): string {
-    const word = this.rows[this.kinds.indexOf(kind)]?.[this.operations.indexOf(operation) + 1];
+    const column = [...this.operations, ...this.spreadOperations].indexOf(operation);
+    const word = this.rows[this.kinds.indexOf(kind)]?.[column + 1];
     assert.ok(word !== undefined && WORDS.includes(word), `no cell for "${kind}" under "${operation}"`);
     return word;
   }

@@ -5,14 +5,19 @@
 import assert from 'node:assert/strict';
 import type { Random } from '../chaos/random.js';
 import { KINDS, SCHEMA, type BranchPlace, type Place } from './kinds.js';
-import { OPERATIONS, type Operation } from './operations.js';
+import { OPERATIONS } from './operations.js';
 import { branchFlag, primaryOf, sql, type Branch, type Server, type Site } from './site.js';
+import { SPREAD_OPERATIONS, SPREADING } from './spread-operations.js';
+import type { Operation } from './step.js';
 import { hasValue, holds, NONE, StateTable } from './table.js';
 
 /** The value of each kind of state. */
 type State = Readonly<Record<string, string>>;
 
 const ALL = Object.keys(KINDS);
+
+/** The columns of both tables. */
+export const ALL_OPERATIONS: Readonly<Record<string, Operation>> = { ...OPERATIONS, ...SPREAD_OPERATIONS };
 
 export class Walk {
   /** The steps so far, for the report of a failure. */
@@ -21,6 +26,7 @@ export class Walk {
   private readonly table = new StateTable();
   private readonly known = new Map<Branch, State>();
   private deck: string[] = [];
+  private isSpread = false;
 
   /** `operations` are drawn like cards: each comes once before any comes again. */
   constructor(
@@ -31,13 +37,22 @@ export class Walk {
 
   async begin(storageNodes: number): Promise<void> {
     await this.site.create(storageNodes, SCHEMA);
-    for (const branch of this.site.branches) await this.change(branch, ALL);
+    for (const branch of this.site.branches) await this.change(branch, this.changeable());
   }
 
-  async step(): Promise<void> {
+  /** Spreads a cluster of three nodes over four, in steps that are checked like any other. */
+  async spread(): Promise<void> {
+    for (const name of SPREADING) await this.take(name);
+    this.isSpread = true;
+  }
+
+  step(): Promise<void> {
     if (this.deck.length === 0) this.deck = this.random.shuffle(this.operations);
-    const name = this.deck.pop()!;
-    const operation = OPERATIONS[name]!;
+    return this.take(this.deck.pop()!);
+  }
+
+  private async take(name: string): Promise<void> {
+    const operation = ALL_OPERATIONS[name]!;
     const index = operation.target ? Number(operation.target === 'other') : this.random.below(2);
     const target = this.site.branches[index]!;
     const isAsleep = operation.sleep ? operation.sleep === 'always' : this.random.below(4) === 0;
@@ -83,8 +98,13 @@ export class Walk {
 
   /** The kinds that SQL changes, and one of those that need a command. */
   private someKinds(): string[] {
-    const [slow] = this.random.shuffle(ALL.filter((kind) => KINDS[kind]!.isChangedByCommand));
-    return ALL.filter((kind) => !KINDS[kind]!.isChangedByCommand || kind === slow);
+    const kinds = this.changeable();
+    const [slow] = this.random.shuffle(kinds.filter((kind) => KINDS[kind]!.isChangedByCommand));
+    return kinds.filter((kind) => !KINDS[kind]!.isChangedByCommand || kind === slow);
+  }
+
+  private changeable(): string[] {
+    return ALL.filter((kind) => this.isSpread || !KINDS[kind]!.isOfSpreadCluster);
   }
 
   /** Returns a branch with its status after a client has connected. */
@@ -100,7 +120,10 @@ export class Walk {
     const old = await this.wake(branch);
     for (const kind of kinds) await KINDS[kind]!.change?.(old);
     const place = await this.wake(branch);
-    this.known.set(branch, await read(place, ALL));
+    const state = await read(place, ALL);
+    this.known.set(branch, state);
+    for (const kind of kinds.filter((one) => KINDS[one]!.isOfSpreadCluster))
+      for (const [other, was] of this.known) this.known.set(other, { ...was, [kind]: state[kind]! });
     return place;
   }
 
