@@ -80,15 +80,13 @@ class Pages {
       archived,
       rows: async () => [{ key: Buffer.from('key'), value: Buffer.from(String(this.at)) }],
       parts: async () => this.parts,
-      versions: async (step) =>
-        blocks(step).map((blkno) => state.get(nameOf(step, blkno))?.version ?? lsn(0)),
-      images: async (step) => {
-        this.pagesRead += step.count;
-        return blocks(step).flatMap((blkno): BaseImage[] => {
+      images: async (step, known) =>
+        blocks(step).flatMap((blkno, i): BaseImage[] => {
           const page = state.get(nameOf(step, blkno));
-          return page ? [{ blkno, ...page }] : [];
-        });
-      },
+          if (!page || page.version === known[i]) return [];
+          this.pagesRead++;
+          return [{ blkno, ...page }];
+        }),
     };
   }
 }

@@ -211,6 +211,7 @@ describe(`a page store with ${RELATIONS} relations`, function () {
     const options = {
       committedAt: 0,
       fileSecret: null,
+      holders: { fetch: () => assert.fail('this store holds every page') },
       archived: () => Promise.resolve(),
       onStep: () => undefined,
     };

@@ -2,7 +2,7 @@
  * Writes a base backup. A page whose version LSN is the same as in the last base backup is not read again.
  */
 import type { ControlState } from '../../engine/control/state.js';
-import type { Lsn } from '../../engine/lsn.js';
+import { INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import type { BaseImage, BaseRow } from '../../engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
 import { encodeBaseRows } from '../../net/codecs.js';
@@ -28,12 +28,16 @@ export interface BaseSource {
   readonly control: ControlState;
   readonly committedAt: number;
   readonly fileSecret: string | null;
+  /** See BaseManifest. */
+  readonly copies?: number | undefined;
   rows(): Promise<readonly BaseRow[]>;
   /** Lists all relation forks and all ranges of SLRU pages. */
   parts(): Promise<readonly RebuildStep[]>;
-  /** The version LSN of each page of the step; 0: never written. */
-  versions(step: RebuildStep): Promise<readonly Lsn[]>;
-  images(step: RebuildStep): Promise<readonly BaseImage[]>;
+  /**
+   * Reads the step's pages as basePages() does: without those that are still at their `known` version, or have none
+   * and were never written. Throws if it cannot read them all.
+   */
+  images(step: RebuildStep, known: readonly Lsn[]): Promise<readonly BaseImage[]>;
   /**
    * Resolves when the WAL up to `lsn` is in the archive: without it the base backup could not be restored.
    */
@@ -104,6 +108,7 @@ export class BaseWriter {
       newPages: this.packs.newPages,
       newBytes: [...own, ...this.index.objects, rows, list].reduce((sum, { bytes }) => sum + bytes, 0),
       fileSecret: source.fileSecret,
+      copies: source.copies,
     });
   }
 
@@ -126,25 +131,16 @@ export class BaseWriter {
     before: PageEntries,
     entries: PageEntry[],
   ): Promise<void> {
-    const known = before.range(step.first, step.count).filter(({ pack }) => former.isWorthIt(pack));
-    const same = new Map<number, PageEntry>();
-    let changed: readonly { first: number; count: number }[] = [step];
-    // Versions are compared only if a page can be reused: the comparison adds half to the work.
-    if (known.length > 0) {
-      const versions = await this.source.versions(step);
-      for (const entry of known)
-        if (versions[entry.blkno - step.first] === entry.version) same.set(entry.blkno, entry);
-      changed = runsOf(
-        versions.flatMap((version, i) => (version > 0 && !same.has(step.first + i) ? [step.first + i] : [])),
-      );
-    }
-    const read = new Map<number, BaseImage>();
-    for (const { first, count } of changed)
-      for (const image of await this.source.images({ ...step, first, count })) read.set(image.blkno, image);
-    for (let blkno = step.first; blkno < step.first + step.count; blkno++) {
-      const [kept, image] = [same.get(blkno), read.get(blkno)];
-      if (kept) entries.push({ ...kept, pack: this.packs.reuse(former.packs[kept.pack]!) });
-      else if (image) entries.push({ blkno, version: image.version, ...(await this.packs.add(image)) });
+    const reusable = before.range(step.first, step.count).filter(({ pack }) => former.isWorthIt(pack));
+    const kept = new Map(reusable.map((entry) => [entry.blkno, entry]));
+    const blocks = Array.from({ length: step.count }, (_, i) => step.first + i);
+    const known = kept.size === 0 ? [] : blocks.map((blkno) => kept.get(blkno)?.version ?? INVALID_LSN);
+    const changed = new Map((await this.source.images(step, known)).map((image) => [image.blkno, image]));
+    for (const blkno of blocks) {
+      const [entry, image] = [kept.get(blkno), changed.get(blkno)];
+      if (image?.version === INVALID_LSN) continue; // it has been dropped, and not written again
+      if (image) entries.push({ blkno, version: image.version, ...(await this.packs.add(image)) });
+      else if (entry) entries.push({ ...entry, pack: this.packs.reuse(former.packs[entry.pack]!) });
     }
   }
 }
@@ -155,17 +151,6 @@ function inOrder(parts: readonly RebuildStep[]): RebuildStep[] {
   const slrus = parts.filter(({ kind }) => kind === 'slru');
   slrus.sort((a, b) => (name(a) < name(b) ? -1 : 1));
   return [...slrus, ...parts.filter(({ kind }) => kind === 'pages')];
-}
-
-/** Groups consecutive blocks. */
-function runsOf(blocks: readonly number[]): { first: number; count: number }[] {
-  const runs: { first: number; count: number }[] = [];
-  for (const blkno of blocks) {
-    const last = runs.at(-1);
-    if (last && last.first + last.count === blkno) last.count += 1;
-    else runs.push({ first: blkno, count: 1 });
-  }
-  return runs;
 }
 
 /** The pages of the previous base backup whose packs still exist at the destination. */

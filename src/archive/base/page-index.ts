@@ -311,6 +311,8 @@ export interface BaseManifest {
    * it.
    */
   readonly fileSecret: string | null;
+  /** Only for a spread cluster: on how many nodes it kept each page. The base backup has all pages, once. */
+  readonly copies?: number | undefined;
 }
 
 const NAME = /^base\/([^/]+)\/manifest$/;

@@ -300,6 +300,7 @@ export class Volume {
         pace,
         peers,
         status: () => this.status(),
+        copies: () => node.placement.current?.copies,
         freeBytes: () => disk.freeBytes,
         committedLsn: () => acceptor.readableLsn,
         committedAt: async (at) => (await history.moments.find({ kind: 'lsn', lsn: at }, '')).committedAt,

@@ -127,7 +127,9 @@ export class BranchUpkeep {
         await this.watched(`pages of ${row.volumeId}`, () => branches.endRepair(branch));
     }
     const inRepair = branches.ready.filter(({ row }) => volumes.find(row.volumeId)?.needsPeers);
-    if (inRepair.length > 0) return this.openOnPeers(inRepair);
+    const inBackup = branches.ready.filter(({ row }) => volumes.find(row.volumeId)?.backup.needsHolders);
+    if (inRepair.length + inBackup.length > 0) await this.openOnPeers([...inRepair, ...inBackup]);
+    if (inRepair.length > 0) return;
     const next = sharing.find(
       (branch) => !volumes.find(branch.row.volumeId) && (branch.row.inRepair || this.isOrphan(branch)),
     );

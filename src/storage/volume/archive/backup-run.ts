@@ -17,17 +17,26 @@ import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import { fileVersions } from '../../../engine/pages/upkeep/retention.js';
+import { allGroups } from '../../../engine/placement/group-mask.js';
 import type { BackupStatus } from '../../../net/node-status.js';
+import type { Pace } from '../../../net/time/pace.js';
+import type { Peers } from '../members/peers.js';
 import { LsnWaiters } from '../pages/ingest-loop.js';
 import type { BaseService } from '../pages/page-service.js';
-import { Holdings } from './holdings.js';
+import { HolderPages } from './holder-pages.js';
+import { Destination } from './destination.js';
 import { NodeState } from './node-state.js';
 
 export interface RunParts {
+  readonly nodeId: string;
   readonly volumeId: string;
   readonly log: LogStore;
   readonly pages: PageStore;
   readonly base: BaseService;
+  readonly pace: Pace;
+  peers(): Peers;
+  /** See Placement; undefined without one. */
+  copies(): number | undefined;
   /** End of the WAL that is committed, and durable here. */
   committedLsn(): Lsn;
   /** The latest time of a commit up to there, in microseconds since 1970. */
@@ -65,7 +74,7 @@ export class BackupRun {
   /** The failure of the last review, base backup or removal. */
   problem: string | null = null;
   failedBases = 0;
-  private readonly holdings: Holdings;
+  private readonly destination: Destination;
   private writer: BaseWriter | null = null;
   private tending: Promise<void> | null = null;
   private reviewedMs: number | null = null;
@@ -85,7 +94,7 @@ export class BackupRun {
     private readonly stopping: AbortController,
     private readonly logger: Logger,
   ) {
-    this.holdings = new Holdings(opened.store, opened.volume, opened.archive, logger);
+    this.destination = new Destination(opened.store, opened.volume, opened.archive, logger);
   }
 
   /** Finds the end of the archive. Throws BACKUP_NONE, and the errors of VolumeStore. */
@@ -113,7 +122,7 @@ export class BackupRun {
   /** The newest complete base backup, and the reason of a loss; null before the first review. */
   get found(): Pick<BackupStatus, 'base' | 'lost'> | null {
     if (this.reviewedMs === null) return null;
-    const { whole, lost } = this.holdings;
+    const { whole, lost } = this.destination;
     return { base: whole && { id: whole.id, lsn: whole.lsn, startedAt: whole.startedAt }, lost };
   }
 
@@ -127,12 +136,17 @@ export class BackupRun {
 
   /** The progress of the base backup that is being made. */
   get progress(): BackupStatus['making'] {
-    const { writer, holdings, parts } = this;
+    const { writer, destination, parts } = this;
     // A loss is reported together with the base backup that repairs it, or `backup start --wait` would give
     // up.
-    const isNext = holdings.lost !== null && this.problem === null;
+    const isNext = destination.lost !== null && this.problem === null;
     if (!writer) return isNext ? { lsn: parts.pages.appliedLsn, pagesDone: 0, pagesTotal: 0 } : null;
     return { lsn: writer.source.lsn, pagesDone: writer.pagesDone, pagesTotal: writer.pagesTotal };
+  }
+
+  /** Whether a base backup is being made that may read pages from other nodes. */
+  get needsHolders(): boolean {
+    return this.writer !== null && this.parts.pages.holdings.striping !== null;
   }
 
   get isStopped(): boolean {
@@ -198,7 +212,7 @@ export class BackupRun {
 
   private isBaseDue(): boolean {
     const { settings } = this;
-    const { whole, newest, isSound } = this.holdings;
+    const { whole, newest, isSound } = this.destination;
     // A node that is catching up would make base backups that are older than the newest, or than the gap.
     if (this.parts.pages.appliedLsn < Math.max(newest?.lsn ?? 0, this.gap?.end ?? 0)) return false;
     if (!whole || !isSound) return true;
@@ -233,19 +247,19 @@ export class BackupRun {
 
   private async review(): Promise<void> {
     await requireVolume(this.opened.place, this.parts, this.settings);
-    await this.holdings.review();
+    await this.destination.review();
     this.reviewedMs = performance.now();
   }
 
   private async makeBase(): Promise<void> {
-    const { holdings, logger } = this;
+    const { destination, logger } = this;
     const { id, pages, newPages, newBytes } = await this.writeBase();
     await this.review();
-    this.inVain = holdings.isSound ? 0 : this.inVain + 1;
-    if (!holdings.isSound)
+    this.inVain = destination.isSound ? 0 : this.inVain + 1;
+    if (!destination.isSound)
       throw new DbError(
         'BACKUP_FAILED',
-        holdings.lost ?? `base backup ${id} is incomplete at the destination`,
+        destination.lost ?? `base backup ${id} is incomplete at the destination`,
         {
           reaction: 'retry',
         },
@@ -264,21 +278,39 @@ export class BackupRun {
 
   private async writeBase(): Promise<BaseManifest> {
     const { parts, settings } = this;
-    const { appliedLsn: at } = parts.pages;
-    parts.lease(at);
-    const keeping = setInterval(() => parts.lease(at), parts.leaseMs / 4);
+    const { appliedLsn: at, holdings } = parts.pages;
+    const { signal } = this.stopping;
+    const holders = new HolderPages(at, {
+      nodeId: parts.nodeId,
+      peers: () => parts.peers().connected,
+      signal,
+    });
+    const renewLeases = (): void => {
+      parts.lease(at);
+      if (holdings.striping) holders.renewLeases();
+    };
+    renewLeases();
+    const keeping = setInterval(renewLeases, parts.leaseMs / 4);
     try {
       const source = new NodeState(parts.pages, parts.base, at, {
         committedAt: await parts.committedAt(at),
         fileSecret: settings.key === null ? null : parts.fileSecret().toString('hex'),
+        copies: parts.copies(),
+        holders,
         archived: () => this.archived(at),
-        onStep: () => this.stopping.signal.throwIfAborted(),
+        onStep: () => signal.throwIfAborted(),
       });
-      this.writer = new BaseWriter(this.opened.store, source, this.holdings.newest);
+      this.writer = new BaseWriter(this.opened.store, source, this.destination.newest);
+      const groups = holdings.striping ? allGroups(holdings.striping) : [];
+      const lacked = groups.filter((group) => holdings.state(group) !== 'held');
+      // In idle mode the node would take long to open a branch on its peers.
+      if (lacked.length > 0) parts.pace.markActive();
+      await holders.awaitHolders(lacked);
       return await this.writer.write();
     } finally {
       clearInterval(keeping);
       parts.lease(null);
+      await holders.releaseLeases();
     }
   }
 

@@ -10,17 +10,12 @@ import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/erro
 import type { LogStore } from '../../../engine/log/index.js';
 import { lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
-import type { Pace } from '../../../net/time/pace.js';
 import type { PeerStatus } from '../members/peer-status.js';
-import type { Peers } from '../members/peers.js';
 import { BackupRun, type RunParts } from './backup-run.js';
 
 export interface BackupParts extends RunParts {
   readonly dir: string;
-  readonly nodeId: string;
   readonly log: LogStore;
-  readonly pace: Pace;
-  peers(): Peers;
   status(): NodeStatus;
   /** Free space on the node's disk; null: not known. */
   freeBytes(): number | null;
@@ -126,6 +121,11 @@ export class BackupService {
     return this.failed + (this.run?.failedBases ?? 0);
   }
 
+  /** See BackupRun. */
+  get needsHolders(): boolean {
+    return this.run?.needsHolders ?? false;
+  }
+
   get status(): BackupStatus | null {
     const { settings } = this;
     // A stopped run reports on a previous destination.
@@ -220,7 +220,7 @@ export class BackupService {
 
 interface Candidate {
   readonly id: string;
-  readonly status: Pick<PeerStatus, 'voter' | 'logStart' | 'backup'>;
+  readonly status: Pick<PeerStatus, 'voter' | 'logStart' | 'backup' | 'holdings' | 'membership'>;
 }
 
 /** How long to wait for a node that is ahead in the queue, reports no problem, and archives nothing. */
@@ -231,10 +231,11 @@ const STANDSTILL_MS = 30_000;
  * nodes that write at once do no harm, so they need no agreement.
  */
 function queuePosition(self: Candidate, others: readonly Candidate[], needed: Lsn | null): number {
-  const rank = ({ status }: Candidate): number =>
-    (needed !== null && status.logStart > needed ? 4 : 0) +
-    (status.voter ? 0 : 2) +
-    ((status.backup?.problem ?? null) === null ? 0 : 1);
+  const rank = (node: Candidate): number =>
+    (needed !== null && node.status.logStart > needed ? 8 : 0) +
+    (node.status.voter ? 0 : 4) + // a learner
+    ((node.status.backup?.problem ?? null) === null ? 0 : 2) +
+    (isPageNode(node) ? 1 : 0);
   const isBefore = (other: Candidate): boolean => {
     const difference = rank(other) - rank(self);
     return (
@@ -243,6 +244,12 @@ function queuePosition(self: Candidate, others: readonly Candidate[], needed: Ls
   };
   // A node with null has not received the settings yet, and soon will. Older releases have no such field.
   return others.filter((other) => other.status.backup !== undefined && isBefore(other)).length;
+}
+
+/** A page node can write backups, but commits do not wait for its WAL, so it is more often behind. */
+function isPageNode({ id, status: { holdings, membership } }: Candidate): boolean {
+  const member = membership.configuration?.members.find((one) => one.id === id);
+  return holdings !== undefined && member?.voter === false;
 }
 
 /** `stillMs`: the time for which WAL has been waiting and nothing was archived. */

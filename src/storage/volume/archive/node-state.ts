@@ -1,20 +1,19 @@
-/** Reads a volume's pages as of one LSN for a base backup, at a pace that leaves time for other work. */
+/**
+ * Reads a volume's pages as of one LSN for a base backup, at a pace that leaves time for other work. In a spread
+ * cluster, the stripes that this node cannot read come from their holders (holder-pages.ts).
+ */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import type { BaseSource } from '../../../archive/base/base-writer.js';
-import { DbError } from '../../../engine/errors.js';
+import { DbError, isDbError } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
-import {
-  baseRowsInSteps,
-  baseVersions,
-  type BaseImage,
-  type BaseRow,
-} from '../../../engine/pages/upkeep/base.js';
+import { baseRowsInSteps, type BaseImage, type BaseRow } from '../../../engine/pages/upkeep/base.js';
 import { partsInSteps, type RebuildStep } from '../../../engine/pages/upkeep/rebuild.js';
 import type { PageStore } from '../../../engine/pages/store.js';
+import { isStriped, stripesOf } from '../../../engine/placement/striping.js';
+import type { PageRun } from '../../../net/storage-client.js';
 import type { BaseService } from '../pages/page-service.js';
+import type { HolderPages } from './holder-pages.js';
 
-/** Pages examined before other work gets its turn. */
-const PAGES_PER_TURN = 64;
 /**
  * A timer takes at least a millisecond, ten times the work on a small table, so small tables share a pause.
  */
@@ -23,6 +22,8 @@ const PAUSE_MS_MIN = 2;
 export interface NodeStateOptions {
   readonly committedAt: number;
   readonly fileSecret: string | null;
+  readonly copies?: number | undefined;
+  readonly holders: Pick<HolderPages, 'fetch'>;
   archived(): Promise<void>;
   /** Called at each step. Throws if the base backup is no longer wanted. */
   onStep(): void;
@@ -32,6 +33,7 @@ export class NodeState implements BaseSource {
   readonly control: BaseSource['control'];
   readonly committedAt: number;
   readonly fileSecret: string | null;
+  readonly copies: number | undefined;
   readonly archived: () => Promise<void>;
   private owedMs = 0;
 
@@ -48,6 +50,7 @@ export class NodeState implements BaseSource {
     this.control = structuredClone(snapshot.state);
     this.committedAt = options.committedAt;
     this.fileSecret = options.fileSecret;
+    this.copies = options.copies;
     this.archived = options.archived;
   }
 
@@ -59,25 +62,37 @@ export class NodeState implements BaseSource {
     return this.inSteps(partsInSteps(this.pages, this.lsn));
   }
 
-  versions(step: RebuildStep): Promise<readonly Lsn[]> {
-    return this.paced(async () => {
-      const versions: Lsn[] = [];
-      for (let done = 0; done < step.count; done += PAGES_PER_TURN) {
-        if (done > 0) await turn();
-        const count = Math.min(PAGES_PER_TURN, step.count - done);
-        versions.push(...baseVersions(this.pages, step, step.first + done, count, this.lsn));
-      }
-      return versions;
-    });
-  }
-
-  images(step: RebuildStep): Promise<readonly BaseImage[]> {
+  images(step: RebuildStep, known: readonly Lsn[]): Promise<readonly BaseImage[]> {
     const run = { blkno: step.first, count: step.count, lsn: this.lsn };
     return this.paced(() =>
       step.kind === 'slru'
-        ? this.base.slru({ ...run, slru: step.slru })
-        : this.base.relation({ ...run, ...step.rel }),
+        ? this.base.slru({ ...run, slru: step.slru }, known)
+        : this.relation({ ...run, ...step.rel }, known),
     );
+  }
+
+  private async relation(run: PageRun, known: readonly Lsn[]): Promise<BaseImage[]> {
+    const { striping } = this.pages.holdings;
+    if (!striping || !isStriped(run.fork)) return this.base.relation(run, known);
+    const images: BaseImage[] = [];
+    for (const { group, first, count } of stripesOf(striping, run.relNumber, run.blkno, run.count)) {
+      const stripe = { ...run, blkno: first, count };
+      const versions = known.slice(first - run.blkno, first - run.blkno + count);
+      const own = await this.ownStripe(group, stripe, versions);
+      images.push(...(own ?? (await this.options.holders.fetch(group, stripe, versions))));
+    }
+    return images;
+  }
+
+  /** Null if this node lacks the group, or its history at that LSN. It may drop the group during the read. */
+  private async ownStripe(group: number, run: PageRun, known: readonly Lsn[]): Promise<BaseImage[] | null> {
+    if (this.pages.holdings.state(group) !== 'held') return null;
+    try {
+      return await this.base.relation(run, known);
+    } catch (err) {
+      if (isDbError(err, 'PAGE_NOT_HERE') || isDbError(err, 'PAGE_GONE_BY_GC')) return null;
+      throw err;
+    }
   }
 
   private async inSteps<T>(steps: Generator<void, T>): Promise<T> {

@@ -7,7 +7,7 @@ import type { VolumeStore } from '../../../archive/format/volume.js';
 import { brokenText, shortfall, surveyBackups } from '../../../archive/survey.js';
 import { formatLsn } from '../../../engine/lsn.js';
 
-export class Holdings {
+export class Destination {
   /** The newest base backup that is complete. */
   whole: BaseManifest | null = null;
   /** The newest base backup, complete or not: the next one reuses those of its packs that still exist. */
