@@ -42,7 +42,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       description:
         'restore the cluster in place: to "10 minutes ago", "2026-02-01 10:00", an LSN, or a branch',
       helpValue: 'MOMENT|NAME',
-      exclusive: ['target-time', 'target-lsn', 'target', 'give-up', 'wal-dir'],
+      exclusive: ['target-time', 'target-lsn', 'target', 'give-up', 'wal-dir', 'copies'],
     }),
     'give-up': Flags.string({
       description: 'remove a state that an earlier restore has kept',
@@ -118,6 +118,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
     const root = this.requireCluster(flags.pgdata);
     const options: RestoreOptions = {
       ...clusterOptions(root, flags, (line) => this.log(line)),
+      warn: (line) => this.printNotice(line),
       catalog: archive.catalog,
       target,
       base: flags.base,

@@ -140,11 +140,11 @@ export function clusterOptions(
       progress.end();
       say(`${line} ...`);
     },
-    onImport: (nodeId, { pagesDone, pagesTotal }) => {
+    onImport: (nodes, { pagesDone, pagesTotal }) => {
       if (pagesDone >= pagesTotal) progress.end();
       else
         progress.report({
-          what: `storage node ${nodeId}`,
+          what: nodes,
           done: pagesDone,
           total: pagesTotal,
           unit: 'pages',

@@ -17,8 +17,8 @@ import { packSorted } from '../helpers/sorted-forks.js';
 import { PageStore } from '../../src/engine/pages/store.js';
 import type { DataDirManifest } from '../../src/engine/pages/types.js';
 import { crc32c } from '../../src/engine/wal/crc32c.js';
+import { buildDirectory } from '../../src/storage/import/build-directory.js';
 import {
-  buildDirectory,
   createNode,
   LOG_DIRECTORY,
   openSourceCluster,

@@ -79,7 +79,7 @@ export interface TriedRestore {
 
 /**
  * Restores everything into a temporary directory, and lets PostgreSQL check its tables there: the only real
- * proof of a backup. Throws BACKUP_DAMAGED, and what restoreCluster() throws.
+ * proof of a backup. It makes a single node, also of a spread cluster, so each page is stored once. Throws BACKUP_DAMAGED, and what restoreCluster() throws.
  */
 export async function tryRestore(
   catalog: Catalog,
@@ -99,6 +99,7 @@ export async function tryRestore(
       target: { kind: 'latest' },
       runAs,
       progress,
+      warn: (line) => progress(`${line}; TMPDIR chooses another directory`),
     });
     if (made.notice.length > 0) progress('its subscriptions and pg_cron jobs are disabled for this trial');
     progress('starting PostgreSQL on it');

@@ -21,11 +21,10 @@ import { refuseNewInFile } from '../../compute/postgres/refused-settings.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { labVolumeId } from '../../engine/lab/switches.js';
-import type { Placement } from '../../engine/placement/placement.js';
 import type { Striping } from '../../engine/placement/striping.js';
 import { loadFileSecret, newSecret } from '../../net/secret.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
-import { createNode, openSourceCluster, type ImportProgress } from '../../storage/import/import.js';
+import { createNodes, openSourceCluster } from '../../storage/import/import.js';
 import { walDirectoryOf } from '../../storage/wal-directory.js';
 import { makeComputeDirectories } from '../directory/compute-directories.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../directory/layout.js';
@@ -35,13 +34,14 @@ import { assertEmpty, NewClusterDirectory } from '../directory/new-directory.js'
 import { nodeAddress, type Network } from '../network.js';
 import { checkGivenTls } from '../tls/access.js';
 import { CertificateAuthority, hostNames } from '../tls/certificates.js';
-import { firstMembers, type FirstMembers } from './first-members.js';
+import { fillNodes, type FillOptions, type NodeSource } from './fill-nodes.js';
+import { firstMembers, placementWarnings, type FirstMembers } from './first-members.js';
 import { checkAdoptedSettings, superuserOf } from './import-checks.js';
 import { readTemplate } from './templates.js';
 import { unloggedRelations } from './source-catalogs.js';
 
 /** Options of every new cluster, wherever its data comes from. */
-export interface ClusterOptions {
+export interface ClusterOptions extends FillOptions {
   root: string;
   port: number;
   /** Null: the cluster listens only on the loopback interface. */
@@ -66,15 +66,10 @@ export interface ClusterOptions {
   runAs?: string | undefined;
   /** TLS between the daemons: with the cluster's own CA, or with given files. */
   tls?: 'own' | TlsFiles | null;
-  progress?: (line: string) => void;
-  /** Receives warnings about settings that will have no effect. */
+  /** Receives warnings, as about settings that will have no effect. */
   warn?: (line: string) => void;
   /** The cluster is for `aurora lab`, so its daemons accept the switches for experiments. */
   laboratory?: boolean;
-  /** Cancels the creation before its next step. */
-  signal?: AbortSignal;
-  /** Receives the progress of the import into one storage node. */
-  onImport?: (nodeId: string, progress: ImportProgress) => void;
 }
 
 export interface CreateOptions extends ClusterOptions {
@@ -173,6 +168,7 @@ export async function buildCluster(
   const layout = clusterLayout(options.root);
   assertEmpty(layout.root);
   const first = firstMembers(options);
+  for (const line of placementWarnings(first, Boolean(options.network))) options.warn?.(line);
   if (options.walDir !== undefined)
     for (const { id: nodeId } of first.members)
       checkWalDirectory({ dir: storageDir(layout, nodeId), nodeId }, options.walDir);
@@ -232,8 +228,8 @@ async function fillCluster(
       const taken = [options.port, ...nodes.map(({ port }) => port)];
       nodes.push({ id, ...(await nodeAddress(network, taken)), dir: storageDir(layout, id) });
     }
-    const { signal, onImport } = options;
-    const pages = await fillNodes(source, { volumeId, nodes, placement, signal, say, onImport });
+    const local = nodes.map(({ id: nodeId, dir }) => ({ nodeId, dir }));
+    const pages = await fillNodes(source, { volumeId, nodes: local, placement }, options);
     if (options.walDir !== undefined)
       for (const { id, dir } of nodes) {
         say(`moving the WAL of storage node ${id}`);
@@ -334,17 +330,10 @@ async function initdbInto(
 
 type Say = (line: string) => void;
 
-/** The data that the storage nodes of a new volume are filled with. */
-export interface DataSource {
+export interface DataSource extends NodeSource {
   readonly systemIdentifier: string;
   /** Replication slots that are left behind. */
   readonly slots: readonly string[];
-  /** Describes how a node's directory is filled, for progress messages. */
-  readonly what: string;
-  fill(
-    node: { dir: string; nodeId: string; volumeId: string; placement?: Placement | undefined },
-    onProgress: (progress: ImportProgress) => void,
-  ): Promise<{ readonly pages: number }>;
 }
 
 /**
@@ -360,45 +349,6 @@ async function dataDirectory(pgdata: string, secret: Buffer, say: Say): Promise<
     systemIdentifier: source.control.systemIdentifier,
     slots: source.slots,
     what: 'importing it',
-    fill: (node, onProgress) => createNode(node, source, onProgress),
+    fill: (nodes, onProgress) => createNodes(nodes, source, onProgress),
   };
-}
-
-interface NodesToFill {
-  readonly volumeId: string;
-  readonly nodes: readonly { readonly id: string; readonly dir: string }[];
-  readonly placement: Placement | undefined;
-  readonly signal?: AbortSignal | undefined;
-  readonly say: Say;
-  readonly onImport?: ((nodeId: string, progress: ImportProgress) => void) | undefined;
-}
-
-/**
- * Fills the nodes' new directories, and returns the number of pages in each. Throws what `source` throws, and
- * `signal`'s reason.
- */
-async function fillNodes(source: DataSource, options: NodesToFill): Promise<number> {
-  const { volumeId, placement, signal, say, onImport } = options;
-  let pages = 0;
-  for (const { id, dir } of options.nodes) {
-    await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o700 });
-    say(`${source.what} into storage node ${id}`);
-    const onProgress = (progress: ImportProgress): void => {
-      signal?.throwIfAborted();
-      onImport?.(id, progress);
-    };
-    const birth = { dir, nodeId: id, volumeId, placement };
-    pages = (await withUmask(0o077, () => source.fill(birth, onProgress))).pages;
-  }
-  return pages;
-}
-
-/** Sets the umask during `work`, because libraries create files without specifying a mode. */
-async function withUmask<T>(umask: number, work: () => Promise<T>): Promise<T> {
-  const before = process.umask(umask);
-  try {
-    return await work();
-  } finally {
-    process.umask(before);
-  }
 }

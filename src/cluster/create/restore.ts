@@ -2,7 +2,7 @@
  * Creates a cluster from backups. It gets a new volume id, so its own backups never overwrite those of its
  * source.
  */
-import { manifestName } from '../../archive/base/page-index.js';
+import { manifestName, type BaseManifest } from '../../archive/base/page-index.js';
 import { chooseBase, type Catalog, type RestoreTarget } from '../../archive/catalog.js';
 import { TAIL, WALS } from '../../archive/format/names.js';
 import { isLoss } from '../../archive/format/volume.js';
@@ -19,8 +19,14 @@ import { placeTarget, type PlacedTarget } from '../../archive/target-time.js';
 import type { DbError } from '../../engine/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { formatMicros } from '../../engine/moment.js';
-import { copyRestored, restoreNode, type Restored } from '../../storage/import/restore-node.js';
-import { buildCluster, type ClusterOptions, type CreatedCluster } from './create.js';
+import {
+  copyRestored,
+  restoreNodes,
+  type Restored,
+  type RestoreSource,
+} from '../../storage/import/restore-node.js';
+import { buildCluster, type ClusterOptions, type CreatedCluster, type DataSource } from './create.js';
+import { spaceWarning } from './restore-space.js';
 
 export interface RestoreOptions extends ClusterOptions {
   catalog: Catalog;
@@ -47,6 +53,11 @@ export interface RestoredCluster extends CreatedCluster {
   /** Lines about subscriptions and jobs that are disabled in it. */
   notice: readonly string[];
 }
+
+const UNLISTED_NOTICE = [
+  'warning: any subscriptions and pg_cron jobs are disabled here: they belong to the original.',
+  '  To list the subscriptions: SELECT subname FROM pg_subscription;',
+];
 
 /** Restores from the newest complete base backup. Throws BACKUP_*, CLUSTER_NOT_EMPTY, USAGE_*. */
 export async function restoreCluster(options: RestoreOptions): Promise<RestoredCluster> {
@@ -85,26 +96,39 @@ async function restoreFrom(
 ): Promise<RestoredCluster> {
   const { catalog } = options;
   const newer = survey.ids.slice(survey.ids.indexOf(base.id));
-  let first: Restored | null = null;
-  const created = await buildCluster(options, async () => ({
-    superuser: options.superuser ?? catalog.volume.superuser,
-    fileSecret: base.fileSecret && Buffer.from(base.fileSecret, 'hex').toString('utf8'),
-    open: async () => ({
-      systemIdentifier: catalog.volume.systemIdentifier,
-      slots: [],
-      what: `restoring base ${base.id} and the WAL after it`,
-      async fill(node, onProgress) {
-        if (first) await copyRestored(node, first, catalog, base);
-        else first = await restoreNode(node, { catalog, base, target }, onProgress);
-        // WAL may have been removed from the backups while the pages were copied.
-        const isShort =
-          (target.kind === 'latest' || endsBefore || !first.reached) && first.logEnd < survey.knownEnd;
-        if (isShort) throw logGone({ base, end: first.logEnd }, survey.knownEnd);
-        return first;
-      },
-    }),
-  }));
-  const { lsn, committedAt, reached, timeline, notice } = first! as Restored;
+  const source: RestoreSource = { catalog, base, target };
+  let first: { dir: string; restored: Restored } | null = null;
+  let notice: readonly string[] | null = null;
+  const fill: DataSource['fill'] = async (wanted, onProgress) => {
+    const node = wanted.nodes[0]!;
+    if (first && !wanted.placement) {
+      await copyRestored(wanted.volumeId, node, first, source);
+      return first.restored;
+    }
+    const upTo = first ? ({ kind: 'repeat', end: first.restored } as const) : target;
+    const restored = await restoreNodes(wanted, { ...source, target: upTo }, onProgress);
+    notice ??= restored.notice;
+    if (first) return restored;
+    first = { dir: node.dir, restored };
+    // WAL may have been removed from the backups while the pages were copied.
+    if ((target.kind === 'latest' || endsBefore || !restored.reached) && restored.logEnd < survey.knownEnd)
+      throw logGone({ base, end: restored.logEnd }, survey.knownEnd);
+    return restored;
+  };
+  const created = await buildCluster(options, async () => {
+    await warnOfSize(base, options);
+    return {
+      superuser: options.superuser ?? catalog.volume.superuser,
+      fileSecret: base.fileSecret && Buffer.from(base.fileSecret, 'hex').toString('utf8'),
+      open: async () => ({
+        systemIdentifier: catalog.volume.systemIdentifier,
+        slots: [],
+        what: `restoring base ${base.id} and the WAL after it`,
+        fill,
+      }),
+    };
+  });
+  const { lsn, committedAt, reached, timeline } = first!.restored;
   return {
     ...created,
     base: base.id,
@@ -114,6 +138,17 @@ async function restoreFrom(
     reached: reached && !endsBefore,
     clockWarning,
     timeline,
-    notice,
+    notice: notice ?? UNLISTED_NOTICE,
   };
+}
+
+async function warnOfSize(base: BaseManifest, options: RestoreOptions): Promise<void> {
+  const { catalog, root, storageNodes, copies, warn } = options;
+  if (base.copies !== undefined && copies === undefined && storageNodes > 1)
+    warn?.(
+      `note: these are the backups of a spread cluster, but each storage node gets every page. To spread them: --storage-nodes N --copies ${base.copies}`,
+    );
+  const volumes = Math.min(storageNodes, copies ?? storageNodes);
+  const warning = await spaceWarning(catalog, base, { dir: root, volumes });
+  if (warning !== null) warn?.(warning);
 }

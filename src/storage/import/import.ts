@@ -17,7 +17,6 @@ import {
   type ControlFile,
   type ControlState,
 } from '../../engine/control/index.js';
-import { LogStore } from '../../engine/log/index.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { wrongChecksum } from '../../engine/page/checksum.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
@@ -28,9 +27,8 @@ import {
   slruPageOf,
   type SlruName,
 } from '../../engine/page/slru.js';
-import { PageStore } from '../../engine/pages/store.js';
 import type { BaseImport, PageStoreOptions } from '../../engine/pages/types.js';
-import { shareOf, type Placement } from '../../engine/placement/placement.js';
+import { shareOf } from '../../engine/placement/placement.js';
 import { parseHistoryFileName } from '../../engine/wal/segments.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
 import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
@@ -46,7 +44,7 @@ import {
   type RelationFiles,
   type SourceCluster,
 } from './import-source.js';
-import { syncPath } from '../../engine/sync-path.js';
+import { buildNodes, withNewLogs, type NewNodes } from './new-nodes.js';
 
 export { openSourceCluster, type SourceCluster } from './import-source.js';
 
@@ -270,83 +268,59 @@ async function fill(handle: fs.FileHandle, buffer: Buffer, position: number): Pr
   return have;
 }
 
-/**
- * Creates the directory `dir` by filling `<dir>.partial` and renaming it. A crash leaves either the complete
- * directory or the partial one, which the next attempt removes. `build` must sync and close its own files.
- * Throws IMPORT_TARGET_EXISTS.
- */
-export async function buildDirectory<T>(dir: string, build: (partialDir: string) => Promise<T>): Promise<T> {
-  if ((await list(dir)).length > 0 || ((await exists(dir)) && !(await fs.stat(dir)).isDirectory()))
-    throw refusal(
-      'IMPORT_TARGET_EXISTS',
-      `${dir} exists and is not empty`,
-      'Choose another directory, or remove it.',
-    );
-  const partial = `${dir}.partial`;
-  await fs.rm(partial, { recursive: true, force: true });
-  await fs.mkdir(partial, { recursive: true, mode: 0o700 });
-  try {
-    const result = await build(partial);
-    await syncDirectories(partial);
-    if (await exists(dir)) await fs.rmdir(dir);
-    await fs.rename(partial, dir);
-    await syncPath(path.dirname(dir));
-    return result;
-  } catch (err) {
-    await fs.rm(partial, { recursive: true, force: true });
-    throw err;
-  }
-}
-
-/** Syncs the entries of a directory and of those below it (not the contents of files). */
-async function syncDirectories(dir: string): Promise<void> {
-  for (const entry of await list(dir))
-    if (entry.isDirectory()) await syncDirectories(path.join(dir, entry.name));
-  await syncPath(dir);
-}
-
 export { LOG_DIRECTORY, PAGES_DIRECTORY };
 
 /**
  * Creates the directory of a new storage node from a cleanly stopped data directory: pages and WAL as of its
- * last checkpoint, and an identity that has promised nothing. With a placement it keeps only its share of the pages. `dir` is created atomically. Throws IMPORT_*,
+ * last checkpoint, and an identity that has promised nothing. `dir` is created atomically. Throws IMPORT_*,
  * LOG_WRITE_FAILED.
  */
-export async function createNode(
-  options: {
-    dir: string;
-    nodeId: string;
-    volumeId: string;
-    placement?: Placement | undefined;
-    pages?: PageStoreOptions;
-  },
+export function createNode(
+  { dir, nodeId, ...volume }: { dir: string; nodeId: string; volumeId: string; pages?: PageStoreOptions },
   cluster: SourceCluster,
   onProgress?: (progress: ImportProgress) => void,
 ): Promise<ImportResult> {
-  const { dir, nodeId, volumeId, placement } = options;
-  return buildDirectory(dir, async (partial) => {
-    const store = await PageStore.open(path.join(partial, PAGES_DIRECTORY), options.pages);
-    try {
-      const start = cluster.log.begin;
-      const log = await LogStore.create(path.join(partial, LOG_DIRECTORY), { volumeId, nodeId }, start, [
-        { epoch: 0, startLsn: start },
-      ]);
-      try {
-        const target = {
-          pages: placement
-            ? store.beginImportOf(shareOf(placement, nodeId), cluster.lsn)
-            : store.beginImport(cluster.lsn),
-          appendLog: (begin: typeof start, bytes: Buffer) => log.append(begin, Buffer.from(bytes)),
-        };
-        const result = await importCluster(cluster, target, onProgress);
-        await log.sync();
-        Identity.create(partial, { nodeId, volumeId, importLsn: result.lsn, placement }, false);
-        return result;
-      } finally {
-        await log.close();
-      }
-    } finally {
-      await store.close();
-    }
-  });
+  return createNodes({ ...volume, nodes: [{ dir, nodeId }] }, cluster, onProgress);
+}
+
+/**
+ * Like createNode(), for several nodes with one pass over the data directory. With a placement, each keeps only its
+ * share of the pages.
+ */
+export function createNodes(
+  wanted: NewNodes,
+  cluster: SourceCluster,
+  onProgress?: (progress: ImportProgress) => void,
+): Promise<ImportResult> {
+  const { volumeId, placement } = wanted;
+  return buildNodes(wanted, (nodes) =>
+    withNewLogs(volumeId, nodes, cluster.log.begin, async (appendLog) => {
+      const imports = nodes.map(({ nodeId, store }) =>
+        placement
+          ? store.beginImportOf(shareOf(placement, nodeId), cluster.lsn)
+          : store.beginImport(cluster.lsn),
+      );
+      const result = await importCluster(cluster, { pages: allOf(imports), appendLog }, onProgress);
+      for (const { dir, nodeId } of nodes)
+        Identity.create(dir, { nodeId, volumeId, importLsn: result.lsn, placement }, false);
+      return result;
+    }),
+  );
+}
+
+/** Passes everything to all stores. Each leaves out the pages that are not its own. */
+function allOf(imports: readonly BaseImport[]): BaseImport {
+  const each = (call: (one: BaseImport) => void): void => imports.forEach(call);
+  return {
+    relation: (...given) => each((one) => one.relation(...given)),
+    page: (...given) => each((one) => one.page(...given)),
+    slruPage: (...given) => each((one) => one.slruPage(...given)),
+    database: (...given) => each((one) => one.database(...given)),
+    tablespace: (...given) => each((one) => one.tablespace(...given)),
+    relmap: (...given) => each((one) => one.relmap(...given)),
+    twoPhase: (...given) => each((one) => one.twoPhase(...given)),
+    origin: (...given) => each((one) => one.origin(...given)),
+    file: (...given) => each((one) => one.file(...given)),
+    finish: (...given) => each((one) => one.finish(...given)),
+  };
 }

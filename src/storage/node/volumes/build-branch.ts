@@ -12,7 +12,7 @@ import { PageStore } from '../../../engine/pages/store.js';
 import type { HeldGroups } from '../../../engine/placement/held-groups.js';
 import { LOG_DIRECTORY, logDirectory, PAGES_DIRECTORY } from '../../directories.js';
 import { Identity, IDENTITY_FILE } from '../../identity.js';
-import { buildDirectory } from '../../import/import.js';
+import { buildDirectory } from '../../import/build-directory.js';
 import { takeSteps } from '../../volume/take-steps.js';
 import { assertWalPresent } from '../../wal-directory.js';
 import { SMALL_STORE } from './open-branch.js';

@@ -1,0 +1,194 @@
+/** Replays archived WAL onto the pages of a base backup, in the page stores of one or more new nodes. */
+import { randomBytes } from 'node:crypto';
+import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
+import type { BaseManifest } from '../../archive/base/page-index.js';
+import type { RestoreTarget } from '../../archive/catalog.js';
+import type { ArchivedLog, FileMarkers } from '../../archive/log/log-archive.js';
+import { appendRecord, passRecords } from '../../engine/control/append.js';
+import { endTimeOf } from '../../engine/control/xact-record.js';
+import type { CatalogSource } from '../../engine/copies/catalog.js';
+import { fileMessageRecord, inheritedNotice } from '../../engine/copies/inherited.js';
+import { appendSwitch, historyFile, nextTimeline, timelineOf } from '../../engine/copies/timeline.js';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { LogClock, newestTime } from '../../engine/log-clock.js';
+import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
+import { BLCKSZ } from '../../engine/page/constants.js';
+import { copiesDatabase } from '../../engine/pages/effects/clusterwide.js';
+import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
+import { Ingester } from '../../engine/pages/ingest.js';
+import type { PageStore } from '../../engine/pages/store.js';
+import { WalStreamDecoder } from '../../engine/wal/stream.js';
+import { ForkNumber, Rmgr, type WalRecord } from '../../engine/wal/types.js';
+import { encodeLogicalMessage } from '../../engine/wal/writer.js';
+
+const RECORDS_AT_ONCE = 500;
+const COPY_SLICE_MS = 20;
+const COPY_WAIT_MS = 20;
+
+export class Replay {
+  reached = false;
+  /** The end of the last record that `isMarked` has accepted. */
+  lastMarkedLsn = INVALID_LSN;
+  /** Stands for all stores where only the common part matters. */
+  private readonly store: PageStore;
+  private readonly ingesters: readonly Ingester[];
+  private readonly clock: LogClock;
+  private readonly decoder: WalStreamDecoder;
+  private readonly secret: Buffer;
+
+  /**
+   * A base backup without the cluster's secret cannot verify the files in its WAL. The replay then has a secret of
+   * its own, and signs with it the records that a storage node has marked as genuine (`isMarked`).
+   */
+  constructor(
+    private readonly stores: readonly PageStore[],
+    base: BaseManifest,
+    private readonly target: RestoreTarget,
+    private readonly isMarked: FileMarkers['has'] | null,
+  ) {
+    this.store = stores[0]!;
+    this.clock = new LogClock(base.committedAt);
+    this.secret = isMarked ? randomBytes(32) : Buffer.from(base.fileSecret!, 'hex');
+    this.ingesters = stores.map((store) => new Ingester(store, { secret: this.secret }));
+    const { segmentSize, systemIdentifier, lastRecordLsn } = base.control;
+    const systemId = BigInt(systemIdentifier);
+    this.decoder = new WalStreamDecoder({ startLsn: base.lsn, segmentSize, systemId, lastRecordLsn });
+  }
+
+  get committedAt(): number {
+    return newestTime(this.clock.steps, this.clock.latest, Date.now() * 1000);
+  }
+
+  async run(log: ArchivedLog): Promise<void> {
+    const { target, decoder } = this;
+    if (target.kind === 'lsn' && target.lsn <= this.store.appliedLsn) this.reached = true;
+    // WAL beyond the target is not read: it may be damaged.
+    const end = target.kind === 'lsn' ? Math.min(target.lsn, log.end) : log.end;
+    while (!this.reached && decoder.pushedLsn < end) {
+      decoder.push(await log.read(decoder.pushedLsn));
+      await this.records();
+    }
+    if (target.kind === 'lsn' && target.lsn > log.end)
+      throw new DbError('BACKUP_TOO_NEW', `the archived WAL ends at ${formatLsn(log.end)}`, {
+        reaction: 'usage',
+      });
+    if (target.kind !== 'time') this.reached = true;
+  }
+
+  /** Makes the WAL that begins a timeline after the last record, as at the end of PostgreSQL's recovery. */
+  nextTimeline(): { timeline: number; newWal: Buffer } {
+    const at = this.store.appliedLsn;
+    const state = structuredClone(this.ingesters[0]!.controlState);
+    const own = timelineOf(state, this.store.manifest(at).files);
+    const timeline = nextTimeline(own, own, at);
+    const history = appendRecord(state, at, fileMessageRecord(this.secret, historyFile(timeline)));
+    const checkpoint = appendSwitch(state, history.endLsn, timeline.id, Math.floor(Date.now() / 1000));
+    return { timeline: timeline.id, newWal: Buffer.concat([history.bytes, checkpoint.bytes]) };
+  }
+
+  /** Ends the replay with WAL from nextTimeline(), which another replay may have signed. */
+  beginTimeline(newWal: Buffer): void {
+    const state = structuredClone(this.ingesters[0]!.controlState);
+    this.ingest(passRecords(state, this.store.appliedLsn, newWal).map((rec) => signed(rec, this.secret)));
+    for (const store of this.stores) store.sync();
+  }
+
+  /** The lines about what the first start disables; null if these stores lack pages of the catalogs. */
+  async notice(): Promise<string[] | null> {
+    const at = this.store.appliedLsn;
+    const { files, relmaps } = this.store.manifest(at);
+    const state = this.ingesters[0]!.controlState;
+    try {
+      return await inheritedNotice({ catalogs: this.catalogs(relmaps, at), files, state });
+    } catch (err) {
+      if (isDbError(err, 'PAGE_NOT_HERE')) return null;
+      throw err;
+    }
+  }
+
+  private catalogs(relmaps: CatalogSource['relmaps'], at: Lsn): CatalogSource {
+    const { store, stores } = this;
+    const fork = ForkNumber.main;
+    return {
+      relmaps,
+      pages: async (rel) =>
+        Array.from({ length: store.relationSize(rel, fork, at) ?? 0 }, (_, blkno) => {
+          const holder = stores.find(({ holdings }) => holdings.holds(rel.relNumber, fork, blkno)) ?? store;
+          return holder.getPage({ ...rel, fork, blkno }, at);
+        }),
+      xactPage: async (pageno) => store.getSlruPage('xact', pageno, at) ?? Buffer.alloc(BLCKSZ),
+    };
+  }
+
+  private async records(): Promise<void> {
+    let batch: WalRecord[] = [];
+    for (let rec = this.decoder.next(); rec; rec = this.decoder.next()) {
+      if (this.isBeyond(rec)) {
+        this.reached = true;
+        break;
+      }
+      if (copiesDatabase(rec)) {
+        this.ingest(batch);
+        batch = [];
+        for (const ingester of this.ingesters) await copyDatabase(ingester, rec);
+      } else batch.push(this.signedIfMarked(rec));
+      if (batch.length < RECORDS_AT_ONCE) continue;
+      this.ingest(batch);
+      batch = [];
+      await turn();
+    }
+    this.ingest(batch);
+  }
+
+  private ingest(records: readonly WalRecord[]): void {
+    for (const ingester of this.ingesters) ingester.ingestBatch(records);
+  }
+
+  private signedIfMarked(rec: WalRecord): WalRecord {
+    if (rec.rmid !== Rmgr.LogicalMessage || !this.isMarked?.(rec.endLsn)) return rec;
+    this.lastMarkedLsn = rec.endLsn;
+    return signed(rec, this.secret);
+  }
+
+  /**
+   * Follows recovery_target_time and recovery_target_lsn: a record that ends exactly at the target is
+   * included.
+   */
+  private isBeyond(rec: WalRecord): boolean {
+    if (this.target.kind === 'lsn' && rec.endLsn > this.target.lsn) return true;
+    const time = endTimeOf(rec);
+    if (time === null) return false;
+    if (this.target.kind === 'time' && BigInt(time) > this.target.micros) return true;
+    this.clock.observe(time, rec.startLsn);
+    return false;
+  }
+}
+
+async function copyDatabase(ingester: Ingester, rec: WalRecord): Promise<void> {
+  const copy = ingester.copyAhead(rec);
+  while (copy && !copy.done) {
+    const begun = performance.now();
+    copy.step(() => performance.now() - begun >= COPY_SLICE_MS);
+    await (copy.mustWait ? sleep(COPY_WAIT_MS) : turn());
+  }
+  ingester.put([rec]);
+  ingester.write();
+}
+
+/** Offsets in a LogicalMessage's own header: the sizes of its prefix and of its content. */
+const PREFIX_SIZE_AT = 8;
+const CONTENT_SIZE_AT = 16;
+const HEADER = 24;
+
+/** Signs the record of a file with `secret`. Any other record is returned unchanged. */
+function signed(rec: WalRecord, secret: Buffer): WalRecord {
+  if (rec.rmid !== Rmgr.LogicalMessage) return rec;
+  const { mainData } = rec;
+  const contentAt = HEADER + Number(mainData.readBigUInt64LE(PREFIX_SIZE_AT));
+  if (mainData.toString('latin1', HEADER, contentAt) !== `${FILE_MESSAGE_PREFIX}\0`) return rec;
+  const payload = mainData.subarray(contentAt, contentAt + Number(mainData.readBigUInt64LE(CONTENT_SIZE_AT)));
+  const headEnd = payload.indexOf('\n');
+  const { name } = JSON.parse(payload.toString('utf8', 0, headEnd)) as { name: string };
+  const content = encodeFileMessage(secret, name, payload.subarray(headEnd + 1));
+  return { ...rec, mainData: encodeLogicalMessage({ prefix: FILE_MESSAGE_PREFIX, content }) };
+}
