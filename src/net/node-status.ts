@@ -100,11 +100,16 @@ export interface BalancerStatus {
   isActive: boolean;
   /**
    * True if it is active, has examined the present members and placement, and has nothing to change until a move ends
-   * or a problem goes away. False also while a member is starting or being rebuilt.
+   * or a problem goes away. False also while a member is starting, or being added or rebuilt.
    */
   isSettled: boolean;
   /** What it should do but cannot, in words. A node that is not active may have failed to pass a vote. */
   problems: string[];
+  /**
+   * Whether it can run the command that passes a dead node's vote. unable: it was not started from a cluster directory,
+   * or has used up its attempts.
+   */
+  passesVotes: 'able' | 'running' | 'unable';
   /** The groups of main that it copied so recently that it lacks part of their history. */
   recentGroups: GroupMask;
 }

@@ -24,6 +24,7 @@ import { StorageNode } from './node/node.js';
 import { isRestartOn } from '../net/daemon/restart-policy.js';
 import { IDENTITY_FILE } from './identity.js';
 import { ExpiryAlarm } from './node/expiry-alarm.js';
+import { OwnCommands } from './node/own-commands.js';
 import { countStart } from './node/restart-count.js';
 import { deathsBefore, Watchdog, takeOver } from './node/watchdog.js';
 
@@ -41,6 +42,7 @@ export async function run(args: readonly string[]): Promise<number> {
   let logger: Logger | undefined;
   let watchdog: Watchdog | undefined;
   const pidFile = process.env[PID_FILE_VARIABLE];
+  const commands = pidFile === undefined ? null : new OwnCommands(path.dirname(pidFile));
   const isRestart = pidFile !== undefined && deathsBefore() > 0;
   try {
     if (!isRestart) writeOwnPid();
@@ -58,7 +60,7 @@ export async function run(args: readonly string[]): Promise<number> {
     if (pidFile !== undefined && isRestartOn()) watchdog = new Watchdog(pidFile, logger);
     // Under systemd, a crash is detected by the file that a clean shutdown removes.
     const followsDeath = pidFile === undefined ? existsSync(path.join(config.dir, NODE_PID_FILE)) : isRestart;
-    node = await StorageNode.start(config, logger);
+    node = await StorageNode.start(config, logger, commands);
     countStart(config.dir, followsDeath, logger);
     watchdog?.serving();
     await notifyReady(config.readyFile, node.port);
@@ -77,9 +79,13 @@ export async function run(args: readonly string[]): Promise<number> {
     });
     return code.startsWith('USAGE_') ? 2 : 1;
   }
-  const alarm = pidFile === undefined ? null : new ExpiryAlarm(path.dirname(pidFile), logger);
+  const alarm = commands && new ExpiryAlarm(commands, logger);
+  const stopCommands = (): void => {
+    alarm?.stop();
+    commands?.stop();
+  };
   try {
-    logger.info(`stopping on ${await Promise.race([signal, node.failure]).finally(() => alarm?.stop())}`);
+    logger.info(`stopping on ${await Promise.race([signal, node.failure]).finally(stopCommands)}`);
     await watchdog?.dismiss();
     await node.stop();
     return 0;

@@ -26,13 +26,17 @@ export function sameMembers(
   return { ...before, hosts: [...new Set([...before.hosts, homeOf(layout)])] };
 }
 
-/** Returns the first document, or brings `now` up to date if members were changed without it. */
+/**
+ * Returns the first document, or brings `now` up to date if members were changed without it. One that only the balancer
+ * has written lacks what the record knows.
+ */
 function present(layout: ClusterLayout, record: VolumeRecord, now: MembersDocument | null): MembersDocument {
   const { configuration, membership, storageNodes } = record;
-  if (now) return asOf(configuration, now);
+  if (now && now.hosts.length > 0) return asOf(configuration, now);
   const { retired, replacing = {} } = membership;
   const here = storageNodes.filter(({ dir }) => dir !== '').map(({ id }) => [id, homeOf(layout)]);
   return {
+    ...now,
     configuration,
     retired,
     replacing,

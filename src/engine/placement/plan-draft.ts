@@ -60,7 +60,7 @@ export class Draft {
       (member) =>
         !draining.includes(member.id) &&
         !isLost(member) &&
-        (member.isReady || named.get(member.id)!.length > 0),
+        ((member.isReady && member.id !== placement.adding) || named.get(member.id)!.length > 0),
     );
     const zones = zonesOf(members);
     const shares = sharesOf(staying, zones, copies);
@@ -161,7 +161,7 @@ export class Draft {
 
   /** Whether the node may get further groups. */
   isOpen(node: DraftNode): boolean {
-    return node.member.isReady && !node.isDraining;
+    return node.member.isReady && !node.isDraining && node.id !== this.placement.adding;
   }
 
   /** Whether the node is open, or can be expected to be soon. */

@@ -39,18 +39,31 @@ export function isOverdue({ deadMs }: Pick<PlanMember, 'deadMs'>, { replaceAfter
 
 /**
  * Says why no dead node may be replaced now; null if they may. Many nodes at once are more likely cut off than lost,
- * and copying their pages would fill the other disks. A dead node that has handed over everything no longer counts.
+ * and copying their pages would fill the other disks.
  */
 export function outageOf(placement: Placement, members: readonly PlanMember[]): string | null {
-  const counted = members.filter(
-    (member) => !isAway(member) || member.voter || namedGroups(placement, member.id).length > 0,
+  const zone = lostZone(placement, members);
+  if (zone !== null) return `all of zone ${zone} is away`;
+  const missed = missedMembers(placement, members).length;
+  const counted = missed + members.filter((member) => !isAway(member)).length;
+  return 3 * missed > counted ? `${missed} of the ${counted} nodes are away` : null;
+}
+
+/** A zone of which no node answers; null if there is none. */
+export function lostZone(placement: Placement, members: readonly PlanMember[]): string | null {
+  const isLost = ({ zone }: PlanMember): boolean =>
+    zone !== '' && members.every((member) => member.zone !== zone || isAway(member));
+  return missedMembers(placement, members).find(isLost)?.zone ?? null;
+}
+
+/** The members that are away, except those that are being removed or have handed over everything. */
+function missedMembers(placement: Placement, members: readonly PlanMember[]): PlanMember[] {
+  return members.filter(
+    (member) =>
+      isAway(member) &&
+      !placement.draining.includes(member.id) &&
+      (member.voter || namedGroups(placement, member.id).length > 0),
   );
-  const away = counted.filter((member) => isAway(member) && !placement.draining.includes(member.id));
-  const lost = away.find(
-    ({ zone }) => zone !== '' && members.every((member) => member.zone !== zone || isAway(member)),
-  );
-  if (lost) return `all of zone ${lost.zone} is away`;
-  return 3 * away.length > counted.length ? `${away.length} of the ${counted.length} nodes are away` : null;
 }
 
 /** "node 4", "nodes 4, 5". */

@@ -4,13 +4,12 @@
  * the cluster's run/ directory, and at that time a node runs `aurora branch list`, which deletes what has
  * expired.
  */
-import { execFile, type ChildProcess } from 'node:child_process';
 import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
-import { packageRoot } from '../../engine/package-root.js';
 import { readIfThere } from '../../net/daemon/pid-file.js';
+import type { OwnCommands } from './own-commands.js';
 
 const NEVER = 'never';
 /**
@@ -21,7 +20,6 @@ const CHECK_MS = 5000;
 /** Bounds of the pause after a run that left an expired branch. It doubles each time. */
 const RETRY_MS_MIN = 30_000;
 const RETRY_MS_MAX = 3_600_000;
-const COMMAND_MS = 900_000;
 
 const expiryFile = (runDir: string): string => path.join(runDir, 'next-expiry');
 
@@ -38,23 +36,20 @@ export function writeExpiryFile(runDir: string, at: string | null): void {
 
 export class ExpiryAlarm {
   private timer: NodeJS.Timeout | undefined;
-  private command: ChildProcess | undefined;
+  private isRunning = false;
   /** The file's content at the last run, and the pause before the same content causes another run. */
   private last: { readonly expiry: string | null; readonly atMs: number; readonly pauseMs: number } | null =
     null;
 
-  /** `runDir`: of the cluster whose command started this node. */
   constructor(
-    private readonly runDir: string,
+    private readonly commands: OwnCommands,
     private readonly logger: Logger,
   ) {
     this.schedule();
   }
 
-  /** The next command resumes a deletion that this interrupts. */
   stop(): void {
     clearTimeout(this.timer);
-    this.command?.kill();
   }
 
   private schedule(): void {
@@ -72,9 +67,9 @@ export class ExpiryAlarm {
   }
 
   private check(): void {
-    const home = path.dirname(this.runDir);
-    if (this.command || !existsSync(path.join(home, 'branches'))) return;
-    const expiry = readIfThere(expiryFile(this.runDir));
+    const { home, runDir } = this.commands;
+    if (this.isRunning || !existsSync(path.join(home, 'branches'))) return;
+    const expiry = readIfThere(expiryFile(runDir));
     if (expiry === NEVER || Date.parse(expiry ?? '') > Date.now()) return;
     const last = this.last?.expiry === expiry ? this.last : null;
     if (last && performance.now() - last.atMs < last.pauseMs) return;
@@ -84,11 +79,10 @@ export class ExpiryAlarm {
       pauseMs: last ? Math.min(last.pauseMs * 2, RETRY_MS_MAX) : RETRY_MS_MIN,
     };
     this.logger.info({ due: expiry }, 'deleting expired branches');
-    const args = [path.join(packageRoot(), 'bin', 'run.js'), 'branch', 'list', '-D', home];
-    this.command = execFile(process.execPath, args, { timeout: COMMAND_MS }, (err, _, stderr) => {
-      this.command = undefined;
-      if (err || stderr !== '')
-        this.logger.warn(`deleting expired branches: ${stderr.trim() || errorMessage(err)}`);
+    this.isRunning = true;
+    void this.commands.run(['branch', 'list']).then(({ complaint }) => {
+      this.isRunning = false;
+      if (complaint !== '') this.logger.warn(`deleting expired branches: ${complaint}`);
     });
   }
 }

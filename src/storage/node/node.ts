@@ -20,6 +20,7 @@ import { lowerCompaction } from './compaction-priority.js';
 import { DiskGuard } from './disk-guard.js';
 import { Invitations } from './invitations.js';
 import { LoopDelay } from './loop-delay.js';
+import type { OwnCommands } from './own-commands.js';
 import { Balancer } from './placement/balancer.js';
 import { Inventory } from './placement/inventory.js';
 import { KnownPlacement } from './placement/known-placement.js';
@@ -70,6 +71,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     readonly secret: Buffer,
     readonly tls: TlsCredentials | null,
     stores: VolumeStores,
+    commands: OwnCommands | null,
     private readonly logger: Logger,
   ) {
     const { nodeId, volumeId: homeId } = config;
@@ -111,7 +113,9 @@ export class StorageNode implements NodeServices, ReportingNode {
         home,
         placement: this.placement,
         clock: this.pace.clock,
+        commands,
         main: () => volumes.find(this.main.volumeId),
+        branches: () => branches.ready.map(({ row }) => row.configuration),
       },
       logger,
     );
@@ -134,11 +138,15 @@ export class StorageNode implements NodeServices, ReportingNode {
    * Throws NET_PORT_IN_USE, USAGE_SECRET, NODE_WRONG_IDENTITY, NODE_STORE_OPEN, ... Nothing is left running
    * then.
    */
-  static async start(config: StorageConfig, logger: Logger): Promise<StorageNode> {
+  static async start(
+    config: StorageConfig,
+    logger: Logger,
+    commands: OwnCommands | null = null,
+  ): Promise<StorageNode> {
     const secret = loadSecret(config.secretFile);
     const tls = config.tls === null ? null : TlsCredentials.load(config.tls);
     tls?.assertOf(`node:${config.nodeId}`);
-    const node = new StorageNode(config, secret, tls, await openStores(config, {}, logger), logger);
+    const node = new StorageNode(config, secret, tls, await openStores(config, {}, logger), commands, logger);
     try {
       await node.disk.start();
       node.port = await node.server.listen();

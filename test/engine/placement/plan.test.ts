@@ -292,6 +292,14 @@ describe('the planner', () => {
     assert.deepEqual(model.settle(0), ['pages should be moved, but the balancer is paused']);
   });
 
+  it('gives a node nothing until it has been added', () => {
+    const model = new PlanModel(3);
+    model.configure({ adding: model.add() });
+    assert.deepEqual(model.settle(0), []);
+    model.kill('1');
+    assert.deepEqual(model.settle(0), ['node 1 cannot be replaced: waiting for node 4 (256 groups)']);
+  });
+
   it('preserves the fields of a later release', () => {
     const model = new PlanModel(3);
     model.placement = Object.assign({ later: 1 }, model.placement);

@@ -1,7 +1,7 @@
 /**
  * The balancer: it runs the planner (engine/placement/plan.ts), and stores the result in the members' document. Every
  * node has one, and that of the first live voter is active. Two at once do no harm, because only one successor of a
- * placement can be chosen.
+ * placement can be chosen. It also passes the votes of dead voters (vote-passer.ts).
  *
  * It has no timer. It looks at the members in each round of gossip, and plans when something that the planner depends on
  * has changed. So an idle cluster stays in idle mode, and a cluster without a placement does nothing here.
@@ -21,6 +21,7 @@ import { GroupWeights } from './group-weights.js';
 import type { KnownPlacement } from './known-placement.js';
 import { MemberWatch, type SeenMember } from './member-watch.js';
 import { Proposer } from './proposer.js';
+import { VotePasser, type VotePasserParts } from './vote-passer.js';
 
 /** Gossip does not tell when disks change. So it plans this often anyway: with problems, and without. */
 const RECHECK_MS = { troubled: 10_000, well: 300_000 };
@@ -33,7 +34,7 @@ const FAILURES_SHOWN = 3;
 /** The time that a proposer has to announce its placement; a node that is not active waits longer. */
 const ANNOUNCE_MS = { active: 900, other: 3000 };
 
-export interface BalancerParts {
+export interface BalancerParts extends Pick<VotePasserParts, 'commands' | 'branches'> {
   readonly home: Volume;
   readonly placement: KnownPlacement;
   readonly clock: Clock;
@@ -58,6 +59,7 @@ export class Balancer {
   private readonly watch: MemberWatch;
   private readonly weights: GroupWeights;
   private readonly proposer: Proposer;
+  private readonly votes: VotePasser;
   private isActive = false;
   private outcome: Outcome | null = null;
   /** Whether something has changed since `outcome`. */
@@ -73,10 +75,14 @@ export class Balancer {
     private readonly parts: BalancerParts,
     private readonly logger: Logger,
   ) {
-    const { home, placement, clock, main } = parts;
+    const { home, placement, clock, main, commands, branches } = parts;
     this.watch = new MemberWatch(home, clock);
     this.weights = new GroupWeights(main, clock, logger);
     this.proposer = new Proposer(home, placement);
+    this.votes = new VotePasser(
+      { nodeId: home.config.nodeId, clock, commands, branches, ask: (members) => this.watch.ask(members) },
+      logger,
+    );
   }
 
   start(): void {
@@ -89,6 +95,7 @@ export class Balancer {
   /** Resolves soon after the home volume has closed its connections. */
   async stop(): Promise<void> {
     this.isStopping = true;
+    this.votes.stop();
     await this.running;
   }
 
@@ -107,7 +114,9 @@ export class Balancer {
       problems: [
         ...(this.failures >= FAILURES_SHOWN ? [`the placement cannot be changed: ${this.lastError}`] : []),
         ...(outcome?.problems ?? []),
+        ...this.votes.problems(isActive),
       ],
+      passesVotes: this.votes.state,
       recentGroups: maskOf(
         pages?.holdings.groups('held').filter((group) => pages.holdings.since(group) > pages.horizon) ?? [],
       ),
@@ -136,7 +145,8 @@ export class Balancer {
 
   private dueWork(configuration: Configuration): (() => Promise<unknown>) | null {
     const { placement: known, clock } = this.parts;
-    const planning = known.current && this.duePlan(configuration, known.current);
+    const placement = known.current;
+    const planning = placement && this.duePlan(configuration, placement, this.look(configuration, placement));
     this.unannouncedSinceMs = this.proposer.hasUnannounced ? (this.unannouncedSinceMs ?? clock.now()) : null;
     if (this.unannouncedSinceMs === null) return planning;
     // A plan would begin from a placement that is probably outdated, and would get in the way of its proposer.
@@ -144,10 +154,23 @@ export class Balancer {
     return isLate ? () => this.proposer.propose(configuration, null) : null;
   }
 
-  private duePlan(configuration: Configuration, placement: Placement): (() => Promise<void>) | null {
-    const { home, clock } = this.parts;
+  /** The part of a round that every node does. Returns the members. */
+  private look(configuration: Configuration, placement: Placement): SeenMember[] {
     this.watch.observe(configuration);
     const members = this.watch.fromGossip(configuration);
+    const isSettled = this.parts.home.membership.status.settled >= configuration.generation;
+    this.votes
+      .consider({ placement, configuration, isSettled, members, document: this.proposer.accepted })
+      .catch((err: unknown) => this.logger.error({ err }, `passing a vote: ${errorMessage(err)}`));
+    return members;
+  }
+
+  private duePlan(
+    configuration: Configuration,
+    placement: Placement,
+    members: readonly SeenMember[],
+  ): (() => Promise<void>) | null {
+    const { home, clock } = this.parts;
     const voters = members.filter((member) => member.voter && !isAway(member));
     this.isActive = (voters.find(({ isReady }) => isReady) ?? voters[0])?.id === home.config.nodeId;
     if (!this.isActive) return (this.outcome = null);
@@ -174,7 +197,8 @@ export class Balancer {
     for (const problem of problems)
       if (!this.outcome?.problems.some((old) => withoutCounts(old) === withoutCounts(problem)))
         logger.warn(`balancer: ${problem}`);
-    const isComing = ({ deadMs, status }: SeenMember): boolean => deadMs === 0 || Boolean(status?.rebuild);
+    const isComing = ({ id, deadMs, status }: SeenMember): boolean =>
+      id === placement.adding || deadMs === 0 || Boolean(status?.rebuild);
     this.outcome = {
       // A plan that is not carried out is made again.
       facts: next ? '' : factsOf(configuration, placement, members),

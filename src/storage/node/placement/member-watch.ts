@@ -6,7 +6,7 @@
 import { DeadTime } from '../../../engine/placement/plan-dead-time.js';
 import type { PlanMember } from '../../../engine/placement/plan-members.js';
 import { quorumOf, type Configuration, type Member } from '../../../engine/quorum/index.js';
-import { checkNodeStatus, type NodeStatus } from '../../../net/node-status.js';
+import { checkNodeStatus, type BalancerStatus, type NodeStatus } from '../../../net/node-status.js';
 import type { Clock } from '../../../net/time/clock.js';
 import { peerStatusOf, type PeerStatus } from '../../volume/members/peer-status.js';
 import type { Volume } from '../../volume/volume.js';
@@ -19,6 +19,8 @@ const STEP_INTERVALS_MAX = 3;
 export interface SeenMember extends PlanMember {
   /** Null if it is away. */
   readonly status: PeerStatus | null;
+  /** Only in its own answer. */
+  readonly passesVotes?: BalancerStatus['passesVotes'] | undefined;
 }
 
 export class MemberWatch {
@@ -68,7 +70,12 @@ export class MemberWatch {
       const { totalBytes, pagesFreeBytes: freeBytes, reserveBytes } = status.disk;
       const disk =
         totalBytes === undefined || freeBytes === undefined ? null : { totalBytes, freeBytes, reserveBytes };
-      return { ...seen, disk, recent: status.balancer?.recentGroups ?? '' };
+      return {
+        ...seen,
+        disk,
+        recent: status.balancer?.recentGroups ?? '',
+        passesVotes: status.balancer?.passesVotes,
+      };
     });
   }
 

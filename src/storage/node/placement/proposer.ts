@@ -15,6 +15,7 @@ import {
   parseDocument,
   Round,
   type Apply,
+  type MembersDocument,
   type RegisterState,
 } from '../../../engine/register/index.js';
 import type { StorageClient } from '../../../net/storage-client.js';
@@ -46,7 +47,7 @@ export function livePeers({ peers }: Pick<Volume, 'peers'>): ConnectedPeer[] {
 export class Proposer {
   /** The highest ballot's number that a node has reported. */
   private highest = 0;
-  private accepted: { readonly text: string | null; readonly version: number } = { text: null, version: 0 };
+  private parsed: { readonly text: string; readonly document: MembersDocument } | null = null;
 
   constructor(
     private readonly home: Volume,
@@ -58,10 +59,15 @@ export class Proposer {
    * a read of the document can tell whether it was chosen. A chosen one was accepted by a quorum, so some node notices.
    */
   get hasUnannounced(): boolean {
+    return (this.accepted?.placement?.version ?? 0) > (this.known.current?.version ?? 0);
+  }
+
+  /** The document that this node accepted last, which may not have been chosen. Throws DOCUMENT_UNREADABLE. */
+  get accepted(): MembersDocument | null {
     const { text } = this.home.document;
-    if (text !== this.accepted.text)
-      this.accepted = { text, version: text === null ? 0 : (parseDocument(text).placement?.version ?? 0) };
-    return this.accepted.version > (this.known.current?.version ?? 0);
+    if (text === null) return null;
+    if (text !== this.parsed?.text) this.parsed = { text, document: parseDocument(text) };
+    return this.parsed.document;
   }
 
   /**
