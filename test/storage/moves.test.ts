@@ -62,14 +62,10 @@ describe('storage: moves of groups', function () {
     return { ...rest, members: members.map((member, i) => ({ ...member, voter: i < 3 })) };
   }
 
-  function start(id: string, overrides: Partial<StorageConfigInput> = {}): Promise<StorageNode> {
-    return volume.start(id, {
-      ...OPTIONS,
-      peers: [],
-      configuration: configuration(),
-      settled: 1,
-      ...overrides,
-    });
+  /** The test takes the place of the balancer. */
+  async function start(id: string, overrides: Partial<StorageConfigInput> = {}): Promise<void> {
+    const members = { peers: [], configuration: configuration(), settled: 1 };
+    await (await volume.start(id, { ...OPTIONS, ...members, ...overrides })).balancer.stop();
   }
 
   async function restart(id: string, overrides: Partial<StorageConfigInput> = {}): Promise<void> {
