@@ -38,6 +38,8 @@ export function unsettled({ placement, statuses }: Spread): string | null {
     if (moves?.state !== 'idle' || moves.heldInAll !== named || moves.heldInAny !== named)
       return `${id} is named for ${named} by placement ${placement.version}: ${JSON.stringify(moves)}`;
   }
+  const planning = statuses.find(({ balancer }) => balancer?.isActive && !balancer.isSettled);
+  if (planning) return `the balancer of ${planning.id} is not done`;
   const lacking = lackingGroups(
     placement,
     statuses.map(({ moves }) => moves!.heldInAll),
@@ -47,7 +49,8 @@ export function unsettled({ placement, statuses }: Spread): string | null {
 
 /**
  * Waits until all live nodes know the newest placement and hold exactly their named groups in all volumes, and no
- * group lacks copies. That is also so just before the balancer plans: `isPlanned` recognizes the placement to wait for.
+ * group lacks copies. That is also so before the balancer has noticed a change: `isPlanned` recognizes the placement
+ * to wait for.
  */
 export async function settled(
   cluster: Nodes,

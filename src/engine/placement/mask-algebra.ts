@@ -16,9 +16,11 @@ export function without(a: GroupMask, b: GroupMask): GroupMask {
   return a === '' || b === '' ? a : combine(a, b, (x, y) => x & ~y);
 }
 
-function combine(a: GroupMask, b: GroupMask, digitOf: (x: number, y: number) => number): GroupMask {
-  let mask = '';
-  for (let i = 0; i < Math.max(a.length, b.length); i++)
-    mask += digitOf(parseInt(a[i] ?? '0', 16), parseInt(b[i] ?? '0', 16)).toString(16);
-  return mask.replace(/0+$/, '');
+function combine(a: GroupMask, b: GroupMask, bitsOf: (x: bigint, y: bigint) => bigint): GroupMask {
+  const digits = Math.max(a.length, b.length);
+  const bits = bitsOf(BigInt(`0x${a.padEnd(digits, '0')}`), BigInt(`0x${b.padEnd(digits, '0')}`));
+  const mask = bits.toString(16).padStart(digits, '0');
+  let end = digits;
+  while (mask[end - 1] === '0') end--;
+  return mask.slice(0, end);
 }

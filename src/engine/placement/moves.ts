@@ -52,7 +52,7 @@ export interface Move {
    *   continue  finish the fill that was begun
    *   fill      begin a fill of some of the groups: those that have a source, up to batchOf()
    *   drop      ask the named nodes, and mark the groups that dropVerdict() allows
-   *   delete    delete the pages of groups that are dropping
+   *   delete    delete the pages of groups that are dropping; other moves may be made meanwhile
    */
   readonly kind: 'open' | 'abandon' | 'continue' | 'fill' | 'drop' | 'delete';
   readonly volumeId: string;
@@ -93,10 +93,10 @@ export function movesOf({ nodeId, placement, volumes, lacking }: NodeView): Move
   );
   return [
     ...each('abandon', unnamedFill),
+    ...each('delete', ({ dropping }) => dropping),
     ...each('continue', (volume) => (unnamedFill(volume) === '' ? volume.filling : '')),
     ...each('fill', (volume) => both(fillable(volume), lacking)),
     ...unknown.map(({ volumeId }): Move => ({ kind: 'open', volumeId, groups: '' })),
-    ...each('delete', ({ dropping }) => dropping),
     ...each('drop', ({ volumeId, held }) => without(without(held, named), lent.get(volumeId) ?? '')),
     ...each('fill', (volume) => (placement.isPaused ? '' : without(fillable(volume), lacking))),
   ];

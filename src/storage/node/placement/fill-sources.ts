@@ -2,7 +2,6 @@
  * The peers that a fill copies from: all that hold its groups in its volume, whether the placement names them or
  * not. Each keeps its history under a lease, so that any can take over from another.
  */
-import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
@@ -10,7 +9,7 @@ import { maskOf } from '../../../engine/placement/group-mask.js';
 import type { HoldingsAnswer } from '../../../engine/placement/moves.js';
 import type { StorageClient } from '../../../net/storage-client.js';
 import type { Volume } from '../../volume/volume.js';
-import { ASK_MS, askHoldings, livePeers, type MoveParts } from './move-parts.js';
+import { ASK_MS, askHoldings, assertOpen, livePeers, type MoveParts } from './move-parts.js';
 
 export interface Source {
   readonly id: string;
@@ -27,6 +26,7 @@ export type Outages = Map<string, number>;
 const RENEW_MS_MAX = 3000;
 /** Time for connecting to a peer that has just opened the branch. */
 const CONNECT_MS = 5000;
+const CONNECT_CHECK_MS = 25;
 /** A fill waits this long for a holder that fails to answer before it does without it, for OUTAGE_MS_MAX. */
 const PATIENCE_MS = 10_000;
 const OUTAGE_MS_MAX = 120_000;
@@ -102,7 +102,7 @@ export class FillSources {
     const client = this.linkTo(id);
     this.requests.set(id, (this.requests.get(id) ?? 0) + 1);
     try {
-      if (!client) throw new DbError('NET_CLOSED', `node ${id} is not connected`, { reaction: 'retry' });
+      if (!client) throw notConnected(id);
       const answer = await request(client);
       this.outages.delete(id);
       return answer;
@@ -134,21 +134,11 @@ export class FillSources {
   }
 
   private async connectionTo(id: string): Promise<StorageClient> {
-    const known = this.linkTo(id);
-    if (known) return known;
-    const gaveUp = new AbortController();
-    const giveUp = (): void => gaveUp.abort();
-    const timer = setTimeout(giveUp, this.parts.stop.aborted ? 0 : CONNECT_MS);
-    this.parts.stop.addEventListener('abort', giveUp);
-    try {
-      for (;;) {
-        await once(this.volume.peers, 'update', { signal: gaveUp.signal });
-        const client = this.linkTo(id);
-        if (client) return client;
-      }
-    } finally {
-      clearTimeout(timer);
-      this.parts.stop.removeEventListener('abort', giveUp);
+    for (const untilMs = performance.now() + CONNECT_MS; ; await sleep(CONNECT_CHECK_MS)) {
+      assertOpen(this.parts, this.volume);
+      const client = this.linkTo(id);
+      if (client) return client;
+      if (performance.now() > untilMs) throw notConnected(id);
     }
   }
 
@@ -156,6 +146,10 @@ export class FillSources {
     const client = this.volume.peers.linkTo(id)?.client;
     return client?.isOpen ? client : null;
   }
+}
+
+function notConnected(id: string): DbError {
+  return new DbError('NET_CLOSED', `node ${id} is not connected`, { reaction: 'retry' });
 }
 
 /** Whether the holder might answer the same request later. Other errors concern the pages that were asked for. */

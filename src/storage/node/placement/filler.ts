@@ -3,7 +3,8 @@
  * bounded size and at a limited rate.
  *
  * A store has one fill at a time, and removes no history meanwhile. So a fill must not stay stuck: groups that make
- * no progress are abandoned, the others are finished, and the abandoned ones are filled again later.
+ * no progress for as long as a lease lasts are abandoned, the others are finished, and the abandoned ones are filled
+ * again later.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
@@ -35,10 +36,8 @@ const FETCHES_AHEAD = 12;
 const BEHIND_MS = 20;
 /** A fill waits this long for its node to reach the history of the holders. */
 const CATCH_UP_MS = 5000;
-/** Groups without progress for this long are abandoned. */
-const STALL_MS = 60_000;
-/** A group whose pages could not be fetched is left alone for this long, so that the others get their turn. */
-const REST_MS = 300_000;
+/** A group whose pages could not be fetched is left alone for this many leases, so that the others get their turn. */
+const REST_LEASES = 5;
 /** The rate is averaged over one to two of these. */
 const RATE_MS = 5000;
 const DISK_SPACE = 'free disk space';
@@ -181,7 +180,7 @@ export class Filler {
     );
   }
 
-  /** After a failure the leases stay, for the next attempt. */
+  /** After a failure or an interruption the leases stay, for the next attempt. */
   private async run(volume: Volume, fill: GroupFill, sources: FillSources): Promise<Waiting> {
     const { parts } = this;
     const ended = new AbortController();
@@ -190,21 +189,9 @@ export class Filler {
     const progress: Progress = { volumeId: volume.id, pagesLeft: 0, pagesDone: 0, marks: [mark, mark] };
     this.progress = progress;
     try {
-      for (let isDone = false; !isDone;) {
-        const round = await takeStepsIn(parts, volume, fill.roundInSteps());
-        if (round === null) isDone = await takeStepsIn(parts, volume, fill.finishInSteps());
-        else if (!(await this.copy(volume, fill, round, sources, progress))) {
-          if (parts.disk.short) return DISK_SPACE;
-          if (fill.groups.some((group) => this.isNamed(group))) return null;
-          break;
-        }
-        if (!isDone) continue;
-        parts.inventory.record(volume);
-        parts.logger.info(
-          { volumeId: volume.id, groups: fill.groups, pages: progress.pagesDone },
-          `this node now holds ${groupsText(fill.groups)} more`,
-        );
-      }
+      const isDone = await this.complete(volume, fill, sources, progress);
+      if (!isDone && parts.disk.short) return DISK_SPACE;
+      if (!isDone && fill.groups.some((group) => this.isNamed(group))) return null;
     } finally {
       this.progress = null;
       ended.abort();
@@ -215,7 +202,28 @@ export class Filler {
     return null;
   }
 
-  /** Copies the pages of a round. False: it was interrupted by a new placement, or by a lack of disk space. */
+  /** False: it was interrupted by a new placement, or by a lack of disk space. */
+  private async complete(
+    volume: Volume,
+    fill: GroupFill,
+    sources: FillSources,
+    progress: Progress,
+  ): Promise<boolean> {
+    const { parts } = this;
+    for (let isDone = false; !isDone;) {
+      const round = await takeStepsIn(parts, volume, fill.roundInSteps());
+      if (round === null) isDone = await takeStepsIn(parts, volume, fill.finishInSteps());
+      else if (!(await this.copy(volume, fill, round, sources, progress))) return false;
+    }
+    parts.inventory.record(volume);
+    parts.logger.info(
+      { volumeId: volume.id, groups: fill.groups, pages: progress.pagesDone },
+      `the copy of ${groupsText(fill.groups)} is complete`,
+    );
+    return true;
+  }
+
+  /** Copies the pages of a round. Returns false as complete() does. */
   private async copy(
     volume: Volume,
     fill: GroupFill,
@@ -285,16 +293,17 @@ export class Filler {
     if (this.isStalled(volume)) {
       const why = errorMessage(err);
       this.abandon(volume, [group], why);
-      this.resting.push({ volumeId: volume.id, group, untilMs: performance.now() + REST_MS, why });
+      const untilMs = performance.now() + REST_LEASES * volume.config.retention.leaseMs;
+      this.resting.push({ volumeId: volume.id, group, untilMs, why });
     }
     throw err;
   }
 
   /** The first call since the last progress starts the clock. */
-  private isStalled({ id }: Volume): boolean {
+  private isStalled({ id, config }: Volume): boolean {
     const now = performance.now();
     if (!this.stalls.has(id)) this.stalls.set(id, now);
-    return now - this.stalls.get(id)! >= STALL_MS;
+    return now - this.stalls.get(id)! >= config.retention.leaseMs;
   }
 
   /** The groups that are not being left alone. */

@@ -161,7 +161,13 @@ export class Mover {
   /** The groups of a move that the rules still allow now. */
   private allowed({ kind, volumeId, groups }: Move): GroupMask {
     const placement = this.parts.placement.current!;
-    const same = this.movesIn(placement, this.parts.inventory.survey(placement)).filter(
+    const survey = this.parts.inventory.survey(placement);
+    // A volume's moves depend on its parent and its children only, and there may be many others.
+    const parentId = survey.volumes.find((one) => one.volumeId === volumeId)?.parentId;
+    const volumes = survey.volumes.filter(
+      (one) => one.volumeId === volumeId || one.volumeId === parentId || one.parentId === volumeId,
+    );
+    const same = this.movesIn(placement, { ...survey, volumes }).filter(
       (move) => move.kind === kind && move.volumeId === volumeId,
     );
     return both(groups, same.map((move) => move.groups).reduce(either, ''));
