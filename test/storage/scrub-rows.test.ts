@@ -62,7 +62,8 @@ describe('the scrub of relations and facts', () => {
         nodeId: 'n1',
         pages: stores[0]!,
         peers: () => ({ connected, refresh: () => Promise.resolve(connected) }) as unknown as Peers,
-        voters: 3,
+        holders: { striping: null, copies: 3 },
+        voters: () => ['n1', 'n2', 'n3'],
         ready: () => damage.length === 0, // a node rebuilds damaged pages, and scrubs none meanwhile
         hold: () => undefined,
         onReplaced: () => undefined,

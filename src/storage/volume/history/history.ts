@@ -5,7 +5,6 @@
 import type { Logger } from 'pino';
 import { heldBySlots, SLOTS_FILE } from '../../../engine/control/slots.js';
 import type { Lsn } from '../../../engine/lsn.js';
-import { votersOf } from '../../../engine/quorum/membership.js';
 import type { Pace } from '../../../net/time/pace.js';
 import type { StorageConfig } from '../../config.js';
 import type { Disk } from '../disk.js';
@@ -23,7 +22,7 @@ export interface HistoryParts {
   readonly stores: VolumeStores;
   readonly logReader: CommittedLogReader;
   readonly ingest: Pick<IngestLoop, 'isCopying' | 'waitApplied'>;
-  readonly membership: Pick<MembershipService, 'configuration'>;
+  readonly membership: Pick<MembershipService, 'configuration' | 'voters'>;
   readonly disk: Pick<Disk, 'short'>;
   readonly pace: Pace;
   peers(): Peers;
@@ -95,10 +94,8 @@ export class History {
 
   private volumeNodes(): Omit<VolumeNodes, 'durableEnd'> {
     const { nodeId, quorum } = this.parts.config;
-    const { configuration } = this.parts.membership;
-    const peers = this.parts.peers().all;
-    if (!configuration)
-      return { nodeId, peers, voters: [nodeId, ...peers.map(({ id }) => id)], writeQuorum: quorum.write };
-    return { nodeId, peers, voters: votersOf(configuration), writeQuorum: configuration.writeQuorum };
+    const { configuration, voters } = this.parts.membership;
+    const writeQuorum = configuration?.writeQuorum ?? quorum.write;
+    return { nodeId, peers: this.parts.peers().all, voters, writeQuorum };
   }
 }

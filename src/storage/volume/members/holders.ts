@@ -5,7 +5,7 @@ import type { PageStore } from '../../../engine/pages/store.js';
 import { allGroups } from '../../../engine/placement/group-mask.js';
 import { holdsGroup } from '../../../engine/placement/held-groups.js';
 import type { OtherCopy } from '../../../engine/placement/last-copies.js';
-import { namedGroups, type Placement } from '../../../engine/placement/placement.js';
+import { COPIES_MIN, namedGroups, type Placement } from '../../../engine/placement/placement.js';
 import type { Striping } from '../../../engine/placement/striping.js';
 import { walNeededByHolders, type HolderProgress } from '../../../engine/placement/wal-need.js';
 import type { Acceptor } from '../../../engine/quorum/index.js';
@@ -35,6 +35,11 @@ export class Holders {
     const reported = (): Striping | undefined =>
       peers().all.find(({ status }) => status?.holdings)?.status?.holdings?.striping;
     return placement.current?.striping ?? pages.holdings.striping ?? reported() ?? null;
+  }
+
+  /** How many nodes each group should be on, in a spread cluster. */
+  get copies(): number {
+    return this.parts.placement.current?.copies ?? COPIES_MIN;
   }
 
   /** The groups that this node holds. */

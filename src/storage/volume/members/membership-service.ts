@@ -6,6 +6,7 @@ import {
   parseConfiguration,
   quorumOf,
   rejoinQuorumOf,
+  votersOf,
   type Acceptor,
   type Configuration,
 } from '../../../engine/quorum/index.js';
@@ -65,6 +66,12 @@ export class MembershipService {
   rejoinQuorum({ voters, write, read }: StorageConfig['quorum']): number {
     const { configuration } = this;
     return configuration ? quorumOf(configuration).rejoinQuorum : rejoinQuorumOf(voters, write, read);
+  }
+
+  /** The members that have a vote. Without a configuration, all have one. */
+  get voters(): string[] {
+    const { nodeId, peers } = this.options;
+    return this.configuration ? votersOf(this.configuration) : [nodeId, ...peers.map(({ id }) => id)];
   }
 
   get status(): MembershipStatus {

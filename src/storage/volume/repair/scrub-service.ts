@@ -14,19 +14,13 @@ import {
   type RowsDigest,
   type RunDigest,
 } from '../../../engine/pages/upkeep/scrub.js';
-import type { PageStore } from '../../../engine/pages/store.js';
 import type { ScrubFinding, ScrubStatus } from '../../../net/node-status.js';
-import type { ConnectedPeer, Peers } from '../members/peers.js';
+import { ScrubScope, type Comparison, type ReadyPeer, type ScrubScopeParts } from './scrub-scope.js';
 import { takeSteps } from '../take-steps.js';
 import type { ScrubConfig } from '../../config.js';
 import { pause } from '../../../engine/timers.js';
 
-export interface ScrubParts {
-  nodeId: string;
-  pages: PageStore;
-  peers: () => Peers;
-  /** Copies of the volume. */
-  voters: number;
+export interface ScrubParts extends ScrubScopeParts {
   /** Whether the pages are intact and may be read. */
   ready(): boolean;
   /** Takes a lease of our own on history. */
@@ -37,31 +31,26 @@ export interface ScrubParts {
   onDamage(why: string): void;
 }
 
-/** A peer as it was when it was chosen: a connection that is lost later fails its requests. */
-type ReadyPeer = Pick<ConnectedPeer, 'id' | 'client' | 'status'>;
-
 /** Pages built before other work gets its turn. */
 const PAGES_PER_TURN = 32;
 const VERIFY_BYTES = 512 * 1024;
 const VERIFY_FROM = Buffer.from([0]);
 const VERIFY_TO = Buffer.from([0xff]);
 const FINDINGS_MAX = 20;
-/**
- * Maximum number of runs compared at once. It is below a node's limit of concurrent requests per connection.
- */
-const GROUP_RUNS_MAX = 64;
 const ASK_MS = 30_000;
 /** How long a pass waits for peers. */
 const PEERS_TIMEOUT_MS = 30_000;
 const RETRY_MS = 500;
+/** Pause before checking again whether a fill has ended. */
+const FILL_MS = 2000;
 /** The lease moves with every run, but is sent at most this often. */
 const LEASE_MS = 1000;
 
 /**
  * The page scrub of one node. A pass first reads the whole store, which checks every block and file of
  * RocksDB. Then it compares each page with the peers', all as of one LSN, which catches wrong pages that have
- * a valid checksum. A page that differs from the majority of the volume's nodes is replaced; each node
- * repairs only its own. Without a majority nothing is changed, and the dispute is reported.
+ * a valid checksum. A page that differs from the majority of the nodes that have it (scrub-scope.ts) is
+ * replaced; each node repairs only its own. Without a majority nothing is changed, and the dispute is reported.
  */
 export class ScrubService {
   readonly status: ScrubStatus = {
@@ -78,6 +67,7 @@ export class ScrubService {
     lastError: null,
   };
   private readonly scrub: PageScrub;
+  private readonly scope: ScrubScope;
   private readonly stopping = new AbortController();
   private running: Promise<void> = Promise.resolve();
   private leasedAtMs = -Infinity;
@@ -91,6 +81,7 @@ export class ScrubService {
     private readonly logger: Logger,
   ) {
     this.scrub = new PageScrub(parts.pages);
+    this.scope = new ScrubScope(parts);
     this.leaseName = `scrub of node ${parts.nodeId}`;
     if (!config.enabled) this.status.state = 'off';
   }
@@ -156,21 +147,21 @@ export class ScrubService {
     // No lease holds the first LSN yet, and one from gossip may be behind a peer's horizon by now.
     await this.parts.peers().refresh();
     const first = await this.common();
-    await this.compareRows(first);
+    await this.compareRows(this.scope.comparison(null, first.at, first.peers));
     const all = await takeSteps(this.scrub.runsInSteps(first.at, this.config.batchPages));
-    for (const group of groups(all, this.config.batchPages)) {
+    let skipped = 0;
+    for (const batch of this.scope.batches(all, this.config.batchPages)) {
       this.stopping.signal.throwIfAborted();
-      const now = await this.common();
-      const runs = group.flatMap((run) => this.scrub.clip(run, now.at) ?? []);
       const busyBefore = this.busyMs;
-      await Promise.all(runs.map((run) => this.compare(run, now)));
+      skipped += await this.compareBatch(batch);
       await this.rest(this.busyMs - busyBefore);
     }
-    // A disputed page that this pass did not find no longer exists.
-    this.status.disputed = this.status.disputed.filter((finding) => finding.at >= passBegun);
+    // A disputed page that a complete pass did not find no longer exists.
+    if (skipped === 0) this.status.disputed = this.status.disputed.filter(({ at }) => at >= passBegun);
     this.logger.info(
       {
         pages: this.status.pagesCompared - before.pagesCompared,
+        ...(skipped > 0 && { skipped }),
         differing: this.status.pagesDiffering - before.pagesDiffering,
         repaired: this.status.pagesRepaired - before.pagesRepaired,
         bytes: this.status.bytesVerified - before.bytesVerified,
@@ -178,6 +169,51 @@ export class ScrubService {
       },
       'pages scrubbed',
     );
+  }
+
+  /** Returns the number of this node's pages that no other holder could be compared with. */
+  private async compareBatch(batch: readonly ScrubRun[]): Promise<number> {
+    for (;;) {
+      const held = batch.filter((run) => this.scope.holds(run));
+      if (held.length === 0) return 0;
+      const { at, peers } = await this.common();
+      const runs = held.flatMap((run) => this.scrub.clip(run, at) ?? []);
+      const results = await Promise.allSettled(
+        runs.map(async (run) => {
+          const isCompared = await this.compareHeld(run, this.scope.comparison(run, at, peers));
+          return isCompared ? 0 : run.count;
+        }),
+      );
+      const failed = results.find((result) => result.status === 'rejected');
+      if (!failed) return results.reduce((sum, one) => sum + (one.status === 'fulfilled' ? one.value : 0), 0);
+      // A fill that has begun meanwhile prevents repairs. The batch is compared again after it.
+      if (!this.isFilling) throw failed.reason;
+    }
+  }
+
+  /** False if the run's group has moved: it was dropped here, or copied later than the LSN of the comparison. */
+  private async compareHeld(run: ScrubRun, comparison: Comparison): Promise<boolean> {
+    const isHeld = (): boolean => this.scope.holds(run, comparison.at);
+    try {
+      return isHeld() && (await this.compare(run, comparison));
+    } catch (err) {
+      if (isHeld()) throw err;
+      return false;
+    }
+  }
+
+  /** A repair raises the horizon, which a fill must keep where it is. */
+  private get isFilling(): boolean {
+    return this.parts.pages.holdings.fillLsn !== null;
+  }
+
+  private async awaitFill(): Promise<void> {
+    while (this.isFilling) {
+      this.status.state = 'waiting';
+      await this.release();
+      if (!(await this.pause(FILL_MS))) throw new DbError('NODE_STOPPING', 'this node is stopping');
+      this.status.state = 'running';
+    }
   }
 
   /** Reads the whole store, so that RocksDB checks each block. The store reports damage itself. */
@@ -198,9 +234,10 @@ export class ScrubService {
 
   /**
    * Returns the peers to compare with, and the newest LSN that they and this node have all applied and still
-   * keep. Waits a while for them.
+   * keep. Waits for the end of a fill, and then a while for them.
    */
   private async common(): Promise<{ at: Lsn; peers: ReadyPeer[] }> {
+    await this.awaitFill();
     const deadline = performance.now() + PEERS_TIMEOUT_MS;
     for (;;) {
       if (!this.parts.ready())
@@ -231,10 +268,10 @@ export class ScrubService {
     }
   }
 
-  private async compareRows({ at, peers }: { at: Lsn; peers: ReadyPeer[] }): Promise<void> {
+  private async compareRows({ at, peers, majority }: Comparison): Promise<void> {
     let theirs = await answers(peers, ({ client }) => client.rowsDigest({ lsn: at }, ASK_MS));
     let own = await this.rows(at);
-    const judge = () => judgePages([own.crc, ...theirs.map(({ value }) => value.crc)], this.majority);
+    const judge = () => judgePages([own.crc, ...theirs.map(({ value }) => value.crc)], majority);
     this.settle('relations and facts');
     if (judge().kind === 'equal') return;
     // A dropped relation leaves a row until garbage collection removes it, at a different time on each node.
@@ -261,17 +298,19 @@ export class ScrubService {
     }
   }
 
-  private async compare(run: ScrubRun, { at, peers }: { at: Lsn; peers: ReadyPeer[] }): Promise<void> {
+  /** False if no other holder has answered, in a spread cluster: the other groups can still be compared. */
+  private async compare(run: ScrubRun, { at, peers, majority }: Comparison): Promise<boolean> {
     const asked = answers(peers, ({ client }) => client.pageDigests(run, at, ASK_MS));
     const own = await this.digest(run, at);
     const theirs = await asked;
+    if (theirs.length === 0 && this.parts.holders.striping !== null) return false;
     if (theirs.length === 0) throw new DbError('SCRUB_NO_PEER', 'no peer answered', { reaction: 'retry' });
     this.status.pagesCompared += run.count;
     const all = [own, ...theirs.map(({ value }) => value)];
     for (let i = 0; i < run.count; i++) {
       const blkno = run.first + i;
       const crcs = all.map(({ crcs: of, unreadable }) => (unreadable.has(blkno) ? null : of[i]!));
-      const verdict = judgePages(crcs, this.majority);
+      const verdict = judgePages(crcs, majority);
       if (this.status.disputed.length > 0) this.settle(runText(run, blkno));
       if (verdict.kind === 'equal') continue;
       this.status.pagesDiffering += 1;
@@ -307,6 +346,7 @@ export class ScrubService {
         addFinding([0], 'repaired');
       }
     }
+    return true;
   }
 
   /**
@@ -336,10 +376,6 @@ export class ScrubService {
       { peer: peer.id },
       `scrub: ${runText(run, blkno)} as of ${formatLsn(at)} is repaired from node ${peer.id}`,
     );
-  }
-
-  private get majority(): number {
-    return Math.floor(this.parts.voters / 2) + 1;
   }
 
   private found(made: Omit<ScrubFinding, 'at'>): void {
@@ -381,25 +417,6 @@ export class ScrubService {
   private pause(ms: number): Promise<boolean> {
     return pause(ms, this.stopping.signal);
   }
-}
-
-/**
- * Groups runs of about `pagesMax` pages to be compared together: most relations are small, and each request
- * is a round trip.
- */
-function* groups(runs: readonly ScrubRun[], pagesMax: number): Generator<ScrubRun[]> {
-  let group: ScrubRun[] = [];
-  let pages = 0;
-  for (const run of runs) {
-    if (group.length === GROUP_RUNS_MAX || (pages > 0 && pages + run.count > pagesMax)) {
-      yield group;
-      group = [];
-      pages = 0;
-    }
-    group.push(run);
-    pages += run.count;
-  }
-  if (group.length > 0) yield group;
 }
 
 /** Collects the answers of the peers that respond. */
