@@ -14,7 +14,7 @@ import { answerOf, assertSame, SETTINGS, SLOW_MS, withCache, type Cache, type Tw
 
 /**
  * takeover: the primary is stopped, and misses what its successor writes. cluster-restart: the replica stays
- * down, and misses what the primary writes. node-crash: the storage node is killed with the primary.
+ * down, and misses what the primary writes. node-crash: a storage node is killed with the primary.
  */
 export const EVENTS = [
   'restart',
@@ -105,7 +105,7 @@ export class Pair {
         return this.start(primary);
       case 'cluster-restart':
         await stopCluster({ ...common, mode: 'fast', wait: true });
-        await cluster.startStorage(node);
+        await Promise.all(cluster.storageNodes.map(({ id }) => cluster.startStorage(id)));
         return this.start(primary);
       case 'sleep':
         await this.twins.setBallast(0); // an unlogged table with rows keeps a compute awake

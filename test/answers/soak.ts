@@ -4,9 +4,12 @@
  * MINUTES (60), SEED (1; the first), CORES (no limit; 0.3 pauses so as to use about that share of one
  * processor), EVENTS (all; a list with commas), TURNS (100; statements after each event). Exits with 1 at the
  * first difference, and prints its seed. SIGTERM ends it after the current round.
+ * SPREAD=1 spreads the pages over six nodes, and adds the events of node-events.ts. SEEDS limits the number of seeds.
  */
 import { namesSetting, numberSetting } from '../../lab/benchmarks/benchmark.js';
 import { hash, Random } from '../chaos/random.js';
+import { assertSamePages } from '../helpers/same-pages.js';
+import { NODE_EVENTS, NodeEvents, type NodeEvent } from './node-events.js';
 import { Pacer } from './pacer.js';
 import { EVENTS, Pair, type Event } from './pair.js';
 import { Trial } from './trial.js';
@@ -20,7 +23,12 @@ const SHAPES = [
 ];
 /** Rounds of a seed without events. With events it has one round for each. */
 const ROUNDS = 3;
-const events = namesSetting('EVENTS', EVENTS);
+const isSpread = numberSetting('SPREAD', 0) !== 0;
+const events = namesSetting<Event | NodeEvent>('EVENTS', isSpread ? [...EVENTS, ...NODE_EVENTS] : EVENTS);
+const isOfNodes = (event: string | null): event is NodeEvent => NODE_EVENTS.some((one) => one === event);
+// Moves are slowed down so that they last for many statements.
+if (isSpread)
+  process.env['AURORA_STORAGE_SETTINGS'] = JSON.stringify({ rebuild: { bytesPerSecond: 2 ** 21 } });
 const turns = numberSetting('TURNS', 100);
 const begun = Date.now();
 let until = begun + numberSetting('MINUTES', 60) * 60_000;
@@ -38,7 +46,8 @@ async function runSeed(twins: Twins, pair: Pair, pacer: Pacer, seed: number): Pr
   const shape = SHAPES[Math.ceil(seed / 2) % SHAPES.length]!;
   const cache = seed % 2 === 0 ? 'large' : 'tiny';
   const random = new Random(hash(`events ${seed}`));
-  const rounds: (Event | null)[] =
+  const nodeEvents = new NodeEvents(twins.cluster, random);
+  const rounds: (Event | NodeEvent | null)[] =
     events.length > 0 ? random.shuffle(events) : Array<null>(ROUNDS).fill(null);
   const progress = (what: string): void => {
     const elapsedMs = Date.now() - begun;
@@ -47,22 +56,30 @@ async function runSeed(twins: Twins, pair: Pair, pacer: Pacer, seed: number): Pr
   };
   await pair.useCache(cache);
   await Trial.run(twins, { seed, ...shape }, async (trial) => {
-    for (const event of rounds) {
-      if (Date.now() >= until) break;
-      if (random.below(3) === 0) await trial.maintain();
-      if (event !== null) {
-        await pacer.sample();
-        const happen = async (): Promise<void> => {
-          progress(event);
-          count(`${cache} cache, ${event}`, await pair.run(event));
-        };
-        await trial.interrupt(happen, { needsIdle: event === 'sleep', isCrash: event.endsWith('crash') });
-      }
+    const play = async (): Promise<void> => {
       await trial.play(turns);
       // Only now, because it evicts the blocks that have survived the event.
       await twins.setBallast(shape.ballast);
       await trial.check();
       await pair.checkReplica();
+    };
+    for (const event of rounds) {
+      if (Date.now() >= until) break;
+      if (random.below(3) === 0) await trial.maintain();
+      if (event !== null) await pacer.sample();
+      if (isOfNodes(event)) {
+        progress(event);
+        await nodeEvents.during(event, play);
+        count(`${cache} cache, ${event}`, false);
+        await assertSamePages(twins.cluster, ['item']);
+      } else if (event !== null) {
+        const happen = async (): Promise<void> => {
+          progress(event);
+          count(`${cache} cache, ${event}`, await pair.run(event));
+        };
+        await trial.interrupt(happen, { needsIdle: event === 'sleep', isCrash: event.endsWith('crash') });
+        await play();
+      } else await play();
       await pacer.pause(until - Date.now());
     }
     if (cache === 'tiny' && Date.now() < until) {
@@ -71,6 +88,7 @@ async function runSeed(twins: Twins, pair: Pair, pacer: Pacer, seed: number): Pr
       await trial.splitBehindGc();
     }
     await twins.cluster.amcheck();
+    if (isSpread) await assertSamePages(twins.cluster);
   });
   const { statements, rows, blocksAbsent } = twins.counters;
   const happened = [...counts.values()].reduce((sum, { all }) => sum + all, 0);
@@ -79,19 +97,21 @@ async function runSeed(twins: Twins, pair: Pair, pacer: Pacer, seed: number): Pr
   );
 }
 
-const twins = await Twins.start();
+const twins = await Twins.start({ isSpread });
 try {
   const [pair, pacer] = [new Pair(twins), new Pacer(twins, numberSetting('CORES', Infinity))];
   await pair.addReplica();
-  for (let seed = numberSetting('SEED', 1); Date.now() < until; seed++)
-    await runSeed(twins, pair, pacer, seed);
+  const first = numberSetting('SEED', 1);
+  const end = first + numberSetting('SEEDS', Infinity);
+  for (let seed = first; seed < end && Date.now() < until; seed++) await runSeed(twins, pair, pacer, seed);
 } catch (err) {
   console.error(await twins.cluster.logs());
   throw err;
 } finally {
   for (const name of [...counts.keys()].sort()) {
     const { all, warm } = counts.get(name)!;
-    console.log(`${name}: ${all} times; the primary began with blocks of the table after ${warm}`);
+    const warmth = `; the primary began with blocks of the table after ${warm}`;
+    console.log(`${name}: ${all} times${isOfNodes(name.split(', ')[1]!) ? '' : warmth}`);
   }
   await twins.destroy();
 }

@@ -18,6 +18,7 @@ export const SETTINGS = {
   hot_standby_feedback: 'off',
   max_standby_streaming_delay: '-1',
 };
+export const SPREAD_NODES = 6;
 /** For steps that a loaded machine may make very slow. */
 export const SLOW_MS = 600_000;
 /** Errors that statements ask for: a row twice in ON CONFLICT, and a lock on a row that is newer than the snapshot. */
@@ -77,8 +78,11 @@ export class Twins {
     private stagehand: pg.Client,
   ) {}
 
-  static async start(): Promise<Twins> {
-    const cluster = await withCache('tiny', () => TestCluster.start({ storageNodes: 1, settings: SETTINGS }));
+  static async start({ isSpread = false } = {}): Promise<Twins> {
+    const nodes = isSpread
+      ? { storageNodes: SPREAD_NODES, copies: 3, zones: ['a', 'b', 'c'] }
+      : { storageNodes: 1 };
+    const cluster = await withCache('tiny', () => TestCluster.start({ ...nodes, settings: SETTINGS }));
     try {
       const stagehand = await cluster.client();
       await stagehand.query(`create schema stage;

@@ -7,6 +7,15 @@ import type { Workload } from './workload.js';
 
 /** The product's settings, but with frequent scrubs, because rounds wait for them. */
 export const STORAGE_SETTINGS = { scrub: { intervalMs: 3000, pagesIntervalMs: 3000, dutyPercent: 50 } };
+/** Twice as many nodes scrub a spread cluster, so each does less of it unless the round waits for that. */
+export function spreadSettings({ fault }: Round): Record<string, unknown> {
+  const isAwaited = fault?.name.startsWith('bit flip') ?? false;
+  return {
+    scrub: isAwaited
+      ? { ...STORAGE_SETTINGS.scrub, dutyPercent: 10 }
+      : { pagesIntervalMs: 20_000, dutyPercent: 2 },
+  };
+}
 
 export interface Round {
   readonly name: string;

@@ -7,22 +7,36 @@ import path from 'node:path';
 import { childrenOf } from '../../lab/servers/processor-time.js';
 import { startDaemon } from '../../src/cluster/daemons/daemon-process.js';
 import { daemonLogFile } from '../../src/cluster/directory/layout.js';
+import { changePlacement } from '../../src/cluster/hosts/placement/change-placement.js';
+import { isDbError } from '../../src/engine/errors.js';
+import type { Placement } from '../../src/engine/placement/placement.js';
+import { votersOf } from '../../src/engine/quorum/index.js';
 import { loadSecret } from '../../src/net/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
-import { TestCluster } from '../helpers/cluster.js';
+import { eventually, TestCluster } from '../helpers/cluster.js';
 import { buildFaultIo, FaultIo } from './fault-io.js';
 import { FaultNet, type Address } from '../../lab/servers/fault-net.js';
 import { computeDaemonName } from '../../src/cluster/directory/running.js';
 
 export const PRIMARY = 'primary';
 const START_MS = 90_000;
+/** A spread cluster. Its settings make faults meet replacements, moves, and reads from storage. */
+const SPREAD = {
+  nodes: { storageNodes: 6, copies: 3, zones: ['a', 'b', 'c'] },
+  replaceAfterMs: 4000,
+  storage: { rebuild: { bytesPerSecond: 3 * 2 ** 20 } },
+  compute: { cacheBytes: 8 * 2 ** 20 },
+  postgres: { shared_buffers: '4MB' },
+};
 
 export interface ChaosOptions {
   /** Settings of every storage node; see StorageConfig. */
   storageSettings?: Record<string, unknown>;
   /** Settings of PostgreSQL. */
   settings?: Record<string, string>;
+  /** Six nodes with three copies of each page, instead of three nodes. */
+  isSpread?: boolean;
 }
 
 export class ChaosCluster {
@@ -40,12 +54,18 @@ export class ChaosCluster {
   ) {}
 
   static async start(options: ChaosOptions = {}): Promise<ChaosCluster> {
-    const base = await TestCluster.create({ settings: options.settings ?? {} });
+    const { isSpread, settings = {} } = options;
+    const base = await TestCluster.create(
+      isSpread ? { ...SPREAD.nodes, settings: { ...SPREAD.postgres, ...settings } } : { settings },
+    );
     const cluster = new ChaosCluster(base, options);
     try {
       await cluster.prepare();
       for (const id of cluster.nodeIds) await cluster.startNode(id);
       await withEnvironment(cluster.environmentOf(PRIMARY), () => base.start());
+      const { replaceAfterMs } = SPREAD;
+      if (isSpread)
+        await eventually('the delay is set', () => cluster.tryChange({ replaceAfterMs }), START_MS);
       return cluster;
     } catch (err) {
       const log = await base.logs();
@@ -56,6 +76,15 @@ export class ChaosCluster {
 
   get nodeIds(): string[] {
     return this.base.storageNodes.map(({ id }) => id);
+  }
+
+  get isSpread(): boolean {
+    return this.options.isSpread ?? false;
+  }
+
+  /** The nodes that have a vote, as of the last status. */
+  get voters(): string[] {
+    return this.base.withManifest(({ configuration }) => votersOf(configuration));
   }
 
   /** The storage nodes and the primary. */
@@ -119,6 +148,17 @@ export class ChaosCluster {
       connectTimeoutMs: timeoutMs,
       requestTimeoutMs: timeoutMs,
     });
+  }
+
+  /** Changes the placement's settings. False if too few voters answer in time. */
+  async tryChange(settings: Partial<Placement>): Promise<boolean> {
+    try {
+      await changePlacement(this.base.layout.root, (now) => now && { ...now, ...settings });
+      return true;
+    } catch (err) {
+      if (isDbError(err) && /^(DOCUMENT|NET|INSPECT)_/.test(err.code)) return false;
+      throw err;
+    }
   }
 
   healEverything(): void {
@@ -188,10 +228,11 @@ export class ChaosCluster {
 
   private environmentOf(party: string): Record<string, string> {
     const routes = this.routes.get(party)!;
+    const { compute = {}, storage = {} } = this.isSpread ? SPREAD : {};
     const [name, settings] =
       party === PRIMARY
-        ? ['AURORA_COMPUTE_SETTINGS', { routes }]
-        : ['AURORA_STORAGE_SETTINGS', { ...this.options.storageSettings, routes }];
+        ? ['AURORA_COMPUTE_SETTINGS', { ...compute, routes }]
+        : ['AURORA_STORAGE_SETTINGS', { ...storage, ...this.options.storageSettings, routes }];
     return { ...this.faultsOf(party).environment, [name as string]: JSON.stringify(settings) };
   }
 }

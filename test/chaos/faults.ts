@@ -324,12 +324,15 @@ function flipBit(files: readonly string[], share: number, random: Random): strin
 export function groupsOf(target: Target, fault: Fault, cluster: ChaosCluster, random: Random): string[][] {
   const nodes = random.shuffle(cluster.nodeIds);
   if (target === 'one node') return [[nodes[0]!]];
-  if (target === 'two nodes in turn') return [[nodes[0]!], [nodes[1]!]];
+  // In a spread cluster, a voter and a page node.
+  const { voters } = cluster;
+  const second = nodes.find((id) => voters.includes(id) !== voters.includes(nodes[0]!)) ?? nodes[1]!;
+  if (target === 'two nodes in turn') return [[nodes[0]!], [second]];
   if (target === 'primary') return [[PRIMARY]];
   return [fault.sparesPrimary ? cluster.nodeIds : cluster.parties];
 }
 
-/** Whether a write quorum of 3 nodes and the primary work while the group is hit. */
+/** Whether a write quorum of 3 voters, a holder of each page and the primary work while the group is hit. */
 export function worksDuring(group: readonly string[], fault: Fault): boolean {
   return !fault.takesDown || (group.filter(isNode).length <= 1 && !group.includes(PRIMARY));
 }

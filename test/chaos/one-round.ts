@@ -7,6 +7,7 @@ import type pg from 'pg';
 import { assertSamePages } from '../helpers/same-pages.js';
 import { PRIMARY, type ChaosCluster } from './cluster.js';
 import { groupsOf, worksDuring, type Fault, type FaultContext, type Target } from './faults.js';
+import { Moves } from './moves.js';
 import { Random } from './random.js';
 import { healed, Watch, type Detection } from './watch.js';
 import { SCHEMA, Workload, type LoadReport } from './workload.js';
@@ -84,15 +85,18 @@ export async function conduct(
 ): Promise<RoundResult> {
   const random = new Random(options.seed);
   const tell = storyTeller(options.log);
+  const moves = cluster.isSpread ? new Moves(cluster, new Random(options.seed + 1), tell) : null;
   load.start();
   let done: { hits: Hit[]; alwaysWorks: boolean };
   try {
     await load.progress(random.between(50, 300));
+    await moves?.start();
     done = await script({ cluster, random, short: options.short, tell });
+    await moves?.end();
     await load.progress(100);
   } catch (err) {
     cluster.healEverything();
-    await load.end().catch(() => undefined); // the first failure is the one to report
+    await Promise.allSettled([load.end(), moves?.stop()]); // the first failure is the one to report
     throw err;
   }
   const report = await load.end();
@@ -185,7 +189,7 @@ async function check(
     const { indexes } = checksAll ? await cluster.base.amcheck() : await checkIndexes(client);
     const pages = await assertSamePages(cluster.base, checksAll ? null : TABLES);
     await healed(cluster, HEAL_MS);
-    tell(`checked: ${rows} rows, ${indexes} indexes, ${pages} pages alike on all nodes`);
+    tell(`checked: ${rows} rows, ${indexes} indexes, ${pages} pages alike on all their nodes`);
   } finally {
     await client.end();
   }

@@ -4,9 +4,11 @@
  *   npm run chaos                                  all rounds
  *   npm run chaos -- --only "partition/one node"   rounds whose name holds this; may be given more than once
  *   npm run chaos -- --seed 7                      other victims, moments and positions (default 1)
- *   npm run chaos -- --write                       puts the table into docs/results/chaos.md
+ *   npm run chaos -- --spread                      on six nodes with three copies, while groups move
+ *   npm run chaos -- --write                       puts the table into docs/results/chaos.md or chaos-spread.md
  *   npm run chaos -- --results FILE                keeps results there, and takes those of rounds that are not run from there
  *   npm run chaos -- --keep                        keeps the daemons' logs of rounds that pass, too
+ *   npm run chaos -- --pause 500                   clients pause for up to 500 ms after each transaction, for a slow machine
  *   npm run chaos -- --list
  */
 import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
@@ -17,11 +19,14 @@ import { ChaosCluster } from './cluster.js';
 import { onInterrupt } from './interrupt.js';
 import { hash } from './random.js';
 import { openBooks, runRound } from './one-round.js';
-import { allRounds, STORAGE_SETTINGS, type Round } from './all-rounds.js';
+import { allRounds, spreadSettings, STORAGE_SETTINGS, type Round } from './all-rounds.js';
 import { MATRIX_LEGEND, matrixTable, rowOf, writeResults, type Row } from './report.js';
 
 // The helpers make every start cold. Here faults also meet adopted caches and the prewarmer, as a user's do.
 process.env['AURORA_WARM_START'] = 'on';
+
+/** Six nodes ingest all WAL, so clients at full speed would leave little processor time for repairs. */
+const SPREAD_IDLE_MS = 100;
 
 /** The cluster of the round that runs. */
 let cluster: ChaosCluster | null = null;
@@ -30,14 +35,20 @@ const { values: flags } = parseArgs({
   options: {
     only: { type: 'string', multiple: true },
     seed: { type: 'string', default: '1' },
+    spread: { type: 'boolean', default: false },
     write: { type: 'boolean', default: false },
     list: { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
+    pause: { type: 'string' },
     results: { type: 'string' },
   },
 });
 const seed = Number(flags.seed);
 if (!Number.isInteger(seed)) throw new Error(`--seed must be a whole number, not "${flags.seed}"`);
+const pauseMs = Number(flags.pause ?? (flags.spread ? SPREAD_IDLE_MS : 0));
+if (!(pauseMs >= 0)) throw new Error(`--pause must be a number of milliseconds, not "${flags.pause}"`);
+/** The flags that repeat this run. */
+const same = `--seed ${seed}${flags.spread ? ' --spread' : ''}${flags.pause ? ` --pause ${pauseMs}` : ''}`;
 const rounds = allRounds().filter(
   ({ name }) => !flags.only || flags.only.some((part) => name.includes(part)),
 );
@@ -67,11 +78,14 @@ async function runAll(): Promise<number> {
   console.log(
     `${rows.filter((row) => row.result).length} rounds passed, ${failed.length} failed, in ${minutes} minutes`,
   );
-  for (const name of failed) console.log(`again: npm run chaos -- --only "${name}" --seed ${seed}`);
+  for (const name of failed) console.log(`again: npm run chaos -- --only "${name}" ${same}`);
   if (flags.write) {
     const machine = `${os.cpus().length} cores (${os.cpus()[0]?.model.trim() ?? 'unknown'}), ${Math.round(os.totalmem() / 2 ** 30)} GiB of memory, Node.js ${process.version}`;
-    const about = `Made by \`npm run chaos -- --write --seed ${seed}\` in ${minutes} minutes, on ${machine}.`;
-    writeResults('chaos', 'The fault matrix', [about, '', table, '', notes, '', MATRIX_LEGEND]);
+    const about = `Made by \`npm run chaos -- --write ${same}\` in ${minutes} minutes, on ${machine}.`;
+    const [page, title] = flags.spread
+      ? ['chaos-spread', 'The fault matrix on a spread cluster']
+      : ['chaos', 'The fault matrix'];
+    writeResults(page, title, [about, '', table, '', notes, '', MATRIX_LEGEND]);
   }
   return failed.length === 0 ? 0 : 1;
 }
@@ -80,8 +94,11 @@ async function one(round: Round): Promise<Row> {
   const roundSeed = (seed * 1_000_003 + hash(round.name)) >>> 0;
   const log = (line: string): void => console.log(line);
   try {
-    cluster = await ChaosCluster.start({ storageSettings: STORAGE_SETTINGS });
-    const load = await openBooks(cluster, roundSeed);
+    cluster = await ChaosCluster.start({
+      storageSettings: flags.spread ? spreadSettings(round) : STORAGE_SETTINGS,
+      isSpread: flags.spread,
+    });
+    const load = await openBooks(cluster, roundSeed, pauseMs);
     const checksAll =
       round.target === null || round.target === 'all at once' || round.fault?.name === 'bit flip, pages';
     const options = { seed: roundSeed, short: false, checksAll, log };
@@ -93,7 +110,7 @@ async function one(round: Round): Promise<Row> {
   } catch (err) {
     console.log(`    FAILED: ${(err as Error).stack}`);
     if (cluster) await keepLogs(cluster);
-    console.log(`    again: npm run chaos -- --only "${round.name}" --seed ${seed}`);
+    console.log(`    again: npm run chaos -- --only "${round.name}" ${same}`);
     return rowOf(round, null, (err as Error).message);
   } finally {
     await cluster?.destroy();

@@ -1,6 +1,7 @@
 /** A second fault while the first is being repaired, and faults of single directions of the network. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RebuildStatus } from '../../src/net/node-status.js';
+import { groupsIn } from '../../src/engine/placement/group-mask.js';
+import { namedNodes } from '../../src/engine/placement/placement.js';
 import { eventually } from '../helpers/cluster.js';
 import { PRIMARY, signalIfThere, type ChaosCluster } from './cluster.js';
 import { FAULTS, type FaultContext } from './faults.js';
@@ -33,6 +34,9 @@ const kill = (context: FaultContext, party: string): Promise<void> => fault('kil
 const wipe = (context: FaultContext, party: string): Promise<void> =>
   fault('wiped disk').begin(context, party);
 
+const anyNode = ({ cluster: { nodeIds }, random }: FaultContext): string =>
+  nodeIds[random.below(nodeIds.length)]!;
+
 /** A fault of the network alone: some flows are disturbed for a while. */
 function network(
   name: string,
@@ -63,14 +67,30 @@ function network(
   });
 }
 
-const rebuildOf = async (cluster: ChaosCluster, id: string): Promise<RebuildStatus | null> => {
+/**
+ * The node from which `id` is copying pages, and its progress; null if there is none yet. In a spread cluster most
+ * pages come after the rebuild, in a fill from all holders.
+ */
+async function sourceOf(
+  cluster: ChaosCluster,
+  id: string,
+): Promise<{ peer: string; progress: string } | null> {
   const client = await cluster.tool(id);
   try {
-    return (await client.status()).rebuild;
+    const { rebuild, holdings, moves } = await client.status();
+    if (!cluster.isSpread)
+      return rebuild && rebuild.peer !== '' && rebuild.pagesDone > 0
+        ? { peer: rebuild.peer, progress: `${rebuild.pagesDone} of ${rebuild.pagesTotal} pages` }
+        : null;
+    const [group] = groupsIn(holdings?.filling ?? '');
+    const placement = await client.placement();
+    if (group === undefined || !placement || !moves?.copiedBytes) return null;
+    const peer = namedNodes(placement, group).find((other) => other !== id)!;
+    return { peer, progress: `${moves.copiedBytes} bytes` };
   } finally {
     client.close();
   }
-};
+}
 
 export const COMBINED: readonly Combined[] = [
   network('one way/a node is not heard', true, ({ cluster }, [node]) => {
@@ -85,9 +105,10 @@ export const COMBINED: readonly Combined[] = [
     cluster.net.between(a!, [b!], 'drop');
     return [a!, b!];
   }),
-  network('partition/primary sees one node', false, ({ cluster }, [a, b]) => {
-    cluster.net.between(PRIMARY, [a!, b!], 'drop');
-    return [a!, b!];
+  network('partition/primary sees one node', false, ({ cluster }, nodes) => {
+    const unseen = nodes.slice(0, -1);
+    cluster.net.between(PRIMARY, unseen, 'drop');
+    return unseen;
   }),
   network('slow network/one node', true, ({ cluster }, [node]) => {
     cluster.net.between(node!, cluster.parties, 300);
@@ -102,7 +123,7 @@ export const COMBINED: readonly Combined[] = [
           const { cluster, random } = context;
           const before = cluster.net.bites;
           for (let i = 0; i < 30; i++) {
-            const node = cluster.nodeIds[random.below(3)]!;
+            const node = anyNode(context);
             const flow = random.below(3) === 0 ? 'drop' : 'cut';
             cluster.net.between(node, cluster.parties, flow);
             await sleep(random.between(20, 400));
@@ -117,8 +138,8 @@ export const COMBINED: readonly Combined[] = [
   combined('kill -9 within an election/one node', {
     alwaysWorks: false,
     play: async (context, load) => {
-      const { cluster, random, tell } = context;
-      const victim = cluster.nodeIds[random.below(3)]!;
+      const { cluster, tell } = context;
+      const victim = anyNode(context);
       let starting: Promise<void> = Promise.resolve();
       return watched(
         context,
@@ -153,18 +174,17 @@ export const COMBINED: readonly Combined[] = [
     alwaysWorks: false,
     play: async (context, load) => {
       const { cluster, random, tell } = context;
-      const lost = cluster.nodeIds[random.below(3)]!;
+      const lost = anyNode(context);
       let source = '';
       return watched(context, load, [lost], SESSIONS_GO_ON, {
         async harm() {
           await wipe(context, lost);
           await cluster.startNode(lost);
-          const rebuild = await eventually('the rebuild has a source', async () => {
-            const status = await rebuildOf(cluster, lost);
-            return status && status.peer !== '' && status.pagesDone > 0 ? status : null;
-          });
-          source = rebuild.peer;
-          tell(`kill -9: ${source}, with ${rebuild.pagesDone} of ${rebuild.pagesTotal} pages copied`);
+          const { peer, progress } = await eventually('the rebuild has a source', () =>
+            sourceOf(cluster, lost),
+          );
+          source = peer;
+          tell(`kill -9: ${source}, with ${progress} copied`);
           await kill(context, source);
           await sleep(random.between(500, 3000));
           tell(`kill -9: ${lost}`);
@@ -182,7 +202,7 @@ export const COMBINED: readonly Combined[] = [
     alwaysWorks: true,
     play: async (context, load) => {
       const { cluster, random, tell } = context;
-      const victim = cluster.nodeIds[random.below(3)]!;
+      const victim = anyNode(context);
       const client = await cluster.base.client();
       try {
         return await watched(context, load, [victim], SESSIONS_GO_ON, {
@@ -208,8 +228,8 @@ export const COMBINED: readonly Combined[] = [
   combined('kill -9 on a full disk/one node', {
     alwaysWorks: true,
     play: async (context, load) => {
-      const { cluster, random, tell } = context;
-      const victim = cluster.nodeIds[random.below(3)]!;
+      const { cluster, tell } = context;
+      const victim = anyNode(context);
       return watched(context, load, [victim], SESSIONS_GO_ON, {
         async harm() {
           await fault('full disk').begin(context, victim);

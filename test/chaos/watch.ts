@@ -12,7 +12,8 @@ import { GossipTool } from '../../src/inspect/live/gossip.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { PRIMARY, type ChaosCluster } from './cluster.js';
 
-const POLL_MS = 200;
+/** A status costs processor time for each node. */
+const pollMs = ({ isSpread }: ChaosCluster): number => (isSpread ? 1000 : 200);
 
 export interface Detection {
   afterMs: number;
@@ -59,7 +60,7 @@ export class Watch {
     const { signal } = this.stopping;
     while (!signal.aborted) {
       await ask();
-      await sleep(POLL_MS, undefined, { signal }).catch(() => undefined);
+      await sleep(pollMs(this.cluster), undefined, { signal }).catch(() => undefined);
     }
   }
 
@@ -130,7 +131,7 @@ function shorten(text: string): string {
 
 /**
  * Lists the cluster's problems: empty when every node votes without
- * a problem and has applied up to `target`, and the compute runs.
+ * a problem and has applied up to `target`, all pages have their copies, and the compute runs.
  */
 export function ailments(report: ClusterReport, target: Lsn): string[] {
   const found: string[] = [];
@@ -142,6 +143,7 @@ export function ailments(report: ClusterReport, target: Lsn): string[] {
     else if (applied < target)
       found.push(`node ${node.id} has applied up to ${node.applied}, ${target} is committed`);
   }
+  if (report.placement?.problem) found.push(report.placement.problem);
   for (const compute of report.computes)
     if (compute.state !== 'running' || compute.problem !== null)
       found.push(`compute ${compute.name} is ${compute.state} (${compute.problem})`);
@@ -161,6 +163,6 @@ export async function healed(cluster: ChaosCluster, timeoutMs: number): Promise<
     if (found.length === 0) return performance.now() - begun;
     if (performance.now() - begun > timeoutMs)
       throw new Error(`not healed within ${timeoutMs / 1000} s: ${found.join('; ')}`);
-    await sleep(POLL_MS);
+    await sleep(pollMs(cluster));
   }
 }
