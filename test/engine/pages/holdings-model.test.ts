@@ -81,6 +81,7 @@ class Run {
     else if (dice < 65) holder.drop(this.someGroups());
     else if (dice < 68) await this.rebuild(holder);
     else if (dice < 72) await this.reopen(node);
+    else if (dice < 78) this.refill(holder, GROUPS);
     for (let turns = 12; turns > 0; turns--) this.work(holder);
     if (holder.parent) for (let turns = 4; turns > 0; turns--) this.work(holder.parent);
     this.compare(holder);
@@ -114,6 +115,15 @@ class Run {
 
   private someGroups(): number[] {
     return GROUPS.filter(() => this.pick(2) === 0);
+  }
+
+  /** Groups leave, and come back after a few records. */
+  private refill(holder: Holder, groups: readonly number[]): void {
+    holder.oracle.write();
+    holder.drop(groups);
+    holder.delete(Infinity);
+    holder.ingest(20);
+    holder.fill(GROUPS, Infinity);
   }
 
   private work(holder: Holder): void {
@@ -185,7 +195,8 @@ class Run {
     await this.add(oracle, from, async (holder, store) => {
       const parent = holder.parent!;
       parent.catchUp();
-      if (this.pick(2) === 0) parent.fill(GROUPS, Infinity);
+      if (this.pick(2) === 0) this.refill(parent, this.someGroups());
+      parent.catchUp();
       holder.store = store;
       if (parent.parent) this.events.add('a grandchild');
       if (parent.store.isPast(at)) return this.rebuild(holder);
