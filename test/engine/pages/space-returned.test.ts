@@ -1,11 +1,13 @@
-/** The disk space of a dropped table comes back after garbage collection, even if nothing more is written. */
+/** The disk space of a dropped table, or of dropped groups, comes back even if nothing more is written. */
 import assert from 'node:assert/strict';
 import { createCipheriv } from 'node:crypto';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
 import { pageInit } from '../../../src/engine/page/items.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
+import { deleteDroppedInSteps, dropGroups } from '../../../src/engine/pages/upkeep/drop.js';
 import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
+import { groupOf } from '../../../src/engine/placement/striping.js';
 import { DirectoryUse } from '../../../src/storage/volume/disk.js';
 import { StoreDirectory } from './recorded-log.js';
 import { controlAt, rel, START, WrittenLog } from './written-log.js';
@@ -62,6 +64,31 @@ describe('a page store without writes', function () {
     for (let blkno = 0; blkno < BLOCKS; blkno += SPREAD) {
       const page = store.getPage({ ...kept, fork: 0, blkno: blkno / SPREAD }, store.appliedLsn);
       assert.ok(pageOf(blkno).subarray(HEADER_BYTES).equals(page.subarray(HEADER_BYTES)), `block ${blkno}`);
+    }
+  });
+
+  it('returns the space of a seventh of its groups, which lies between the others', async () => {
+    // The store is several times the memtables' budget, and the dropped part is less than that.
+    const store = await directory.store('groups', { memtableBytes: 16 * 1024 * 1024 });
+    const striping = { stripeBlocks: 128, groups: 7 };
+    const blocks = 7 * striping.groups * striping.stripeBlocks;
+    const filling = store.beginImport(START);
+    filling.relation(rel, 0, blocks);
+    for (let blkno = 0; blkno < blocks; blkno++) filling.page({ ...rel, fork: 0, blkno }, pageOf(blkno));
+    const control = controlAt(START);
+    filling.finish(control, control.lastRecordLsn);
+    store.holdings.divide(striping);
+    dropGroups(store, [0]);
+    for (const steps = deleteDroppedInSteps(store); !steps.next().done;) await nextTurn();
+
+    const use = new DirectoryUse(store.dir);
+    const bytesMax = blocks * BLCKSZ * (1 - 0.8 / striping.groups);
+    for (const deadline = Date.now() + 90_000; (await use.bytes()) > bytesMax; await sleep(50))
+      assert.ok(Date.now() < deadline, `the store still has ${await use.bytes()} bytes, not ${bytesMax}`);
+    for (let blkno = 0; blkno < blocks; blkno += SPREAD) {
+      const read = (): Buffer => store.getPage({ ...rel, fork: 0, blkno }, START).subarray(HEADER_BYTES);
+      if (groupOf(striping, rel.relNumber, blkno) === 0) assert.throws(read, { code: 'PAGE_NOT_HERE' });
+      else assert.ok(pageOf(blkno).subarray(HEADER_BYTES).equals(read()), `block ${blkno}`);
     }
   });
 });

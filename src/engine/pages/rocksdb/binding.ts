@@ -37,6 +37,8 @@ export interface NativeStore {
   read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult;
   deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void;
   reclaim(bytes: number): void;
+  purgeInSteps(gte: Buffer, lt: Buffer, rows: number, failed: (err: Error) => void): Generator<void, void>;
+  reclaimPurged(rows: number): void;
   deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void;
   property(name: string): string;
   close(): Promise<void>;

@@ -67,6 +67,15 @@ export class Family {
     }
   }
 
+  /** A numeric property. */
+  count(name: string): number {
+    return Number(this.db.getDBProperty(`rocksdb.${name}`));
+  }
+
+  compact(gte: Buffer, lt: Buffer, bottommost: boolean): Promise<void> {
+    return new Promise((resolve, reject) => this.db.compact(resolve, reject, gte, lt, bottommost));
+  }
+
   /** Writes atomically what `fill` puts into the transaction. */
   write(fill: (transaction: Transaction) => void): void {
     const transaction = new this.addon.Transaction(this.db, NO_SNAPSHOT);

@@ -86,6 +86,12 @@ export class HiddenRanges {
     this.work();
   }
 
+  /** Deletes a range slice by slice, without hiding it. */
+  *deleteInSteps(gte: Buffer, lt: Buffer): Generator<void, void> {
+    const range = newRange(gte, lt);
+    for (; range.next; yield) this.deleteSlice(range, range.next);
+  }
+
   /**
    * Must precede a put of `key`, which would be hidden otherwise. It blocks until the rest of the range is
    * deleted, but that happens only if a large relation's file number is reused just after its history was
@@ -118,8 +124,9 @@ export class HiddenRanges {
         if (range.next) this.deleteSlice(range, range.next);
         else if (range.deleted < COMPACT_ROWS) this.forget(range);
         else {
-          await this.compact(range.gte, range.lt, false);
-          if (!this.isStopped && this.isMostlyGarbage) await this.compact(FIRST_KEY, AFTER_LAST_KEY, true);
+          await this.rows.compact(range.gte, range.lt, false);
+          if (!this.isStopped && this.isMostlyGarbage)
+            await this.rows.compact(FIRST_KEY, AFTER_LAST_KEY, true);
           range.deleted = 0;
         }
       }
@@ -128,16 +135,12 @@ export class HiddenRanges {
     }
   }
 
-  private compact(gte: Buffer, lt: Buffer, bottommost: boolean): Promise<void> {
-    return new Promise((resolve, reject) => this.rows.db.compact(resolve, reject, gte, lt, bottommost));
-  }
-
   /**
    * A blob file stays as long as one of its pages does, and only a compaction of everything rewrites them all.
    * That is worth it when it frees more than it writes.
    */
   private get isMostlyGarbage(): boolean {
-    const bytes = (name: string): number => Number(this.rows.db.getDBProperty(`rocksdb.${name}`));
+    const bytes = (name: string): number => this.rows.count(name);
     const garbage = bytes('live-blob-file-garbage-size');
     return garbage > bytes('live-blob-file-size') - garbage + bytes('live-sst-files-size');
   }

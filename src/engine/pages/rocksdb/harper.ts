@@ -21,6 +21,7 @@ import {
 import { loadAddon, type Addon, type Database } from './harper-addon.js';
 import { CollectedBatch, Family } from './harper-family.js';
 import { HiddenRanges } from './harper-ranges.js';
+import { Rewriter } from './harper-rewrite.js';
 import { syncPathNow } from '../../sync-path.js';
 
 const MARK_FILE = 'ROCKSDB-11';
@@ -105,6 +106,7 @@ interface Opened {
   readonly rows: Family;
   readonly records: Family;
   readonly hidden: HiddenRanges;
+  readonly rewriter: Rewriter;
 }
 
 class HarperStore implements NativeStore {
@@ -150,6 +152,14 @@ class HarperStore implements NativeStore {
   /** HiddenRanges counts the rows that it deletes, and compacts by itself. */
   reclaim(): void {}
 
+  purgeInSteps(gte: Buffer, lt: Buffer): Generator<void, void> {
+    return this.parts.hidden.deleteInSteps(gte, lt);
+  }
+
+  reclaimPurged(rows: number): void {
+    this.parts.rewriter.deleted(rows);
+  }
+
   /** Begins a new store, since deleting row by row would read all of the old one. */
   deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void {
     const removed = this.dir + REMOVED;
@@ -174,8 +184,9 @@ class HarperStore implements NativeStore {
   }
 
   async close(): Promise<void> {
-    const { rows, hidden } = this.parts;
+    const { rows, hidden, rewriter } = this.parts;
     hidden.stop();
+    rewriter.stop();
     try {
       // Otherwise closing would flush on this thread.
       await new Promise<void>((resolve, reject) => rows.db.flush(resolve, reject));
@@ -201,7 +212,9 @@ class HarperStore implements NativeStore {
       for (const name of ['default', SECOND_FAMILY])
         families.push(new Family(addon, dir, familyOptions(name, options)));
       const [rows, records] = families as [Family, Family];
-      this.opened = { rows, records, hidden: new HiddenRanges(rows, records, (err) => options.onError(err)) };
+      const onError = (err: unknown): void => options.onError(err);
+      const hidden = new HiddenRanges(rows, records, onError);
+      this.opened = { rows, records, hidden, rewriter: new Rewriter(rows, dir, onError) };
     } catch (err) {
       this.release(families);
       throw err;
@@ -209,9 +222,10 @@ class HarperStore implements NativeStore {
   }
 
   private closeNow(): void {
-    const { rows, records, hidden } = this.parts;
+    const { rows, records, hidden, rewriter } = this.parts;
     this.opened = null;
     hidden.stop();
+    rewriter.stop();
     this.release([rows, records]);
   }
 

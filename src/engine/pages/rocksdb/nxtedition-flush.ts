@@ -78,7 +78,8 @@ export class Flusher {
     for (let before = 0; !this.isStopped; await nextTurn()) {
       batch.write(false);
       const size = this.count('cur-size-active-mem-table');
-      if (size <= before) return;
+      // The size grows in blocks, so it may stay the same.
+      if (size < before) return;
       before = size;
     }
   }

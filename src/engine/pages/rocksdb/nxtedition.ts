@@ -4,6 +4,7 @@
  * The package has no types of its own; its underscored methods are its synchronous interface.
  */
 import { createRequire } from 'node:module';
+import { BLCKSZ } from '../../page/constants.js';
 import {
   AFTER_LAST_KEY,
   UNLIMITED,
@@ -49,6 +50,10 @@ interface Level {
 
 /** The binding takes the size modulo 2^32. */
 const CACHE_BYTES_MAX = 0xffff_ffff;
+/** A purged range then weighs about fifty times its size; see purgeInSteps(). */
+const DELETIONS_PER_ROW = 24;
+/** About two milliseconds. */
+const DELETIONS_PER_STEP = 1024;
 
 /** Throws if the package is not installed, or its binary cannot be loaded. */
 export function loadNxtedition(): Binding {
@@ -84,6 +89,15 @@ function levelOptions({ memtableBytes, blockCacheBytes }: StoreOptions): Record<
     walCompression: false,
     parallelism: 2,
   };
+}
+
+/** A prefix of keys that sort just before `key`. */
+function keyBefore(key: Buffer): Buffer {
+  const last = key.findLastIndex((byte) => byte > 0);
+  const before = Buffer.alloc(2 * key.length, 0xff);
+  key.copy(before, 0, 0, last + 1);
+  before[last]!--;
+  return before;
 }
 
 class Batch implements NativeBatch {
@@ -168,6 +182,35 @@ class LevelStore implements NativeStore {
 
   reclaim(bytes: number): void {
     this.flusher.deleted(bytes);
+  }
+
+  /**
+   * RocksDB merges a file into the next level only while the files of its own level weigh more than that level's
+   * target, which is a tenth of the next one and at least the memtables' budget. A range tombstone weighs as much
+   * as it covers, so that much space would never come back. But the deletion of a single row weighs as much as two
+   * average rows, even if the row does not exist. So such deletions are added inside the range.
+   */
+  *purgeInSteps(gte: Buffer, lt: Buffer, rows: number, failed: (err: Error) => void): Generator<void, void> {
+    this.deleteRange(gte, lt, failed);
+    const batch = this.batch();
+    // A deletion that falls between the files of the next level is discarded, so both ends get some.
+    for (const prefix of [gte, keyBefore(lt)]) {
+      const key = Buffer.concat([prefix], prefix.length + 4);
+      for (let i = 1; i <= (rows * DELETIONS_PER_ROW) / 2; i++) {
+        key.writeUInt32BE(i, prefix.length);
+        if (key.compare(gte) < 0 || key.compare(lt) >= 0) break;
+        batch.delete(key);
+        if (batch.length < DELETIONS_PER_STEP) continue;
+        batch.write(false);
+        batch.clear();
+        yield;
+      }
+    }
+    batch.write(false);
+  }
+
+  reclaimPurged(rows: number): void {
+    this.flusher.deleted(rows * BLCKSZ * DELETIONS_PER_ROW);
   }
 
   deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void {

@@ -260,6 +260,28 @@ export class Rocks {
   }
 
   /**
+   * Like deleteRange(), for one of many short ranges that lie between live rows, whose space RocksDB would not
+   * free by itself. It holds about `rows` rows, and nothing may be put into it before the last step. Call
+   * reclaimPurged() after the last range.
+   */
+  *purgeInSteps(gte: Buffer, lt: Buffer, rows: number, failed: (err: Error) => void): Generator<void, void> {
+    const steps = this.db.purgeInSteps(gte, lt, rows, this.reporting(failed));
+    for (const { db } = this; ; yield) {
+      if (this.db !== db) throw new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} was reopened`);
+      try {
+        if (steps.next().done) return;
+      } catch (err) {
+        this.failed(err);
+      }
+    }
+  }
+
+  /** Frees the space of `rows` purged or deleted rows in the background, unless it is only a little. */
+  reclaimPurged(rows: number): void {
+    this.db.reclaimPurged(rows);
+  }
+
+  /**
    * Like deleteRange() up to the last key, for a store that is about to be filled again. Only few keys may
    * lie before `gte`, and a crash during the call may remove them too.
    */

@@ -3,17 +3,18 @@
  * ingest for them, and are absent once all their versions are deleted. After a crash the deletion starts over.
  */
 import { DbError } from '../../errors.js';
-import { BLCKSZ } from '../../page/constants.js';
-import { groupOf, isStriped } from '../../placement/striping.js';
+import { groupOf, isStriped, type Striping } from '../../placement/striping.js';
 import { deleteFillRows } from '../rows/fill-rows.js';
-import { KeySpace, PAGENO_BYTES, prefixEnd, REL_PREFIX, spaceKey } from '../rows/keys.js';
-import type { Rocks, RocksBatch } from '../rows/rocks.js';
+import { KeySpace, PAGENO_BYTES, prefixEnd, REL_PREFIX, spaceKey, versionPageno } from '../rows/keys.js';
+import type { Rocks } from '../rows/rocks.js';
 import type { PageStore } from '../store.js';
 
 /** A stripe with fewer versions needs no range deletion, each of which slows reads until the next flush. */
 const FEW_VERSIONS = 64;
 /** About two milliseconds. */
 const SEARCHES_PER_STEP = 16;
+/** More than this in the first pages of a stripe says little about the others. */
+const ROWS_PER_PAGE_MAX = 8;
 const BLOCK_NUMBERS = 2 ** 32;
 
 /**
@@ -27,7 +28,10 @@ export function dropGroups(store: PageStore, groups: readonly number[]): void {
   cache.clear();
 }
 
-/** Deletes the versions of all groups that are dropping, and marks them as absent. Throws NODE_STORE_BUSY. */
+/**
+ * Deletes the versions of all groups that are dropping, and marks them as absent. Their space is then freed in the
+ * background. Throws NODE_STORE_BUSY.
+ */
 export function* deleteDroppedInSteps(store: PageStore): Generator<void, void> {
   const { db, holdings } = store.parts;
   const { replacements } = store;
@@ -35,16 +39,27 @@ export function* deleteDroppedInSteps(store: PageStore): Generator<void, void> {
   if (groups.length === 0) return;
   // A group that the parent has dropped may not be marked here yet, so ingest would still store its changes.
   dropGroups(store, groups);
-  const striping = holdings.striping!;
-  const dropped = new Set(groups);
-  // Another deletion may have finished meanwhile, and the groups may be filled again.
-  const assertCurrent = (): void => {
+  for (const steps = deleteStripesInSteps(db, holdings.striping!, new Set(groups)); !steps.next().done;) {
+    yield;
+    // Another deletion may have finished meanwhile, and the groups may be filled again.
     if (store.replacements !== replacements || groups.some((group) => holdings.state(group) !== 'dropping'))
       throw new DbError('NODE_STORE_BUSY', `the page store in ${store.dir} has changed during a drop`);
-  };
+  }
+  holdings.prepare();
+  const batch = db.batch();
+  if (holdings.fillLsn === null) deleteFillRows(db, batch);
+  holdings.change(batch, groups, 'absent');
+}
+
+function* deleteStripesInSteps(
+  db: Rocks,
+  striping: Striping,
+  groups: ReadonlySet<number>,
+): Generator<void, void> {
   const batch = db.batch();
   const failures: Error[] = [];
   const end = prefixEnd(spaceKey(KeySpace.page));
+  let rows = 0;
   // The keys lead the way, because history has pages of forks that no longer exist.
   for (let from = spaceKey(KeySpace.page), searches = 1; ; searches++) {
     const [key] = db.keys(from, end, 1);
@@ -54,35 +69,32 @@ export function* deleteDroppedInSteps(store: PageStore): Generator<void, void> {
     const next = blkno - (blkno % striping.stripeBlocks) + striping.stripeBlocks;
     const isMain = isStriped(key[REL_PREFIX - 1]!);
     from = isMain && next < BLOCK_NUMBERS ? blockKey(fork, next) : prefixEnd(fork);
-    if (isMain && dropped.has(groupOf(striping, key.readUInt32BE(13), blkno)))
-      deleteStripe(db, batch, { from: key, end: from, blocks: next - blkno }, (err) => failures.push(err));
-    if (searches % SEARCHES_PER_STEP !== 0) continue;
-    if (batch.length > 0) batch.write(false);
-    yield;
-    assertCurrent();
+    if (isMain && groups.has(groupOf(striping, key.readUInt32BE(13), blkno))) {
+      const keys = db.keys(key, from, FEW_VERSIONS);
+      if (keys.length < FEW_VERSIONS) {
+        for (const version of keys) batch.delete(version);
+        batch.write(false);
+        rows += keys.length;
+      } else {
+        const estimate = estimateRows(db, keys, from, Math.min(next, BLOCK_NUMBERS) - blkno);
+        yield* db.purgeInSteps(key, from, estimate, (err) => failures.push(err));
+        rows += estimate;
+      }
+    }
+    if (searches % SEARCHES_PER_STEP === 0) yield;
   }
-  if (batch.length > 0) batch.write(false);
   yield; // a range deletion reports its failure after the call
   if (failures[0]) throw failures[0];
-  assertCurrent();
-  holdings.prepare();
-  if (holdings.fillLsn === null) deleteFillRows(db, batch);
-  holdings.change(batch, groups, 'absent');
+  db.reclaimPurged(rows);
 }
 
-function deleteStripe(
-  db: Rocks,
-  batch: RocksBatch,
-  { from, end, blocks }: { from: Buffer; end: Buffer; blocks: number },
-  failed: (err: Error) => void,
-): void {
-  const keys = db.keys(from, end, FEW_VERSIONS);
-  if (keys.length < FEW_VERSIONS) {
-    for (const key of keys) batch.delete(key);
-    return;
-  }
-  db.deleteRange(from, end, failed);
-  db.reclaim(blocks * BLCKSZ);
+/** Estimates the rows of a stripe from its first keys. Its fork may end before all of its `blocks`. */
+function estimateRows(db: Rocks, first: readonly Buffer[], end: Buffer, blocks: number): number {
+  const [fork, blkno] = [first[0]!.subarray(0, REL_PREFIX), versionPageno(first[0]!)];
+  const rowsPerPage = first.length / (versionPageno(first.at(-1)!) - blkno + 1);
+  while (blocks > FEW_VERSIONS && db.keys(blockKey(fork, blkno + (blocks >> 1)), end, 1).length === 0)
+    blocks >>= 1;
+  return Math.ceil(blocks * Math.min(rowsPerPage, ROWS_PER_PAGE_MAX));
 }
 
 function blockKey(fork: Buffer, blkno: number): Buffer {
