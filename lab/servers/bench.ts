@@ -8,7 +8,7 @@ import path from 'node:path';
 import { DbError } from '../../src/engine/errors.js';
 import { writePid } from '../../src/net/daemon/pid-file.js';
 import { AuroraCluster } from './aurora-cluster.js';
-import { BuildCluster } from './build-cluster.js';
+import { BuildCluster, type BuildOptions } from './build-cluster.js';
 import { load, pgbench, type PgbenchTarget } from './pgbench.js';
 import { PlainPostgres, type PlainOptions } from './plain-postgres.js';
 import { measurePolicy } from '../replay/measure-policy.js';
@@ -68,9 +68,9 @@ export class LabBench implements Bench {
   }
 
   /** Starts a cluster of the OpenAurora that is built in the directory `build`. */
-  async clusterOf(build: string, settings: Settings): Promise<BuildCluster> {
+  async clusterOf(build: string, settings: Settings, options: BuildOptions = {}): Promise<BuildCluster> {
     this.signal.throwIfAborted();
-    return this.keep(BuildCluster.start(build, this.place('c'), settings, this.signal, this.say));
+    return this.keep(BuildCluster.start(build, this.place('c'), settings, options, this.signal, this.say));
   }
 
   async postgres(options: PlainOptions = {}): Promise<PlainPostgres> {

@@ -1,5 +1,5 @@
 /**
- * A three-node cluster of any build of OpenAurora. It is driven through that build's own command line, so
+ * A cluster of any build of OpenAurora. It is driven through that build's own command line, so
  * that two releases can be compared by the same code.
  */
 import { execFile } from 'node:child_process';
@@ -12,7 +12,7 @@ import { freePort } from '../../src/cluster/ports.js';
 import type { ClusterReport, ComputeReport } from '../../src/cluster/status/status.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { DbError } from '../../src/engine/errors.js';
-import type { Settings } from '../../src/experiment.js';
+import type { DaemonSettings, Settings } from '../../src/experiment.js';
 import { gone } from '../../src/net/daemon/pid-file.js';
 import { processorMs, useOf } from './processor-time.js';
 import { Sessions, sql } from './sessions.js';
@@ -30,6 +30,16 @@ const NO_PREWARM = { AURORA_COMPUTE_SETTINGS: JSON.stringify({ prewarmBytes: 0 }
 
 type Compute = Pick<ComputeReport, 'name' | 'port'>;
 
+/** How a cluster differs from the usual one with three storage nodes. */
+export interface BuildOptions {
+  /** Further arguments of initdb. */
+  readonly initdb?: readonly string[];
+  /** Settings of all storage nodes. */
+  readonly storage?: DaemonSettings;
+  /** Runs after initdb, with the cluster's directory. */
+  beforeStart?(root: string): Promise<void>;
+}
+
 export class BuildCluster {
   readonly user = 'postgres';
   /** The socket's directory. */
@@ -42,7 +52,8 @@ export class BuildCluster {
 
   private constructor(
     private readonly build: string,
-    private readonly root: string,
+    readonly root: string,
+    private readonly options: BuildOptions,
     private readonly signal: AbortSignal,
     private readonly say: (text: string) => void,
   ) {}
@@ -52,10 +63,11 @@ export class BuildCluster {
     build: string,
     root: string,
     settings: Settings,
+    options: BuildOptions,
     signal: AbortSignal,
     say: (text: string) => void,
   ): Promise<BuildCluster> {
-    const cluster = new BuildCluster(build, root, signal, say);
+    const cluster = new BuildCluster(build, root, options, signal, say);
     try {
       await cluster.aurora(
         'initdb',
@@ -68,7 +80,9 @@ export class BuildCluster {
         '--encoding=UTF8',
         '--locale=C',
         ...Object.entries(settings).map(([name, value]) => `--set=${name}=${value}`),
+        ...(options.initdb ?? []),
       );
+      await options.beforeStart?.(root);
       await cluster.startAll();
       await cluster.findProcesses();
       return cluster;
@@ -94,6 +108,12 @@ export class BuildCluster {
   /** Processor time of the storage nodes so far. */
   nodesMs(): number {
     return this.nodePids.reduce((sum, pid) => sum + processorMs(pid), 0);
+  }
+
+  /** The processes of the primary. */
+  async computePids(): Promise<{ daemon: number | null; postmaster: number | null }> {
+    const { pid, postgresPid } = await this.reportOf(this.primary);
+    return { daemon: pid, postmaster: postgresPid };
   }
 
   /** Blocks that the primary's PostgreSQL has been given from storage since its start. */
@@ -240,14 +260,16 @@ export class BuildCluster {
   }
 
   /** Runs a command, unless the benchmark was interrupted. */
-  private aurora(...args: string[]): Promise<string> {
+  aurora(...args: string[]): Promise<string> {
     this.signal.throwIfAborted();
     return this.command(args);
   }
 
   /** Returns the command's output. The error of a failure has its messages, and its exit status as `code`. */
   private async command(args: readonly string[], variables: Settings = {}): Promise<string> {
-    const env = { ...process.env, ...variables, AURORA_HOME: this.root };
+    const { storage } = this.options;
+    const ofNodes = storage && { AURORA_STORAGE_SETTINGS: JSON.stringify(storage) };
+    const env = { ...process.env, ...ofNodes, ...variables, AURORA_HOME: this.root };
     return (await run(process.execPath, [path.join(this.build, 'bin', 'run.js'), ...args], { env })).stdout;
   }
 }

@@ -1,0 +1,285 @@
+/**
+ * npm run bench:scale: what spreading the pages gains and costs, in bytes on disk and processor time for each node.
+ * SCALE (30; 15 MB each, as in pgbench), PARTS ("six,commits,seventh,dead,nine"; "nine" needs root), EARLIER (a
+ * directory with a build, or a commit: a cluster without a placement is compared with it), SECONDS_EACH (3), CLIENTS
+ * ("1,8"), ROUNDS (3; the median counts). Prints Markdown, and fails if a goal is missed. docs/results/benchmarks.md
+ * has the method.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { withNodes } from '../../src/cluster/status/node-clients.js';
+import type { LabBench } from '../servers/bench.js';
+import type { BuildCluster, BuildOptions } from '../servers/build-cluster.js';
+import { LimitedDisks } from '../servers/limited-disks.js';
+import { DEFAULT_SETTINGS } from '../servers/postgres-instance.js';
+import { postgresMs, useOf } from '../servers/processor-time.js';
+import { databaseBytes } from '../servers/sessions.js';
+import { median } from '../statistics.js';
+import { inTurns } from '../turns.js';
+import {
+  describeMachine,
+  judge,
+  namesSetting,
+  numberSetting,
+  numbersSetting,
+  onBench,
+  print,
+  say,
+  secondsText,
+  table,
+  type Goal,
+} from './benchmark.js';
+import { buildsToCompare } from './builds.js';
+import { Comparison } from './comparison.js';
+import {
+  addSeventh,
+  COPIES,
+  loseNode,
+  mbText,
+  nodeDir,
+  nodeIds,
+  pagesBytes,
+  settledNodes,
+  sum,
+  type Finding,
+} from './scale-moves.js';
+import { ScaleTable } from './scale-table.js';
+
+const MIB = 1024 * 1024;
+const scale = numberSetting('SCALE', 30);
+const tableBytes = scale * 15e6;
+const parts = namesSetting('PARTS', ['six', 'commits', 'seventh', 'dead', 'nine']);
+const seconds = numberSetting('SECONDS_EACH', 3);
+const clients = numbersSetting('CLIENTS', '1,8');
+const rounds = numberSetting('ROUNDS', 3);
+const [own, earlier] = buildsToCompare();
+
+/** Autovacuum would run at an arbitrary time, also during another cluster's turn. */
+const SETTINGS = { ...DEFAULT_SETTINGS, autovacuum: 'off' };
+/** The table is loaded in parts of at most this size. */
+const LOAD_BYTES = 16 * MIB;
+/** The volume is this many times the size of a limited disk. */
+const OVER_DISK = 1.5;
+/** The defaults suit disks of many gigabytes: their WAL, reserve and memtables alone would fill these disks. */
+const FOR_SMALL_DISKS = {
+  retention: { timeMs: 1000, bytes: 8 * MIB },
+  vacuum: { intervalMs: 250, passBytes: 4 * MIB, passMs: 1000 },
+  disk: { reserveBytes: 8 * MIB },
+  pages: { memtableBytes: 16 * MIB },
+  logFileBytes: 4 * MIB,
+};
+/** Two runs of the same build differ by about this factor. */
+const NOISE = 1.05;
+
+interface Loaded {
+  readonly name: string;
+  readonly cluster: BuildCluster;
+  readonly rows: ScaleTable;
+  /** The nodes' processor time for the load, until they were idle. */
+  loadMs: number;
+  /** Of each node, after the load. */
+  bytes: number[];
+}
+
+const findings: Finding[] = [];
+
+function report(finding: Finding): void {
+  findings.push(finding);
+  say(`[${process.uptime().toFixed(0)} s]\n${finding.text}\n${judge(finding.goals)}`);
+}
+
+const atMost = (what: string, limit: number, value: number): Goal => [
+  `${what}, at most ${limit}: ${value.toFixed(2)}`,
+  value <= limit,
+];
+const spreadOver = (nodes: number): BuildOptions => ({
+  initdb: [`--storage-nodes=${nodes}`, `--copies=${COPIES}`],
+});
+const nodesMs = ({ nodePids }: BuildCluster): number => useOf(nodePids).ms;
+const loadMsEach = ({ loadMs, bytes }: Loaded): number => loadMs / bytes.length;
+
+async function start(
+  bench: LabBench,
+  name: string,
+  build: string,
+  options: BuildOptions = {},
+): Promise<Loaded> {
+  say(`starting ${name}`);
+  const cluster = await bench.clusterOf(build, SETTINGS, options);
+  return { name, cluster, rows: await ScaleTable.create(cluster), loadMs: 0, bytes: [] };
+}
+
+/** The clusters take turns, so that a drift of the machine's speed falls on all alike. */
+async function load(all: readonly Loaded[], turns = rounds): Promise<void> {
+  const steps = Math.ceil(tableBytes / turns / LOAD_BYTES);
+  await inTurns(all, turns, async (one, turn) => {
+    const { name, cluster, rows } = one;
+    const before = nodesMs(cluster);
+    for (let step = 0; step < steps; step++) await rows.growBy(tableBytes / turns / steps);
+    await cluster.rest();
+    one.loadMs += nodesMs(cluster) - before;
+    say(`[${process.uptime().toFixed(0)} s] ${name}: loaded ${turn + 1} of ${turns}`);
+  });
+  for (const one of all) one.bytes = await pagesBytes(one.cluster, nodeIds(one.cluster.nodePids.length));
+}
+
+/** Compares the nodes of `other` with those of `whole`, which hold everything. */
+function sizesText(whole: Loaded, other: Loaded): string {
+  const row = (one: Loaded): string[] => [
+    one.name,
+    ...[Math.max(...one.bytes), Math.min(...one.bytes), sum(one.bytes)].map(mbText),
+    secondsText(loadMsEach(one)),
+  ];
+  const head = [
+    'Pages on disk, MB',
+    'fullest node',
+    'emptiest',
+    'all',
+    "a node's processor time for the load, s",
+  ];
+  return table(head, [row(whole), row(other)]);
+}
+
+const fullestGoal = (whole: Loaded, { bytes }: Loaded, limit: number): Goal =>
+  atMost(
+    `the part of the pages on the fullest of ${bytes.length} nodes`,
+    limit,
+    Math.max(...bytes) / median(whole.bytes),
+  );
+
+/** TPC-B on all clusters in turns, compared with the first. */
+async function commits(
+  bench: LabBench,
+  whole: Loaded,
+  six: Loaded | null,
+  old: Loaded | null,
+): Promise<Finding> {
+  const all = [whole, six, old].filter((one) => one !== null);
+  const found = new Comparison(all.map(({ name }) => name));
+  const goals: Goal[] = [];
+  for (const { cluster } of all) {
+    await bench.fill(cluster, 1);
+    await bench.load(cluster, { clients: 8, seconds }); // warms up
+    await cluster.rest();
+  }
+  for (const count of clients) {
+    const results = await inTurns(all, rounds, async ({ name, cluster }) => {
+      const { daemon, postmaster } = await cluster.computePids();
+      const used = (): number[] => [
+        useOf([daemon]).ms,
+        sum(Object.values(postgresMs(postmaster))),
+        nodesMs(cluster),
+      ];
+      const before = used();
+      const { transactions, tps } = await bench.load(cluster, { clients: count, seconds });
+      const [daemonUs, postgresUs, nodesUs] = used().map(
+        (ms, i) => (1000 * (ms - before[i]!)) / transactions,
+      );
+      await cluster.rest();
+      const figures = {
+        tps,
+        "compute's daemon, µs": daemonUs!,
+        'whole compute, µs': daemonUs! + postgresUs!,
+        'each node, µs': nodesUs! / cluster.nodePids.length,
+        'all processes, µs': daemonUs! + postgresUs! + nodesUs!,
+      };
+      for (const [title, value] of Object.entries(figures))
+        found.add(name, `${count} clients: ${title}`, value);
+      return figures;
+    });
+    const ratio = (a: Loaded, b: Loaded, title: keyof (typeof results)[0][0]): number => {
+      const [first, second] = [a, b].map((one) =>
+        median(results[all.indexOf(one)]!.map((round) => round[title])),
+      );
+      return first! / second!;
+    };
+    const what = `with ${count} clients, the processor time of a commit`;
+    if (six) {
+      goals.push(
+        atMost(`${what} on the compute, six nodes to three`, 1.25, ratio(six, whole, 'whole compute, µs')),
+      );
+      goals.push(atMost('the same for its daemon alone', 1.25, ratio(six, whole, "compute's daemon, µs")));
+    }
+    if (old)
+      goals.push(
+        atMost(`${what} without a placement, to earlier`, NOISE, ratio(whole, old, 'all processes, µs')),
+      );
+  }
+  return { text: found.table('TPC-B, for each commit'), goals };
+}
+
+/** Loads the table on nine nodes whose disks are too small for it, and reads from it with an empty cache. */
+async function nine(bench: LabBench, whole: Loaded | null): Promise<Finding> {
+  const disks = new LimitedDisks(Math.floor(tableBytes / OVER_DISK));
+  const over = new AbortController();
+  let peakBytes = 0;
+  const sampling = (async (): Promise<void> => {
+    for (; !over.signal.aborted; await sleep(100)) peakBytes = Math.max(peakBytes, disks.mostUsedBytes);
+  })();
+  const release = (): void => disks.release();
+  bench.signal.addEventListener('abort', release);
+  try {
+    const one = await start(bench, 'nine nodes', own!.directory, {
+      ...spreadOver(9),
+      storage: FOR_SMALL_DISKS,
+      beforeStart: (root) => Promise.resolve(nodeIds(9).forEach((id) => disks.limit(nodeDir(root, id)))),
+    });
+    const { cluster, rows } = one;
+    await load([one]);
+    await cluster.stopPrimary();
+    await cluster.startPrimaryCold();
+    const client = await cluster.client();
+    for (let i = 0; i < 500; i++) await rows.visit(client);
+    const ratio = (await databaseBytes(cluster)) / disks.bytes;
+    const answers = await withNodes(cluster.root, 'bench', (nodes) => nodes.ask((node) => node.status()));
+    const isWell = answers.every(({ value }) => value?.state === 'running');
+    await cluster.stopAll();
+    const use = `Each disk has ${mbText(disks.bytes)} MB; the fullest had ${mbText(peakBytes)} MB in use at its peak.`;
+    return {
+      text: whole ? `${sizesText(whole, one)}\n\n${use}` : use,
+      goals: [
+        ...(whole ? [fullestGoal(whole, one, 0.42)] : []),
+        [
+          `a volume 1.5 times the size of a disk runs on nine nodes: ${ratio.toFixed(2)}`,
+          isWell && ratio >= OVER_DISK,
+        ],
+      ],
+    };
+  } finally {
+    over.abort();
+    await sampling;
+    release();
+  }
+}
+
+const has = (...some: typeof parts): boolean => some.some((part) => parts.includes(part));
+const machine = describeMachine();
+
+await onBench(async (bench) => {
+  const { directory } = own!;
+  const needsWhole = has('six', 'commits', 'nine') || earlier !== undefined;
+  const whole = needsWhole ? await start(bench, 'three nodes', directory) : null;
+  const old = earlier ? await start(bench, 'earlier', earlier.directory) : null;
+  const six = has('six', 'commits', 'seventh', 'dead')
+    ? await start(bench, 'six nodes', directory, spreadOver(6))
+    : null;
+  await load([whole, old, six].filter((one) => one !== null));
+  if (whole && six && has('six')) {
+    await settledNodes(six.cluster);
+    report({ text: sizesText(whole, six), goals: [fullestGoal(whole, six, 0.6)] });
+  }
+  if (whole && old) {
+    const what = "the nodes' processor time for the load without a placement, to earlier";
+    report({ text: sizesText(whole, old), goals: [atMost(what, NOISE, whole.loadMs / old.loadMs)] });
+  }
+  if (whole && has('commits')) report(await commits(bench, whole, six, old));
+  for (const one of [whole, old]) await one?.cluster.stopAll();
+  if (six && has('seventh')) report(await addSeventh(six.cluster));
+  if (six && has('dead')) report(await loseNode(six.cluster, six.rows));
+  await six?.cluster.stopAll();
+  if (has('nine')) report(await nine(bench, whole));
+});
+print(
+  `Machine: ${machine} Scale ${scale}: ${mbText(tableBytes)} MB.`,
+  ...findings.map(({ text }) => text),
+  judge(findings.flatMap(({ goals }) => goals)),
+);
