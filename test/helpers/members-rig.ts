@@ -1,9 +1,10 @@
 /** Runs the commands that change members on a test cluster, under a load that knows what was acknowledged. */
 import assert from 'node:assert/strict';
+import { promises as fs } from 'node:fs';
 import { BranchRegistry } from '../../src/cluster/branches/registry.js';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { withNodes } from '../../src/cluster/status/node-clients.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, type CliOptions, type CliResult } from '../commands/cli.js';
 import { auditBank, createBank, runBank } from './bank.js';
 import { PATIENCE_MS, type TestCluster } from './cluster.js';
 
@@ -23,13 +24,13 @@ export class MembersRig {
 
   /** Returns the output of a command that must succeed. */
   async aurora(...args: string[]): Promise<string> {
-    const { status, stdout, stderr } = await aurora([...args, '-D', this.cluster.layout.root]);
+    const { status, stdout, stderr } = await this.run(args);
     assert.equal(status, 0, `${args.join(' ')}: ${stdout}${stderr}`);
     return stdout;
   }
 
   async refuses(why: RegExp, ...args: string[]): Promise<void> {
-    const { status, stdout, stderr } = await aurora([...args, '-D', this.cluster.layout.root]);
+    const { status, stdout, stderr } = await this.run(args);
     assert.notEqual(status, 0, `${args.join(' ')}: ${stdout}`);
     assert.match(stderr, why);
   }
@@ -37,7 +38,7 @@ export class MembersRig {
   /** Kills a command as soon as it prints `line`. */
   async killedAt(line: RegExp, ...args: string[]): Promise<void> {
     let kill = (): unknown => undefined;
-    const { status, stdout, stderr } = await aurora([...args, '-D', this.cluster.layout.root], {
+    const { status, stdout, stderr } = await this.run(args, {
       started: (child) => (kill = () => child.kill('SIGKILL')),
       onOutput: (text) => line.test(text) && kill(),
     });
@@ -53,6 +54,13 @@ export class MembersRig {
     assert.deepEqual(errors, []);
     assert.ok(acknowledged.size > 0);
     for (const id of acknowledged) this.acknowledged.add(id);
+  }
+
+  /** The node must be down, and cannot be started while `work` runs. */
+  async withoutDirectoryOf(id: string, work: () => Promise<void>): Promise<void> {
+    const { dir } = this.cluster.storageNodes.find((node) => node.id === id)!;
+    await fs.rename(dir, `${dir}.away`);
+    await work().finally(() => fs.rename(`${dir}.away`, dir));
   }
 
   async audit(): Promise<void> {
@@ -85,5 +93,13 @@ export class MembersRig {
 
   destroy(): Promise<void> {
     return this.cluster.destroy();
+  }
+
+  /** As with TestCluster, a node that the command starts stays down when it is killed. */
+  private run(args: readonly string[], options: CliOptions = {}): Promise<CliResult> {
+    return aurora(args, {
+      ...options,
+      env: { AURORA_HOME: this.cluster.layout.root, AURORA_RESTART: 'off' },
+    });
   }
 }

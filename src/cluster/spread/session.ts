@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../engine/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
-import type { Member } from '../../engine/quorum/index.js';
+import { quorumOf, type Member } from '../../engine/quorum/index.js';
 import {
   newestPlacement,
   stillPassing,
@@ -17,6 +17,7 @@ import { homeOf } from '../branches/branch-directory.js';
 import { Cluster } from '../directory/cluster.js';
 import { branchDirectory, clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
+import { readDocument } from '../hosts/document.js';
 import type { ChangeOptions } from '../hosts/members/change.js';
 import { statusesOf, Steps, type Statuses, type StepWaiter } from '../hosts/members/steps.js';
 import { Waiter } from '../hosts/members/waiter.js';
@@ -25,6 +26,9 @@ import { AnyWriter } from './any-writer.js';
 
 const TURN_MS = 20_000;
 const LOCK_WAIT_MS = 1000;
+/** Errors that a moment's stall can cause. They end the command only after several turns in a row. */
+const PASSING_ERRORS = ['DOCUMENT_TOO_FEW', 'DOCUMENT_BUSY'];
+const FAILED_TURNS_MAX = 3;
 /** Long enough for a command that polls the lock to get it. */
 const BETWEEN_TURNS_MS = 60;
 
@@ -33,7 +37,7 @@ export interface SpreadState {
   readonly members: readonly Member[];
   readonly statuses: Statuses;
   readonly placement: Placement;
-  /** False if too few voters answer to read or change the document. */
+  /** False if too few voters are left for the document, which only a forced command accepts. */
   readonly isKept: boolean;
   /** The member that is being added, if any. */
   readonly adding: readonly string[];
@@ -54,6 +58,7 @@ class TurnOver extends Error {}
 export class Session {
   private turnEndMs = Infinity;
   private lastTurnMs = -Infinity;
+  private failedTurns = 0;
 
   private constructor(
     /** The cluster's directory. */
@@ -84,20 +89,25 @@ export class Session {
     return this.withSteps({ root: home, servedIn }, async (steps) => work(steps, await stateOf(steps)));
   }
 
-  /** Runs `work` with the lock of changes. Returns null if the lock was taken, or `work` had to wait for too long. */
+  /** Runs `work` with the lock of changes. Returns null if it is to be repeated in a later turn. */
   async turn<T>(work: () => Promise<T>): Promise<{ value: T } | null> {
     await sleep(Math.max(0, this.lastTurnMs + BETWEEN_TURNS_MS - performance.now()));
     this.waiter.check();
     const timed = async (): Promise<{ value: T }> => {
       this.turnEndMs = performance.now() + TURN_MS;
-      return { value: await work() };
+      const value = await work();
+      this.failedTurns = 0;
+      return { value };
     };
     try {
       return await whileChanging(clusterLayout(this.home), timed, LOCK_WAIT_MS);
     } catch (err) {
       if (isDbError(err, 'CLUSTER_BUSY'))
         await this.waiter.wait('waiting for another command that changes storage nodes or branches');
-      else if (!(err instanceof TurnOver)) throw err;
+      else if (err instanceof TurnOver) this.failedTurns = 0;
+      else if (isDbError(err) && PASSING_ERRORS.includes(err.code) && ++this.failedTurns < FAILED_TURNS_MAX)
+        await this.waiter.wait(err.message);
+      else throw err;
       return null;
     } finally {
       this.lastTurnMs = performance.now();
@@ -130,10 +140,15 @@ export class Session {
   }
 }
 
-/** Throws CLUSTER_NOT_RUNNING, USAGE_NOT_SPREAD. */
+/** Throws CLUSTER_NOT_RUNNING, USAGE_NOT_SPREAD, DOCUMENT_*. */
 async function stateOf(steps: Steps): Promise<SpreadState> {
-  const { isKept, document } = await steps.catchUp();
+  const first = await steps.catchUp();
   const statuses = await statusesOf(steps.nodes);
+  const { voters, electQuorum } = quorumOf(steps.record.configuration);
+  const isHalfLost = voters.filter((id) => statuses.has(id)).length < electQuorum;
+  // Without the document the command would overlook a vote that is being passed, or a replacement.
+  const { isKept, document } =
+    first.isKept || (steps.isForced && isHalfLost) ? first : await readDocument(steps);
   const known = await announcedPlacement(steps.nodes);
   const placement = newestPlacement(document, known);
   if (!placement) throw notSpread();

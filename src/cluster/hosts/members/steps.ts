@@ -9,6 +9,7 @@
  * when it is run again. ^C stops it between two steps.
  */
 import { readdirSync, rmdirSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import {
   defaultQuorum,
@@ -33,6 +34,7 @@ import { zoneTolerance } from './zones.js';
 
 /** A node that is at most this far behind can catch up from the writer's stream. */
 const LAG_BYTES = 8 * 1024 * 1024;
+const STALL_ATTEMPTS = 4;
 
 export interface ChangeResult {
   id: string;
@@ -243,17 +245,21 @@ export async function statusesOf(
   nodes: NodeClients,
   before?: (client: StorageClient) => Promise<unknown>,
 ): Promise<Statuses> {
-  const answers = await nodes.askAllSettled(async (client) => {
-    await before?.(client);
-    return client.status(ASK_TIMEOUT_MS);
-  });
-  const statuses = new Map(answers.flatMap(({ id, value }) => (value ? [[id, value] as const] : [])));
-  if (statuses.size === 0)
-    throw new DbError('CLUSTER_NOT_RUNNING', 'not one storage node of the cluster answers', {
-      cause: answers.find(({ cause }) => cause !== undefined)?.cause,
-      hint: 'Start the cluster first, with: aurora start',
+  for (let attempt = 1; ; attempt++) {
+    const answers = await nodes.askAllSettled(async (client) => {
+      await before?.(client);
+      return client.status(ASK_TIMEOUT_MS);
     });
-  return statuses;
+    const statuses = new Map(answers.flatMap(({ id, value }) => (value ? [[id, value] as const] : [])));
+    if (statuses.size > 0) return statuses;
+    // A stall of this host must not end a command that has run for hours. Stopped nodes refuse the connection.
+    if (attempt === STALL_ATTEMPTS || !answers.some(({ cause }) => isDbError(cause, 'NET_TIMEOUT')))
+      throw new DbError('CLUSTER_NOT_RUNNING', 'not one storage node of the cluster answers', {
+        cause: answers.find(({ cause }) => cause !== undefined)?.cause,
+        hint: 'Start the cluster first, with: aurora start',
+      });
+    await sleep(ASK_TIMEOUT_MS);
+  }
 }
 
 /** Whether a node answers, is no learner, and keeps up with the WAL. */

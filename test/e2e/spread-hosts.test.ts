@@ -1,0 +1,80 @@
+/**
+ * Two hosts with TLS, at two loopback addresses. The second joins a spread cluster with a page node, and either changes
+ * the members, while a branch has its server on the first.
+ */
+import assert from 'node:assert/strict';
+import path from 'node:path';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
+import type { StorageList } from '../../src/cluster/hosts/members/nodes.js';
+import { freePort } from '../../src/cluster/ports.js';
+import { aurora, tempDirectory } from '../commands/cli.js';
+
+describe('e2e: a spread cluster on two hosts', function () {
+  this.timeout(900_000);
+  let temporary: Awaited<ReturnType<typeof tempDirectory>>;
+  let branchStart: string;
+
+  const directory = (host: number): string => path.join(temporary.dir, `host${host}`);
+  const on = async (host: number, ...args: string[]): Promise<string> => {
+    const { status, stdout, stderr } = await aurora(args, { env: { AURORA_HOME: directory(host) } });
+    assert.equal(status, 0, `${args.join(' ')} on host ${host}: ${stdout}${stderr}`);
+    return stdout;
+  };
+  const address = async (host: number): Promise<string[]> => {
+    const at = `127.0.0.${host}`;
+    return ['--listen', at, '--advertise', `${at}:${await freePort(at)}`, '-p', String(await freePort(at))];
+  };
+  const members = async (host: number): Promise<string> => {
+    await on(host, 'status');
+    const { nodes } = JSON.parse(await on(host, 'storage', 'list', '--json')) as StorageList;
+    return nodes.map(({ id, member }) => (member === 'voter' ? id : `(${id})`)).join(' ');
+  };
+  const inBranch = (sql: string): Promise<string> => on(1, 'psql', '--branch', 'dev', '-Atqc', sql);
+  const STARTED = 'select pg_postmaster_start_time()';
+
+  before(async () => {
+    temporary = await tempDirectory();
+    await on(1, 'initdb', ...(await address(1)), '--storage-nodes', '3', '--copies', '3', '--locale', 'C');
+    await on(1, 'start');
+    await on(1, 'psql', '-qc', 'create table numbers as select generate_series(1, 20000) n');
+    await on(1, 'branch', 'create', 'dev');
+    branchStart = await inBranch(STARTED);
+  });
+  after(async () => {
+    for (const host of [1, 2]) await aurora(['stop', '-m', 'immediate', '-D', directory(host)]);
+    await temporary.remove();
+  });
+
+  it('gets a page node from a host that joins', async () => {
+    const [, ...join] = (await on(1, 'token', 'create', '--storage')).trim().split(' ');
+    assert.match(await on(2, ...join, ...(await address(2))), /storage node 4 added/);
+    assert.ok(Cluster.use(directory(2), ({ manifest }) => manifest.cluster.isSpread));
+    assert.deepEqual([await members(1), await members(2)], ['1 2 3 (4)', '1 2 3 (4)']);
+  });
+
+  it('has its settings and votes changed from the host without a compute', async () => {
+    await on(2, 'storage', 'configure', '--replace-after', '1h');
+    assert.match(await on(1, 'storage', 'configure'), /replaced after 1 h/);
+    await on(2, 'storage', 'vote', '4', '--from', '1');
+    assert.equal(await members(1), '(1) 2 3 4');
+    assert.equal(
+      await inBranch(`create table written (); ${STARTED}`),
+      branchStart,
+      'the branch was not fenced',
+    );
+  });
+
+  it('passes a vote from one host while the primary of the other is stopped, which then starts as the primary', async () => {
+    await on(1, 'compute', 'stop', 'primary');
+    await on(2, 'storage', 'vote', '1', '--from', '2');
+    await on(1, 'start');
+    assert.equal(await on(1, 'psql', '-Atc', 'select pg_is_in_recovery()'), 'f\n');
+  });
+
+  it("drains and removes the other host's voter", async () => {
+    assert.match(await on(1, 'storage', 'remove', '4'), /2 gets its vote[^]*can be stopped/);
+    assert.match(await on(2, 'storage', 'remove', '4', '--delete-data'), /stopping storage node 4/);
+    assert.equal(await members(2), '1 2 3');
+    assert.equal(await inBranch('select sum(n) from numbers'), '200010000\n');
+  });
+});

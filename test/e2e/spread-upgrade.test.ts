@@ -1,0 +1,77 @@
+/**
+ * A rolling upgrade from a release without placements, followed by spreading the pages. It needs a build of that
+ * release: OLDER_RELEASE is the path of its bin/run.js.
+ */
+import assert from 'node:assert/strict';
+import path from 'node:path';
+import { freePort } from '../../src/cluster/ports.js';
+import { openSqlite } from '../../src/engine/sqlite.js';
+import { aurora, PROGRAM, tempDirectory } from '../commands/cli.js';
+
+const OLDER = process.env['OLDER_RELEASE'] ?? '';
+
+describe('e2e: after an upgrade from a release without placements,', function () {
+  this.timeout(900_000);
+  let temporary: Awaited<ReturnType<typeof tempDirectory>> | undefined;
+  let root: string;
+
+  const run = async (program: string, ...args: string[]): Promise<string> => {
+    const { status, stdout, stderr } = await aurora(args, { program, env: { AURORA_HOME: root } });
+    assert.equal(status, 0, `${args.join(' ')}: ${stdout}${stderr}`);
+    return stdout;
+  };
+  const refusal = async (program: string, ...args: string[]): Promise<string> => {
+    const { status, stdout, stderr } = await aurora(args, { program, env: { AURORA_HOME: root } });
+    assert.notEqual(status, 0, `${args.join(' ')}: ${stdout}`);
+    return stderr;
+  };
+  const SPREAD = ['storage', 'configure', '--copies', '3'];
+
+  before(async function () {
+    if (OLDER === '') this.skip();
+    temporary = await tempDirectory();
+    root = path.join(temporary.dir, 'c');
+    await run(OLDER, 'initdb', '--storage-nodes', '4', '-p', String(await freePort()), '--locale', 'C');
+    await run(OLDER, 'start');
+    await run(OLDER, 'psql', '-qc', 'create table numbers as select generate_series(1, 20000) n');
+    await run(OLDER, 'branch', 'create', 'dev');
+    await run(OLDER, 'compute', 'suspend', 'primary', '--branch', 'dev');
+  });
+  after(async () => {
+    if (temporary) await aurora(['stop', '-m', 'immediate', '-D', root]);
+    await temporary?.remove();
+  });
+
+  it('pages are spread only once all nodes and computes have been restarted', async () => {
+    assert.match(await refusal(PROGRAM, ...SPREAD), /cannot spread pages: 1, 2, 3, 4$/m);
+    for (const id of ['1', '2', '3', '4'])
+      for (const verb of ['stop', 'start']) await run(PROGRAM, 'storage', verb, id);
+    assert.match(
+      await refusal(PROGRAM, ...SPREAD),
+      /: compute "compute1", compute "compute1" of branch "dev" \(asleep\)$/m,
+    );
+    await run(OLDER, 'storage', 'list');
+    await run(PROGRAM, 'stop', '--branch', 'dev');
+    for (const verb of ['stop', 'start']) await run(PROGRAM, 'compute', verb, 'compute1');
+    assert.match(await run(PROGRAM, ...SPREAD), /pages move in the background/);
+    await run(PROGRAM, 'inspect', 'placement', '--wait');
+    assert.equal(
+      await run(PROGRAM, 'psql', '--branch', 'dev', '-Atc', 'select sum(n) from numbers'),
+      '200010000\n',
+    );
+  });
+
+  it("the older release refuses cluster.db, and a node's identity and pages", async () => {
+    await run(PROGRAM, 'stop');
+    assert.match(await refusal(OLDER, 'start'), /has format 8, this release reads/);
+    const setFormat = (file: string, sql: string): void => {
+      const db = openSqlite(path.join(root, file));
+      db.exec(sql);
+      db.close();
+    };
+    setFormat('cluster.db', 'update volume set format = 1');
+    assert.match(await refusal(OLDER, 'storage', 'start', '1'), /identity\.db.* format 5/);
+    setFormat('storage/1/identity.db', `update identity set value = '3' where key = 'formatVersion'`);
+    assert.match(await refusal(OLDER, 'storage', 'start', '1'), /page store .* has format/);
+  });
+});
