@@ -1,9 +1,10 @@
 /**
- * npm run sim -- [--seeds N] [--seed S] [--verbose]: the simulations of the WAL quorum, the register and a
- * compute's lifecycle over N seeds from S on (1000 from 1), until one fails. `--seed S` alone replays one.
+ * npm run sim -- [--seeds N] [--seed S] [--verbose]: the simulations of the WAL quorum, the register, moves
+ * of pages and a compute's lifecycle over N seeds from S on (1000 from 1), until one fails. `--seed S` alone replays one.
  */
 import { parseArgs } from 'node:util';
 import { runLifecycle } from './lifecycle-run.js';
+import { runPlacement } from './placement-run.js';
 import { runRegister } from './register-run.js';
 import { run } from './seeds.js';
 
@@ -27,6 +28,8 @@ try {
   console.log(`${count} seeds from ${first} in ${seconds()} s: ${JSON.stringify(totals)}`);
   const register = runRegister(first, count);
   console.log(`and of the register, after ${seconds()} s: ${JSON.stringify(register)}`);
+  const moves = runPlacement(first, count);
+  console.log(`and of moves of pages, after ${seconds()} s: ${JSON.stringify(moves)}`);
   const reached = runLifecycle(first, count);
   console.log(`and of the lifecycle, after ${seconds()} s: ${reached.size} cases reached`);
 } catch (err) {

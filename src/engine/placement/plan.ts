@@ -69,12 +69,13 @@ export function* planInSteps({ placement, members, groupBytes }: PlanInput): Gen
   const draining = placement.draining.filter((id) => members.some((member) => member.id === id));
   const before = placement.nodes.filter(({ groups }) => groups !== '');
   const isSame =
-    draining.length === placement.draining.length &&
     nodes?.length === before.length &&
     nodes.every(({ id, groups }) => before.some((node) => node.id === id && node.groups === groups));
-  if (!nodes || isSame) return { next: null, problems };
-  if (placement.isPaused)
-    return { next: null, problems: ['pages should be moved, but the balancer is paused', ...problems] };
+  if (!nodes || (isSame && draining.length === placement.draining.length)) return { next: null, problems };
+  if (placement.isPaused) {
+    if (!isSame) problems.unshift('pages should be moved, but the balancer is paused');
+    return { next: null, problems };
+  }
   return { next: { ...placement, version: placement.version + 1, nodes, draining }, problems };
 }
 

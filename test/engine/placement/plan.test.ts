@@ -286,7 +286,7 @@ describe('the planner', () => {
 
   it('changes nothing while it is paused, and says so', () => {
     const model = new PlanModel(6);
-    model.configure({ isPaused: true });
+    model.configure({ isPaused: true, draining: ['former'] });
     assert.deepEqual(model.step(), { next: null, problems: [] });
     model.kill('1');
     assert.deepEqual(model.settle(0), ['pages should be moved, but the balancer is paused']);

@@ -1,0 +1,40 @@
+// Moves of pages under a seeded simulation, with the real planner, register and rules of fills, drops and WAL
+// retention: a parent and a branch; crashes, lost disks, partitions, and messages that are lost, late or repeated; several
+// balancers; commands that add, drain, remove and pause, and die before they announce. Proves, per seed: no drop leaves
+// too few copies; no two placements have one version; some holder of each group can always get the WAL that it lacks;
+// after the faults, and after a node has died for good, everything gets to its place and stays there.
+// SIM_SEEDS=n sets how many seeds, SEED=n replays one.
+import assert from 'node:assert/strict';
+import { THOROUGH } from '../helpers/thorough.js';
+import type { BrokenMoveRule } from './placement-node.js';
+import { runPlacement } from './placement-run.js';
+
+const CI_SEEDS = 16;
+
+describe('simulation of moves', () => {
+  const only = process.env['SEED'];
+  const count = only ? 1 : Number(process.env['SIM_SEEDS'] ?? (THOROUGH ? 200 : CI_SEEDS));
+
+  it(`holds its invariants over ${count} seeds`, function () {
+    this.timeout(Math.max(120_000, count * 3000));
+    const counts = runPlacement(Number(only ?? 1), count);
+    if (only) return;
+    // A simulation in which nothing happens proves nothing.
+    const { plans, drops, wipes, rebuilds, generations } = counts;
+    assert.ok(plans > 5 * count && drops > 20 * count && generations > count, JSON.stringify(counts));
+    assert.ok(wipes > count / 2 && rebuilds > 0, JSON.stringify(counts));
+  });
+
+  const BROKEN: Record<BrokenMoveRule, [what: string, finding: RegExp]> = {
+    confirmation: ['drops without a confirmation', /has left \d of \d copies|no holder/],
+    version: ['ignores the version in a confirmation', /has left \d of \d copies/],
+    'own-version': ['drops under a placement that it no longer has', /has left \d of \d copies/],
+    accepted: ['acts on a placement that it has merely accepted', /two placements have version/],
+    retention: ['keeps no WAL for the holders of groups', /can get the WAL that it lacks/],
+  };
+  for (const [rule, [what, finding]] of Object.entries(BROKEN))
+    it(`finds out when a node ${what}`, function () {
+      this.timeout(120_000);
+      assert.throws(() => runPlacement(1, CI_SEEDS, rule as BrokenMoveRule), finding);
+    });
+});
