@@ -9,7 +9,9 @@ import {
 } from '../../src/cluster/hosts/document.js';
 import { nextDocument } from '../../src/cluster/directory/members-document.js';
 import type { StorageNodeInfo } from '../../src/cluster/directory/manifest.js';
+import { firstPlacement } from '../../src/engine/placement/placement.js';
 import { defaultQuorum, type Configuration } from '../../src/engine/quorum/index.js';
+import { placementChange } from '../../src/storage/node/placement/proposer.js';
 import { DocumentCluster, type DocumentNode } from '../helpers/document-nodes.js';
 
 /** The next configuration of `host`, with a node that it keeps. */
@@ -74,6 +76,19 @@ describe('the membership document', () => {
       dirs.push(each.record.storageNodes.find(({ id }) => id === '4')?.dir);
     }
     assert.deepEqual(dirs, [path.join(host.layout.root, 'storage', '4'), '']);
+  });
+
+  it('is completed from cluster.db if only the balancer has written it', async () => {
+    const host = cluster.host('a');
+    const { configuration } = host.record;
+    const from = firstPlacement(configuration.members, 3);
+    const next = { ...from, version: 2 };
+    await changeDocument(host, placementChange(configuration, { from, next }));
+    await changeDocument(host, placementChange(configuration, { from, next: { ...next, isPaused: true } }));
+    host.record.follow(configuration, { retired: ['0'] }, { put: [], gone: [] });
+    const { document } = await add(host, '4');
+    assert.deepEqual(document?.placement, next, 'a placement has one successor');
+    assert.deepEqual([document.retired, document.hosts.length], [['0'], 1]);
   });
 
   it('can be changed with a minority of the nodes down, and lists them when more are down', async () => {

@@ -61,6 +61,12 @@ describe('e2e: the balancer', function () {
     assert.ok(statuses.every(({ disk }) => disk.totalBytes! > disk.pagesFreeBytes!));
   });
 
+  it('finishes passing a vote after the command was killed', async () => {
+    await rig.killedAt(/gets its vote/, 'storage', 'vote', '4', '--from', '3');
+    await votesAre('1 2 4');
+    assert.deepEqual(await rig.members(), ['1 2 (3) 4']);
+  });
+
   it('gives the pages and the vote of a dead node to the others, while clients work', async () => {
     await rig.underLoad(async () => {
       await cluster.killStorage('1');
@@ -93,13 +99,6 @@ describe('e2e: the balancer', function () {
     await settled(cluster, isEmpty('3'));
     await votesAre('1 2 4');
     assert.deepEqual(await rig.members(), ['1 2 (3) 4']);
-  });
-
-  it('finishes passing a vote after the command was killed', async () => {
-    await cluster.startStorage('3');
-    await rig.killedAt(/gets its vote/, 'storage', 'vote', '3', '--from', '4');
-    await votesAre('1 2 3');
-    assert.deepEqual(await rig.members(), ['1 2 3 (4)']);
     await rig.audit();
     await dev.sql('create table after_the_votes ()');
   });

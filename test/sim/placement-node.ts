@@ -25,8 +25,13 @@ import type { Striping } from '../../src/engine/placement/striping.js';
 import { walNeededByHolders } from '../../src/engine/placement/wal-need.js';
 import { quorumOf } from '../../src/engine/quorum/membership.js';
 import type { Configuration } from '../../src/engine/quorum/types.js';
-import { parseDocument, type Accept, type RegisterState } from '../../src/engine/register/index.js';
-import { placementChange, type Planned } from '../../src/storage/node/placement/proposer.js';
+import {
+  parseDocument,
+  type Accept,
+  type MembersDocument,
+  type RegisterState,
+} from '../../src/engine/register/index.js';
+import { isUnannounced, placementChange, type Planned } from '../../src/storage/node/placement/proposer.js';
 import { propose } from './placement-proposal.js';
 import { RegisterNode } from './register-node.js';
 import type { World } from './world.js';
@@ -107,6 +112,7 @@ export class PlacementNode {
   placement: Placement | null = null;
   private readonly world: World;
   private memory: Memory;
+  private parsed: { readonly text: string; readonly document: MembersDocument } | null = null;
 
   /** A node without a configuration is new. */
   constructor(
@@ -128,6 +134,14 @@ export class PlacementNode {
 
   get configuration(): Configuration | null {
     return this.register.peek().configuration;
+  }
+
+  /** The document that it accepted last. */
+  get accepted(): MembersDocument | null {
+    const text = this.register.peek().state.accepted?.value.text;
+    if (text === undefined) return null;
+    if (text !== this.parsed?.text) this.parsed = { text, document: parseDocument(text) };
+    return this.parsed.document;
   }
 
   get volumes(): VolumeHoldings[] {
@@ -167,7 +181,7 @@ export class PlacementNode {
   accept(request: Accept): RegisterState {
     const { state } = this.register.accept(request);
     const isRash = state.granted && this.cluster.broken === 'accepted';
-    const placement = isRash ? parseDocument(request.value.text).placement : undefined;
+    const placement = isRash ? this.accepted!.placement : undefined;
     if (placement) this.adopt(placement);
     return state;
   }
@@ -297,10 +311,6 @@ export class PlacementNode {
   /** As storage/node/placement/balancer.ts, but from gossip alone: old statuses must do no harm. */
   private balance(configuration: Configuration): void {
     const { world, cluster, memory } = this;
-    const text = this.register.peek().state.accepted?.value.text;
-    // Parsing is the dearest part of a round, and rarely needed.
-    const version = Number(/"version":(\d+)/.exec(text ?? '')?.[1] ?? 0);
-    const isUnannounced = version > (this.placement?.version ?? 0);
     const { placement } = this;
     if (!placement) return;
     const { voters, electQuorum } = quorumOf(configuration);
@@ -312,7 +322,8 @@ export class PlacementNode {
       live.length >= electQuorum,
     );
     if (world.now < memory.proposesAfter) return;
-    if (isUnannounced) return world.chance(0.3) ? this.propose(configuration, null) : undefined;
+    if (isUnannounced(this.accepted, placement, configuration))
+      return world.chance(0.3) ? this.propose(configuration, null) : undefined;
     if (!cluster.allBalance && live[0] !== this.id) return;
     const members = configuration.members.map(({ id, zone, host, voter }): PlanMember => {
       const status = this.liveStatus(id);

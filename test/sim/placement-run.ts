@@ -5,12 +5,7 @@ import { firstPlacement, namedNodes, type Placement } from '../../src/engine/pla
 import { defaultQuorum } from '../../src/engine/quorum/config.js';
 import { votersOf } from '../../src/engine/quorum/membership.js';
 import type { Configuration, Member } from '../../src/engine/quorum/types.js';
-import {
-  asOf,
-  newestPlacement,
-  parseDocument,
-  type MembersDocument,
-} from '../../src/engine/register/index.js';
+import { asOf, newestPlacement, type MembersDocument } from '../../src/engine/register/index.js';
 import {
   COMMIT_BYTES,
   continuousFrom,
@@ -379,12 +374,7 @@ class PlacementRun implements PlacementCluster {
     world.partition((this.sides = new Map()));
     for (const node of this.nodes.values()) this.restartAfter(node, 0);
     world.run(world.now + 5 * ROUND);
-    const accepted = (): Placement[] =>
-      this.members.flatMap(({ register }) => {
-        const text = register.peek().state.accepted?.value.text;
-        return (text === undefined ? undefined : parseDocument(text).placement) ?? [];
-      });
-    for (let tries = 0; accepted().some(({ isPaused }) => isPaused); tries++) {
+    for (let tries = 0; this.members.some(({ accepted }) => accepted?.placement?.isPaused); tries++) {
       if (tries === 100) throw new Error('the balancer cannot be resumed');
       this.command((now) => ({ placement: { ...now, isPaused: false, version: now.version + 1 } }), false);
       world.run(world.now + 2 * ROUND);
@@ -410,7 +400,9 @@ class PlacementRun implements PlacementCluster {
     const placement = this.newest;
     const running = this.members.filter(({ isUp }) => isUp);
     const staying = running.filter(({ id }) => !placement.draining.includes(id)).map(({ id }) => id);
-    for (const { id: nodeId, volumes, placement: known, copies } of running) {
+    for (const { id: nodeId, volumes, placement: known, copies, accepted } of running) {
+      if ((accepted?.configuration.generation ?? 0) > this.configuration.generation)
+        return 'a change of the members is left unfinished';
       if (known?.version !== placement.version) return `node ${nodeId} lacks placement ${placement.version}`;
       if (!isInLine({ nodeId, placement, volumes }) && staying.length >= placement.copies)
         return `node ${nodeId} has ${JSON.stringify(volumes)} under ${JSON.stringify(placement)}`;

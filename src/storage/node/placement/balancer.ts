@@ -20,7 +20,7 @@ import type { Volume } from '../../volume/volume.js';
 import { GroupWeights } from './group-weights.js';
 import type { KnownPlacement } from './known-placement.js';
 import { MemberWatch, type SeenMember } from './member-watch.js';
-import { Proposer } from './proposer.js';
+import { isUnannounced, Proposer } from './proposer.js';
 import { VotePasser, type VotePasserParts } from './vote-passer.js';
 
 /** Gossip does not tell when disks change. So it plans this often anyway: with problems, and without. */
@@ -31,7 +31,7 @@ const PAUSE_MS = 500;
 const RETRY_MS_MAX = 30_000;
 /** After this many failures in a row, the status shows the last one. */
 const FAILURES_SHOWN = 3;
-/** The time that a proposer has to announce its placement; a node that is not active waits longer. */
+/** The time that a proposer has to announce its change; a node that is not active waits longer. */
 const ANNOUNCE_MS = { active: 900, other: 3000 };
 
 export interface BalancerParts extends Pick<VotePasserParts, 'commands' | 'branches'> {
@@ -147,7 +147,8 @@ export class Balancer {
     const { placement: known, clock } = this.parts;
     const placement = known.current;
     const planning = placement && this.duePlan(configuration, placement, this.look(configuration, placement));
-    this.unannouncedSinceMs = this.proposer.hasUnannounced ? (this.unannouncedSinceMs ?? clock.now()) : null;
+    const isWaiting = isUnannounced(this.proposer.accepted, placement, configuration);
+    this.unannouncedSinceMs = isWaiting ? (this.unannouncedSinceMs ?? clock.now()) : null;
     if (this.unannouncedSinceMs === null) return planning;
     // A plan would begin from a placement that is probably outdated, and would get in the way of its proposer.
     const isLate = clock.now() - this.unannouncedSinceMs >= ANNOUNCE_MS[this.isActive ? 'active' : 'other'];

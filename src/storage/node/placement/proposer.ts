@@ -39,6 +39,21 @@ export function placementChange(configuration: Configuration, planned: Planned |
       : null;
 }
 
+/**
+ * Whether a node has accepted a placement, or members of a spread cluster, that nobody has announced to it. If that lasts,
+ * the proposer has died, and only a read of the document can tell whether the value was chosen. A chosen one was accepted
+ * by a quorum, so some node notices.
+ */
+export function isUnannounced(
+  accepted: MembersDocument | null,
+  known: Placement | null,
+  { generation }: Configuration,
+): boolean {
+  if (!accepted) return false;
+  const hasNewMembers = known !== null && accepted.configuration.generation > generation;
+  return hasNewMembers || (accepted.placement?.version ?? 0) > (known?.version ?? 0);
+}
+
 /** The peers that are worth asking. */
 export function livePeers({ peers }: Pick<Volume, 'peers'>): ConnectedPeer[] {
   return peers.connected.filter(({ isSuspected }) => !isSuspected);
@@ -53,14 +68,6 @@ export class Proposer {
     private readonly home: Volume,
     private readonly known: KnownPlacement,
   ) {}
-
-  /**
-   * Whether this node has accepted a placement that nobody has announced. If that lasts, its proposer has died, and only
-   * a read of the document can tell whether it was chosen. A chosen one was accepted by a quorum, so some node notices.
-   */
-  get hasUnannounced(): boolean {
-    return (this.accepted?.placement?.version ?? 0) > (this.known.current?.version ?? 0);
-  }
 
   /** The document that this node accepted last, which may not have been chosen. Throws DOCUMENT_UNREADABLE. */
   get accepted(): MembersDocument | null {
