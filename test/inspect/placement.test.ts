@@ -60,14 +60,17 @@ describe('a spread cluster', () => {
     assert.match(unsettled([...others, statusOf('4', {}, 2)])!, /^the balancer has yet to decide/);
   });
 
-  it('names the nodes to start, and the other way to get the copies back', () => {
+  it('names the missing nodes, and the other way to get the copies back', () => {
     const hint = (live: number, more: Partial<Placement> = {}): string | null =>
       spreadWith(ALL.slice(0, live), more).summary.hint;
     assert.equal(hint(4), null);
-    assert.match(hint(3)!, /^Start storage node 4, or .*: aurora inspect placement -D '\/srv\/my cluster'$/);
+    assert.match(
+      hint(3)!,
+      /^Bring back storage node 4, or .*: aurora inspect placement -D '\/srv\/my cluster'$/,
+    );
     assert.match(hint(3, { isPaused: true })!, /: aurora storage configure --balancer resume -D /);
-    assert.match(hint(2)!, /^Start storage nodes 3, 4, or add a node: aurora storage add -D /);
-    assert.match(hint(1)!, /^Start storage nodes 2, 3, 4\. .* backup\.$/);
+    assert.match(hint(2)!, /^Bring back storage nodes 3, 4, or add a node: aurora storage add -D /);
+    assert.match(hint(1)!, /^Bring back storage nodes 2, 3, 4\. .* backup\.$/);
   });
 });
 

@@ -130,16 +130,16 @@ function lackHint(
     `storage node${ids.length === 1 ? '' : 's'} ${ids.join(', ')}`;
   // A former holder may have the only copy, although the placement no longer names it.
   if (unavailable.length > 0 && silent.length > 0)
-    return `Start ${which(silent)}. Pages whose holders are all lost must be restored from a backup.`;
+    return `Bring back ${which(silent)}. Pages whose holders are all lost must be restored from a backup.`;
   const awaited = silent.filter((id) => lacking.some(({ named }) => named.includes(id)));
   if (awaited.length === 0)
     return isPaused && lacking.some(({ named }) => named.length < wanted)
       ? `Resume the balancer: aurora storage configure --balancer resume ${directory}`
       : `See what the nodes are copying: aurora inspect placement ${directory}`;
-  const start = `Start ${which(awaited)}`;
+  const bringBack = `Bring back ${which(awaited)}`;
   if (members.length - silent.length < wanted)
-    return `${start}, or add a node: aurora storage add ${directory}`;
+    return `${bringBack}, or add a node: aurora storage add ${directory}`;
   return isPaused
-    ? `${start}, or let the others take over: aurora storage configure --balancer resume ${directory}`
-    : `${start}, or see when the others take over: aurora inspect placement ${directory}`;
+    ? `${bringBack}, or let the others take over: aurora storage configure --balancer resume ${directory}`
+    : `${bringBack}, or see when the others take over: aurora inspect placement ${directory}`;
 }

@@ -106,11 +106,11 @@ function headLines(placement: PlacementFacts, { node, problems }: BalancerReport
   ];
 }
 
-function nodeLines({ id, state, move, problem }: PlacedNode): ToneLine[] {
+function nodeLines({ id, move, problem }: PlacedNode): ToneLine[] {
   const lines: ToneLine[] = [];
   if (move) lines.push([piece(`node ${id}: ${moveText(move)}`)]);
   if (move?.lastError) lines.push([piece(`node ${id}: last error: ${move.lastError}`, 'doubtful')]);
-  if (problem !== null && state !== 'down') lines.push([piece(`node ${id}: ${problem}`, 'doubtful')]);
+  if (problem !== null) lines.push([piece(`node ${id}: ${problem}`, 'doubtful')]);
   return lines;
 }
 
