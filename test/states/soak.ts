@@ -37,7 +37,10 @@ onInterrupt(() => site.destroy());
 const walk = new Walk(site, new Random(seed), operations);
 try {
   await walk.begin(3);
-  if (flags.spread) await walk.spread();
+  if (flags.spread) {
+    await walk.spread();
+    console.log(`spread by: ${walk.steps.join('; ')}`);
+  }
   const stepsMax = flags.once ? walk.steps.length + operations.length : Infinity;
   const begun = Date.now();
   const seconds = (): number => Math.round((Date.now() - begun) / 1000);
