@@ -7,7 +7,7 @@
  */
 import type { ControlState } from '../control/state.js';
 import { DbError } from '../errors.js';
-import { formatLsn, INVALID_LSN, readForeignLsn, readLsn, type Lsn } from '../lsn.js';
+import { formatLsn, INVALID_LSN, type Lsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import type { Share } from '../placement/placement.js';
 import type { RedoContext } from '../redo/index.js';
@@ -18,7 +18,7 @@ import type { ChainReader } from './versions/chain-reader.js';
 import { Origin, type SharedPoint } from './versions/origin.js';
 import { RelationList } from './versions/relation-list.js';
 import { DEFAULT_POLICY } from './writing/image-queue.js';
-import { EMPTY_ID, FactClass, Facts, nameId, nameOfId, rangesHave } from './rows/facts.js';
+import { EMPTY_ID, FactClass, Facts, nameId, rangesHave } from './rows/facts.js';
 import { ForkRows } from './versions/fork-rows.js';
 import { ForkTable, oldestVisible, type ForkVersion } from './versions/forks.js';
 import {
@@ -37,6 +37,7 @@ import { BaseImporter } from './writing/import.js';
 import { FORMAT_KEY, markerKey, OLDEST, PageVersionKey, SlruVersionKey } from './rows/keys.js';
 import { ChangeList } from './rows/changes.js';
 import { finish } from './rows/scan.js';
+import { readManifest } from './manifest.js';
 import type { StoreParts } from './parts.js';
 import { Points } from './rows/points.js';
 import {
@@ -589,41 +590,4 @@ export class PageStore implements PageReader {
       },
     );
   }
-}
-
-/**
- * Reads the manifest in steps, since there may be many relations; see RelationList.listInSteps(). With
- * `applied` null the relations are left out.
- */
-function* readManifest(
-  parts: StoreParts,
-  at: Lsn,
-  applied: (() => Lsn) | null,
-): Generator<void, PackedManifest> {
-  const relations = applied === null ? Buffer.alloc(0) : yield* parts.relations.listInSteps(at, applied);
-  const list = (factClass: number) => parts.facts.listInSteps(factClass, at);
-  return {
-    lsn: at,
-    relations,
-    databases: (yield* list(FactClass.database)).map(({ id }) => ({
-      dbOid: id.readUInt32BE(0),
-      spcOid: id.readUInt32BE(4),
-    })),
-    tablespaces: (yield* list(FactClass.tablespace)).map(({ id }) => id.readUInt32BE(0)),
-    relmaps: (yield* list(FactClass.relmap)).map(({ id, data }) => ({
-      spcOid: id.readUInt32BE(0),
-      dbOid: id.readUInt32BE(4),
-      data,
-    })),
-    slrus: parts.facts.allSlruPages(at),
-    twoPhase: (yield* list(FactClass.twoPhase)).map(({ data }) => ({
-      fullXid: readLsn(data, 0),
-      data: data.subarray(8),
-    })),
-    origins: (yield* list(FactClass.origin)).map(({ id, data }) => ({
-      id: id.readUInt32BE(0),
-      remoteLsn: readForeignLsn(data, 0),
-    })),
-    files: (yield* list(FactClass.file)).map(({ id, data }) => ({ name: nameOfId(id), content: data })),
-  };
 }
