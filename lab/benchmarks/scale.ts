@@ -62,7 +62,7 @@ const OVER_DISK = 1.5;
 /** The defaults suit disks of many gigabytes: their WAL, reserve and memtables alone would fill these disks. */
 const FOR_SMALL_DISKS = {
   retention: { timeMs: 1000, bytes: 8 * MIB },
-  vacuum: { intervalMs: 250, passBytes: 4 * MIB, passMs: 1000 },
+  vacuum: { intervalMs: 500, passBytes: 4 * MIB, passMs: 1000 },
   disk: { reserveBytes: 8 * MIB },
   pages: { memtableBytes: 16 * MIB },
   logFileBytes: 4 * MIB,
@@ -109,15 +109,15 @@ async function start(
 }
 
 /** The clusters take turns, so that a drift of the machine's speed falls on all alike. */
-async function load(all: readonly Loaded[], turns = rounds): Promise<void> {
-  const steps = Math.ceil(tableBytes / turns / LOAD_BYTES);
-  await inTurns(all, turns, async (one, turn) => {
+async function load(all: readonly Loaded[]): Promise<void> {
+  const steps = Math.ceil(tableBytes / rounds / LOAD_BYTES);
+  await inTurns(all, rounds, async (one, turn) => {
     const { name, cluster, rows } = one;
     const before = nodesMs(cluster);
-    for (let step = 0; step < steps; step++) await rows.growBy(tableBytes / turns / steps);
+    for (let step = 0; step < steps; step++) await rows.growBy(tableBytes / rounds / steps);
     await cluster.rest();
     one.loadMs += nodesMs(cluster) - before;
-    say(`[${process.uptime().toFixed(0)} s] ${name}: loaded ${turn + 1} of ${turns}`);
+    say(`[${process.uptime().toFixed(0)} s] ${name}: loaded ${turn + 1} of ${rounds}`);
   });
   for (const one of all) one.bytes = await pagesBytes(one.cluster, nodeIds(one.cluster.nodePids.length));
 }
@@ -146,7 +146,7 @@ const fullestGoal = (whole: Loaded, { bytes }: Loaded, limit: number): Goal =>
     Math.max(...bytes) / median(whole.bytes),
   );
 
-/** TPC-B on all clusters in turns, compared with the first. */
+/** TPC-B on all clusters in turns. */
 async function commits(
   bench: LabBench,
   whole: Loaded,
@@ -154,7 +154,8 @@ async function commits(
   old: Loaded | null,
 ): Promise<Finding> {
   const all = [whole, six, old].filter((one) => one !== null);
-  const found = new Comparison(all.map(({ name }) => name));
+  const pairs = [six && [six, whole], old && [whole, old]].filter((pair) => pair !== null);
+  const tables = pairs.map((pair) => new Comparison(pair.map(({ name }) => name)));
   const goals: Goal[] = [];
   for (const { cluster } of all) {
     await bench.fill(cluster, 1);
@@ -183,7 +184,7 @@ async function commits(
         'all processes, µs': daemonUs! + postgresUs! + nodesUs!,
       };
       for (const [title, value] of Object.entries(figures))
-        found.add(name, `${count} clients: ${title}`, value);
+        for (const found of tables) found.add(name, `${count} clients: ${title}`, value);
       return figures;
     });
     const ratio = (a: Loaded, b: Loaded, title: keyof (typeof results)[0][0]): number => {
@@ -204,7 +205,7 @@ async function commits(
         atMost(`${what} without a placement, to earlier`, NOISE, ratio(whole, old, 'all processes, µs')),
       );
   }
-  return { text: found.table('TPC-B, for each commit'), goals };
+  return { text: tables.map((found) => found.table('TPC-B, for each commit')).join('\n\n'), goals };
 }
 
 /** Loads the table on nine nodes whose disks are too small for it, and reads from it with an empty cache. */
@@ -224,6 +225,7 @@ async function nine(bench: LabBench, whole: Loaded | null): Promise<Finding> {
       beforeStart: (root) => Promise.resolve(nodeIds(9).forEach((id) => disks.limit(nodeDir(root, id)))),
     });
     const { cluster, rows } = one;
+    say(`[${process.uptime().toFixed(0)} s] nine nodes: started`);
     await load([one]);
     await cluster.stopPrimary();
     await cluster.startPrimaryCold();
@@ -256,7 +258,7 @@ const machine = describeMachine();
 
 await onBench(async (bench) => {
   const { directory } = own!;
-  const needsWhole = has('six', 'commits', 'nine') || earlier !== undefined;
+  const needsWhole = has('six', 'commits') || earlier !== undefined;
   const whole = needsWhole ? await start(bench, 'three nodes', directory) : null;
   const old = earlier ? await start(bench, 'earlier', earlier.directory) : null;
   const six = has('six', 'commits', 'seventh', 'dead')

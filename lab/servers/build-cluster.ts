@@ -21,8 +21,8 @@ import { until, untilIdle } from './waiting.js';
 const run = promisify(execFile);
 const TIMEOUT_MS = 300_000;
 const WAIT = ['--timeout', String(TIMEOUT_MS / 1000)];
-/** Of one processor, for all nodes. It is below the tenth that a single node allows its background work. */
-const IDLE_SHARE = 0.06;
+/** Of one processor, for each node. That of three is below the tenth that a single node allows its background work. */
+const IDLE_SHARE = 0.02;
 /** The list of the blocks that a compute fetches first, in the socket directory. */
 const FIRST_READS = 'first-reads.json';
 /** No block is fetched in the background, wherever its list is. Releases without the setting ignore it. */
@@ -124,10 +124,11 @@ export class BuildCluster {
   /** Waits until the nodes have applied all WAL, and have then been idle for `forMs`. */
   async rest(forMs = 500): Promise<void> {
     const { signal, say } = this;
+    const share = IDLE_SHARE * this.nodePids.length;
     await until(
       async () => {
         // This comes first because it costs the nodes nothing, as asking for their status does.
-        await untilIdle(() => useOf(this.nodePids).ms, signal, say, { share: IDLE_SHARE, forMs });
+        await untilIdle(() => useOf(this.nodePids).ms, signal, say, { share, forMs });
         const { storage, volume } = await this.status();
         return storage.every(({ applied }) => applied === volume.commitLsn);
       },
