@@ -14,7 +14,7 @@ import { allGroups, hasGroup } from '../../src/engine/placement/group-mask.js';
 import { namedMask } from '../../src/engine/placement/moves.js';
 import { firstPlacement, nodesFrom, type Placement } from '../../src/engine/placement/placement.js';
 import { groupOf, isStriped, stripesOf } from '../../src/engine/placement/striping.js';
-import type { MoveStatus } from '../../src/net/node-status.js';
+import type { MoveStatus, NodeStatus } from '../../src/net/node-status.js';
 import type { StorageConfigInput } from '../../src/storage/config.js';
 import type { StorageNode } from '../../src/storage/node/node.js';
 import { eventually } from '../helpers/cluster.js';
@@ -70,10 +70,13 @@ describe('storage: moves of groups', function () {
     return { ...rest, members: members.map((member, i) => ({ ...member, voter: i < 3 })) };
   }
 
+  function settingsOf(): Partial<StorageConfigInput> {
+    return { ...OPTIONS, peers: [], configuration: configuration(), settled: 1 };
+  }
+
   /** The test takes the place of the balancer. */
   async function start(id: string, overrides: Partial<StorageConfigInput> = {}): Promise<void> {
-    const members = { peers: [], configuration: configuration(), settled: 1 };
-    await (await volume.start(id, { ...OPTIONS, ...members, ...overrides })).balancer.stop();
+    await (await volume.start(id, { ...settingsOf(), ...overrides })).balancer.stop();
   }
 
   async function restart(id: string, overrides: Partial<StorageConfigInput> = {}): Promise<void> {
@@ -307,6 +310,35 @@ describe('storage: moves of groups', function () {
     await restart('n5');
     await settled();
     for (const volumeId of [volume.volumeId, ...branches()]) await assertPages(volumeId);
+  });
+
+  thorough('continues after kill -9 at each stage, in all volumes', async () => {
+    await volume.stop('n4');
+    name({ 7: '24', 9: '24', 13: '25', 15: '25' });
+    const stages: [string, (status: NodeStatus) => boolean][] = [
+      ['it has begun', ({ holdings }) => holdings!.filling !== ''],
+      ['it copies', ({ moves: own }) => own!.copiedBytes > 0],
+      ['it holds them in the parent', ({ holdings }) => hasGroup(holdings!.held, 7)],
+      ['it holds them in the branches', ({ moves: own }) => hasGroup(own!.heldInAll, 7)],
+      ['it drops others in a branch', ({ moves: own }) => !hasGroup(own!.heldInAll, 13)],
+      ['it drops them in the parent', ({ holdings }) => !hasGroup(holdings!.held, 13)],
+    ];
+    for (const [what, isReached] of stages) {
+      await volume.spawn('n4', { ...settingsOf(), rebuild: { bytesPerSecond: 400_000, batchPages: 1 } });
+      await volume.until(await volume.client('n4'), what, isReached);
+      await volume.kill('n4', 'SIGKILL');
+    }
+    await restart('n4');
+    await settled();
+    for (const volumeId of [volume.volumeId, ...branches()]) await assertPages(volumeId);
+  });
+
+  thorough('stays in idle mode while a drop waits', async () => {
+    name({ 11: '2' });
+    await until('n4 waits', () => moves('n4').state === 'waiting');
+    await until('all are in idle mode', () => IDS.every((id) => node(id).pace.isIdleMode));
+    name({ 11: '24' });
+    await settled();
   });
 
   thorough(

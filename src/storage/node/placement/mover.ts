@@ -22,7 +22,7 @@ import { assertOpen, livePeers, type MoveParts, type Waiting } from './move-part
 /** A move that has failed or has had to wait. */
 interface Setback {
   readonly attempts: number;
-  notBeforeMs: number;
+  readonly notBeforeMs: number;
   readonly waitingFor: Waiting;
   readonly error: string | null;
 }
@@ -184,7 +184,7 @@ export class Mover {
     const keys = new Set(moves.map(keyOf));
     for (const [key, setback] of this.setbacks)
       if (!keys.has(key)) this.setbacks.delete(key);
-      else if (outlook !== this.outlook) setback.notBeforeMs = 0;
+      else if (outlook !== this.outlook) this.setbacks.set(key, { ...setback, attempts: 0, notBeforeMs: 0 });
     this.outlook = outlook;
   }
 
