@@ -46,6 +46,7 @@ interface Memory {
 
 /** Gossip does not tell what a peer holds in one branch while it lacks the group in another. */
 const UNSURE_MS = 60_000;
+const LARGE_BRANCH_BYTES = 128 * 1024 * 1024;
 
 export class Dropper {
   private readonly memories = new Map<string, Memory>();
@@ -113,6 +114,9 @@ export class Dropper {
       sleep(tookMs * rest, undefined, { signal: parts.stop }),
     );
     parts.inventory.record(volume);
+    // RocksDB frees the space later, and only while it is open. So a large branch stays open as after a session.
+    const bytes = (await parts.branches.find(volume.id)?.use.bytes()) ?? 0;
+    if (bytes >= LARGE_BRANCH_BYTES) await parts.volumes.open(volume.id);
   }
 
   /** The verdicts that fresh answers are expected to bring. */
