@@ -34,7 +34,18 @@ describe('e2e: a spread cluster on two hosts', function () {
 
   before(async () => {
     temporary = await tempDirectory();
-    await on(1, 'initdb', ...(await address(1)), '--storage-nodes', '3', '--copies', '3', '--locale', 'C');
+    await on(
+      1,
+      'initdb',
+      ...(await address(1)),
+      '--storage-nodes',
+      '3',
+      '--copies',
+      '3',
+      '--tls',
+      '--locale',
+      'C',
+    );
     await on(1, 'start');
     await on(1, 'psql', '-qc', 'create table numbers as select generate_series(1, 20000) n');
     await on(1, 'branch', 'create', 'dev');

@@ -6,6 +6,8 @@ import { DbError } from '../../engine/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import { newestPlacement } from '../../engine/register/index.js';
 import { lacking, PLACEMENT_FEATURE } from '../../net/features.js';
+import { sameMembers } from '../directory/members-document.js';
+import { changeDocument } from '../hosts/document.js';
 import type { AddOptions } from '../hosts/members/change.js';
 import {
   assertNoneUnfinished,
@@ -47,6 +49,14 @@ export function addToSpread(options: AddOptions): Promise<ChangeResult> {
 }
 
 async function takeBack(steps: Steps, id: string): Promise<void> {
+  // If it was being replaced, its successor stays as a node of its own.
+  await changeDocument(steps, (now) => {
+    const { replacing, ...others } = sameMembers(steps.layout, steps.record, now);
+    return {
+      ...others,
+      replacing: Object.fromEntries(Object.entries(replacing).filter(([old]) => old !== id)),
+    };
+  });
   await changePlacementWith(
     steps,
     (now) => now && { ...now, draining: now.draining.filter((one) => one !== id) },

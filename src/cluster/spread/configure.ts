@@ -24,8 +24,11 @@ import {
   readPlacement,
   withPlacementAccess,
 } from '../hosts/placement/change-placement.js';
+import { haveBranchesOtherMembers, letBranchesFollow } from './follow.js';
 import { olderComputes } from './older-computes.js';
-import { notSpread } from './session.js';
+import { notSpread, Session } from './session.js';
+
+const FOLLOW_MS = 3_600_000;
 
 export interface WantedPlacement {
   /** Spreads the cluster if it is not spread yet. That cannot be undone. */
@@ -88,10 +91,18 @@ export async function configurePlacement(
     if (await readPlacement(access)) return settingOf((await change())!, record);
     if (copies === undefined) throw notSpread();
     await followBranches(root);
-    return whileChanging(layout, async () => {
-      await assertAllAble(access);
-      return settingOf((await change())!, record);
-    });
+    const first = await whileChanging(layout, () => assertAllAble(access).then(change));
+    // A change of members that was interrupted may have left branches behind, where no group could then move.
+    if (haveBranchesOtherMembers(root)) {
+      const options = {
+        root,
+        force: false,
+        timeoutMs: FOLLOW_MS,
+        cancellation: new AbortController().signal,
+      };
+      await Session.use(options, letBranchesFollow);
+    }
+    return settingOf(first!, record);
   });
 }
 
@@ -145,9 +156,10 @@ async function assertAllAble({ layout, record, nodes }: DocumentAccess): Promise
   const statuses = await statusesOf(nodes);
   const { members, generation } = record.configuration;
   assertNoneUnfinished(members.filter(({ voter }) => !voter).map(({ id }) => id));
-  const replaced = Object.keys(record.membership.replacing ?? {}).find((old) =>
-    members.some(({ id }) => id === old),
-  );
+  const [replaced] =
+    Object.entries(record.membership.replacing ?? {}).find((pair) =>
+      pair.every((name) => members.some(({ id }) => id === name)),
+    ) ?? [];
   const settled = Math.max(
     record.membership.settled,
     ...[...statuses.values()].map(({ membership }) => membership.settled),

@@ -47,6 +47,15 @@ export async function letBranchesFollow(session: Session, options: FollowOptions
   if (failures.length > 0 && !options.isFirstTry) throw failures[0];
 }
 
+/** Whether this host's record of some branch lists other members than the cluster's. */
+export function haveBranchesOtherMembers(home: string): boolean {
+  const membersIn = (root: string): string =>
+    Cluster.use(root, ({ manifest }) =>
+      String(manifest.stored.membership.members.map(({ id, voter }) => `${id} ${voter}`).sort()),
+    );
+  return branchesOf(home).some(({ root }) => membersIn(root) !== membersIn(home));
+}
+
 /** Parents come first, because a new node's copy of a branch shares the pages of its parent. */
 function branchesOf(home: string): BranchAt[] {
   const firstId = Cluster.use(home, ({ manifest }) => manifest.stored.volumeId);
