@@ -110,6 +110,8 @@ export interface Server {
 export interface AuroraServer extends Server {
   /** The cluster's directory, for commands and the functions of `src/cluster`. */
   readonly root: string;
+  /** `compute`: the settings of its daemon, in place of the cluster's. */
+  addReader(query: string, options?: { readonly compute?: DaemonSettings }): Promise<Reader>;
   /** Kills a storage node immediately, as a power cut would. */
   killNode(id: string): Promise<void>;
   startNode(id: string): Promise<void>;
@@ -151,6 +153,8 @@ export type DaemonSettings = Readonly<Record<string, unknown>>;
 export interface ClusterOptions {
   /** Default 3. */
   readonly storageNodes?: number;
+  /** Spreads the pages, with this many copies of each. Default: every node holds every page. */
+  readonly copies?: number;
   /** Default: a majority. */
   readonly writeQuorum?: number;
   /** Names of zones that the nodes are spread over, in turn. */

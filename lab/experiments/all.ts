@@ -6,6 +6,7 @@ import type { Experiment } from '../../src/experiment.js';
 import { bufferSize } from './buffer-size.js';
 import { hardware } from './hardware.js';
 import { quorums } from './quorum.js';
+import { remoteMemory } from './remote-memory.js';
 import { replay } from './replay.js';
 import { sharedStorage } from './shared-storage.js';
 import { thisMachine } from './this-machine.js';
@@ -18,6 +19,7 @@ const EXPERIMENTS: readonly Experiment[] = [
   quorums,
   sharedStorage,
   hardware,
+  remoteMemory,
   thisMachine,
 ];
 

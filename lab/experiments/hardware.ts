@@ -2,6 +2,7 @@
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { AuroraServer, Experiment, Figures, Plan, Point } from '../../src/experiment.js';
+import { metricsAt, microseconds } from './metrics.js';
 
 /** Disks, with the time of a sync in microseconds. */
 const DISKS: readonly (readonly [name: string, syncUs: number])[] = [
@@ -17,21 +18,14 @@ const CLIENTS = 8;
 const CHANGE = String.raw`\set id random(1, 100000)
 update pgbench_accounts set abalance = abalance + 1 where aid = :id;`;
 
-/** Reads a daemon's metric, which is in seconds, as microseconds. */
-function microseconds(metrics: string, name: string): number {
-  return Number(new RegExp(`^${name}(?:\\{[^}]*\\})? (\\S+)$`, 'm').exec(metrics)?.[1] ?? NaN) * 1e6;
-}
-
 /** Reads how long the simulated syncs and round trips really took: the medians of the last ones. */
 async function pretended(
   { root }: AuroraServer,
   metricsPort: number,
   roundTripUs: number,
 ): Promise<{ sync: number; trip: number }> {
-  const metrics = async (port: number): Promise<string> =>
-    (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
-  const node = await metrics(Cluster.use(root, ({ manifest }) => manifest.storageNodes[0]!.port));
-  const compute = await metrics(metricsPort);
+  const node = await metricsAt(Cluster.use(root, ({ manifest }) => manifest.storageNodes[0]!.port));
+  const compute = await metricsAt(metricsPort);
   const late = microseconds(compute, 'aurora_compute_pretended_round_trip_late_seconds');
   return { sync: microseconds(node, 'aurora_storage_log_sync_seconds'), trip: roundTripUs + late };
 }

@@ -185,12 +185,15 @@ export class AuroraCluster implements AuroraServer {
   }
 
   /** With `failover` the replica takes over when the primary fails. */
-  async addReader(query: string, { failover = false } = {}): Promise<Replica> {
+  async addReader(
+    query: string,
+    { failover = false, compute = this.options.compute } = {},
+  ): Promise<Replica> {
     this.signal.throwIfAborted();
     const { root, host, user } = this;
     const name = `r${++this.made}`;
     const begun = performance.now();
-    const { port } = await this.compute(() =>
+    const { port } = await withDaemonSettings('compute', compute, () =>
       addReplica({
         root,
         name,
@@ -267,11 +270,12 @@ export class AuroraCluster implements AuroraServer {
 
   private async create(): Promise<void> {
     const { root, signal } = this;
-    const { storageNodes = 3, writeQuorum, zones } = this.options;
+    const { storageNodes = 3, copies, writeQuorum, zones } = this.options;
     const made = await createCluster({
       root,
       port: await freePort(),
       storageNodes,
+      copies,
       writeQuorum,
       zones,
       computeName: PRIMARY,

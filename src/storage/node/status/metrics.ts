@@ -75,6 +75,7 @@ const IN_STATUS: Readonly<Record<string, Metric<Measured, number>>> = {
   recordsIngested: counter('ingest_records_total', 'WAL records turned into page versions', ({ volume }) => volume.ingest.records),
   ingestBusySeconds: counter('ingest_busy_seconds_total', 'Time spent on ingest', ({ volume }) => volume.ingest.busyMs / 1000),
   pagesServed: counter('pages_served_total', 'Pages sent to computes and tools', ({ volume }) => volume.pageService.pagesServed),
+  pageCacheHits: counter('page_cache_hits_total', 'Pages found in the cache of built pages', ({ volume }) => volume.pages.stats.pageCacheHits),
   requests: counter('requests_total', 'Requests served', ({ volume }) => volume.sessions.requests),
   requestFailures: counter('request_failures_total', 'Requests answered with an error', ({ volume }) => volume.sessions.failures),
   catchUpBytes: counter('catch_up_bytes_total', 'WAL bytes fetched from peers', ({ volume }) => volume.catchUp.status.fetchedBytes),

@@ -1,0 +1,10 @@
+/** The metrics of a daemon on this machine. */
+
+export async function metricsAt(port: number): Promise<string> {
+  return (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
+}
+
+/** Reads a metric, which is in seconds, as microseconds. */
+export function microseconds(metrics: string, name: string): number {
+  return Number(new RegExp(`^${name}(?:\\{[^}]*\\})? (\\S+)$`, 'm').exec(metrics)?.[1] ?? NaN) * 1e6;
+}
