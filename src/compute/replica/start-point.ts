@@ -13,6 +13,7 @@ import { highestLimits, type Limits } from '../postgres/standby-limits.js';
 import type { StorageLinks } from '../nodes/links.js';
 import { askVoters } from '../nodes/voters.js';
 import { untilStopped } from '../../net/time/waiting.js';
+import { groupCopiedAfter } from './group-history.js';
 
 const ASK_MS = 5000;
 /** How long to wait for the primary to make a checkpoint that a replica needs. */
@@ -53,6 +54,7 @@ export interface ReplicaPoint {
 
 export interface ReplicaPointParts {
   name: string;
+  volumeId: string;
   links: StorageLinks;
   reader: ReadRouter;
   log: Logger;
@@ -142,7 +144,7 @@ async function tryPoint(
   checkpoint: CheckpointAt,
   commitLsn: Lsn,
 ): Promise<{ point: ReplicaPoint; lease: LeaseKeeper } | { why: string }> {
-  const { name, links, reader, log } = parts;
+  const { name, volumeId, links, reader, log } = parts;
   if (commitLsn - checkpoint.redo > REPLAY_BYTES_MAX)
     return { why: `there is too much WAL after the last checkpoint, of ${formatLsn(checkpoint.redo)}` };
   let at: Lsn = checkpoint.redo;
@@ -150,6 +152,12 @@ async function tryPoint(
   try {
     await lease.take();
     at = await redoRecordEnd(reader, checkpoint);
+    const group = await groupCopiedAfter(links, volumeId, at);
+    if (group !== null)
+      throw new DbError(
+        'NODE_HISTORY_GONE',
+        `group ${group} has left all its holders since the last checkpoint`,
+      );
     const state = await reader.read('the control state', (node) => node.controlState({ lsn: at }, ASK_MS));
     if (state.parameters.walLevel === WAL_LEVEL_MINIMAL) {
       lease.close();

@@ -77,7 +77,7 @@ export async function startReplica(
     const { dirs } = local;
     const { askCheckpoint } = options;
     const { point, lease } = await findReplicaPoint(
-      { name: config.name, links, reader, log, askCheckpoint },
+      { name: config.name, volumeId: config.volumeId, links, reader, log, askCheckpoint },
       stop,
     );
     onFailure(() => lease.close());

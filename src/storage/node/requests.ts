@@ -60,7 +60,7 @@ export function nodeRoutes(
     route(m.AnnouncePlacement, PEERS_AND_TOOLS, (body, reply) =>
       reply.send(m.PlacementOf, { placement: placement.adopt(body.placement) }),
     ),
-    route(m.GetHoldings, PEERS, async ({ volumeId, groups }, reply) => {
+    route(m.GetHoldings, ALL_ROLES, async ({ volumeId, groups }, reply) => {
       const answer = await inventory.answer(reply.clientId, volumeId, groups);
       reply.send(m.Holdings, { ...answer, held: [...answer.held] });
     }),
