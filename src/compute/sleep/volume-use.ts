@@ -55,5 +55,7 @@ export async function copyUnderWay({ links }: Pick<RunContext, 'links'>): Promis
   const statuses = await askVoters(links, (client) => client.status(ANSWER_MS));
   const names = statuses.flatMap(({ vacuum }) => vacuum.leases.map(({ name }) => name));
   if (names.some((name) => name.startsWith('export '))) return 'an export is under way';
-  return names.includes('backup') ? 'a base backup is under way' : null;
+  // The second is on the other nodes of a spread cluster, whose backups a page node may write.
+  const isOfBackup = (name: string): boolean => name === 'backup' || name.startsWith('base backup by node ');
+  return names.some(isOfBackup) ? 'a base backup is under way' : null;
 }
