@@ -31,4 +31,25 @@ describe('heartbeats', () => {
     assert.equal(answers.length, 1);
     beacon.close();
   });
+
+  it('count only on the present voters, and are not held up by a page node', async () => {
+    const heartbeat = (): Promise<ComputesView> => Promise.resolve(view);
+    const clients = [
+      ...['1', '2'].map((nodeId) => ({ nodeId, heartbeat })),
+      { nodeId: '3', heartbeat: () => new Promise(() => undefined) },
+    ];
+    const withVoter = (voter: string): object => ({ members: [{ id: voter, voter: true }] });
+    const links = {
+      pace: new Pace(),
+      connected: () => clients,
+      holders: { isSpread: true },
+      configuration: withVoter('1'),
+    };
+    const beacon = new Beacon(links as unknown as StorageLinks, silent, () => ({}) as ComputeHeartbeat);
+    const reporting = (): string[] => beacon.reports().map(({ nodeId }) => nodeId);
+    await beacon.broadcast();
+    assert.deepEqual(reporting(), ['1']);
+    links.configuration = withVoter('2');
+    assert.deepEqual(reporting(), ['2']);
+  });
 });

@@ -7,6 +7,7 @@ import { elect } from '../../src/compute/primary/election.js';
 import { DbError, isDbError } from '../../src/engine/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { QuorumConfig } from '../../src/engine/quorum/config.js';
+import type { Configuration } from '../../src/engine/quorum/types.js';
 import { FakeLinks, FakeNode, settle, silent } from './fake-storage.js';
 
 const BASE = lsn(1024 * 1024);
@@ -111,6 +112,21 @@ describe('elect', () => {
     await refused;
     // Also when it was known before.
     await assert.rejects(elect(other.asLinks(), config, silent, 60_000), (err) => isDbError(err, 'NET_AUTH'));
+  });
+
+  it('neither waits for members without a vote that hang, nor counts those that refuse us', async () => {
+    const pageNode = new FakeNode('4', BASE);
+    const members = { generation: 0, members: [...nodes, pageNode] } as unknown as Configuration;
+    const never = (): Promise<never> => new Promise(() => undefined);
+    Object.assign(links.up(pageNode), { status: never, promise: never });
+    for (const id of ['5', '6']) links.refuse(id);
+    let isElected = false;
+    void elect(links.asLinks(), new QuorumConfig(config, members), silent, 5000).then(
+      () => (isElected = true),
+    );
+    up(1, 2, 3);
+    await settle();
+    assert.ok(isElected);
   });
 
   it('turns to the next donor when the best cannot be read, as long as enough promises remain', async () => {

@@ -72,6 +72,19 @@ describe('read-ahead', () => {
     assert.equal(blocksFetched + blocksPrefetched, FILE_BLOCKS);
   });
 
+  it('ends each fetch at the border of a stripe', async () => {
+    const fetch = (_path: string, first: number, count: number): Promise<Buffer> => {
+      if (first % 512 > (first + count - 1) % 512) crossing.push(first);
+      return Promise.resolve(PAGES.subarray(first * BLOCK, (first + count) * BLOCK));
+    };
+    const crossing: number[] = [];
+    const maps = { remoteRun: (_path: string, first: number, count: number) => ({ first, count }) };
+    const ahead = new ReadAhead(fetch, maps, { stripeBlocks: () => 512 });
+    for (let at = 3; at < 5000; at += 10) await ahead.read('a', at, 10);
+    assert.deepEqual(crossing, []);
+    assert.ok(ahead.counters.prefetchHits > 4900);
+  });
+
   for (const share of [16, 64, 2000])
     it(`does the same for parallel workers that take ${share} blocks at a time`, async () => {
       const net = new Network(5);

@@ -15,11 +15,13 @@ describe("a gateway's own storage node", () => {
     // The members are given, so that no connection is opened.
     nodes['configuration'] = { members: [{ id: '1', host: 'here', voter: true }] } as never;
     const ends = { '1': 100, '2': 900 };
+    const known: { placementVersion?: number } = {};
     const clients = (['1', '2'] as const).map((nodeId) => {
       const status = async () => ({
         membership: {},
         voter: true,
         rebuild: null,
+        ...known,
         scl: ends[nodeId],
         commitLsn: ends[nodeId],
       });
@@ -33,6 +35,11 @@ describe("a gateway's own storage node", () => {
     for (const polls of [1, 20])
       assert.deepEqual(await problemsAfter(polls), ['storage node 1 is catching up with the WAL']);
     ends['1'] = 900;
+    assert.deepEqual(await problemsAfter(20), []);
+    // Without a vote it is joining, unless it is a page node.
+    nodes['configuration'] = { members: [{ id: '1', host: 'here', voter: false }] } as never;
+    assert.deepEqual(await problemsAfter(20), ['storage node 1 is being rebuilt from its peers']);
+    known.placementVersion = 1;
     assert.deepEqual(await problemsAfter(20), []);
   });
 });

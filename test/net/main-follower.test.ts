@@ -16,6 +16,12 @@ describe('a follower of main', () => {
     assert.equal(following('agreed', true, 'new', 'newer').successor(1), null);
   });
 
+  it('counts only the voters, if it is given them', () => {
+    const follower = following('agreed', true, 'new', 'old', 'old', 'new', 'new');
+    assert.equal(follower.successor(2, ['0', '1', '2']), null);
+    assert.equal(follower.successor(2, ['0', '1', '3'])?.volumeId, 'new');
+  });
+
   it("counts a node's own configuration only when asked to", () => {
     assert.equal(following('agreed', false, 'new', 'new').successor(2), null);
     assert.equal(following('any', false, 'new', 'new').successor(2)?.volumeId, 'new');
