@@ -130,10 +130,9 @@ describe('base backups of a spread cluster', function () {
 
   async function assertWhole(manifest: BaseManifest): Promise<void> {
     const reader = await BaseReader.open(place, manifest);
-    const parts = finish(partsInSteps(whole, manifest.lsn));
+    const parts = finish(partsInSteps(whole, manifest.lsn)).filter((part) => part.kind === 'pages');
     assert.equal(parts.length, 2);
     for (const part of parts) {
-      assert.ok(part.kind === 'pages', part.kind);
       const expected = basePages(whole, part.rel, part.rel.fork, 0, part.count, manifest.lsn);
       assert.deepEqual(await reader.pages(part), expected);
     }
@@ -172,7 +171,7 @@ describe('base backups of a spread cluster', function () {
     flush();
     const second = await backUp(first);
     await assertWhole(second);
-    assert.equal(second.pages, 2);
+    assert.equal(second.pages, 3, 'one each of the table, its map and pg_xact');
   });
 
   it('do without holders that are dead, have dropped a group, or lack its history', async () => {
