@@ -1,8 +1,9 @@
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { passphrase } from '../src/cli/backup-flags.js';
 import { directoryFlag } from '../src/cli/command.js';
 import { silentFlag, timeoutFlag } from '../src/cli/flags.js';
-import { newClusterFlags } from '../src/cli/new-cluster-flags.js';
+import { fillProgress, newClusterFlags } from '../src/cli/new-cluster-flags.js';
 import { networkFlags, walDirFlag } from '../src/cli/storage-flags.js';
 import type { Joined } from '../src/cluster/hosts/join/join.js';
 import { shellWord } from '../src/cluster/shell-word.js';
@@ -10,7 +11,9 @@ import { shellWord } from '../src/cluster/shell-word.js';
 export default class Join extends ClusterCommand {
   static override summary = 'Make this host a member of a cluster that runs on others.';
   static override description = `"aurora token create" prints this command on a host of the cluster. The directory must not exist, or be empty. All commands work on this host from then on; "aurora start" and
-"aurora stop" start and stop the daemons of this host.`;
+"aurora stop" start and stop the daemons of this host.
+
+A host that "aurora restore --other-host" has named restores its share of the pages from the backups. It needs credentials for them, and AURORA_BACKUP_PASSPHRASE if they are encrypted.`;
   static override examples = [
     '<%= config.bin %> join aurora-kX3...@10.0.0.1:5440 -D ./aurora-data',
     '<%= config.bin %> join aurora-kX3...@10.0.0.1:5440 -D ./aurora-data --listen 10.0.0.2 -p 5433',
@@ -54,7 +57,8 @@ export default class Join extends ClusterCommand {
       pgBindir: flags['pg-bindir'],
       runAs: flags['run-as'],
       timeoutMs: flags.timeout * 1000,
-      progress: say,
+      passphrase: passphrase(),
+      ...fillProgress(say),
     });
     const { compute, storageNode } = joined;
     if (compute) say(`replica "${compute.name}" started on port ${compute.port}`);

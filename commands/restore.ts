@@ -9,10 +9,12 @@ import { basesJson, basesText, type BasesJson } from '../src/cli/bases-text.js';
 import { clusterOptions, newClusterFlags } from '../src/cli/new-cluster-flags.js';
 import type { RestoreTarget } from '../src/archive/catalog.js';
 import type { RestoredCluster, RestoreOptions } from '../src/cluster/create/restore.js';
+import { otherHostAddress } from '../src/cluster/network.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { timelineNotice } from '../src/engine/copies/timeline.js';
 import { DbError } from '../src/engine/errors.js';
 import { parseLsn } from '../src/engine/lsn.js';
+import { MEMBERS_MAX } from '../src/engine/quorum/membership.js';
 import { microsOf, parseMoment } from '../src/engine/moment.js';
 import { BackupArchive } from '../src/cluster/manager/backups.js';
 import type { ClusterManager } from '../src/cluster/manager/manager.js';
@@ -23,12 +25,15 @@ export default class Restore extends ClusterCommand {
 
 With a backup URL, a new cluster is created from nothing but the backups and PostgreSQL. It has its own volume: it overwrites nothing of its source, and its backups must be configured again. With -D and no target, the latest state is restored. With neither, the command shows the points in time that can be restored.
 
+With --copies, each storage node gets only its share of the pages. If no host has room for all nodes, name the others with --other-host: each restores its own share when it runs "aurora join".
+
 Unencrypted backups do not contain the files that settings refer to, such as keys. Encrypted backups are opened with the passphrase in AURORA_BACKUP_PASSPHRASE.`;
   static override examples = [
     "<%= config.bin %> restore --to '10 minutes ago'",
     '<%= config.bin %> restore s3://bucket/prefix',
     "<%= config.bin %> restore s3://bucket/prefix -D ./restored --target-time '2026-02-01 10:00'",
     '<%= config.bin %> restore file:///mnt/backups -D ./restored',
+    '<%= config.bin %> restore s3://bucket/prefix -D ./restored --storage-nodes 6 --copies 3',
   ];
   static override args = {
     url: Args.string({
@@ -69,6 +74,15 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       exclusive: ['to', 'give-up'],
     }),
     ...newClusterFlags,
+    'other-host': Flags.string({
+      description:
+        'a host that will join with a storage node, and restore its share of the pages; give one for each',
+      helpValue: 'HOST[:PORT]',
+      multiple: true,
+      multipleNonGreedy: true,
+      dependsOn: ['listen', 'copies'],
+      exclusive: ['storage-nodes', 'tls-ca'],
+    }),
   };
   static override enableJsonFlag = true;
 
@@ -116,8 +130,14 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       return basesJson(survey);
     }
     const root = this.requireCluster(flags.pgdata);
+    const otherHosts = (flags['other-host'] ?? []).map(otherHostAddress);
+    if (otherHosts.length >= MEMBERS_MAX)
+      throw new DbError('USAGE_ARGUMENTS', `a cluster has at most ${MEMBERS_MAX} storage nodes`);
+    // A host can join only with a certificate of the cluster's own CA.
+    const onHosts = otherHosts.length > 0 && { 'storage-nodes': otherHosts.length + 1, tls: true };
     const options: RestoreOptions = {
-      ...clusterOptions(root, flags, (line) => this.log(line)),
+      ...clusterOptions(root, { ...flags, ...onHosts }, (line) => this.log(line)),
+      otherHosts,
       warn: (line) => this.printNotice(line),
       catalog: archive.catalog,
       target,
@@ -132,9 +152,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
     this.log(`\nRestored up to ${made.lsn}${newest}.`);
     this.log(timelineNotice(made.timeline));
     for (const line of made.notice) this.printNotice(line);
-    this.log(
-      `\nSuccess. You can now start the database server using:\n\n    aurora start -D ${shellWord(root)}\n`,
-    );
+    this.log(nextSteps(`-D ${shellWord(root)}`, otherHosts.length > 0));
     return made;
   }
 
@@ -149,6 +167,19 @@ Unencrypted backups do not contain the files that settings refer to, such as key
     for (const { name, keptAt } of kept) this.log(`${name}  the state of the cluster until ${keptAt}`);
     return { kept };
   }
+}
+
+function nextSteps(directory: string, hasOtherHosts: boolean): string {
+  if (!hasOtherHosts)
+    return `\nSuccess. You can now start the database server using:\n\n    aurora start ${directory}\n`;
+  return `
+This host has its share. Start its storage node, and create a token for each of the other hosts:
+
+    aurora start ${directory}
+    aurora token create ${directory}
+
+Run the printed commands on those hosts. When they are done, run "aurora start" here again.
+`;
 }
 
 /** Null: none was given. Throws USAGE_MOMENT, USAGE_BAD_LSN, MOMENT_AHEAD. */

@@ -113,7 +113,6 @@ export function clusterOptions(
   flags: NewClusterFlagValues,
   say: (line: string) => void,
 ): ClusterOptions {
-  const progress = terminalProgress(say);
   const network = networkOf(flags.listen, flags.advertise);
   const storageNodes = flags['storage-nodes'] ?? (network ? 1 : (flags.copies ?? USUAL_COPIES));
   if (flags.copies === undefined && storageNodes > FULL_NODES_MAX)
@@ -136,19 +135,24 @@ export function clusterOptions(
     pgBindir: flags['pg-bindir'],
     runAs: flags['run-as'],
     tls: given ?? (flags.tls || isOpen ? 'own' : null),
+    ...fillProgress(say, (line) => say(`${line} ...`)),
+  };
+}
+
+/** Shows the progress of an import or a restore. `onStep` receives a line for each step. */
+export function fillProgress(
+  say: (line: string) => void,
+  onStep = say,
+): { progress: (line: string) => void; onImport: ClusterOptions['onImport'] } {
+  const meter = terminalProgress(say);
+  return {
     progress: (line) => {
-      progress.end();
-      say(`${line} ...`);
+      meter.end();
+      onStep(line);
     },
-    onImport: (nodes, { pagesDone, pagesTotal }) => {
-      if (pagesDone >= pagesTotal) progress.end();
-      else
-        progress.report({
-          what: nodes,
-          done: pagesDone,
-          total: pagesTotal,
-          unit: 'pages',
-        });
+    onImport: (what, { pagesDone, pagesTotal }) => {
+      if (pagesDone >= pagesTotal) meter.end();
+      else meter.report({ what, done: pagesDone, total: pagesTotal, unit: 'pages' });
     },
   };
 }

@@ -43,6 +43,13 @@ export function networkOf(listen: string | undefined, advertise: string | undefi
   return { listen: address, advertise: endpoint.host, storagePort: endpoint.port };
 }
 
+/** Parses the address of another host's storage node, as that host's --advertise. Throws USAGE_ADDRESS. */
+export function otherHostAddress(text: string): { host: string; port: number } {
+  const endpoint = isHost(text) ? { host: text, port: STORAGE_PORT } : endpointOf(text);
+  if (!endpoint || !isHost(endpoint.host) || ALL[endpoint.host]) throw notAnAddress(text);
+  return endpoint;
+}
+
 /** Returns the address that a storage node of this host listens on. */
 export function bindHost(network: Network | undefined, host: string): string {
   return network?.listen ?? host;

@@ -506,6 +506,13 @@ export const GetChangedSlruPages = message(216, 'GetChangedSlruPages', {
   known: list(knownVersion),
 });
 
+// A restore on several hosts (storage/import/pending-restore.ts). Only for a node that has reported `awaitedNodes`.
+export const GetPendingRestore = message(217, 'GetPendingRestore', {});
+/** The receiver checks it. */
+export const PendingRestoreOf = message(218, 'PendingRestore', { restore: json<unknown>() });
+/** Records durably that a node has been restored. Answered with PendingRestore. */
+export const ClaimRestoredNode = message(219, 'ClaimRestoredNode', { nodeId: str, claim: str });
+
 // The placement of pages (engine/placement). Only for nodes that have PLACEMENT_FEATURE.
 export const GetPlacement = message(224, 'GetPlacement', {});
 /** Null: the node knows of none. */

@@ -82,6 +82,8 @@ export interface NodeStatus {
   holdings?: HeldGroups;
   /** The version of the newest placement that it knows. Absent if it knows none. */
   placementVersion?: number;
+  /** On the first node of a restore on several hosts: the members that have not been restored yet, if any. */
+  awaitedNodes?: readonly string[];
   /** Its work towards that placement, in all volumes. Absent without a placement. */
   moves?: MoveStatus;
   /** Absent without a placement, and for volumes other than the node's first. */

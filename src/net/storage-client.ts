@@ -431,6 +431,16 @@ export class StorageClient extends RequestClient {
     return this.request(m.GetHoldings, { volumeId, groups }, m.Holdings, timeoutMs);
   }
 
+  /** How the nodes of other hosts are to be restored. As the next one, only for a node that reports `awaitedNodes`. */
+  async pendingRestore(timeoutMs?: number): Promise<unknown> {
+    return (await this.request(m.GetPendingRestore, {}, m.PendingRestoreOf, timeoutMs)).restore;
+  }
+
+  /** Answers as pendingRestore() afterwards. Throws RESTORE_CLAIMED. */
+  async claimRestoredNode(claim: m.BodyOf<typeof m.ClaimRestoredNode>, timeoutMs?: number): Promise<unknown> {
+    return (await this.request(m.ClaimRestoredNode, claim, m.PendingRestoreOf, timeoutMs)).restore;
+  }
+
   /** A peer's list of branches. As the next one, for storage nodes. */
   async branchUpdate(timeoutMs?: number): Promise<unknown> {
     return (await this.request(m.GetBranchUpdate, {}, m.BranchUpdate, timeoutMs)).branches;

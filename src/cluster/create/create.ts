@@ -20,8 +20,11 @@ import {
 import { refuseNewInFile } from '../../compute/postgres/refused-settings.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
+import { DbError } from '../../engine/errors.js';
 import { labVolumeId } from '../../engine/lab/switches.js';
 import type { Striping } from '../../engine/placement/striping.js';
+import { addressText } from '../../net/routes.js';
+import type { Endpoint } from '../../net/storage-client.js';
 import { loadFileSecret, newSecret } from '../../net/secret.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 import { createNodes, openSourceCluster } from '../../storage/import/import.js';
@@ -70,6 +73,11 @@ export interface ClusterOptions extends FillOptions {
   warn?: (line: string) => void;
   /** The cluster is for `aurora lab`, so its daemons accept the switches for experiments. */
   laboratory?: boolean;
+}
+
+interface BuildOptions extends ClusterOptions {
+  /** The addresses of the last of the `storageNodes`, which are on other hosts and are not filled here. */
+  otherHosts?: readonly Endpoint[] | undefined;
 }
 
 export interface CreateOptions extends ClusterOptions {
@@ -162,7 +170,7 @@ function adopting(pgdata: string, superuser: string): Prepared {
 
 /** Creates a cluster from the source that `prepare` returns. A failure leaves the directory as it was. */
 export async function buildCluster(
-  options: ClusterOptions,
+  options: BuildOptions,
   prepare: (install: PgInstall, scratch: string) => Promise<Prepared>,
 ): Promise<CreatedCluster> {
   const layout = clusterLayout(options.root);
@@ -170,7 +178,7 @@ export async function buildCluster(
   const first = firstMembers(options);
   for (const line of placementWarnings(first, Boolean(options.network))) options.warn?.(line);
   if (options.walDir !== undefined)
-    for (const { id: nodeId } of first.members)
+    for (const { id: nodeId } of localOf(first.members, options))
       checkWalDirectory({ dir: storageDir(layout, nodeId), nodeId }, options.walDir);
   assertSupportedPlatform();
   await assertPageinAvailable(options.pgBindir);
@@ -193,7 +201,7 @@ export async function buildCluster(
 }
 
 async function fillCluster(
-  options: ClusterOptions,
+  options: BuildOptions,
   {
     layout,
     first: { members, quorum, placement },
@@ -216,7 +224,7 @@ async function fillCluster(
     const tls = await prepareTls(
       layout,
       volumeId,
-      members.map(({ id }) => id),
+      localOf(members, options).map(({ id }) => id),
       computeName,
       options.tls ?? null,
     );
@@ -224,10 +232,16 @@ async function fillCluster(
     writeFileSync(layout.secret, `${secrets.join('\n')}\n`, { mode: 0o600, flag: 'wx' });
     const source = await open(loadFileSecret(layout.secret), say);
     const nodes: StorageNodeInfo[] = [];
-    for (const { id } of members) {
+    for (const { id } of localOf(members, options)) {
       const taken = [options.port, ...nodes.map(({ port }) => port)];
       nodes.push({ id, ...(await nodeAddress(network, taken)), dir: storageDir(layout, id) });
     }
+    const others = (options.otherHosts ?? []).map((address, i): StorageNodeInfo => ({
+      id: members[nodes.length + i]!.id,
+      ...address,
+      dir: '',
+    }));
+    assertDistinct([...nodes, ...others]);
     const local = nodes.map(({ id: nodeId, dir }) => ({ nodeId, dir }));
     const pages = await fillNodes(source, { volumeId, nodes: local, placement }, options);
     if (options.walDir !== undefined)
@@ -257,7 +271,7 @@ async function fillCluster(
       ...(network ? { network } : {}),
       ...(options.cacheBytes === undefined ? {} : { cacheBytes: options.cacheBytes }),
     };
-    Manifest.create(layout, volume, nodes, {
+    Manifest.create(layout, volume, [...nodes, ...others], {
       name: computeName,
       role: 'primary',
       port: options.port,
@@ -268,6 +282,19 @@ async function fillCluster(
   } finally {
     await fs.rm(scratch, { recursive: true, force: true });
   }
+}
+
+function localOf<T>(members: readonly T[], { otherHosts = [] }: BuildOptions): T[] {
+  return members.slice(0, members.length - otherHosts.length);
+}
+
+/** Throws USAGE_ADDRESS. */
+function assertDistinct(nodes: readonly Endpoint[]): void {
+  const twice = nodes.map(addressText).find((address, i, all) => all.indexOf(address) !== i);
+  if (twice !== undefined)
+    throw new DbError('USAGE_ADDRESS', `two storage nodes would have the address ${twice}`, {
+      hint: 'Give each of the other hosts once, and leave this one out.',
+    });
 }
 
 /** If the user supplied a certificate, the compute must have the name that is in it. */

@@ -12,6 +12,7 @@ interface WantedMembers {
   readonly writeQuorum?: number | undefined;
   readonly readQuorum?: number | undefined;
   readonly zones?: readonly string[] | undefined;
+  readonly otherHosts?: readonly unknown[] | undefined;
 }
 
 export interface FirstMembers {
@@ -43,11 +44,10 @@ export function firstMembers(wanted: WantedMembers): FirstMembers {
     writeQuorum,
     readQuorum: wanted.readQuorum ?? voters - writeQuorum + 1,
   });
-  return {
-    members,
-    quorum,
-    placement: copies === undefined ? undefined : firstPlacement(members, copies, striping),
-  };
+  if (copies === undefined) return { members, quorum, placement: undefined };
+  // The balancer would take the hosts that have not joined yet for dead. The last one resumes it.
+  const isPaused = Boolean(wanted.otherHosts?.length);
+  return { members, quorum, placement: { ...firstPlacement(members, copies, striping), isPaused } };
 }
 
 /** A node's share is worth a warning if it is this many times the average. */

@@ -2,6 +2,7 @@
  * Creates a cluster from backups. It gets a new volume id, so its own backups never overwrite those of its
  * source.
  */
+import { pathToFileURL } from 'node:url';
 import { manifestName, type BaseManifest } from '../../archive/base/page-index.js';
 import { chooseBase, type Catalog, type RestoreTarget } from '../../archive/catalog.js';
 import { TAIL, WALS } from '../../archive/format/names.js';
@@ -19,6 +20,8 @@ import { placeTarget, type PlacedTarget } from '../../archive/target-time.js';
 import type { DbError } from '../../engine/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { formatMicros } from '../../engine/moment.js';
+import type { Endpoint } from '../../net/storage-client.js';
+import { savePendingRestore } from '../../storage/import/pending-restore.js';
 import {
   copyRestored,
   restoreNodes,
@@ -33,6 +36,11 @@ export interface RestoreOptions extends ClusterOptions {
   target: RestoreTarget;
   /** The id of the base backup to start from. Default: the newest complete one before the target. */
   base?: string | undefined;
+  /**
+   * The addresses of all storage nodes but the first. Their hosts restore them when they join. It needs `copies`,
+   * `network` and the cluster's own CA.
+   */
+  otherHosts?: readonly Endpoint[] | undefined;
 }
 
 export interface RestoredCluster extends CreatedCluster {
@@ -113,6 +121,18 @@ async function restoreFrom(
     // WAL may have been removed from the backups while the pages were copied.
     if ((target.kind === 'latest' || endsBefore || !restored.reached) && restored.logEnd < survey.knownEnd)
       throw logGone({ base, end: restored.logEnd }, survey.knownEnd);
+    const { placement } = wanted;
+    if (placement && options.otherHosts?.length) {
+      const { lsn, timeline, newWal, lastMarkedLsn } = restored;
+      const others = placement.nodes.filter(({ id }) => id !== node.nodeId);
+      savePendingRestore(node.dir, {
+        url: urlOf(catalog),
+        base: base.id,
+        end: { lsn, timeline, newWal: newWal.toString('base64'), lastMarkedLsn },
+        placement,
+        claims: Object.fromEntries(others.map(({ id }) => [id, null])),
+      });
+    }
     return restored;
   };
   const created = await buildCluster(options, async () => {
@@ -142,13 +162,20 @@ async function restoreFrom(
   };
 }
 
+/** A URL that openCatalog() takes. That of a directory store has its path unescaped. */
+function urlOf({ store }: Catalog): string {
+  const { url } = store.objects;
+  return url.startsWith('file://') ? pathToFileURL(url.slice('file://'.length)).href : url;
+}
+
 async function warnOfSize(base: BaseManifest, options: RestoreOptions): Promise<void> {
   const { catalog, root, storageNodes, copies, warn } = options;
-  if (base.copies !== undefined && copies === undefined && storageNodes > 1)
+  if (base.copies !== undefined && copies === undefined && (storageNodes > 1 || options.network))
     warn?.(
-      `note: these are the backups of a spread cluster, but each storage node gets every page. To spread them: --storage-nodes N --copies ${base.copies}`,
+      `note: these are the backups of a spread cluster, but each storage node gets every page. To spread them, add --copies ${base.copies}, and --storage-nodes or --other-host`,
     );
-  const volumes = Math.min(storageNodes, copies ?? storageNodes);
+  const localShare = 1 - (options.otherHosts?.length ?? 0) / storageNodes;
+  const volumes = localShare * Math.min(storageNodes, copies ?? storageNodes);
   const warning = await spaceWarning(catalog, base, { dir: root, volumes });
   if (warning !== null) warn?.(warning);
 }

@@ -6,6 +6,8 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { redoVerifySetting } from '../../storage/config.js';
+import { loadPendingRestore } from '../../storage/import/pending-restore.js';
+import { awaitedHosts, awaitedText } from '../hosts/awaited-hosts.js';
 import { endDaemon, startDaemon, cancelPendingRestart } from './daemon-process.js';
 import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import { clearUpPointInTime } from '../directory/point-in-time-records.js';
@@ -57,7 +59,7 @@ export interface StartOptions {
   hooks?: StartHooks;
 }
 
-/** Both null on a host that has storage nodes only. */
+/** Both null on a host that has storage nodes only, and while a restore waits for other hosts. */
 export interface Started {
   readonly port: number | null;
   readonly computePid: number | null;
@@ -128,6 +130,10 @@ async function startMissing(
     if (options.leaveOut !== undefined) manifest.addLeftOut(formatLsn(options.leaveOut));
     const { superuser = manifest.volume.superuser } = options;
     const volume = { ...manifest.volume, superuser };
+    if (waitsForHosts(manifest, options)) {
+      await startStorage(layout, manifest, volume, options, started);
+      return { port: null, computePid: null };
+    }
     const [compute] = manifest.computes;
     const runs = compute ? computePid(layout, compute.name) : null;
     if (!compute || runs !== null) {
@@ -186,6 +192,20 @@ async function startMissing(
     for (const name of started.reverse()) await endDaemon(layout.run, name, 'SIGTERM', 10_000);
     throw err;
   }
+}
+
+/** Whether no compute can start yet, on the first host of a restore on several. Reports the missing hosts. */
+function waitsForHosts(manifest: Manifest, { progress }: StartOptions): boolean {
+  if (manifest.volume.isBranch || !manifest.cluster.isSpread) return false;
+  const [restore] = localMembers(manifest).flatMap(({ dir }) => loadPendingRestore(dir) ?? []);
+  const awaited = restore && awaitedHosts(restore, manifest.stored.configuration);
+  if (!awaited || awaited.members.length === 0) return false;
+  progress?.(awaitedText(awaited));
+  if (awaited.obstacle === null) return false;
+  progress?.(
+    `the primary cannot start yet: ${awaited.obstacle}. Run "aurora start" again when the hosts have joined`,
+  );
+  return true;
 }
 
 function notInTime({ root }: ClusterLayout): DbError {

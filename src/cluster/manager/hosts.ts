@@ -17,7 +17,7 @@ export interface TokenOptions {
 export interface JoinHostOptions
   extends
     OperationOptions,
-    Pick<JoinOptions, 'port'>,
+    Pick<JoinOptions, 'port' | 'passphrase' | 'onImport'>,
     Partial<
       Pick<JoinOptions, 'listen' | 'advertise' | 'zone' | 'walDir' | 'cacheBytes' | 'pgBindir' | 'runAs'>
     > {}
@@ -35,7 +35,8 @@ export class Hosts {
 
   /**
    * Makes this host a member of the token's cluster. The manager's directory must be empty, or not exist yet.
-   * Cancelling affects only the addition of the storage node, which storage.add() can continue. Throws
+   * Cancelling affects only the addition of the storage node, which storage.add() can continue, or its restore from
+   * backups, which is undone. Throws
    * USAGE_TOKEN, CLUSTER_NOT_EMPTY, CLUSTER_CLOCK, NET_CONNECT.
    */
   async join(token: string, options: JoinHostOptions): Promise<Joined> {

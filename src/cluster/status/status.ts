@@ -27,6 +27,7 @@ import { withClock, wrongClocks, type WrongClock } from './clocks.js';
 import { takeOverMembers } from './follow-members.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from './node-clients.js';
 import { addPeerViews } from './peer-views.js';
+import { explainRestore } from './restore-hints.js';
 import { askSpread, type NodeGroups, type PlacementSummary } from './spread.js';
 import {
   computeHint,
@@ -273,6 +274,8 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
   }
   const highest = (pick: (s: NodeStatus) => Lsn): string | null =>
     live.length === 0 ? null : formatLsn(Math.max(...live.map(pick)));
+  const awaited = [...answers.values()].flatMap(({ value }) => value?.awaitedNodes ?? []);
+  explainRestore(awaited, reports, spread?.summary, nodes.home);
   return {
     directory: layout.root,
     running,

@@ -26,6 +26,7 @@ import { Inventory } from './placement/inventory.js';
 import { KnownPlacement } from './placement/known-placement.js';
 import { Mover } from './placement/mover.js';
 import { nodeRoutes } from './requests.js';
+import { RestoreClaims } from './restore-claims.js';
 import { NodeServer } from './server.js';
 import { metricsRegistry } from './status/metrics.js';
 import { nodeStatus, type ReportingNode } from './status/status.js';
@@ -70,6 +71,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     private readonly config: StorageConfig,
     readonly secret: Buffer,
     readonly tls: TlsCredentials | null,
+    private readonly claims: RestoreClaims,
     stores: VolumeStores,
     commands: OwnCommands | null,
     private readonly logger: Logger,
@@ -146,7 +148,9 @@ export class StorageNode implements NodeServices, ReportingNode {
     const secret = loadSecret(config.secretFile);
     const tls = config.tls === null ? null : TlsCredentials.load(config.tls);
     tls?.assertOf(`node:${config.nodeId}`);
-    const node = new StorageNode(config, secret, tls, await openStores(config, {}, logger), commands, logger);
+    const claims = new RestoreClaims(config.dir);
+    const stores = await openStores(config, {}, logger);
+    const node = new StorageNode(config, secret, tls, claims, stores, commands, logger);
     try {
       await node.disk.start();
       node.port = await node.server.listen();
@@ -208,17 +212,19 @@ export class StorageNode implements NodeServices, ReportingNode {
   }
 
   statusOf(volume: Volume): NodeStatus {
-    return nodeStatus(this, volume);
+    const awaitedNodes = this.claims.awaited(volume.membership.configuration?.members);
+    return { ...nodeStatus(this, volume), ...(awaitedNodes && { awaitedNodes }) };
   }
 
   routesOf(volume: Volume): Route[] {
-    return nodeRoutes(volume, {
+    const routes = nodeRoutes(volume, {
       volumes: this.volumes,
       branches: this.branches,
       invitations: this.invitations,
       placement: this.placement,
       inventory: this.inventory,
     });
+    return [...routes, ...this.claims.routes];
   }
 
   /** Lets all accepted WAL become durable, then closes. Idempotent. */

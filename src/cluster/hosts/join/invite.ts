@@ -9,6 +9,7 @@ import { Cluster } from '../../directory/cluster.js';
 import { shellWord } from '../../shell-word.js';
 import { followMembers } from '../../status/follow-members.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
+import { pendingRestore } from './restore-share.js';
 import { newToken, seal, tokenText, type HostPart, type Invitation } from './token.js';
 
 const AUTHORITY_FILES = ['ca.crt', 'ca.key'];
@@ -62,6 +63,7 @@ export function createToken({ root, parts, name, ttlMs }: InviteOptions): Promis
         retired: membership.retired,
         secret: await fs.readFile(layout.secret, 'utf8'),
         authority,
+        restore: isSpread ? await pendingRestore(nodes) : undefined,
       };
       const token = newToken();
       const sealed = seal(token, invitation);

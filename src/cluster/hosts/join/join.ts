@@ -10,10 +10,10 @@ import { findPostgres } from '../../../compute/postgres/install.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import { parseConfiguration, votersOf } from '../../../engine/quorum/index.js';
 import { addReplica } from '../../computes/computes.js';
-import type { Cancellation } from '../../daemons/interrupt.js';
+import { startCluster } from '../../daemons/start.js';
 import { makeComputeDirectories } from '../../directory/compute-directories.js';
 import { Cluster } from '../../directory/cluster.js';
-import { clusterLayout, type ClusterLayout } from '../../directory/layout.js';
+import { clusterLayout, storageDir, type ClusterLayout } from '../../directory/layout.js';
 import { Manifest, type VolumeInfo } from '../../directory/manifest.js';
 import {
   assertEmpty,
@@ -28,24 +28,19 @@ import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
 import { withComputes } from '../../status/all-computes.js';
 import { CertificateAuthority } from '../../tls/certificates.js';
 import { clockWarning, fetchInvitation } from './fetch-invitation.js';
+import { ownShare, restoreShare, startShare, type OwnShare, type ShareOptions } from './restore-share.js';
 import { parseToken, unseal, type Invitation } from './token.js';
 
-export interface JoinOptions {
+export interface JoinOptions extends ShareOptions {
   readonly root: string;
   readonly token: string;
   readonly listen: string | undefined;
   readonly advertise: string | undefined;
   /** The port of this host's PostgreSQL. */
   readonly port: number;
-  readonly zone?: string | undefined;
-  /** The storage node keeps its WAL in a subdirectory of this one. */
-  readonly walDir?: string | undefined;
   readonly cacheBytes?: number | undefined;
   readonly pgBindir?: string | undefined;
   readonly runAs?: string | undefined;
-  readonly timeoutMs: number;
-  readonly cancellation?: Cancellation;
-  readonly progress: (line: string) => void;
 }
 
 export interface Joined {
@@ -72,24 +67,30 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
   if (warning !== null) progress(`warning: ${warning}`);
   const network = networkOf(options.listen ?? localAddress, options.advertise)!;
   progress(`joining the cluster as ${network.advertise}`);
-  await makeDirectory(layout, invitation, network, options);
-  await withdraw(layout.root, token.id);
+  let share = ownShare(invitation, network, options);
+  await makeDirectory(layout, invitation, { network, ownNode: share?.member.id }, options, async () => {
+    await withdraw(layout.root, token.id);
+    const { volumeId } = invitation.volume;
+    share &&= { ...share, restore: await restoreShare(layout, { volumeId, network }, share, options) };
+  });
+  if (share) await startShare(layout.root, share, options);
   await followBranches(layout.root);
   const { parts } = invitation;
-  const compute = parts.includes('compute') ? await startReplica(options, invitation, network) : null;
-  let storageNode: string | null = null;
-  if (parts.includes('storage')) {
-    storageNode = await addOwnNode(options);
-  }
+  const compute = parts.includes('compute') ? await startReplica(options, invitation, network, share) : null;
+  const storageNode = share?.member.id ?? (parts.includes('storage') ? await addOwnNode(options) : null);
   return { root: layout.root, compute, storageNode };
 }
 
-/** Makes the directory as `aurora initdb` would have made it, but with all storage nodes on other hosts. */
+/**
+ * Makes the directory as `aurora initdb` would have made it, but with all storage nodes except `ownNode` on other
+ * hosts. It is complete when `finish` has succeeded.
+ */
 async function makeDirectory(
   layout: ClusterLayout,
   { volume: shared, configuration: invited, settled, retired, secret, authority }: Invitation,
-  network: Network,
+  { network, ownNode }: { network: Network; ownNode: string | undefined },
   { pgBindir, runAs, cacheBytes, progress }: JoinOptions,
+  finish: () => Promise<void>,
 ): Promise<void> {
   const configuration = parseConfiguration(invited);
   const install = await findPostgres({ bindir: pgBindir, user: runAs, progress });
@@ -124,9 +125,15 @@ async function makeDirectory(
     Manifest.create(
       layout,
       volume,
-      members.map(({ id, host, port }) => ({ id, host, port, dir: '' })),
+      members.map(({ id, host, port }) => ({
+        id,
+        host,
+        port,
+        dir: id === ownNode ? storageDir(layout, id) : '',
+      })),
       null,
     );
+    await finish();
     directory.complete();
   } catch (err) {
     directory.undo();
@@ -184,6 +191,7 @@ async function startReplica(
   { root, port, timeoutMs, progress }: JoinOptions,
   { name: wanted }: Invitation,
   network: Network,
+  share: OwnShare | null,
 ): Promise<{ name: string; port: number }> {
   const taken = await Cluster.use(root, (cluster) =>
     withComputes(cluster, async (_, all) => all.map(({ name }) => name)),
@@ -194,6 +202,12 @@ async function startReplica(
       hint: 'Give the compute a name with: aurora token create --name NAME',
     });
   const replica = { root, name, port, failover: true, priority: 50, settings: {}, start: true, timeoutMs };
+  if (share) {
+    // There may be no primary for hours. The replica waits for it by itself.
+    await addReplica({ ...replica, start: false });
+    await startCluster({ root, timeoutMs, wait: false });
+    return { name, port };
+  }
   try {
     return { name, port: (await addReplica({ ...replica, progress })).port };
   } catch (err) {

@@ -9,6 +9,7 @@ import type { Configuration } from '../../../engine/quorum/types.js';
 import { addressText } from '../../../net/routes.js';
 import type { Endpoint } from '../../../net/storage-client.js';
 import { endpointOf } from '../../../storage/config.js';
+import type { PendingRestore } from '../../../storage/import/pending-restore.js';
 import type { VolumeInfo } from '../../directory/manifest.js';
 
 /** The daemons that a new host can get. */
@@ -30,6 +31,8 @@ export interface Invitation {
   readonly secret: string;
   /** The certificate authority's files, by name. */
   readonly authority: Readonly<Record<string, string>>;
+  /** Present while a restore on several hosts waits for some of them. */
+  readonly restore?: PendingRestore | undefined;
 }
 
 export interface Token {

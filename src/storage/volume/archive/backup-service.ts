@@ -2,7 +2,7 @@
  * A volume's backups on one storage node: keeps the settings in backup.json, learns newer ones from the
  * peers, and archives while it is this node's turn. Without settings it does nothing.
  */
-import { closeSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, writeSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
@@ -10,6 +10,7 @@ import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/erro
 import type { LogStore } from '../../../engine/log/index.js';
 import { lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
+import { replaceFile } from '../../replace-file.js';
 import type { PeerStatus } from '../members/peer-status.js';
 import { BackupRun, type RunParts } from './backup-run.js';
 
@@ -288,21 +289,5 @@ export function loadBackupSettings(dir: string): { settings: BackupSettings; mov
 
 /** Durable on return. */
 export function saveBackupSettings(dir: string, settings: BackupSettings): void {
-  const file = path.join(dir, FILE);
-  const next = `${file}.new`;
-  rmSync(next, { force: true });
-  const fd = openSync(next, 'wx', 0o600);
-  try {
-    writeSync(fd, JSON.stringify({ dir, settings } satisfies Kept));
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
-  renameSync(next, file);
-  const directory = openSync(dir, 'r');
-  try {
-    fsyncSync(directory);
-  } finally {
-    closeSync(directory);
-  }
+  replaceFile(path.join(dir, FILE), JSON.stringify({ dir, settings } satisfies Kept));
 }
