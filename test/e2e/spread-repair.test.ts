@@ -1,123 +1,239 @@
-/** The last copies of a group survive: when its holders are away for long, are damaged, or lose their disks. */
+/**
+ * The last copies of a group survive when its holders are away for long, are damaged, or lose their disks. Three voters
+ * and three page nodes run in this process, and only the page nodes hold group 0.
+ */
 import assert from 'node:assert/strict';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { daemonLogFile } from '../../src/cluster/directory/layout.js';
-import { storageDaemonName } from '../../src/cluster/directory/running.js';
-import { allGroups } from '../../src/engine/placement/group-mask.js';
-import { holdsGroup } from '../../src/engine/placement/held-groups.js';
-import { namedNodes } from '../../src/engine/placement/placement.js';
-import type { NodeStatus } from '../../src/net/node-status.js';
+import { lsn, type Lsn } from '../../src/engine/lsn.js';
+import type { PageStore } from '../../src/engine/pages/store.js';
+import {
+  firstPlacement,
+  namedNodes,
+  nodesFrom,
+  type Placement,
+} from '../../src/engine/placement/placement.js';
+import { stripesOf } from '../../src/engine/placement/striping.js';
+import type { StorageConfigInput } from '../../src/storage/config.js';
 import { DAMAGED_PAGES_DIRECTORY } from '../../src/storage/directories.js';
-import { ChaosCluster } from '../chaos/cluster.js';
-import { FAULTS, type FaultContext } from '../chaos/faults.js';
-import { Random } from '../chaos/random.js';
-import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
-import { assertSamePages } from '../helpers/same-pages.js';
-import { settled } from '../helpers/spread.js';
+import type { StorageNode } from '../../src/storage/node/node.js';
+import { eventually } from '../helpers/cluster.js';
+import { unsettled } from '../helpers/spread.js';
+import { MiniWriter, TestVolume } from '../storage/volume.js';
 
-const MIB = 1024 * 1024;
-const storageSettings = {
-  retention: { timeMs: 1000, bytes: MIB, peerMs: 1000 },
-  vacuum: { intervalMs: 500 },
-  logFileBytes: 2 * MIB,
-  scrub: { pagesIntervalMs: 86_400_000 },
+const CHANGE = `UPDATE account SET name = 'x' || name WHERE id % 4 = 0`;
+const WORKLOAD = [
+  `CREATE TABLE account (id int PRIMARY KEY, name text);
+   INSERT INTO account SELECT i, md5(i::text) FROM generate_series(1, 2000) i`,
+  CHANGE,
+  'SELECT pg_switch_wal()',
+  CHANGE,
+];
+/** The relation file of the table. */
+const ACCOUNT = 16384;
+const VOTERS = ['n1', 'n2', 'n3'];
+const PAGE_NODES = ['n4', 'n5', 'n6'];
+const IDS = [...VOTERS, ...PAGE_NODES];
+const STRIPING = { stripeBlocks: 6, groups: 4 };
+const PLACEMENT: Placement = {
+  ...firstPlacement([{ id: 'n1', zone: '' }], 3, STRIPING),
+  nodes: nodesFrom([PAGE_NODES, VOTERS, ['n1', 'n2', 'n4'], ['n3', 'n5', 'n6']]),
 };
+const OPTIONS = {
+  branches: { idleMs: 1000 },
+  gossip: { intervalMs: 500 },
+  disk: { checkMs: 200 },
+  logFileBytes: 256 * 1024,
+  retention: { timeMs: 1, bytes: 1, peerMs: 1 },
+  vacuum: { intervalMs: 200 },
+};
+const SLOW = { rebuild: { bytesPerSecond: 8000, batchPages: 1 } };
 
 describe('e2e: the last copies of a group', function () {
   this.timeout(600_000);
-  let cluster: ChaosCluster;
-  let context: FaultContext;
-  /** A group that only page nodes hold, and those nodes. */
-  let group: number;
-  let holders: string[];
+  let volume: TestVolume;
+  let writer: MiniWriter;
+  /** The table's stripes at the end of the WAL, by their first block. */
+  const stripes = new Map<number, Buffer>();
 
-  const statusOf = (id: string): Promise<NodeStatus> => cluster.base.withNode(id, (node) => node.status());
-  const logOf = (id: string): string =>
-    readFileSync(daemonLogFile(cluster.base.layout, storageDaemonName(id)), 'utf8');
-  const fault = (name: string): (typeof FAULTS)[number] => FAULTS.find((one) => one.name === name)!;
-  const hasAside = (id: string): boolean => existsSync(path.join(cluster.dirOf(id), DAMAGED_PAGES_DIRECTORY));
+  const node = (id: string): StorageNode => volume.node(id).daemon!;
+  const live = (): string[] => IDS.filter((id) => volume.node(id).daemon !== null);
+  const pagesOf = (id: string): PageStore => node(id).home.pages;
+  const holds = (id: string, group: number): boolean =>
+    pagesOf(id).appliedLsn > 0 && pagesOf(id).holdings.state(group) === 'held';
+  const hasAside = (id: string): boolean =>
+    existsSync(path.join(volume.node(id).dir, DAMAGED_PAGES_DIRECTORY));
+  const damage = (id: string): void => node(id).home.rebuild.pagesDamaged('the test says so');
+  const at = (fraction: number): Lsn =>
+    volume.recording.recordEnds[Math.floor((volume.recording.recordEnds.length - 1) * fraction)]!;
 
-  /** Flips a bit in a node's pages, and waits until its scrub has found that and it has set them aside. */
-  async function damage(id: string): Promise<void> {
-    const before = logOf(id).length;
-    storageSettings.scrub.pagesIntervalMs = 1000;
-    await fault('bit flip, pages').begin(context, id);
-    storageSettings.scrub.pagesIntervalMs = 86_400_000;
-    await eventually('it sets its pages aside', () => logOf(id).includes('are rebuilt from node', before));
+  function configuration(): TestVolume['configuration'] {
+    const { members, ...rest } = volume.configuration;
+    return { ...rest, members: members.map((member) => ({ ...member, voter: VOTERS.includes(member.id) })) };
+  }
+
+  async function start(id: string, overrides: Partial<StorageConfigInput> = {}): Promise<void> {
+    const members = { peers: [], configuration: configuration(), settled: 1 };
+    await (await volume.start(id, { ...OPTIONS, ...members, ...overrides })).balancer.stop();
+  }
+
+  async function wipe(id: string): Promise<void> {
+    await volume.stop(id);
+    rmSync(volume.node(id).dir, { recursive: true });
+  }
+
+  async function write(end: Lsn): Promise<void> {
+    writer.write(end);
+    await writer.committed(end);
+    await until('it is applied', () => live().every((id) => pagesOf(id).appliedLsn >= end));
+  }
+
+  async function until(what: string, condition: () => boolean): Promise<void> {
+    await eventually(what, condition, 300_000).catch((err: unknown) => {
+      const states = live().map((id) => {
+        const { scl, logStart, appliedLsn, holdings, rebuild, moves } = node(id).status();
+        return JSON.stringify({ id, scl, logStart, appliedLsn, holdings, rebuild, moves });
+      });
+      throw new Error([(err as Error).message, ...states].join('\n'));
+    });
+  }
+
+  const settled = (): Promise<void> =>
+    until('all nodes have their groups, and no damaged pages', () => {
+      const statuses = IDS.map((id) => node(id).status());
+      const isRepaired = statuses.every(({ id, rebuild }) => !rebuild?.cause && !hasAside(id));
+      return isRepaired && unsettled({ placement: PLACEMENT, statuses }) === null;
+    });
+
+  /** Each stripe is alike on its three nodes, and as it was at the first call. */
+  async function assertPages(volumeId = volume.volumeId): Promise<void> {
+    const end = writer.core.commitLsn;
+    await until('it is applied', () => IDS.every((id) => pagesOf(id).appliedLsn === end));
+    const { relations } = pagesOf('n1').manifest(end);
+    const rel = relations.find(({ relNumber, fork }) => relNumber === ACCOUNT && fork === 0)!;
+    for (const { group, first, count } of stripesOf(STRIPING, ACCOUNT, 0, rel.nblocks))
+      for (const id of namedNodes(PLACEMENT, group)) {
+        const found = await node(id).volumes.with(volumeId, ({ pages }) =>
+          pages.getPages(rel, 0, first, count, end),
+        );
+        if (!stripes.has(first)) stripes.set(first, found);
+        assert.ok(found.equals(stripes.get(first)!), `block ${first} on ${id}`);
+      }
   }
 
   before(async () => {
-    cluster = await ChaosCluster.start({ isSpread: true, storageSettings, settings: { autovacuum: 'off' } });
-    context = { cluster, random: new Random(1), short: true, tell: () => undefined };
-    await eventually('the balancer is paused', () => cluster.tryChange({ isPaused: true }));
-    const { placement } = await settled(cluster.base);
-    const { voters } = cluster;
-    group = allGroups(placement.striping).find((one) =>
-      namedNodes(placement, one).every((id) => !voters.includes(id)),
-    )!;
-    holders = namedNodes(placement, group);
-    await cluster.base.sql('create table t as select g, md5(g::text) from generate_series(1, 60000) g');
+    volume = await TestVolume.create(IDS, WORKLOAD);
+    for (const id of IDS) await start(id);
+    writer = new MiniWriter(volume, 1, 'main', configuration());
+    for (const id of IDS) await writer.join(id);
+    await writer.lead();
+    await write(at(0.3));
   });
-  after(() => cluster?.destroy());
-  afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(await cluster?.base.logs(12));
+  after(async () => {
+    writer?.close();
+    await volume?.destroy();
+  });
+
+  it('make a full rebuild start over when a placement overtakes it', async () => {
+    await wipe('n6');
+    await start('n6', SLOW);
+    await until('it copies', () => (node('n6').home.rebuild.status?.pagesDone ?? 0) > 0);
+    const all = node('n6').home.rebuild.status!.pagesTotal;
+    node('n1').placement.adopt(PLACEMENT);
+    await until('it copies the common part', () => {
+      const total = node('n6').home.rebuild.status?.pagesTotal ?? 0;
+      return total > 0 && total < all / 2;
+    });
+    await volume.stop('n6');
+    await start('n6');
+    await settled();
+    await until('the page node has rejoined', () => {
+      if (!writer.core.isStarted('n6') || !writer.clients.has('n6')) void writer.join('n6');
+      else writer.heartbeat();
+      return node('n6').home.votes;
+    });
   });
 
   it('get their WAL after an absence beyond all retention, in which full disks made commits wait', async () => {
-    const client = await cluster.base.client();
-    const write = (): Promise<unknown> =>
-      client.query(`select pg_logical_emit_message(true, '', repeat('x', 1000)), pg_switch_wal()`);
-    await write();
-    const { scl } = await statusOf(holders[0]!);
-    for (const id of holders) await cluster.base.killStorage(id);
-    for (let i = 0; i < 3; i++) await write();
-    const { voters } = cluster;
-    for (const id of voters) {
-      await eventually(`node ${id} keeps the WAL`, () => logOf(id).includes('beyond its retention'));
-      assert.ok((await statusOf(id)).logStart <= scl);
-      cluster.faultsOf(id).setRoom(0);
-    }
-    for (const id of voters)
-      await eventually(`node ${id} is full`, async () => (await statusOf(id)).state === 'disk-full');
-    let isCommitted = false;
-    const committed = write().then(() => (isCommitted = true));
-    committed.catch(() => undefined); // awaited below
-    for (const id of holders) await cluster.startNode(id);
-    for (const id of voters)
-      await eventually(`node ${id} removes the WAL`, async () => (await statusOf(id)).logStart > scl);
-    assert.equal(isCommitted, false);
-    cluster.healEverything();
-    await committed;
-    // The third may be left behind by the first two.
-    assert.ok(holders.filter((id) => logOf(id).includes('no longer keep')).length <= 1);
-    await assertSamePages(cluster.base, ['t']);
+    const { end, recordEnds } = volume.recording;
+    const left = node('n4').home.log.durableEnd;
+    for (const id of PAGE_NODES) await volume.stop(id);
+    for (const to of [at(0.7), at(0.8), at(0.9), recordEnds.at(-2)!]) await write(to);
+    const passes = (): number[] => VOTERS.map((id) => node(id).home.history.vacuum.counters.passes);
+    await until('the history is removed', () => VOTERS.every((id) => pagesOf(id).horizon >= at(0.9)));
+    // A node that has restarted knows nothing of the holders.
+    await volume.stop('n1');
+    await start('n1');
+    await writer.join('n1');
+    await until('it has collected garbage', () => passes()[0]! > 0);
+    const { reserveBytes } = node('n1').home.config.disk;
+    const reserve = (bytes: number): void => {
+      for (const id of VOTERS) node(id).home.config.disk.reserveBytes = bytes;
+    };
+    reserve(Number.MAX_SAFE_INTEGER);
+    await until('the disks are full', () => VOTERS.every((id) => node(id).disk.full));
+    writer.write(end);
+    for (const id of VOTERS) assert.ok(node(id).home.log.startLsn <= left);
+    for (const id of ['n4', 'n5']) await start(id);
+    await until('the WAL is removed', () => VOTERS.every((id) => node(id).home.log.startLsn > left));
+    assert.ok(writer.core.commitLsn < end);
+    assert.deepEqual(
+      ['n4', 'n5'].map((id) => node(id).home.rebuild.bytes),
+      [0, 0],
+    );
+    reserve(reserveBytes);
+    await until('there is space', () => VOTERS.every((id) => !node(id).disk.full));
+    for (const id of live()) await writer.join(id);
+    await writer.committed(end);
   });
 
-  it('are copied to a damaged node, in a branch too, before it removes its damaged pages', async () => {
-    const branch = await cluster.base.branch('dev');
-    await branch.sql(`update t set md5 = 'changed' where g % 100 = 0`);
-    const [id] = holders as [string];
-    await damage(id);
-    await eventually('it has the common part', async () => (await statusOf(id)).rebuild === null);
-    const wasKept = hasAside(id);
-    assert.ok(wasKept || holdsGroup(await statusOf(id), group));
-    await settled(cluster.base);
-    await eventually('the damaged pages are removed', () => !hasAside(id));
-    await assertSamePages(cluster.base, ['t']);
-    await assertSamePages(branch, ['t']);
-    await branch.stopPrimary();
+  it('are copied to the third holder, which that WAL was not kept for', async () => {
+    await until('no node has its WAL', () => live().every((id) => node(id).home.log.startLsn > at(0.3)));
+    await start('n6');
+    await until('it has been rebuilt', () => node('n6').home.rebuild.bytes > 0);
+    await settled();
+    await assertPages();
+  });
+
+  it('are not given up by a damaged node while the other holders are away', async () => {
+    const branch = { volumeId: 'dev', at: lsn(volume.recording.end), configuration: configuration() };
+    await Promise.all(IDS.map((id) => node(id).branches.make(volume.volumeId, branch, 60_000)));
+    await settled();
+    for (const id of ['n5', 'n6']) await volume.stop(id);
+    damage('n4');
+    await until('it refuses', () => /keeps its pages/.test(node('n4').home.rebuild.status?.lastError ?? ''));
+    assert.ok(holds('n4', 0) && !hasAside('n4'));
+  });
+
+  it('are repaired, in a branch too, when all of their holders are damaged', async () => {
+    for (const id of ['n5', 'n6']) {
+      await start(id);
+      damage(id);
+    }
+    let fewest = Infinity;
+    await until('all three are rebuilt', () => {
+      fewest = Math.min(fewest, PAGE_NODES.filter((id) => holds(id, 0)).length);
+      return PAGE_NODES.every((id) => node(id).home.rebuild.bytes > 0);
+    });
+    assert.ok(fewest > 0);
+    await settled();
+    await assertPages();
+    await assertPages('dev');
   });
 
   it('are taken back from the damaged pages when the other holders lose their disks', async () => {
-    const [id, ...others] = holders as [string, string, string];
-    await cluster.base.stopPrimary();
-    await damage(id);
-    await Promise.all(others.map((other) => fault('wiped disk').begin(context, other)));
-    await eventually('it has the common part', async () => (await statusOf(id)).rebuild === null);
-    assert.ok(!holdsGroup(await statusOf(id), group) && hasAside(id));
-    for (const other of others) await cluster.startNode(other);
-    await eventually('they are in service', () => logOf(id).includes('back in service'), 2 * PATIENCE_MS);
-    assert.ok(holdsGroup(await statusOf(id), group));
+    for (const id of IDS) await node(id).branches.drop('dev');
+    // Only fills read this setting again.
+    const { config } = node('n4').home;
+    config.rebuild = { ...config.rebuild, bytesPerSecond: 1 };
+    damage('n4');
+    await until('it has the common part', () => hasAside('n4') && node('n4').home.rebuild.status === null);
+    for (const id of ['n5', 'n6']) await wipe(id);
+    await volume.stop('n4');
+    await start('n4');
+    assert.ok(!holds('n4', 0) && hasAside('n4'));
+    for (const id of ['n5', 'n6']) await start(id);
+    await settled();
+    await assertPages();
   });
 });
