@@ -75,6 +75,23 @@ describe('a store whose groups come and go', () => {
     assert.ok(pageOf(store, 1400).equals(Buffer.alloc(8192)));
   });
 
+  it('refuses an old read of a block that was truncated during its absence, and has come back empty', async () => {
+    const [whole, own] = [await volumeWith('whole', 0, 1), await volumeWith('own', 0, 1)];
+    const before = own.store.appliedLsn;
+    drop(own.store);
+    for (const { log } of [whole, own]) {
+      log.truncate(rel, 1);
+      log.flush();
+    }
+    fill(own.store, whole.store);
+    own.log.insert(rel, 2, 1, 'after the gap');
+    own.log.flush();
+    own.store.raiseHorizon(own.store.appliedLsn);
+    assert.throws(() => own.store.getPage({ ...rel, fork: 0, blkno: 1 }, before), {
+      code: 'PAGE_GONE_BY_GC',
+    });
+  });
+
   it('ends a fill or a deletion that another has overtaken, even at the same LSN', async () => {
     const [whole, { store }] = [await volumeWith('whole', 0), await volumeWith('own', 0)];
     store.holdings.divide(ONE_GROUP);
