@@ -3,6 +3,7 @@
  * release: OLDER_RELEASE is the path of its bin/run.js.
  */
 import assert from 'node:assert/strict';
+import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
@@ -64,14 +65,12 @@ describe('e2e: after an upgrade from a release without placements,', function ()
   it("the older release refuses cluster.db, and a node's identity and pages", async () => {
     await run(PROGRAM, 'stop');
     assert.match(await refusal(OLDER, 'start'), /has format 8, this release reads/);
-    const setFormat = (file: string, sql: string): void => {
-      const db = openSqlite(path.join(root, file));
-      db.exec(sql);
-      db.close();
-    };
-    setFormat('cluster.db', 'update volume set format = 1');
-    assert.match(await refusal(OLDER, 'storage', 'start', '1'), /identity\.db.* format 5/);
-    setFormat('storage/1/identity.db', `update identity set value = '3' where key = 'formatVersion'`);
-    assert.match(await refusal(OLDER, 'storage', 'start', '1'), /page store .* has format/);
+    // Each refusal hides the next one.
+    const db = openSqlite(path.join(root, 'cluster.db'));
+    db.exec('update volume set format = 1');
+    db.close();
+    assert.match(await refusal(OLDER, 'storage', 'start', '1'), /has format "aurora pages 5"/);
+    await fs.rm(path.join(root, 'storage', '1', 'pages'), { recursive: true });
+    assert.match(await refusal(OLDER, 'storage', 'start', '1'), /identity\.db has format 5/);
   });
 });
