@@ -6,15 +6,13 @@ import { timeoutFlag } from '../src/cli/flags.js';
 import { MAIN } from '../src/cluster/branches/registry.js';
 import type { KeptState, RestoredInPlace } from '../src/cluster/restore/in-place.js';
 import { basesJson, basesText, type BasesJson } from '../src/cli/bases-text.js';
-import { clusterOptions, newClusterFlags } from '../src/cli/new-cluster-flags.js';
+import { clusterOptions, newClusterFlags, otherHostsOf } from '../src/cli/new-cluster-flags.js';
 import type { RestoreTarget } from '../src/archive/catalog.js';
 import type { RestoredCluster, RestoreOptions } from '../src/cluster/create/restore.js';
-import { otherHostAddress } from '../src/cluster/network.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { timelineNotice } from '../src/engine/copies/timeline.js';
 import { DbError } from '../src/engine/errors.js';
 import { parseLsn } from '../src/engine/lsn.js';
-import { MEMBERS_MAX } from '../src/engine/quorum/membership.js';
 import { microsOf, parseMoment } from '../src/engine/moment.js';
 import { BackupArchive } from '../src/cluster/manager/backups.js';
 import type { ClusterManager } from '../src/cluster/manager/manager.js';
@@ -130,9 +128,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       return basesJson(survey);
     }
     const root = this.requireCluster(flags.pgdata);
-    const otherHosts = (flags['other-host'] ?? []).map(otherHostAddress);
-    if (otherHosts.length >= MEMBERS_MAX)
-      throw new DbError('USAGE_ARGUMENTS', `a cluster has at most ${MEMBERS_MAX} storage nodes`);
+    const otherHosts = otherHostsOf(flags['other-host']);
     // A host can join only with a certificate of the cluster's own CA.
     const onHosts = otherHosts.length > 0 && { 'storage-nodes': otherHosts.length + 1, tls: true };
     const options: RestoreOptions = {

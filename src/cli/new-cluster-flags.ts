@@ -7,7 +7,7 @@ import type { TlsFiles } from '../net/tls.js';
 import type { ClusterOptions } from '../cluster/create/create.js';
 import { cacheSizeFlag } from './flags.js';
 import { copiesFlag, networkFlags, walDirFlag } from './storage-flags.js';
-import { networkOf } from '../cluster/network.js';
+import { networkOf, otherHostAddress } from '../cluster/network.js';
 import { isLoopback } from '../net/tls.js';
 import { terminalProgress } from '../terminal/progress.js';
 
@@ -155,6 +155,13 @@ export function fillProgress(
       else meter.report({ what, done: pagesDone, total: pagesTotal, unit: 'pages' });
     },
   };
+}
+
+/** Parses --other-host. Throws USAGE_ADDRESS, USAGE_ARGUMENTS. */
+export function otherHostsOf(given: readonly string[] = []): { host: string; port: number }[] {
+  if (given.length >= MEMBERS_MAX)
+    throw new DbError('USAGE_ARGUMENTS', `a cluster has at most ${MEMBERS_MAX} storage nodes`);
+  return given.map(otherHostAddress);
 }
 
 /** The three files that flags name, or null when none is named. */
