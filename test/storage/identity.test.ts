@@ -105,7 +105,7 @@ describe('Identity', () => {
       branching.close();
 
       const later = openSqlite(file);
-      later.exec(`UPDATE identity SET value = '5' WHERE key = 'formatVersion'`);
+      later.exec(`UPDATE identity SET value = '6' WHERE key = 'formatVersion'`);
       later.close();
       assert.throws(() => Identity.open(dir, NODE), { code: 'NODE_FORMAT' });
     } finally {
