@@ -5,7 +5,7 @@ import { formatLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { KeySpace, prefixEnd, spaceKey, versionPageno } from '../../../src/engine/pages/rows/keys.js';
 import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
-import { basePages, baseVersions } from '../../../src/engine/pages/upkeep/base.js';
+import { basePages } from '../../../src/engine/pages/upkeep/base.js';
 import { PageScrub } from '../../../src/engine/pages/upkeep/scrub.js';
 import { oldestVisible } from '../../../src/engine/pages/versions/forks.js';
 import { allGroups } from '../../../src/engine/placement/group-mask.js';
@@ -118,5 +118,5 @@ function check(
 function isUnchanged(whole: PageStore, rel: Fork, blkno: number, at: Lsn, now: Lsn): boolean {
   const [then, fork] = [at, now].map((each) => whole.parts.forks.asOf(rel, rel.fork, each));
   if (!then || !fork || blkno >= then.nblocks || oldestVisible(fork, blkno) > at) return false;
-  return blkno < fork.nblocks && baseVersions(whole, { kind: 'pages', rel }, blkno, 1, now)[0]! <= at;
+  return blkno < fork.nblocks && (basePages(whole, rel, rel.fork, blkno, 1, now)[0]?.version ?? 0) <= at;
 }

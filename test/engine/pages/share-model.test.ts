@@ -14,7 +14,7 @@ import { unpackForks } from '../../../src/engine/pages/rows/packed-forks.js';
 import { finish } from '../../../src/engine/pages/rows/scan.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
-import { baseRowsInSteps, baseVersions } from '../../../src/engine/pages/upkeep/base.js';
+import { basePages, baseRowsInSteps, baseSlruPages } from '../../../src/engine/pages/upkeep/base.js';
 import { PageRebuild, partsInSteps } from '../../../src/engine/pages/upkeep/rebuild.js';
 import { pointAgain, releasePoint, retainPoint, shareFrom } from '../../../src/engine/pages/upkeep/share.js';
 import { PageScrub } from '../../../src/engine/pages/upkeep/scrub.js';
@@ -264,8 +264,11 @@ describe('stores that share pages, compared with full copies,', function () {
       const rows = [store, whole].map((of) => finish(new PageScrub(of).rowsInSteps(at, true)));
       assert.deepEqual(rows[0], rows[1], message);
       for (const part of parts) {
-        const run = part.kind === 'slru' ? part : { kind: part.kind, rel: part.rel };
-        const versions = (of: PageStore): Lsn[] => baseVersions(of, run, part.first, part.count, at);
+        const versions = (of: PageStore): string[] =>
+          (part.kind === 'slru'
+            ? baseSlruPages(of, part.slru, part.first, part.count, at)
+            : basePages(of, part.rel, part.rel.fork, part.first, part.count, at)
+          ).map(({ blkno, version }) => `${blkno} ${version}`);
         assert.deepEqual(versions(store), versions(whole), message);
       }
     }

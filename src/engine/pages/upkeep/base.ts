@@ -162,34 +162,6 @@ function putImage(
   else if (known !== INVALID_LSN) images.push({ blkno, version, image: EMPTY_VALUE });
 }
 
-/**
- * The LSN of each page's newest version as of `at`, without building the page; 0: it was never written. The
- * same LSNs as those of basePages() and baseSlruPages(). Throws as these.
- */
-export function baseVersions(
-  store: PageStore,
-  run: { kind: 'slru'; slru: SlruName } | { kind: 'pages'; rel: RelFileLocator & { fork: number } },
-  first: number,
-  count: number,
-  at: Lsn,
-): Lsn[] {
-  assertReadable(store, at);
-  const { builder, forks } = store.parts;
-  const blocks = Array.from({ length: count }, (_, i) => first + i);
-  if (run.kind === 'slru') {
-    const key = new SlruVersionKey();
-    return blocks.map((pageno) => builder.newestVersion(key.setPage(run.slru, pageno), at, OLDEST));
-  }
-  const { rel } = run;
-  const fork = forks.asOf(rel, rel.fork, at);
-  const key = new PageVersionKey().setPage(rel, rel.fork, first);
-  return blocks.map((blkno) =>
-    fork && blkno < fork.nblocks
-      ? builder.newestVersion(key.setBlock(blkno), at, oldestVisible(fork, blkno))
-      : INVALID_LSN,
-  );
-}
-
 /** The builder reuses its page buffer, so an image that is the page itself must be copied. */
 function imageOf(page: Readonly<Buffer>): Buffer {
   const image = encodeImage(page);
