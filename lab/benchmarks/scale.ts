@@ -67,6 +67,8 @@ const FOR_SMALL_DISKS = {
   pages: { memtableBytes: 16 * MIB },
   logFileBytes: 4 * MIB,
 };
+/** V8 has compiled the path of a commit after some thousands of them. */
+const WARM_UP_S = 10;
 /** Two runs of the same build differ by about this factor. */
 const NOISE = 1.05;
 
@@ -159,7 +161,7 @@ async function commits(
   const goals: Goal[] = [];
   for (const { cluster } of all) {
     await bench.fill(cluster, 1);
-    await bench.load(cluster, { clients: 8, seconds }); // warms up
+    await bench.load(cluster, { clients: 8, seconds: WARM_UP_S });
     await cluster.rest();
   }
   for (const count of clients) {
