@@ -118,8 +118,11 @@ export interface BalancerStatus {
 
 /** A node's copying and dropping of groups of pages, over all volumes that it has, open or closed. */
 export interface MoveStatus {
-  /** waiting: it has work that it cannot do yet; paused: it has work, and the placement is paused. */
-  state: 'idle' | 'copying' | 'deleting' | 'waiting' | 'paused';
+  /**
+   * waiting: it has work that it cannot do yet; paused: it has work, and the placement is paused; keeping: its moves
+   * are done, but it keeps groups whose history the new holders lack.
+   */
+  state: 'idle' | 'copying' | 'deleting' | 'waiting' | 'paused' | 'keeping';
   /** The groups that it serves in every volume; none while a volume is being rebuilt, or is not here yet. */
   heldInAll: GroupMask;
   /** The groups that it serves in at least one volume. */

@@ -1,16 +1,12 @@
 /** The columns of the table for spread clusters in docs/STATE.md. Each leaves three voters among four or five nodes. */
 import assert from 'node:assert/strict';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { storagePid } from '../../src/cluster/directory/running.js';
 import type { ClusterReport, StorageNodeReport } from '../../src/cluster/status/status.js';
-import { inspectPlacement } from '../../src/inspect/placement/inspect.js';
 import { eventually } from '../helpers/cluster.js';
 import { killTrees } from './site.js';
 import type { Operation, Step } from './step.js';
 
-const SETTLE_MS = 180_000;
-const POLL_MS = 1000;
 const COPIES = 3;
 /** With fewer, every node would hold every page. */
 const NODES_MIN = COPIES + 1;
@@ -24,18 +20,8 @@ async function anyNode(step: Step, member?: StorageNodeReport['member']): Promis
   return nodes[step.random.below(nodes.length)]!.id;
 }
 
-/** Unlike `inspect placement --wait`, it does not wait for former holders that keep groups for their history. */
-async function settle({ site }: Step): Promise<void> {
-  const deadline = performance.now() + SETTLE_MS;
-  for (;;) {
-    const { report } = await inspectPlacement(site.home);
-    const { unsettled, placement, balancer, nodes } = report;
-    const moves = nodes.flatMap(({ move }) => move ?? []);
-    const keepsHistory = moves.length > 0 && moves.every(({ waitingFor }) => waitingFor?.includes('history'));
-    if (unsettled === null || (keepsHistory && placement!.problem === null && balancer!.settled)) return;
-    assert.ok(performance.now() < deadline, `the pages are not in place: ${JSON.stringify(report)}`);
-    await sleep(POLL_MS);
-  }
+function settle({ site }: Step): Promise<string> {
+  return site.run(['inspect', 'placement', '--wait', '-t', '180']);
 }
 
 /** Runs `work` with the balancer on, and waits for its moves. A balancer that was paused is paused again. */

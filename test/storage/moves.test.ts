@@ -258,6 +258,7 @@ describe('storage: moves of groups', function () {
     node('n2').home.hold('reader', at(0.6));
     name({ 0: '34' });
     await until('n2 waits', () => moves('n2').waitingFor === 'readers that need the history of group 0');
+    assert.equal(moves('n2').state, 'keeping');
     node('n2').home.hold('reader', null);
     await settled();
   });

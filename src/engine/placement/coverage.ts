@@ -10,7 +10,9 @@ export interface HolderStatus {
   readonly ingestError: object | null;
   readonly holdings?: HeldGroups | undefined;
   /** Without it, only this volume is judged. */
-  readonly moves?: { readonly heldInAll: GroupMask; readonly heldInAny: GroupMask } | undefined;
+  readonly moves?:
+    | { readonly state?: string; readonly heldInAll: GroupMask; readonly heldInAny: GroupMask }
+    | undefined;
 }
 
 export interface CoveredMember {
@@ -29,7 +31,7 @@ export interface GroupCoverage {
   readonly copies: number;
   /**
    * unavailable: no node serves it in some branch; moving: it has its copies, but a node that answers has yet to
-   * copy or to delete it.
+   * copy or to delete it. A copy that is kept only for its history does not count.
    */
   readonly state: 'ok' | 'moving' | 'lacks copies' | 'unavailable';
 }
@@ -57,7 +59,8 @@ export function coverageOf(placement: Placement, members: readonly CoveredMember
     const isMoving = live.some(({ id, status }) =>
       named.includes(id)
         ? extentOf(status, group) !== 'all'
-        : extentOf(status, group) !== 'none' || hasGroup(status.holdings?.dropping ?? '', group),
+        : status.moves?.state !== 'keeping' &&
+          (extentOf(status, group) !== 'none' || hasGroup(status.holdings?.dropping ?? '', group)),
     );
     const copies = copiesOn(current, group, named);
     const holders = live.filter(({ status }) => holdsGroup(status, group)).map(({ id }) => id);

@@ -117,6 +117,7 @@ function nodeLines({ id, move, problem }: PlacedNode): ToneLine[] {
 function moveText({ state, bytesLeft, bytesPerSecond, secondsLeft, waitingFor }: MoveReport): string {
   const left = bytesLeft > 0 ? `, ${shortBytes(bytesLeft)} left to copy` : '';
   if (state === 'deleting') return `deleting the pages that it has handed over${left}`;
+  if (state === 'keeping') return `keeping groups that it has handed over, and waiting for ${waitingFor}`;
   if (state !== 'copying') return `${state}${waitingFor === null ? '' : ` for ${waitingFor}`}${left}`;
   if (secondsLeft === null) return `copying, ${shortBytes(bytesLeft)} left`;
   const time = secondsLeft < 100 ? `${secondsLeft} s` : shortAge(1000 * secondsLeft);

@@ -18,7 +18,7 @@ export function whyUnsettled(
     if (!status) continue;
     if (status.placementVersion !== placement.version)
       return `storage node ${id} has yet to learn the placement`;
-    if (status.moves && status.moves.state !== 'idle')
+    if (status.moves && status.moves.state !== 'idle' && status.moves.state !== 'keeping')
       return `storage node ${id} has yet to finish its moves${paused}`;
   }
   return balancer.settled ? null : 'the balancer has yet to decide whether pages should move';

@@ -65,6 +65,11 @@ export class Dropper {
     return verdicts.includes('drop') ? null : this.waitText(all, verdicts);
   }
 
+  /** Whether the named nodes have confirmed all of these groups, so that only their history keeps them here. */
+  keepsForHistory(volumeId: string, groups: GroupMask): boolean {
+    return this.forecast(volumeId, groupsIn(groups)).every((one) => one === 'history' || one === 'lease');
+  }
+
   /** `allowed`: the groups that the rules allow it to ask about at the moment of the call. */
   async drop(volume: Volume, allowed: () => GroupMask): Promise<Waiting> {
     const { parts } = this;

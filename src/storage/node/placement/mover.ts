@@ -42,6 +42,8 @@ export class Mover {
   private deletion: { readonly volumeId: string; readonly done: Promise<void> } | null = null;
   private readonly setbacks = new Map<string, Setback>();
   private waitingFor: Waiting = null;
+  /** The placement under which its only work was to keep groups for their history. */
+  private keepingUnder: Placement | null = null;
   /** An error outside any move. */
   private error: string | null = null;
   /** What the node knew of the placement and of its peers when it last looked for work. */
@@ -85,7 +87,8 @@ export class Mover {
       bytesLeft: filler.bytesLeft(survey.volumes[0]!, namedMask(placement, nodeId)),
       bytesPerSecond: filler.bytesPerSecond,
       copiedBytes: filler.copiedBytes,
-      waitingFor: state === 'waiting' ? (this.waitingFor ?? volumeAwaited(survey)) : null,
+      waitingFor:
+        state === 'waiting' || state === 'keeping' ? (this.waitingFor ?? volumeAwaited(survey)) : null,
       lastError: state === 'idle' ? null : (errors.find((error) => error !== null) ?? null),
     };
   }
@@ -96,7 +99,10 @@ export class Mover {
     if (isInLine({ nodeId, placement, volumes }) && (missing === null || named === '')) return 'idle';
     if (this.filler.volumeId !== null) return 'copying';
     if (this.deletion) return 'deleting';
-    return placement.isPaused && volumes.every(({ state }) => state === 'ready') ? 'paused' : 'waiting';
+    const isReady = volumes.every(({ state }) => state === 'ready');
+    const hasNamed = isReady && missing === null && volumes.every(({ held }) => without(named, held) === '');
+    if (this.keepingUnder === placement && hasNamed && !placement.draining.includes(nodeId)) return 'keeping';
+    return placement.isPaused && isReady ? 'paused' : 'waiting';
   }
 
   private async run(): Promise<void> {
@@ -142,12 +148,16 @@ export class Mover {
         (await this.attempt(move))
       ) {
         this.waitingFor = null;
+        this.keepingUnder = null;
         pace.markActive(); // so that gossip spreads the new holdings at once
         return true;
       }
       waitingFor ??= this.inVolume(move, obstacle ?? this.setbacks.get(keyOf(move))?.waitingFor ?? null);
     }
     this.waitingFor = waitingFor;
+    const isKept = ({ kind, volumeId, groups }: Move): boolean =>
+      kind === 'drop' && this.dropper.keepsForHistory(volumeId, groups);
+    this.keepingUnder = moves.length > 0 && moves.every(isKept) ? placement : null;
     return false;
   }
 
