@@ -3,19 +3,10 @@
  * members. Its last line signs the files in the volume's WAL (engine/pages/effects/files.ts). A new cluster
  * has one line for both; a copied cluster gets a first line of its own, while its WAL stays signed as it is.
  */
-import {
-  closeSync,
-  fsyncSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeSync,
-} from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { randomBytes } from 'node:crypto';
-import path from 'node:path';
 import { DbError, errnoWords } from '../engine/errors.js';
+import { replaceFile } from '../engine/replace-file.js';
 
 const SECRET_BYTES_MIN = 16;
 const SECRET_BYTES = 32;
@@ -39,22 +30,7 @@ export function loadFileSecret(file: string): Buffer {
  */
 export function renewSecret(file: string): void {
   const signing = loadFileSecret(file).toString();
-  const next = `${file}.new`;
-  rmSync(next, { force: true });
-  const fd = openSync(next, 'wx', 0o600);
-  try {
-    writeSync(fd, `${newSecret()}\n${signing}\n`);
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
-  renameSync(next, file);
-  const directory = openSync(path.dirname(file), 'r');
-  try {
-    fsyncSync(directory);
-  } finally {
-    closeSync(directory);
-  }
+  replaceFile(file, `${newSecret()}\n${signing}\n`);
 }
 
 export function newSecret(): string {

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import type pg from 'pg';
 import { checkBackups } from '../../src/cluster/backup/check.js';
-import { whileWritten } from '../../src/cluster/branches/writer.js';
+import { whileWritten } from '../../src/cluster/computes/own-writer.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { RestoredInPlace } from '../../src/cluster/restore/in-place.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';

@@ -20,7 +20,7 @@ import { expiring, recordNextExpiry, unfinishedVolumes } from './expiry.js';
 import { changeBranches, followBranches } from './hosts.js';
 import { BranchRegistry, MAIN, type Branch } from './registry.js';
 import { shownBranch, type ShownBranch } from './shown.js';
-import { whileWritten } from './writer.js';
+import { whileWritten } from '../computes/own-writer.js';
 
 const DROP_MS = 30_000;
 /** A list is not worth a long wait for another command. */

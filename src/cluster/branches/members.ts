@@ -12,7 +12,7 @@ import { withComputes } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import { followBranches } from './hosts.js';
 import { BranchRegistry, MAIN } from './registry.js';
-import { whileWritten } from './writer.js';
+import { whileWritten } from '../computes/own-writer.js';
 
 /** Runs a change of the cluster's members, and lets its branches follow. */
 export function withBranches<O extends ChangeOptions, R>(

@@ -11,7 +11,7 @@ import { DbError, errorMessage } from '../../engine/errors.js';
 import { lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { loadFileSecret } from '../../net/secret.js';
 import { markTimelineFormat } from '../backup/segment-names.js';
-import { whileWritten } from './writer.js';
+import { whileWritten } from '../computes/own-writer.js';
 import { BranchRegistry, type Branch } from './registry.js';
 import { readCopy } from './copy-notice.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';

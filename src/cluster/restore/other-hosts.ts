@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { whileWritten } from '../branches/writer.js';
+import { whileWritten } from '../computes/own-writer.js';
 import { promote } from '../computes/promote.js';
 import type { Cluster } from '../directory/cluster.js';
 import type { ComputeInfo } from '../directory/manifest.js';

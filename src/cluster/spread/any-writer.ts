@@ -1,11 +1,11 @@
 /**
  * Gives a volume a writer while a change of its members waits for one. It wakes a sleeping primary, and stands in for
- * a stopped one (branches/writer.ts). It starts no compute, and it never competes with one: while any compute runs, a
+ * a stopped one (computes/own-writer.ts). It starts no compute, and it never competes with one: while any compute runs, a
  * failover may be under way, and an election would fence its winner.
  */
 import { computeOfWriter } from '../../engine/computes/types.js';
 import { isDbError } from '../../engine/errors.js';
-import { openWriter, type OwnWriter } from '../branches/writer.js';
+import { openWriter, type OwnWriter } from '../computes/own-writer.js';
 import { wakeComputes } from '../computes/sleep.js';
 import { Cluster } from '../directory/cluster.js';
 import { whileStarting } from '../directory/lock.js';

@@ -10,7 +10,7 @@ import { checkNodeStatus, type BalancerStatus, type NodeStatus } from '../../../
 import type { Clock } from '../../../net/time/clock.js';
 import { peerStatusOf, type PeerStatus } from '../../volume/members/peer-status.js';
 import type { Volume } from '../../volume/volume.js';
-import { livePeers } from './proposer.js';
+import { unsuspectedPeers } from './proposer.js';
 
 const ASK_MS = 2000;
 /** While a member is missing, gossip has a round in each interval. A pause of this many is not the member's. */
@@ -37,7 +37,7 @@ export class MemberWatch {
   observe(configuration: Configuration): void {
     const { home } = this;
     const { voters, electQuorum } = quorumOf(configuration);
-    const reached = [home.config.nodeId, ...livePeers(home).map(({ id }) => id)];
+    const reached = [home.config.nodeId, ...unsuspectedPeers(home).map(({ id }) => id)];
     this.deadTime.observe(
       this.clock.now(),
       home.peers.all.filter(({ isSuspected }) => isSuspected).map(({ id }) => id),
@@ -48,7 +48,7 @@ export class MemberWatch {
   /** Without disks and recent groups, which gossip does not carry: they change even in an idle cluster. */
   fromGossip({ members }: Configuration): SeenMember[] {
     const { home } = this;
-    const statuses = new Map(livePeers(home).map(({ id, status }) => [id, status]));
+    const statuses = new Map(unsuspectedPeers(home).map(({ id, status }) => [id, status]));
     statuses.set(home.config.nodeId, peerStatusOf(home.status()));
     return members.map((member) => this.seen(member, statuses.get(member.id)));
   }
@@ -58,7 +58,7 @@ export class MemberWatch {
     const { home } = this;
     const statuses = new Map<string, NodeStatus>();
     await Promise.allSettled(
-      livePeers(home).map(async ({ id, client }) =>
+      unsuspectedPeers(home).map(async ({ id, client }) =>
         statuses.set(id, checkNodeStatus(await client.status(ASK_MS))),
       ),
     );

@@ -55,7 +55,7 @@ export function isUnannounced(
 }
 
 /** The peers that are worth asking. */
-export function livePeers({ peers }: Pick<Volume, 'peers'>): ConnectedPeer[] {
+export function unsuspectedPeers({ peers }: Pick<Volume, 'peers'>): ConnectedPeer[] {
   return peers.connected.filter(({ isSuspected }) => !isSuspected);
 }
 
@@ -121,7 +121,7 @@ export class Proposer {
     const { home } = this;
     if (count(home.config.nodeId, askSelf())) return;
     const isEnough = await new Promise<boolean>((resolve) => {
-      const asked = livePeers(home).map(async ({ id, client }) => {
+      const asked = unsuspectedPeers(home).map(async ({ id, client }) => {
         if (count(id, await ask(client))) resolve(true);
       });
       void Promise.allSettled(asked).then(() => resolve(false));
@@ -136,7 +136,7 @@ export class Proposer {
   /** A peer that misses this learns it by gossip. */
   private async announce(placement: Placement): Promise<void> {
     await Promise.allSettled(
-      livePeers(this.home).map(({ client }) => client.announcePlacement(placement, ASK_MS)),
+      unsuspectedPeers(this.home).map(({ client }) => client.announcePlacement(placement, ASK_MS)),
     );
   }
 }

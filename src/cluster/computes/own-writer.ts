@@ -8,7 +8,7 @@ import { votersOf } from '../../engine/quorum/index.js';
 import { daemonLogger } from '../../net/daemon/daemon-log.js';
 import { loadSecret } from '../../net/secret.js';
 import { TlsCredentials } from '../../net/tls.js';
-import { whileAwake } from '../computes/sleep.js';
+import { whileAwake } from './sleep.js';
 import { Cluster } from '../directory/cluster.js';
 import { computePid } from '../directory/running.js';
 import { memberTls } from '../tls/access.js';

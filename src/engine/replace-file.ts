@@ -1,6 +1,7 @@
-/** Writes the small files in a storage node's directory. */
+/** Replaces a small private file, such as a secret or a node's settings. */
 import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { syncPathNow } from './sync-path.js';
 
 /** A crash leaves the old content or the new. Only the owner can read the file. Durable on return. */
 export function replaceFile(file: string, text: string): void {
@@ -14,10 +15,5 @@ export function replaceFile(file: string, text: string): void {
     closeSync(fd);
   }
   renameSync(next, file);
-  const directory = openSync(path.dirname(file), 'r');
-  try {
-    fsyncSync(directory);
-  } finally {
-    closeSync(directory);
-  }
+  syncPathNow(path.dirname(file));
 }
