@@ -286,7 +286,17 @@ describe('a compute that sleeps', function () {
     assert.deepEqual(await overTcp(port, 'select pg_is_in_recovery() as standby'), [{ standby: true }]);
     await computes.is('primary', 'primary');
     await suspendWith('primary', 'r1');
-    await promote({ root, name: 'r1', force: false, timeoutMs: PATIENCE_MS });
+    const handOver = (name: string): Promise<unknown> =>
+      promote({ root, name, force: false, timeoutMs: PATIENCE_MS });
+    await handOver('r1');
+    await computes.is('primary', 'replica');
+    await suspendWith('r1', 'primary');
+    // As by clients: both are starting when the command finds them.
+    for (const name of ['primary', 'r1'])
+      await controlRequest(activatorSocketPath(cluster.socketDir, name), 'POST', '/wake', PATIENCE_MS);
+    await handOver('primary');
+    await computes.is('r1', 'replica');
+    await handOver('r1');
     await overTcp(port, 'insert into note values (3)');
     await computes.close();
   });

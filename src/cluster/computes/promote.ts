@@ -12,6 +12,8 @@ import { Cluster } from '../directory/cluster.js';
 const ASK_MS = 3000;
 const POLL_MS = 50;
 
+type Ask = (name: string, method: 'GET' | 'POST', path: string) => Promise<ComputeStatus>;
+
 export interface PromoteOptions {
   root: string;
   name: string;
@@ -46,7 +48,7 @@ async function promoteOneOf(
 ): Promise<{ port: number; tookMs: number }> {
   const begun = performance.now();
   const target = computeNamed(all, options.name);
-  const ask = (name: string, method: 'GET' | 'POST', path: string): Promise<ComputeStatus> =>
+  const ask: Ask = (name, method, path) =>
     computes.ask<ComputeStatus>(computeNamed(all, name), method, path, ASK_MS);
   const running = async (name: string): Promise<boolean> =>
     (await computes.list()).some((compute) => compute.name === name && compute.isRunning);
@@ -60,7 +62,7 @@ async function promoteOneOf(
   let asked = false;
   if (!options.force && primary?.isRunning) {
     try {
-      await ask(primary.name, 'POST', `/handover?to=${target.name}`);
+      await requestSwitchover(primary.name, target.name, ask, options.timeoutMs);
       asked = true;
       options.progress?.(`the primary "${primary.name}" stops and hands over`);
     } catch (err) {
@@ -107,15 +109,37 @@ async function promoteOneOf(
   return { port: target.port, tookMs: performance.now() - begun };
 }
 
+/**
+ * Asks the primary to hand over. Both computes must be running for that, so the request is repeated while one
+ * of them is starting, as it is when a client or the other compute has just woken it.
+ */
+async function requestSwitchover(primary: string, to: string, ask: Ask, timeoutMs: number): Promise<void> {
+  const deadline = performance.now() + timeoutMs;
+  const isStarting = async (name: string): Promise<boolean> => {
+    const { state, problem } = await ask(name, 'GET', '/status');
+    return state === 'starting' && problem === null;
+  };
+  // A start may end right after a refusal, so a refusal is final only if nothing was starting before it.
+  for (let wasStarting = true; ; await sleep(POLL_MS)) {
+    try {
+      await ask(primary, 'POST', `/handover?to=${to}`);
+      return;
+    } catch (err) {
+      const mayPass = isDbError(err, 'COMPUTE_NOT_READY') || isDbError(err, 'USAGE_SUCCESSOR');
+      if (!mayPass || !wasStarting || performance.now() > deadline) throw err;
+      // A compute that does not answer is not waited for. The next request reports it.
+      const starts = await Promise.all([primary, to].map((name) => isStarting(name).catch(() => false)));
+      wasStarting = starts.includes(true);
+    }
+  }
+}
+
 function isWriter(status: ComputeStatus | null): boolean {
   return status?.role === 'primary' && ['running', 'throttled'].includes(status.state);
 }
 
 /** Finds the compute that reports itself as the running primary. */
-async function writerAmong(
-  names: readonly string[],
-  ask: (name: string, method: 'GET', path: string) => Promise<ComputeStatus>,
-): Promise<string | null> {
+async function writerAmong(names: readonly string[], ask: Ask): Promise<string | null> {
   const statuses = await Promise.all(names.map((name) => ask(name, 'GET', '/status').catch(() => null)));
   return names.find((_, i) => isWriter(statuses[i]!)) ?? null;
 }
