@@ -20,6 +20,8 @@ const SETTINGS = {
   // Logging a statement's duration checks for interrupts between its commit and its response.
   log_min_duration_statement: '0',
 };
+const WAITS = `select string_agg(concat_ws(' ', backend_type, application_name, wait_event, left(query, 60)), e'\\n')
+  from pg_stat_activity`;
 const ASYNC = 'set synchronous_commit = off';
 
 /** A statement, after others that need no quorum. */
@@ -99,7 +101,9 @@ describe('e2e: the commit path', function () {
         (err: Error) => (session.answer = err.message),
       );
       const waits = `select wait_event = '${event}' from pg_stat_activity where pid = ${session.pid}`;
-      await eventually(`"${session.text}" waits`, async () => session.answer !== 'none' || one(waits));
+      await eventually(`"${session.text}" waits`, async () => session.answer !== 'none' || one(waits)).catch(
+        async (err: Error) => assert.fail(`${err.message}\n${String(await one(WAITS))}`),
+      );
     }
     assert.deepEqual(answers(sessions), all(sessions, 'none'));
   }

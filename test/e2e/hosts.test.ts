@@ -25,6 +25,9 @@ describe('a cluster on three hosts', function () {
   });
 
   after(() => hosts?.destroy());
+  afterEach(async function () {
+    if (this.currentTest?.state === 'failed') console.error(await hosts!.computeLogs([1, 2, 3], 40));
+  });
 
   it('has a copy and a compute on each, as every host reports', async () => {
     for (const host of [1, 3]) {
@@ -159,7 +162,9 @@ describe('a cluster on three hosts', function () {
     const second = computes.find(({ host }) => host === hosts!.address(place))!;
     const writer = await Writer.start(hosts!, 4, 3);
     await hosts!.aurora(3, 'promote', second.name);
-    assert.equal((await statusOn(hosts!, 3 - place)).computes[0]!.name, second.name);
+    const promoted = (await statusOn(hosts!, 3 - place)).computes;
+    const states = promoted.map(({ name, role, state, problem }) => `${name}: ${role} ${state} ${problem}`);
+    assert.equal(promoted[0]!.name, second.name, states.join('\n'));
     await hosts!.connect(place, false);
     await eventually(
       'another compute is the primary',

@@ -136,6 +136,12 @@ export class Hosts {
     }
   }
 
+  /** The last lines that the computes of these hosts have logged, for a test that has failed. */
+  async computeLogs(hosts: readonly number[], lines: number): Promise<string> {
+    const tails = hosts.map((host) => this.shell(host, `tail -vn ${lines} "$AURORA_HOME"/log/compute-*.log`));
+    return (await Promise.all(tails)).map(({ output }) => output).join('\n');
+  }
+
   async destroy(): Promise<void> {
     for (const name of [...this.made].reverse()) {
       const host = this.made.indexOf(name);
