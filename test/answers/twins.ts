@@ -1,6 +1,6 @@
 /** A compute with a disk cache of 8 MB beside a plain PostgreSQL, and sessions that give both the same statements. */
 import assert from 'node:assert/strict';
-import { readFileSync, realpathSync } from 'node:fs';
+import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { eventually, TestCluster } from '../helpers/cluster.js';
@@ -137,9 +137,13 @@ export class Twins {
       [table],
     );
     if (this.cache === 'large') return;
-    const maps = path.join(realpathSync(path.join(this.cluster.computeDir, 'pgdata')), '..', 'maps');
-    const marks = (): Buffer =>
-      Buffer.concat(rows.map(({ file, blocks }) => readFileSync(path.join(maps, file)).subarray(0, blocks)));
+    const data = realpathSync(path.join(this.cluster.computeDir, 'pgdata'));
+    // After a cold start a file is made only when it is first opened.
+    const marksOf = ({ file, blocks }: (typeof rows)[number]): Buffer =>
+      existsSync(path.join(data, file))
+        ? readFileSync(path.join(data, '..', 'maps', file)).subarray(0, blocks)
+        : Buffer.alloc(blocks);
+    const marks = (): Buffer => Buffer.concat(rows.map(marksOf));
     const isOnDisk = (mark: number): boolean => mark !== 0;
     let tries = 0;
     await eventually(
