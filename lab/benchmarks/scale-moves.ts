@@ -12,11 +12,13 @@ import type { NodeStatus } from '../../src/net/node-status.js';
 import { PAGES_DIRECTORY } from '../../src/storage/directories.js';
 import { DirectoryUse } from '../../src/storage/volume/disk.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
-import { processorMs } from '../servers/processor-time.js';
+import { processorMs, useOf } from '../servers/processor-time.js';
 import { say, secondsText, table, type Goal } from './benchmark.js';
 import type { ScaleTable } from './scale-table.js';
 
 export const COPIES = 3;
+/** Two runs of the same build differ by about this factor. */
+export const NOISE = 1.05;
 const TIMEOUT_MS = 900_000;
 const POLL_MS = 500;
 const SPACE_BACK = { share: 0.8, withinMs: 300_000 };
@@ -29,6 +31,11 @@ export interface Finding {
   readonly goals: readonly Goal[];
 }
 
+export const atMost = (what: string, limit: number, value: number): Goal => [
+  `${what}, at most ${limit}: ${value.toFixed(2)}`,
+  value <= limit,
+];
+export const nodesMs = ({ nodePids }: BuildCluster): number => useOf(nodePids).ms;
 export const mbText = (bytes: number): string => (bytes / 1e6).toFixed(0);
 export const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
 export const nodeIds = (count: number): string[] => Array.from({ length: count }, (_, i) => String(i + 1));

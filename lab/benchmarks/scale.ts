@@ -1,9 +1,9 @@
 /**
  * npm run bench:scale: what spreading the pages gains and costs, in bytes on disk and processor time for each node.
  * SCALE (30; 15 MB each, as in pgbench), PARTS ("six,commits,seventh,dead,nine"; "nine" needs root), EARLIER (a
- * directory with a build, or a commit: a cluster without a placement is compared with it), SECONDS_EACH (3), CLIENTS
- * ("1,8"), ROUNDS (3; the median counts). Prints Markdown, and fails if a goal is missed. docs/results/benchmarks.md
- * has the method.
+ * directory with a build, or a commit: a cluster without a placement is compared with it), ROUNDS (3; of the load).
+ * For commits: SECONDS_EACH (2), CLIENTS ("1,8"), COMMIT_ROUNDS (15; the median counts).
+ * Prints Markdown, and fails if a goal is missed. docs/results/benchmarks.md has the method.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { withNodes } from '../../src/cluster/status/node-clients.js';
@@ -11,7 +11,6 @@ import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster, BuildOptions } from '../servers/build-cluster.js';
 import { LimitedDisks } from '../servers/limited-disks.js';
 import { DEFAULT_SETTINGS } from '../servers/postgres-instance.js';
-import { postgresMs, useOf } from '../servers/processor-time.js';
 import { databaseBytes } from '../servers/sessions.js';
 import { median } from '../statistics.js';
 import { inTurns } from '../turns.js';
@@ -20,7 +19,6 @@ import {
   judge,
   namesSetting,
   numberSetting,
-  numbersSetting,
   onBench,
   print,
   say,
@@ -29,14 +27,17 @@ import {
   type Goal,
 } from './benchmark.js';
 import { buildsToCompare } from './builds.js';
-import { Comparison } from './comparison.js';
+import { commits } from './scale-commits.js';
 import {
   addSeventh,
+  atMost,
   COPIES,
   loseNode,
   mbText,
   nodeDir,
   nodeIds,
+  nodesMs,
+  NOISE,
   pagesBytes,
   settledNodes,
   sum,
@@ -48,8 +49,6 @@ const MIB = 1024 * 1024;
 const scale = numberSetting('SCALE', 30);
 const tableBytes = scale * 15e6;
 const parts = namesSetting('PARTS', ['six', 'commits', 'seventh', 'dead', 'nine']);
-const seconds = numberSetting('SECONDS_EACH', 3);
-const clients = numbersSetting('CLIENTS', '1,8');
 const rounds = numberSetting('ROUNDS', 3);
 const [own, earlier] = buildsToCompare();
 
@@ -67,10 +66,6 @@ const FOR_SMALL_DISKS = {
   pages: { memtableBytes: 16 * MIB },
   logFileBytes: 4 * MIB,
 };
-/** V8 has compiled the path of a commit after some thousands of them. */
-const WARM_UP_S = 10;
-/** Two runs of the same build differ by about this factor. */
-const NOISE = 1.05;
 
 interface Loaded {
   readonly name: string;
@@ -89,14 +84,9 @@ function report(finding: Finding): void {
   say(`[${process.uptime().toFixed(0)} s]\n${finding.text}\n${judge(finding.goals)}`);
 }
 
-const atMost = (what: string, limit: number, value: number): Goal => [
-  `${what}, at most ${limit}: ${value.toFixed(2)}`,
-  value <= limit,
-];
 const spreadOver = (nodes: number): BuildOptions => ({
   initdb: [`--storage-nodes=${nodes}`, `--copies=${COPIES}`],
 });
-const nodesMs = ({ nodePids }: BuildCluster): number => useOf(nodePids).ms;
 const loadMsEach = ({ loadMs, bytes }: Loaded): number => loadMs / bytes.length;
 
 async function start(
@@ -148,68 +138,6 @@ const fullestGoal = (whole: Loaded, { bytes }: Loaded, limit: number): Goal =>
     Math.max(...bytes) / median(whole.bytes),
   );
 
-/** TPC-B on all clusters in turns. */
-async function commits(
-  bench: LabBench,
-  whole: Loaded,
-  six: Loaded | null,
-  old: Loaded | null,
-): Promise<Finding> {
-  const all = [whole, six, old].filter((one) => one !== null);
-  const pairs = [six && [six, whole], old && [whole, old]].filter((pair) => pair !== null);
-  const tables = pairs.map((pair) => new Comparison(pair.map(({ name }) => name)));
-  const goals: Goal[] = [];
-  for (const { cluster } of all) {
-    await bench.fill(cluster, 1);
-    await bench.load(cluster, { clients: 8, seconds: WARM_UP_S });
-    await cluster.rest();
-  }
-  for (const count of clients) {
-    const results = await inTurns(all, rounds, async ({ name, cluster }) => {
-      const { daemon, postmaster } = await cluster.computePids();
-      const used = (): number[] => [
-        useOf([daemon]).ms,
-        sum(Object.values(postgresMs(postmaster))),
-        nodesMs(cluster),
-      ];
-      const before = used();
-      const { transactions, tps } = await bench.load(cluster, { clients: count, seconds });
-      const [daemonUs, postgresUs, nodesUs] = used().map(
-        (ms, i) => (1000 * (ms - before[i]!)) / transactions,
-      );
-      await cluster.rest();
-      const figures = {
-        tps,
-        "compute's daemon, µs": daemonUs!,
-        'whole compute, µs': daemonUs! + postgresUs!,
-        'each node, µs': nodesUs! / cluster.nodePids.length,
-        'all processes, µs': daemonUs! + postgresUs! + nodesUs!,
-      };
-      for (const [title, value] of Object.entries(figures))
-        for (const found of tables) found.add(name, `${count} clients: ${title}`, value);
-      return figures;
-    });
-    const ratio = (a: Loaded, b: Loaded, title: keyof (typeof results)[0][0]): number => {
-      const [first, second] = [a, b].map((one) =>
-        median(results[all.indexOf(one)]!.map((round) => round[title])),
-      );
-      return first! / second!;
-    };
-    const what = `with ${count} clients, the processor time of a commit`;
-    if (six) {
-      goals.push(
-        atMost(`${what} on the compute, six nodes to three`, 1.25, ratio(six, whole, 'whole compute, µs')),
-      );
-      goals.push(atMost('the same for its daemon alone', 1.25, ratio(six, whole, "compute's daemon, µs")));
-    }
-    if (old)
-      goals.push(
-        atMost(`${what} without a placement, to earlier`, NOISE, ratio(whole, old, 'all processes, µs')),
-      );
-  }
-  return { text: tables.map((found) => found.table('TPC-B, for each commit')).join('\n\n'), goals };
-}
-
 /** Loads the table on nine nodes whose disks are too small for it, and reads from it with an empty cache. */
 async function nine(bench: LabBench, whole: Loaded | null): Promise<Finding> {
   const disks = new LimitedDisks(Math.floor(tableBytes / OVER_DISK));
@@ -260,14 +188,21 @@ const machine = describeMachine();
 
 await onBench(async (bench) => {
   const { directory } = own!;
-  const needsWhole = has('six', 'commits') || earlier !== undefined;
-  const whole = needsWhole ? await start(bench, 'three nodes', directory) : null;
-  const old = earlier ? await start(bench, 'earlier', earlier.directory) : null;
-  const six = has('six', 'commits', 'seventh', 'dead')
-    ? await start(bench, 'six nodes', directory, spreadOver(6))
-    : null;
+  const startWhole = (): Promise<Loaded> => start(bench, 'three nodes', directory);
+  const startSix = (): Promise<Loaded> => start(bench, 'six nodes', directory, spreadOver(6));
+  const startOld = async (): Promise<Loaded | null> =>
+    earlier ? start(bench, 'earlier', earlier.directory) : null;
+  // On clusters of their own: the garbage that commits leave would later count as space that a drop has freed.
+  if (has('commits')) {
+    const clusters = [await startWhole(), await startSix(), await startOld()] as const;
+    report(await commits(bench, ...clusters));
+    for (const one of clusters) await one?.cluster.stopAll();
+  }
+  const whole = has('six') ? await startWhole() : null;
+  const old = has('six') ? await startOld() : null;
+  const six = has('six', 'seventh', 'dead') ? await startSix() : null;
   await load([whole, old, six].filter((one) => one !== null));
-  if (whole && six && has('six')) {
+  if (whole && six) {
     await settledNodes(six.cluster);
     report({ text: sizesText(whole, six), goals: [fullestGoal(whole, six, 0.6)] });
   }
@@ -275,7 +210,6 @@ await onBench(async (bench) => {
     const what = "the nodes' processor time for the load without a placement, to earlier";
     report({ text: sizesText(whole, old), goals: [atMost(what, NOISE, whole.loadMs / old.loadMs)] });
   }
-  if (whole && has('commits')) report(await commits(bench, whole, six, old));
   for (const one of [whole, old]) await one?.cluster.stopAll();
   if (six && has('seventh')) report(await addSeventh(six.cluster));
   if (six && has('dead')) report(await loseNode(six.cluster, six.rows));
