@@ -88,7 +88,7 @@ describe('e2e: a spread cluster whose members change', function () {
     await rig.aurora('storage', 'start', '-D', lone, '--join', members, '--listen', address, ...identity);
     await rig.aurora('storage', 'add', 'far', '--at', address);
     await rig.aurora('branch', 'create', 'meanwhile', '--no-compute');
-    const groupsOfFar = async (): Promise<number | undefined> =>
+    const groupsOfFar = async (): Promise<number | null | undefined> =>
       (await cluster.status()).storage.find(({ id }) => id === 'far')?.groups?.held;
     await eventually('the node holds groups', groupsOfFar, 3 * PATIENCE_MS);
     await rig.aurora('inspect', 'placement', '--wait');
