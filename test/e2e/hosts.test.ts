@@ -152,6 +152,8 @@ describe('a cluster on three hosts', function () {
     await hosts!.connect(1, true);
     await late;
     await everywhere([1], 'tea wrong');
+    // Node 1 has missed the restore, and may be the first to answer.
+    assert.equal((await statusOn(hosts!, 1)).volume.id, (await statusOn(hosts!, 3)).volume.id);
   });
 
   it('makes another compute the primary from a third host, and continues without it and its copy', async () => {

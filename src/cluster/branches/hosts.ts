@@ -46,18 +46,19 @@ export async function followBranches(home: string): Promise<void> {
 }
 
 /**
- * Takes over a restore that another host has made. One node's report is enough to read the document, and
- * silent nodes are not waited for.
+ * Takes over a restore that another host has made. Most voters took part in it, so one of any majority reports
+ * it, and the rest are not waited for. The first answer alone may come from a node that was cut off meanwhile.
  */
 export async function followMain(root: string): Promise<void> {
-  const { volume, firstId } = Cluster.use(root, ({ manifest }) => ({
+  const { volume, firstId, voters } = Cluster.use(root, ({ manifest }) => ({
     volume: manifest.volume,
+    voters: manifest.cluster.firstVolume.configuration.members.filter(({ voter }) => voter),
     firstId: manifest.cluster.firstVolume.volumeId,
   }));
   if (!volume.network || volume.isBranch) return;
   const follower = new MainFollower(volume.volumeId, 'agreed');
   await withNodes(root, { clientId: 'main branch', volumeId: firstId }, async (nodes) => {
-    const asked = nodes.members().nodes.map(async ({ id }) => {
+    const asked = voters.map(async ({ id }) => {
       const [answer] = await nodes.askAllSettled(
         (client) => client.status(ASK_TIMEOUT_MS),
         (node) => node.id === id,
@@ -65,8 +66,8 @@ export async function followMain(root: string): Promise<void> {
       if (answer?.value) return answer.value;
       throw nodes.noNode(answer);
     });
-    const [first] = await enoughAnswers(asked, 1, 0);
-    if (first) follower.report(first.id, first.mainBranch);
+    const majority = Math.floor(voters.length / 2) + 1;
+    for (const { id, mainBranch } of await enoughAnswers(asked, majority, 0)) follower.report(id, mainBranch);
   });
   if (follower.successor(1)) await followBranches(root);
 }
