@@ -7,6 +7,7 @@ import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
+import type { RelationFork } from '../../src/engine/pages/types.js';
 import {
   firstPlacement,
   namedNodes,
@@ -82,6 +83,25 @@ describe('e2e: the last copies of a group', function () {
     rmSync(volume.node(id).dir, { recursive: true });
   }
 
+  /** As when RocksDB has found the damage, and refuses all writes. */
+  function stopIngestUntilRebuilt(id: string): void {
+    const { ingest } = node(id).home;
+    const reset = ingest.reset.bind(ingest);
+    let isReplaced = false;
+    ingest.suspend();
+    ingest.reset = (): void => {
+      isReplaced ||= pagesOf(id).appliedLsn === 0;
+      if (isReplaced) reset();
+    };
+  }
+
+  /** The table's first stripe in a group. */
+  function stripeOf(group: number, end: Lsn): { rel: RelationFork; first: number; count: number } {
+    const { relations } = pagesOf('n1').manifest(end);
+    const rel = relations.find(({ relNumber, fork }) => relNumber === ACCOUNT && fork === 0)!;
+    return { rel, ...[...stripesOf(STRIPING, ACCOUNT, 0, rel.nblocks)].find((one) => one.group === group)! };
+  }
+
   async function write(end: Lsn): Promise<void> {
     writer.write(end);
     await writer.committed(end);
@@ -154,6 +174,27 @@ describe('e2e: the last copies of a group', function () {
     });
   });
 
+  it('are copied from damaged holders that can apply no more WAL', async () => {
+    const { rel, first, count } = stripeOf(0, at(0.3));
+    const before = pagesOf('n4').getPages(rel, 0, first, count, at(0.3));
+    for (const id of PAGE_NODES) stopIngestUntilRebuilt(id);
+    writer.write(at(0.5));
+    await writer.committed(at(0.5));
+    await until('the voters have applied it', () => VOTERS.every((id) => pagesOf(id).appliedLsn >= at(0.5)));
+    // The copy is read before ingest continues, and its history is removed.
+    const { ingest } = node('n4').home;
+    const reset = ingest.reset.bind(ingest);
+    let copied: Buffer | null = null;
+    ingest.reset = (): void => {
+      if (hasAside('n4') && holds('n4', 0)) copied ??= pagesOf('n4').getPages(rel, 0, first, count, at(0.3));
+      reset();
+    };
+    for (const id of PAGE_NODES) damage(id);
+    await settled();
+    assert.deepEqual(copied, before);
+    await until('it is applied', () => IDS.every((id) => pagesOf(id).appliedLsn >= at(0.5)));
+  });
+
   it('get their WAL after an absence beyond all retention, in which full disks made commits wait', async () => {
     const { end, recordEnds } = volume.recording;
     const left = node('n4').home.log.durableEnd;
@@ -188,7 +229,7 @@ describe('e2e: the last copies of a group', function () {
   });
 
   it('are copied to the third holder, which that WAL was not kept for', async () => {
-    await until('no node has its WAL', () => live().every((id) => node(id).home.log.startLsn > at(0.3)));
+    await until('no node has its WAL', () => live().every((id) => node(id).home.log.startLsn > at(0.5)));
     await start('n6');
     await until('it has been rebuilt', () => node('n6').home.rebuild.bytes > 0);
     await settled();

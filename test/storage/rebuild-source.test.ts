@@ -29,7 +29,7 @@ function source(peers: Record<string, Said>, nothingToLose = true): RebuildSourc
   }));
   return new RebuildSource(
     () => ({ all, connected: all }) as unknown as Peers,
-    { nodeId: '2', nothingToLose: () => nothingToLose },
+    { nodeId: '2', nothingToLose: () => nothingToLose, groups: () => [] },
     pino({ level: 'silent' }),
   );
 }

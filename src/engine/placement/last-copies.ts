@@ -22,6 +22,10 @@ export interface OtherCopy {
 /** Damaged stores seldom lack the same page, so two of them can stand in for a sound one. */
 const DAMAGED_HOLDERS = 2;
 
+function damagedHolders(others: readonly OtherCopy[], group: number): OtherCopy[] {
+  return others.filter((other) => other.condition === 'damaged' && holdsGroup(other, group));
+}
+
 export function soundHolders(others: readonly OtherCopy[], group: number): OtherCopy[] {
   return others.filter(
     (other) =>
@@ -44,9 +48,19 @@ export function irreplaceableGroups(
   const enough = Math.max(1, Math.min(DAMAGED_HOLDERS, peers));
   return own.groups.filter((group) => {
     if (soundHolders(others, group).length > 0) return false;
-    const damaged = others.filter((other) => other.condition === 'damaged' && holdsGroup(other, group));
+    const damaged = damagedHolders(others, group);
     // An outdated node has no pages that the damaged ones could use, so it need not wait for its turn.
     const isFirst = !own.isDamaged || damaged.every(({ id }) => own.id < id);
     return damaged.length < enough || !isFirst;
   });
+}
+
+/**
+ * Returns those of `groups` that only damaged peers hold. A damaged store may be unable to apply more WAL, and then
+ * never reaches the LSN of a later fill. So a rebuild copies these groups itself, as of an LSN that their holders have.
+ */
+export function groupsOfDamagedOnly(groups: readonly number[], others: readonly OtherCopy[]): number[] {
+  return groups.filter(
+    (group) => soundHolders(others, group).length === 0 && damagedHolders(others, group).length > 0,
+  );
 }

@@ -2,7 +2,11 @@
 import assert from 'node:assert/strict';
 import { maskOf } from '../../../src/engine/placement/group-mask.js';
 import type { HeldGroups } from '../../../src/engine/placement/held-groups.js';
-import { irreplaceableGroups, type OtherCopy } from '../../../src/engine/placement/last-copies.js';
+import {
+  groupsOfDamagedOnly,
+  irreplaceableGroups,
+  type OtherCopy,
+} from '../../../src/engine/placement/last-copies.js';
 import { walNeededByHolders, type HolderProgress } from '../../../src/engine/placement/wal-need.js';
 
 const striping = { stripeBlocks: 2, groups: 2 };
@@ -73,5 +77,10 @@ describe('the groups that a node could not get back', () => {
     assert.deepEqual(lost('b', [copy('a', 'sound'), copy('c', 'damaged')]), []);
     assert.deepEqual(lost('a', [copy('b', 'damaged')], true, 1), [], 'a cluster of two');
     assert.deepEqual(lost('c', othersOf('c'), false), [], 'an outdated node');
+  });
+
+  it('are copied by the rebuild itself only if a damaged node has them, and no sound one', () => {
+    assert.deepEqual(groupsOfDamagedOnly([0, 1], [copy('a', 'damaged'), copy('c', 'sound', [1])]), [0]);
+    assert.deepEqual(groupsOfDamagedOnly([0, 1], [copy('a', 'stuck'), copy('c', 'damaged', [1])]), [1]);
   });
 });

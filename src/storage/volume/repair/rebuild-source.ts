@@ -5,12 +5,15 @@ import type { ControlState } from '../../../engine/control/index.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BaseImage, BaseRow } from '../../../engine/pages/upkeep/base.js';
 import type { RebuildStep } from '../../../engine/pages/upkeep/rebuild.js';
+import { holdsGroup } from '../../../engine/placement/held-groups.js';
 import type { ConnectedPeer, Peers } from '../members/peers.js';
 
 export interface RebuildSourceOptions {
   nodeId: string;
   /** Whether this node has no pages of its own that could be read. */
   nothingToLose(): boolean;
+  /** The groups that the rebuild copies from damaged peers, in a spread cluster. */
+  groups(): readonly number[];
 }
 
 const FETCH_TIMEOUT_MS = 60_000;
@@ -41,13 +44,15 @@ export class RebuildSource {
 
   /**
    * Returns the healthy peers: the one in use first, then the most advanced. Without any, the damaged ones if
-   * isInNeed().
+   * isInNeed(). The damaged holders of the rebuild's groups come before all.
    */
   candidates(): ConnectedPeer[] {
     const healthy = this.healthy();
-    if (healthy.length > 0) return healthy;
     const limping = this.serving(({ rebuild }) => rebuild !== null && rebuild.cause !== null);
-    return this.isInNeed(limping.length) ? limping : [];
+    const groups = this.options.groups();
+    const holders = limping.filter(({ status }) => groups.some((group) => holdsGroup(status, group)));
+    const others = healthy.length > 0 || !this.isInNeed(limping.length) ? healthy : limping;
+    return [...new Set([...holders, ...others])];
   }
 
   private healthy(): ConnectedPeer[] {
@@ -158,9 +163,10 @@ export class RebuildSource {
     try {
       return await this.fetchWhole(step, at, known);
     } catch (err) {
-      if (step.count === 1 || !isDbError(err, 'PAGE_STORE_DAMAGED')) throw err;
+      const isOfOnePage = isDbError(err, 'PAGE_STORE_DAMAGED') || isDbError(err, 'PAGE_NOT_HERE');
+      if (step.count === 1 || !isOfOnePage) throw err;
     }
-    // A page that is damaged on one peer may be good on another, so the step is split.
+    // A page that one peer has damaged, or does not hold, may be good on another, so the step is split.
     const half = Math.floor(step.count / 2);
     const first = await this.fetch({ ...step, count: half }, at, known.slice(0, half));
     const rest = { ...step, first: step.first + half, count: step.count - half };
@@ -170,21 +176,27 @@ export class RebuildSource {
 
   private async fetchWhole(step: RebuildStep, at: Lsn, known: readonly Lsn[]): Promise<BaseImage[] | null> {
     const able = this.candidates().filter(({ status }) => status.appliedLsn >= at);
-    let lastError: unknown = noPeer(at);
+    let lastError: unknown = null;
     let gone = 0;
+    let withoutGroup = 0;
     for (const peer of able) {
       try {
         const images = await fetchFrom(peer, step, at, known);
         this.peer = peer.id;
         return images;
       } catch (err) {
+        if (isDbError(err, 'PAGE_NOT_HERE')) {
+          lastError ??= err;
+          withoutGroup += 1;
+          continue;
+        }
         lastError = err;
         if (isDbError(err, 'PAGE_GONE_BY_GC') || isDbError(err, 'PAGE_NO_RELATION')) gone += 1;
         this.logger.warn({ peer: peer.id, err }, `rebuild: node ${peer.id}: ${errorMessage(err)}`);
       }
     }
-    if (gone > 0 && gone === able.length) return null;
-    throw lastError;
+    if (gone > 0 && gone + withoutGroup === able.length) return null;
+    throw lastError ?? noPeer(at);
   }
 
   /** Releases the leases on the peers. */

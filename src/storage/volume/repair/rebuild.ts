@@ -18,8 +18,8 @@
  * peer to copy from, and is then kept aside until the new one is complete.
  *
  * In a spread cluster, step 2 copies only the common part; the node then fills its groups like any other
- * (storage/node/placement). It gives up its pages only if it can get each of its groups back
- * (engine/placement/last-copies.ts).
+ * (storage/node/placement), except those that only damaged peers hold (rescued-groups.ts). It gives up its pages only
+ * if it can get each of its groups back (engine/placement/last-copies.ts).
  *
  * Any part that is still good is kept: pages without WAL, WAL without pages, or both without the identity.
  * Each step is durable before the next one relies on it, so a node that is killed resumes where it was, with
@@ -35,6 +35,7 @@ import type { LogStore } from '../../../engine/log/index.js';
 import { PageRebuild } from '../../../engine/pages/upkeep/rebuild.js';
 import { retainedPoints, type SharedParent } from '../../../engine/pages/upkeep/share.js';
 import type { PageStore } from '../../../engine/pages/store.js';
+import { allGroups } from '../../../engine/placement/group-mask.js';
 import { irreplaceableGroups, type OtherCopy } from '../../../engine/placement/last-copies.js';
 import type { Acceptor } from '../../../engine/quorum/index.js';
 import type { RebuildStatus } from '../../../net/node-status.js';
@@ -47,6 +48,7 @@ import { DamagedStore } from './damaged-store.js';
 import { copyPages, type PageCopyOptions } from './page-copy.js';
 import { takeSteps } from '../take-steps.js';
 import { noPeer, RebuildSource } from './rebuild-source.js';
+import { RescuedGroups } from './rescued-groups.js';
 
 export interface RebuildOptions extends PageCopyOptions {
   nodeId: string;
@@ -91,6 +93,7 @@ export class Rebuild {
   private readonly source: RebuildSource;
   private readonly registration: Registration;
   private readonly aside: DamagedStore;
+  private readonly rescued: RescuedGroups;
   private running: Promise<void> | null = null;
   private confirming: Promise<void> | null = null;
   private current: PageRebuild | null = null;
@@ -114,11 +117,16 @@ export class Rebuild {
   ) {
     this.source = new RebuildSource(
       parts.peers,
-      { nodeId: options.nodeId, nothingToLose: () => this.pagesMissing },
+      {
+        nodeId: options.nodeId,
+        nothingToLose: () => this.pagesMissing,
+        groups: () => (this.pagesMissing ? this.rescued.groups : []),
+      },
       logger,
     );
     this.registration = new Registration(parts, options, logger);
     this.aside = new DamagedStore(parts, logger);
+    this.rescued = new RescuedGroups(parts.pages, parts.holders);
     this.pagesMissing = parts.pages.appliedLsn === 0;
   }
 
@@ -298,6 +306,8 @@ export class Rebuild {
         this.logger.warn({ err, failures }, `rebuild: ${this.lastError}`);
         const isNeeded = this.source.needsWhatIsAside(isDbError(err, 'PAGE_STORE_DAMAGED'));
         if (isNeeded && this.pagesMissing) await this.takeBack(this.lastError);
+        if (this.rescued.givesUpAfter(err, failures) && this.current)
+          this.startOver('the groups that only damaged nodes hold cannot be copied');
         const ceiling = Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** Math.min(failures, 10));
         await sleep(ceiling, undefined, { signal }).catch(() => undefined);
       }
@@ -319,6 +329,7 @@ export class Rebuild {
       { peer: peer.id, aside: asideDirectory },
       `the pages of this node are damaged, and are rebuilt from node ${peer.id}: ${this.damage}`,
     );
+    this.rescued.remember();
     recordPagesGivenUp(true);
     this.pagesMissing = true;
     ingest().suspend();
@@ -449,9 +460,10 @@ export class Rebuild {
     this.current ??= await takeSteps(PageRebuild.resumeInSteps(pages));
     if (this.current?.isOrphan) this.startOver('the pages that were going to be shared were discarded');
     if (this.current && this.isOvertaken) this.startOver(OVERTAKEN);
-    if (this.current)
+    if (this.current) {
+      this.rescued.resume();
       this.logger.info(this.progress(), `rebuild continues as of ${formatLsn(this.current.lsn)}`);
-    else this.current = await this.begin();
+    } else this.current = await this.begin();
     const { current } = this;
     const serves = this.logServes(current.lsn);
     const peer = serves || !this.hasLostMemory ? null : this.source.withLog(current.lsn, holders.walNeed());
@@ -465,6 +477,7 @@ export class Rebuild {
     for (const steps = current.finishInSteps(); !steps.next().done; await turn())
       if (this.stopping.signal.aborted) throw new DbError('NODE_STOPPING', 'this node is stopping');
     this.current = null;
+    this.rescued.end();
     this.parts.recordPagesGivenUp(false);
     if (pages.holdings.striping === null) await this.aside.remove();
     this.pagesMissing = false;
@@ -479,7 +492,10 @@ export class Rebuild {
   /** Whether the rebuild in progress copies all pages, although the cluster has become spread. */
   private get isOvertaken(): boolean {
     const { striping } = this.parts.holders;
-    return striping !== null && this.parts.pages.holdings.groups('absent').length < striping.groups;
+    const { holdings } = this.parts.pages;
+    const isFromBefore = (group: number): boolean =>
+      holdings.state(group) !== 'absent' && holdings.since(group) === INVALID_LSN;
+    return striping !== null && allGroups(striping).some(isFromBefore);
   }
 
   private startOver(why: string): void {
@@ -492,14 +508,17 @@ export class Rebuild {
 
   private async begin(): Promise<PageRebuild> {
     const striping = await this.parts.holders.findStriping();
-    const share = striping && { striping, groups: [] };
-    const parent = this.parts.sharedParent();
+    const groups = this.rescued.choose(striping ? await this.parts.holders.ask(false) : []);
+    const share = striping && { striping, groups };
+    // A store that shares pages gets its groups by fills alone.
+    const parent = groups.length > 0 ? null : this.parts.sharedParent();
     const { peer, at, rows, control } = await this.source.begin();
     const begun = await takeSteps(
       PageRebuild.beginInSteps(this.parts.pages, at, rows, control, parent, share),
     );
+    this.rescued.begun();
     this.logger.warn(
-      { peer, lsn: formatLsn(at), pages: begun.pagesTotal },
+      { peer, lsn: formatLsn(at), pages: begun.pagesTotal, ...(groups.length > 0 && { groups }) },
       `rebuild begins: ${begun.pagesTotal} pages of node ${peer} as of ${formatLsn(at)}`,
     );
     return begun;
