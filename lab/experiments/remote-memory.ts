@@ -6,6 +6,7 @@ import { CACHE_PAGES, CachedPages, COPIES, DEPTH_MAX, NODES, TABLES, type Prober
 const DISKS: readonly (readonly [name: string, readUs: number])[] = [
   ['NVMe', 100],
   ['a network disk', 1000],
+  ['a hard disk', 5000],
 ];
 /** Round trips in microseconds: RDMA, a good rack, a data centre, zones that are near, and far. */
 const ROUND_TRIPS = [5, 50, 200, 500, 2000];
@@ -20,6 +21,7 @@ const WORKING_SETS = [
 
 const timeWith = (disk: string): string => `read with ${disk}, us`;
 const breakEvenWith = (disk: string): string => `break-even round trip with ${disk}, us`;
+const BREAK_EVEN_DISK = 'break-even disk, us';
 const forDisks = (name: (disk: string) => string, value: (readUs: number) => number): Figures =>
   Object.fromEntries(DISKS.map(([disk, readUs]) => [name(disk), value(readUs)]));
 
@@ -66,6 +68,7 @@ function remote(
       'round trip as it was, us': realTripUs,
       // Each hit saves a read from a disk; each read costs the round trip and more software.
       ...forDisks(breakEvenWith, (readUs) => Math.max(0, hits * readUs - extraUs)),
+      [BREAK_EVEN_DISK]: (realTripUs + extraUs) / Math.max(hits, 1 / TABLES),
     };
   });
 }
@@ -83,9 +86,9 @@ export const remoteMemory: Experiment = {
   question: "Up to which round trip is the storage nodes' memory quicker than the compute's own disk?",
   paper:
     'W. Cao et al., PolarDB Serverless: A Cloud Native Database for Disaggregated Data Centers (SIGMOD 2021), keep pages in a pool of remote memory that computes reach by RDMA. The caches of the storage nodes are such a pool, if each page is cached on one node only.',
-  method: `${NODES} storage nodes keep ${COPIES} copies of each page, and cache ${CACHE_PAGES} pages each. Working sets of ${[...new Set(WORKING_SETS.map(({ depth }) => depth * TABLES))].join(', ')} pages are read at random until the caches are in a steady state. Then PostgreSQL on a replica times reads of ${TABLES} of these pages that it does not have, one at a time, and reads of the same pages from its own files; the nodes count their cache hits. The round trip is simulated by delaying each message, and the table shows how long it really was. On one machine all files are in the same memory of the operating system, so no read reaches a disk. The disks are therefore calculated: ${DISKS.map(([disk, us]) => `${us} us for ${disk}`).join(' or ')} is added to each read from the compute's files, and to each read that misses a node's cache. Everything else is software, including the loopback interface and storing the page on the compute. The break-even round trip is the disk's time x the share of hits, less the extra software of a remote read; 0 means that the own disk always wins.`,
+  method: `${NODES} storage nodes keep ${COPIES} copies of each page, and cache ${CACHE_PAGES} pages each. Working sets of ${[...new Set(WORKING_SETS.map(({ depth }) => depth * TABLES))].join(', ')} pages are read at random until the caches are in a steady state. Then PostgreSQL on a replica times reads of ${TABLES} of these pages that it does not have, one at a time, and reads of the same pages from its own files; the nodes count their cache hits. The round trip is simulated by delaying each message, and the table shows how long it really was. On one machine all files are in the same memory of the operating system, so no read reaches a disk. The disks are therefore calculated: ${DISKS.map(([disk, us]) => `${us} us for ${disk}`).join(', or ')} is added to each read from the compute's files, and to each read that misses a node's cache. Everything else is software, including the loopback interface and storing the page on the compute. The break-even round trip is the disk's time x the share of hits, less the extra software of a remote read; 0 means that the own disk always wins. The break-even disk is the read time from which the nodes win at a given round trip.`,
   expect:
-    "Remote memory wins only where a disk takes longer than the round trip and the software of a remote read together. That software takes at least as long as a read from NVMe, so even RDMA's round trip does not beat such a disk. Against a network disk, the nodes' memory wins as long as the round trip is shorter than what the software leaves of that disk's time: at best within a data centre, and never between distant zones. With a preferred holder for each group, a working set that fits only all caches together is as quick as a small one. Without, each page is cached on all its holders, and about half of the reads miss. A working set that fits nowhere is read from disks anyway, and then the nearest disk is the best.",
+    "Remote memory wins only where a disk takes longer than the round trip and the software of a remote read together. That software takes at least as long as a read from NVMe, so even RDMA's round trip does not beat such a disk. Against a network disk it wins only on fast processors, and only within a data centre. Against a hard disk it wins even between distant zones. With a preferred holder for each group, a working set that fits only all caches together is as quick as a small one. Without, each page is cached on all its holders, and about half of the reads miss. A working set that fits nowhere is read from disks anyway, and then the nearest disk is the best.",
   points: ({ quick }: Plan) =>
     ROUND_TRIPS.filter((_, i) => !quick || i % 2 === 0).flatMap((us) => [
       ownDisk(us),
@@ -100,9 +103,10 @@ export const remoteMemory: Experiment = {
       }),
     ),
     byRoundTrip("How many reads does a node's cache answer?", 'cache hits, %', { title: 'Hits', unit: '%' }),
-    byRoundTrip('Up to which round trip do the nodes beat a network disk?', breakEvenWith(DISKS[1]![0]), {
-      title: 'Break-even round trip',
+    byRoundTrip("How slow must a disk be for the nodes' memory to beat it?", BREAK_EVEN_DISK, {
+      title: 'Time of a read from the disk',
       unit: 'us',
+      scale: 'log',
     }),
   ],
 };
