@@ -81,7 +81,8 @@ async function runAll(): Promise<number> {
   for (const name of failed) console.log(`again: npm run chaos -- --only "${name}" ${same}`);
   if (flags.write) {
     const machine = `${os.cpus().length} cores (${os.cpus()[0]?.model.trim() ?? 'unknown'}), ${Math.round(os.totalmem() / 2 ** 30)} GiB of memory, Node.js ${process.version}`;
-    const about = `Made by \`npm run chaos -- --write ${same}\` in ${minutes} minutes, on ${machine}.`;
+    const how = flags.results ? 'in several runs (`--only`, `--results`)' : `in ${minutes} minutes`;
+    const about = `Made by \`npm run chaos -- --write ${same}\` ${how}, on ${machine}.`;
     const [page, title] = flags.spread
       ? ['chaos-spread', 'The fault matrix on a spread cluster']
       : ['chaos', 'The fault matrix'];
