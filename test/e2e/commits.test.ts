@@ -22,6 +22,9 @@ const SETTINGS = {
 };
 const WAITS = `select string_agg(concat_ws(' ', backend_type, application_name, wait_event, left(query, 60)), e'\\n')
   from pg_stat_activity`;
+/** The daemon may log a message at any time. While that waits for the quorum, its session accepts no barrier. */
+const BEHIND_THE_DAEMON = `wait_event = 'ProcSignalBarrier'
+  and exists (select from pg_stat_activity where application_name = 'aurora' and datname is not null)`;
 const ASYNC = 'set synchronous_commit = off';
 
 /** A statement, after others that need no quorum. */
@@ -100,7 +103,7 @@ describe('e2e: the commit path', function () {
         () => (session.answer = 'done'),
         (err: Error) => (session.answer = err.message),
       );
-      const waits = `select wait_event = '${event}' from pg_stat_activity where pid = ${session.pid}`;
+      const waits = `select wait_event = '${event}' or ${BEHIND_THE_DAEMON} from pg_stat_activity where pid = ${session.pid}`;
       await eventually(`"${session.text}" waits`, async () => session.answer !== 'none' || one(waits)).catch(
         async (err: Error) => assert.fail(`${err.message}\n${String(await one(WAITS))}`),
       );
