@@ -25,6 +25,7 @@ const WAITS = `select string_agg(concat_ws(' ', backend_type, application_name, 
 /** The daemon may log a message at any time. While that waits for the quorum, its session accepts no barrier. */
 const BEHIND_THE_DAEMON = `wait_event = 'ProcSignalBarrier'
   and exists (select from pg_stat_activity where application_name = 'aurora' and datname is not null)`;
+const DROP_ATTEMPTS = 5;
 const ASYNC = 'set synchronous_commit = off';
 
 /** A statement, after others that need no quorum. */
@@ -96,14 +97,18 @@ describe('e2e: the commit path', function () {
     }
   }
 
+  function send(session: Session): void {
+    void session.client.query(session.text, session.values).then(
+      () => (session.answer = 'done'),
+      (err: Error) => (session.answer = err.message),
+    );
+  }
+
   /** Sends the statements one after another, and returns when the last one waits. */
   async function sendUntil(event: string, sessions: Session[]): Promise<void> {
     for (const session of sessions) {
-      void session.client.query(session.text, session.values).then(
-        () => (session.answer = 'done'),
-        (err: Error) => (session.answer = err.message),
-      );
-      const waits = `select wait_event = '${event}' or ${BEHIND_THE_DAEMON} from pg_stat_activity where pid = ${session.pid}`;
+      send(session);
+      const waits = `select wait_event = '${event}' from pg_stat_activity where pid = ${session.pid}`;
       await eventually(`"${session.text}" waits`, async () => session.answer !== 'none' || one(waits)).catch(
         async (err: Error) => assert.fail(`${err.message}\n${String(await one(WAITS))}`),
       );
@@ -113,6 +118,30 @@ describe('e2e: the commit path', function () {
 
   const answered = (sessions: Session[]): Promise<unknown> =>
     eventually('all are answered', () => sessions.every(({ answer }) => answer !== 'none'));
+
+  /**
+   * Drops an object while the quorum is frozen, and returns the session once it has waited in its commit. An attempt
+   * that the daemon holds up never gets that far, so the object is made again.
+   */
+  async function dropWhileFrozen(text: string, create: string): Promise<Session> {
+    for (let attempt = 1; attempt <= DROP_ATTEMPTS; attempt++) {
+      const session = (await open([{ first: ASYNC, text }]))[0]!;
+      const where = `from pg_stat_activity where pid = ${session.pid}`;
+      let waitsInCommit = false;
+      await frozen(async () => {
+        send(session);
+        await eventually(`"${text}" waits`, async () => {
+          waitsInCommit = (await one(`select wait_event = 'SyncRep' ${where}`)) === true;
+          return waitsInCommit || session.answer !== 'none' || one(`select ${BEHIND_THE_DAEMON} ${where}`);
+        });
+        assert.equal(session.answer, 'none');
+      });
+      await answered([session]);
+      if (waitsInCommit) return session;
+      await watcher.query(create);
+    }
+    assert.fail(`"${text}" never reached its commit`);
+  }
 
   async function signalAll(sessions: Session[], how: 'cancel' | 'terminate'): Promise<void> {
     for (const { pid } of sessions) await watcher.query(`select pg_${how}_backend(${pid})`);
@@ -233,14 +262,9 @@ describe('e2e: the commit path', function () {
       await sendUntil('SyncRep', sessions);
     });
     // One at a time: these wait until every other session has checked for interrupts.
-    for (const session of await open(
-      ['drop tablespace old', 'drop database old'].map((text) => ({ first: ASYNC, text })),
-    )) {
-      await answered(sessions);
-      await frozen(() => sendUntil('SyncRep', [session]));
-      sessions.push(session);
-    }
     await answered(sessions);
+    sessions.push(await dropWhileFrozen('drop tablespace old', `create tablespace old location ''`));
+    sessions.push(await dropWhileFrozen('drop database old', 'create database old'));
     assert.deepEqual(answers(sessions), all(sessions, 'done'));
     assert.deepEqual((await sessions[0]!.client.query('show synchronous_commit')).rows, [
       { synchronous_commit: 'off' },
