@@ -61,6 +61,15 @@ describe('the URL of a branch', () => {
     assert.deepEqual([...searchParams.values()], ['a@b', connection.password, 'endpoint=ep-main']);
   });
 
+  it('names a database with reserved characters to pg, and never another database', () => {
+    const urlOf = (database: string): string => urlsOf({ ...connection, database }).url;
+    for (const database of ['a=b', 'a$b;c', 'a/b', '@:&+,', '%2F', `é '"\\`])
+      assert.equal(new pg.Client(urlOf(database)).database, database);
+    for (const database of ['a=b/c', 'a/../b', './a', '/a', 'a?b#c'])
+      assert.equal(decodeURIComponent(new URL(urlOf(database)).pathname), `/${database}`);
+    assert.match(urlsOf({ ...connection, database: 'a+b/c' }).jdbcUrl, /:5433\/a%2Bb%2Fc\?/);
+  });
+
   it('has no password unless the branch has its own', () => {
     assert.deepEqual(urlsOf({ host: '::1', port: 1, role: 'me', password: null, database: 'd' }), {
       url: 'postgresql://me@[::1]:1/d',

@@ -25,14 +25,26 @@ export interface Urls {
  * There are no other parameters, because drivers send those that they do not know to the server as settings.
  */
 export function urlsOf({ role, password, database, ...server }: Connection, label?: string): Urls {
-  const place = `${addressText(server)}/${encoded(database)}`;
+  const address = addressText(server);
   const options = label === undefined ? [] : [`options=${encoded(`endpoint=${label}`)}`];
   const [user, ...secret] = [role, ...(password === null ? [] : [password])].map(encoded);
   const properties = [`user=${user}`, ...secret.map((text) => `password=${text}`), ...options];
   return {
-    url: [`postgresql://${[user, ...secret].join(':')}@${place}`, ...options].join('?'),
-    jdbcUrl: `jdbc:postgresql://${place}?${properties.join('&')}`,
+    url: [`postgresql://${[user, ...secret].join(':')}@${address}/${pathOf(database)}`, ...options].join('?'),
+    jdbcUrl: `jdbc:postgresql://${address}/${encoded(database)}?${properties.join('&')}`,
   };
+}
+
+/**
+ * pg decodes the path with decodeURI, which leaves the escapes of reserved characters as they are. So those that a
+ * path may contain stay plain, except slashes that parsers would take for steps between directories.
+ */
+function pathOf(database: string): string {
+  const parts = database.split('/');
+  const hasSteps = parts.some((part) => /^\.{0,2}$/.test(part));
+  return parts
+    .map((part) => encoded(part).replace(/%(?:24|26|2B|2C|3A|3B|3D|40)/g, decodeURIComponent))
+    .join(hasSteps ? '%2F' : '/');
 }
 
 /** Also encodes the characters that would end a quoted word in a shell. */
