@@ -141,7 +141,10 @@ describe('the HTTP API', function () {
     await ask(restricted, `GET ${branch}/roles/${odd}`, 404);
   });
 
-  thorough('suspends and starts an endpoint', async () => {
+  it('suspends an endpoint although a client has connected and sent nothing, and starts it', async () => {
+    const silent = new pg.Client(url);
+    silent.on('error', () => undefined); // sleep ends its session
+    await silent.connect();
     const { endpoints } = await ask<CreateResponse>(restricted, `GET ${branch}/endpoints`, 200);
     for (const [verb, state] of [
       ['suspend', 'idle'],

@@ -17,8 +17,11 @@ const EndpointList = Type.Object({ endpoints: Type.Array(EndpointObject) });
 const EndpointChange = Type.Object({ endpoint: EndpointObject, operations: OperationList });
 
 const PRIMARY = 'primary';
-/** A server that is in use does not sleep, and the request must not hold its place in the queue for long. */
-const SUSPEND_MS = 15_000;
+/**
+ * A server that is in use does not sleep, and the request must not hold its place in the queue for long. But it
+ * outlasts the time that a replica gives a new connection for its first statement (compute/sleep/activity.ts).
+ */
+const SUSPEND_MS = 20_000;
 
 /** Ignores the error that says that a server is already in the wanted state. */
 const unless =

@@ -10,6 +10,8 @@ import { SHIPPER_NAME } from '../postgres/settings.js';
 
 /** A new connection has this long for its first statement. After that it counts as an idle one of a pool. */
 const ARRIVAL_MS = 15_000;
+/** The same when sleep is requested. It must end well before the request gives up. */
+export const REQUESTED_ARRIVAL_MS = 5000;
 
 /**
  * Sessions of the daemon and of monitoring commands do not count as activity. `served` includes sessions that
@@ -73,7 +75,7 @@ export class ActivityProbe {
    * Autovacuum workers that start after `lastVacuumMs` are not waited for, because they may follow each other
    * forever. Throws PostgreSQL's error, COMPUTE_STOPPED.
    */
-  async poll(lastVacuumMs = Infinity): Promise<Activity> {
+  async poll(lastVacuumMs = Infinity, arrivalMs = ARRIVAL_MS): Promise<Activity> {
     const [{ holder, vacuum_since: vacuumSince, served, changed, settled }] = (await this.sessions.run(
       QUERY,
     )) as [Row];
@@ -84,7 +86,7 @@ export class ActivityProbe {
     const unsettled = (await childrenOf(this.postmaster)).filter((pid) => !settled.includes(pid));
     const now = performance.now();
     this.arrivals = new Map(unsettled.map((pid) => [pid, this.arrivals.get(pid) ?? now]));
-    const isArriving = [...this.arrivals.values()].some((sinceMs) => now - sinceMs < ARRIVAL_MS);
+    const isArriving = [...this.arrivals.values()].some((sinceMs) => now - sinceMs < arrivalMs);
     return {
       holder:
         holder ??

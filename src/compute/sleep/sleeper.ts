@@ -14,7 +14,7 @@ import type { RunDirs } from '../dirs.js';
 import type { Beacon } from '../failover/beacon.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import type { RunContext } from '../run/context.js';
-import { ActivityProbe } from './activity.js';
+import { ActivityProbe, REQUESTED_ARRIVAL_MS } from './activity.js';
 import { DatabaseProbe } from './databases.js';
 import type { Activator, WakeState } from './activator.js';
 import { addressOf, wakeByConnecting, wakeOthers } from './wake.js';
@@ -157,7 +157,8 @@ export class Sleeper {
     const holder = await this.attempt(
       server,
       SETTLE_MS,
-      async () => (await this.activityOfAll(server)).holder ?? server.databases.wouldBeLost(),
+      async () =>
+        (await this.activityOfAll(server, REQUESTED_ARRIVAL_MS)).holder ?? server.databases.wouldBeLost(),
     );
     if (holder !== null)
       throw new DbError('COMPUTE_BUSY', `compute "${name}" is in use: ${holder}`, {
@@ -298,13 +299,16 @@ export class Sleeper {
     return (this.attempts = this.attempts.then(run, run));
   }
 
-  private activityOf({ probe }: Server): Promise<Activity> {
-    return untilStopped(probe.poll(this.quiet.lastVacuumMs), AbortSignal.timeout(CHECK_TIMEOUT_MS));
+  private activityOf({ probe }: Server, arrivalMs?: number): Promise<Activity> {
+    return untilStopped(
+      probe.poll(this.quiet.lastVacuumMs, arrivalMs),
+      AbortSignal.timeout(CHECK_TIMEOUT_MS),
+    );
   }
 
-  private async activityOfAll(server: Server): Promise<Activity> {
+  private async activityOfAll(server: Server, arrivalMs?: number): Promise<Activity> {
     const [own, replicas] = await Promise.all([
-      this.activityOf(server),
+      this.activityOf(server, arrivalMs),
       replicasActivity(this.context, this.beacon.computes()),
     ]);
     const all = [own, ...replicas];
