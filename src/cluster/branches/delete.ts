@@ -209,7 +209,9 @@ async function change(root: string, name: string, wanted: Partial<Branch>): Prom
   await Cluster.use(home, ({ layout }) =>
     whileChanging(layout, () =>
       changeBranches(home, (registry) =>
-        registry.change([{ volumeId: registry.getReady(name).volumeId, ...wanted }]),
+        registry.change([
+          { volumeId: registry.getReady(name).volumeId, ...wanted, updatedAt: new Date().toISOString() },
+        ]),
       ),
     ),
   );

@@ -48,6 +48,10 @@ export interface Branch extends Lasting {
   /** The latest commit in that, ISO 8601; null when none is known. */
   readonly committedAt: string | null;
   readonly createdAt: string;
+  /** Its creation, if a reset or restore has since given it another volume, or has kept it; absent: `createdAt`. */
+  readonly existsSince?: string | undefined;
+  /** The last change of its name, protection or expiry; for main, its last restore in place. Absent: none. */
+  readonly updatedAt?: string | undefined;
   /** It is deleted at this time (expiry.ts); null: never. */
   readonly expiresAt: string | null;
   /** Cannot be deleted, reset or restored. */
@@ -173,8 +177,11 @@ export class BranchRegistry {
   setMain(next: Branch, aside: string): void {
     this.atOnce(() => {
       this.assertFree(aside);
-      this.put({ ...this.main, name: aside, keptAt: new Date().toISOString() });
-      this.put({ ...next, ...NOTHING_LASTING, name: MAIN, expiresAt: null, keptAt: undefined });
+      const { main } = this;
+      const now = new Date().toISOString();
+      const times = { existsSince: main.existsSince ?? main.createdAt, updatedAt: now };
+      this.put({ ...main, name: aside, keptAt: now, existsSince: now });
+      this.put({ ...next, ...NOTHING_LASTING, ...times, name: MAIN, expiresAt: null, keptAt: undefined });
       this.serveMain();
     });
   }

@@ -217,7 +217,9 @@ async function exchange(
   const isShared = BranchRegistry.use(home, (registry) => registry.sharing(old.volumeId).length > 0);
   const keptAs = isKept || isShared ? oldName : null;
   const { settings, expiresAt } = old;
-  const takenOver = { name, lineId, identity: identityOf(old), settings, expiresAt };
+  const existsSince =
+    old.existsSince ?? BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, old).createdAt);
+  const takenOver = { name, lineId, identity: identityOf(old), existsSince, settings, expiresAt };
   let isStopped = false;
   let taken: TakenOver;
   try {
@@ -239,6 +241,7 @@ async function exchange(
           name: oldName,
           lineId: lineId ?? old.lineId,
           identity: randomUUID(),
+          existsSince: new Date().toISOString(),
           isPutAside: true,
         },
         { volumeId: made.branch.volumeId, ...takenOver },
