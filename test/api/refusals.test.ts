@@ -8,6 +8,7 @@ import type { FastifyInstance } from 'fastify';
 import pino from 'pino';
 import { RemoteBranches } from '../../src/api/client/branches.js';
 import { idOf } from '../../src/api/project/objects.js';
+import type { Shape } from '../../src/api/server/nulls.js';
 import { serveApi, type ServeOptions } from '../../src/api/server/serve.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry.js';
@@ -41,6 +42,17 @@ const BODIES: Record<string, object> = {
 };
 const RATE = 150;
 
+/** For each field of a schema, at any depth: its path, and `base` with `value` in that field. */
+function withEachField({ properties = {}, items }: Shape, base: object, value: unknown): [string, object][] {
+  if (items) return withEachField(items, { type: 'read_write' }, value).map(([at, item]) => [at, [item]]);
+  return Object.entries(properties).flatMap(([name, shape]): [string, object][] => [
+    [name, { ...base, [name]: value }],
+    ...withEachField(shape, (base as Record<string, object>)[name] ?? {}, value).map(
+      ([at, inner]): [string, object] => [`${name}.${at}`, { ...base, [name]: inner }],
+    ),
+  ]);
+}
+
 describe('the API server', function () {
   this.timeout(60_000);
   let root: string;
@@ -49,6 +61,9 @@ describe('the API server', function () {
   let url: string;
   let stop: () => Promise<void>;
   const routes: string[] = [];
+  const bodySchemas = new Map<string, Shape>();
+  /** While it is set, it gets the validated body of each request, whose route then does nothing. */
+  let intercept: ((body: unknown) => void) | null = null;
   const branches = new Map<string, { id: string; label: string }>();
   let addresses = 0;
 
@@ -108,10 +123,14 @@ describe('the API server', function () {
 
     const onCreated = (message: unknown): void => {
       ({ fastify: app } = message as { fastify: FastifyInstance });
-      app.addHook(
-        'onRoute',
-        (route) => void routes.push(`${String(route.method)} ${route.url.replace('/api/v2', '')}`),
-      );
+      app.addHook('onRoute', (route) => {
+        routes.push(`${String(route.method)} ${route.url.replace('/api/v2', '')}`);
+        if (route.schema?.body) bodySchemas.set(routes.at(-1)!, route.schema.body);
+      });
+      app.addHook('preHandler', async ({ body }, reply) => {
+        intercept?.(body);
+        return intercept ? reply.code(202).send({ code: '', message: '', request_id: '' }) : undefined;
+      });
     };
     subscribe('fastify.initialization', onCreated);
     const listen = { host: '127.0.0.1', port: await freePort() };
@@ -207,6 +226,45 @@ describe('the API server', function () {
       assert.equal(said, expected, String(json['message']));
       assert.match(String(json['message']), message);
     }
+  });
+
+  /** Returns the body as the route would get it, or the refusal. */
+  async function validated(route: string, key: string, body: object): Promise<unknown> {
+    let seen: unknown;
+    intercept = (got) => (seen = got);
+    const { said } = await ask(route, key, { body }).finally(() => (intercept = null));
+    return seen ?? said;
+  }
+
+  it('takes null in any field of any body for an absent field, but for the removal of an expiry', async () => {
+    const checked: string[] = [];
+    for (const [route, schema] of bodySchemas) {
+      const { key } = newKey();
+      const bodies = (value: unknown) => withEachField(schema, BODIES[route] ?? {}, value);
+      for (const [i, [field, body]] of bodies(null).entries()) {
+        const isMeant = route === `PATCH ${BRANCH}` && field === 'branch.expires_at';
+        const expected = isMeant ? body : await validated(route, key, bodies(undefined)[i]![1]);
+        assert.deepEqual(await validated(route, key, body), expected, `${route}: ${field}`);
+        checked.push(field);
+      }
+    }
+    for (const field of ['aurora.init_sql', 'aurora.password', 'branch.protected', 'endpoints.type'])
+      assert.ok(checked.includes(field), field);
+  });
+
+  it('refuses null in a list, and accepts numbers and truth values as text', async () => {
+    const { key } = newKey();
+    const create = `POST ${PROJECT}/branches`;
+    for (const body of [
+      { aurora: { init_sql: [null] } },
+      { branch: { protected: [null] } },
+      { endpoints: [null] },
+    ])
+      assert.equal(await validated(create, key, body), '400 USAGE_API_REQUEST');
+    assert.deepEqual(
+      await validated(create, key, { branch: { name: 42, protected: 'true' }, aurora: { port: '5433' } }),
+      { branch: { name: '42', protected: true }, aurora: { port: 5433 } },
+    );
   });
 
   it('limits the rate of each key, and of refusals from each address, apart from each other', async () => {

@@ -11,6 +11,7 @@ import { addRoutes } from '../routes/all.js';
 import type { ApiKeys } from '../store/keys.js';
 import { admitByKey } from './admission.js';
 import { asDbError, statusOf, validationError } from './errors.js';
+import { withoutNulls, type Shape } from './nulls.js';
 
 const BODY_BYTES_MAX = 1024 * 1024;
 /** For receiving a request. The answer may take much longer. */
@@ -36,7 +37,8 @@ export async function createApp({ project, keys, rate, tls, log }: AppOptions): 
     exposeHeadRoutes: false,
     genReqId: () => randomUUID(),
     // A field that is silently dropped might have been meant to protect something.
-    ajv: { customOptions: { removeAdditional: false, allowUnionTypes: true } },
+    // The default, coerceTypes: 'array', would take [null] for null, and that for false.
+    ajv: { customOptions: { removeAdditional: false, allowUnionTypes: true, coerceTypes: true } },
     schemaErrorFormatter: validationError,
   }) as unknown as FastifyInstance;
   app.server.maxConnections = CONNECTIONS_MAX;
@@ -90,6 +92,6 @@ function readBodiesAsJson(app: FastifyInstance): void {
     else void parse(request, text, done);
   });
   app.addHook('preValidation', async (request) => {
-    request.body ??= {};
+    request.body = withoutNulls(request.body ?? {}, request.routeOptions.schema?.body as Shape | undefined);
   });
 }
