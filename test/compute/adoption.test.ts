@@ -64,7 +64,8 @@ describe('a kept cache', () => {
   function keep(): void {
     const [end, volume] = [lsn(64), { volumeId: 'v', systemId: '1', timeline: 1 }];
     const extent = { completeLsn: end, endLsn: end, epoch: { epoch: 1, startLsn: lsn(0) } };
-    keepCache(at('old/data'), 'programs', volume, { ...extent, sample: sampleOf(lsn(0), Buffer.alloc(64)) });
+    const sample = sampleOf(lsn(0), Buffer.alloc(64));
+    keepCache(at('old/data'), 'programs', { ...extent, sample, volume, isPrimary: true });
   }
 
   const find = (current = at('pgdata')): ReturnType<typeof findCache> => findCache(current, 'programs');
@@ -73,6 +74,7 @@ describe('a kept cache', () => {
   async function start(
     forks: readonly (readonly [number, number, number?])[],
     changes = new Changes(),
+    withIndexes = true,
   ): Promise<{ adoption: Adoption; directories: DatabaseDirectories }> {
     const found = find();
     if (typeof found === 'string') assert.fail(`cold: ${found}`);
@@ -82,6 +84,7 @@ describe('a kept cache', () => {
       dirs: { data: dataDir, maps: mapsDir },
       owner: null,
       changes,
+      withIndexes,
       log,
     });
     const listed = forks.map(([relNumber, nblocks, fork = 0]) => ({ ...PLACE, relNumber, nblocks, fork }));
@@ -161,6 +164,21 @@ describe('a kept cache', () => {
     for (const name of ['100_vm', '100_fsm', '102', '103', '104', '105', '106'])
       assert.equal(await origins(name), 's', name);
     assert.equal(await origins('101'), '');
+  });
+
+  it('supplies only tables, if it is not to supply indexes', async () => {
+    // The first block on the disk decides: a table's, an index's, a new page, and none.
+    for (const [name, special] of Object.entries({ 100: BLCKSZ, 101: BLCKSZ - 16, 102: 0 })) {
+      leave(name, [0, 3, 2]);
+      const pages = Buffer.alloc(3 * BLCKSZ, KEPT);
+      pages.writeUInt16LE(special, BLCKSZ + 16);
+      fs.writeFileSync(at('old/data/base/5', name), pages);
+    }
+    leave('103', [0, 0, 0]);
+    keep();
+    await start([[100, 3], [101, 3], [102, 3], [103, 3]], new Changes(), false); // prettier-ignore
+    assert.match(await origins('100'), /^s\(.*\)k$/);
+    for (const name of ['101', '102', '103']) assert.equal(await origins(name), 'sss', name);
   });
 
   it('supplies no file that was changed after the stop', async () => {

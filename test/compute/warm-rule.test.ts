@@ -59,7 +59,8 @@ class Wal {
   kept(completeLsn = this.end): KeptCache {
     const begin = lsn(this.end - 24);
     const sample = sampleOf(begin, this.slice(begin, this.end));
-    return { surroundings: HERE, volume: VOLUME, completeLsn, endLsn: this.end, epoch: EPOCH, sample };
+    const run = { surroundings: HERE, volume: VOLUME, isPrimary: true };
+    return { ...run, completeLsn, endLsn: this.end, epoch: EPOCH, sample };
   }
 
   compare(kept: KeptCache, start: Partial<StartingVolume> = {}): Promise<Changes | ColdReason> {

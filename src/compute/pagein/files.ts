@@ -292,6 +292,14 @@ export function markRemote(mapFd: number, block: number): void {
   fs.writeSync(mapFd, Buffer.of(REMOTE), 0, 1, block);
 }
 
+/** Returns the first of `nblocks` blocks that an open map shows to be on the disk; null if there is none. */
+export function firstOnDisk(mapFd: number, nblocks: number): number | null {
+  const marks = Buffer.alloc(nblocks, REMOTE);
+  fs.readSync(mapFd, marks, 0, nblocks, 0);
+  const block = marks.findIndex((mark) => mark !== REMOTE);
+  return block < 0 ? null : block;
+}
+
 /**
  * Marks a block as present in its file. Use this only before postgres runs, since it ignores the map's locks.
  */

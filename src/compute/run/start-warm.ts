@@ -11,7 +11,7 @@ import {
   type FoundCache,
   type StartingVolume,
 } from '../warm/kept-cache.js';
-import type { ColdReason } from '../warm/rule.js';
+import { adoptsIndexes, type ColdReason } from '../warm/rule.js';
 import { programsOf } from '../warm/surroundings.js';
 import { Warmth } from '../warm/warmth.js';
 import type { RunContext } from './context.js';
@@ -52,7 +52,8 @@ export async function warmthOfStart(
     if (typeof found !== 'string') await makeRoom(context, dirs, null);
   }
   const pagein = pageinOf(context, dirs);
-  const warmth = new Warmth({ config, dirs, install, pagein, programs, volume: start.volume, log }, outcome);
+  const { volume, isPrimary } = start;
+  const warmth = new Warmth({ config, dirs, install, pagein, programs, volume, isPrimary, log }, outcome);
   onFailure(() => warmth.close());
   return warmth;
 }
@@ -69,7 +70,8 @@ async function tryToAdopt(
     const compared = untilStopped(compareWithVolume(found.kept, start), AbortSignal.timeout(COMPARE_MS));
     const changes = await untilStopped(compared, stop);
     if (typeof changes === 'string') return changes;
-    return Adoption.claim(found, { dirs, owner: install.runAs, changes, log });
+    const withIndexes = adoptsIndexes(found.kept, start);
+    return Adoption.claim(found, { dirs, owner: install.runAs, changes, withIndexes, log });
   } catch (err) {
     if (stop?.aborted) throw err;
     log.warn({ err: errorMessage(err) }, 'could not compare the cache with the volume, or take it over');

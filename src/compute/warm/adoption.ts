@@ -11,10 +11,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
+import { pdSpecial } from '../../engine/page/header.js';
 import { isSequencePage } from '../../engine/page/sequence.js';
 import { removeDirectory, type RunDirs } from '../dirs.js';
 import type { DatabaseDirectories, KeptFiles } from '../pagein/database-directories.js';
-import { LateFiles, LocalFiles, markRemote, type FileOwner } from '../pagein/files.js';
+import { firstOnDisk, LateFiles, LocalFiles, markRemote, type FileOwner } from '../pagein/files.js';
 import type { Changes } from './changes.js';
 import { keptFileOf, type FoundCache } from './kept-cache.js';
 
@@ -29,6 +30,8 @@ export interface AdoptionOptions {
   readonly dirs: Pick<RunDirs, 'data' | 'maps'>;
   readonly owner: FileOwner | null;
   readonly changes: Changes;
+  /** If false, only the files of tables are adopted. */
+  readonly withIndexes: boolean;
   readonly log: Pick<Logger, 'warn'>;
 }
 
@@ -148,6 +151,7 @@ export class Adoption implements KeptFiles {
       this.withUntouched(map, (mapFd, { size: marks }) => {
         const common = Math.min(Math.floor(size / BLCKSZ), nblocks);
         if (common === 0 || marks < RELSEG_SIZE || (common === 1 && holdsSequence(dataFd))) return 0;
+        if (!this.options.withIndexes && !holdsTable(dataFd, mapFd, common)) return 0;
         // This also drops the fixups, which were for transactions of the earlier run.
         fs.ftruncateSync(mapFd, common);
         fs.ftruncateSync(mapFd, RELSEG_SIZE);
@@ -174,9 +178,19 @@ export class Adoption implements KeptFiles {
 
 /** A sequence's page counts on values that the WAL has reserved, and a clean stop gives those back. */
 function holdsSequence(fd: number): boolean {
+  return isSequencePage(readPage(fd, 0));
+}
+
+/** Judges by the first block on the disk: only a table's pages have no special space. A new page proves nothing. */
+function holdsTable(dataFd: number, mapFd: number, nblocks: number): boolean {
+  const block = firstOnDisk(mapFd, nblocks);
+  return block !== null && pdSpecial(readPage(dataFd, block)) === BLCKSZ;
+}
+
+function readPage(fd: number, block: number): Buffer {
   const page = Buffer.alloc(BLCKSZ);
-  fs.readSync(fd, page, 0, BLCKSZ, 0);
-  return isSequencePage(page);
+  fs.readSync(fd, page, 0, BLCKSZ, block * BLCKSZ);
+  return page;
 }
 
 /** Removes a file. Freeing its space may take long, so that is left to a close in another thread. */

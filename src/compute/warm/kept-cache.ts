@@ -14,7 +14,6 @@ import {
   isSameHistory,
   spanToRead,
   type ColdReason,
-  type Extent,
   type KeptCache,
   type VolumeIdentity,
   type WalSample,
@@ -64,13 +63,9 @@ function digestOf(bytes: Buffer): string {
  * Describes the files of a run. It does nothing if the postmaster has left its lock file, because then its
  * children may still be writing. Throws the file system's error.
  */
-export function keepCache(dataDir: string, programs: string, volume: VolumeIdentity, extent: Extent): void {
+export function keepCache(dataDir: string, programs: string, run: Omit<KeptCache, 'surroundings'>): void {
   if (existsSync(path.join(dataDir, 'postmaster.pid'))) return;
-  const kept: KeptCache = {
-    ...extent,
-    volume,
-    surroundings: surroundingsOf(realpathSync(dataDir), programs),
-  };
+  const kept: KeptCache = { ...run, surroundings: surroundingsOf(realpathSync(dataDir), programs) };
   const file = keptFileOf(dataDir);
   writeFileSync(`${file}.new`, JSON.stringify(kept), { mode: 0o600 });
   renameSync(`${file}.new`, file);
@@ -92,7 +87,9 @@ export function findCache(current: string, programs: string): FoundCache | ColdR
 }
 
 function isKeptCache(value: unknown): value is KeptCache {
-  const { completeLsn, endLsn, epoch, sample, surroundings, volume } = (value ?? {}) as Partial<KeptCache>;
+  const kept = (value ?? {}) as Partial<KeptCache>;
+  const { completeLsn, endLsn, epoch, sample, surroundings, volume } = kept;
+  if (typeof kept.isPrimary !== 'boolean') return false;
   const numbers = [completeLsn, endLsn, epoch?.epoch, epoch?.startLsn, sample?.begin, sample?.end];
   return numbers.every((number) => Number.isSafeInteger(number)) && Boolean(surroundings && volume);
 }

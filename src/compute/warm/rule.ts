@@ -65,6 +65,7 @@ export interface Extent {
 export interface KeptCache extends Extent {
   readonly surroundings: Surroundings;
   readonly volume: VolumeIdentity;
+  readonly isPrimary: boolean;
 }
 
 /** What a start finds in storage. */
@@ -101,6 +102,15 @@ export function spanToRead(
   const begin = Math.min(kept.completeLsn, start.lsn) as Lsn;
   const end = Math.max(kept.endLsn, start.lsn) as Lsn;
   return end - begin > SPAN_BYTES_MAX ? 'changed' : { begin, end };
+}
+
+/**
+ * Whether the files of indexes may be adopted, and not only those of tables. A primary marks index entries as
+ * dead without WAL. Another primary lacks these marks and may add a live row to such an entry, which replay
+ * would leave marked.
+ */
+export function adoptsIndexes(kept: Pick<KeptCache, 'isPrimary'>, start: { isPrimary: boolean }): boolean {
+  return start.isPrimary || !kept.isPrimary;
 }
 
 /**

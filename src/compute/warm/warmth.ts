@@ -52,6 +52,7 @@ export interface WarmthOptions {
   /** As of the start: a package may replace them while the run lasts. */
   readonly programs: string;
   readonly volume: VolumeIdentity;
+  readonly isPrimary: boolean;
   readonly log: Logger;
 }
 
@@ -153,9 +154,9 @@ export class Warmth {
 
   /** Offers the files to the next start. PostgreSQL and all services of the run must have ended. */
   keep(extent: Extent): void {
-    const { config, dirs, programs, volume, log } = this.options;
+    const { config, dirs, programs, volume, isPrimary, log } = this.options;
     try {
-      if (config.keepCache) keepCache(dirs.data, programs, volume, extent);
+      if (config.keepCache) keepCache(dirs.data, programs, { ...extent, volume, isPrimary });
     } catch (err) {
       log.warn({ err: errorMessage(err) }, 'could not keep the cache for the next start');
     }
