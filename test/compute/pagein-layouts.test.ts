@@ -75,6 +75,7 @@ const CONSTANTS: Record<string, string> = {
   PD_SPECIAL: 'offsetof(PageHeaderData, pd_special)',
   ITEMS_AT: 'SizeOfPageHeaderData',
   LP_NORMAL: 'LP_NORMAL',
+  LP_DEAD: 'LP_DEAD',
   T_XMIN: 'offsetof(HeapTupleHeaderData, t_choice.t_heap.t_xmin)',
   T_XMAX: 'offsetof(HeapTupleHeaderData, t_choice.t_heap.t_xmax)',
   T_CID: 'offsetof(HeapTupleHeaderData, t_choice.t_heap.t_field3.t_cid)',
@@ -92,8 +93,14 @@ const CONSTANTS: Record<string, string> = {
   BTREE_SPECIAL: 'sizeof(BTPageOpaqueData)',
   BTPO_FLAGS: `${BTREE_AT} + offsetof(BTPageOpaqueData, btpo_flags)`,
   BTPO_CYCLEID: `${BTREE_AT} + offsetof(BTPageOpaqueData, btpo_cycleid)`,
+  BTP_LEAF: 'BTP_LEAF',
+  BTP_DELETED: 'BTP_DELETED',
+  BTP_META: 'BTP_META',
   BTP_SPLIT_END: 'BTP_SPLIT_END',
+  BTP_HAS_GARBAGE: 'BTP_HAS_GARBAGE',
   MAX_BT_CYCLE_ID: 'MAX_BT_CYCLE_ID',
+  BTM_MAGIC: 'MAXALIGN(SizeOfPageHeaderData) + offsetof(BTMetaPageData, btm_magic)',
+  BTREE_MAGIC: 'BTREE_MAGIC',
 };
 
 /** A struct of the library, PostgreSQL's type, and their members as `ours:theirs`, or one name if both agree. */

@@ -69,6 +69,7 @@ enum { CANCEL_REQUEST = 80877102, SSL_REQUEST = 80877103, GSS_REQUEST = 80877104
 #define PD_SPECIAL 16
 #define ITEMS_AT 24
 #define LP_NORMAL 1u
+#define LP_DEAD 3u
 
 /* HeapTupleHeaderData */
 #define T_XMIN 0
@@ -90,8 +91,15 @@ enum { CANCEL_REQUEST = 80877102, SSL_REQUEST = 80877103, GSS_REQUEST = 80877104
 #define BTREE_SPECIAL 16
 #define BTPO_FLAGS (BLOCK_SIZE - 4)
 #define BTPO_CYCLEID (BLOCK_SIZE - 2)
+#define BTP_LEAF 0x01u
+#define BTP_DELETED 0x04u
+#define BTP_META 0x08u
 #define BTP_SPLIT_END 0x20u
+#define BTP_HAS_GARBAGE 0x40u
 #define MAX_BT_CYCLE_ID 0xFF7Fu
+/* BTMetaPageData */
+#define BTM_MAGIC 24
+#define BTREE_MAGIC 0x053162u
 
 // ---- statements ----
 

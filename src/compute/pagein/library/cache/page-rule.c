@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "../base/pages.h"
+
 _Static_assert(sizeof(struct fixup) == 128, "fixups are addressed by block number");
 
 /*
@@ -12,31 +14,11 @@ _Static_assert(sizeof(struct fixup) == 128, "fixups are addressed by block numbe
 #define FIRST_LSN 0x1000000u
 #define SEQUENCE_MAGIC 0x1717u
 
-static uint16_t u16_at(const uint8_t *at)
-{
-    uint16_t value;
-    memcpy(&value, at, sizeof value);
-    return value;
-}
-
-static uint32_t u32_at(const uint8_t *at)
-{
-    uint32_t value;
-    memcpy(&value, at, sizeof value);
-    return value;
-}
-
 /* Returns the offset of an item's tuple, or 0 if it has none. */
 static uint32_t tuple_at(const uint8_t *page, uint32_t item)
 {
-    uint32_t id = u32_at(page + ITEMS_AT + (item - 1) * 4), at = id & 0x7fff;
-    return (id >> 15 & 3) == LP_NORMAL && at >= ITEMS_AT && at + TUPLE_HEADER <= BLOCK_SIZE ? at : 0;
-}
-
-static uint32_t item_count(const uint8_t *page)
-{
-    uint32_t lower = u16_at(page + PD_LOWER);
-    return lower > ITEMS_AT && lower <= BLOCK_SIZE ? (lower - ITEMS_AT) / 4 : 0;
+    uint32_t at = item_id(page, item) & 0x7fff;
+    return item_flags(page, item) == LP_NORMAL && at >= ITEMS_AT && at + TUPLE_HEADER <= BLOCK_SIZE ? at : 0;
 }
 
 /* TransactionIdFollowsOrEquals */
@@ -112,12 +94,6 @@ bool page_may_leave(const uint8_t *page, uint32_t file_blocks, struct moment the
     if (page_lsn < FIRST_LSN || page_lsn > then.lsn) return false;
     if (file_blocks == 1 && page_is_sequence(page)) return false;
     return save_fields(page, then.oldest_xid, fixup);
-}
-
-static void put_bits(uint8_t *at, uint32_t mask, uint32_t bits)
-{
-    uint16_t value = (uint16_t) ((u16_at(at) & ~mask) | bits);
-    memcpy(at, &value, sizeof value);
 }
 
 /*

@@ -21,9 +21,14 @@ void written_opened(int fd, const char *rel);
 void written_forget(int fd);
 void written_record(int fd, const void *bytes, off_t offset, size_t size);
 
+static inline const char *written_name(int fd)
+{
+    return fd >= 0 && fd < WRITTEN_FD_MAX ? written_names[fd] : NULL;
+}
+
 static inline void written_closed(int fd)
 {
-    if (fd >= 0 && fd < WRITTEN_FD_MAX && written_names[fd]) written_forget(fd);
+    if (written_name(fd)) written_forget(fd);
 }
 
 /*
@@ -32,8 +37,7 @@ static inline void written_closed(int fd)
  */
 static inline ssize_t written(int fd, const void *bytes, off_t offset, ssize_t result)
 {
-    if (result > 0 && fd >= 0 && fd < WRITTEN_FD_MAX && written_names[fd])
-        written_record(fd, bytes, offset, (size_t) result);
+    if (result > 0 && written_name(fd)) written_record(fd, bytes, offset, (size_t) result);
     return result;
 }
 
