@@ -21,11 +21,13 @@ const SHAPES = [
   { rows: 1500, ballast: 1 },
   { rows: 36_000, ballast: 0 },
 ];
-/** Rounds of a seed without events. With events it has one round for each. */
+/** Rounds of a seed without events. With events it has one round for each time that one happens. */
 const ROUNDS = 3;
 const isSpread = numberSetting('SPREAD', 0) !== 0;
 const events = namesSetting<Event | NodeEvent>('EVENTS', isSpread ? [...EVENTS, ...NODE_EVENTS] : EVENTS);
 const isOfNodes = (event: string | null): event is NodeEvent => NODE_EVENTS.some((one) => one === event);
+/** Switchovers come in a row: what a primary has changed without WAL can mislead it only when it is the primary again. */
+const repeated = <T>(event: T): T[] => Array<T>(event === 'switchover' ? 4 : 1).fill(event);
 // Moves are slowed down so that they last for many statements.
 if (isSpread)
   process.env['AURORA_STORAGE_SETTINGS'] = JSON.stringify({ rebuild: { bytesPerSecond: 2 ** 21 } });
@@ -48,7 +50,7 @@ async function runSeed(twins: Twins, pair: Pair, pacer: Pacer, seed: number): Pr
   const random = new Random(hash(`events ${seed}`));
   const nodeEvents = new NodeEvents(twins.cluster, random);
   const rounds: (Event | NodeEvent | null)[] =
-    events.length > 0 ? random.shuffle(events) : Array<null>(ROUNDS).fill(null);
+    events.length > 0 ? random.shuffle(events).flatMap(repeated) : Array<null>(ROUNDS).fill(null);
   const progress = (what: string): void => {
     const elapsedMs = Date.now() - begun;
     const used = `${(elapsedMs / 60_000).toFixed(1)} min, ${(pacer.usedMs / elapsedMs).toFixed(2)} cores`;

@@ -8,6 +8,8 @@ export const SESSIONS = 3;
 /** The advisory lock at which gate() holds a statement in its middle. */
 export const GATE = 29;
 const KEYS = 1000;
+/** Rows of `job`, which is never vacuumed. Nearly all have the same key, so its indexes fill with dead duplicates. */
+const JOBS = 3000;
 /** Rows that are never deleted, so that all sessions may lock their keys. */
 const LASTING = 'id % 7 = 0';
 
@@ -16,7 +18,7 @@ const rowsOf = (ids: string): string =>
 
 export const schema = (rows: number): string => `
   drop schema public cascade; create schema public;
-  create extension bloom; create extension pg_buffercache;
+  create extension amcheck; create extension bloom; create extension pg_buffercache;
   create function pad(seed int, parts int) returns text immutable
     return (select string_agg(md5(seed || '.' || i), '') from generate_series(0, parts) i);
   create function gate(here bool) returns int language plpgsql as $$ begin
@@ -34,11 +36,18 @@ export const schema = (rows: number): string => `
   create index item_bloom on item using bloom ((k % 20));
   create table queue (k int, x int);
   create index queue_btree on queue (k);
+  create table job (id int primary key, step int) with (fillfactor = 30);
+  insert into job select g, 0 from generate_series(1, ${JOBS}) g;
+  create index job_btree on job (step);
+  create index job_hash on job using hash ((step + 1));
+  create index job_gist on job using gist (point(step, id));
   create sequence ticket`;
 
 export interface Search {
   index: string;
   sql: string;
+  /** It must not use a bitmap. */
+  isPlainScan?: boolean;
 }
 
 /** A query for each index of `item`. With `whole` it finds as much of the table as that index can. */
@@ -62,6 +71,29 @@ export function searches(random: Random, whole: boolean): Search[] {
     sql: `select ${name === 'btree' ? 'k' : 'id, k, n'} from item where ${where}`,
   }));
 }
+
+/** A query for each index of `job`, which finds the jobs up to this step. A plain index scan marks dead entries. */
+export function jobSearches(step: number): Search[] {
+  const steps = Array.from({ length: step + 1 }, (_, i) => i + 1).join();
+  return Object.entries({
+    pkey: 'id > 0',
+    btree: `step <= ${step}`,
+    hash: `step + 1 = wanted`,
+    gist: `point(step, id) <@ box(point(0, 0), point(${step}, 1e9))`,
+  }).map(([name, where]) => ({
+    index: `job_${name}`,
+    sql:
+      name === 'hash'
+        ? `select j.* from unnest('{${steps}}'::int[]) wanted, lateral (select * from job where ${where} offset 0) j`
+        : `select * from job where ${where}`,
+    isPlainScan: true,
+  }));
+}
+
+/** Checks that each B-tree has an entry for every row, and the structure of the GIN index. */
+export const AMCHECK = `select bt_index_check(indexrelid, true) from pg_index join pg_class c on c.oid = indexrelid
+  where relnamespace = 'public'::regnamespace and relam = (select oid from pg_am where amname = 'btree')
+  union all select gin_index_check('item_gin')`;
 
 export const pick = <T>(random: Random, items: readonly T[]): T => items[random.below(items.length)]!;
 

@@ -1,7 +1,17 @@
 /** One seed's work on both servers: sessions in random turns, VACUUM beside them, and the checks of tables and indexes. */
 import assert from 'node:assert/strict';
 import { Random } from '../chaos/random.js';
-import { GATE, pick, schema, Script, searches, SESSIONS, type Search } from './statements.js';
+import {
+  AMCHECK,
+  GATE,
+  jobSearches,
+  pick,
+  schema,
+  Script,
+  searches,
+  SESSIONS,
+  type Search,
+} from './statements.js';
 import { assertSame, type Session, type Twins } from './twins.js';
 
 export const ALL_ROWS = 'select id, k, n, hashtext(pad) from item';
@@ -19,6 +29,8 @@ export interface TrialOptions {
 export class Trial {
   private readonly random: Random;
   private readonly scripts: Script[];
+  /** The step that most jobs are at. */
+  private step = 0;
 
   private constructor(
     private readonly twins: Twins,
@@ -70,11 +82,16 @@ export class Trial {
    */
   async interrupt(event: () => Promise<void>, { needsIdle = false, isCrash = false }): Promise<void> {
     const { admin, random } = this;
+    await this.advanceJobs();
     for (let turns = random.below(TURNS_BEFORE_EVENT); turns > 0; turns--) await this.turn();
     if (needsIdle) await this.endTransactions();
     await event();
     await this.twins.reconnect([admin, this.janitor, ...this.sessions]);
     for (const script of this.scripts) script.cut();
+    // This comes before any scan, so that the new primary has not marked the entries itself.
+    await admin.run(
+      `update job set step = step - 1 where step + 0 = ${this.step} and id % 100 = ${random.below(100)}`,
+    );
     // A sequence skips values after a crash.
     if (isCrash) await admin.run(`select setval('ticket', ${random.between(1, 1_000_000)})`);
     // Otherwise the first use of many blocks is a write.
@@ -136,10 +153,22 @@ export class Trial {
     await this.checkIndex({ index: 'queue_btree', sql: `select k, x from queue where k >= ${dead}` });
   }
 
-  /** Reads the whole table and all its indexes, from wherever their blocks are. */
+  /** Checks every index against its table, from wherever their blocks are. */
   private async compare(): Promise<void> {
     await this.admin.run(ALL_ROWS);
     for (const search of searches(this.random, true)) await this.checkIndex(search);
+    await this.checkJobs();
+    await this.admin.run(AMCHECK);
+  }
+
+  /** Moves most jobs to the next step, and has the primary mark their old index entries as dead. */
+  private async advanceJobs(): Promise<void> {
+    await this.admin.run(`update job set step = step + 1 where step + 0 = ${this.step++}`);
+    await this.checkJobs();
+  }
+
+  private async checkJobs(): Promise<void> {
+    for (const search of jobSearches(this.step)) await this.checkIndex(search);
   }
 
   private async endTransactions(): Promise<void> {
@@ -166,11 +195,11 @@ export class Trial {
     return answer;
   }
 
-  private async checkIndex({ index, sql }: Search): Promise<void> {
+  private async checkIndex({ index, sql, isPlainScan = false }: Search): Promise<void> {
     const { admin } = this;
     await admin.run('set enable_indexscan = off; set enable_bitmapscan = off');
     const scanned = await admin.run(sql);
-    await admin.run('reset all; set enable_seqscan = off');
+    await admin.run(`reset all; set enable_seqscan = off; set enable_bitmapscan = ${!isPlainScan}`);
     const plan = JSON.stringify((await admin.ours.query(`explain ${sql}`)).rows);
     assert.ok(plan.includes(index), `${index} is not used: ${plan}`);
     assertSame(await admin.run(sql), scanned, `${index} against a sequential scan: ${sql}`);
