@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { lsn } from '../../src/engine/lsn.js';
 import { bindingFor } from '../../src/engine/pages/rocksdb/choose.js';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
@@ -21,7 +20,13 @@ describe("among a node's stores,", () => {
     const stop = new AbortController();
     const db: Rocks = await Rocks.open(dir, SIZES, (fault, err) => trouble.fault(fault, err));
     const trouble = new StoreTrouble({
-      pages: { sync: () => lsn(0), openAgain: () => db.openAgain(null) },
+      pages: {
+        get isWritable(): boolean {
+          return db.isWritable;
+        },
+        resume: () => db.resume(),
+        openAgain: () => db.openAgain(null),
+      },
       ingest: { suspend: () => calls.push('suspend'), reset: () => calls.push('reset') },
       disk: { full: false, refused: () => calls.push('full') },
       stop: stop.signal,
@@ -43,7 +48,7 @@ describe("among a node's stores,", () => {
       assert.match(trouble.refusal!, /Is a directory/);
       for (const directory of blocked) rmSync(directory, { recursive: true, force: true });
       await trouble.reopened;
-      assert.deepEqual([calls, trouble.refusal], [['suspend', 'log', 'reset', 'log'], null]);
+      assert.deepEqual([calls, trouble.refusal], [['suspend', 'log', 'suspend', 'reset', 'log'], null]);
       write(100);
       assert.equal(db.keys(Buffer.from('k'), Buffer.from('l'), 10_000).length, written);
     } finally {

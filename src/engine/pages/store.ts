@@ -23,6 +23,7 @@ import { ForkRows } from './versions/fork-rows.js';
 import { ForkTable, oldestVisible, type ForkVersion } from './versions/forks.js';
 import {
   checkFormat,
+  EMPTY_MARKER,
   goneError,
   putHorizon,
   putMarker,
@@ -47,6 +48,7 @@ import {
   sizeBeforeHorizon,
   slruPageExistsBeforeHorizon,
 } from './before-horizon.js';
+import { REMOVED } from './rocksdb/binding.js';
 import { Rocks, type RocksBatch } from './rows/rocks.js';
 import { CommitTimes } from './rows/times.js';
 import {
@@ -78,6 +80,8 @@ export class PageStore implements PageReader {
   onBuilt: ((key: PageKey, deltas: number) => void) | null = null;
   private marker: Marker;
   private kept: Lsn;
+  /** The last reopening: they run one after the other. */
+  private reopening: Promise<unknown> = Promise.resolve();
   private readonly pageKey = new PageVersionKey();
   private readonly slruKey = new SlruVersionKey();
 
@@ -396,11 +400,7 @@ export class PageStore implements PageReader {
     }
     this.parts.db.clear();
     this.replaced();
-    const commit = (batch: RocksBatch, position: Position): void => {
-      this.commit(batch, position);
-      this.sync();
-    };
-    return new BaseImporter(this.parts, commit, lsn);
+    return new BaseImporter(this.parts, (batch, position) => this.commitFirst(batch, position), lsn);
   }
 
   /** Like beginImport(), for a store that keeps only the common part and some groups of the pages that it is given. */
@@ -422,18 +422,33 @@ export class PageStore implements PageReader {
     const batch = db.batch();
     batch.delete(markerKey());
     batch.write(true);
+    this.emptied();
     db.deleteAllFrom(Buffer.from([FORMAT_KEY[0]! + 1]), failed);
     this.replaced();
+  }
+
+  /** False after a failed write. The store can still be read, but refuses writes until resume() or openAgain(). */
+  get isWritable(): boolean {
+    return this.parts.db.isWritable;
+  }
+
+  /** Throws the error of the write that has failed, or NODE_STORE_BUSY. */
+  assertWritable(): void {
+    this.parts.db.assertWritable();
+  }
+
+  /** Continues from what is stored after a failed write, without closing RocksDB. False if it needs openAgain(). */
+  resume(): boolean {
+    return this.parts.db.resume(() => this.replaced());
   }
 
   /**
    * Reopens RocksDB, after an error from which it does not recover by itself. With `setAside` the directory
    * is first moved there, and the store is empty afterwards. Readers must expect that: until it resolves, all
-   * calls throw NODE_STORE_BUSY. Throws like open().
+   * calls throw NODE_STORE_BUSY. Throws like open(), and then leaves the store closed until the next call.
    */
-  async openAgain(setAside: string | null = null): Promise<void> {
-    await this.parts.db.openAgain(setAside);
-    this.replaced();
+  openAgain(setAside: string | null = null): Promise<void> {
+    return this.reopen(setAside);
   }
 
   /** @deprecated Use openAgain(). */
@@ -441,27 +456,43 @@ export class PageStore implements PageReader {
     return this.openAgain(setAside);
   }
 
+  /** Like openAgain(), with an empty store in place of this one, which is removed. */
+  discard(): Promise<void> {
+    return this.reopen(this.dir + REMOVED);
+  }
+
   /**
-   * Opens a store that was set aside in place of this one. Readers must expect that. Throws like
-   * Rocks.takeBack().
+   * Like discard(), with the store that was set aside in `directory`. This one stays in use if that one cannot be
+   * opened.
    */
   async takeBack(directory: string): Promise<void> {
-    try {
-      await this.parts.db.takeBack(directory);
-    } finally {
-      this.replaced();
-    }
+    await (await PageStore.open(directory)).close();
+    await this.reopen(this.dir + REMOVED, directory);
+  }
+
+  private reopen(setAside: string | null, replacement?: string): Promise<void> {
+    const reopening = { replacement, onMoved: () => this.emptied(), onOpen: () => this.replaced() };
+    const done = this.reopening.then(() => this.parts.db.openAgain(setAside, reopening));
+    this.reopening = done.catch(() => undefined); // the caller gets the error
+    return done;
+  }
+
+  /** Makes the store look empty at once, because replaced() may fail. */
+  private emptied(): void {
+    this.replacements++;
+    this.marker = EMPTY_MARKER;
+    this.kept = INVALID_LSN;
   }
 
   /** Discards all state in memory, after the store's content was replaced. */
   private replaced(): void {
     const { db, forks, relations, changes, times, cache, points, origin } = this.parts;
     this.replacements++;
-    checkFormat(db);
     forks.forget();
     changes.clear();
     times.forget();
     cache.clear();
+    checkFormat(db);
     this.marker = readMarker(db);
     this.kept = this.storedHorizon();
     relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
@@ -482,28 +513,40 @@ export class PageStore implements PageReader {
   sync(): Lsn {
     const { db, relations } = this.parts;
     const batch = db.batch();
-    this.marker = { ...this.marker, hasRelations: relations.isWhole };
-    putMarker(batch, this.marker);
+    const marker = { ...this.marker, hasRelations: relations.isWhole };
+    putMarker(batch, marker);
     batch.write(true);
-    return this.marker.appliedLsn;
+    this.marker = marker;
+    return marker.appliedLsn;
   }
 
-  /** Writes a batch with its marker, and with its list of changes. For ingest and import only. @internal */
-  commit(batch: RocksBatch, { appliedLsn, lastRecordLsn }: Position): void {
+  /** Writes a batch with its marker, and with its list of changes. For ingest only. @internal */
+  commit(batch: RocksBatch, { appliedLsn, lastRecordLsn }: Position, isSynced = false): void {
     const { changes, relations } = this.parts;
     const { isWhole: hasRelations } = relations;
     const marker = { appliedLsn, lastRecordLsn, unlistedLsn: this.unlistedLsn, hasRelations };
     changes.put(batch, appliedLsn);
     relations.put(batch);
     putMarker(batch, marker);
-    batch.write(false);
+    batch.write(isSynced);
     changes.clear();
     this.marker = marker;
     this.parts.forks.unwritten = false;
     this.parts.forks.trim();
   }
 
+  /**
+   * Writes the last batch of an empty store that was being filled. This one write makes it durable and readable,
+   * from `horizon` on. @internal
+   */
+  commitFirst(batch: RocksBatch, position: Position, horizon: Lsn = INVALID_LSN): void {
+    if (horizon !== INVALID_LSN) putHorizon(batch, horizon);
+    this.commit(batch, position, true);
+    this.kept = horizon;
+  }
+
   async close(): Promise<void> {
+    await this.reopening;
     await this.parts.db.close();
   }
 

@@ -478,14 +478,9 @@ export class Volume {
   }
 
   private resumeWrites(): void {
-    this.trouble
-      .hasSpace()
-      .then(() => {
-        this.catchUp.wake();
-        this.rebuild.wake();
-        this.ingest.kick();
-      })
-      .catch((err: unknown) => this.fail(err));
+    this.catchUp.wake();
+    this.rebuild.wake();
+    this.ingest.kick();
   }
 }
 

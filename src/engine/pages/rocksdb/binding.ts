@@ -54,6 +54,9 @@ export interface Binding {
   open(dir: string, options: StoreOptions): Promise<NativeStore>;
 }
 
+/** The suffix of a store's directory while its files are being removed. The next opening removes what is left. */
+export const REMOVED = '.removed';
+
 /** As `limit` or `bytes` of a read. */
 export const UNLIMITED = 0x7fff_ffff;
 /** All keys lie in [FIRST_KEY, AFTER_LAST_KEY). */

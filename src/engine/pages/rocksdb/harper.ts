@@ -10,6 +10,7 @@ import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import {
   FIRST_KEY,
+  REMOVED,
   UNLIMITED,
   type Binding,
   type NativeBatch,
@@ -30,11 +31,8 @@ const MARK_FILE = 'ROCKSDB-11';
  * store with a second family before they read a table, and their message shows this name.
  */
 const SECOND_FAMILY = 'needs-a-later-release-of-openaurora';
-/**
- * Suffixes of the store's directory: while RocksDB is forced to close, and while its files are being removed.
- */
+/** The suffix of the store's directory while RocksDB is forced to close. */
 const CLOSING = '.closing';
-const REMOVED = '.removed';
 
 /**
  * The size of the block cache that each open store has asked for, by directory. The process has one cache for
@@ -53,11 +51,7 @@ export function loadHarper(): Binding {
   const addon = loadAddon();
   return {
     name: 'harper',
-    async open(given: string, options: StoreOptions): Promise<NativeStore> {
-      const dir = path.resolve(given);
-      await rm(dir + REMOVED, { recursive: true, force: true });
-      return new HarperStore(addon, dir, options);
-    },
+    open: async (dir, options) => new HarperStore(addon, path.resolve(dir), options),
   };
 }
 

@@ -121,14 +121,21 @@ export interface Marker extends Position {
   readonly hasRelations: boolean;
 }
 
+/** The marker of a store without pages. */
+export const EMPTY_MARKER: Marker = {
+  appliedLsn: INVALID_LSN,
+  lastRecordLsn: INVALID_LSN,
+  unlistedLsn: INVALID_LSN,
+  hasRelations: false,
+};
+
 const UNLISTED_AT = 16;
 const RELATIONS_AT = 24;
 const LENGTH = 25;
 
 export function readMarker(db: Rocks): Marker {
   const value = db.get(markerKey());
-  const none = INVALID_LSN;
-  if (!value) return { appliedLsn: none, lastRecordLsn: none, unlistedLsn: none, hasRelations: false };
+  if (!value) return EMPTY_MARKER;
   const appliedLsn = readLsn(value, 0);
   const unlistedLsn = value.length < RELATIONS_AT ? appliedLsn : readLsn(value, UNLISTED_AT);
   const hasRelations = value[RELATIONS_AT] === 1;

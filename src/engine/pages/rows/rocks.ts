@@ -3,14 +3,18 @@
  * is read and written on one thread, and a call costs a few microseconds, less than a promise and a trip
  * through the thread pool.
  *
+ * A write that fails may have been applied all the same, or may appear at the next opening. So every later write is
+ * refused until resume() or openAgain(), after which the caller must read its state from the store again.
+ *
  * ../rocksdb/choose.ts picks one of two bindings.
  */
-import { promises as fs } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage, isAbsent } from '../../errors.js';
+import { DbError, errorMessage, isAbsent, isDbError } from '../../errors.js';
 import {
   AFTER_LAST_KEY,
   FIRST_KEY,
+  REMOVED,
   UNLIMITED,
   type NativeBatch,
   type NativeStore,
@@ -38,7 +42,7 @@ export class RocksBatch {
     private readonly rocks: {
       readonly openings: number;
       nativeBatch(): NativeBatch;
-      failed(err: unknown): never;
+      write(work: () => void): void;
     },
   ) {}
 
@@ -62,15 +66,11 @@ export class RocksBatch {
   /**
    * Writes all or nothing, after every batch written before it, and empties the batch. Without `sync` it
    * survives a crash of the process, but perhaps not of the machine; what survives then is a prefix of the
-   * writes. On an error the batch is kept.
+   * writes. After an error it is unknown whether the batch was written.
    */
   write(sync: boolean): void {
     const { batch } = this;
-    try {
-      batch.write(sync);
-    } catch (err) {
-      this.rocks.failed(err);
-    }
+    this.rocks.write(() => batch.write(sync));
     batch.clear();
   }
 
@@ -90,12 +90,23 @@ interface RocksSizes {
   readonly maxFiles?: number;
 }
 
+interface Reopening {
+  /** The directory of a store that takes the place of the one that is set aside. */
+  readonly replacement?: string | undefined;
+  /** Called when the directory has been set aside, whatever fails after that. */
+  readonly onMoved?: () => void;
+  /** Called before anything else can read the opened store. If it throws, the store stays unusable. */
+  readonly onOpen?: () => void;
+}
+
 const CLEAR_CHUNK = 1000;
 
 export class Rocks {
-  /** Counts openings. */
+  /** Counts openings, and calls of resume() that have succeeded. */
   openings = 0;
   private native: NativeStore | null = null;
+  /** The reason why writes are refused. */
+  private failure: DbError | null = null;
 
   private constructor(
     readonly dir: string,
@@ -113,36 +124,58 @@ export class Rocks {
     return rocks;
   }
 
-  /**
-   * Closes and reopens the store, because RocksDB refuses all writes after some errors. With `setAside`, the
-   * directory is first moved there, replacing any earlier one, and the store starts empty. Meanwhile all
-   * calls throw NODE_STORE_BUSY. Throws like open(), and then leaves the store closed.
-   */
-  async openAgain(setAside: string | null): Promise<void> {
-    await this.close();
-    if (setAside !== null) {
-      await fs.rm(setAside, { recursive: true, force: true });
-      await fs.rename(this.dir, setAside);
-    }
-    const native = await this.openNative();
-    this.openings++;
-    this.native = native;
+  /** False from a failed write or opening until the store is resumed or reopened. */
+  get isWritable(): boolean {
+    return this.native !== null && this.failure === null;
+  }
+
+  /** Throws the error of the write that has failed, or NODE_STORE_BUSY. */
+  assertWritable(): void {
+    if (!this.isWritable) throw this.failure ?? this.busy();
   }
 
   /**
-   * Opens the store that was set aside in `directory`, in place of this one, which is removed. Throws like
-   * open(); this store is then empty, and the other one stays where it was.
+   * Accepts writes again if RocksDB does, without closing it: after a lack of space it may recover by itself. All
+   * that it shows is then durable. Returns false if it has to be reopened. `onOpen`: see Reopening.
    */
-  async takeBack(directory: string): Promise<void> {
-    await this.close();
-    await fs.rm(this.dir, { recursive: true, force: true });
-    await fs.rename(directory, this.dir);
-    this.openings++;
+  resume(onOpen?: () => void): boolean {
+    const { native, failure } = this;
+    if (native === null) return false;
     try {
+      const probe = native.batch();
+      probe.delete(AFTER_LAST_KEY);
+      probe.write(true);
+      this.openings++;
+      this.failure = null;
+      onOpen?.();
+      return true;
+    } catch {
+      this.failure ??= failure; // which has been reported
+      return false;
+    }
+  }
+
+  /**
+   * Closes and reopens the store, because RocksDB refuses all writes after some errors. With `setAside`, the
+   * directory is first moved there, replacing any earlier one. The store then starts empty, or as the one in
+   * `replacement`. Meanwhile all calls throw NODE_STORE_BUSY. Throws like open(), and then leaves the store closed.
+   */
+  async openAgain(setAside: string | null, { replacement, onMoved, onOpen }: Reopening = {}): Promise<void> {
+    await this.close();
+    try {
+      if (setAside !== null && existsSync(this.dir)) {
+        await fs.rm(setAside, { recursive: true, force: true });
+        await fs.rename(this.dir, setAside).finally(() => existsSync(this.dir) || onMoved?.());
+      }
+      if (replacement !== undefined) await fs.rename(replacement, this.dir);
       this.native = await this.openNative();
+      this.openings++;
+      this.failure = null;
+      onOpen?.();
     } catch (err) {
-      await fs.rename(this.dir, directory);
-      this.native = await this.openNative();
+      await this.close();
+      // Whether it is damaged shows when it is opened the next time.
+      this.refuseWrites(isDbError(err, 'NODE_DISK_FULL') ? { fault: 'space', err } : refusal(err, this.dir));
       throw err;
     }
   }
@@ -151,11 +184,9 @@ export class Rocks {
     const { sizes, dir } = this;
     const binding = bindingFor(dir);
     const memtableBytes = await memtableBudget(dir, sizes.memtableBytes, sizes.maxFiles ?? Infinity);
-    const onError = (err: unknown): void => {
-      const { fault, err: reported } = faultOf(err, dir) ?? refusal(err, dir);
-      this.onFault(fault, reported);
-    };
+    const onError = (err: unknown): void => void this.writeFailed(err);
     try {
+      await fs.rm(dir + REMOVED, { recursive: true, force: true });
       return await binding.open(dir, { blockCacheBytes: sizes.blockCacheBytes, memtableBytes, onError });
     } catch (cause) {
       const fault = faultOf(cause, dir);
@@ -176,20 +207,46 @@ export class Rocks {
     return this.db.batch();
   }
 
+  /** Runs a call that writes. For RocksBatch only. */
+  write<T>(work: () => T): T {
+    this.assertWritable();
+    try {
+      return work();
+    } catch (err) {
+      throw this.writeFailed(err);
+    }
+  }
+
+  private writeFailed(err: unknown): DbError {
+    return this.refuseWrites(faultOf(err, this.dir) ?? refusal(err, this.dir));
+  }
+
+  private refuseWrites({ fault, err }: Fault): DbError {
+    this.failure = err;
+    this.onFault(fault, err);
+    return err;
+  }
+
   /**
-   * If `err` is a fault of the store, reports it to `onFault` and throws it as a DbError. Otherwise rethrows
-   * it.
+   * If the error of a read is a fault of the store, reports it to `onFault` and throws it as a DbError. Otherwise
+   * rethrows it.
    */
-  failed(err: unknown): never {
+  private failed(err: unknown): never {
     const found = faultOf(err, this.dir);
     if (!found) throw err;
+    // A damaged store continues as far as it can.
+    if (found.fault !== 'damage') throw this.refuseWrites(found);
     this.onFault(found.fault, found.err);
     throw found.err;
   }
 
   private get db(): NativeStore {
     if (this.native) return this.native;
-    throw new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} is being opened`, {
+    throw this.busy();
+  }
+
+  private busy(): DbError {
+    return new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} is being opened`, {
       reaction: 'retry',
     });
   }
@@ -248,7 +305,7 @@ export class Rocks {
    * freed later. In order with batches, unsynced like them. `failed` gets any error, soon after the call.
    */
   deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void {
-    this.db.deleteRange(gte, lt, this.reporting(failed));
+    this.write(() => this.db.deleteRange(gte, lt, this.reporting(failed)));
   }
 
   /**
@@ -268,11 +325,7 @@ export class Rocks {
     const steps = this.db.purgeInSteps(gte, lt, rows, this.reporting(failed));
     for (const { db } = this; ; yield) {
       if (this.db !== db) throw new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} was reopened`);
-      try {
-        if (steps.next().done) return;
-      } catch (err) {
-        this.failed(err);
-      }
+      if (this.write(() => steps.next().done)) return;
     }
   }
 
@@ -286,13 +339,12 @@ export class Rocks {
    * lie before `gte`, and a crash during the call may remove them too.
    */
   deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void {
-    this.db.deleteAllFrom(gte, this.reporting(failed));
+    this.write(() => this.db.deleteAllFrom(gte, this.reporting(failed)));
   }
 
   private reporting(failed: (err: Error) => void): (err: Error) => void {
     return (err) => {
-      const found = faultOf(err, this.dir);
-      if (found) this.onFault(found.fault, found.err);
+      this.writeFailed(err);
       failed(err);
     };
   }

@@ -41,11 +41,11 @@ interface Plan {
 
 interface Cursor {
   /** Index into the parts. */
-  part: number;
+  readonly part: number;
   /** Pages of that part that are copied. */
-  done: number;
+  readonly done: number;
   /** Pages copied in all. */
-  pages: number;
+  readonly pages: number;
 }
 
 /** A range of consecutive pages to fetch next. */
@@ -138,7 +138,9 @@ export class PageRebuild {
   private constructor(
     readonly store: PageStore,
     private readonly plan: Plan,
-    private readonly cursor: Cursor,
+    private cursor: Cursor,
+    /** PageStore.replacements when the cursor was read or first written. */
+    private readonly replacements: number,
     /** Each fork and each range of SLRU pages, whole. */
     private readonly parts: readonly RebuildStep[],
   ) {
@@ -182,11 +184,7 @@ export class PageRebuild {
       if (batch.length < ROWS_PER_WRITE) continue;
       batch.write(false);
       yield;
-      if (store.replacements !== replacements)
-        throw new DbError(
-          'NODE_STORE_BUSY',
-          `the page store in ${store.dir} was replaced while it was being filled`,
-        );
+      assertNotReplaced(store, replacements);
     }
     const plan: Plan = { lsn: at, control };
     const cursor: Cursor = { part: 0, done: 0, pages: 0 };
@@ -207,17 +205,18 @@ export class PageRebuild {
     origin.load();
     holdings.load();
     store.parts.forks.forget();
-    return new PageRebuild(store, plan, cursor, yield* heldPartsInSteps(store, at));
+    return new PageRebuild(store, plan, cursor, replacements, yield* heldPartsInSteps(store, at));
   }
 
-  /** Resumes the rebuild that an earlier process left unfinished; null if there is none. */
+  /** Resumes the rebuild that is stored, after a crash or a failed write; null if there is none. */
   static *resumeInSteps(store: PageStore): Generator<void, PageRebuild | null> {
+    const { replacements } = store;
     const { db } = store.parts;
     const [plan, cursor] = [db.get(PLAN_KEY), db.get(CURSOR_KEY)];
     if (store.appliedLsn !== 0 || !plan || !cursor) return null;
     const planned = JSON.parse(plan.toString()) as Plan;
     const parts = yield* heldPartsInSteps(store, planned.lsn);
-    return new PageRebuild(store, planned, JSON.parse(cursor.toString()) as Cursor, parts);
+    return new PageRebuild(store, planned, JSON.parse(cursor.toString()) as Cursor, replacements, parts);
   }
 
   /** All that is copied is as of this LSN. */
@@ -242,6 +241,11 @@ export class PageRebuild {
     }
   }
 
+  /** True once the store has been reopened, which may have changed it. Continue with resumeInSteps() then. */
+  get isStale(): boolean {
+    return this.store.replacements !== this.replacements;
+  }
+
   /** True when the parent no longer keeps the pages that were to be shared: the rebuild must start over. */
   get isOrphan(): boolean {
     const { origin } = this.store.parts;
@@ -253,25 +257,26 @@ export class PageRebuild {
    * PAGE_PARENT_GONE.
    */
   known(step: RebuildStep): Lsn[] {
+    assertNotReplaced(this.store, this.replacements);
     return lentVersions(this.store, step, step.first, step.count, this.lsn);
   }
 
   /**
    * Stores the pages of the next step. They omit pages that match known(), and unknown pages that were never
-   * written. Throws PAGE_BAD_IMPORT.
+   * written. Throws PAGE_BAD_IMPORT, NODE_STORE_BUSY.
    */
   put(step: RebuildStep, images: readonly BaseImage[]): void {
+    assertNotReplaced(this.store, this.replacements);
     const batch = this.store.parts.db.batch();
     putCopiedPages(this.store, batch, step, images, this.lsn);
-    const { cursor } = this;
-    cursor.done += step.count;
-    cursor.pages += step.count;
-    if (cursor.done === this.parts[cursor.part]!.count) {
-      cursor.part += 1;
-      cursor.done = 0;
-    }
+    const { part } = this.cursor;
+    const done = this.cursor.done + step.count;
+    const pages = this.cursor.pages + step.count;
+    const cursor =
+      done === this.parts[part]!.count ? { part: part + 1, done: 0, pages } : { part, done, pages };
     batch.put(CURSOR_KEY, Buffer.from(JSON.stringify(cursor)));
     batch.write(false);
+    this.cursor = cursor;
   }
 
   /** Completes the rebuild: makes it durable, and readable as of `lsn`. Throws PAGE_PARENT_GONE. */
@@ -282,6 +287,13 @@ export class PageRebuild {
   /** Like finish(), in steps of a few milliseconds. */
   *finishInSteps(): Generator<void, void> {
     if (this.cursor.part < this.parts.length) throw new Error('the rebuild is not finished');
+    for (const steps = this.lastSteps(); ; yield) {
+      assertNotReplaced(this.store, this.replacements);
+      if (steps.next().done) return;
+    }
+  }
+
+  private *lastSteps(): Generator<void, void> {
     const { store, plan } = this;
     if (store.sharedFrom !== null) {
       yield* hidePagesInSteps(store, plan.lsn, (rel, blkno) =>
@@ -296,10 +308,16 @@ export class PageRebuild {
     facts.put(batch, FactClass.control, EMPTY_ID, plan.lsn, control);
     batch.delete(PLAN_KEY);
     batch.delete(CURSOR_KEY);
-    store.commit(batch, { appliedLsn: plan.lsn, lastRecordLsn: plan.control.lastRecordLsn });
-    store.sync();
-    store.raiseHorizon(plan.lsn);
+    store.commitFirst(batch, { appliedLsn: plan.lsn, lastRecordLsn: plan.control.lastRecordLsn }, plan.lsn);
   }
+}
+
+function assertNotReplaced(store: PageStore, replacements: number): void {
+  if (store.replacements !== replacements)
+    throw new DbError(
+      'NODE_STORE_BUSY',
+      `the page store in ${store.dir} was replaced while it was being filled`,
+    );
 }
 
 function subKey(part: number): Buffer {

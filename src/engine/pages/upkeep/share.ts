@@ -13,7 +13,7 @@ import { formatLsn, type Lsn } from '../../lsn.js';
 import type { SlruName } from '../../page/slru.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { EMPTY_ID, FactClass, rangesHave } from '../rows/facts.js';
-import { goneError, putHorizon, putLentForksFormat, putSharedFormat } from '../rows/header.js';
+import { goneError, putLentForksFormat, putSharedFormat } from '../rows/header.js';
 import {
   spaceKey,
   KeySpace,
@@ -43,6 +43,7 @@ export type { Point } from '../rows/points.js';
  */
 export function retainPoint(store: PageStore, name: string, at: Lsn, control: ControlState): void {
   const { db, facts, points } = store.parts;
+  store.assertWritable(); // or the points in memory may not be those that are stored
   const known = points.find(name);
   if (known === at) return;
   if (known !== undefined)
@@ -71,6 +72,7 @@ export function retainPoint(store: PageStore, name: string, at: Lsn, control: Co
  * Durable on return.
  */
 export function releasePoint(store: PageStore, name: string): void {
+  store.assertWritable(); // a write that failed may have created it
   store.parts.points.remove(name);
 }
 
@@ -116,18 +118,15 @@ export function* shareFrom(
   const control = parent.parts.facts.get(FactClass.control, EMPTY_ID, at);
   if (control?.since !== at) throw parentGone(point, child.dir);
   facts.put(batch, FactClass.control, EMPTY_ID, at, control.data);
-  putHorizon(batch, at);
   origin.put(batch, { ...point, upTo: at });
   origin.putForks(batch);
   origin.lentBy(parent.parts);
   holdings.putShared(batch, parent.holdings, at);
   const { lastRecordLsn } = JSON.parse(control.data.toString()) as ControlState;
-  child.commit(batch, { appliedLsn: at, lastRecordLsn });
-  child.sync();
+  child.commitFirst(batch, { appliedLsn: at, lastRecordLsn }, at);
   origin.load();
   holdings.load();
   child.parts.forks.forget();
-  child.raiseHorizon(at);
 }
 
 // A store whose pages are copied from another node (rebuild.ts) shares the parent's on this node again. The
@@ -149,6 +148,7 @@ const PAGES_PER_STEP = 200;
  * are missing or have not reached that LSN.
  */
 export function pointAgain(parent: PageStore, name: string, upTo: Lsn): SharedParent {
+  parent.assertWritable();
   const known = parent.parts.points.find(name);
   const at = known ?? parent.appliedLsn;
   if (at < upTo || parent.appliedLsn < at)

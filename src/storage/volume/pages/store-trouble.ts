@@ -1,4 +1,7 @@
-/** Handles the faults of RocksDB: ingest pauses until the page store works again. */
+/**
+ * Handles the faults of RocksDB. After a failed write the page store refuses all others, and ingest pauses, until the
+ * store works again and has read its state from the disk. All other work then continues from that state, too.
+ */
 import type { Logger } from 'pino';
 import { errorMessage, isDbError, type DbError } from '../../../engine/errors.js';
 import type { PageStore } from '../../../engine/pages/store.js';
@@ -9,7 +12,7 @@ import type { Disk } from '../disk.js';
 import type { IngestLoop } from './ingest-loop.js';
 
 export interface StoreTroubleParts {
-  readonly pages: Pick<PageStore, 'sync' | 'openAgain'>;
+  readonly pages: Pick<PageStore, 'isWritable' | 'resume' | 'openAgain'>;
   readonly ingest: Pick<IngestLoop, 'suspend' | 'reset'>;
   readonly disk: Pick<Disk, 'full' | 'refused'>;
   readonly stop: AbortSignal;
@@ -22,60 +25,49 @@ export class StoreTrouble {
   refusal: string | null = null;
   /** Resolves when no attempt to open the store again is in progress. */
   reopened: Promise<void> = Promise.resolve();
-  private isStuck = false;
+  private isRecovering = false;
+  private lacksSpace = false;
 
   constructor(private readonly parts: StoreTroubleParts) {}
 
   fault(fault: StoreFault, err: DbError): void {
-    this.parts.ingest.suspend();
+    const { pages, ingest, disk, logger } = this.parts;
+    ingest.suspend();
+    this.lacksSpace = fault === 'space';
     if (fault === 'damage') this.parts.onDamage(err.message);
-    else if (fault === 'refused') {
-      if (this.refusal !== null) return;
+    else if (fault === 'space') disk.refused(err);
+    else {
+      if (this.refusal === null) logger.warn({ err }, `pages wait: ${err.message}`);
       this.refusal = err.message;
-      this.parts.logger.warn({ err }, `pages wait: ${err.message}`);
-      this.reopened = this.reopen();
-    } else {
-      this.isStuck = true;
-      this.parts.disk.refused(err);
     }
+    if (pages.isWritable || this.isRecovering) return;
+    this.isRecovering = true;
+    this.reopened = this.recover();
   }
 
   /**
-   * Reopens the store until the system allows it: RocksDB repeats an error until it is reopened, and no event
-   * signals that the cause is gone.
+   * Tries until the system allows it: RocksDB repeats most errors until it is reopened, and no event signals that
+   * the cause is gone.
    */
-  private async reopen(): Promise<void> {
-    const { pages, ingest, stop, logger } = this.parts;
-    for (let attempt = 1; await pause(pauseSeconds(attempt) * 1000, stop); attempt++) {
+  private async recover(): Promise<void> {
+    const { pages, ingest, disk, stop, logger } = this.parts;
+    for (let attempt = 1; await pause(pauseSeconds(attempt) * 1000, stop);) {
       try {
-        await pages.openAgain();
-        ingest.reset();
-        logger.warn('the page store is open again');
+        const works = pages.isWritable || (this.lacksSpace && pages.resume());
+        // Opening needs space, and a store that fails to open serves no reads.
+        if (!works && disk.full) continue;
+        ingest.suspend();
+        if (!works) await pages.openAgain();
       } catch (err) {
-        this.refusal = errorMessage(err);
-        if (!isDbError(err, 'PAGE_STORE_DAMAGED')) continue;
-        this.parts.onDamage(this.refusal);
+        if (isDbError(err, 'PAGE_STORE_DAMAGED')) this.parts.onDamage(errorMessage(err));
+        if (!this.lacksSpace) attempt++;
       }
+      if (!pages.isWritable) continue;
+      this.isRecovering = false;
       this.refusal = null;
+      ingest.reset();
+      logger.warn('the page store is open again');
       return;
     }
-  }
-
-  /**
-   * Called when the disk has space again. After a write that failed for lack of space RocksDB must be
-   * reopened.
-   */
-  async hasSpace(): Promise<void> {
-    if (!this.isStuck) return;
-    const { pages, ingest, disk } = this.parts;
-    this.isStuck = false;
-    try {
-      pages.sync();
-    } catch {
-      ingest.suspend();
-      if (disk.full || this.refusal !== null) return; // refused again: retry next time
-      await pages.openAgain();
-    }
-    ingest.reset();
   }
 }

@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import type { Logger } from 'pino';
-import { errorMessage } from '../../../engine/errors.js';
+import { errorMessage, isDbError } from '../../../engine/errors.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import { allGroups } from '../../../engine/placement/group-mask.js';
 import { holdsGroup } from '../../../engine/placement/held-groups.js';
@@ -14,7 +14,7 @@ import { soundHolders, type OtherCopy } from '../../../engine/placement/last-cop
 import type { Holders } from '../members/holders.js';
 
 export interface DamagedStoreParts {
-  readonly pages: Pick<PageStore, 'openAgain' | 'takeBack'>;
+  readonly pages: Pick<PageStore, 'openAgain' | 'takeBack' | 'discard'>;
   readonly holders: Pick<Holders, 'striping' | 'held' | 'named'>;
   /** The directory that keeps the damaged pages. */
   readonly asideDirectory: string;
@@ -28,6 +28,7 @@ const HOLDERS_IF_SHORT = 2;
 export class DamagedStore {
   private exists: boolean;
   private cannotOpen = false;
+  private lastError: string | null = null;
 
   constructor(
     private readonly parts: DamagedStoreParts,
@@ -55,20 +56,36 @@ export class DamagedStore {
     }
   }
 
-  /** Opens it in place of the store that is in use. False if it cannot be opened: that store is then empty. */
+  /**
+   * Empties a store that was damaged during a rebuild. It is kept if no other is: it may be the one that was being
+   * taken back.
+   */
+  discardCopy(): Promise<void> {
+    return this.exists ? this.parts.pages.discard() : this.setAside();
+  }
+
+  /** Opens it in place of the store that is in use. Returns whether it has taken that place, open or not. */
   async takeBack(): Promise<boolean> {
+    const { pages, asideDirectory } = this.parts;
     try {
-      await this.parts.pages.takeBack(this.parts.asideDirectory);
-      this.exists = false;
-      return true;
+      await pages.takeBack(asideDirectory);
+      this.lastError = null;
     } catch (err) {
-      this.cannotOpen = true;
-      this.logger.error({ err }, `the damaged pages cannot be put back into service: ${errorMessage(err)}`);
-      return false;
+      const message = errorMessage(err);
+      // Other errors may pass, even EIO, and this store has the last copy of some pages.
+      this.cannotOpen =
+        isDbError(err, 'PAGE_FORMAT') ||
+        (isDbError(err, 'PAGE_STORE_DAMAGED') && !/Input\/output error/i.test(message));
+      if (message !== this.lastError)
+        this.logger.error({ err }, `the damaged pages cannot be put back into service: ${message}`);
+      this.lastError = message;
     }
+    this.exists = existsSync(asideDirectory);
+    return !this.exists;
   }
 
   async remove(): Promise<void> {
+    this.cannotOpen = true; // a failure leaves a part of it
     await rm(this.parts.asideDirectory, { recursive: true, force: true });
     this.exists = false;
   }

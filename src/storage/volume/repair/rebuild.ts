@@ -23,7 +23,7 @@
  *
  * Any part that is still good is kept: pages without WAL, WAL without pages, or both without the identity.
  * Each step is durable before the next one relies on it, so a node that is killed resumes where it was, with
- * the same R as long as any peer still serves it.
+ * the same R as long as any peer still serves it. After a failed write it likewise resumes from what is stored.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -103,10 +103,12 @@ export class Rebuild {
   private lastError: string | null = null;
   private behindRounds = 0;
   private behindAt = INVALID_LSN;
-  /** Pages were lost, or discarded, and have not been rebuilt yet: ingest must wait. */
-  private pagesMissing: boolean;
+  /** The store must not be used although it may have pages: it is being exchanged, or its rebuild concluded. */
+  private phase: 'exchanging' | 'finishing' | null = null;
   /** The reason why the pages must be rebuilt. */
   private damage: string | null = null;
+  /** Damage that was found while there were no pages, so in the store that is being filled. */
+  private copyDamage: string | null = null;
   /** The reason why the pages are about to be exchanged for the damaged ones. */
   private exchange: string | null = null;
 
@@ -127,7 +129,6 @@ export class Rebuild {
     this.registration = new Registration(parts, options, logger);
     this.aside = new DamagedStore(parts, logger);
     this.rescued = new RescuedGroups(parts.pages, parts.holders);
-    this.pagesMissing = parts.pages.appliedLsn === 0;
   }
 
   /** Whether committed WAL may become pages. */
@@ -142,8 +143,8 @@ export class Rebuild {
 
   /** Starts a rebuild of damaged pages from a peer's. */
   pagesDamaged(why: string): void {
-    if (this.damage !== null || this.pagesMissing) return;
-    this.damage = why;
+    if (this.pagesMissing) this.copyDamage = why;
+    else this.damage ??= why;
     this.wake();
   }
 
@@ -222,12 +223,18 @@ export class Rebuild {
     await this.running;
   }
 
+  /** Pages were lost, or discarded, and have not been rebuilt yet: ingest must wait. */
+  private get pagesMissing(): boolean {
+    return this.phase !== null || this.parts.pages.appliedLsn === 0;
+  }
+
   private get hasLostMemory(): boolean {
     return this.parts.acceptor.learner === 'amnesia';
   }
 
   private get hasWork(): boolean {
-    return this.damage !== null || this.pagesMissing || (this.hasLostMemory && !this.isWhole);
+    const isDamaged = this.damage !== null || this.copyDamage !== null;
+    return isDamaged || this.pagesMissing || (this.hasLostMemory && !this.isWhole);
   }
 
   /** Whether a damaged store that has outlasted the rebuild may be due for removal, or needed again. */
@@ -292,6 +299,7 @@ export class Rebuild {
         // Each step discards pages or WAL because of what the peers have, so it relies on direct answers.
         await this.parts.peers().refresh();
         if (signal.aborted || !this.hasWork) break;
+        if (this.copyDamage !== null) await this.discardCopy(this.copyDamage);
         if (this.damage !== null && !this.pagesMissing) await this.setPagesAside();
         if (this.pagesMissing) await this.copy();
         else await this.renewLog();
@@ -304,16 +312,48 @@ export class Rebuild {
         this.step = 'waiting';
         this.lastError = errorMessage(err);
         this.logger.warn({ err, failures }, `rebuild: ${this.lastError}`);
-        const isNeeded = this.source.needsWhatIsAside(isDbError(err, 'PAGE_STORE_DAMAGED'));
-        if (isNeeded && this.pagesMissing) await this.takeBack(this.lastError);
-        if (this.rescued.givesUpAfter(err, failures) && this.current)
-          this.startOver('the groups that only damaged nodes hold cannot be copied');
+        await this.fallBack(err, failures).catch((again: unknown) =>
+          this.logger.error({ err: again }, `rebuild: ${errorMessage(again)}`),
+        );
         const ceiling = Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** Math.min(failures, 10));
         await sleep(ceiling, undefined, { signal }).catch(() => undefined);
       }
     }
     this.attempts = 0;
     await this.source.release();
+  }
+
+  /** Gives up what the peers cannot provide, after a failed attempt. */
+  private async fallBack(err: unknown, failures: number): Promise<void> {
+    // A fault of the new store says nothing about the peers.
+    if (this.copyDamage !== null || !this.parts.pages.isWritable) return;
+    const isNeeded = this.source.needsWhatIsAside(isDbError(err, 'PAGE_STORE_DAMAGED'));
+    if (isNeeded && this.parts.pages.appliedLsn === 0) await this.takeBack(errorMessage(err));
+    if (this.rescued.givesUpAfter(err, failures) && this.current)
+      this.startOver('the groups that only damaged nodes hold cannot be copied');
+  }
+
+  /** Begins again in an empty store, unless the damaged one has turned out to have pages. */
+  private async discardCopy(why: string): Promise<void> {
+    if (this.pagesMissing) {
+      this.logger.warn(this.progress(), `${why}: rebuild starts over`);
+      await this.exchanging(() => this.aside.discardCopy());
+    } else this.damage ??= why;
+    this.copyDamage = null;
+  }
+
+  /** Runs work that replaces the store. Whether there are pages afterwards is up to the store, also if it fails. */
+  private async exchanging<T>(work: () => Promise<T>): Promise<T> {
+    const { pages, ingest } = this.parts;
+    const before = pages.appliedLsn === 0 ? null : this.phase;
+    this.phase = 'exchanging';
+    ingest().suspend();
+    try {
+      return await work();
+    } finally {
+      this.phase = pages.appliedLsn === 0 ? null : before;
+      ingest().reset();
+    }
   }
 
   /** Sets the damaged pages aside once there is a peer to copy from; see RebuildSource. */
@@ -331,10 +371,7 @@ export class Rebuild {
     );
     this.rescued.remember();
     recordPagesGivenUp(true);
-    this.pagesMissing = true;
-    ingest().suspend();
-    await this.aside.setAside();
-    ingest().reset();
+    await this.exchanging(() => this.aside.setAside());
   }
 
   /** Null if the node could get all of its groups back from its peers. */
@@ -361,7 +398,7 @@ export class Rebuild {
 
   /** Removes the damaged store when its groups are held again, or takes it back if one has no other copy left. */
   private async reviewAside(): Promise<void> {
-    const { peers, holders, ingest, recordPagesGivenUp } = this.parts;
+    const { peers, holders, recordPagesGivenUp } = this.parts;
     try {
       const others = await this.askHolders();
       if (this.stopping.signal.aborted) return;
@@ -378,8 +415,6 @@ export class Rebuild {
       const own = { id: this.options.nodeId, groups: holders.held, isDamaged: false };
       if (irreplaceableGroups(own, await this.askHolders(), length).length > 0) return;
       recordPagesGivenUp(true);
-      this.pagesMissing = true;
-      ingest().suspend();
       await this.takeBack(this.exchange);
     } catch (err) {
       this.logger.error({ err }, `rebuild: ${errorMessage(err)}`);
@@ -390,14 +425,14 @@ export class Rebuild {
 
   /** Puts the damaged pages back into service until a peer is intact, if they can still be opened. */
   private async takeBack(why: string): Promise<void> {
-    const { pages, ingest, recordPagesGivenUp } = this.parts;
+    const { pages, recordPagesGivenUp } = this.parts;
     if (!this.aside.canBeTakenBack) return;
-    this.current = null;
-    if (!(await this.aside.takeBack())) return;
-    this.damage ??= why;
-    this.pagesMissing = false;
+    await this.exchanging(async () => {
+      if (await this.aside.takeBack()) this.damage ??= why;
+    });
+    if (this.pagesMissing) return;
     recordPagesGivenUp(false);
-    ingest().reset();
+    if (this.aside.isKept) return;
     this.logger.warn(
       { applied: formatLsn(pages.appliedLsn) },
       'no peer is intact: the damaged pages of this node are back in service',
@@ -422,7 +457,6 @@ export class Rebuild {
       { applied: formatLsn(at) },
       'no peer has the WAL after the applied LSN of this node: its pages are discarded',
     );
-    this.pagesMissing = true;
     pages.reset((err) => this.logger.error({ err }, 'the space of the former pages has not been freed yet'));
     ingest().reset();
   }
@@ -455,8 +489,29 @@ export class Rebuild {
   }
 
   private async copy(): Promise<void> {
-    const { pages, ingest, holders } = this.parts;
+    const { pages, ingest } = this.parts;
     this.step = 'copying';
+    pages.assertWritable();
+    // An earlier attempt may have failed after its last write to the store, or in it.
+    if (pages.appliedLsn === 0 && !(await this.fillStore())) return;
+    this.current = null;
+    this.rescued.end();
+    this.parts.recordPagesGivenUp(false);
+    if (pages.holdings.striping === null) await this.aside.remove();
+    this.phase = null;
+    this.damage = null;
+    ingest().reset();
+    this.logger.info(
+      { lsn: formatLsn(pages.appliedLsn), copiedBytes: this.copiedBytes },
+      `pages are rebuilt as of ${formatLsn(pages.appliedLsn)}`,
+    );
+  }
+
+  /** Returns false if it has to start over. */
+  private async fillStore(): Promise<boolean> {
+    const { pages, holders } = this.parts;
+    this.phase = null;
+    if (this.current?.isStale) this.current = null;
     this.current ??= await takeSteps(PageRebuild.resumeInSteps(pages));
     if (this.current?.isOrphan) this.startOver('the pages that were going to be shared were discarded');
     if (this.current && this.isOvertaken) this.startOver(OVERTAKEN);
@@ -472,21 +527,12 @@ export class Rebuild {
     const obstacle = this.logServes(current.lsn) ? await this.copyPages(current) : gone(current.lsn);
     if (obstacle !== null) {
       this.startOver(obstacle);
-      return;
+      return false;
     }
+    this.phase = 'finishing';
     for (const steps = current.finishInSteps(); !steps.next().done; await turn())
       if (this.stopping.signal.aborted) throw new DbError('NODE_STOPPING', 'this node is stopping');
-    this.current = null;
-    this.rescued.end();
-    this.parts.recordPagesGivenUp(false);
-    if (pages.holdings.striping === null) await this.aside.remove();
-    this.pagesMissing = false;
-    this.damage = null;
-    ingest().reset();
-    this.logger.info(
-      { lsn: formatLsn(pages.appliedLsn), copiedBytes: this.copiedBytes },
-      `pages are rebuilt as of ${formatLsn(pages.appliedLsn)}`,
-    );
+    return true;
   }
 
   /** Whether the rebuild in progress copies all pages, although the cluster has become spread. */
@@ -501,6 +547,7 @@ export class Rebuild {
   private startOver(why: string): void {
     this.logger.warn(this.progress(), `${why}: rebuild starts over`);
     this.current = null;
+    if (this.parts.pages.appliedLsn !== 0) return; // the damaged pages are back
     this.parts.pages.reset((err) =>
       this.logger.error({ err }, 'the space of an interrupted rebuild has not been freed yet'),
     );
