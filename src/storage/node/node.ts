@@ -163,7 +163,6 @@ export class StorageNode implements NodeServices, ReportingNode {
     node.loopDelay.start();
     node.home.start();
     node.lowering = lowerCompaction(node.pace, node.stopping.signal, logger);
-    node.branches.start();
     node.upkeep.start();
     node.balancer.start();
     const { scl, commitLsn, appliedLsn, logStart, voter } = node.status();

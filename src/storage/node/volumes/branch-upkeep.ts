@@ -1,7 +1,7 @@
 /**
  * A storage node's background work on its volumes: it keeps main open, closes idle volumes, learns from its
- * peers which branches were made or dropped while it was away, and starts the repair of branches that lack
- * pages.
+ * peers which branches were made or dropped while it was away, finishes interrupted creations and drops,
+ * and starts the repair of branches that lack pages.
  */
 import type { Logger } from 'pino';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
@@ -35,6 +35,7 @@ export class BranchUpkeep {
   private stopChecks: Cancel | undefined;
   private learning: Promise<void> | null = null;
   private repairing: Promise<void> | null = null;
+  private resuming: Promise<void> | null = null;
   /** Peers whose branches this node has adopted since it lost its memory and votes again. */
   private readonly recalledFrom = new Set<string>();
   /** BranchMemory.isForgetful(), which is a query, and never becomes true while the node runs. */
@@ -65,6 +66,7 @@ export class BranchUpkeep {
     this.stopChecks?.();
     await this.learning;
     await this.repairing;
+    await this.resuming;
   }
 
   private async learn(): Promise<void> {
@@ -104,11 +106,21 @@ export class BranchUpkeep {
     for (const { row } of branches.ready) {
       const configuration = volumes.find(row.volumeId)?.membership.configuration;
       if (configuration && configuration.generation > row.configuration.generation)
-        branches.save({ ...row, configuration });
+        void this.watched(
+          `members of ${row.volumeId}`,
+          async () => void branches.save({ ...row, configuration }),
+        );
     }
     void this.watched('opening the main branch', () => volumes.openMain());
     void this.watched('closing idle branches', () => volumes.closeIdle(idleMs));
     this.repairing ??= this.repair().finally(() => (this.repairing = null));
+    this.resuming ??= this.resume().finally(() => (this.resuming = null));
+  }
+
+  private async resume(): Promise<void> {
+    const { branches } = this.parts;
+    for (const volumeId of branches.unfinished)
+      if (!this.stopping) await this.watched(`branch ${volumeId}`, () => branches.resume(volumeId));
   }
 
   /** Opens one closed branch at a time for its repair, because main is served meanwhile. */

@@ -12,6 +12,7 @@ import { formatLsn, type Lsn } from '../../../engine/lsn.js';
 import { pointAgain, releasePoint, type SharedParent } from '../../../engine/pages/upkeep/share.js';
 import type { HeldGroups } from '../../../engine/placement/held-groups.js';
 import { sameConfiguration, type Configuration } from '../../../engine/quorum/index.js';
+import { syncPath } from '../../../engine/sync-path.js';
 import type { BranchStatus } from '../../../net/node-status.js';
 import { wrongVolume } from '../../../net/server.js';
 import { checkBranchId, digestOf, isForgotten, isGone, type BranchRow } from '../../branch-row.js';
@@ -67,7 +68,6 @@ export class Branches {
   /** Null after a row has changed. */
   private cached: { readonly digest: string | undefined } | null = null;
   private stopping = false;
-  private resumed: Promise<void> = Promise.resolve();
 
   constructor(
     private readonly parts: BranchesParts,
@@ -78,15 +78,24 @@ export class Branches {
       else this.keep(row);
   }
 
-  /** Resumes the creations and drops that a crash interrupted. */
-  start(): void {
-    this.resumed = this.resume();
+  /** The branches whose creation or drop was interrupted, by a crash or an error. */
+  get unfinished(): string[] {
+    return this.rows
+      .filter(({ state }) => state === 'making' || state === 'dropping')
+      .map(({ volumeId }) => volumeId)
+      .filter((volumeId) => !this.making.has(volumeId) && !this.dropping.has(volumeId));
+  }
+
+  /** Continues the creation or the drop of a branch, if it is unfinished. */
+  async resume(volumeId: string): Promise<void> {
+    const row = this.byId.get(volumeId)?.row;
+    if (row?.state === 'making') await this.finish(row);
+    else if (row?.state === 'dropping') await this.drop(volumeId);
   }
 
   /** Refuses further creations and drops, and waits for those in progress. */
   async stop(): Promise<void> {
     this.stopping = true;
-    await this.resumed;
     await Promise.allSettled(this.making.values());
     await Promise.allSettled(this.dropping.values());
   }
@@ -312,40 +321,54 @@ export class Branches {
     await once(this.making, row.volumeId, () => this.build(row));
   }
 
-  /** Saves the row first, so that the node's next start resumes the build after a crash. */
+  /** Saves the row first, so that the build is resumed after a crash, or if an error cannot be undone. */
   private async build(row: BranchRow): Promise<void> {
-    const { dir: nodeDir, nodeId, memory, volumes } = this.parts;
+    const { dir: nodeDir, nodeId, volumes } = this.parts;
     const { volumeId, parentId, at } = row;
     if (!volumes.has(parentId)) throw wrongVolume(parentId);
     const begun = performance.now();
     const branch = this.save(row);
     const dir = this.directoryOf(volumeId);
     const lease = `branch ${volumeId}`;
-    try {
-      const holdings = await volumes.with(parentId, async (parent) => {
-        parent.hold(lease, at);
-        try {
-          await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o700 });
-          // A directory that exists is complete: the crash came after the last step.
-          if (await isThere(dir)) return parent.pages.holdings.striping ? null : undefined;
-          const built = await buildBranch({ dir, nodeDir, nodeId, volumeId }, parent, at);
-          branch.made = { log: built.log, atMs: begun };
-          return built.holdings ?? undefined;
-        } catch (err) {
-          releasePoint(parent.pages, volumeId);
-          throw err;
-        } finally {
-          parent.hold(lease, null);
-        }
-      });
-      this.save({ ...branch.row, state: 'ready', holdings });
-    } catch (err) {
-      memory.remove(volumeId);
-      this.byId.delete(volumeId);
-      throw err;
-    }
+    const holdings = await volumes.with(parentId, async (parent) => {
+      // A directory that exists is complete, but its name may not be durable yet.
+      if (await isThere(dir)) {
+        await syncPath(path.dirname(dir));
+        return parent.pages.holdings.striping ? null : undefined;
+      }
+      parent.hold(lease, at);
+      try {
+        await fs.mkdir(path.dirname(dir), { recursive: true, mode: 0o700 });
+        const built = await buildBranch({ dir, nodeDir, nodeId, volumeId }, parent, at);
+        branch.made = { log: built.log, atMs: begun };
+        return built.holdings ?? undefined;
+      } catch (err) {
+        await this.undoBuild(volumeId, parent).catch((again: unknown) =>
+          this.logger.warn({ err: again, branch: volumeId }, `branch ${volumeId}: ${errorMessage(again)}`),
+        );
+        throw err;
+      } finally {
+        parent.hold(lease, null);
+      }
+    });
+    this.save({ ...branch.row, state: 'ready', holdings });
     const tookMs = Math.round(performance.now() - begun);
     this.logger.info({ branch: volumeId, parent: parentId, at: formatLsn(at), tookMs }, 'branch made');
+  }
+
+  /** Forgets a branch whose build has failed, unless its directory is complete. The row goes last. */
+  private async undoBuild(volumeId: string, parent: Volume): Promise<void> {
+    if (await isThere(this.directoryOf(volumeId))) return;
+    await this.removeFiles(volumeId);
+    releasePoint(parent.pages, volumeId);
+    this.parts.memory.remove(volumeId);
+    this.byId.delete(volumeId);
+    this.cached = null;
+  }
+
+  private async removeFiles(volumeId: string): Promise<void> {
+    for (const dir of [...this.directoriesOf(volumeId), `${this.directoryOf(volumeId)}.partial`])
+      await fs.rm(dir, { recursive: true, force: true });
   }
 
   private async delete(branch: Branch): Promise<void> {
@@ -353,22 +376,11 @@ export class Branches {
     const { volumeId, parentId } = branch.row;
     this.save({ ...branch.row, state: 'dropping', droppedMs: Date.now() });
     await volumes.remove(volumeId);
-    for (const dir of this.directoriesOf(volumeId)) await fs.rm(dir, { recursive: true, force: true });
+    await this.removeFiles(volumeId);
     if (branch.row.shares && volumes.has(parentId))
       await volumes.with(parentId, (parent) => releasePoint(parent.pages, volumeId));
     this.save({ ...branch.row, state: 'dropped', shares: false, holdings: undefined });
     this.logger.info({ branch: volumeId }, 'branch dropped');
-  }
-
-  private async resume(): Promise<void> {
-    for (const { volumeId, state } of this.rows)
-      try {
-        if (state === 'making') await this.finish(this.byId.get(volumeId)!.row);
-        else if (state === 'dropping') await this.drop(volumeId);
-      } catch (err) {
-        if (!this.stopping)
-          this.logger.error({ err, branch: volumeId }, `branch ${volumeId}: ${errorMessage(err)}`);
-      }
   }
 
   private isOpen({ volumeId }: BranchRow): boolean {
