@@ -146,7 +146,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
     if (made.clockWarning !== null) this.printNotice(`warning: ${made.clockWarning}`);
     if (!made.reached) this.printNotice(`note: the backups end before that time, and so does the cluster`);
     this.log(`\nRestored up to ${made.lsn}${newest}.`);
-    this.log(timelineNotice(made.timeline));
+    this.log(timelineNotice(made.timeline, { hasEarlierWal: false }));
     for (const line of made.notice) this.printNotice(line);
     this.log(nextSteps(`-D ${shellWord(root)}`, otherHosts.length > 0));
     return made;

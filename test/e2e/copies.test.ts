@@ -209,11 +209,11 @@ describe('on copies and rewinds, the cluster', function () {
     assert.equal(connections.length, 3);
   });
 
-  it('undoes a restore on a later timeline still, even while the cluster is stopped', async () => {
+  it('undoes a restore on a timeline after that of the restored backups, even while the cluster is stopped', async () => {
     await cluster.stop();
-    assert.equal((await restore(kept)).timeline, 3);
+    assert.equal((await restore(kept)).timeline, 4);
     await cluster.start();
-    assert.equal(await one(cluster, `select (${ENABLED}) || '|' || (${TIMELINE})`), 'false|3');
+    assert.equal(await one(cluster, `select (${ENABLED}) || '|' || (${TIMELINE})`), 'false|4');
     const follower = await standby('after');
     await cluster.sql("insert into t values ('again')");
     await has(follower, 'kept,undone,again');

@@ -2,6 +2,7 @@
  * Names of a volume's objects, below its id:
  *
  *   volume.json                            what is needed to read the rest (volume.ts)
+ *   timeline-N-ID                          empty: a restore of this volume has taken timeline N (timelines.ts)
  *   wals/0000000100000000/SEGMENT          ordinary WAL segments, as PostgreSQL names them
  *   tail/SEGMENT/BEGIN-END                 parts of the segment that is not complete yet
  *   gaps/BEGIN-END                         WAL that the archive never received
@@ -9,12 +10,13 @@
  *   base/ID/manifest, rows, index-N        the state as of one LSN (page-index.ts)
  *   packs/ID/N                             pages; later base backups reuse those of earlier ones
  *
- * All but the first end in `.gz`, or in `.gz.sealed` when they are encrypted.
+ * All but the first two end in `.gz`, or in `.gz.sealed` when they are encrypted.
  */
 import { formatLsn, lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { segmentFileName } from '../../engine/wal/segments.js';
 
 export const VOLUME_OBJECT = 'volume.json';
+export const CLAIMS = 'timeline-';
 export const WALS = 'wals/';
 export const TAIL = 'tail/';
 export const GAPS = 'gaps/';
@@ -48,6 +50,15 @@ export function walStart(name: string, { segmentSize }: SegmentForm): Lsn | null
   const [, high, low] = /^wals\/[0-9A-F]{16}\/[0-9A-F]{8}([0-9A-F]{8})([0-9A-F]{8})$/.exec(name) ?? [];
   if (high === undefined) return null;
   return lsn(parseInt(high, 16) * 0x1_0000_0000 + parseInt(low!, 16) * segmentSize);
+}
+
+export function claimName(timeline: number, id: string): string {
+  return `${CLAIMS}${timeline}-${id}`;
+}
+
+/** Reads the timeline in the last part of a name; 0 when it has none. */
+export function claimedTimeline(name: string): number {
+  return Number(/(?:^|\/)timeline-(\d{1,9})-\w+$/.exec(name)?.[1] ?? 0);
 }
 
 export function stretchName({ begin, end }: Stretch): string {

@@ -45,11 +45,11 @@ export class VolumeStore {
   private readonly cipherKey: Promise<webcrypto.CryptoKey> | null;
 
   constructor(
-    store: ObjectStore,
+    readonly destination: ObjectStore,
     volumeId: string,
     readonly key: Buffer | null,
   ) {
-    this.objects = below(store, volumeId);
+    this.objects = below(destination, volumeId);
     this.ending = key === null ? '.gz' : '.gz.sealed';
     this.cipherKey =
       key && webcrypto.subtle.importKey('raw', new Uint8Array(key), 'AES-GCM', false, ['encrypt', 'decrypt']);

@@ -97,6 +97,7 @@ export async function tryRestore(
       storageNodes: 1,
       catalog,
       target: { kind: 'latest' },
+      isTrial: true,
       runAs,
       progress,
       warn: (line) => progress(`${line}; TMPDIR chooses another directory`),

@@ -70,6 +70,8 @@ export interface Branch extends Lasting {
   readonly identity?: string | undefined;
   /** The values of `aurora config set`, and null for `config reset`: a reset or restore repeats them. */
   readonly settings?: Readonly<Record<string, string | null>> | undefined;
+  /** The timeline that a reset or restore has begun in it; absent: it has its parent's. */
+  readonly timeline?: number | undefined;
   /** It has no name any more, and is there for the branches alone that share its pages (delete.ts). */
   readonly isGivenUp?: boolean;
   /** It was given up after its only child's init SQL had run in it (set-up.ts). */

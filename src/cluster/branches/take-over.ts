@@ -2,16 +2,31 @@
  * The WAL that a restore writes into the two volumes that change places, by a writer without PostgreSQL. The
  * one that takes over begins a timeline. Neither runs subscriptions until the user says which of them is to.
  */
-import { encodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
+import { BRIEFLY } from '../../archive/stores/check.js';
+import { openStore, type StorePlace } from '../../archive/stores/open.js';
+import { claimTimeline } from '../../archive/timelines.js';
+import { decodeKept, encodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
+import { earlierWalFile } from '../../engine/copies/earlier-wal.js';
 import { fileMessageRecord, inheritedNotice, isolatingRecords } from '../../engine/copies/inherited.js';
-import { historyFile, nextTimeline, timelineNotice, timelineOf } from '../../engine/copies/timeline.js';
+import {
+  continuesFormer,
+  historyFile,
+  nextTimeline,
+  timelineNotice,
+  timelineOf,
+  type Timeline,
+} from '../../engine/copies/timeline.js';
 import { writeOn } from '../../compute/primary/write-on.js';
 import type { BegunEpoch } from '../../compute/primary/epoch.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
+import type { DataDirFrame } from '../../engine/pages/types.js';
 import { loadFileSecret } from '../../net/secret.js';
 import { markTimelineFormat } from '../backup/segment-names.js';
 import { whileWritten } from '../computes/own-writer.js';
+import { readNodeSettings } from '../hosts/members/node-settings.js';
+import { formerStates } from './former-states.js';
+import { changeBranches } from './hosts.js';
 import { BranchRegistry, type Branch } from './registry.js';
 import { readCopy } from './copy-notice.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
@@ -41,22 +56,40 @@ export interface TakenOver {
  * client sees `next` without all this. Throws QUORUM_LOST, INSPECT_NO_NODE, CLUSTER_*.
  */
 export async function takeOver({ home, next, replacedId, timeoutMs }: TakeOverOptions): Promise<TakenOver> {
-  const { root, shared } = BranchRegistry.use(home, (registry) => ({
+  const { root, volumes } = BranchRegistry.use(home, (registry) => ({
     root: registry.directory(next),
-    shared: sharedUpTo(registry.volumes, next.volumeId, replacedId),
+    volumes: registry.volumes,
   }));
-  const replaced = await withNodes(home, { clientId: CLIENT, volumeId: replacedId }, async (nodes) => {
-    const { state, files } = await readCopy(nodes, await newest(nodes, 'appliedLsn'));
-    return timelineOf(state, files);
-  });
+  const { nearestId, earlier } = formerStates(volumes, next.volumeId, replacedId);
+  const replaced = await readState(home, replacedId);
+  const former = nearestId === null || nearestId === replacedId ? null : await readState(home, nearestId);
   return withWriter(root, timeoutMs, async (nodes, epoch) => {
     const copy = await readCopy(nodes, epoch.point.lsn);
+    const { segmentSize } = copy.state;
     const secret = loadFileSecret(nodes.layout.secret);
-    const timeline = nextTimeline(timelineOf(copy.state, copy.files), replaced, shared);
-    const slots = { name: SLOTS_FILE, content: encodeSlots(next.volumeId, [], copy.state.segmentSize) };
+    const own = timelineOf(copy.state, copy.files);
+    const forked = former && continuesFormer(own, former.timeline, replaced.timeline) ? former : replaced;
+    const shared =
+      forked.volumeId === next.volumeId
+        ? epoch.point.lsn
+        : sharedUpTo(volumes, next.volumeId, forked.volumeId);
+    const newestHere = Math.max(own.id, replaced.timeline.id, ...volumes.map(({ timeline = 0 }) => timeline));
+    const { timeline: id, warning } = replaced.place
+      ? await claimTimeline(openStore(replaced.place, BRIEFLY), replacedId, newestHere + 1)
+      : { timeline: newestHere + 1, warning: null };
+    await changeBranches(home, (registry) => registry.change([{ volumeId: next.volumeId, timeline: id }]));
+    const timeline = { ...nextTimeline(own, forked.timeline, shared), id };
+    const slotsBefore = slotsFileOf(copy.files);
+    // The WAL for wal_keep_size stays. The first checkpoint says anew how much that is.
+    const kept = [
+      ...decodeKept(slotsBefore, next.volumeId),
+      ...(replaced.keepsWal ? [epoch.point.lsn - (epoch.point.lsn % segmentSize)] : []),
+    ];
+    const slots = { name: SLOTS_FILE, content: encodeSlots(next.volumeId, [], segmentSize, kept) };
     const files = [
       historyFile(timeline),
-      ...(copy.files.some(({ name }) => name === SLOTS_FILE) ? [slots] : []),
+      ...(earlier.length > 0 ? [earlierWalFile(next.volumeId, earlier)] : []),
+      ...(slotsBefore || kept.length > 0 ? [slots] : []),
     ];
     const records = [
       ...(await isolatingRecords(copy, secret)),
@@ -71,8 +104,39 @@ export async function takeOver({ home, next, replacedId, timeoutMs }: TakeOverOp
       (node) => node.waitApplied({ lsn: point.lsn, timeoutMs }),
       () => true,
     );
-    return { timeline: timeline.id, notice: [timelineNotice(timeline.id), ...(await inheritedNotice(copy))] };
+    const notice = [
+      timelineNotice(id),
+      ...(warning === null ? [] : [warning]),
+      ...(await inheritedNotice(copy)),
+    ];
+    return { timeline: id, notice };
   });
+}
+
+/** A volume as of the newest WAL that a node has applied. */
+interface VolumeState {
+  readonly volumeId: string;
+  readonly timeline: Timeline;
+  /** It keeps WAL for wal_keep_size. */
+  readonly keepsWal: boolean;
+  /** Where its backups go; null: it has none. */
+  readonly place: StorePlace | null;
+}
+
+function readState(home: string, volumeId: string): Promise<VolumeState> {
+  return withNodes(home, { clientId: CLIENT, volumeId }, async (nodes) => {
+    const { state, files } = await readCopy(nodes, await newest(nodes, 'appliedLsn'));
+    return {
+      volumeId,
+      timeline: timelineOf(state, files),
+      keepsWal: decodeKept(slotsFileOf(files), volumeId).length > 0,
+      place: (await readNodeSettings(nodes)).backups?.place ?? null,
+    };
+  });
+}
+
+function slotsFileOf(files: DataDirFrame['files']): Buffer | undefined {
+  return files.find(({ name }) => name === SLOTS_FILE)?.content;
 }
 
 /**

@@ -17,6 +17,7 @@ import {
   type Survey,
 } from '../../archive/survey.js';
 import { placeTarget, type PlacedTarget } from '../../archive/target-time.js';
+import { claimTimeline } from '../../archive/timelines.js';
 import type { DbError } from '../../engine/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { formatMicros } from '../../engine/moment.js';
@@ -41,6 +42,8 @@ export interface RestoreOptions extends ClusterOptions {
    * `network` and the cluster's own CA.
    */
   otherHosts?: readonly Endpoint[] | undefined;
+  /** The cluster is thrown away after a check, so its timeline is not recorded with the backups. */
+  isTrial?: boolean;
 }
 
 export interface RestoredCluster extends CreatedCluster {
@@ -104,7 +107,21 @@ async function restoreFrom(
 ): Promise<RestoredCluster> {
   const { catalog } = options;
   const newer = survey.ids.slice(survey.ids.indexOf(base.id));
-  const source: RestoreSource = { catalog, base, target };
+  const claim = async (lowest: number): Promise<number> => {
+    const { timeline, warning } = await claimTimeline(
+      catalog.store.destination,
+      catalog.volume.volumeId,
+      lowest,
+    );
+    if (warning !== null) options.warn?.(warning);
+    return timeline;
+  };
+  const source: RestoreSource = {
+    catalog,
+    base,
+    target,
+    chooseTimeline: options.isTrial ? undefined : claim,
+  };
   let first: { dir: string; restored: Restored } | null = null;
   let notice: readonly string[] | null = null;
   const fill: DataSource['fill'] = async (wanted, onProgress) => {

@@ -60,7 +60,7 @@ export async function changeMain(
   // running.
   if (!others) await putAside(asideDirectory, timeoutMs, progress);
   try {
-    await changeBranches(root, (registry) => registry.setMain(next, aside));
+    await changeBranches(root, (registry) => registry.setMain({ ...next, timeline: taken.timeline }, aside));
   } catch (err) {
     await start();
     throw err;

@@ -1,6 +1,7 @@
 /** Unpacks the volume's file bundles into a data directory, and packs them from one that is imported. */
 import type { Logger } from 'pino';
 import { MAPPINGS_FILE, SLOTS_FILE } from '../../engine/control/slots.js';
+import { EARLIER_WAL_FILE } from '../../engine/copies/earlier-wal.js';
 import { errorMessage } from '../../engine/errors.js';
 import type { DataDirManifest } from '../../engine/pages/types.js';
 import { packFiles, unpackFiles, writeFiles } from './file-bundle.js';
@@ -10,7 +11,14 @@ import { KEPT_FILES, NAMED_FILES, USED_FEATURES_FILE } from './volume-files.js';
 import type { PgInstall } from '../postgres/install.js';
 
 /** Files that no data directory has under their names. */
-const APART: readonly string[] = [NAMED_FILES, KEPT_FILES, USED_FEATURES_FILE, SLOTS_FILE, MAPPINGS_FILE];
+const APART: readonly string[] = [
+  NAMED_FILES,
+  KEPT_FILES,
+  USED_FEATURES_FILE,
+  SLOTS_FILE,
+  MAPPINGS_FILE,
+  EARLIER_WAL_FILE,
+];
 
 type VolumeFiles = DataDirManifest['files'];
 

@@ -4,7 +4,7 @@ import type { Logger } from 'pino';
 import type { DbError } from '../../engine/errors.js';
 import { ConnectionKeeper } from '../../net/connection-keeper.js';
 import { Pace } from '../../net/time/pace.js';
-import type { Endpoint, StorageClient } from '../../net/storage-client.js';
+import { StorageClient, type Endpoint } from '../../net/storage-client.js';
 import { routed, type Routes } from '../../net/routes.js';
 import type { DelayLine } from '../../net/time/delay-line.js';
 import type { TlsCredentials } from '../../net/tls.js';
@@ -132,6 +132,12 @@ export class StorageLinks extends EventEmitter<StorageLinksEvents> {
       },
     );
     this.keepers.set(node.id, keeper);
+  }
+
+  /** Connects to another volume on the same node, to read from it. The caller closes the client. */
+  dialVolume({ nodeId, endpoint }: StorageClient, volumeId: string): Promise<StorageClient> {
+    const { secret, tls, clientId } = this.options;
+    return StorageClient.connect(endpoint, { secret, tls, volumeId, role: 'tool', clientId, nodeId });
   }
 
   connected(): StorageClient[] {

@@ -1,5 +1,7 @@
 /** The last part of a primary's start: PostgreSQL, and the services that supply its pages and take its WAL. */
 import path from 'node:path';
+import { earlierWalOf } from '../../engine/copies/earlier-wal.js';
+import { timelineOf } from '../../engine/copies/timeline.js';
 import { type DbError, errorMessage } from '../../engine/errors.js';
 import type { RunDirs } from '../dirs.js';
 import { BLOCKS_FEATURE } from '../../net/features.js';
@@ -65,7 +67,8 @@ export async function startPageServices(context: RunContext, start: PreparedStar
     segmentSize: state.segmentSize,
     scratchDir: path.dirname(dirs.data),
     owner: install.runAs,
-    timeline: state.checkpoint.thisTimeLineId,
+    timeline: timelineOf(state, contents.frame.files),
+    earlier: earlierWalOf(contents.frame.files, config.volumeId),
     links,
     writer,
     writeQuorum: () => knownQuorum(context).writeQuorum,

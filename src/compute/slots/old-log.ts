@@ -1,14 +1,19 @@
 /**
- * WAL segments that only replication slots need. They are removed from the compute's disk, and fetched from
- * storage when read.
+ * WAL segments that only replication slots and standbys need, also those from before a restore. They are not
+ * kept on the compute's disk, but fetched from storage when read.
  */
 import { promises as fs } from 'node:fs';
+import type { FileHandle } from 'node:fs/promises';
 import path from 'node:path';
-import { DbError } from '../../engine/errors.js';
-import { lsn, type Lsn } from '../../engine/lsn.js';
-import { parseSegmentFileName } from '../../engine/wal/segments.js';
+import type { EarlierWal } from '../../engine/copies/earlier-wal.js';
+import type { Timeline } from '../../engine/copies/timeline.js';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
+import { parseHistoryFileName, parseSegmentFileName } from '../../engine/wal/segments.js';
 import { lacking, SLOTS_FEATURE } from '../../net/features.js';
-import { askVoters, type VoterLinks } from '../nodes/voters.js';
+import type { StorageClient } from '../../net/storage-client.js';
+import type { StorageLinks } from '../nodes/links.js';
+import { askVoters, votersFirst, type VoterLinks } from '../nodes/voters.js';
 import type { FileOwner } from '../pagein/files.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
 
@@ -19,6 +24,16 @@ const PIECE_BYTES = 1024 * 1024;
  * each other closely.
  */
 const FETCHED_MAX = 4;
+/**
+ * A standby asks for the history of every timeline between its own and ours, and gives up if one is missing. It
+ * reads only the last, so those of other histories need no entries.
+ */
+const OTHER_HISTORY = '# This timeline is not an ancestor of the one that was followed.\n';
+
+interface WalRange {
+  readonly begin: Lsn;
+  readonly end: Lsn;
+}
 
 export interface NodeLog {
   readonly logStart: Lsn;
@@ -40,9 +55,10 @@ export interface OldLogOptions {
   /** A directory on the same file system, for incomplete segments. */
   readonly scratchDir: string;
   readonly owner: FileOwner | null;
-  readonly timeline: number;
+  readonly timeline: Timeline;
+  readonly earlier: readonly EarlierWal[];
   readonly segmentSize: number;
-  readonly links: VoterLinks;
+  readonly links: VoterLinks & Pick<StorageLinks, 'dialVolume'>;
   readonly writer: Pick<VolumeWriter, 'readLog' | 'commitLsn'>;
   writeQuorum(): number;
 }
@@ -55,7 +71,7 @@ export class OldLog {
   constructor(private readonly options: OldLogOptions) {}
 
   /**
-   * Fetches an absent segment into pg_wal. Throws LOG_GONE if storage does not have it, NODE_NONE_READABLE.
+   * Fetches an absent segment or history file into pg_wal. Throws LOG_GONE if storage does not have it, NODE_NONE_READABLE.
    */
   fetch(name: string): Promise<void> {
     const running = this.fetching.get(name) ?? this.fetchNow(name).finally(() => this.fetching.delete(name));
@@ -79,27 +95,82 @@ export class OldLog {
   }
 
   private async fetchNow(name: string): Promise<void> {
-    const { dataDir, scratchDir, owner, links, segmentSize, writer } = this.options;
-    const begin = this.beginOf(name);
-    const gone = new DbError('LOG_GONE', `the storage nodes have no WAL segment ${name}`);
-    if (begin === null || begin + segmentSize > writer.commitLsn) throw gone;
+    const { timeline, segmentSize } = this.options;
+    const historyOf = parseHistoryFileName(name);
+    if (historyOf !== null) {
+      if (historyOf <= 1 || historyOf >= timeline.id) throw gone(name);
+      return this.write(name, (file) => file.writeFile(OTHER_HISTORY));
+    }
+    const wanted = this.rangeOf(name);
+    if (wanted === null) throw gone(name);
+    await this.write(name, async (file) => {
+      if (!(await this.copyOwn(wanted, file)) && !(await this.copyEarlier(wanted, file))) throw gone(name);
+      await file.truncate(segmentSize);
+    });
+    this.fetchedBytes += wanted.end - wanted.begin;
+    this.fetched.add(name);
+    for (const old of [...this.fetched].slice(0, -FETCHED_MAX)) await this.remove(old);
+  }
+
+  /** The WAL that a reader can ask of a segment. That of an earlier timeline ends where the next one forks off. */
+  private rangeOf(name: string): WalRange | null {
+    const { segmentSize, timeline, writer } = this.options;
+    const segment = parseSegmentFileName(name, segmentSize);
+    if (segment === null) return null;
+    const limit =
+      segment.timeline === timeline.id
+        ? Infinity
+        : (timeline.ancestors.find((ancestor) => ancestor.timeline === segment.timeline)?.end ?? 0);
+    const begin = lsn(segment.segmentNumber * segmentSize);
+    const end = lsn(Math.min(begin + segmentSize, limit));
+    return begin < end && end <= writer.commitLsn ? { begin, end } : null;
+  }
+
+  /** Returns false if this volume's WAL begins later. */
+  private async copyOwn(wanted: WalRange, file: FileHandle): Promise<boolean> {
+    const { links, writer } = this.options;
     const logs = await nodeLogs(links);
-    if (logs.length >= this.options.writeQuorum() && logs.every(({ logStart }) => logStart > begin))
-      throw gone;
+    if (logs.length >= this.options.writeQuorum() && logs.every(({ logStart }) => logStart > wanted.begin))
+      return false;
+    await copy(wanted, file, (begin, end) => writer.readLog(begin, end));
+    return true;
+  }
+
+  /** Returns false if the volumes that this one was restored from do not have that WAL either. */
+  private async copyEarlier(wanted: WalRange, file: FileHandle): Promise<boolean> {
+    const { earlier, links } = this.options;
+    let failure: unknown = null;
+    for (const { volumeId } of earlier.filter(({ end }) => end >= wanted.end))
+      for (const node of votersFirst(links)) {
+        let client: StorageClient | undefined;
+        try {
+          const from = (client = await links.dialVolume(node, volumeId));
+          await copy(wanted, file, (begin, end) => readCommitted(from, begin, end));
+          return true;
+        } catch (err) {
+          if (!isDbError(err)) throw err;
+          if (err.code !== 'LOG_GONE' && err.code !== 'NET_WRONG_VOLUME') failure = err;
+        } finally {
+          client?.close();
+        }
+      }
+    if (failure !== null) throw failure;
+    return false;
+  }
+
+  /** The file appears in pg_wal when it is complete. */
+  private async write(name: string, fill: (file: FileHandle) => Promise<void>): Promise<void> {
+    const { dataDir, scratchDir, owner } = this.options;
     const partial = path.join(scratchDir, `${name}.partial`);
     const file = await fs.open(partial, 'wx', 0o600);
     try {
-      for (let at: number = begin; at < begin + segmentSize; at += PIECE_BYTES)
-        await file.writeFile(await writer.readLog(lsn(at), lsn(at + PIECE_BYTES)));
+      await fill(file);
       if (owner) await file.chown(owner.uid, owner.gid);
       await fs.rename(partial, path.join(dataDir, 'pg_wal', name));
     } finally {
       await file.close();
       await fs.rm(partial, { force: true });
     }
-    this.fetchedBytes += segmentSize;
-    this.fetched.add(name);
-    for (const old of [...this.fetched].slice(0, -FETCHED_MAX)) await this.remove(old);
   }
 
   private async remove(name: string): Promise<void> {
@@ -111,6 +182,29 @@ export class OldLog {
   private beginOf(name: string): Lsn | null {
     const { segmentSize, timeline } = this.options;
     const segment = parseSegmentFileName(name, segmentSize);
-    return segment?.timeline === timeline ? lsn(segment.segmentNumber * segmentSize) : null;
+    return segment?.timeline === timeline.id ? lsn(segment.segmentNumber * segmentSize) : null;
   }
+}
+
+function gone(name: string): DbError {
+  return new DbError('LOG_GONE', `the storage nodes have no WAL segment ${name}`);
+}
+
+/** Fills the file from its start. `read` may return less than it was asked for. */
+async function copy(
+  { begin, end }: WalRange,
+  file: FileHandle,
+  read: (begin: Lsn, end: Lsn) => Promise<Buffer>,
+): Promise<void> {
+  for (let at = begin; at < end;) {
+    const bytes = await read(at, lsn(Math.min(end, at + PIECE_BYTES)));
+    at = lsn(at + (await file.write(bytes, 0, bytes.length, at - begin)).bytesWritten);
+  }
+}
+
+/** A node that is behind may have WAL that was never committed. Throws LOG_GONE, NODE_BEHIND. */
+async function readCommitted(node: StorageClient, begin: Lsn, end: Lsn): Promise<Buffer> {
+  const { bytes } = await node.readCommitted({ begin, maxBytes: end - begin, waitMs: 0 });
+  if (bytes.length > 0) return bytes;
+  throw new DbError('NODE_BEHIND', `node ${node.nodeId} has no committed WAL at ${formatLsn(begin)}`);
 }

@@ -62,6 +62,16 @@ export function nextTimeline(own: Timeline, replaced: Timeline, shared: Lsn): Ti
   return { id: Math.max(own.id, replaced.id) + 1, ancestors };
 }
 
+/**
+ * Whether a restore can fork off `former`, an earlier state of the replaced volume, and so be followed by the
+ * standbys that were left behind there. It can if the numbers tell all three apart, which they may not after
+ * restores by older releases.
+ */
+export function continuesFormer(own: Timeline, former: Timeline, replaced: Timeline): boolean {
+  const isOfFormer = own.id === former.id || former.ancestors.some(({ timeline }) => timeline === own.id);
+  return isOfFormer && former.id < replaced.id;
+}
+
 /** The timeline's history, as a file of the volume. */
 export function historyFile({ id, ancestors }: Timeline): VolumeFiles[number] {
   const lines = ancestors.map(({ timeline, end, reason }) => `${timeline}\t${formatLsn(end)}\t${reason}\n`);
@@ -88,7 +98,8 @@ export function appendSwitch(
   return appendRecord(state, at, { rmid: Rmgr.XLOG, info: XLOG_CHECKPOINT_SHUTDOWN, xid: 0, mainData });
 }
 
-/** The message that a restore prints about its timeline. */
-export function timelineNotice(timeline: number): string {
-  return `timeline ${timeline} begins: a standby or pg_receivewal that is past the restored state needs a new base backup, and replication slots have to be created again`;
+/** The message that a restore prints about its timeline. A cluster that is made from backups has no earlier WAL. */
+export function timelineNotice(timeline: number, { hasEarlierWal = true } = {}): string {
+  const behind = hasEarlierWal ? '' : ', or behind its WAL segment,';
+  return `timeline ${timeline} begins: a standby or pg_receivewal that is past the restored state${behind} needs a new base backup, and replication slots have to be created again`;
 }

@@ -25,6 +25,9 @@ const RECORDS_AT_ONCE = 500;
 const COPY_SLICE_MS = 20;
 const COPY_WAIT_MS = 20;
 
+/** Returns an unused timeline, `lowest` or a later one. */
+export type ChooseTimeline = (lowest: number) => Promise<number>;
+
 export class Replay {
   reached = false;
   /** The end of the last record that `isMarked` has accepted. */
@@ -76,11 +79,12 @@ export class Replay {
   }
 
   /** Makes the WAL that begins a timeline after the last record, as at the end of PostgreSQL's recovery. */
-  nextTimeline(): { timeline: number; newWal: Buffer } {
+  async nextTimeline(choose: ChooseTimeline): Promise<{ timeline: number; newWal: Buffer }> {
     const at = this.store.appliedLsn;
     const state = structuredClone(this.ingesters[0]!.controlState);
     const own = timelineOf(state, this.store.manifest(at).files);
-    const timeline = nextTimeline(own, own, at);
+    const next = nextTimeline(own, own, at);
+    const timeline = { ...next, id: await choose(next.id) };
     const history = appendRecord(state, at, fileMessageRecord(this.secret, historyFile(timeline)));
     const checkpoint = appendSwitch(state, history.endLsn, timeline.id, Math.floor(Date.now() / 1000));
     return { timeline: timeline.id, newWal: Buffer.concat([history.bytes, checkpoint.bytes]) };

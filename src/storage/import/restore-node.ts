@@ -21,7 +21,7 @@ import { Identity } from '../identity.js';
 import { buildDirectory } from './build-directory.js';
 import type { ImportProgress } from './import.js';
 import { buildNodes, withNewLogs, type NewNode, type NewNodes, type OpenNode } from './new-nodes.js';
-import { Replay } from './replay.js';
+import { Replay, type ChooseTimeline } from './replay.js';
 
 /**
  * What the restore of a volume's first nodes has decided. Its other nodes repeat exactly this, although the archive
@@ -42,6 +42,8 @@ export interface RestoreSource {
   readonly catalog: Catalog;
   readonly base: BaseManifest;
   readonly target: RestoreTarget | { readonly kind: 'repeat'; readonly end: RestoreEnd };
+  /** Default: the one after the restored state's. A repetition does not choose. */
+  readonly chooseTimeline?: ChooseTimeline | undefined;
 }
 
 export interface Restored extends RestoreEnd {
@@ -70,7 +72,7 @@ export function restoreNodes(
   source: RestoreSource,
   onProgress: (progress: ImportProgress) => void = () => undefined,
 ): Promise<Restored> {
-  const { catalog, base, target } = source;
+  const { catalog, base, target, chooseTimeline = (lowest) => Promise.resolve(lowest) } = source;
   const end = target.kind === 'repeat' ? target.end : null;
   return buildNodes(wanted, async (nodes) => {
     const pages = await copyPages(nodes, wanted.placement, source, onProgress);
@@ -95,7 +97,7 @@ export function restoreNodes(
         },
       );
     const restored: Restored = {
-      ...(end ?? { lsn: at, lastMarkedLsn, ...replay.nextTimeline() }),
+      ...(end ?? { lsn: at, lastMarkedLsn, ...(await replay.nextTimeline(chooseTimeline)) }),
       lastRecordLsn,
       committedAt,
       reached,

@@ -1,15 +1,18 @@
 import assert from 'node:assert/strict';
+import { formerStates } from '../../../src/cluster/branches/former-states.js';
+import type { Branch } from '../../../src/cluster/branches/registry.js';
 import { sharedUpTo } from '../../../src/cluster/branches/take-over.js';
 import type { ControlState } from '../../../src/engine/control/index.js';
 import { withoutCronJobs } from '../../../src/engine/copies/inherited.js';
 import {
+  continuesFormer,
   historyFile,
   isLaterHistory,
   nextTimeline,
   timelineOf,
   type Timeline,
 } from '../../../src/engine/copies/timeline.js';
-import { parseLsn } from '../../../src/engine/lsn.js';
+import { formatLsn, parseLsn } from '../../../src/engine/lsn.js';
 
 const stateWith = (checkpoint: Partial<ControlState['checkpoint']>): ControlState =>
   ({ checkpoint }) as ControlState;
@@ -71,6 +74,47 @@ describe('the timeline of a restore', () => {
       ['reset', 'inner', '0/200'],
     ] as const)
       assert.equal(sharedUpTo(volumes, one, other), parseLsn(shared), `${one}, ${other}`);
+  });
+});
+
+describe('the former states of a volume that is replaced', () => {
+  const volumes = [
+    { volumeId: 'first', parentId: '', lsn: '0/0', keptAt: 'then' },
+    { volumeId: 'second', parentId: 'first', lsn: '0/500', name: 'main' },
+    { volumeId: 'third', parentId: 'second', lsn: '0/600' },
+    { volumeId: 'of first', parentId: 'first', lsn: '0/700' },
+    { volumeId: 'init', parentId: 'second', lsn: '0/800', isInitVolume: true },
+    { volumeId: 'masked', parentId: 'init', lsn: '0/900', lineId: 'masked' },
+    { volumeId: 'rewound', parentId: 'masked', lsn: '0/A00', lineId: 'masked' },
+    { volumeId: 'again', parentId: 'rewound', lsn: '0/B00' },
+  ] as Branch[];
+
+  it('hold its earlier WAL, but for a branch only its own do, and none from before init SQL', () => {
+    for (const [nextId, replacedId, nearestId, earlier] of [
+      ['third', 'second', 'second', 'second 0/600, first 0/500'],
+      ['first', 'second', 'first', ''],
+      ['of first', 'second', 'first', 'first 0/700'],
+      ['rewound', 'second', null, 'masked 0/A00'],
+      ['again', 'rewound', 'rewound', 'rewound 0/B00, masked 0/A00'],
+      ['third', 'masked', null, ''],
+    ] as const) {
+      const found = formerStates(volumes, nextId, replacedId);
+      assert.deepEqual(
+        [
+          found.nearestId,
+          found.earlier.map(({ volumeId, end }) => `${volumeId} ${formatLsn(end)}`).join(', '),
+        ],
+        [nearestId, earlier],
+        `${nextId} for ${replacedId}`,
+      );
+    }
+  });
+
+  it('are continued only if the timelines tell them from the replaced one', () => {
+    const [first, second] = [timeline(1, ''), timeline(2, '1\t0/100\trestored\n')];
+    assert.equal(continuesFormer(first, first, second), true);
+    assert.equal(continuesFormer(first, first, first), false);
+    assert.equal(continuesFormer(second, first, second), false);
   });
 });
 

@@ -7,7 +7,7 @@ import type { HistoryWindow } from '../../../net/node-status.js';
 import { newArchiveForm } from '../../backup/segment-names.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
 
-interface NodeSettings {
+export interface NodeSettings {
   /** Null: each node uses its own configuration. */
   readonly window: HistoryWindow | null;
   readonly backups: BackupSettings | null;
@@ -44,7 +44,7 @@ export async function copyNodeSettings(root: string, fromId: string): Promise<vo
 }
 
 /** Returns the newest settings that any node has. Throws INSPECT_NO_NODE. */
-async function readNodeSettings(nodes: NodeClients): Promise<NodeSettings> {
+export async function readNodeSettings(nodes: NodeClients): Promise<NodeSettings> {
   const answers = await nodes.ask(async (client) => ({
     window: (await client.status(ASK_TIMEOUT_MS)).vacuum.window,
     backups: await client.backupSettings(ASK_TIMEOUT_MS),

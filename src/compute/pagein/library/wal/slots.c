@@ -173,10 +173,21 @@ void slots_created(const char *path)
     if (strncmp(path, directory, sizeof directory - 1) == 0 && is_primary()) has_new_mappings = true;
 }
 
+/* The name of a WAL segment, or of a timeline's history file as a WAL sender opens it; else NULL. */
+static const char *fetched_name(const char *path)
+{
+    static const char directory[] = "pg_wal/";
+    if (strncmp(path, directory, sizeof directory - 1) == 0) {
+        const char *name = path + sizeof directory - 1;
+        if (strspn(name, "0123456789ABCDEF") == 8 && strcmp(name + 8, ".history") == 0) return name;
+    }
+    return walgate_segment_name(path);
+}
+
 bool slots_fetch_segment(const char *path)
 {
     char why[512];
-    const char *name = is_primary() ? walgate_segment_name(path) : NULL;
+    const char *name = is_primary() ? fetched_name(path) : NULL;
     if (name && agent_fetch_segment(name, why, sizeof why) == 0) return true;
     if (!name || errno == HISTORY_GONE) errno = ENOENT;
     else {
