@@ -19,7 +19,6 @@ import { Ingester } from '../../engine/pages/ingest.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { ForkNumber, Rmgr, type WalRecord } from '../../engine/wal/types.js';
-import { encodeLogicalMessage } from '../../engine/wal/writer.js';
 
 const RECORDS_AT_ONCE = 500;
 const COPY_SLICE_MS = 20;
@@ -184,7 +183,10 @@ const PREFIX_SIZE_AT = 8;
 const CONTENT_SIZE_AT = 16;
 const HEADER = 24;
 
-/** Signs the record of a file with `secret`. Any other record is returned unchanged. */
+/**
+ * Signs the record of a file with `secret`. Any other record is returned unchanged. The signature is in the record's
+ * bytes too, because ingest decodes those again after a failed write.
+ */
 function signed(rec: WalRecord, secret: Buffer): WalRecord {
   if (rec.rmid !== Rmgr.LogicalMessage) return rec;
   const { mainData } = rec;
@@ -194,5 +196,11 @@ function signed(rec: WalRecord, secret: Buffer): WalRecord {
   const headEnd = payload.indexOf('\n');
   const { name } = JSON.parse(payload.toString('utf8', 0, headEnd)) as { name: string };
   const content = encodeFileMessage(secret, name, payload.subarray(headEnd + 1));
-  return { ...rec, mainData: encodeLogicalMessage({ prefix: FILE_MESSAGE_PREFIX, content }) };
+  // The record keeps its length: a header that was written with more characters begins with spaces instead.
+  const raw = Buffer.from(rec.raw);
+  const mainAt = raw.length - mainData.length;
+  const payloadEnd = mainAt + contentAt + payload.length;
+  raw.fill(' ', mainAt + contentAt, payloadEnd);
+  content.copy(raw, payloadEnd - content.length);
+  return { ...rec, raw, mainData: raw.subarray(mainAt) };
 }
