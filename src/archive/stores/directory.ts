@@ -16,7 +16,8 @@ export class DirectoryStore implements ObjectStore {
 
   /**
    * `marker`: an object that must exist before anything is written. A mount point exists even when nothing is
-   * mounted on it.
+   * mounted on it. A store with a marker is that of the backups' writer, which relies on the objects that it lists,
+   * so it syncs their names.
    */
   constructor(
     private readonly root: string,
@@ -31,11 +32,11 @@ export class DirectoryStore implements ObjectStore {
     const unfinished = path.join(directory, `${UNFINISHED}${randomBytes(8).toString('hex')}`);
     try {
       await this.assertThere(name);
-      if (ifAbsent && (await this.head(name))) return false;
-      const made = await fs.mkdir(directory, { recursive: true, mode: 0o700 });
-      // A new directory survives a power failure only if its entry in the parent is synced.
-      for (let at = directory; made !== undefined && at.startsWith(made); at = path.dirname(at))
-        await syncPath(path.dirname(at));
+      if (ifAbsent && (await this.head(name))) {
+        await this.syncNames(path.dirname(name));
+        return false;
+      }
+      await fs.mkdir(directory, { recursive: true, mode: 0o700 });
       const handle = await fs.open(unfinished, 'wx', 0o600);
       try {
         await handle.writeFile(bytes);
@@ -44,7 +45,7 @@ export class DirectoryStore implements ObjectStore {
         await handle.close();
       }
       await fs.rename(unfinished, file);
-      await syncPath(directory);
+      await this.syncNames(path.dirname(name));
       return true;
     } catch (err) {
       await fs.rm(unfinished, { force: true }).catch(() => undefined); // the first error is the one to report
@@ -80,7 +81,12 @@ export class DirectoryStore implements ObjectStore {
 
   async *list(prefix: string, after = ''): AsyncGenerator<StoredObject[], void> {
     let page: StoredObject[] = [];
+    const synced = new Set<string>();
     for await (const name of this.walk('', prefix, after)) {
+      if (this.marker !== undefined)
+        await this.syncNames(path.dirname(name), synced).catch((err: unknown) => {
+          if (!isAbsent(err)) throw this.failed(err, name);
+        });
       const found = await this.head(name);
       if (found) page.push(found);
       if (page.length < PAGE) continue;
@@ -123,6 +129,17 @@ export class DirectoryStore implements ObjectStore {
       if (!wanted || (name <= after && !(isSubdirectory && after.startsWith(name)))) continue;
       if (isSubdirectory) yield* this.walk(name, prefix, after);
       else yield name;
+    }
+  }
+
+  /**
+   * Syncs a directory and those above it, except for those in `synced`. That a name exists does not show that it is
+   * durable: the put() that made it may have failed, or been killed, before its sync.
+   */
+  private async syncNames(directory: string, synced = new Set<string>()): Promise<void> {
+    for (let at = directory; !synced.has(at); at = path.dirname(at)) {
+      await syncPath(path.join(this.root, at));
+      synced.add(at);
     }
   }
 

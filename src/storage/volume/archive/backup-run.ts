@@ -253,6 +253,8 @@ export class BackupRun {
 
   private async makeBase(): Promise<void> {
     const { destination, logger } = this;
+    // A base backup may be complete although its last write, or the review, has reported a failure.
+    this.isRetentionDue = true;
     const { id, pages, newPages, newBytes } = await this.writeBase();
     await this.review();
     this.inVain = destination.isSound ? 0 : this.inVain + 1;
@@ -266,7 +268,6 @@ export class BackupRun {
       );
     this.problem = null;
     logger.info({ id, pages, newPages, newBytes }, 'base backup complete');
-    this.isRetentionDue = true;
   }
 
   private async removeOld(): Promise<void> {
