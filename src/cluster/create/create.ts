@@ -23,6 +23,7 @@ import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { DbError } from '../../engine/errors.js';
 import { labVolumeId } from '../../engine/lab/switches.js';
 import type { Striping } from '../../engine/placement/striping.js';
+import { syncPath } from '../../engine/sync-path.js';
 import { addressText } from '../../net/routes.js';
 import type { Endpoint } from '../../net/storage-client.js';
 import { loadFileSecret, newSecret } from '../../net/secret.js';
@@ -230,6 +231,7 @@ async function fillCluster(
     );
     const secrets = fileSecret === null ? [newSecret()] : [newSecret(), fileSecret];
     writeFileSync(layout.secret, `${secrets.join('\n')}\n`, { mode: 0o600, flag: 'wx' });
+    await syncPath(layout.secret);
     const source = await open(loadFileSecret(layout.secret), say);
     const nodes: StorageNodeInfo[] = [];
     for (const { id } of localOf(members, options)) {

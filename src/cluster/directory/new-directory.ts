@@ -5,6 +5,7 @@
 import { lstatSync, mkdirSync, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
+import { syncPathNow } from '../../engine/sync-path.js';
 import { writePid, isAlive } from '../../net/daemon/pid-file.js';
 import { clusterLayout } from './layout.js';
 
@@ -111,8 +112,14 @@ export class NewClusterDirectory {
       if ((cause as NodeJS.ErrnoException).code === 'EEXIST') throw busy(root, makerOf(root));
       throw cause;
     }
-    writePid(path.join(run, MAKER), process.pid);
-    return new NewClusterDirectory(root, made);
+    const directory = new NewClusterDirectory(root, made);
+    try {
+      writePid(path.join(run, MAKER), process.pid);
+    } catch (err) {
+      directory.undo();
+      throw err;
+    }
+    return directory;
   }
 
   /** Registers a path outside the directory for undo() to remove as well. */
@@ -120,8 +127,10 @@ export class NewClusterDirectory {
     this.outside.push(outside);
   }
 
-  /** Marks the cluster as complete. */
+  /** Marks the cluster as complete, once a power failure can no longer lose its directory or the entries in it. */
   complete(): void {
+    for (const directory of [this.root, ...this.made.map((made) => path.dirname(made))])
+      syncPathNow(directory);
     rmSync(path.join(clusterLayout(this.root).run, MAKER), { force: true });
   }
 

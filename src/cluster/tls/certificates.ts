@@ -1,10 +1,11 @@
 /** A cluster's own certificate authority: making it, and issuing and renewing members' certificates. */
 import { randomBytes, webcrypto, X509Certificate } from 'node:crypto';
-import { chmodSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { isIP, SocketAddress } from 'node:net';
 import path from 'node:path';
 import type * as X509 from '@peculiar/x509';
 import { DbError, errorMessage } from '../../engine/errors.js';
+import { replaceFile } from '../../engine/replace-file.js';
 import { makeDirectories } from '../directory/new-directory.js';
 import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 
@@ -65,8 +66,8 @@ export class CertificateAuthority {
         await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
       ],
     });
-    writePrivate(path.join(dir, 'ca.key'), await privatePem(keys.privateKey));
-    writePrivate(path.join(dir, 'ca.crt'), certificate.toString('pem'), 0o644);
+    replaceFile(path.join(dir, 'ca.key'), await privatePem(keys.privateKey));
+    replaceFile(path.join(dir, 'ca.crt'), certificate.toString('pem'), 0o644);
     return new CertificateAuthority(dir, x509, certificate, keys.privateKey);
   }
 
@@ -123,9 +124,9 @@ export class CertificateAuthority {
     });
     const files = memberFiles(dir, identity);
     makeDirectories(dir, 0o700);
-    writePrivate(files.certFile, `${certificate.toString('pem')}\n${await privatePem(keys.privateKey)}`);
+    replaceFile(files.certFile, `${certificate.toString('pem')}\n${await privatePem(keys.privateKey)}`);
     const ca = path.join(this.dir, 'ca.crt');
-    if (files.caFile !== ca) writePrivate(files.caFile, readFileSync(ca, 'utf8'), 0o644);
+    if (files.caFile !== ca) replaceFile(files.caFile, readFileSync(ca, 'utf8'), 0o644);
     return files;
   }
 }
@@ -208,13 +209,4 @@ function serial(): string {
   bytes[0]! &= 0x7f;
   bytes[0]! |= 0x40;
   return bytes.toString('hex');
-}
-
-/** Writes a file atomically. It is never readable by others, whatever the umask is. */
-function writePrivate(file: string, text: string, mode = 0o600): void {
-  const temporary = `${file}.new`;
-  rmSync(temporary, { force: true });
-  writeFileSync(temporary, text, { mode, flag: 'wx' });
-  chmodSync(temporary, mode);
-  renameSync(temporary, file);
 }
