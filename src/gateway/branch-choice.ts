@@ -44,9 +44,9 @@ const rejected = (message: string): Refusal => ({ sqlstate: '08004', message });
 /** Returns what a TLS server name says: the part before the gateway's domain, if it is below that. */
 export function namingsInHost(serverName: string | null, domain: string | null): Naming[] {
   if (serverName === null || domain === null) return [];
-  const [host, parent] = [serverName, domain].map((text) => text.toLowerCase().replace(/\.$/, ''));
-  const suffix = `.${parent}`;
-  return host!.endsWith(suffix) ? [{ by: 'label', text: host!.slice(0, -suffix.length) }] : [];
+  const [host, suffix] = [serverName, `.${domain.toLowerCase()}`].map((text) => text.replace(/\.$/, ''));
+  const isBelow = host!.toLowerCase().endsWith(suffix!);
+  return isBelow ? [{ by: 'label', text: host!.slice(0, -suffix!.length) }] : [];
 }
 
 /**
@@ -95,11 +95,16 @@ export function chooseBranch(
   return chosen ?? UNNAMED;
 }
 
-/** Drivers change the case of host names, so "Dev" must not lead to "dev" while both exist. */
+/**
+ * Drivers change the case of host names, so "Dev" must not lead to "dev" while both exist. But "main" always
+ * means main, even beside a "Main" that an earlier release has allowed.
+ */
 function meaningsOf(branches: readonly KnownBranch[], { by, text }: Naming): KnownBranch[] {
   if (by === 'name') return branches.filter(({ name }) => name === text);
   const wanted = text.toLowerCase();
-  const labelled = branches.filter(({ label }) => label === wanted);
+  const labelled = branches.filter(
+    ({ label, name, isMain }) => label === wanted || (isMain && name === text),
+  );
   return labelled.length > 0 ? labelled : branches.filter(({ name }) => name.toLowerCase() === wanted);
 }
 

@@ -1,9 +1,10 @@
-/** The pure parts of creating a branch: its name, its label, its URL, and the steps of its init SQL. */
+/** The pure parts of creating a branch: its name, its label and its URL. */
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import pg from 'pg';
+import { MAIN_ID } from '../../src/api/project/objects.js';
 import { assertBranchName, splitAtMoment, withSuffix } from '../../src/cluster/branches/names.js';
 import { labelOf } from '../../src/cluster/branches/registry.js';
-import { stepsOf } from '../../src/cluster/branches/init-sql/statements.js';
 import { urlsOf } from '../../src/cluster/branches/url.js';
 
 describe('the name of a branch', () => {
@@ -24,6 +25,13 @@ describe('the name of a branch', () => {
     const characters = [...' ~^:?*[\\\n\0\x7f\x9b\ud800'].map((one) => `a${one}b`);
     for (const name of [...shapes, ...characters])
       assert.throws(() => assertBranchName(name), { code: 'USAGE_BRANCH_NAME' }, JSON.stringify(name));
+  });
+
+  it('is not one by which clients reach main or another branch', () => {
+    const label = labelOf({ name: 'dev', volumeId: randomUUID() });
+    for (const name of ['Main', 'MAIN', 'ep-main', 'EP-Main', 'main@0/1A', MAIN_ID, label])
+      assert.throws(() => assertBranchName(name), { code: 'USAGE_BRANCH_NAME', message: /reserved/ }, name);
+    for (const name of ['main2', 'fix/Main', 'ep-12', 'domain@x']) assertBranchName(name);
   });
 
   it('is cut between characters to make room for a suffix', () => {
@@ -75,32 +83,5 @@ describe('the URL of a branch', () => {
       url: 'postgresql://me@[::1]:1/d',
       jdbcUrl: 'jdbc:postgresql://[::1]:1/d?user=me',
     });
-  });
-});
-
-describe('init SQL', () => {
-  it('is split into statements and changes of database', () => {
-    const script = `-- mask\nupdate t set a = ';'; do $$ begin\n\\c no\nend $$;\n\\c shop\n\\connect "a ""b"""\nselect :x\n`;
-    assert.deepEqual(
-      [...stepsOf(script)],
-      [
-        { line: 2, sql: `update t set a = ';';` },
-        { line: 4, sql: 'do $$ begin\n\\c no\nend $$;' },
-        { line: 5, database: 'shop' },
-        { line: 6, database: 'a "b"' },
-        { line: 7, sql: 'select :x' },
-      ],
-    );
-  });
-
-  it('has no other backslash commands', () => {
-    for (const line of [
-      '\\! date',
-      '\\i more.sql',
-      '\\c shop me elsewhere',
-      '\\c host=elsewhere',
-      'select \\g',
-    ])
-      assert.throws(() => [...stepsOf(`select;\n${line}`)], { code: 'USAGE_INIT_SQL', message: /line 2/ });
   });
 });

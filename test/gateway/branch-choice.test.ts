@@ -35,7 +35,7 @@ function choice(...namings: Naming[]): string {
 
 describe('the branch of a client', () => {
   it('is named by a host name below the domain, and by no other', () => {
-    assert.deepEqual(namingsInHost('Dev.DB.example.org.', 'db.example.org'), [label('dev')]);
+    assert.deepEqual(namingsInHost('Dev.DB.example.org.', 'db.example.org'), [label('Dev')]);
     assert.deepEqual(namingsInHost('v1.2.db.example.org', 'db.example.org'), [label('v1.2')]);
     for (const host of [null, 'db.example.org', 'devdb.example.org', 'dev.example.org'])
       assert.deepEqual(namingsInHost(host, 'db.example.org'), []);
@@ -74,6 +74,15 @@ describe('the branch of a client', () => {
     assert.equal(choice(name('QA')), 'QA');
     assert.equal(choice(label('ep-1')), 'dev', 'a name cannot take over the label of another branch');
     assert.equal(choice(label('main')), 'main');
+  });
+
+  it('is main by its name and label, whatever other branches are called', () => {
+    const older = ['Main', 'ep-main'].map((one, i) => ({ ...BRANCHES[1]!, name: one, label: `ep-old-${i}` }));
+    const all = [...older, ...BRANCHES];
+    for (const text of ['main', 'ep-main']) assert.equal(chooseBranch(all, [label(text)]), BRANCHES[0]);
+    for (const one of older)
+      for (const naming of [name(one.name), label(one.label)]) assert.equal(chooseBranch(all, [naming]), one);
+    assert.ok('sqlstate' in chooseBranch(all, namingsInHost('Main.db', 'db')));
   });
 
   it('is never a default, or one of several', () => {

@@ -1,5 +1,6 @@
 /** The rules for the names of branches. Pure. */
 import { DbError } from '../../engine/errors.js';
+import { MAIN } from '../../storage/branch-row.js';
 
 /** In UTF-8. It is also the limit of the common Git hosts. */
 export const NAME_BYTES_MAX = 255;
@@ -10,13 +11,22 @@ export const NAME_BYTES_MAX = 255;
  */
 const FORBIDDEN = /[\p{Cc}\p{Cs} ~^:?*[\\]|\.\.|\/\/|@\{|^[-./]|[./]$|^@?$/u;
 
-/** Throws USAGE_BRANCH_NAME. */
+/** Names by which clients reach another branch: labels (registry.ts, labelOf) and main's ID in the API. */
+const LABEL_OR_ID = /^(?:ep-main|ep-[0-9a-f]{8}-[0-9a-f]{4}|br-main-0-0)$/i;
+
+/** For a name that a branch is about to get. Throws USAGE_BRANCH_NAME. */
 export function assertBranchName(name: string): void {
-  if (!FORBIDDEN.test(name) && Buffer.byteLength(name) <= NAME_BYTES_MAX) return;
-  throw new DbError('USAGE_BRANCH_NAME', `invalid branch name "${name}"`, {
-    reaction: 'usage',
-    hint: 'Use a name that Git allows for a branch, of at most 255 bytes: no spaces, none of ~ ^ : ? * [ and no backslash.',
-  });
+  if (FORBIDDEN.test(name) || Buffer.byteLength(name) > NAME_BYTES_MAX)
+    throw new DbError('USAGE_BRANCH_NAME', `invalid branch name "${name}"`, {
+      reaction: 'usage',
+      hint: 'Use a name that Git allows for a branch, of at most 255 bytes: no spaces, none of ~ ^ : ? * [ and no backslash.',
+    });
+  // Host names ignore case, and main@MOMENT is a point in main's history.
+  if (LABEL_OR_ID.test(name) || (name !== MAIN && name.toLowerCase() === MAIN) || name.startsWith(`${MAIN}@`))
+    throw new DbError('USAGE_BRANCH_NAME', `branch name "${name}" is reserved`, {
+      reaction: 'usage',
+      hint: 'Clients would take it for main, or for the label of another branch. Add a prefix, such as "pr-".',
+    });
 }
 
 /** Appends a suffix that begins with "_". A name that would get too long loses its last characters. */

@@ -229,18 +229,14 @@ export class BranchRegistry {
     this.atOnce(() => {
       const before = new Map(this.volumes.map((branch) => [branch.volumeId, branch]));
       const next = changes.map((change): Branch => ({ ...before.get(change.volumeId)!, ...change }));
+      const changed = changes.map(({ volumeId }) => volumeId);
+      for (const { name, volumeId } of next)
+        if (name !== before.get(volumeId)!.name) this.assertFree(name, changed);
       // Names may change places: all are free before the first is taken.
       const free = this.db.prepare('update branch set name = volume_id where volume_id = ?');
       for (const { volumeId } of next) free.run(volumeId);
       const put = this.db.prepare('update branch set name = ?, info = ? where volume_id = ?');
-      for (const branch of next) {
-        if (branch.name !== before.get(branch.volumeId)!.name)
-          this.assertFree(
-            branch.name,
-            changes.map(({ volumeId }) => volumeId),
-          );
-        put.run(branch.name, JSON.stringify(branch), branch.volumeId);
-      }
+      for (const branch of next) put.run(branch.name, JSON.stringify(branch), branch.volumeId);
     });
   }
 
@@ -284,12 +280,15 @@ export class BranchRegistry {
     return branchDirectory(this.layout, volumeId);
   }
 
-  /** Throws USAGE_BRANCH_NAME, BRANCH_EXISTS. */
+  /**
+   * `except`: volumes that may pass the name on. A name that is in use is not checked again, because an earlier
+   * release may have allowed it. Throws USAGE_BRANCH_NAME, BRANCH_EXISTS.
+   */
   assertFree(name: string, except: readonly string[] = []): void {
-    assertBranchName(name);
-    const taken = this.all.some((other) => other.name === name && !except.includes(other.volumeId));
-    if (name === MAIN || taken)
+    const holder = this.find(name);
+    if (name === MAIN || (holder && !except.includes(holder.volumeId)))
       throw new DbError('BRANCH_EXISTS', `branch "${name}" already exists`, { reaction: 'usage' });
+    if (!holder) assertBranchName(name);
   }
 
   private atOnce(work: () => void): void {
