@@ -29,6 +29,17 @@ export async function initSqlIn(file: string | undefined): Promise<string | unde
       cause,
     });
   });
-  if (bytes.length <= INIT_SQL_BYTES_MAX && isUtf8(bytes)) return bytes.toString();
-  throw new DbError('USAGE_INIT_SQL', `file "${file}" is not UTF-8 text of at most 4 MiB`);
+  if (bytes.length > INIT_SQL_BYTES_MAX)
+    throw new DbError('USAGE_INIT_SQL', `file "${file}" is larger than 4 MiB, the limit for init SQL`, {
+      hint: 'Load large amounts of data into a branch, and create the others from it with --parent.',
+    });
+  if (isUtf8(bytes) && !bytes.includes(0)) return bytes.toString();
+  const lines = bytes.toString('latin1').split('\n');
+  const line = lines.findIndex((text) => !isUtf8(Buffer.from(text, 'latin1'))) + 1;
+  const [problem, encoding] = bytes.includes(0)
+    ? ['it has zero bytes, as UTF-16 does', 'UTF-16']
+    : [`line ${line} has an invalid byte sequence`, 'WINDOWS-1252'];
+  throw new DbError('USAGE_INIT_SQL', `file "${file}" is not UTF-8 text: ${problem}`, {
+    hint: `Save it as UTF-8, or convert it, as with: iconv -f ${encoding} -t UTF-8`,
+  });
 }

@@ -23,6 +23,7 @@ import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { withNodes } from '../../src/cluster/status/node-clients.js';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
+import { formatLsn, lsn as lsnOf, parseLsn } from '../../src/engine/lsn.js';
 import type { TlsFiles } from '../../src/net/tls.js';
 import { aurora, processesWith } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
@@ -187,10 +188,20 @@ describe('a branch for a pull request', function () {
     assert.match(await psql('host=renamed.db.test sslmode=verify-full'), /there is no branch "renamed"/);
   });
 
-  it('has no history from before its init SQL', () =>
-    assert.rejects(branches.create('earlier', { parent: `${NAME}@${preview.lsn}` }), {
-      code: 'MOMENT_TOO_OLD',
-    }));
+  it('has no history from before its init SQL', async () => {
+    const { lsn } = BranchRegistry.use(cluster.layout.root, (registry) => registry.get(NAME));
+    // The last is in the segment of WAL that the branch has copied.
+    for (const moment of [preview.lsn, preview.createdAt, formatLsn(lsnOf(parseLsn(lsn) - 8))]) {
+      const tooOld = { code: 'MOMENT_TOO_OLD' };
+      await assert.rejects(branches.create('earlier', { parent: `${NAME}@${moment}` }), tooOld);
+      await assert.rejects(branches.restore(NAME, `^self@${moment}`), tooOld);
+      const env = { AURORA_HOME: cluster.layout.root };
+      const read = await aurora(['psql', '--branch', NAME, '--as-of', moment, '-c', EMAILS, 'postgres'], {
+        env,
+      });
+      assert.deepEqual([read.stdout, read.status === 0], ['', false], moment);
+    }
+  });
 
   it('is found again by a repeated command, unless that asks for more', async () => {
     const wanted = { ifNotExists: true, password: true, role: 'app', initSql: MASK };

@@ -38,6 +38,7 @@ export interface WantedBranch {
   readonly password: boolean | string;
   readonly role: string | undefined;
   readonly initSql: string | null;
+  readonly initSqlSignal: AbortSignal | undefined;
   readonly timeoutMs: number;
   readonly warn: (line: string) => void;
   readonly cancellation: Cancellation;
@@ -55,6 +56,7 @@ export interface NewBranch extends Omit<CreatedBranch, 'branch'>, Access {
 /** Throws as createAndSetUp and startCluster. */
 export async function newBranch(wanted: WantedBranch): Promise<NewBranch> {
   const home = homeOf(wanted.root);
+  if (wanted.initSql !== null) await assertInitSql(wanted.initSql);
   const lasting = lastingOf(home, wanted);
   for (let attempt = 1; ; attempt++) {
     try {
@@ -71,7 +73,6 @@ export async function newBranch(wanted: WantedBranch): Promise<NewBranch> {
 
 function lastingOf(home: string, { database, password, role, initSql }: WantedBranch): Lasting {
   if (database !== undefined) assertIdentifier('database', database);
-  if (initSql !== null) assertInitSql(initSql);
   if (password === false && role !== undefined)
     throw new DbError('USAGE_PASSWORD', 'a role can be named only together with a password for it');
   return {

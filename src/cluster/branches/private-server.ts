@@ -1,12 +1,20 @@
 /** Runs the primary of a stopped branch for a command alone, to change the branch before clients see it. */
+import { unlessAborted } from '../../net/time/waiting.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
 import { startCompute } from '../daemons/start.js';
 import { stopCompute } from '../daemons/stop.js';
 import { Cluster } from '../directory/cluster.js';
 
 /**
+ * Nothing but the command works on the data. An automatic ANALYZE could otherwise store a sample of rows after
+ * they have been masked.
+ */
+const SETTINGS = { autovacuum: 'off' };
+
+/**
  * The server has no TCP port, and its socket is not where connection strings look for it. It is stopped on
- * return, also after a failure. `signal` ends the wait for its start. Throws as startCompute and as `work`.
+ * return, also after a failure. `signal` ends its start, and `work` with the server.
+ * Throws as startCompute and as `work`, and the reason of `signal`.
  */
 export function withPrivateServer<T>(
   root: string,
@@ -18,9 +26,13 @@ export function withPrivateServer<T>(
     const compute = manifest.computes[0]!;
     let mode: 'fast' | 'immediate' = 'immediate';
     try {
-      const options = { timeoutMs, wait: true, enough: signal, isPrivate: true };
+      const options = { timeoutMs, wait: true, enough: signal, isPrivate: true, settings: SETTINGS };
       await startCompute(layout, manifest, volume, compute, options);
-      const result = await work({ host: volume.socketDir, port: compute.port, user: volume.superuser });
+      signal?.throwIfAborted();
+      const result = await unlessAborted(
+        work({ host: volume.socketDir, port: compute.port, user: volume.superuser }),
+        signal,
+      );
       mode = 'fast';
       return result;
     } finally {

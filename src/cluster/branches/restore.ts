@@ -33,6 +33,8 @@ import {
 import { applySettings } from './settings.js';
 import { shownBranch, type ShownBranch } from './shown.js';
 
+const WATCH_MS = 1000;
+
 export interface RestoreBranchOptions {
   readonly root: string;
   readonly name: string;
@@ -44,6 +46,8 @@ export interface RestoreBranchOptions {
   readonly keeps?: boolean;
   /** Init SQL that replaces the branch's, now and for later resets. */
   readonly initSql?: string | undefined;
+  /** Stops its init SQL, and nothing after that. */
+  readonly initSqlSignal?: AbortSignal | undefined;
   /** For each start of its server. */
   readonly timeoutMs: number;
   readonly progress: (line: string) => void;
@@ -160,12 +164,41 @@ async function prepare(
   plan: Plan,
   options: RestoreBranchOptions,
 ): Promise<CreatedBranch | null> {
+  if (options.initSql !== undefined) await assertInitSql(options.initSql);
   const initSql = initSqlFor(plan, options.initSql);
   if (initSql === null && !plan.old.password) return null;
   await assertUnused(plan.oldRoot);
   const { createAndSetUp } = await import('./set-up.js');
   const { timeoutMs, cancellation } = options;
-  return createAndSetUp({ ...wishesOf(home, plan, options), initSql, timeoutMs, cancellation });
+  const deletion = watchDeletion(home, plan.old);
+  const initSqlSignal = AbortSignal.any([deletion.signal, options.initSqlSignal ?? []].flat());
+  try {
+    return await createAndSetUp({
+      ...wishesOf(home, plan, options),
+      initSql,
+      initSqlSignal,
+      timeoutMs,
+      cancellation,
+    });
+  } finally {
+    deletion.end();
+  }
+}
+
+/** The deletion of a branch knows nothing of the new volume, whose init SQL would run on to no purpose. */
+function watchDeletion(home: string, branch: Branch): { signal: AbortSignal; end: () => void } {
+  const deleted = new AbortController();
+  const timer = setInterval(() => {
+    try {
+      BranchRegistry.use(home, (registry) => {
+        if (!registry.all.some((one) => identityOf(one) === identityOf(branch)))
+          throw registry.unknown(branch.name);
+      });
+    } catch (err) {
+      deleted.abort(err);
+    }
+  }, WATCH_MS);
+  return { signal: deleted.signal, end: () => clearInterval(timer) };
 }
 
 /**
@@ -174,7 +207,6 @@ async function prepare(
  */
 function initSqlFor({ old, oldRoot, isOwnHistory }: Plan, given: string | undefined): string | null {
   if (given !== undefined) {
-    assertInitSql(given);
     if (!isOwnHistory) return given;
     throw new DbError('USAGE_INIT_SQL', 'a restore from the history of the branch itself takes no init SQL');
   }

@@ -23,6 +23,7 @@ import { createBranch, makeFrom, type CreateBranchOptions, type CreatedBranch } 
 import { removeBranch } from './delete.js';
 import { changeBranches } from './hosts.js';
 import { flushCommits, runInitSql } from './init-sql/run.js';
+import { removeSavedStatistics, renewStatistics, resetStatementTexts } from './init-sql/statistics.js';
 import { storeInitSql } from './init-sql/stored-script.js';
 import { withSuffix } from './names.js';
 import { withPrivateServer } from './private-server.js';
@@ -33,6 +34,8 @@ import { DEFAULT_DATABASE } from './url.js';
 export interface SetUpOptions extends CreateBranchOptions {
   /** The script to run; null: none. */
   readonly initSql: string | null;
+  /** Stops a set-up that has init SQL, which then throws the signal's reason. */
+  readonly initSqlSignal: AbortSignal | undefined;
   /** For each start and stop of its server. */
   readonly timeoutMs: number;
   readonly cancellation: Cancellation | undefined;
@@ -58,14 +61,16 @@ export async function createAndSetUp(options: SetUpOptions): Promise<CreatedBran
       ? await withPassword(home, first, options, interrupt)
       : await withInitSql(home, first, { ...options, initSql }, interrupt);
   } catch (err) {
-    if (first)
-      await discard(home, first.branch.volumeId).catch((left: unknown) =>
+    const wasThere =
+      first &&
+      (await discard(home, first.branch.volumeId).catch((left: unknown) =>
         options.progress(
           `warning: "aurora branch delete ${shellWord(options.name)}" removes its remains: ${errorMessage(left)}`,
         ),
-      );
+      ));
     interrupt.check();
-    throw err;
+    if (initSql !== null) options.initSqlSignal?.throwIfAborted();
+    throw wasThere === false ? disturbed(options.name, 'the branch was deleted') : err;
   } finally {
     for (const release of locks) release();
     interrupt.release();
@@ -87,6 +92,7 @@ async function withPassword(
   const setPassword = (server: DefaultServer): Promise<void> =>
     inSession(server, branch.database ?? null, async (wire) => {
       await removeInheritedPasswords(wire, branch.password!);
+      await resetStatementTexts(wire);
       await setOwnPassword(wire, home, branch.password!);
     });
   if (isAwaited) {
@@ -109,15 +115,18 @@ async function withInitSql(
   options: SetUpOptions & { readonly initSql: string },
   interrupt: Interrupt,
 ): Promise<CreatedBranch> {
-  const { name, initSql, timeoutMs, port } = options;
+  const { name, initSql, initSqlSignal, timeoutMs, port, progress } = options;
   const { password, database = DEFAULT_DATABASE } = init.branch;
-  const { signal } = interrupt;
+  const signal = AbortSignal.any([interrupt.signal, ...(initSqlSignal ? [initSqlSignal] : [])]);
   const end = await withPrivateServer(init.root, { timeoutMs, signal }, async (server): Promise<Lsn> => {
     // In this order the script can create the password's role, and give passwords to other roles.
     if (password) await inSession(server, null, (wire) => removeInheritedPasswords(wire, password));
-    await runInitSql(server, database, initSql, signal);
+    await runInitSql(server, database, initSql);
+    await renewStatistics(server, progress);
+    await removeSavedStatistics(init.root);
     return inSession(server, null, async (wire) => {
       if (password) await setOwnPassword(wire, home, password);
+      await resetStatementTexts(wire);
       return flushCommits(wire);
     });
   });
@@ -125,7 +134,7 @@ async function withInitSql(
   for (const { dir } of Cluster.use(init.root, ({ manifest }) => manifest.computes))
     await fs.rm(dir, { recursive: true, force: true }).then(() => fs.mkdir(dir, { mode: 0o711 }));
   return whileChanging(clusterLayout(home), async () => {
-    interrupt.check();
+    signal.throwIfAborted();
     assertUndisturbed(home, init);
     if (port !== undefined) assertUnassigned(home, port);
     const made = await makeFrom(home, init.root, {
@@ -159,17 +168,21 @@ function assertUndisturbed(home: string, { branch, root }: CreatedBranch): void 
     );
   const isThere = BranchRegistry.use(home, ({ all }) => all.some((one) => one.volumeId === branch.volumeId));
   if (isThere && members(root) === members(home)) return;
-  const what = isThere ? 'the storage nodes were changed' : 'the branch was deleted';
-  throw new DbError('CLUSTER_CHANGED', `${what} while branch "${branch.name}" was being created`, {
+  throw disturbed(branch.name, isThere ? 'the storage nodes were changed' : 'the branch was deleted');
+}
+
+function disturbed(name: string, what: string): DbError {
+  return new DbError('CLUSTER_CHANGED', `${what} while branch "${name}" was being created`, {
     hint: 'Run the command again.',
   });
 }
 
-/** Removes an unfinished volume, after the child that it may have got. */
-function discard(home: string, volumeId: string): Promise<void> {
+/** Removes an unfinished volume, after the child that it may have got. False: it was gone already. */
+function discard(home: string, volumeId: string): Promise<boolean> {
   return whileChanging(clusterLayout(home), async () => {
     const unfinished = BranchRegistry.use(home, ({ all }) => all.filter(({ state }) => state === 'creating'));
     for (const key of ['parentId', 'volumeId'] as const)
       for (const branch of unfinished) if (branch[key] === volumeId) await removeBranch(home, branch);
+    return unfinished.some((branch) => branch.volumeId === volumeId);
   });
 }

@@ -19,6 +19,11 @@ const SETTINGS = [
   'lock_timeout=10s',
 ];
 
+/** A user's script gets the settings that it would get in psql, except those that limit it or change its role. */
+const SCRIPT_SETTINGS = SUPERUSER_SESSION_SETTINGS.filter((setting) =>
+  /^(?:\w+_timeout|temp_file_limit|post_auth_delay|default_transaction_read_only|role)=/.test(setting),
+);
+
 export interface OwnSessionOptions {
   readonly applicationName?: string;
   /**
@@ -26,13 +31,15 @@ export interface OwnSessionOptions {
    * functions and operators into it, so our own statements must then qualify theirs. Default: pg_catalog only.
    */
   readonly hasUsersPath?: boolean;
+  /** The session runs the user's statements, and none of ours. */
+  readonly isForScript?: boolean;
 }
 
 /** Throws PSQL_CONNECT. */
 export async function ownSession(
   { host, port, user }: DefaultServer,
   dbname: string,
-  { applicationName = 'aurora branch', hasUsersPath = false }: OwnSessionOptions = {},
+  { applicationName = 'aurora branch', hasUsersPath = false, isForScript = false }: OwnSessionOptions = {},
 ): Promise<Wire> {
   const overrides = hasUsersPath ? WITH_USERS_NAMES : SUPERUSER_SESSION_SETTINGS;
   const options = {
@@ -41,7 +48,7 @@ export async function ownSession(
     user,
     dbname,
     applicationName,
-    sessionOptions: sessionOptions([...overrides, ...SETTINGS]),
+    sessionOptions: sessionOptions(isForScript ? SCRIPT_SETTINGS : [...overrides, ...SETTINGS]),
     clientEncoding: 'UTF8',
   };
   const wires: Wire[] = [];
@@ -54,7 +61,7 @@ export async function ownSession(
   const wire = wires.find((one) => one.client === client)!;
   takeOver(wire);
   // Event triggers were disabled only to skip login triggers.
-  await sql(wire, 'set event_triggers = on');
+  if (!isForScript) await sql(wire, 'set event_triggers = on');
   return wire;
 }
 

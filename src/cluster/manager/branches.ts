@@ -15,6 +15,8 @@ export type { BranchDetails, NewBranch };
 export interface BranchOptions extends OperationOptions {
   /** Called with the branch's directory as soon as that is known, and again if it changes. */
   readonly onDirectory?: (root: string) => Promise<void>;
+  /** Stops init SQL, and no other step. The operation then changes nothing, and throws the signal's reason. */
+  readonly initSqlSignal?: AbortSignal;
 }
 
 export interface NewBranchOptions extends BranchOptions {
@@ -84,6 +86,7 @@ export class Branches {
       password,
       role,
       initSql,
+      initSqlSignal: options.initSqlSignal,
       timeoutMs,
       warn,
       cancellation,
@@ -200,8 +203,8 @@ export class Branches {
     options: BranchOptions,
   ): Promise<RestoredBranch> {
     const { root, timeoutMs, progress, cancellation } = begin(this.scope, options);
-    const { onDirectory } = options;
+    const { onDirectory, initSqlSignal } = options;
     const { restoreBranch } = await import('../branches/restore.js');
-    return restoreBranch({ ...wanted, root, timeoutMs, progress, cancellation, onDirectory });
+    return restoreBranch({ ...wanted, root, timeoutMs, progress, cancellation, onDirectory, initSqlSignal });
   }
 }

@@ -1,33 +1,45 @@
 /** Runs a branch's init SQL, as the superuser, up to the first error. */
+import { setImmediate } from 'node:timers/promises';
 import pg from 'pg';
+import { sqlstateOf } from '../../../compute/postgres/some-database.js';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../../engine/lsn.js';
 import type { DefaultServer } from '../../../psql/connection/options.js';
+import type { ServerMessage } from '../../../psql/connection/server-message.js';
 import type { Wire } from '../../../psql/connection/wire.js';
 import { sql } from '../../computes/wire-sql.js';
 import { inSession, ownSession } from '../../computes/own-session.js';
-import { scriptError, stepsOf } from './statements.js';
+import { scriptError, serverError } from './errors.js';
+import { stepsOf } from './statements.js';
 
 /** Results are discarded in portions of this many rows. */
 const PORTION_ROWS = 1000;
+/** The time after which the check of a long script lets other work run. */
+const SLICE_MS = 5;
 
-/** Throws USAGE_INIT_SQL, and the reason of `signal`. */
-export async function runInitSql(
-  server: DefaultServer,
-  database: string,
-  script: string,
-  signal: AbortSignal,
-): Promise<void> {
+/**
+ * Refuses unsupported backslash commands before anything runs. Where strings end depends on a setting of the
+ * session, so a script passes if it does with either value; runInitSql() checks again. Throws USAGE_INIT_SQL.
+ */
+export async function checkMetaCommands(script: string): Promise<void> {
+  const read = async (isStandard: boolean): Promise<void> => {
+    let since = performance.now();
+    for (const steps = stepsOf(script, () => isStandard); !steps.next().done;)
+      if (performance.now() - since > SLICE_MS) since = await setImmediate().then(() => performance.now());
+  };
+  if (script.includes('\\'))
+    await read(true).catch((err: Error) => read(false).catch(() => Promise.reject(err)));
+}
+
+/** Throws USAGE_INIT_SQL. */
+export async function runInitSql(server: DefaultServer, database: string, script: string): Promise<void> {
   await rollBackPrepared(server);
   let wire = await connectAt(1, server, database);
-  const onAbort = (): void => void wire.client.connection.stream.destroy();
-  signal.addEventListener('abort', onAbort);
   try {
     let line = 1;
-    for (const step of stepsOf(script)) {
-      signal.throwIfAborted();
+    for (const step of stepsOf(script, () => wire.parameters.get('standard_conforming_strings') !== 'off')) {
       ({ line } = step);
-      if ('sql' in step) await execute(wire, step.sql, line);
+      if ('sql' in step) await execute(wire, step.sql, step.data ?? [], line);
       else {
         assertCommitted(wire, line);
         const previous = wire;
@@ -37,7 +49,6 @@ export async function runInitSql(
     }
     assertCommitted(wire, line);
   } finally {
-    signal.removeEventListener('abort', onAbort);
     await wire.close();
   }
 }
@@ -62,9 +73,12 @@ async function rollBackPrepared(server: DefaultServer): Promise<void> {
 
 async function connectAt(line: number, server: DefaultServer, database: string): Promise<Wire> {
   try {
-    return await ownSession(server, database, { hasUsersPath: true });
+    return await ownSession(server, database, { isForScript: true });
   } catch (err) {
-    throw isDbError(err, 'PSQL_CONNECT') ? scriptError(line, errorMessage(err)) : err;
+    if (!isDbError(err, 'PSQL_CONNECT')) throw err;
+    // A login trigger may have quoted a row.
+    if (sqlstateOf(err.cause) !== null) throw serverError(line, database, err.cause as ServerMessage);
+    throw scriptError(line, errorMessage(err));
   }
 }
 
@@ -73,13 +87,16 @@ function assertCommitted(wire: Wire, line: number): void {
   if (wire.status !== 'I') throw scriptError(line, 'a transaction is still open', 'End it with COMMIT.');
 }
 
-async function execute(wire: Wire, text: string, line: number): Promise<void> {
+async function execute(wire: Wire, text: string, data: readonly string[], line: number): Promise<void> {
   wire.send({ kind: 'query', text }, PORTION_ROWS);
   let error: Error | null = null;
+  let copies = 0;
   for (let event = await wire.next(); event; event = await wire.next()) {
-    if (event.kind === 'copy-in') wire.endCopy('init SQL cannot supply data; use INSERT');
-    // The error's detail is left out: it may show a row that is not masked yet.
-    else if (event.kind === 'error') error ??= scriptError(line, event.error.message ?? '', event.error.hint);
+    if (event.kind === 'copy-in') {
+      const rows = data[copies++];
+      if (rows) await wire.copyData(Buffer.from(rows));
+      wire.endCopy(rows === undefined ? 'the script has no data for it' : null);
+    } else if (event.kind === 'error') error ??= serverError(line, text, event.error);
     else if (event.kind === 'lost') error ??= scriptError(line, 'the connection to the server was lost');
   }
   if (error) throw error;

@@ -1,56 +1,65 @@
-/**
- * Splits an init SQL script into statements, by psql's rules. Of psql's commands only `\connect DATABASE` is
- * allowed: the others could run programs, reach other servers, or read files that a later reset does not have.
- * Pure.
- */
-import { DbError } from '../../../engine/errors.js';
+/** Splits an init SQL script into statements and changes of database, by psql's rules. Pure. */
 import { NO_VARIABLES, ScanInput } from '../../../psql/scan/input.js';
 import { SqlScanner } from '../../../psql/scan/sql-scanner.js';
+import { scriptError } from './errors.js';
+import { readMetaCommand } from './meta-commands.js';
 
-/** `line` is where it ends, as in psql's messages. */
+/** `line` is where it ends, as in psql's messages. `data` has the input of each COPY FROM STDIN in it. */
 export type ScriptStep = { readonly line: number } & (
-  | { readonly sql: string }
+  | { readonly sql: string; readonly data?: readonly string[] }
   | { readonly database: string }
 );
 
-const CONNECT = /^c(?:onnect)?\s+(?:"((?:[^"]|"")+)"|([^\s"'`\\;=:]+))\s*;?\s*$/;
-
-export function scriptError(line: number, problem: string, hint?: string): DbError {
-  return new DbError('USAGE_INIT_SQL', `init SQL failed at line ${line}: ${problem}`, {
-    ...(hint !== undefined && { hint }),
-  });
-}
-
-/** Throws USAGE_INIT_SQL when it reaches a backslash command that is not allowed. */
-export function* stepsOf(script: string): Generator<ScriptStep> {
+/**
+ * `hasStandardStrings` gives the session's standard_conforming_strings, which a statement may change for the
+ * following lines. Throws USAGE_INIT_SQL when it reaches a backslash command that is not allowed.
+ */
+export function* stepsOf(script: string, hasStandardStrings = (): boolean => true): Generator<ScriptStep> {
   const scanner = new SqlScanner(NO_VARIABLES);
   const query = { text: '' };
   const lines = script.replace(/^\ufeff|\n$/g, '').split('\n');
-  for (const [index, text] of lines.entries()) {
-    const line = index + 1;
-    const input = new ScanInput(text);
+  let line = 0;
+  const copyData = (): string => {
+    const first = line;
+    while (line < lines.length && !/^\\\.\r?$/.test(lines[line]!)) line++;
+    const rows = lines.slice(first, line);
+    line = Math.min(line + 1, lines.length);
+    return rows.map((row) => `${row}\n`).join('');
+  };
+  const statement = (): ScriptStep => {
+    const step = { line, sql: query.text };
+    const data = Array.from({ length: scanner.copiesIn }, copyData);
+    query.text = '';
+    scanner.copiesIn = 0;
+    return data.length > 0 ? { ...step, data } : step;
+  };
+  while (line < lines.length) {
+    const input = new ScanInput(lines[line++]!);
+    const isStandard = hasStandardStrings();
     if (query.text !== '') query.text += '\n';
     for (;;) {
-      const { result } = scanner.scan(input, query, true);
-      if (result === 'backslash') {
-        if (query.text !== '') throw scriptError(line, 'a backslash command follows a statement without ";"');
-        yield { line, database: databaseIn(input.match(/[^]*/y)!, line) };
+      const { result } = scanner.scan(input, query, isStandard);
+      if (result === 'semicolon') yield statement();
+      else if (result !== 'backslash') break;
+      else {
+        const database = readMetaCommand(input, line);
+        if (database === null) continue;
+        // psql would send it to the next database, and so leave the intended one unmasked.
+        if (!isOnlyComments(query.text))
+          throw scriptError(line, 'a backslash command follows a statement without ";"');
+        query.text = '';
+        yield { line, database };
       }
-      if (result !== 'semicolon') break;
-      yield { line, sql: query.text };
-      query.text = '';
     }
   }
-  if (query.text !== '') yield { line: lines.length, sql: query.text };
+  if (query.text !== '') yield statement();
 }
 
-function databaseIn(command: string, line: number): string {
-  const [, quoted, plain] = CONNECT.exec(command) ?? [];
-  const database = quoted?.replaceAll('""', '"') ?? plain;
-  if (database !== undefined) return database;
-  throw scriptError(
-    line,
-    `\\${command.split(/\s/, 1)[0]} is not supported in this form`,
-    'The only backslash command is "\\connect DATABASE".',
-  );
+function isOnlyComments(text: string): boolean {
+  const input = new ScanInput(text);
+  for (let depth = 0; !input.atEnd;)
+    if (input.match(/\/\*/y) !== null) depth++;
+    else if (depth > 0 && input.match(/\*\//y) !== null) depth--;
+    else if (input.match(depth > 0 ? /[^*/]+|[^]/y : /\s+|--[^\n\r]*/y) === null) return false;
+  return true;
 }

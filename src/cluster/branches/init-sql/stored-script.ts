@@ -17,9 +17,12 @@ export function digestOf(script: string): string {
 }
 
 /** Throws USAGE_INIT_SQL. */
-export function assertInitSql(script: string): void {
-  if (Buffer.byteLength(script) > INIT_SQL_BYTES_MAX || /[\0\p{Cs}]/u.test(script))
-    throw new DbError('USAGE_INIT_SQL', 'init SQL must be text of at most 4 MiB, without zero bytes');
+export async function assertInitSql(script: string): Promise<void> {
+  if (Buffer.byteLength(script) > INIT_SQL_BYTES_MAX)
+    throw new DbError('USAGE_INIT_SQL', 'init SQL is larger than 4 MiB');
+  if (/[\0\p{Cs}]/u.test(script))
+    throw new DbError('USAGE_INIT_SQL', 'init SQL must be Unicode text without zero bytes');
+  await (await import('./run.js')).checkMetaCommands(script);
 }
 
 export function storeInitSql(root: string, script: string): Promise<void> {

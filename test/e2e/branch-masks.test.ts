@@ -1,0 +1,147 @@
+/** A masked branch shows none of its parent's values: not in statistics, errors, or through an earlier state. */
+import assert from 'node:assert/strict';
+import pg from 'pg';
+import { runInitSql } from '../../src/cluster/branches/init-sql/run.js';
+import { defaultServer } from '../../src/cluster/default-server.js';
+import type { Branches } from '../../src/cluster/manager/branches.js';
+import { ClusterManager } from '../../src/cluster/manager/manager.js';
+import type { DbError } from '../../src/engine/errors.js';
+import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+
+const SECRETS = `select 'secret' || g % 7 as a, 'secret' || g % 5 as b from generate_series(1, 100) g`;
+const TABLES = `
+  create table emptied as ${SECRETS};
+  create index on emptied (lower(a));
+  create statistics on a, b, (a || b) from emptied;
+  create table changed as ${SECRETS};
+  create table stale as ${SECRETS};
+  create table parent (a text, b text);
+  create table child () inherits (parent);
+  insert into child ${SECRETS};
+  create table parts (a text, b text) partition by list (a);
+  create table part partition of parts default;
+  insert into parts ${SECRETS};
+  create materialized view copied as select * from changed;
+  create table untouched as select g as id from generate_series(1, 5000) g;
+  create table failing as select 'secret' as a;
+  analyze;
+  delete from stale;
+  alter table changed alter b set statistics 0;
+  create statistics on (a::int) from failing`;
+const MASK = `
+  do $$ begin perform 'secret salt'; end $$;
+  truncate emptied;
+  update changed set a = 'masked', b = 'masked';
+  drop table child, part;
+  refresh materialized view copied with no data;`;
+const STATISTICS = `select s::text from pg_stats s where schemaname = 'public'
+  union all select s::text from pg_stats_ext s union all select s::text from pg_stats_ext_exprs s`;
+
+async function query(where: string | pg.ClientConfig, text: string): Promise<unknown[]> {
+  const client = new pg.Client(where);
+  await client.connect();
+  try {
+    return (await client.query({ text, rowMode: 'array' })).rows?.flat() ?? [];
+  } finally {
+    await client.end();
+  }
+}
+
+describe('a masked branch', function () {
+  this.timeout(PATIENCE_MS * 4);
+  let cluster: TestCluster;
+  let manager: ClusterManager;
+  let branches: Branches;
+  const on = async (name: string, text: string, database = 'postgres'): Promise<unknown[]> =>
+    query({ ...defaultServer((await manager.forRunningBranch(name)).root)!, database }, text);
+  const run = (script: string): Promise<void> =>
+    runInitSql(defaultServer(cluster.layout.root)!, 'postgres', script);
+
+  before(async () => {
+    cluster = await TestCluster.start({ storageNodes: 1 });
+    manager = new ClusterManager(cluster.layout.root);
+    ({ branches } = manager);
+    await cluster.sql(`create role app login; create table person as select 'secret' as email`);
+    await cluster.sql(`alter system set shared_preload_libraries = pg_stat_statements`);
+    await manager.restart();
+  });
+  after(() => cluster?.destroy());
+
+  it('has statistics of the masked rows alone, and no texts of earlier statements', async () => {
+    await cluster.sql('create database closed template postgres');
+    await on('main', `create table t as ${SECRETS}; analyze t; delete from t`, 'closed');
+    await cluster.sql('alter database closed allow_connections false');
+    await cluster.sql(`create extension pg_stat_statements; ${TABLES}`);
+    assert.match(String(await on('main', STATISTICS)), /secret/);
+    // A clean stop stores the texts in the volume.
+    await manager.computes.suspend('primary');
+    const warnings: string[] = [];
+    const warn = (line: string): void => void warnings.push(line);
+    await branches.create('masked', { initSql: MASK, password: true, role: 'app', warn });
+    await branches.create('unmasked', { password: true });
+
+    for (const name of ['masked', 'unmasked'])
+      assert.doesNotMatch(String(await on(name, 'select query from pg_stat_statements')), /secret/);
+    await branches.delete('unmasked');
+    const others = `${STATISTICS} except select s::text from pg_stats s where tablename = 'failing'`;
+    assert.doesNotMatch(String(await on('masked', others)), /secret/);
+    assert.match(String(warnings), /^warning: table public.failing in database "postgres" has no statistics/);
+    assert.match(String(await on('masked', `explain select from changed where a = 'masked'`)), /rows=100 /);
+    assert.match(
+      String(await on('masked', 'explain select from untouched where id <= 1000')),
+      /rows=\d{3,4} /,
+    );
+    await assert.rejects(on('masked', 'select', 'closed'), { code: '55000' });
+    await on('masked', 'alter database closed allow_connections true');
+    assert.deepEqual(await on('masked', STATISTICS, 'closed'), []);
+    await cluster.sql('drop database closed');
+  });
+
+  it('is set up with the settings and libraries that psql would have, but without limits', async () => {
+    await cluster.sql(`create table guarded as select 1 as id; alter table guarded owner to app;
+      alter table guarded enable row level security, force row level security;
+      create policy everyone on guarded using (true);
+      alter database postgres set session_preload_libraries = auto_explain;
+      alter database postgres set datestyle = 'German, DMY';
+      alter database postgres set lock_timeout = 5000`);
+    await run(`/* The same again. */\n\\connect postgres
+      create table seen as select current_setting('auto_explain.log_level') || ' ' || date '1.2.2000'
+        || ' ' || current_setting('lock_timeout') as what;
+      set standard_conforming_strings = off;
+      insert into seen values ('a\\';');
+      copy seen from stdin;\nb\\tc\n\\.
+      set role app; update guarded set id = 2`);
+    assert.deepEqual(await on('main', 'table seen'), ['log 01.02.2000 0', `a';`, 'b\tc']);
+    assert.deepEqual(await on('main', 'table guarded'), [2]);
+    await cluster.sql('alter database postgres reset all');
+  });
+
+  it('fails with the line and SQLSTATE, and with the message only if that quotes no row', async () => {
+    const forRow = (statement: string): string =>
+      `do $$ declare v text := email from person; begin ${statement}; end $$`;
+    const cases: [statement: string, sqlstate: string, shown?: string][] = [
+      ['select email::int from person', '22P02'],
+      ['select email::date from person', '22007'],
+      ['select email::regclass from person', '42P01'],
+      [`select (email || '.a.b.c')::regclass from person`, '42601'],
+      [`select (email || ' (')::regtype from person`, '42601'],
+      ['select current_setting(email) from person', '42704'],
+      [forRow(`raise 'bad %', v`), 'P0001'],
+      [forRow(`raise check_violation using message = v`), '23514'],
+      [forRow('execute v'), '42601'],
+      [forRow(`raise 'not masked' using hint = v`), 'P0001', 'not masked'],
+      ['selct', '42601', 'syntax error at or near "selct"'],
+      ['update person set mail = 1', '42703', 'column "mail" of relation "person" does not exist'],
+      ['truncate Persn', '42P01', 'relation "persn" does not exist'],
+      [`alter table person add check (email = '')`, '23514', 'is violated by some row'],
+      ['\\c nowhere', '3D000', 'database "nowhere" does not exist'],
+    ];
+    for (const [statement, sqlstate, shown = 'the message is not shown'] of cases)
+      await assert.rejects(run(`select;\n${statement}`), ({ message, hint }: DbError) => {
+        for (const part of ['line 2', `SQLSTATE ${sqlstate}`, shown])
+          assert.ok(message.includes(part), message);
+        assert.doesNotMatch(`${message} ${hint}`, /secret/);
+        return true;
+      });
+  });
+});
