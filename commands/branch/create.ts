@@ -8,8 +8,10 @@ import { MAIN } from '../../src/cluster/branches/registry.js';
 import type { ShownBranch } from '../../src/cluster/branches/shown.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
-import { ownSession } from '../../src/cluster/computes/own-session.js';
+import { inSession, ownSession } from '../../src/cluster/computes/own-session.js';
+import { sql } from '../../src/cluster/computes/wire-sql.js';
 import { isDbError } from '../../src/engine/errors.js';
+import type { DefaultServer } from '../../src/psql/connection/options.js';
 import { SERVER_VARIABLES } from '../../src/psql/as-of.js';
 import { shellWord } from '../../src/cluster/shell-word.js';
 
@@ -104,7 +106,32 @@ export default class BranchCreate extends BranchCommand {
     }
     say(`url: ${url}`);
     say(`jdbc: ${jdbcUrl}`);
+    if (connection.password === null && !flags.silent && !flags.json) {
+      const { role } = connection;
+      const isRunning = flags.api === undefined && flags.compute;
+      const lacks = isRunning ? await lacksPassword(defaultServer(root)!) : null;
+      if (lacks === null)
+        say(`password: that of role "${role}" in the parent; in a new cluster it has none yet`);
+      else if (lacks)
+        say(
+          `password: the URL needs one, and role "${role}" has none yet; set it with: aurora psql --branch ${shellWord(name)} -c '\\password' ${shellWord(connection.database)}`,
+        );
+    }
     return { ...branch, directory: root, port, isNew, url, jdbcUrl, connection };
+  }
+}
+
+/** Whether the superuser has no password, and all rules for TCP ask for one. Null: the server does not answer. */
+async function lacksPassword(server: DefaultServer): Promise<boolean | null> {
+  const text = `select rolpassword is null and not exists (select from pg_hba_file_rules
+      where type <> 'local' and auth_method not in ('scram-sha-256', 'md5', 'password', 'reject'))
+    from pg_authid where rolname = current_user`;
+  try {
+    const [row] = await inSession(server, null, (wire) => sql(wire, text));
+    return row![0] === 't';
+  } catch (err) {
+    if (!isDbError(err)) throw err;
+    return null;
   }
 }
 
