@@ -70,6 +70,19 @@ describe("a branch's parent", () => {
     assert.equal(parentOf(all, all[4]!, 'v-main'), 'second');
   });
 
+  it('is the branch that it was made from, also after resets of that and of its kept state', () => {
+    const until = (identity: string, day: number) => ({ identity, until: `2026-01-0${day}T00:00:00.000Z` });
+    const kept = branch('older', 'v-main', 1, { identity: 'c', formerly: [until('a', 3), until('b', 5)] });
+    const all = [
+      kept,
+      branch('masked', 'v-main', 3, { identity: 'a' }),
+      branch('former', 'v-main', 5, { identity: 'b' }),
+    ];
+    const parents = [2, 4, 6].map((day) => parentOf(all, branch('child', 'v-older', day), 'v-main'));
+    assert.deepEqual(parents, ['masked', 'former', 'older']);
+    assert.equal(parentOf([kept], branch('child', 'v-older', 2), 'v-main'), null);
+  });
+
   it('is null when it was deleted, or given up', () => {
     const gone = branch('before', '', 1, { isGivenUp: true });
     assert.equal(parentOf([gone], branch('dev', 'v-before', 2), 'v-main'), null);

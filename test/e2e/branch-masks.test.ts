@@ -2,11 +2,15 @@
 import assert from 'node:assert/strict';
 import pg from 'pg';
 import { runInitSql } from '../../src/cluster/branches/init-sql/run.js';
+import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { urlsOf } from '../../src/cluster/branches/url.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import type { Branches } from '../../src/cluster/manager/branches.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import type { DbError } from '../../src/engine/errors.js';
-import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { aurora } from '../commands/cli.js';
+import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { thorough } from '../helpers/thorough.js';
 
 const SECRETS = `select 'secret' || g % 7 as a, 'secret' || g % 5 as b from generate_series(1, 100) g`;
 const TABLES = `
@@ -58,7 +62,7 @@ describe('a masked branch', function () {
     runInitSql(defaultServer(cluster.layout.root)!, 'postgres', script);
 
   before(async () => {
-    cluster = await TestCluster.start({ storageNodes: 1 });
+    cluster = await TestCluster.start({ storageNodes: 1, password: 'of main' });
     manager = new ClusterManager(cluster.layout.root);
     ({ branches } = manager);
     await cluster.sql(`create role app login; create table person as select 'secret' as email`);
@@ -143,5 +147,66 @@ describe('a masked branch', function () {
         assert.doesNotMatch(`${message} ${hint}`, /secret/);
         return true;
       });
+  });
+
+  it('passes a corrected script on to its previews, and its password does not open the state before', async () => {
+    const { stdout } = await aurora([
+      'branch',
+      'create',
+      'preview',
+      '--parent',
+      'masked',
+      '-D',
+      cluster.layout.root,
+    ]);
+    assert.match(
+      stdout,
+      /^password: the URL needs one, .* aurora psql --branch preview -c '\\password' postgres$/m,
+    );
+    // As an earlier release has allowed.
+    BranchRegistry.use(cluster.layout.root, (registry) =>
+      registry.apply({ put: [{ ...registry.get('preview'), name: 'Main' }], gone: [] }),
+    );
+    const initSql = `update person set email = 'masked'`;
+    await assert.rejects(branches.reset('masked', { initSql }), { hint: /--preserve-under-name/ });
+    const lines: string[] = [];
+    await branches.reset('masked', { initSql, preserveAs: 'former', progress: (line) => lines.push(line) });
+    assert.match(lines.at(-1)!, /until they are reset: Main$/);
+
+    assert.deepEqual(await on('former', 'table person'), ['secret']);
+    const [masked, former] = [await branches.get('masked'), await branches.get('former')];
+    for (const { url } of [masked, former]) assert.deepEqual(await query(url!, 'select 1'), [1]);
+    const misdirected = urlsOf({ ...masked.connection!, port: former.port! }).url;
+    await assert.rejects(query(misdirected, 'select'), { code: '28P01' });
+
+    assert.equal((await branches.reset('Main')).from, 'masked');
+    assert.deepEqual(await on('Main', 'table person'), ['masked']);
+    assert.equal((await branches.create('Main', { ifNotExists: true })).isNew, false);
+    await assert.rejects(branches.rename('Main', 'MAIN'), { code: 'USAGE_BRANCH_NAME' });
+    for (const name of ['former', 'Main']) await branches.delete(name);
+  });
+
+  thorough(
+    'keeps the passwords that were set in it when a restore from its own history is undone',
+    async () => {
+      await on('masked', `create role clerk login password 'of clerk'`);
+      const [lsn] = await on('masked', 'select pg_current_wal_flush_lsn()');
+      await branches.restore('masked', `^self@${String(lsn)}`, { preserveAs: 'undone' });
+      await branches.restore('masked', 'undone');
+      const { url, connection } = await branches.get('masked');
+      for (const one of [url!, urlsOf({ ...connection!, role: 'clerk', password: 'of clerk' }).url])
+        assert.deepEqual(await query(one, 'select 1'), [1]);
+    },
+  );
+
+  it('stops the init SQL of its reset when it is deleted', async () => {
+    const reset = branches.reset('masked', { initSql: 'select pg_sleep(600)' });
+    const ended = assert.rejects(reset, { code: 'BRANCH_UNKNOWN' });
+    await eventually('it has begun', async () =>
+      (await branches.entries()).some(({ state }) => state === 'creating'),
+    );
+    await branches.delete('masked');
+    await ended;
+    assert.ok((await branches.entries()).every(({ name }) => !name.startsWith('masked')));
   });
 });

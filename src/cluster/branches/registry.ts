@@ -64,6 +64,8 @@ export interface Branch extends Lasting {
   readonly keptAt?: string | undefined;
   /** It is the previous state of a branch other than main, which a reset or restore has kept. */
   readonly isPutAside?: boolean;
+  /** The identities that resets and restores have taken from it, the earliest first, each with the time. */
+  readonly formerly?: readonly { readonly identity: string; readonly until: string }[];
   /** Shared with its former states, if it was restored from its own history; absent: it never was. */
   readonly lineId?: string | undefined;
   /** Stays with the branch when a reset or restore gives it another volume; absent: `volumeId`. */
@@ -299,7 +301,7 @@ export class BranchRegistry {
 /**
  * Returns the present name of a branch's parent, as users see it; null: it is gone. A branch that was set
  * back to its own past shares pages with its former state, but keeps the parent that it always had. A branch
- * of main keeps main as its parent, also after a restore in place.
+ * also keeps its parent when that is reset or restored, although it shares pages with the previous state.
  */
 export function parentOf(volumes: readonly Branch[], entry: Branch, mainId: string): string | null {
   const branch = withoutInitVolume(volumes, entry);
@@ -308,7 +310,9 @@ export function parentOf(volumes: readonly Branch[], entry: Branch, mainId: stri
   if (!parent) return null;
   if (isOfLine(branch, parent)) return parentOf(volumes, parent, mainId);
   if (parent.keptAt !== undefined && branch.createdAt < parent.keptAt) return MAIN;
-  return parent.isGivenUp ? null : parent.name;
+  const then = parent.formerly?.find(({ until }) => branch.createdAt < until);
+  const now = then ? volumes.find((one) => identityOf(one) === then.identity) : parent;
+  return !now || now.isGivenUp ? null : now.name;
 }
 
 /** Returns the entry with the origin that its creator chose, which for init SQL is that of the init volume. */

@@ -34,6 +34,7 @@ import { applySettings } from './settings.js';
 import { shownBranch, type ShownBranch } from './shown.js';
 
 const WATCH_MS = 1000;
+const KEEP_HINT = 'Delete these first, or keep the previous state for them with --preserve-under-name NAME.';
 
 export interface RestoreBranchOptions {
   readonly root: string;
@@ -126,7 +127,7 @@ function planOf(home: string, options: RestoreBranchOptions, replacement?: strin
     const isOwnHistory = from.name === name || (other !== undefined && isOfLine(old, other));
     // The new one would share pages with it.
     const isKept = preserveAs !== null || options.keeps === true || from.name === name;
-    if (!isKept || old.isProtected) assertGivenUp(registry, old, replacement);
+    if (!isKept || old.isProtected) assertGivenUp(registry, old, { except: replacement, hint: KEEP_HINT });
     return { old, oldRoot: registry.directory(old), from, isOwnHistory, isKept };
   });
 }
@@ -170,6 +171,10 @@ async function prepare(
   await assertUnused(plan.oldRoot);
   const { createAndSetUp } = await import('./set-up.js');
   const { timeoutMs, cancellation } = options;
+  // A kept state has the branch's password of the time in its history, and a new one at its end.
+  const formerPasswords = BranchRegistry.use(home, ({ all }) =>
+    all.flatMap((one) => (plan.isOwnHistory && isOfLine(plan.old, one) ? (one.password ?? []) : [])),
+  );
   const deletion = watchDeletion(home, plan.old);
   const initSqlSignal = AbortSignal.any([deletion.signal, options.initSqlSignal ?? []].flat());
   try {
@@ -177,6 +182,7 @@ async function prepare(
       ...wishesOf(home, plan, options),
       initSql,
       initSqlSignal,
+      formerPasswords,
       timeoutMs,
       cancellation,
     });
@@ -275,6 +281,7 @@ async function exchange(
           identity: randomUUID(),
           existsSince: new Date().toISOString(),
           isPutAside: true,
+          formerly: [...(old.formerly ?? []), { identity: identityOf(old), until: new Date().toISOString() }],
         },
         { volumeId: made.branch.volumeId, ...takenOver },
       ]),
@@ -294,12 +301,33 @@ async function exchange(
     await start(made.root);
   } finally {
     if (keptAs === null) await removeBranch(home, { ...old, name: oldName });
-    else progress(`the previous state is kept as branch "${oldName}"`);
+    else await keep(home, { ...old, name: oldName }, options);
   }
   const branch = BranchRegistry.use(home, ({ volumes }) =>
     shownBranch(volumes, { ...made.branch, ...takenOver }),
   );
   return { branch, from: from.name, keptAs, root: made.root, ran };
+}
+
+/** Takes the branch's password from its previous state, and says who still has that state's data. */
+async function keep(
+  home: string,
+  kept: Branch,
+  { name, timeoutMs, progress }: RestoreBranchOptions,
+): Promise<void> {
+  progress(`the previous state is kept as branch "${kept.name}"`);
+  const children = BranchRegistry.use(home, ({ all, volumes, main }) =>
+    all.filter((one) => !one.isPutAside && parentOf(volumes, one, main.volumeId) === name),
+  );
+  if (children.length > 0)
+    progress(
+      `branches made from "${name}" keep their data until they are reset: ${children.map((one) => one.name).join(', ')}`,
+    );
+  if (!kept.password) return;
+  const { replacePasswords } = await import('./kept-password.js');
+  await replacePasswords(home, kept.volumeId, kept.password, timeoutMs).catch((err: unknown) =>
+    progress(`warning: the password of "${name}" may still open branch "${kept.name}": ${errorMessage(err)}`),
+  );
 }
 
 /** Passes on only the warnings of a start, such as that of a replica that failed. */

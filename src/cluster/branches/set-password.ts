@@ -34,14 +34,14 @@ function saltOf({ sealed }: OwnPassword): Buffer {
 
 /**
  * Removes the passwords of all roles, because they also open the source, and a superuser can read their
- * hashes. Data that already has the branch's password comes from its own history, and stays as it is.
+ * hashes. Data that already has one of the branch's passwords comes from its own history, and stays as it is.
  */
-export async function removeInheritedPasswords(wire: Wire, own: OwnPassword): Promise<void> {
-  const salt = pg.escapeLiteral(`:${saltOf(own).toString('base64')}$`);
+export async function removeInheritedPasswords(wire: Wire, own: readonly OwnPassword[]): Promise<void> {
+  const patterns = own.map((one) => pg.escapeLiteral(`%:${saltOf(one).toString('base64')}$%`));
   await sql(
     wire,
     `update pg_catalog.pg_authid set rolpassword = null where rolpassword is not null
-     and not exists (select from pg_catalog.pg_authid where pg_catalog.strpos(rolpassword, ${salt}) > 0)`,
+     and not exists (select from pg_catalog.pg_authid where rolpassword like any (array[${patterns.join()}]))`,
   );
 }
 

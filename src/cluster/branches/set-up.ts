@@ -27,7 +27,7 @@ import { removeSavedStatistics, renewStatistics, resetStatementTexts } from './i
 import { storeInitSql } from './init-sql/stored-script.js';
 import { withSuffix } from './names.js';
 import { withPrivateServer } from './private-server.js';
-import { BranchRegistry, type Branch } from './registry.js';
+import { BranchRegistry, type Branch, type OwnPassword } from './registry.js';
 import { removeInheritedPasswords, setOwnPassword } from './set-password.js';
 import { DEFAULT_DATABASE } from './url.js';
 
@@ -36,6 +36,8 @@ export interface SetUpOptions extends CreateBranchOptions {
   readonly initSql: string | null;
   /** Stops a set-up that has init SQL, which then throws the signal's reason. */
   readonly initSqlSignal: AbortSignal | undefined;
+  /** The passwords of the branch's former states, by which the source is known for its own history. */
+  readonly formerPasswords?: readonly OwnPassword[];
   /** For each start and stop of its server. */
   readonly timeoutMs: number;
   readonly cancellation: Cancellation | undefined;
@@ -84,14 +86,14 @@ export async function createAndSetUp(options: SetUpOptions): Promise<CreatedBran
 async function withPassword(
   home: string,
   made: CreatedBranch,
-  { name, timeoutMs, isAwaited }: SetUpOptions,
+  { name, timeoutMs, isAwaited, formerPasswords = [] }: SetUpOptions,
   interrupt: Interrupt,
 ): Promise<CreatedBranch> {
   const { root, branch } = made;
   const { signal } = interrupt;
   const setPassword = (server: DefaultServer): Promise<void> =>
     inSession(server, branch.database ?? null, async (wire) => {
-      await removeInheritedPasswords(wire, branch.password!);
+      await removeInheritedPasswords(wire, [branch.password!, ...formerPasswords]);
       await resetStatementTexts(wire);
       await setOwnPassword(wire, home, branch.password!);
     });
@@ -120,7 +122,7 @@ async function withInitSql(
   const signal = AbortSignal.any([interrupt.signal, ...(initSqlSignal ? [initSqlSignal] : [])]);
   const end = await withPrivateServer(init.root, { timeoutMs, signal }, async (server): Promise<Lsn> => {
     // In this order the script can create the password's role, and give passwords to other roles.
-    if (password) await inSession(server, null, (wire) => removeInheritedPasswords(wire, password));
+    if (password) await inSession(server, null, (wire) => removeInheritedPasswords(wire, [password]));
     await runInitSql(server, database, initSql);
     await renewStatistics(server, progress);
     await removeSavedStatistics(init.root);

@@ -1,7 +1,7 @@
 /** A branch as callers see it: without its encrypted password, and without the init volume behind it. Pure. */
 import { labelOf, withoutInitVolume, type Branch } from './registry.js';
 
-export interface ShownBranch extends Omit<Branch, 'password' | 'isInitVolume' | 'timeline'> {
+export interface ShownBranch extends Omit<Branch, 'password' | 'isInitVolume' | 'timeline' | 'formerly'> {
   /** A DNS label that names it to a gateway. It stays the same over renames, resets and restores. */
   readonly label: string;
   /** The role that has the branch's own password; null: it has none. */
@@ -9,6 +9,6 @@ export interface ShownBranch extends Omit<Branch, 'password' | 'isInitVolume' | 
 }
 
 export function shownBranch(volumes: readonly Branch[], branch: Branch): ShownBranch {
-  const { password, timeline: _timeline, ...rest } = withoutInitVolume(volumes, branch);
+  const { password, timeline: _timeline, formerly: _formerly, ...rest } = withoutInitVolume(volumes, branch);
   return { ...rest, label: labelOf(branch), passwordRole: password?.role ?? null };
 }
