@@ -217,7 +217,7 @@ describe('the API server', function () {
       [create, { branch: { name: 'a\nb' } }, '400 USAGE_API_REQUEST', /body\.branch\.name/],
       [create, { branch: { expires_at: '2001-01-01T00:00:00Z' } }, '400 USAGE_API_REQUEST', /future/],
       [create, { branch: { parent_id: 'br-a-b-c' } }, '404 BRANCH_UNKNOWN', /br-a-b-c/],
-      [create, { aurora: { init_sql: 'x'.repeat(2 ** 20) } }, '413 API_TOO_LARGE', /too large/],
+      [create, { aurora: { init_sql: 'x'.repeat(13 * 2 ** 20) } }, '413 API_TOO_LARGE', /too large/],
       [create, undefined, '409 API_TOO_MANY_BRANCHES', /limit of 4/],
       ['GET /projects/other', undefined, '404 API_NOT_FOUND', /project "other"/],
     ];

@@ -6,12 +6,13 @@ import pg from 'pg';
 import { RemoteBranches } from '../../src/api/client/branches.js';
 import type { CreateResponse, OperationObject } from '../../src/api/schemas.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
+import { INIT_SQL_BYTES_MAX } from '../../src/cluster/branches/init-sql/stored-script.js';
 import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { connectCluster } from '../../src/index.js';
 import { aurora } from '../commands/cli.js';
 import { ApiServer } from '../helpers/api-server.js';
-import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 /** Git allows it, and it must stay text in shells, URLs, SQL and logs. */
@@ -202,6 +203,33 @@ describe('the HTTP API', function () {
       assert.deepEqual(await remote.branchNames(), [child.name, NAME]);
     }
     assert.deepEqual(await remote.branchNames(), [NAME]);
+  });
+
+  it('stops init SQL when its client goes away, and when the branch is deleted', async () => {
+    const remote = new RemoteBranches({ url: api, key: full });
+    const initSql = 'select pg_sleep(600);';
+    const isBegun = (): boolean => stored().some(({ state }) => state === 'creating');
+    const before = stored();
+
+    const gone = new AbortController();
+    const reset = assert.rejects(remote.reset(NAME, { initSql, signal: gone.signal }), {
+      code: 'INTERRUPTED',
+    });
+    await eventually('the reset has begun', isBegun);
+    gone.abort();
+    await reset;
+    await eventually('the reset has ended', () => !isBegun());
+    assert.deepEqual(await query(url, 'select * from item'), [1]);
+
+    // It has the largest size, and every character of the padding needs an escape.
+    const largest = `${initSql}--`.padEnd(INIT_SQL_BYTES_MAX, '"');
+    const created = assert.rejects(remote.create('slow', { initSql: largest, ifNotExists: true }), {
+      code: 'CLUSTER_CHANGED',
+    });
+    await eventually('the creation has begun', isBegun);
+    assert.equal((await remote.delete('slow'))?.name, 'slow');
+    await created;
+    assert.deepEqual(stored(), before);
   });
 
   thorough("lets Neon's clients repeat a creation that a crash has cut off", async () => {

@@ -92,7 +92,10 @@ export class RemoteBranches implements BranchService {
     };
     const path = `${await this.project(options)}/branches`;
     const request = { method: 'POST', path, body, isRepeatable: options.ifNotExists, signal, warn } as const;
-    const { aurora } = await this.connection.send<CreateResponse>(request);
+    const { aurora } = await this.connection.send<CreateResponse>({
+      ...request,
+      isUnlimited: options.initSql !== undefined,
+    });
     for (const line of aurora.warnings) warn?.(line);
     const { directory: root, port, is_new: isNew, notice } = aurora;
     return { ...aurora.access, branch: aurora.branch, root, port, isNew, notice, clockWarning: null };
@@ -149,6 +152,7 @@ export class RemoteBranches implements BranchService {
       body,
       // Otherwise each attempt would keep a state.
       isRepeatable: preserveAs === undefined && from.branch !== target,
+      isUnlimited: from.branch !== target,
       signal,
       warn,
     });

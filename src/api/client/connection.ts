@@ -24,6 +24,8 @@ export interface ApiRequest extends Pick<OperationOptions, 'signal' | 'warn'> {
   readonly body?: object;
   /** Whether it may be sent again if its answer is lost, or the cluster was busy. Default: only a GET may. */
   readonly isRepeatable?: boolean;
+  /** It may run init SQL, which has no time limit, and would be stopped if the client gave up. */
+  readonly isUnlimited?: boolean;
 }
 
 interface Answer {
@@ -34,6 +36,8 @@ interface Answer {
 
 /** The server answers when the work is done, which includes the wait in its queue. */
 const ANSWER_MS = 15 * 60_000;
+/** After this time without an answer, TCP checks that the server is still there. */
+const PROBE_MS = 60_000;
 const CONNECT_MS = 30_000;
 const PAUSE_MS = 1000;
 /** Enough for a restart of the server. */
@@ -98,7 +102,14 @@ export class ApiConnection {
     }
   }
 
-  private async attempt({ method, path, query = {}, body, signal }: ApiRequest): Promise<Answer> {
+  private async attempt({
+    method,
+    path,
+    query = {},
+    body,
+    signal,
+    isUnlimited,
+  }: ApiRequest): Promise<Answer> {
     const url = new URL(this.base + path);
     for (const [name, value] of Object.entries(query))
       if (value !== undefined) url.searchParams.set(name, value);
@@ -111,7 +122,9 @@ export class ApiConnection {
       const options = { method, headers, signal, ca: this.ca, agent: false, timeout: CONNECT_MS };
       const sent = (url.protocol === 'https:' ? https : http).request(url, options, resolve);
       sent.on('error', reject);
-      sent.on('finish', () => sent.setTimeout(ANSWER_MS));
+      sent.on('finish', () =>
+        sent.setTimeout(isUnlimited ? 0 : ANSWER_MS).setSocketKeepAlive(true, PROBE_MS),
+      );
       sent.on('timeout', () => sent.destroy(new Error('timed out')));
       sent.end(body && JSON.stringify(body));
     });

@@ -7,7 +7,7 @@ import type { ChangeResponse, RestoreRequest, UpdateRequest } from '../schemas.j
 import { branchAt, branchObject, expiryOf, momentText } from './objects.js';
 import type { Project } from './project.js';
 import { notSupported } from './refusals.js';
-import { assertFullKey, isGuarded, visible, type Caller } from './rights.js';
+import { assertFullKey, assertMayUse, isGuarded, visible, type Caller } from './rights.js';
 
 type Answer = Omit<ChangeResponse, 'operations'>;
 
@@ -27,7 +27,7 @@ export function restoreBranch(
   const moment = momentText(request.source_lsn, request.source_timestamp);
   const { branches } = project.cluster;
 
-  return project.withBranch(caller, id, async (branch) => {
+  return project.withBranch(caller, id, async (branch, initSqlSignal) => {
     const source = await project.find(request.source_branch_id);
     const isSelf = source.name === branch.name;
     assertFullKey(caller, {
@@ -49,6 +49,7 @@ export function restoreBranch(
                 ...options,
                 preserveAs,
                 initSql,
+                initSqlSignal,
               });
         const answer = answerOf(project, caller, await project.find(id), notice);
         return { ...answer, aurora: { ...answer.aurora, kept_as: keptAs ?? undefined } };
@@ -104,12 +105,23 @@ export function updateBranch(
   );
 }
 
-export function deleteBranch(project: Project, caller: Caller, id: string): Promise<ChangeResponse> {
-  return project.withBranch(caller, id, (branch) =>
+export async function deleteBranch(project: Project, caller: Caller, id: string): Promise<ChangeResponse> {
+  const remove = (branch: BranchEntry, ifExists = false): Promise<ChangeResponse> =>
     project.record(caller, { action: 'delete_timeline', branch }, async () => {
       const notice: string[] = [];
-      await project.cluster.branches.delete(branch.name, { warn: (line) => void notice.push(line) });
+      await project.cluster.branches.delete(branch.name, {
+        ifExists,
+        warn: (line) => void notice.push(line),
+      });
       return answerOf(project, caller, branch, notice);
-    }),
-  );
+    });
+  const found = await project.find(id);
+  if (!isGuarded(found)) project.stopInitSql(found.name);
+  if (found.state !== 'creating') return project.withBranch(caller, id, (branch) => remove(branch));
+  // A creation that is stopped removes the branch itself. One that was past its init SQL gives it another ID.
+  return project.inTurn(caller, found.name, async () => {
+    const branch = (await project.named(found.name)) ?? found;
+    assertMayUse(caller, branch);
+    return remove(branch, true);
+  });
 }

@@ -37,7 +37,7 @@ export function createBranch(
   const moment = momentText(wanted.parent_lsn, wanted.parent_timestamp);
   const { branches } = project.cluster;
 
-  return project.inTurn(caller, name, async () => {
+  return project.inTurn(caller, name, async (initSqlSignal) => {
     const ifNotExists = aurora.if_not_exists || isRepetition(project, caller, name);
     const existing = await project.named(name);
     if (existing && ifNotExists) assertMayUse(caller, existing);
@@ -46,7 +46,7 @@ export function createBranch(
       project.record(caller, { action: 'create_branch', branch: name }, async () => {
         const warnings: string[] = [];
         const warn = (line: string): void => void warnings.push(line);
-        const made = await branches.create(name, { ...options, parent, ifNotExists, warn });
+        const made = await branches.create(name, { ...options, parent, ifNotExists, warn, initSqlSignal });
         try {
           const answer = await describe(project, caller, request, made, warnings);
           if (!wanted.protected) return answer;

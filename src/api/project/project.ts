@@ -60,21 +60,35 @@ export class Project {
   }
 
   /** Runs `work` in its turn, while no other request works on a branch of this name. */
-  inTurn<T>(caller: Caller, name: string, work: () => Promise<T>): Promise<T> {
+  inTurn<T>(caller: Caller, name: string, work: (stop: AbortSignal) => Promise<T>): Promise<T> {
     return this.queue.run(name, caller.signal, work);
+  }
+
+  /** Init SQL has no time limit, so a deletion does not wait for it. */
+  stopInitSql(name: string): void {
+    // Clients would repeat a request that was merely interrupted.
+    const reason = new DbError(
+      'CLUSTER_CHANGED',
+      `init SQL was stopped by a request to delete branch "${name}"`,
+    );
+    this.queue.interrupt(name, reason);
   }
 
   /**
    * Runs `work` in its turn, on a branch that the caller may use. The facade takes names, so the branch is
    * looked up again after the wait: meanwhile it may have been protected, or its name given to another.
    */
-  async withBranch<T>(caller: Caller, id: string, work: (branch: BranchEntry) => Promise<T>): Promise<T> {
+  async withBranch<T>(
+    caller: Caller,
+    id: string,
+    work: (branch: BranchEntry, stop: AbortSignal) => Promise<T>,
+  ): Promise<T> {
     const before = await this.find(id);
     assertMayUse(caller, before);
-    return this.inTurn(caller, before.name, async () => {
+    return this.inTurn(caller, before.name, async (stop) => {
       const branch = await this.find(id);
       assertMayUse(caller, branch);
-      if (branch.name === before.name) return work(branch);
+      if (branch.name === before.name) return work(branch, stop);
       throw new DbError('CLUSTER_CHANGED', `branch "${before.name}" was renamed while the request waited`, {
         hint: 'Repeat the request.',
       });

@@ -12,6 +12,8 @@ interface Waiting {
 export class WorkQueue {
   private readonly active = new Set<string>();
   private readonly waiting: Waiting[] = [];
+  /** For all work that runs or waits. */
+  private readonly stops = new Set<{ readonly subject: string; readonly stop: AbortController }>();
   private readonly onIdle: (() => void)[] = [];
 
   constructor(
@@ -21,11 +23,26 @@ export class WorkQueue {
 
   /**
    * Runs `work` in the order of arrival, and never beside other work on the same subject. If `signal` fires
-   * before that, it does not run at all; work that has begun runs to its end. Throws API_QUEUE_FULL, and the
-   * signal's reason.
+   * before that, it does not run at all. Work that has begun runs to its end, unless it heeds `stop`, which
+   * fires with `signal` and at interrupt(). Throws API_QUEUE_FULL, and the signal's reason.
    */
-  async run<T>(subject: string, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
-    await this.turn(subject, signal);
+  async run<T>(subject: string, signal: AbortSignal, work: (stop: AbortSignal) => Promise<T>): Promise<T> {
+    const entry = { subject, stop: new AbortController() };
+    this.stops.add(entry);
+    try {
+      await this.turn(subject, signal);
+      return await this.during(subject, () => work(AbortSignal.any([signal, entry.stop.signal])));
+    } finally {
+      this.stops.delete(entry);
+    }
+  }
+
+  /** Asks the work on a subject that runs or waits now to stop. */
+  interrupt(subject: string, reason: Error): void {
+    for (const entry of this.stops) if (entry.subject === subject) entry.stop.abort(reason);
+  }
+
+  private async during<T>(subject: string, work: () => Promise<T>): Promise<T> {
     try {
       return await work();
     } finally {

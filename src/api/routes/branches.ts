@@ -1,4 +1,5 @@
 /** The routes for branches and their schemas. */
+import { INIT_SQL_BYTES_MAX } from '../../cluster/branches/init-sql/stored-script.js';
 import type { ListedBranch } from '../../cluster/branches/list.js';
 import { MAIN } from '../../cluster/branches/registry.js';
 import { DbError } from '../../engine/errors.js';
@@ -29,6 +30,8 @@ import {
 import { BRANCH, PROJECT, type Api } from './route.js';
 
 const WithDetails = Type.Optional(Type.Boolean({ description: 'Add the field "aurora" to each branch.' }));
+/** Escapes in JSON make a script up to three times as long, unless it has control characters. */
+const BYTES_WITH_INIT_SQL = 3 * INIT_SQL_BYTES_MAX + 1024 * 1024;
 
 export function addBranchRoutes(api: Api, project: Project): void {
   const { branches } = project.cluster;
@@ -77,6 +80,7 @@ export function addBranchRoutes(api: Api, project: Project): void {
   api.post(
     `${PROJECT}/branches`,
     {
+      bodyLimit: BYTES_WITH_INIT_SQL,
       schema: {
         summary: 'Create a branch',
         params: ProjectPath,
@@ -130,6 +134,7 @@ export function addBranchRoutes(api: Api, project: Project): void {
   api.post(
     `${BRANCH}/restore`,
     {
+      bodyLimit: BYTES_WITH_INIT_SQL,
       schema: {
         summary: 'Restore a branch from itself or another one; from its parent, that is a reset',
         params: BranchPath,
