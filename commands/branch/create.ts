@@ -8,10 +8,8 @@ import { MAIN } from '../../src/cluster/branches/registry.js';
 import type { ShownBranch } from '../../src/cluster/branches/shown.js';
 import { runPsqlOn } from '../../src/cli/run-psql.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
-import { inSession, ownSession } from '../../src/cluster/computes/own-session.js';
-import { sql } from '../../src/cluster/computes/wire-sql.js';
+import { ownSession } from '../../src/cluster/computes/own-session.js';
 import { isDbError } from '../../src/engine/errors.js';
-import type { DefaultServer } from '../../src/psql/connection/options.js';
 import { SERVER_VARIABLES } from '../../src/psql/as-of.js';
 import { shellWord } from '../../src/cluster/shell-word.js';
 
@@ -109,7 +107,7 @@ export default class BranchCreate extends BranchCommand {
     if (connection.password === null && !flags.silent && !flags.json) {
       const { role } = connection;
       const isRunning = flags.api === undefined && flags.compute;
-      const lacks = isRunning ? await lacksPassword(defaultServer(root)!) : null;
+      const lacks = isRunning ? await this.cluster(flags.pgdata).branches.lacksPassword(name) : null;
       if (lacks === null)
         say(`password: that of role "${role}" in the parent; in a new cluster it has none yet`);
       else if (lacks)
@@ -118,20 +116,6 @@ export default class BranchCreate extends BranchCommand {
         );
     }
     return { ...branch, directory: root, port, isNew, url, jdbcUrl, connection };
-  }
-}
-
-/** Whether the superuser has no password, and all rules for TCP ask for one. Null: the server does not answer. */
-async function lacksPassword(server: DefaultServer): Promise<boolean | null> {
-  const text = `select rolpassword is null and not exists (select from pg_hba_file_rules
-      where type <> 'local' and auth_method not in ('scram-sha-256', 'md5', 'password', 'reject'))
-    from pg_authid where rolname = current_user`;
-  try {
-    const [row] = await inSession(server, null, (wire) => sql(wire, text));
-    return row![0] === 't';
-  } catch (err) {
-    if (!isDbError(err)) throw err;
-    return null;
   }
 }
 

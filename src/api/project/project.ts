@@ -64,16 +64,6 @@ export class Project {
     return this.queue.run(name, caller.signal, work);
   }
 
-  /** Init SQL has no time limit, so a deletion does not wait for it. */
-  stopInitSql(name: string): void {
-    // Clients would repeat a request that was merely interrupted.
-    const reason = new DbError(
-      'CLUSTER_CHANGED',
-      `init SQL was stopped by a request to delete branch "${name}"`,
-    );
-    this.queue.interrupt(name, reason);
-  }
-
   /**
    * Runs `work` in its turn, on a branch that the caller may use. The facade takes names, so the branch is
    * looked up again after the wait: meanwhile it may have been protected, or its name given to another.
@@ -104,6 +94,16 @@ export class Project {
     return this.withBranch(caller, id, async (branch) =>
       work(await this.cluster.forRunningBranch(branch.name), branch),
     );
+  }
+
+  /** Init SQL has no time limit, so a deletion does not wait for it. */
+  stopInitSql(name: string): void {
+    // Clients would repeat a request that was merely interrupted.
+    const reason = new DbError(
+      'CLUSTER_CHANGED',
+      `init SQL was stopped by a request to delete branch "${name}"`,
+    );
+    this.queue.interrupt(name, reason);
   }
 
   /** Runs `work` as an operation, and adds that to its result. */

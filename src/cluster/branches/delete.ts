@@ -122,18 +122,17 @@ export async function assertUnused(root: string): Promise<void> {
  * Checks that it is not protected, and that no branch shares its pages but the one named `except`. Throws BRANCH_PROTECTED,
  * BRANCH_HAS_CHILDREN.
  */
-export function assertGivenUp(
-  registry: BranchRegistry,
-  branch: Branch,
-  { except, hint = 'Delete these first.' }: { except?: string | undefined; hint?: string } = {},
-): Branch {
+export function assertGivenUp(registry: BranchRegistry, branch: Branch, except?: string): Branch {
   const { name, volumeId } = assertUnprotected(branch);
   const others = registry.sharing(volumeId).filter((other) => other !== except);
   if (others.length > 0)
     throw new DbError(
       'BRANCH_HAS_CHILDREN',
       `branch "${name}" shares pages with branches made from it: ${others.join(', ')}`,
-      { reaction: 'usage', hint },
+      {
+        reaction: 'usage',
+        hint: 'Delete these first. A reset or restore can instead keep the previous state for them, with --preserve-under-name NAME.',
+      },
     );
   return branch;
 }

@@ -34,7 +34,6 @@ import { applySettings } from './settings.js';
 import { shownBranch, type ShownBranch } from './shown.js';
 
 const WATCH_MS = 1000;
-const KEEP_HINT = 'Delete these first, or keep the previous state for them with --preserve-under-name NAME.';
 
 export interface RestoreBranchOptions {
   readonly root: string;
@@ -127,7 +126,7 @@ function planOf(home: string, options: RestoreBranchOptions, replacement?: strin
     const isOwnHistory = from.name === name || (other !== undefined && isOfLine(old, other));
     // The new one would share pages with it.
     const isKept = preserveAs !== null || options.keeps === true || from.name === name;
-    if (!isKept || old.isProtected) assertGivenUp(registry, old, { except: replacement, hint: KEEP_HINT });
+    if (!isKept || old.isProtected) assertGivenUp(registry, old, replacement);
     return { old, oldRoot: registry.directory(old), from, isOwnHistory, isKept };
   });
 }

@@ -121,6 +121,11 @@ export class Branches {
     return (await import('../branches/entries.js')).branchAccess(this.scope.root, name, options);
   }
 
+  /** Whether the superuser has no password, although TCP needs one. Null: the branch's server does not run here. */
+  async lacksPassword(name: string): Promise<boolean | null> {
+    return (await import('../branches/missing-password.js')).lacksPassword(this.scope.root, name);
+  }
+
   /** As restore(), to the current state of the branch's parent. Throws BRANCH_NO_PARENT. */
   reset(name: string, options: ResetOptions = {}): Promise<RestoredBranch> {
     return this.restore(name, '^parent', options);
