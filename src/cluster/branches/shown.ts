@@ -9,6 +9,8 @@ export interface ShownBranch extends Omit<Branch, 'password' | 'isInitVolume' | 
 }
 
 export function shownBranch(volumes: readonly Branch[], branch: Branch): ShownBranch {
-  const { password, timeline: _timeline, formerly: _formerly, ...rest } = withoutInitVolume(volumes, branch);
+  const { password, ...rest } = withoutInitVolume(volumes, branch);
+  delete rest.timeline;
+  delete rest.formerly;
   return { ...rest, label: labelOf(branch), passwordRole: password?.role ?? null };
 }
