@@ -37,10 +37,11 @@ export class MembersRig {
 
   /** Kills a command as soon as it prints `line`. */
   async killedAt(line: RegExp, ...args: string[]): Promise<void> {
-    let kill = (): unknown => undefined;
     const { status, stdout, stderr } = await this.run(args, {
-      started: (child) => (kill = () => child.kill('SIGKILL')),
-      onOutput: (text) => line.test(text) && kill(),
+      started: (child) => {
+        for (const stream of [child.stdout, child.stderr])
+          stream?.on('data', (text: unknown) => line.test(String(text)) && child.kill('SIGKILL'));
+      },
     });
     assert.equal(status, null, `${args.join(' ')}: ${stdout}${stderr}`);
   }

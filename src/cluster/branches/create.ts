@@ -18,6 +18,7 @@ import { takeOverMembers } from '../status/follow-members.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer, type NodeClients } from '../status/node-clients.js';
 import { homeOf, makeDirectory, originOf, rootOfBranch, type BranchAt } from './branch-directory.js';
 import { discardBranch, removeExpired, removeRemains } from './delete.js';
+import { firstVoters, moveVotes } from './first-voters.js';
 import { inHistory } from './former.js';
 import { awaitHolders } from './holders.js';
 import { changeBranches, followBranches } from './hosts.js';
@@ -41,6 +42,8 @@ export interface CreateBranchOptions {
   readonly suspendAfterMs?: number | undefined;
   /** A server is about to start in it: storage nodes open it at once, and not when that connects. */
   readonly isAwaited?: boolean;
+  /** Ends the wait for voters that have to copy the branch. */
+  readonly stop?: AbortSignal | undefined;
   readonly progress: (line: string) => void;
 }
 
@@ -115,14 +118,15 @@ export async function makeFrom(
     await changeBranches(home, (registry) => registry.add(branch));
     try {
       const root = BranchRegistry.use(home, (registry) => registry.directory(branch));
-      const place = makeDirectory(home, volumeId, found, port);
-      const { configuration } = found;
+      const answered = statuses.flatMap(({ value }) => value ?? []);
+      const first = firstVoters(found.configuration, answered, lsn);
+      const { configuration } = first ?? found;
+      const place = makeDirectory(home, volumeId, { ...found, configuration }, port);
       const voters = votersOf(configuration);
       const made = await nodes.askAllSettled(async (client) => {
         const { nodeId } = client;
         // It gets the branch from its peers later, so it is not worth the wait.
         if (
-          isSpread &&
           !voters.includes(nodeId) &&
           statuses.some(({ id, value }) => id === nodeId && value?.appliedLsn === 0)
         )
@@ -132,10 +136,15 @@ export async function makeFrom(
       const { port: taken } = await place;
       if (suspendAfterMs !== undefined)
         Cluster.use(root, ({ manifest }) => manifest.setSuspendAfter(found.compute, suspendAfterMs));
-      const missing = made.filter(({ value }) => value === null);
-      const have = made.filter(({ value }) => value !== null).map(({ id }) => id);
+      const copying = first?.copying ?? [];
+      const missing = made.filter(({ id, value }) => value === null && !copying.includes(id));
+      const have = made.filter((answer) => !missing.includes(answer)).map(({ id }) => id);
       if (have.filter((id) => voters.includes(id)).length < configuration.writeQuorum)
         throw (missing.find(({ id }) => voters.includes(id)) ?? missing[0]!).cause;
+      if (first) {
+        options.progress(`waiting for storage nodes without that history to copy it: ${copying.join(', ')}`);
+        await moveVotes(root, first, found.configuration, options.stop);
+      }
       if (isSpread) await awaitHolders(nodes, { root, made: have, missing }, options.progress);
       for (const { id, problem } of missing)
         options.progress(`warning: storage node ${id} has no part of the branch yet: ${problem}`);

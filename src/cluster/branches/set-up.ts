@@ -57,6 +57,7 @@ export async function createAndSetUp(options: SetUpOptions): Promise<CreatedBran
     first = await createBranch({
       ...options,
       ...(initSql !== null && { port: undefined, suspendAfterMs: undefined, expiresAt: null }),
+      stop: interrupt.signal,
       leaveUnfinished: async (root) => void locks.push(await lockSetUp(clusterLayout(root))),
     });
     return initSql === null

@@ -67,7 +67,7 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
       const found = typeof to === 'string' ? branchOf(home, to) : null;
       const { branch: next, clockWarning } = found
         ? { branch: found, clockWarning: null }
-        : await branchAt(home, to as Moment, keptAs, progress);
+        : await branchAt(home, to as Moment, keptAs, options);
       try {
         stop.throwIfAborted();
         const changed = await withStorage(cluster, timeoutMs, () =>
@@ -117,7 +117,7 @@ async function branchAt(
   home: string,
   moment: Moment,
   keptAs: string,
-  progress: (line: string) => void,
+  { stop, progress }: RestoreOptions,
 ): Promise<CreatedBranch> {
   const name = keptAs.replace(PREFIX, 'restoring-');
   const made = await makeBranch(home, {
@@ -125,6 +125,7 @@ async function branchAt(
     name,
     from: { name: MAIN, moment },
     expiresAt: null,
+    stop,
     progress,
   });
   const { lsn, committedAt } = made.branch;

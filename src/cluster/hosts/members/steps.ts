@@ -54,6 +54,8 @@ export interface StepExtras {
   readonly replaces?: string;
   /** Changes more of the document, in the same compare-and-swap. */
   readonly amend?: (next: MembersDocument) => MembersDocument;
+  /** Default: they follow from the number of voters. */
+  readonly quorums?: Pick<Configuration, 'writeQuorum' | 'readQuorum'>;
   readonly before?: () => void;
   /** Runs before the wait for a writer. */
   readonly after?: () => Promise<void>;
@@ -122,7 +124,8 @@ export class Steps implements DocumentAccess {
     waiter.check();
     const { configuration, isSpread } = this.record;
     const voters = members.filter(({ voter }) => voter).length;
-    const next: Configuration = { generation: configuration.generation + 1, members, ...this.sizes(voters) };
+    const quorums = extras.quorums ?? this.sizes(voters);
+    const next: Configuration = { generation: configuration.generation + 1, members, ...quorums };
     await this.assertSound(next);
     extras.before?.();
     await this.claim(next, extras);
