@@ -3,6 +3,7 @@
  * directory that is laid out like the node's own, but holds only the WAL of each volume, and owner.json.
  *
  * A copy of the node's directory has the same link, so owner.json says which directory may use the WAL.
+ * The link is lost with the node's disk, so commands also record its target in a file beside the node's directory.
  */
 import {
   existsSync,
@@ -13,11 +14,13 @@ import {
   renameSync,
   rmSync,
   statSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isAbsent } from '../engine/errors.js';
 import { LOG_DIRECTORY, WAL_LINK } from './directories.js';
+import { IDENTITY_FILE } from './identity.js';
 import { syncPathNow } from '../engine/sync-path.js';
 
 const OWNER_FILE = 'owner.json';
@@ -81,15 +84,90 @@ export function claimWalDirectory(node: NodeAt): string | null {
   return walDir;
 }
 
+/** Makes the record beside the node's directory agree with its link, if it has one. Durable on return. */
+export function recordWalDirectory(nodeDir: string): void {
+  const walDir = walDirectoryOf(nodeDir);
+  if (walDir === null || walDir === recordedWalDirectory(nodeDir)) return;
+  const file = recordFile(nodeDir);
+  try {
+    writeDurably(file, `${walDir}\n`);
+  } catch (cause) {
+    throw new DbError('USAGE_WAL_DIR', `could not write "${file}": ${errnoWords(cause)}`, { cause });
+  }
+}
+
+/**
+ * Links a node whose directory was wiped to its WAL directory again. Throws USAGE_WAL_DIR if that is not there: the
+ * node would otherwise keep its WAL on the slower device.
+ */
+export function restoreWalLink(node: NodeAt): void {
+  const { dir, nodeId } = node;
+  const walDir = isWiped(dir) ? recordedWalDirectory(dir) : null;
+  if (walDir === null || linkToFormerWal(node, [walDir])) return;
+  const why = readOwner(walDir) ? 'belongs to another node' : 'is missing or empty';
+  throw new DbError(
+    'USAGE_WAL_DIR',
+    `the directory of storage node ${nodeId} is empty, and its WAL directory "${walDir}" ${why}`,
+    {
+      hint: `Mount its device, and start the node again. If the WAL is lost too, start the node with --wal-dir, or delete "${recordFile(dir)}" to keep the WAL beside the pages.`,
+    },
+  );
+}
+
+/**
+ * Links a node whose directory was wiped to the first of `candidates` that holds its WAL; false if it has not. The WAL
+ * is kept, because it may have the last copy of a commit. The node has lost its identity, so it is a learner anyway.
+ */
+export function linkToFormerWal(node: NodeAt, candidates: readonly (string | null)[]): boolean {
+  const walDir = isWiped(node.dir) ? candidates.find((one) => one !== null && wasOwnedBy(node, one)) : null;
+  if (!walDir) return false;
+  writeOwner(node, walDir);
+  symlinkSync(walDir, path.join(node.dir, WAL_LINK));
+  syncPathNow(node.dir);
+  return true;
+}
+
+/** The target that the node's link had when a command last saw it; null if it never had one. */
+export function recordedWalDirectory(nodeDir: string): string | null {
+  try {
+    return readFileSync(recordFile(nodeDir), 'utf8').replace(/\n$/, '');
+  } catch (cause) {
+    if (isAbsent(cause)) return null;
+    throw new DbError('USAGE_WAL_DIR', `could not read "${recordFile(nodeDir)}": ${errnoWords(cause)}`, {
+      cause,
+    });
+  }
+}
+
+/** No node's name begins with a dot. */
+function recordFile(nodeDir: string): string {
+  return path.join(path.dirname(nodeDir), `.${path.basename(nodeDir)}.wal-dir`);
+}
+
+function isWiped(nodeDir: string): boolean {
+  const has = (name: string): boolean =>
+    lstatSync(path.join(nodeDir, name), { throwIfNoEntry: false }) !== undefined;
+  return existsSync(nodeDir) && ![WAL_LINK, IDENTITY_FILE, LOG_DIRECTORY].some(has);
+}
+
+/** A new disk has another inode at the same path. A copy of the cluster has another path as well. */
+function wasOwnedBy(node: NodeAt, walDir: string): boolean {
+  const [stored, wanted] = [readOwner(walDir), ownerFor(node, walDir)];
+  if (stored?.nodeId !== node.nodeId || stored.volumeId !== node.volumeId) return false;
+  return stored.dir === wanted.dir || isSameDirectory(stored, wanted);
+}
+
 /**
  * Deletes the node's WAL directory, unless it belongs to another, as that of a copy's original does. Call it
  * before the node's own directory is deleted.
  */
 export function removeWalDirectory(node: NodeAt): void {
+  linkToFormerWal(node, [recordedWalDirectory(node.dir)]);
   const walDir = walDirectoryOf(node.dir);
   const stored = walDir === null ? null : readOwner(walDir);
   if (walDir !== null && stored && !refusalOf(stored, ownerFor(node, walDir)))
     rmSync(walDir, { recursive: true, force: true });
+  rmSync(recordFile(node.dir), { force: true });
 }
 
 /** Durable on return. */
@@ -97,12 +175,16 @@ export function writeOwner(node: NodeAt, walDir: string): void {
   const file = path.join(walDir, OWNER_FILE);
   const text = `${JSON.stringify(ownerFor(node, walDir), null, 2)}\n`;
   try {
-    writeFileSync(`${file}.new`, text, { mode: 0o600, flush: true });
-    renameSync(`${file}.new`, file);
-    syncPathNow(walDir);
+    writeDurably(file, text);
   } catch (cause) {
     throw inaccessible(walDir, cause);
   }
+}
+
+function writeDurably(file: string, text: string): void {
+  writeFileSync(`${file}.new`, text, { mode: 0o600, flush: true });
+  renameSync(`${file}.new`, file);
+  syncPathNow(path.dirname(file));
 }
 
 function ownerFor({ dir, nodeId, volumeId }: NodeAt, walDir: string): Owner {

@@ -131,6 +131,48 @@ describe('storage: a WAL directory', function () {
     await assert.rejects(volume.start('n1'), refused(/is a copy/));
   });
 
+  it('is found again by a node whose directory was wiped, but not by a copy of that node', async () => {
+    const wiped = nodeAt('n2');
+    const wipe = (): void => {
+      fs.rmSync(wiped.dir, { recursive: true });
+      fs.mkdirSync(wiped.dir);
+    };
+    const assertStartsWith = async (walDir: string): Promise<void> => {
+      await volume.start('n2');
+      assert.equal((await (await volume.client('n2')).status()).voter, false);
+      await volume.stop('n2');
+      assert.equal(fs.readlinkSync(at('n2/wal')), walDir);
+      assert.ok(walFiles(walDir).length > 0 && !fs.existsSync(at('n2/log')));
+    };
+    for (let round = 0; round < 2; round++) {
+      wipe();
+      await assertStartsWith(at('fast/n2'));
+    }
+    // An earlier release left no record, so the option has to name the directory.
+    wipe();
+    fs.rmSync(at('.n2.wal-dir'));
+    await moveWal(wiped, at('fast'));
+    wipe();
+    await moveWal(wiped, at('faster'));
+    assert.ok(!fs.existsSync(at('fast/n2')));
+    await assertStartsWith(at('faster/n2'));
+
+    wipe();
+    fs.mkdirSync(at('twin/n2'), { recursive: true });
+    fs.copyFileSync(at('.n2.wal-dir'), at('twin/.n2.wal-dir'));
+    await assert.rejects(volume.start('n2', { dir: at('twin/n2') }), refused(/belongs to another node/));
+    removeWalDirectory({ ...wiped, dir: at('twin/n2') });
+    assert.ok(walFiles(at('faster/n2')).length > 0);
+
+    fs.rmSync(at('faster'), { recursive: true });
+    await assert.rejects(volume.start('n2'), refused(/is missing or empty/));
+    await moveWal(wiped, at('faster'));
+    await assertStartsWith(at('faster/n2'));
+    wipe();
+    removeWalDirectory(wiped);
+    assert.ok(!fs.existsSync(at('faster/n2')) && !fs.existsSync(at('.n2.wal-dir')));
+  });
+
   it('makes the node full if its file system is', async () => {
     // The file system of /proc has no free space.
     const guard = new DiskGuard(

@@ -7,6 +7,7 @@ import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { redoVerifySetting } from '../../storage/config.js';
 import { loadPendingRestore } from '../../storage/import/pending-restore.js';
+import { recordWalDirectory } from '../../storage/wal-directory.js';
 import { awaitedHosts, awaitedText } from '../hosts/awaited-hosts.js';
 import { endDaemon, startDaemon, cancelPendingRestart } from './daemon-process.js';
 import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
@@ -345,8 +346,12 @@ export async function startStorageNode(
     throw new DbError(
       'CLUSTER_NODE_MISSING',
       `storage node ${node.id}: its directory ${node.dir} does not exist`,
+      {
+        hint: `Mount its disk. If the data is lost, create the directory, and the node is rebuilt at its start; or run: aurora storage replace ${node.id}`,
+      },
     );
   }
+  recordWalDirectory(node.dir);
   const name = storageDaemonName(node.id);
   const tls = await memberTls(layout, volume, `node:${node.id}`, hostNames(node.host));
   const config = storageConfig(layout, manifest, volume, node, tls);

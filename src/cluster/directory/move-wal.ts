@@ -12,7 +12,14 @@ import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
 import { isAlive } from '../../net/daemon/pid-file.js';
 import { BRANCHES_DIRECTORY, LOG_DIRECTORY, NODE_PID_FILE, WAL_LINK } from '../../storage/directories.js';
 import { Identity, IDENTITY_FILE } from '../../storage/identity.js';
-import { claimWalDirectory, writeOwner, type NodeAt } from '../../storage/wal-directory.js';
+import {
+  claimWalDirectory,
+  linkToFormerWal,
+  recordedWalDirectory,
+  recordWalDirectory,
+  writeOwner,
+  type NodeAt,
+} from '../../storage/wal-directory.js';
 import { makeDirectories, removeEmpty } from './new-directory.js';
 import { realPath, rebase } from './place.js';
 import { syncPath } from '../../engine/sync-path.js';
@@ -47,8 +54,10 @@ export function checkWalDirectory({ dir, nodeId }: Pick<NodeAt, 'dir' | 'nodeId'
 export async function moveWal(node: NodeAt, parent: string, isRunning = false): Promise<void> {
   const { dir, nodeId } = node;
   const to = walDirectoryIn(parent, nodeId);
+  if (!isRunning) linkToFormerWal(node, [recordedWalDirectory(dir), to]);
   const from = claimWalDirectory(node);
   if (from !== null && realPath(from) === realPath(to)) {
+    recordWalDirectory(dir);
     await removeLogs(dir); // an interrupted move may have left them
     return;
   }
@@ -86,6 +95,7 @@ export async function moveWal(node: NodeAt, parent: string, isRunning = false): 
     throw cause instanceof DbError ? cause : notMoved(nodeId, to, cause);
   }
   await syncPath(dir);
+  recordWalDirectory(dir);
   await removeLogs(dir);
   if (from !== null) await remove(from);
 }

@@ -22,7 +22,7 @@ import {
   WAL_LINK,
 } from '../directories.js';
 import { Identity } from '../identity.js';
-import { assertWalPresent, claimWalDirectory } from '../wal-directory.js';
+import { assertWalPresent, claimWalDirectory, restoreWalLink } from '../wal-directory.js';
 import type { LogUpkeep } from './log/log-upkeep.js';
 import { logDisk } from './log/pretended-disk.js';
 
@@ -81,9 +81,10 @@ export async function openStores(
   const onStoreFault: OnStoreFault = (fault, err) => faults.report((to) => to.onStoreFault(fault, err));
   const { dir, nodeId, volumeId } = config;
   if (nodeDir !== undefined) assertWalPresent({ dir: nodeDir, nodeId });
+  mkdirSync(dir, { recursive: true, mode: 0o700 });
+  if (nodeDir === undefined) restoreWalLink(config);
   const walDir = nodeDir === undefined ? claimWalDirectory(config) : null;
   const logDir = logDirectory(dir, nodeDir);
-  mkdirSync(dir, { recursive: true, mode: 0o700 });
   // Pages first, for their lock: a second process on this directory fails here.
   const pages = await openPages(config, onStoreFault, parent ?? null, logger);
   try {

@@ -13,7 +13,8 @@ import { loadSecret } from '../../../net/secret.js';
 import { TlsCredentials, type TlsFiles } from '../../../net/tls.js';
 import { StorageClient } from '../../../net/storage-client.js';
 import { endpointOf } from '../../../storage/config.js';
-import { removeWalDirectory, type NodeAt } from '../../../storage/wal-directory.js';
+import { LOG_DIRECTORY } from '../../../storage/directories.js';
+import { recordWalDirectory, removeWalDirectory, type NodeAt } from '../../../storage/wal-directory.js';
 import { endDaemon, signalTo, startDaemon } from '../../daemons/daemon-process.js';
 import { Interrupt, type Cancellation } from '../../daemons/interrupt.js';
 import { moveWal } from '../../directory/move-wal.js';
@@ -23,7 +24,7 @@ import { storageDaemonName, runningPid, isStorageActive } from '../../directory/
 const ASK_MS = 3000;
 const JOIN_POLL_MS = 100;
 /** All entries of a node's directory. */
-const PARTS = ['node', 'log', 'run', 'node.json', 'node.json.new'];
+const PARTS = ['node', '.node.wal-dir', 'log', 'run', 'node.json', 'node.json.new'];
 
 /** The contents of node.json; with the directory added, also the daemon's configuration. */
 export interface LoneNode {
@@ -73,6 +74,8 @@ export async function joinLoneNode(
   walDir?: string,
 ): Promise<{ pid: number }> {
   const isNew = !isLoneNode(dir);
+  // After the loss of its directory a node finds its former WAL there, which a failed start must not delete.
+  const hadWal = walDir !== undefined && existsSync(path.join(walDir, node.nodeId, LOG_DIRECTORY));
   const made = prepareLoneNode(dir, node);
   const name = storageDaemonName(node.nodeId);
   const interrupt = new Interrupt(() => {
@@ -86,7 +89,7 @@ export async function joinLoneNode(
   } catch (err) {
     if (isNew || interrupt.caught !== null) await endDaemon(runDirOf(dir), name, 'SIGTERM', timeoutMs);
     if (isNew) {
-      removeWalDirectory(nodeAt(dir, node));
+      if (!hadWal) removeWalDirectory(nodeAt(dir, node));
       for (const part of PARTS) rmSync(path.join(dir, part), { recursive: true, force: true });
       removeEmpty(made);
     }
@@ -144,10 +147,9 @@ export async function startLoneNode(
   if (pid !== null)
     throw new DbError('CLUSTER_RUNNING', `storage node ${node.nodeId} is already running (PID: ${pid})`);
   const config = { ...node, ...nodeAt(dir, node) };
-  if (walDir !== undefined) {
-    makeDirectories(config.dir, 0o700);
-    await moveWal(config, walDir, isStorageActive({ run: runDir }, node.nodeId));
-  }
+  makeDirectories(config.dir, 0o700);
+  if (walDir === undefined) recordWalDirectory(config.dir);
+  else await moveWal(config, walDir, isStorageActive({ run: runDir }, node.nodeId));
   const logFile = path.join(dir, 'log', `${name}.log`);
   return startDaemon({ kind: 'storage', name, runDir, logFile, config }, timeoutMs);
 }
