@@ -85,8 +85,12 @@ describe('in a spread cluster,', () => {
 
     it('that is dead stays until the others have all copies', () => {
       assert.deepEqual(groupsLeft(state({ 1: [0, 1, 3], 2: every, 3: every }), '4'), [2]);
-      assert.deepEqual(groupsLeft(state({ 2: every, 3: every }), '4'), every);
       assert.deepEqual(groupsLeft(state({ 1: every, 2: every, 3: every }), '4'), []);
+    });
+
+    it('that is dead does not wait for the copy of another dead node, if two are left', () => {
+      assert.deepEqual(groupsLeft(state({ 2: every, 3: [0, 1, 3] }), '4'), [2]);
+      assert.deepEqual(groupsLeft(state({ 3: every }), '4'), every);
     });
   });
 });

@@ -1,7 +1,7 @@
 /** Empties a storage node of a spread cluster. The command only marks it and watches: the nodes move the pages. */
 import { DbError } from '../../engine/errors.js';
 import { allGroups, groupsIn, hasGroup } from '../../engine/placement/group-mask.js';
-import { namedGroups } from '../../engine/placement/placement.js';
+import { namedGroups, namedNodes } from '../../engine/placement/placement.js';
 import { shortBytes } from '../../terminal/units.js';
 import { statusesOf, type Statuses } from '../hosts/members/steps.js';
 import {
@@ -26,7 +26,12 @@ export function groupsLeft(state: Holdings, id: string): number[] {
   const status = statuses.get(id);
   if (!status) {
     const wanted = Math.min(placement.copies, staying(state).filter((member) => member.id !== id).length);
-    return all.filter((group) => otherHolders(statuses, id, group) < Math.max(1, wanted));
+    // The copy of another dead node is made when that one is removed. Waiting for it here would block both.
+    const needed = (group: number): number => {
+      const silent = namedNodes(placement, group).filter((other) => other !== id && !statuses.has(other));
+      return Math.max(1, Math.min(2, wanted), wanted - silent.length);
+    };
+    return all.filter((group) => otherHolders(statuses, id, group) < needed(group));
   }
   // With an older placement it could still begin to fill a group.
   if (!status.moves || (status.placementVersion ?? 0) < placement.version) return all;
