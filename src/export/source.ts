@@ -108,10 +108,13 @@ export class ExportSource {
   private async newest(): Promise<Lsn> {
     const { copies, writeQuorum } = this.volume;
     const tails = await this.ask((node) => node.logTail(FIND_MS));
-    const voters = connectedVoters(this.links).length > 0 ? tails.length : 0;
+    // A node that was wiped has only what it has copied from the others since.
+    const statuses = await this.ask((node) => node.status(ASK_TIMEOUT_MS));
+    const wiped = statuses.filter(({ learnerReason }) => learnerReason === 'amnesia').length;
+    const voters = connectedVoters(this.links).length > 0 ? Math.max(0, tails.length - wiped) : 0;
     if (voters < copies - writeQuorum + 1)
       this.warn(
-        `only ${voters} of ${copies} storage nodes can be reached: commits that none of them has are missing`,
+        `only ${voters} of ${copies} storage nodes can be reached${wiped > 0 ? ' and have kept their data' : ''}: commits that none of them has are missing`,
       );
     const end = Math.max(...tails.map(({ recordEnd }) => recordEnd));
     let applied = 0;
