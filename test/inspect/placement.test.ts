@@ -34,7 +34,13 @@ function statusOf(id: string, more: Partial<NodeStatus> = {}, generation = 1): N
 }
 
 function spreadWith(statuses: readonly NodeStatus[], more: Partial<Placement> = {}): Spread {
-  const members = IDS.map((id) => ({ id, status: statuses.find((status) => status.id === id) ?? null }));
+  const members = IDS.map((id) => ({
+    id,
+    zone: '',
+    voter: id !== '4',
+    isHere: true,
+    status: statuses.find((status) => status.id === id) ?? null,
+  }));
   return spreadOf({ ...PLACEMENT, ...more }, members, '/srv/my cluster');
 }
 
@@ -69,7 +75,10 @@ describe('a spread cluster', () => {
       /^Bring back storage node 4, or .*: aurora inspect placement -D '\/srv\/my cluster'$/,
     );
     assert.match(hint(3, { isPaused: true })!, /: aurora storage configure --balancer resume -D /);
-    assert.match(hint(2)!, /^Bring back storage nodes 3, 4, or add a node: aurora storage add -D /);
+    assert.match(
+      hint(2)!,
+      /^Bring back storage nodes 3, 4: .* 2 of the 4 .*: aurora storage replace 3 .* replace 4 -D /,
+    );
     assert.match(hint(1)!, /^Bring back storage nodes 2, 3, 4\. .* backup\.$/);
   });
 });

@@ -19,6 +19,7 @@ import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { ClusterLayout } from '../directory/layout.js';
 import type { VolumeRecord } from '../directory/volume-record.js';
+import { wayOutWithoutQuorum } from '../status/lost-nodes.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../status/node-clients.js';
 import { follow, homeOf } from '../directory/members-document.js';
 
@@ -192,7 +193,7 @@ class Attempt {
         hint:
           2 * missing.length === voters.length
             ? 'To take out one of them that is lost for good, add --force, on one host alone.'
-            : 'Check them with: aurora storage status',
+            : `Check them with "aurora storage status". If their data is lost for good, not even --force helps; ${wayOutWithoutQuorum(this.access.layout.root)}`,
       },
     );
   }

@@ -3,6 +3,7 @@ import { coverageOf, type Coverage } from '../../engine/placement/coverage.js';
 import { namedGroups, type Placement } from '../../engine/placement/placement.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { shellWord } from '../shell-word.js';
+import { askedMembers, nodesText, outageHint, quorumHint, type AskedMember } from './lost-nodes.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from './node-clients.js';
 
 /** The pages of a spread cluster. The numbers of groups cover all branches. */
@@ -41,12 +42,6 @@ export interface NodeGroups {
   draining: boolean;
 }
 
-/** A member of the volume, and its status if it has answered. */
-export interface AskedMember {
-  readonly id: string;
-  readonly status: NodeStatus | null;
-}
-
 export interface Spread {
   readonly placement: Placement;
   readonly members: readonly AskedMember[];
@@ -61,21 +56,20 @@ export interface Spread {
  */
 export async function askSpread(
   nodes: NodeClients,
-  configured: readonly { readonly id: string }[],
+  configured: readonly Pick<AskedMember, 'id' | 'zone' | 'voter'>[],
   statuses: readonly NodeAnswer<NodeStatus>[],
 ): Promise<Spread | null> {
-  const members = configured.map(({ id }) => ({
-    id,
-    status: statuses.find((answer) => answer.id === id)?.value ?? null,
-  }));
-  const knowing = members.filter(({ status }) => status?.placementVersion !== undefined);
+  const knowing = statuses.filter(
+    ({ id, value }) => value?.placementVersion !== undefined && configured.some((member) => member.id === id),
+  );
   if (knowing.length === 0) return null;
   const answers = await nodes.askAllSettled(
     (client) => client.placement(ASK_TIMEOUT_MS),
     ({ id }) => knowing.some((member) => member.id === id),
   );
   const [newest] = answers.flatMap(({ value }) => value ?? []).sort((a, b) => b.version - a.version);
-  return newest ? spreadOf(newest, members, nodes.home) : null;
+  if (!newest) return null;
+  return spreadOf(newest, askedMembers(configured, nodes.members().nodes, statuses), nodes.home);
 }
 
 /** `home` is the cluster's directory, for the hint. */
@@ -98,7 +92,7 @@ export function spreadOf(placement: Placement, members: readonly AskedMember[], 
       groupsMoving: moving.length,
       bytesLeft: members.reduce((sum, { status }) => sum + (status?.moves?.bytesLeft ?? 0), 0),
       problem: lackText(coverage),
-      hint: lackHint(placement, coverage, members, `-D ${shellWord(home)}`),
+      hint: lackHint(placement, coverage, members, home),
     },
     groupsOf: (nodeId) => ({
       held: members.some(({ id, status }) => id === nodeId && status)
@@ -119,24 +113,28 @@ function lackText({ wanted, groups, lacking, unavailable }: Coverage): string | 
 }
 
 function lackHint(
-  { isPaused }: Placement,
+  placement: Placement,
   { wanted, lacking, unavailable }: Coverage,
   members: readonly AskedMember[],
-  directory: string,
+  home: string,
 ): string | null {
   if (lacking.length === 0) return null;
+  const { isPaused } = placement;
+  const directory = `-D ${shellWord(home)}`;
   const silent = members.filter(({ status }) => status === null).map(({ id }) => id);
-  const which = (ids: readonly string[]): string =>
-    `storage node${ids.length === 1 ? '' : 's'} ${ids.join(', ')}`;
   // A former holder may have the only copy, although the placement no longer names it.
   if (unavailable.length > 0 && silent.length > 0)
-    return `Bring back ${which(silent)}. Pages whose holders are all lost must be restored from a backup.`;
+    return `Bring back ${nodesText(silent)}. Pages whose holders are all lost must be restored from a backup.`;
+  const withoutQuorum = quorumHint(members, home);
+  if (withoutQuorum !== null) return withoutQuorum;
   const awaited = silent.filter((id) => lacking.some(({ named }) => named.includes(id)));
   if (awaited.length === 0)
     return isPaused && lacking.some(({ named }) => named.length < wanted)
       ? `Resume the balancer: aurora storage configure --balancer resume ${directory}`
       : `See what the nodes are copying: aurora inspect placement ${directory}`;
-  const bringBack = `Bring back ${which(awaited)}`;
+  const inOutage = outageHint(placement, members, awaited, home);
+  if (inOutage !== null) return inOutage;
+  const bringBack = `Bring back ${nodesText(awaited)}`;
   if (members.length - silent.length < wanted)
     return `${bringBack}, or add a node: aurora storage add ${directory}`;
   return isPaused

@@ -27,6 +27,7 @@ import { withClock, wrongClocks, type WrongClock } from './clocks.js';
 import { takeOverMembers } from './follow-members.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from './node-clients.js';
 import { addPeerViews } from './peer-views.js';
+import { askedMembers, quorumHint, wipedMajority } from './lost-nodes.js';
 import { explainRestore } from './restore-hints.js';
 import { askSpread, type NodeGroups, type PlacementSummary } from './spread.js';
 import {
@@ -261,7 +262,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     for (const [i, report] of reports.entries())
       report.hint =
         refusalHint(report, answers.get(report.id)?.cause) ??
-        nodeHint(report, storageNodes[i]!.dir === '' ? null : home, isCutOff);
+        nodeHint(report, storageNodes[i]!.dir, home, isCutOff);
     const successor = successorOf(computeReports);
     for (const report of computeReports) report.hint = computeHint(report, layout.root, isCutOff, successor);
     if (volume.network) {
@@ -272,6 +273,9 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
           Object.assign(report, { problem: lost.message, hint: lost.hint });
     }
   }
+  const members = askedMembers(membership.members, storageNodes, [...answers.values()]);
+  for (const report of reports)
+    if (wipedMajority(members).includes(report.id)) report.hint = quorumHint(members, layout.root);
   const highest = (pick: (s: NodeStatus) => Lsn): string | null =>
     live.length === 0 ? null : formatLsn(Math.max(...live.map(pick)));
   const awaited = [...answers.values()].flatMap(({ value }) => value?.awaitedNodes ?? []);

@@ -1,6 +1,7 @@
 /**
  * The conclusions of `aurora status`: whether commits are possible, which copies are missing, and what helps.
  */
+import { existsSync } from 'node:fs';
 import { isDbError } from '../../engine/errors.js';
 import type { NodeHealth } from '../../net/node-problems.js';
 import { shellWord } from '../shell-word.js';
@@ -9,6 +10,7 @@ import { shellWord } from '../shell-word.js';
 interface Node {
   readonly id: string;
   readonly host: string;
+  readonly zone: string;
   readonly member: string;
   readonly state: string;
   readonly voter: boolean | null;
@@ -54,24 +56,30 @@ export function missingCopies(nodes: readonly Node[]): string[] {
 const checkHostHint = (host: string): string => `Check the network to ${host}, and run "aurora start" there.`;
 
 /**
- * Returns the command that would fix a storage node; null if it is healthy. `home` is null for a node on
+ * Returns the command that would fix a storage node; null if it is healthy. `dir` is '' for a node on
  * another host. `isCutOff` means that most nodes do not answer: this host may then be the one that is cut
  * off, so the hint must not suggest removing others.
  */
 export function nodeHint(
-  { id, host, member, state }: Node,
-  home: string | null,
+  { id, host, zone, member, state }: Node,
+  dir: string,
+  home: string,
   isCutOff: boolean,
 ): string | null {
   if (member === 'leaving') return null;
   if (state === 'disk-full')
     return `Free some disk space on ${host}; "aurora inspect leases" shows what holds history back.`;
   if (state !== 'down' && state !== 'unreachable') return null;
-  if (home === null)
+  const join = `, let another join${zone === '' ? '' : ` with --zone ${zone}`}, then`;
+  if (dir === '')
     return isCutOff
       ? checkHostHint(host)
-      : `${checkHostHint(host)} If that host is lost for good${member === 'page node' ? '' : ', let another join, then'}: aurora storage remove ${id}`;
+      : `${checkHostHint(host)} If that host is lost for good${member === 'page node' ? '' : join}: aurora storage remove ${id}`;
   const where = `${id} -D ${shellWord(home)}`;
+  if (state === 'down' && !existsSync(dir)) {
+    const mount = 'Its directory is missing: mount its disk, and start it.';
+    return isCutOff ? mount : `${mount} If the disk is lost for good: aurora storage replace ${where}`;
+  }
   return state === 'down'
     ? `Start it: aurora storage start ${where}`
     : `If it stays silent, restart it: aurora storage stop ${where} && aurora storage start ${where}`;

@@ -28,7 +28,10 @@ export interface PlanDisk {
   readonly reserveBytes: number;
 }
 
-export function isAway({ deadMs }: PlanMember): boolean {
+/** What the rules about outages need to know of a member. */
+type Presence = Pick<PlanMember, 'id' | 'zone' | 'voter' | 'deadMs'>;
+
+export function isAway({ deadMs }: Presence): boolean {
   return deadMs !== null;
 }
 
@@ -41,7 +44,7 @@ export function isOverdue({ deadMs }: Pick<PlanMember, 'deadMs'>, { replaceAfter
  * Says why no dead node may be replaced now; null if they may. Many nodes at once are more likely cut off than lost,
  * and copying their pages would fill the other disks.
  */
-export function outageOf(placement: Placement, members: readonly PlanMember[]): string | null {
+export function outageOf(placement: Placement, members: readonly Presence[]): string | null {
   const zone = lostZone(placement, members);
   if (zone !== null) return `all of zone ${zone} is away`;
   const missed = missedMembers(placement, members).length;
@@ -50,14 +53,14 @@ export function outageOf(placement: Placement, members: readonly PlanMember[]): 
 }
 
 /** A zone of which no node answers; null if there is none. */
-export function lostZone(placement: Placement, members: readonly PlanMember[]): string | null {
-  const isLost = ({ zone }: PlanMember): boolean =>
+export function lostZone(placement: Placement, members: readonly Presence[]): string | null {
+  const isLost = ({ zone }: Presence): boolean =>
     zone !== '' && members.every((member) => member.zone !== zone || isAway(member));
   return missedMembers(placement, members).find(isLost)?.zone ?? null;
 }
 
 /** The members that are away, except those that are being removed or have handed over everything. */
-function missedMembers(placement: Placement, members: readonly PlanMember[]): PlanMember[] {
+function missedMembers(placement: Placement, members: readonly Presence[]): Presence[] {
   return members.filter(
     (member) =>
       isAway(member) &&
