@@ -7,7 +7,10 @@ import path from 'node:path';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import type { StorageList } from '../../src/cluster/hosts/members/nodes.js';
 import { freePort } from '../../src/cluster/ports.js';
+import type { ClusterReport } from '../../src/cluster/status/status.js';
 import { aurora, tempDirectory } from '../commands/cli.js';
+import { eventually } from '../helpers/cluster.js';
+import { commandsIn } from '../helpers/members-rig.js';
 
 describe('e2e: a spread cluster on two hosts', function () {
   this.timeout(900_000);
@@ -52,7 +55,7 @@ describe('e2e: a spread cluster on two hosts', function () {
     branchStart = await inBranch(STARTED);
   });
   after(async () => {
-    for (const host of [1, 2]) await aurora(['stop', '-m', 'immediate', '-D', directory(host)]);
+    for (const host of [1, 2, 3, 4]) await aurora(['stop', '-m', 'immediate', '-D', directory(host)]);
     await temporary.remove();
   });
 
@@ -86,6 +89,34 @@ describe('e2e: a spread cluster on two hosts', function () {
     assert.match(await on(1, 'storage', 'remove', '4'), /2 gets its vote[^]*can be stopped/);
     assert.match(await on(2, 'storage', 'remove', '4', '--delete-data'), /stopping storage node 4/);
     assert.equal(await members(2), '1 2 3');
+    assert.equal(await inBranch('select sum(n) from numbers'), '200010000\n');
+  });
+
+  it('replaces a lost zone by the hints of its status, and dismisses the nodes when they come back', async () => {
+    const join = async (host: number): Promise<void> => {
+      const [, ...words] = (await on(1, 'token', 'create', '--storage')).trim().split(' ');
+      await on(host, ...words, ...(await address(host)), '--zone', 'far');
+    };
+    const status = async (host: number): Promise<ClusterReport> =>
+      JSON.parse(await on(host, 'status', '--json')) as ClusterReport;
+    await join(3);
+    await on(3, 'storage', 'add', '--zone', 'far');
+    await on(1, 'storage', 'vote', '5', '--from', '3');
+    await on(1, 'inspect', 'placement', '--wait');
+    await on(3, 'stop', '-m', 'immediate');
+    const { hint } = (await status(1)).placement!;
+    assert.match(hint!, /join with --zone far, then/);
+    await join(4);
+    for (const command of commandsIn(hint)) await on(1, ...command, '--timeout', '300');
+    await on(3, 'start');
+    const returned = await eventually('the host knows that its nodes were removed', async () => {
+      const leaving = (await status(3)).storage.filter(({ member }) => member === 'leaving');
+      return leaving.length === 2 && leaving;
+    });
+    for (const node of returned) await on(3, ...commandsIn(node.hint)[0]!);
+    await on(1, 'inspect', 'placement', '--wait');
+    await on(1, 'status', '--check');
+    assert.deepEqual([await members(1), await members(3)], ['1 2 (3) 7', '1 2 (3) 7']);
     assert.equal(await inBranch('select sum(n) from numbers'), '200010000\n');
   });
 });

@@ -5,16 +5,10 @@ import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
-import { MembersRig } from '../helpers/members-rig.js';
+import { commandsIn, MembersRig } from '../helpers/members-rig.js';
 
 const SUM = 'select sum(n) from numbers';
 const EXPECTED = '200010000\n';
-
-/** The arguments of the commands at the end of a hint. */
-function commandsIn(hint: string | null | undefined): string[][] {
-  const [, commands] = /: (aurora [^:]*)$/.exec(hint ?? '') ?? assert.fail(`no command in: ${hint}`);
-  return commands!.split(' && ').map((command) => command.trim().split(' ').slice(1));
-}
 
 describe('e2e: a spread cluster', function () {
   this.timeout(900_000);

@@ -11,6 +11,12 @@ import { PATIENCE_MS, type TestCluster } from './cluster.js';
 /** The longest pause between two transfers. */
 const IDLE_MS = 300;
 
+/** The arguments of the commands at the end of a hint. */
+export function commandsIn(hint: string | null | undefined): string[][] {
+  const [, commands] = /: (aurora [^:]*)$/.exec(hint ?? '') ?? assert.fail(`no command in: ${hint}`);
+  return commands!.split(' && ').map((command) => command.trim().split(' ').slice(1));
+}
+
 export class MembersRig {
   private readonly acknowledged = new Set<number>();
   private rounds = 0;

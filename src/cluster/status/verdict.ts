@@ -66,7 +66,8 @@ export function nodeHint(
   home: string,
   isCutOff: boolean,
 ): string | null {
-  if (member === 'leaving') return null;
+  if (member === 'leaving')
+    return dir === '' ? null : `Finish its removal: aurora storage remove ${id} -D ${shellWord(home)}`;
   if (state === 'disk-full')
     return `Free some disk space on ${host}; "aurora inspect leases" shows what holds history back.`;
   if (state !== 'down' && state !== 'unreachable') return null;
