@@ -2,7 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, lstatSync, mkdirSync, promises as fs, renameSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { execFile } from 'node:child_process';
+import { execFile, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
 import { promisify } from 'node:util';
 
 /**
@@ -102,17 +103,50 @@ export function publishRun(dirs: RunDirs): void {
   renameSync(next, dirs.current);
 }
 
+/** The longest that the daemon's exit waits for removals. */
+const REMOVALS_MS = 2000;
+const unfinished = new Set<Promise<unknown>>();
+const removers = new Set<ChildProcess>();
+let hasEnded = false;
+
 /**
  * Removes a directory and its contents in a child process. Node.js would issue 100,000 requests at once for
  * as many files, which would hold up this compute's heartbeats for seconds, so that others would take it for
  * dead. The child runs at low priority, to favor the sessions. Throws the file system's error.
  */
 export async function removeDirectory(directory: string): Promise<void> {
+  if (hasEnded) return;
+  const removal = promisify(execFile)('nice', ['rm', '-rf', '--', directory]);
+  removers.add(removal.child);
   try {
-    await promisify(execFile)('nice', ['rm', '-rf', '--', directory]);
+    await clearing(removal);
   } catch {
-    await fs.rm(directory, { recursive: true, force: true }); // reports the reason, if the removal itself failed
+    if (!hasEnded) await fs.rm(directory, { recursive: true, force: true }); // reports the reason, if the removal itself failed
+  } finally {
+    removers.delete(removal.child);
   }
+}
+
+/** Registers work on old directories, for endRemovals(). */
+export function clearing<T>(work: Promise<T>): Promise<T> {
+  const done = work.finally(() => unfinished.delete(done));
+  unfinished.add(done);
+  return done;
+}
+
+/**
+ * Call this before the process exits: whoever has stopped it may copy or remove its directory next. A removal that
+ * takes long is cancelled, and the next start finishes it.
+ */
+export async function endRemovals(): Promise<void> {
+  const patience = AbortSignal.timeout(REMOVALS_MS);
+  while (unfinished.size > 0 && !patience.aborted)
+    await Promise.race([Promise.allSettled(unfinished), once(patience, 'abort')]);
+  hasEnded = true;
+  const running = [...removers].filter(
+    ({ exitCode, signalCode }) => exitCode === null && signalCode === null,
+  );
+  await Promise.all(running.map((child) => child.kill('SIGKILL') && once(child, 'exit')));
 }
 
 /** Lists the data directories of all other runs. */

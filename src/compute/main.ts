@@ -12,6 +12,7 @@ import { writeOwnPid } from '../net/daemon/pid-file.js';
 import { cleanOwnEnvironment } from '../net/daemon/environment.js';
 import { loadComputeConfig, type ComputeConfig } from './config.js';
 import type { ComputeDaemon } from './daemon.js';
+import { endRemovals } from './dirs.js';
 import type { PointInTimeDaemon } from './point-in-time-daemon.js';
 import { Activator } from './sleep/activator.js';
 
@@ -50,6 +51,7 @@ export async function run(args: readonly string[]): Promise<number> {
     for (let next = await daemon.run(onReady); next; next = await daemon.run(onReady))
       daemon = await start(next);
     const isAsleep = daemon.status().state === 'asleep';
+    await endRemovals();
     log.info(isAsleep ? 'asleep' : 'stopped');
     await (isAsleep ? activator.leaveAsleep() : activator.leaveForGood(0));
     return 0;
@@ -62,6 +64,7 @@ export async function run(args: readonly string[]): Promise<number> {
       message: errorMessage(err),
       hint: err instanceof DbError ? err.hint : undefined,
     });
+    await endRemovals();
     // The next client may try again, but must not take the volume back from another writer.
     await (code === 'EPOCH_FENCED'
       ? activator.leaveForGood(EXIT_FENCED)

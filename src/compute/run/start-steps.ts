@@ -4,6 +4,7 @@ import { statfs } from 'node:fs/promises';
 import path from 'node:path';
 import { DbError, errnoWords, errorMessage } from '../../engine/errors.js';
 import {
+  clearing,
   newRunDirs,
   otherDataDirs,
   publishRun,
@@ -120,5 +121,5 @@ export function useDirectories(
     await isUnused;
     for (const dir of others) await removeDirectory(path.dirname(dir));
   };
-  clear().catch(warn('an old data directory could not be removed'));
+  clearing(clear()).catch(warn('an old data directory could not be removed'));
 }
