@@ -4,8 +4,13 @@
  */
 import { StorageLinks } from '../../compute/nodes/links.js';
 import { beginEpoch, type BegunEpoch } from '../../compute/primary/epoch.js';
+import { finalStatistics } from '../../compute/primary/start-point.js';
+import { appendRecord, passRecords } from '../../engine/control/append.js';
+import { isDbError } from '../../engine/errors.js';
+import { Rmgr } from '../../engine/wal/types.js';
 import { votersOf } from '../../engine/quorum/index.js';
 import { daemonLogger } from '../../net/daemon/daemon-log.js';
+import { untilStopped } from '../../net/time/waiting.js';
 import { loadSecret } from '../../net/secret.js';
 import { TlsCredentials } from '../../net/tls.js';
 import { whileAwake } from './sleep.js';
@@ -15,6 +20,7 @@ import { memberTls } from '../tls/access.js';
 
 /** The writer logs nothing: its command reports errors. */
 const SILENT = daemonLogger('branch', 'silent', {}, { write: () => undefined });
+const STATISTICS_MS = 3000;
 
 export interface OwnWriter {
   readonly epoch: BegunEpoch;
@@ -81,9 +87,29 @@ export async function openWriter(
       () => epoch.writer.close(),
       () => epoch.lease.close(),
     );
-    return { epoch, close };
+    return { epoch, close: () => keepStatistics(epoch).finally(close) };
   } catch (err) {
     await close();
     throw err;
+  }
+}
+
+/**
+ * The statistics of a clean stop are valid only as the WAL's last record, so they are repeated if nothing but this
+ * writer's checkpoint follows them. If that fails they are lost, as after a crash, which must not fail the command.
+ */
+async function keepStatistics({ writer, state, point, recoveryLsn }: BegunEpoch): Promise<void> {
+  if (writer.endLsn !== point.lsn || writer.fencedBy) return;
+  try {
+    const reading = finalStatistics((begin, end) => writer.readLog(begin, end), state, recoveryLsn);
+    const mainData = await untilStopped(reading, AbortSignal.timeout(STATISTICS_MS));
+    if (!mainData) return;
+    const after = structuredClone(state);
+    passRecords(after, recoveryLsn, point.checkpoint.bytes);
+    const placed = appendRecord(after, point.lsn, { rmid: Rmgr.LogicalMessage, info: 0, xid: 0, mainData });
+    writer.sendLog(point.lsn, placed.bytes);
+    await writer.committed(placed.endLsn, STATISTICS_MS);
+  } catch (err) {
+    if (!isDbError(err)) throw err;
   }
 }

@@ -143,11 +143,20 @@ export async function endsWithStatistics(
   state: ControlState,
   recoveryLsn: Lsn,
 ): Promise<boolean> {
-  if (state.lastRecordLsn === 0) return false;
+  return (await finalStatistics(readLog, state, recoveryLsn)) !== null;
+}
+
+/** Returns the data of that record; null if the last record is another. */
+export async function finalStatistics(
+  readLog: ReadLog,
+  state: ControlState,
+  recoveryLsn: Lsn,
+): Promise<Buffer | null> {
+  if (state.lastRecordLsn === 0) return null;
   const decoder = new WalStreamDecoder({ startLsn: state.lastRecordLsn, segmentSize: state.segmentSize });
   decoder.push(await readLog(state.lastRecordLsn, recoveryLsn));
   const record = decoder.next();
-  if (record?.rmid !== Rmgr.LogicalMessage) return false;
+  if (record?.rmid !== Rmgr.LogicalMessage) return null;
   const marker = Buffer.from(`${FILE_MESSAGE_PREFIX}\0{"name":"${STATISTICS_FILE}"`);
-  return record.mainData.subarray(24, 24 + marker.length).equals(marker);
+  return record.mainData.subarray(24, 24 + marker.length).equals(marker) ? record.mainData : null;
 }
