@@ -23,6 +23,26 @@ export function outlivesCrash(name: string): boolean {
   return path.dirname(name) !== STATISTICS_DIR;
 }
 
+/** Reads the files and the cumulative statistics, apart from `except` and those that are too large. */
+export async function readKeptFiles(
+  dataDir: string,
+  onLeftOut: (file: string) => void,
+  except?: string,
+): Promise<(NamedFile & { content: Buffer })[]> {
+  const statistics = (await fs.readdir(path.join(dataDir, STATISTICS_DIR))).map(
+    (n) => `${STATISTICS_DIR}/${n}`,
+  );
+  const names = [...ELSEWHERE, ...statistics.filter((name) => name !== except)];
+  const files: (NamedFile & { content: Buffer })[] = [];
+  for (const name of names) {
+    const size = (await fs.lstat(path.join(dataDir, name)).catch(() => null))?.size ?? 0; // most servers have none
+    if (size > FILE_BYTES_MAX) onLeftOut(name);
+    const content = size > 0 && size <= FILE_BYTES_MAX ? await readInside(dataDir, name) : null;
+    if (Buffer.isBuffer(content)) files.push({ name, content });
+  }
+  return files;
+}
+
 /**
  * Packs the files, sealed and compressed. Above the limit the largest are left out (`onLeftOut`). Null when
  * there are no files, unless the last stop had some (`before`): an empty bundle replaces those.
@@ -33,17 +53,7 @@ export async function packKeptFiles(
   before: boolean,
   onLeftOut: (file: string) => void,
 ): Promise<Buffer | null> {
-  const statistics = (await fs.readdir(path.join(dataDir, STATISTICS_DIR))).map(
-    (n) => `${STATISTICS_DIR}/${n}`,
-  );
-  const names = [...ELSEWHERE, ...statistics.filter((name) => name !== STATISTICS_FILE)];
-  const files: (NamedFile & { content: Buffer })[] = [];
-  for (const name of names) {
-    const size = (await fs.lstat(path.join(dataDir, name)).catch(() => null))?.size ?? 0; // most servers have none
-    if (size > FILE_BYTES_MAX) onLeftOut(name);
-    const content = size > 0 && size <= FILE_BYTES_MAX ? await readInside(dataDir, name) : null;
-    if (Buffer.isBuffer(content)) files.push({ name, content });
-  }
+  const files = await readKeptFiles(dataDir, onLeftOut, STATISTICS_FILE);
   if (files.length === 0 && !before) return null;
   files.sort((a, b) => a.content.length - b.content.length);
   for (;;) {

@@ -86,12 +86,17 @@ export class LeaseKeeper {
     for (const client of this.links.connected()) void this.renew(client);
   }
 
-  /** Ends the lease, on the nodes that can be reached. Safe to repeat. */
-  close(): void {
-    if (this.closed) return;
+  /** Stops renewing the lease, which then expires. Safe to repeat. */
+  leave(): void {
     this.closed = true;
     this.cancelRenewal?.();
     this.links.off('up', this.onUp);
+  }
+
+  /** Ends the lease, on the nodes that can be reached. Safe to repeat. */
+  close(): void {
+    if (this.closed) return;
+    this.leave();
     for (const client of this.links.connected())
       client.releaseLease(this.name, ANSWER_MS).catch((err: unknown) => {
         // It will expire anyway.

@@ -6,7 +6,8 @@ import type { ConfigFiles } from '../settings/stored-files.js';
 import { forgetResets } from '../settings/pending-resets.js';
 import type { LeaseKeeper } from '../nodes/lease.js';
 import type { StartPoint } from './start-point.js';
-import { undoing, useDirectories } from '../run/start-steps.js';
+import { forgetPosition } from '../run/replay-position.js';
+import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
 import { beginLocally } from '../run/start-warm.js';
 import type { Warmth } from '../warm/warmth.js';
 import { untilStopped } from '../../net/time/waiting.js';
@@ -44,6 +45,7 @@ export async function startPrimaryRun(
   return undoing(context, async (onFailure) => {
     const local = await beginLocally(context, onFailure);
     const recovery = await recover(context, onFailure, stop);
+    await onDisk(context, () => forgetPosition(context.dirs));
     const dataDir = await prepareDataDir(context, local, recovery, onFailure, stop);
     const start = { ...recovery, ...dataDir, onFailure, stop };
     const pages = await startPageServices(context, start);

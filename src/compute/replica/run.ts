@@ -5,6 +5,8 @@ import path from 'node:path';
 import { DbState } from '../../engine/control/index.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
+import { delayIn } from './apply-delay.js';
+import { writePosition } from '../run/replay-position.js';
 import { LagMeter } from './lag-meter.js';
 import { PostgresRun } from '../run/postgres-run.js';
 import { setEditsAside } from '../settings/take-edits.js';
@@ -24,6 +26,8 @@ import type { RunContext } from '../run/context.js';
 const WATCH_MS = 1000;
 const CATCH_UP_MS = 300;
 const IN_RECOVERY: readonly number[] = [DbState.inArchiveRecovery, DbState.shutdownedInRecovery];
+const EARLY =
+  'the replica may show commits earlier than recovery_min_apply_delay allows, because the history that it would have resumed from is gone; keep more with: aurora storage configure --history-window';
 
 /** The progress of a replica's replay. */
 export interface ReplicaProgress {
@@ -41,6 +45,7 @@ export interface ReplicaProgress {
 export class ReplicaRun extends PostgresRun {
   readonly slotWatch: SlotWatch;
   private reloading: Promise<void> = Promise.resolve();
+  private noting: Promise<void> = Promise.resolve();
   private readonly watch: NodeJS.Timeout;
 
   private constructor(
@@ -57,7 +62,10 @@ export class ReplicaRun extends PostgresRun {
     });
     state.onLost = (err) => void this.abandon(err);
     if (state.lost) void this.abandon(state.lost);
+    this.warnIfEarly();
+    if (parts.earlyUntilMs > Date.now()) log.warn(EARLY);
     this.watch = setInterval(() => {
+      this.warnIfEarly();
       this.check();
       this.noticeSlots();
     }, WATCH_MS);
@@ -70,6 +78,9 @@ export class ReplicaRun extends PostgresRun {
     stop?: AbortSignal,
   ): Promise<ReplicaRun> {
     const state = new ReplicaState();
+    // PostgreSQL would wait forever for the WAL that it needs before it accepts sessions.
+    const lost = new AbortController();
+    state.onLost = () => lost.abort();
     const parts = await startReplica(
       context,
       {
@@ -85,8 +96,10 @@ export class ReplicaRun extends PostgresRun {
           lease.moveTo(() => state.progress.replayed);
         },
       },
-      stop,
-    );
+      AbortSignal.any([lost.signal, ...(stop ? [stop] : [])]),
+    ).catch((err: unknown) => {
+      throw stop?.aborted ? err : (state.lost ?? err);
+    });
     return new ReplicaRun(context, parts, state);
   }
 
@@ -123,6 +136,9 @@ export class ReplicaRun extends PostgresRun {
     await addBundle(this.context, dirs.data, files, NAMED_FILES, { replace: true });
     await checkSettingsFiles(this.context, dirs.data, settings);
     await this.context.warnings.updateFallback(install, dirs.data);
+    await this.parts.restartLease.setDelay(await delayIn(this.context, dirs.data));
+    // A start after a crash could not tell how far replay had come under a shorter delay.
+    if (!this.stopping) await this.notePosition();
     log.info({ changed }, 'updated the settings files from the volume');
     postgres.signal('SIGHUP');
   }
@@ -184,11 +200,30 @@ export class ReplicaRun extends PostgresRun {
     await this.parts.warmth.close();
     const needed = readControlFile(dirs.data);
     if (needed) this.context.standbyLimits.need(needed.parameters);
+    await this.notePosition(needed?.minRecoveryPoint);
+    this.context.warnings.set('delay', null);
     await this.slotWatch.close();
     await cache?.close();
     lease.close();
+    this.parts.restartLease.close();
     await server.close();
     await agent.close();
+  }
+
+  /** `atLeast`: a position that PostgreSQL may not have reported yet. Never rejects. */
+  private notePosition(atLeast: Lsn = INVALID_LSN): Promise<void> {
+    const { config, log } = this.context;
+    const { dirs, point, restartLease } = this.parts;
+    const at = lsn(Math.max(atLeast, point.minRecoveryPoint, this.progress.replayed));
+    return (this.noting = this.noting
+      .then(() => writePosition(dirs, { volumeId: config.volumeId, lsn: at }, restartLease.isHeld))
+      .catch((err: unknown) =>
+        log.warn({ err: errorMessage(err) }, 'could not note the position of replay'),
+      ));
+  }
+
+  private warnIfEarly(): void {
+    this.context.warnings.set('delay', this.parts.earlyUntilMs > Date.now() ? EARLY : null);
   }
 
   /**
@@ -213,6 +248,7 @@ export class ReplicaRun extends PostgresRun {
   private check(): void {
     const found = readControlFile(this.parts.dirs.data);
     if (!found) return;
+    this.parts.restartLease.redo = found.checkpoint.redo;
     if (found.dbState === DbState.inProduction) {
       const what =
         'PostgreSQL is not a standby any more: what it wrote since is not in the volume, and is lost';

@@ -1,16 +1,18 @@
-/** The search for the checkpoint that a replica starts from. */
+/** The search for the checkpoint that a replica starts from, and for the LSN at which it accepts sessions. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Logger } from 'pino';
 import { buildControlFile, DbState, type ControlState } from '../../engine/control/index.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_BLCKSZ } from '../../engine/page/constants.js';
+import type { Moment } from '../../engine/moment.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import { LeaseKeeper } from '../nodes/lease.js';
+import { answeredWith } from '../nodes/read-errors.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 import { highestLimits, type Limits } from '../postgres/standby-limits.js';
-import type { StorageLinks } from '../nodes/links.js';
+import { findMoment } from '../point-in-time/moment.js';
+import { knownQuorum, type RunContext } from '../run/context.js';
 import { askVoters } from '../nodes/voters.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { groupCopiedAfter } from './group-history.js';
@@ -47,39 +49,49 @@ export interface ReplicaPoint {
    */
   readonly lsn: Lsn;
   readonly checkpointLsn: Lsn;
+  readonly redo: Lsn;
+  /** PostgreSQL accepts no session, and delays no commit, until it has replayed this far. */
+  readonly minRecoveryPoint: Lsn;
   readonly controlFile: Buffer;
   /** The limits that PostgreSQL needs to replay all the WAL that storage has reported so far. */
   readonly limits: Limits;
 }
 
 export interface ReplicaPointParts {
-  name: string;
-  volumeId: string;
-  links: StorageLinks;
-  reader: ReadRouter;
-  log: Logger;
+  readonly context: RunContext;
+  /** How far this replica had replayed; null for a new one, and for a former primary. */
+  readonly replayed: Lsn | null;
+  /** Its recovery_min_apply_delay. Called once a storage node has answered. */
+  delayMs(): Promise<number>;
   /** Asks the primary for a checkpoint after this LSN. INVALID_LSN withdraws the request. */
   askCheckpoint(after: Lsn): void;
 }
 
+export interface FoundPoint {
+  readonly point: ReplicaPoint;
+  readonly lease: LeaseKeeper;
+  /** Set if the delay could not be kept: the time, since 1970, until which commits are shown too early. */
+  readonly earlyUntilMs?: number;
+}
+
 /**
- * Finds the newest checkpoint and takes a lease on the history from its redo LSN on. If that history is gone
- * already, or too much WAL follows it, the primary is asked for a new checkpoint. Throws NODE_NONE_READABLE,
- * REPLICA_NO_CHECKPOINT.
+ * Finds a checkpoint and takes a lease on the history from its redo LSN on. That is the newest one, unless a
+ * delayed replica resumes. If that history is gone already, or too much WAL follows it, the primary is asked
+ * for a new checkpoint. Throws NODE_NONE_READABLE, REPLICA_NO_CHECKPOINT.
  */
 export async function findReplicaPoint(
   parts: ReplicaPointParts,
   stop: AbortSignal | undefined,
-): Promise<{ point: ReplicaPoint; lease: LeaseKeeper }> {
+): Promise<FoundPoint> {
   const deadline = performance.now() + CHECKPOINT_MS;
   let after: Lsn = INVALID_LSN;
   let why = 'no storage node reports a checkpoint';
   try {
     for (;;) {
-      const known = await untilStopped(lastCheckpoint(parts), stop);
+      const known = await untilStopped(lookAtVolume(parts), stop);
       if (known?.checkpoint && known.checkpoint.redo > after) {
-        const { checkpoint, commitLsn } = known;
-        const found = await untilStopped(tryPoint(parts, checkpoint, commitLsn), stop);
+        const { checkpoint } = known;
+        const found = await untilStopped(choosePoint(parts, { ...known, checkpoint }), stop);
         if ('point' in found) return found;
         why = found.why;
         // The nodes' horizon may move on while the primary makes its checkpoint, but never beyond it.
@@ -108,45 +120,125 @@ interface CheckpointAt {
   found: NonNullable<ControlState['lastCheckpoint']>['checkpoint'];
 }
 
-/**
- * Returns the newest checkpoint record that a node has applied, which is therefore committed. Null when no
- * node answers.
- */
-async function lastCheckpoint({
-  links,
-  reader,
-}: ReplicaPointParts): Promise<{ checkpoint: CheckpointAt | null; commitLsn: Lsn } | null> {
-  const statuses = await askVoters(links, (client) => client.status(ASK_MS));
-  const applied = Math.max(0, ...statuses.map((status) => status.appliedLsn));
-  const commitLsn = lsn(Math.max(0, ...statuses.map((status) => status.commitLsn)));
-  if (applied === 0) return null;
-  const state = await reader.read('the last checkpoint', (node) =>
-    node.controlState({ lsn: lsn(applied) }, ASK_MS),
-  );
-  const last = state.lastCheckpoint;
-  if (!last) return { checkpoint: null, commitLsn };
-  const { lsn: at, online, checkpoint: found } = last;
+interface Volume<Checkpoint = CheckpointAt> {
+  /** The newest checkpoint record that a node has applied, which is therefore committed. */
+  readonly checkpoint: Checkpoint;
+  readonly commitLsn: Lsn;
+  /** As in ReplicaPointParts, but null if the volume has no such WAL. */
+  readonly replayed: Lsn | null;
+}
+
+type Attempt = FoundPoint | { why: string };
+
+/** Null when no node answers. */
+async function lookAtVolume({
+  context,
+  replayed,
+}: ReplicaPointParts): Promise<Volume<CheckpointAt | null> | null> {
+  const statuses = await askVoters(context.links, (client) => client.status(ASK_MS));
+  const highest = (name: 'appliedLsn' | 'commitLsn' | 'scl'): Lsn =>
+    lsn(Math.max(0, ...statuses.map((status) => status[name])));
+  if (highest('appliedLsn') === 0) return null;
+  // A read quorum has all committed WAL, unless storage was put back to an earlier state.
+  const isLost = statuses.length >= knownQuorum(context).readQuorum && (replayed ?? 0) > highest('scl');
   return {
-    checkpoint: {
-      segmentSize: state.segmentSize,
-      lsn: at,
-      online,
-      redo: found.redo,
-      limits: state.parameters,
-      found,
-    },
-    commitLsn,
+    checkpoint: await checkpointAsOf(context, highest('appliedLsn')),
+    commitLsn: highest('commitLsn'),
+    replayed: isLost ? null : replayed,
   };
 }
 
-async function tryPoint(
-  parts: ReplicaPointParts,
-  checkpoint: CheckpointAt,
-  commitLsn: Lsn,
-): Promise<{ point: ReplicaPoint; lease: LeaseKeeper } | { why: string }> {
-  const { name, volumeId, links, reader, log } = parts;
+async function checkpointAsOf({ reader }: RunContext, at: Lsn): Promise<CheckpointAt | null> {
+  const { lastCheckpoint, segmentSize, parameters } = await reader.read('the last checkpoint', (node) =>
+    node.controlState({ lsn: at }, ASK_MS),
+  );
+  if (!lastCheckpoint) return null;
+  const { checkpoint: found, online } = lastCheckpoint;
+  return { segmentSize, lsn: lastCheckpoint.lsn, online, redo: found.redo, limits: parameters, found };
+}
+
+/**
+ * No run of this compute can have shown more than is committed, however it has ended. Nodes that have
+ * restarted may know less of that than the replica does.
+ */
+async function choosePoint(parts: ReplicaPointParts, volume: Volume): Promise<Attempt> {
+  const { checkpoint, commitLsn, replayed } = volume;
+  const delayMs = await parts.delayMs();
+  if (delayMs > 0 && replayed !== null) return resumeDelayed(parts.context, { ...volume, replayed }, delayMs);
   if (commitLsn - checkpoint.redo > REPLAY_BYTES_MAX)
     return { why: `there is too much WAL after the last checkpoint, of ${formatLsn(checkpoint.redo)}` };
+  const reach = lsn(Math.max(commitLsn, replayed ?? 0));
+  return tryPoint(parts.context, checkpoint, reach).catch((err: unknown) => {
+    if (!isDbError(err, 'NODE_NONE_READABLE')) throw err;
+    return { why: errorMessage(err) };
+  });
+}
+
+/**
+ * A delayed replica resumes where it was, or at the last commit that is due by now, which covers what it has
+ * replayed between its last note and a crash. If that history is gone, it starts as early as it can.
+ */
+async function resumeDelayed(
+  context: RunContext,
+  { checkpoint: newest, commitLsn, replayed }: Volume & { replayed: Lsn },
+  delayMs: number,
+): Promise<Attempt> {
+  const micros = BigInt(Date.now() - delayMs) * 1000n;
+  const due = await placeOf(context, { kind: 'time', micros }, commitLsn);
+  const target = lsn(Math.max(replayed, due?.lsn ?? 0));
+  const tryAt = (checkpoint: CheckpointAt): Promise<Attempt> =>
+    tryPoint(context, { ...checkpoint, limits: newest.limits }, lsn(Math.max(target, checkpoint.lsn)));
+  const own = target > newest.lsn ? newest : await checkpointBefore(context, target);
+  let found: Attempt = own ? await tryAt(own) : { why: 'the history of the replica is gone' };
+  if ('point' in found) return found;
+  const later: CheckpointAt[] = [];
+  for (let one: CheckpointAt | null = newest; one && one.lsn >= target;) {
+    later.unshift(one);
+    one = await checkpointBefore(context, one.lsn);
+  }
+  for (const checkpoint of later) {
+    const skipped = await placeOf(context, { kind: 'lsn', lsn: checkpoint.lsn }, commitLsn);
+    found = await tryAt(checkpoint);
+    if ('point' in found)
+      return { ...found, earlyUntilMs: Number((skipped?.committedAt ?? 0n) / 1000n) + delayMs };
+  }
+  return found;
+}
+
+/** The last checkpoint whose record ends at or before `at`; null if the history there is gone. */
+async function checkpointBefore(context: RunContext, at: Lsn): Promise<CheckpointAt | null> {
+  const place = await placeOf(context, { kind: 'lsn', lsn: at }, at);
+  if (!place) return null;
+  return checkpointAsOf(context, place.lsn).catch((err: unknown) => {
+    if (isHistoryGone(err)) return null;
+    throw err;
+  });
+}
+
+/** Null if the moment is before the history. `end` stands for one after all committed WAL. */
+async function placeOf(
+  context: RunContext,
+  moment: Moment,
+  end: Lsn,
+): Promise<{ lsn: Lsn; committedAt: bigint | null } | null> {
+  try {
+    return await findMoment(context, { moment, lease: '', timeoutMs: ASK_MS });
+  } catch (err) {
+    if (isDbError(err, 'MOMENT_AHEAD')) return { lsn: end, committedAt: null };
+    if (isDbError(err, 'MOMENT_TOO_OLD') || isDbError(err, 'COMPUTE_OLD_STORAGE')) return null;
+    throw err;
+  }
+}
+
+function isHistoryGone(err: unknown): err is DbError {
+  const isOfCode = (code: string): boolean => isDbError(err, code) || answeredWith(err, code);
+  return ['NODE_HISTORY_GONE', 'LOG_GONE', 'PAGE_GONE_BY_GC'].some(isOfCode);
+}
+
+/** `reach`: how far PostgreSQL must replay before it accepts sessions. */
+async function tryPoint(context: RunContext, checkpoint: CheckpointAt, reach: Lsn): Promise<Attempt> {
+  const { config, links, reader, log } = context;
+  const { name, volumeId } = config;
   let at: Lsn = checkpoint.redo;
   const lease = new LeaseKeeper(`replica ${name}`, links, () => at, log);
   try {
@@ -163,27 +255,24 @@ async function tryPoint(
       lease.close();
       return { why: 'the database cluster was made with wal_level=minimal, as its last checkpoint says' };
     }
+    const minRecoveryPoint = lsn(Math.max(at, reach));
     const controlFile = buildControlFile(state, {
       checkpointLsn: checkpoint.lsn,
       checkpoint: checkpoint.found,
       timeSeconds: Math.floor(Date.now() / 1000),
-      // Like a standby after a clean shutdown: it is consistent at the LSN of its pages, and needs only the
-      // WAL from there on.
+      // Like a standby after a clean shutdown, whose last restartpoint is this checkpoint.
       dbState: DbState.shutdownedInRecovery,
-      minRecoveryPoint: at,
+      minRecoveryPoint,
     });
     const limits = highestLimits(state.parameters, checkpoint.limits);
-    return { point: { state, lsn: at, checkpointLsn: checkpoint.lsn, controlFile, limits }, lease };
+    const { lsn: checkpointLsn, redo } = checkpoint;
+    return { point: { state, lsn: at, checkpointLsn, redo, minRecoveryPoint, controlFile, limits }, lease };
   } catch (err) {
     lease.close();
-    if (
-      !isDbError(err) ||
-      !/^(NODE_HISTORY_GONE|NODE_NONE_READABLE|LOG_GONE|PAGE_GONE_BY_GC)$/.test(err.code)
-    )
-      throw err;
+    if (!isHistoryGone(err)) throw err;
     log.info(
       { lsn: formatLsn(checkpoint.redo), err: errorMessage(err) },
-      'the last checkpoint is too old to start from',
+      'the checkpoint is too old to start from',
     );
     return { why: err.message };
   }

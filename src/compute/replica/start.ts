@@ -1,7 +1,7 @@
 /** The start of a replica, from the search for a checkpoint to a hot standby that accepts queries. */
 import path from 'node:path';
 import { DbError } from '../../engine/errors.js';
-import { formatLsn, type Lsn } from '../../engine/lsn.js';
+import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { relaySocketDir, type RunDirs } from '../dirs.js';
 import { setEditsAside } from '../settings/take-edits.js';
 import { isGone } from '../nodes/read-errors.js';
@@ -12,7 +12,11 @@ import type { DiskCache } from '../pagein/disk-cache.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import type { PageAgent } from '../pagein/page-agent.js';
 import { standbySettings, writeManagedFiles } from '../postgres/settings.js';
-import { newestFiles, checkSettingsFiles } from './settings-files.js';
+import { delayOfStart, RestartLease } from './apply-delay.js';
+import { readPosition, writePosition } from '../run/replay-position.js';
+import { newestFiles, checkSettingsFiles, type VolumeFiles } from './settings-files.js';
+import { lastStatistics } from './statistics.js';
+import { writeFiles } from '../files/file-bundle.js';
 import { findReplicaPoint, type ReplicaPoint } from './start-point.js';
 import { ReplicationServer } from '../replication/server.js';
 import { readControlFile, limitsWith, type Limits } from '../postgres/standby-limits.js';
@@ -35,7 +39,10 @@ import type { RunContext } from '../run/context.js';
 export interface ReplicaParts {
   dirs: RunDirs;
   lease: LeaseKeeper;
+  restartLease: RestartLease;
   point: ReplicaPoint;
+  /** See FoundPoint; 0 if the start has kept the delay. */
+  earlyUntilMs: number;
   /** The limits that PostgreSQL was started with. */
   limits: Limits;
   /** PostgreSQL's command line. */
@@ -71,28 +78,41 @@ export async function startReplica(
   stop?: AbortSignal,
 ): Promise<ReplicaParts> {
   const { config, install, links, log, reader } = context;
+  const { volumeId } = config;
   const begun = performance.now();
   return undoing(context, async (onFailure) => {
+    const statistics = await lastStatistics(context);
     const local = await beginLocally(context, onFailure);
     const { dirs } = local;
     const { askCheckpoint } = options;
-    const { point, lease } = await findReplicaPoint(
-      { name: config.name, volumeId: config.volumeId, links, reader, log, askCheckpoint },
-      stop,
-    );
+    const replayed = await onDisk(context, () => readPosition(dirs, volumeId));
+    let reading: Promise<{ files: VolumeFiles; delayMs: number }> | undefined;
+    const stored = (): NonNullable<typeof reading> =>
+      (reading ??= newestFiles(context, INVALID_LSN).then(async (files) => ({
+        files,
+        delayMs: await onDisk(context, () => delayOfStart(context, dirs, files)),
+      })));
+    const wanted = { context, replayed, askCheckpoint, delayMs: async () => (await stored()).delayMs };
+    const { point, lease, earlyUntilMs = 0 } = await findReplicaPoint(wanted, stop);
     onFailure(() => lease.close());
+    const { files, delayMs } = await stored();
+    const restartLease = new RestartLease(context, point.redo);
+    onFailure(() => restartLease.close());
+    await untilStopped(restartLease.setDelay(delayMs), stop);
+    await onDisk(context, () => writePosition(dirs, { volumeId, lsn: point.minRecoveryPoint }, delayMs > 0));
     const { systemIdentifier, segmentSize, checkpoint } = point.state;
     const limits = limitsWith(context.standbyLimits.with(point.limits), config.settings);
     const socketDir = relaySocketDir(config.socketDir);
     const settings = standbySettings(config, dirs, { socketDir, port: config.port }, limits);
     const volume = {
-      volumeId: config.volumeId,
+      volumeId,
       systemId: systemIdentifier,
       timeline: checkpoint.thisTimeLineId,
     };
     const starting = { volume, lsn: point.lsn, isPrimary: false, segmentSize, ...committedWal(reader) };
     const warmth = await warmthOfStart(context, local, starting, onFailure, stop);
-    const directories = await makeStandbyDir(context, dirs, point, lease, warmth, stop);
+    const directories = await makeStandbyDir(context, dirs, point, files, lease, warmth, stop);
+    await onDisk(context, () => writeFiles(dirs.data, statistics(point.state), install.runAs, true));
     const madeMs = performance.now() - begun;
     await onDisk(context, () => setEditsAside(context, dirs, settings, 'start'));
     const relay = new LogRelay(links, log);
@@ -133,13 +153,28 @@ export async function startReplica(
       {
         lsn: formatLsn(point.lsn),
         checkpoint: formatLsn(point.checkpointLsn),
+        minRecoveryPoint: formatLsn(point.minRecoveryPoint),
         postgresPid: postgres.pid,
         dataDirMs: Math.round(madeMs),
         totalMs: Math.round(performance.now() - begun),
       },
       'the replica is ready',
     );
-    return { dirs, lease, point, limits, settings, relay, server, agent, cache, postgres, warmth };
+    return {
+      dirs,
+      lease,
+      restartLease,
+      point,
+      earlyUntilMs,
+      limits,
+      settings,
+      relay,
+      server,
+      agent,
+      cache,
+      postgres,
+      warmth,
+    };
   });
 }
 
@@ -156,15 +191,13 @@ async function makeStandbyDir(
   context: RunContext,
   dirs: RunDirs,
   { lsn, state, controlFile }: ReplicaPoint,
+  settings: VolumeFiles,
   lease: LeaseKeeper,
   warmth: Warmth,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseDirectories> {
   const { config, install, reader, log } = context;
-  const [{ frame, relations }, settings] = await untilStopped(
-    Promise.all([readContents(context, lsn, lease), newestFiles(context, lsn)]),
-    stop,
-  );
+  const { frame, relations } = await untilStopped(readContents(context, lsn, lease), stop);
   const signal = { name: 'standby.signal', content: Buffer.alloc(0) };
   const directories = await onDisk(context, () =>
     synthesizeDataDir({
@@ -176,6 +209,7 @@ async function makeStandbyDir(
       controlFile,
       // All WAL comes from the relay, starting at the beginning of the segment.
       walSegments: [],
+      // Those in the volume are the primary's.
       keepStatistics: false,
       kept: warmth.adoption,
       readFork: (fork) => readUnchanged(lsn, lease, (at) => readWholeFork(reader, fork, at)),

@@ -215,9 +215,10 @@ function values(text: string): Map<string, string> {
 /**
  * The subjects of the messages in a compute's status. ignored: this start omitted a setting; next: the next
  * one would have to; unstored: a changed file is not in the volume; fixed, given: the files, or the compute's
- * configuration, ask for a value that has no effect; raised: a value is too small to start with.
+ * configuration, ask for a value that has no effect; raised: a value is too small to start with; delay: a
+ * replica has started further on than recovery_min_apply_delay allows.
  */
-type Subject = 'ignored' | 'next' | 'unstored' | 'fixed' | 'given' | 'raised';
+type Subject = 'ignored' | 'next' | 'unstored' | 'fixed' | 'given' | 'raised' | 'delay';
 
 export class SettingsWarnings {
   /** Edits that were not taken. Each is reported for as long as its copy is there. */

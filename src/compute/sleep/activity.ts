@@ -16,7 +16,8 @@ export const REQUESTED_ARRIVAL_MS = 5000;
 /**
  * Sessions of the daemon and of monitoring commands do not count as activity. `served` includes sessions that
  * came and went between two checks. A replica sees its primary's subscriptions and prepared transactions, but
- * leaves them to the primary. A session that is starting has no name yet, and may be one of ours.
+ * leaves them to the primary. A session that is starting has no name yet, and may be one of ours. A restart
+ * would resume a paused replay, and nothing keeps the history of a delayed replica while it sleeps.
  */
 const QUERY = `with others as (
     select *, backend_type in ('client backend', 'walsender') and coalesce(state, 'starting') = 'starting' as is_starting
@@ -36,7 +37,11 @@ const QUERY = `with others as (
         where subenabled and counts limit 1),
       (select 'a transaction is prepared' from pg_catalog.pg_prepared_xacts, primary_only where counts limit 1),
       (select 'session ' || pid || ' holds an advisory lock' from pg_catalog.pg_locks
-        where locktype = 'advisory' and pid is not null limit 1)
+        where locktype = 'advisory' and pid is not null limit 1),
+      case when not pg_catalog.pg_is_in_recovery() then null
+        when pg_catalog.pg_is_wal_replay_paused() then 'replay is paused' end,
+      (select 'a commit waits for recovery_min_apply_delay' from others
+        where wait_event = 'RecoveryApplyDelay' limit 1)
     ) as holder,
     (select extract(epoch from pg_catalog.min(backend_start))::pg_catalog.float8 * 1000 from others
       where backend_type = 'autovacuum worker') as vacuum_since,

@@ -1,0 +1,52 @@
+/**
+ * The file in which a replica notes how far it has replayed, for its next start. It is in the compute's
+ * directory, so that it outlives those of the runs. Without it the replica starts like a new one.
+ */
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import { isAbsent } from '../../engine/errors.js';
+import type { Lsn } from '../../engine/lsn.js';
+import type { ComputeDirs } from '../dirs.js';
+
+type Root = Pick<ComputeDirs, 'root'>;
+
+export interface ReplayPosition {
+  readonly volumeId: string;
+  readonly lsn: Lsn;
+}
+
+const fileIn = ({ root }: Root): string => path.join(root, 'replay-position.json');
+
+/** Null if there is none for this volume. Throws the file system's error. */
+export async function readPosition(dirs: Root, volumeId: string): Promise<Lsn | null> {
+  try {
+    const found = JSON.parse(await fs.readFile(fileIn(dirs), 'utf8')) as Partial<ReplayPosition> | null;
+    return found?.volumeId === volumeId && Number.isSafeInteger(found.lsn) ? found.lsn! : null;
+  } catch (err) {
+    if (isAbsent(err) || err instanceof SyntaxError) return null;
+    throw err;
+  }
+}
+
+/** `isDurable`: it must survive a power failure. Throws the file system's error. */
+export async function writePosition(dirs: Root, position: ReplayPosition, isDurable: boolean): Promise<void> {
+  const file = fileIn(dirs);
+  await fs.writeFile(`${file}.new`, JSON.stringify(position), { mode: 0o600 });
+  if (isDurable) await sync(`${file}.new`);
+  await fs.rename(`${file}.new`, file);
+  if (isDurable) await sync(dirs.root);
+}
+
+/** A primary shows all that is committed, so it must not resume from here. Throws the file system's error. */
+export async function forgetPosition(dirs: Root): Promise<void> {
+  await fs.rm(fileIn(dirs), { force: true });
+}
+
+async function sync(file: string): Promise<void> {
+  const handle = await fs.open(file, 'r');
+  try {
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+}
