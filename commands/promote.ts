@@ -27,6 +27,7 @@ If the primary is gone or does not respond, or with --force, the replica takes o
       force: flags.force,
       timeoutMs: flags.timeout * 1000,
       progress: say,
+      warn: this.printWarning,
     });
     say(`compute "${args.name}" is the primary on port ${port} (after ${(tookMs / 1000).toFixed(1)} s)`);
   }

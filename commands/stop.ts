@@ -22,7 +22,13 @@ export default class Stop extends ClusterCommand {
     const say = this.printer(flags);
     const cluster = this.cluster(flags.pgdata);
     const wait = flags.wait && !flags['dont-wait'];
-    await cluster.stop({ mode: flags.mode, timeoutMs: flags.timeout * 1000, wait, progress: say });
+    await cluster.stop({
+      mode: flags.mode,
+      timeoutMs: flags.timeout * 1000,
+      wait,
+      progress: say,
+      warn: this.printWarning,
+    });
     if (wait) return say('server stopped');
     // The storage nodes must outlive the compute, so a detached process waits for it and then stops them.
     const args = [

@@ -136,6 +136,7 @@ export class ComputeDaemon {
           handOver: (successor) => daemon.handOver(successor),
           follow: () => daemon.follow(),
           forget: (name) => void removeFromRoster(config.socketDir, name),
+          unlogged: async (limit, ms) => ({ found: (await daemon.primary?.unloggedData(limit, ms)) ?? [] }),
           sleep: {
             activity: () => daemon.sleeper.activity(),
             suspend: () => daemon.sleeper.suspend(),

@@ -133,8 +133,9 @@ describe('a compute that sleeps', function () {
       [
         `create unlogged sequence q; select nextval('q')`,
         /unlogged sequence public\.q/,
-        'alter sequence q restart',
+        'alter sequence q restart with 50',
       ],
+      [`select setval('q', 1, false)`, /unlogged sequence public\.q/, `select setval('q', 50, false)`],
     ];
     for (const [make, message, undo] of cases) {
       await session.query(make);

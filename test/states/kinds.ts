@@ -9,7 +9,7 @@ import { computeDaemonName, configFile } from '../../src/cluster/directory/runni
 import { clusterStatus, type ClusterReport } from '../../src/cluster/status/status.js';
 import { eventually } from '../helpers/cluster.js';
 import { primaryOf, sql, type Branch, type Server, type Site } from './site.js';
-import { DISABLED, EMPTY, NONE, UNREADABLE } from './table.js';
+import { DISABLED, EMPTY, NONE, RESET, UNREADABLE } from './table.js';
 
 export interface Place {
   readonly site: Site;
@@ -39,6 +39,7 @@ export const SCHEMA = [
   'create table pending (id int)',
   'create unlogged table cart (id int)',
   'create sequence invoice',
+  'create unlogged sequence ticket',
   'create role clerk login',
 ];
 
@@ -48,6 +49,13 @@ const FEATURE_NOT_SUPPORTED = '0A000';
 
 async function valueOf(server: Pick<Server, 'port'>, query: string, otherwise = NONE): Promise<string> {
   return (await sql(server, query)).join(', ') || otherwise;
+}
+
+function unloggedValue(server: Server, query: string, otherwise: string): Promise<string> {
+  return valueOf(server, query, otherwise).catch((err: Error & { code?: string }) => {
+    if (err.code !== FEATURE_NOT_SUPPORTED) throw err;
+    return UNREADABLE;
+  });
 }
 
 /** Waits for a server that may be starting. A refused connection is an answer, and the last one is reported. */
@@ -148,11 +156,12 @@ export const KINDS: Record<string, Kind> = {
   'unlogged table': {
     change: ({ site, server }) => sql(server, 'delete from cart', `insert into cart values (${site.next()})`),
     remove: ({ server }) => sql(server, 'truncate cart'),
-    read: ({ server }) =>
-      valueOf(server, 'table cart', EMPTY).catch((err: Error & { code?: string }) => {
-        if (err.code !== FEATURE_NOT_SUPPORTED) throw err;
-        return UNREADABLE;
-      }),
+    read: ({ server }) => unloggedValue(server, 'table cart', EMPTY),
+  },
+  'unlogged sequence': {
+    change: ({ site, server }) => sql(server, `select setval('ticket', ${2 + site.next()}, false)`),
+    remove: ({ server }) => sql(server, 'alter sequence ticket restart'),
+    read: ({ server }) => unloggedValue(server, 'select last_value from ticket where last_value > 1', RESET),
   },
   'settings files, ALTER SYSTEM': {
     async change({ site, server }) {

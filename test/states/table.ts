@@ -9,6 +9,7 @@ export const NONE = 'none';
 export const DISABLED = 'disabled';
 export const UNREADABLE = 'unreadable';
 export const EMPTY = 'empty';
+export const RESET = 'reset';
 
 /** Sequences write WAL for this many values in advance. */
 const SEQUENCE_LOG_VALUES = 32;
@@ -36,6 +37,7 @@ const RULES: Record<string, (values: Values) => boolean> = {
   none: is(NONE),
   unlisted: is(NONE),
   empty: is(EMPTY),
+  reset: is(RESET),
   unreadable: is(UNREADABLE),
   new: ({ before, source, after }) => +after > Math.max(+before, +source),
   made: ({ before, after }) => (before === NONE ? after !== NONE : after === before),

@@ -11,7 +11,8 @@ import { assertUnassigned, unassignedPort } from '../directory/cluster-ports.js'
 import { portIsFree } from '../ports.js';
 import { startCompute } from '../daemons/start.js';
 import { assertHere, computeNamed, withComputes } from '../status/all-computes.js';
-import { stopCompute } from '../daemons/stop.js';
+import { stopCompute, warnOfLoss } from '../daemons/stop.js';
+import { warnOfUnlogged, type WarningOptions } from '../daemons/unlogged-warning.js';
 import { computeDaemonName, forgetDaemon, computePid } from '../directory/running.js';
 import { Cluster } from '../directory/cluster.js';
 import { computesDirectory } from '../directory/compute-directories.js';
@@ -217,6 +218,7 @@ export async function stopComputeNamed(options: {
   name: string;
   mode: StopMode;
   timeoutMs: number;
+  warn?: WarningOptions['warn'];
 }): Promise<void> {
   await Cluster.use(options.root, async ({ layout, manifest }) => {
     const past = pointInTimeComputes(layout).find(({ name }) => name === options.name);
@@ -227,6 +229,7 @@ export async function stopComputeNamed(options: {
     if (manifest.volume.network && !manifest.computes.some(({ name }) => name === options.name))
       return stopElsewhere({ layout, manifest }, options);
     const compute = computeNamed(manifest.computes, options.name);
+    await warnOfLoss({ layout, manifest }, options, compute.name);
     if (manifest.computes.every(({ name }) => name === compute.name || computePid(layout, name) === null))
       manifest.setAutostart(undefined);
     if (!(await stopCompute(layout, manifest.volume, compute, { ...options, wait: true })))
@@ -240,13 +243,15 @@ export async function stopComputeNamed(options: {
  */
 function stopElsewhere(
   cluster: Pick<Cluster, 'layout' | 'manifest'>,
-  { name, mode, timeoutMs }: { name: string; mode: StopMode; timeoutMs: number },
+  options: WarningOptions & { name: string; mode: StopMode },
 ): Promise<void> {
+  const { name, mode, timeoutMs } = options;
   return withComputes(cluster, async (computes, all) => {
     const compute = computeNamed([...all, ...computes.lost(all)], name);
     // Only a running daemon accepts requests from another host.
     if (!compute.isRunning && !(await wakeComputes(cluster, computes, [compute])))
       throw new DbError('CLUSTER_NOT_RUNNING', `compute "${compute.name}" is not running`);
+    await warnOfUnlogged(compute.name, (route, ms) => computes.ask(compute, 'GET', route, ms), options);
     await computes.ask(compute, 'POST', `/stop?mode=${mode}`, ASK_MS);
     const deadline = Date.now() + timeoutMs;
     while ((await computes.list()).some((one) => one.name === compute.name && one.isRunning)) {

@@ -14,6 +14,7 @@ import { endDaemon, signalTo } from './daemon-process.js';
 import { clusterLayout, type ClusterLayout } from '../directory/layout.js';
 import type { VolumeInfo } from '../directory/manifest.js';
 import { forgetPointInTime, pointInTimeComputes } from '../directory/point-in-time-records.js';
+import { untilStopped } from '../../net/time/waiting.js';
 import { gone } from '../../net/daemon/pid-file.js';
 import {
   computeDaemonName,
@@ -23,6 +24,7 @@ import {
   isStorageActive,
 } from '../directory/running.js';
 import { Cluster } from '../directory/cluster.js';
+import { warnOfUnlogged, type WarningOptions } from './unlogged-warning.js';
 import type { StopMode } from '../../compute/postgres/process.js';
 
 const ASK_MS = 10_000;
@@ -31,13 +33,17 @@ const ASK_IMMEDIATE_MS = 2000;
 const IMMEDIATE_MS = 10_000;
 /** Time that a stopping primary gets to reconnect to the storage nodes of other hosts. */
 const NO_QUORUM_MS = 2000;
+/** The longest that replicas wait for the primary's stop. It is less than they would need to take over. */
+const PRIMARY_FIRST_MS = 3000;
 
-export interface StopOptions {
+export interface StopOptions extends Pick<WarningOptions, 'warn'> {
   root: string;
   mode: StopMode;
   timeoutMs: number;
   wait: boolean;
   progress?: (line: string) => void;
+  /** Returns the name of the branch in a directory, for its warnings. */
+  nameOfBranch?: (root: string) => string;
 }
 
 /**
@@ -56,8 +62,11 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
     if (isWithCluster) await recordAutostart(manifest);
     else manifest.setAutostart(undefined);
     // Always wait for branches, because the storage nodes must not stop before they have.
-    for (const branch of runningBranches(layout.root))
-      await stopDaemons({ ...options, root: branch, wait: true }, true);
+    const { warn, nameOfBranch = path.basename } = options;
+    for (const root of runningBranches(layout.root)) {
+      const warnOfBranch = warn && ((line: string) => warn(`${line}, on branch "${nameOfBranch(root)}"`));
+      await stopDaemons({ ...options, root, wait: true, warn: warnOfBranch }, true);
+    }
     const past = pointInTimeComputes(layout);
     const running = [...manifest.computes, ...past].filter(({ name }) => computePid(layout, name) !== null);
     const found = running.length > 0;
@@ -65,14 +74,12 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
       options.progress?.(
         `stopping ${running.length > 1 ? `the computes ${running.map((c) => c.name).join(', ')}` : 'the compute'} (${options.mode})`,
       );
-    // Stop all computes at once. A primary that is asked to stop causes no failover.
+    await warnOfLoss({ layout, manifest }, options);
     const hurries =
       options.wait && options.mode === 'fast' && manifest.storageNodes.some(({ dir }) => dir === '');
     const stopped = new AbortController();
     await Promise.all([
-      Promise.all(running.map((compute) => stopCompute(layout, volume, compute, options))).finally(() =>
-        stopped.abort(),
-      ),
+      stopInOrder(layout, volume, running, options).finally(() => stopped.abort()),
       ...(hurries
         ? running.map(({ name }) =>
             hurryWithoutQuorum(volume, votersOf(manifest.configuration), name, stopped.signal, options),
@@ -104,6 +111,44 @@ async function stopDaemons(options: StopOptions, isWithCluster: boolean): Promis
     if (!found && nodes.length === 0)
       throw new DbError('CLUSTER_NOT_RUNNING', `cluster "${layout.root}" is not running`);
   });
+}
+
+/** Warns if a running compute of this directory, or the `only` one, has unlogged data, which its stop destroys. */
+export async function warnOfLoss(
+  { layout, manifest }: Pick<Cluster, 'layout' | 'manifest'>,
+  options: WarningOptions,
+  only?: string,
+): Promise<void> {
+  const asked = manifest.computes.filter(
+    ({ name }) => name === (only ?? name) && computePid(layout, name) !== null,
+  );
+  await Promise.all(
+    asked.map(({ name }) => {
+      const socket = controlSocketPath(manifest.volume.socketDir, name);
+      return warnOfUnlogged(name, (route, ms) => controlRequest(socket, 'GET', route, ms), options);
+    }),
+  );
+}
+
+/**
+ * In a fast stop the replicas come last: one that has replayed the primary's shutdown checkpoint writes all its
+ * buffers, and starts warm. A primary that is asked to stop causes no failover.
+ */
+async function stopInOrder(
+  layout: ClusterLayout,
+  volume: VolumeInfo,
+  computes: readonly { readonly name: string; readonly role: string }[],
+  options: StopOptions,
+): Promise<void> {
+  const stop = (some: typeof computes): Promise<unknown> =>
+    Promise.all(some.map((compute) => stopCompute(layout, volume, compute, options)));
+  const last = computes.filter(({ role }) => role === 'replica' && options.mode === 'fast');
+  const first = stop(computes.filter((compute) => !last.includes(compute)));
+  const patience = AbortSignal.timeout(Math.min(PRIMARY_FIRST_MS, options.timeoutMs));
+  // Its failure is reported below, once the replicas have been told to stop.
+  if (last.length > 0) await untilStopped(first, patience).catch(() => undefined);
+  const [ofFirst, ofLast] = await Promise.allSettled([first, stop(last)]);
+  for (const result of [ofFirst, ofLast]) if (result.status === 'rejected') throw result.reason;
 }
 
 /**

@@ -130,7 +130,7 @@ export class Computes {
   async stop(name: string, options: StopComputeOptions = {}): Promise<void> {
     const { root, timeoutMs } = begin(this.scope, options);
     const { stopComputeNamed } = await import('../computes/computes.js');
-    await stopComputeNamed({ root, name, mode: options.mode ?? 'fast', timeoutMs });
+    await stopComputeNamed({ root, name, mode: options.mode ?? 'fast', timeoutMs, warn: options.warn });
   }
 
   /**
@@ -155,7 +155,7 @@ export class Computes {
   ): Promise<{ port: number; tookMs: number }> {
     const { root, timeoutMs, progress } = begin(this.scope, options);
     const { promote } = await import('../computes/promote.js');
-    return promote({ root, name, force: options.force ?? false, timeoutMs, progress });
+    return promote({ root, name, force: options.force ?? false, timeoutMs, progress, warn: options.warn });
   }
 
   /** Stops a replica and removes it from the cluster. Throws CLUSTER_PRIMARY, CLUSTER_ELSEWHERE. */

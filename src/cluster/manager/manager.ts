@@ -186,7 +186,8 @@ export class ClusterManager {
     const { root, timeoutMs, progress } = begin(this.scope, options);
     const { mode = 'fast', wait = true } = options;
     const { stopCluster } = await import('../daemons/stop.js');
-    await stopCluster({ root, mode, timeoutMs, wait, progress });
+    const { nameOfRoot: nameOfBranch } = await import('../branches/branch-directory.js');
+    await stopCluster({ root, mode, timeoutMs, wait, progress, warn: options.warn, nameOfBranch });
   }
 
   /**
@@ -207,7 +208,7 @@ export class ClusterManager {
     try {
       interrupt.check();
       try {
-        await this.stop({ mode, timeoutMs, progress });
+        await this.stop({ mode, timeoutMs, progress, warn: options.warn });
         progress('server stopped');
       } catch (err) {
         if (!isDbError(err, 'CLUSTER_NOT_RUNNING')) throw err;

@@ -12,7 +12,7 @@ import type { StorageLinks } from '../nodes/links.js';
 import type { MemberFeatures } from '../nodes/member-features.js';
 import type { StopMode } from '../postgres/process.js';
 import { isIdleTime } from '../config.js';
-import type { Activity, ComputeStatus } from './status.js';
+import type { Activity, ComputeStatus, UnloggedReport } from './status.js';
 
 export interface Controlled {
   status(): ComputeStatus;
@@ -31,6 +31,8 @@ export interface Controlled {
   follow(): Promise<void>;
   /** Deletes a removed compute from this host's roster. Absent from point-in-time computes. */
   forget?(name: string): void;
+  /** Names at most `limit` relations within `ms`. Absent from point-in-time computes, whose changes are never kept. */
+  unlogged?(limit: number, ms: number): Promise<UnloggedReport>;
   /** Absent from point-in-time computes, which never sleep. */
   readonly sleep?: {
     activity(): Promise<Activity>;
@@ -51,9 +53,9 @@ const CONNECTIONS_MAX = 64;
 
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
- * GET /status, /activity, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN, /promote,
- * /handover?to=, /follow, /forget?name=. Both the socket and an optional TCP port serve GET /metrics and
- * /healthz.
+ * GET /status, /activity, /unlogged?limit=&ms=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
+ * /promote, /handover?to=, /follow, /forget?name=. Both the socket and an optional TCP port serve GET /metrics
+ * and /healthz.
  */
 export class ControlServer {
   private readonly servers: http.Server[] = [];
@@ -181,6 +183,10 @@ export class ControlServer {
     if (control && route === 'POST /forget' && this.daemon.forget) {
       this.daemon.forget(new URLSearchParams(query).get('name') ?? '');
       return json(200, { forgotten: true });
+    }
+    if (control && route === 'GET /unlogged' && this.daemon.unlogged) {
+      const [limit, ms] = ['limit', 'ms'].map((name) => Number(new URLSearchParams(query).get(name)));
+      return json(200, await this.daemon.unlogged(limit!, ms!));
     }
     const sleep = control ? this.daemon.sleep : undefined;
     if (sleep && route === 'GET /activity') return json(200, await sleep.activity());

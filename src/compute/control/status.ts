@@ -2,6 +2,7 @@
  * The status of a compute daemon, as types that the daemon and the commands share, and the path of its control
  * socket.
  */
+import type { UnloggedData } from '../postgres/unlogged.js';
 import path from 'node:path';
 import type { ComputeRole } from '../../engine/computes/types.js';
 import type { SlotStatus } from '../slots/slot-watch.js';
@@ -137,4 +138,9 @@ export function controlSocketPath(socketDir: string, computeName: string): strin
 export function fitsSocketPaths(socketDir: string, computeName: string = LONGEST_NAME): boolean {
   // No other socket in the directory has a longer name.
   return Buffer.byteLength(controlSocketPath(socketDir, computeName)) <= ADDRESS_BYTES_MAX;
+}
+
+/** The answer to GET /unlogged: what the end of this run would destroy. */
+export interface UnloggedReport {
+  readonly found: readonly UnloggedData[];
 }

@@ -4,6 +4,8 @@ import { handOver } from './hand-over.js';
 import { PostgresRun } from '../run/postgres-run.js';
 import type { StopMode } from '../postgres/process.js';
 import { startPrimaryRun, type RunParts } from './start.js';
+import { VolumeSessions } from '../postgres/sessions.js';
+import { UnloggedRelations, type UnloggedData } from '../postgres/unlogged.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import type { Extent } from '../warm/rule.js';
 import type { RunContext } from '../run/context.js';
@@ -13,6 +15,8 @@ const STORE_SETTINGS_MS = 10_000;
 /** A fast stop becomes an immediate one when the write quorum has accepted no WAL for this long. */
 const NO_QUORUM_MS = 15_000;
 const QUORUM_CHECK_MS = 500;
+/** The longest that a stop waits to reset the statistics of unlogged tables. */
+const UNLOGGED_MS = 2000;
 
 /**
  * One run of a primary: an epoch, a data directory built from storage as of the epoch's start, a PostgreSQL
@@ -77,6 +81,21 @@ export class PrimaryRun extends PostgresRun {
     this.parts.postgres.signal('SIGHUP');
   }
 
+  /** Lists what the end of this run would destroy. Throws as UnloggedRelations. */
+  unloggedData(limit: number, ms: number): Promise<UnloggedData[]> {
+    return this.withUnlogged(ms, (relations) => relations.find(limit));
+  }
+
+  private async withUnlogged<T>(ms: number, work: (relations: UnloggedRelations) => Promise<T>): Promise<T> {
+    const { config, log } = this.context;
+    const sessions = new VolumeSessions({ ...config, log });
+    try {
+      return await work(new UnloggedRelations(sessions, this.parts.dirs.data, AbortSignal.timeout(ms)));
+    } finally {
+      await sessions.close();
+    }
+  }
+
   protected async stopNow(mode: StopMode): Promise<void> {
     const { log } = this.context;
     const { blocks, cache, files, gate, postgres, shipper, slotWatch, warmth } = this.parts;
@@ -92,7 +111,11 @@ export class PrimaryRun extends PostgresRun {
     try {
       if (!signal.aborted && postgres.running) {
         const soon = untilStopped(files.sync(), AbortSignal.timeout(STORE_SETTINGS_MS));
-        await attempt(soon, 'settings files could not be stored before the stop');
+        const reset = this.withUnlogged(UNLOGGED_MS, (relations) => relations.resetStatistics());
+        await Promise.all([
+          attempt(soon, 'settings files could not be stored before the stop'),
+          attempt(reset, 'the statistics of unlogged tables could not be reset'),
+        ]);
       }
       if (!signal.aborted) {
         await attempt(files.close(), 'settings files');

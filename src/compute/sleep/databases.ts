@@ -8,6 +8,7 @@ import { printable } from '../../engine/printable.js';
 import { databaseDir } from '../../engine/wal/relation-path.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import type { VolumeSessions } from '../postgres/sessions.js';
+import { UnloggedRelations } from '../postgres/unlogged.js';
 
 const QUERY_MS = 30_000;
 /**
@@ -25,16 +26,14 @@ const DATABASES = `select oid, dattablespace, datname,
   from pg_database where datallowconn and datconnlimit <> -2`;
 
 /** A session's temporary schema is named after its number, and stays when the session has ended. */
-const WOULD_BE_LOST = `select coalesce(
-    (select 'session ' || pg_stat_get_backend_pid(id) || ' has temporary objects'
-      from pg_stat_get_backend_idset() id join pg_namespace n on nspname = 'pg_temp_' || id
-      where pg_stat_get_backend_dbid(id) = (select oid from pg_database where datname = current_database())
-        and exists (select from pg_depend where refclassid = 'pg_namespace'::regclass and refobjid = n.oid) limit 1),
-    (select 'unlogged ' || case relkind when 'S' then 'sequence ' else 'table ' end || oid::regclass || ' is not empty'
-      from pg_class where case when relpersistence <> 'u' then false
-        when relkind = 'S' then pg_sequence_last_value(oid) is not null
-        when relkind = 'r' then pg_relation_size(oid) > 0 end limit 1)
-  ) as reason`;
+const TEMPORARY = `select 'session ' || pg_stat_get_backend_pid(id) || ' has temporary objects' as reason
+  from pg_stat_get_backend_idset() id join pg_namespace n on nspname = 'pg_temp_' || id
+  where pg_stat_get_backend_dbid(id) = (select oid from pg_database where datname = current_database())
+    and exists (select from pg_depend where refclassid = 'pg_namespace'::regclass and refobjid = n.oid) limit 1`;
+
+/** Sessions stay when their database is closed to new ones. */
+const IN_CLOSED_DATABASE = `select pid, d.datname from pg_stat_activity a join pg_database d on d.oid = a.datid
+  where not datallowconn and backend_type = 'client backend' limit 1`;
 
 /** A table's storage parameter, or else the server's setting of the same name. */
 const parameter = (name: string): string =>
@@ -82,7 +81,19 @@ export class DatabaseProbe {
 
   /** Describes data that sleep would destroy: temporary objects, and the contents of unlogged relations. */
   async wouldBeLost(): Promise<string | null> {
-    return this.firstReason(await this.databases(), WOULD_BE_LOST);
+    const [unlogged] = await new UnloggedRelations(
+      this.sessions,
+      this.dataDir,
+      AbortSignal.timeout(QUERY_MS),
+    ).find(1);
+    if (unlogged?.kind === 'unchecked')
+      return `the unlogged relations of database "${unlogged.database}" cannot be checked: it allows no connections, or they are locked`;
+    if (unlogged)
+      return `unlogged ${unlogged.kind} ${unlogged.name} is not empty in database "${unlogged.database}"`;
+    const [closed] = await this.ask<{ pid: number; datname: string }>(IN_CLOSED_DATABASE);
+    if (closed)
+      return `session ${closed.pid} may have temporary objects in database "${printable(closed.datname)}", which allows no connections`;
+    return this.firstReason(await this.databases(), TEMPORARY);
   }
 
   /** How long autovacuum needs to visit every database. */
