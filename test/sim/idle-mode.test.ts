@@ -7,7 +7,7 @@ import { IdleModeSim } from './idle-mode-run.js';
 const PRIMARY = { role: 'primary' } as const;
 /** Long enough for idle mode to begin, and no multiple of any interval. */
 const SETTLE_MS = 20_123;
-const SEEDS = 10;
+const SEEDS = Number(process.env['SIM_SEEDS'] ?? 10);
 
 async function resting(seed = 1): Promise<IdleModeSim> {
   const sim = new IdleModeSim(seed);
@@ -73,7 +73,8 @@ describe('an idle cluster in virtual time', function () {
     assert.equal(primary.beats, 240);
   });
 
-  it('spreads a change on one node to all within three rounds, and returns to idle mode', async () => {
+  it('spreads a change on one node to all within three rounds, and returns to idle mode', async function () {
+    this.timeout(60_000 + 100 * SEEDS);
     for (let seed = 1; seed <= SEEDS; seed++) {
       const sim = await resting(seed);
       sim.node('n1').progress = 2;

@@ -37,7 +37,13 @@ import { RegisterNode } from './register-node.js';
 import type { World } from './world.js';
 
 /** A rule that all nodes break, to see that the simulation finds out. */
-export type BrokenMoveRule = 'confirmation' | 'version' | 'own-version' | 'accepted' | 'retention';
+export type BrokenMoveRule =
+  | 'confirmation'
+  | 'version'
+  | 'own-version'
+  | 'accepted'
+  | 'retention'
+  | 'configuration';
 
 export const STRIPING: Striping = { stripeBlocks: 1, groups: 8 };
 /** The second is a branch of the first. */
@@ -124,7 +130,8 @@ export class PlacementNode {
     const registers = (): RegisterNode[] => [...nodes.values()].map(({ register }) => register);
     this.world = world;
     this.memory = new Memory(world.now);
-    this.register = new RegisterNode(id, world, 0, null, registers, configuration);
+    const broken = cluster.broken === 'configuration' ? cluster.broken : null;
+    this.register = new RegisterNode(id, world, 0, broken, registers, configuration);
     world.after(world.between(0, ROUND), () => this.round());
   }
 

@@ -400,8 +400,11 @@ class PlacementRun implements PlacementCluster {
     const placement = this.newest;
     const running = this.members.filter(({ isUp }) => isUp);
     const staying = running.filter(({ id }) => !placement.draining.includes(id)).map(({ id }) => id);
+    const { generation } = this.configuration;
+    const behind = running.find(({ configuration }) => (configuration?.generation ?? 0) < generation);
+    if (behind) return `node ${behind.id} lacks generation ${generation}`;
     for (const { id: nodeId, volumes, placement: known, copies, accepted } of running) {
-      if ((accepted?.configuration.generation ?? 0) > this.configuration.generation)
+      if ((accepted?.configuration.generation ?? 0) > generation)
         return 'a change of the members is left unfinished';
       if (known?.version !== placement.version) return `node ${nodeId} lacks placement ${placement.version}`;
       if (!isInLine({ nodeId, placement, volumes }) && staying.length >= placement.copies)

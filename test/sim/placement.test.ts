@@ -25,7 +25,14 @@ describe('simulation of moves', () => {
     assert.ok(wipes > count / 2 && rebuilds > 0, JSON.stringify(counts));
   });
 
-  const BROKEN: Record<BrokenMoveRule, [what: string, finding: RegExp]> = {
+  // With its old list of members it never gossips to the new node, whose balancer then keeps taking its groups away.
+  it('comes to rest after a node was added while a wiped voter waited for the document (seed 377)', function () {
+    this.timeout(120_000);
+    runPlacement(377, 1);
+    assert.throws(() => runPlacement(377, 1, 'configuration'), /node 1 lacks generation 2/);
+  });
+
+  const BROKEN: Record<Exclude<BrokenMoveRule, 'configuration'>, [what: string, finding: RegExp]> = {
     confirmation: ['drops without a confirmation', /has left \d of \d copies|no holder/],
     version: ['ignores the version in a confirmation', /has left \d of \d copies/],
     'own-version': ['drops under a placement that it no longer has', /has left \d of \d copies/],

@@ -20,7 +20,7 @@ import {
 import type { World } from './world.js';
 
 /** A rule that a node breaks, to see that the simulation finds out. */
-export type BrokenRule = 'promise' | 'refill';
+export type BrokenRule = 'promise' | 'refill' | 'configuration';
 
 interface Disk {
   readonly amnesia: boolean;
@@ -245,7 +245,10 @@ export class RegisterNode {
     this.persist();
   }
 
-  /** As the daemon's DocumentService: others record the disk generation, then say what they remember. */
+  /**
+   * As the daemon's DocumentService: others record the disk generation, then say what they remember. Only answers of
+   * this node's generation count, so it must keep learning configurations, as the daemon does in any state.
+   */
   private refill(): void {
     const { life } = this.standing;
     if (this.broken === 'refill') {
@@ -258,9 +261,10 @@ export class RegisterNode {
         peer,
         (node) => {
           node.register({ nodeId: this.id, life, token: '' });
-          return node.peek().state;
+          return node.peek();
         },
-        (state) => {
+        ({ configuration, settled, state }) => {
+          if (this.broken !== 'configuration') this.configure(configuration, settled);
           told.set(peer.id, state);
           const record = refillOf(this.id, this.standing, told);
           if (record) this.acceptor.refill(record);

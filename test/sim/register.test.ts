@@ -26,7 +26,7 @@ describe('register simulation', () => {
     );
   });
 
-  const BROKEN: Record<BrokenRule, string> = {
+  const BROKEN: Record<Exclude<BrokenRule, 'configuration'>, string> = {
     promise: 'forgets at a restart what it promised',
     refill: 'votes without its memory and without asking others',
   };
