@@ -43,7 +43,8 @@ export type BrokenMoveRule =
   | 'own-version'
   | 'accepted'
   | 'retention'
-  | 'configuration';
+  | 'configuration'
+  | 'full';
 
 export const STRIPING: Striping = { stripeBlocks: 1, groups: 8 };
 /** The second is a branch of the first. */
@@ -58,6 +59,7 @@ const RETAINED_BYTES = 5 * COMMIT_BYTES;
 const HISTORY_BYTES = 6 * COMMIT_BYTES;
 const HISTORY = 5 * ROUND;
 const DISK = { totalBytes: 2 ** 40, freeBytes: 2 ** 39, reserveBytes: 0 };
+const FULL_DISK = { ...DISK, freeBytes: 0, reserveBytes: 1 };
 
 /** A node's copy of one volume. It has the WAL from `start` to `end`, all of it applied. 0: it has no pages. */
 export interface Copy {
@@ -76,6 +78,7 @@ interface Status {
   readonly placement: Placement | null;
   readonly copies: readonly Copy[];
   readonly isStuck: boolean;
+  readonly isFull: boolean;
 }
 
 /** The other nodes, the choices of one seed, and the checks that nodes report to. */
@@ -116,6 +119,8 @@ export class PlacementNode {
   readonly register: RegisterNode;
   copies: Copy[] = VOLUMES.map(() => NO_COPY);
   placement: Placement | null = null;
+  /** It takes no WAL and copies nothing, but answers and drops. */
+  isFull = false;
   private readonly world: World;
   private memory: Memory;
   private parsed: { readonly text: string; readonly document: MembersDocument } | null = null;
@@ -208,8 +213,8 @@ export class PlacementNode {
   }
 
   private get status(): Status {
-    const { placement, copies } = this;
-    return { sentAt: this.world.now, placement, copies, isStuck: this.memory.isStuck };
+    const { placement, copies, isFull } = this;
+    return { sentAt: this.world.now, placement, copies, isFull, isStuck: this.memory.isStuck };
   }
 
   private round(): void {
@@ -233,6 +238,7 @@ export class PlacementNode {
     memory.peers.set(from, status);
     if (status.placement && status.placement !== this.placement && world.chance(0.3))
       this.adopt(status.placement);
+    if (this.isFull) return;
     for (const volume of VOLUMES) {
       const [{ end }, theirs] = [this.copies[volume]!, status.copies[volume]!];
       if (end > 0 && theirs.start <= end && end < theirs.end) this.change(volume, { end: theirs.end });
@@ -286,7 +292,7 @@ export class PlacementNode {
       this.status,
       ...peers.flatMap(({ id }) => this.liveStatus(id) ?? []),
     ]);
-    if (!memory.isStuck) return;
+    if (!memory.isStuck || this.isFull) return;
     this.askAll(
       peers,
       ({ status }) => status,
@@ -337,8 +343,9 @@ export class PlacementNode {
       const copies = status?.copies ?? [NO_COPY];
       const holdings = { heldInAll: heldInAll(copies), heldInAny: heldInAny(copies), recent: '' };
       const deadMs = status?.placement ? null : memory.deadTime.of(id);
-      const isReady = deadMs === null && copies[0]!.end > 0 && !status!.isStuck;
-      return { id, zone, host, voter, deadMs, isReady, disk: DISK, ...holdings };
+      const isReady = deadMs === null && copies[0]!.end > 0 && !status!.isStuck && !status!.isFull;
+      const disk = status?.isFull ? FULL_DISK : DISK;
+      return { id, zone, host, voter, deadMs, isReady, disk, ...holdings };
     });
     const facts = members.map(
       (member) =>
@@ -383,7 +390,8 @@ export class PlacementNode {
       placement,
       holders.map(({ copies }) => heldInAll(copies)),
     );
-    return movesOf({ nodeId, placement, volumes, lacking });
+    const moves = movesOf({ nodeId, placement, volumes, lacking });
+    return moves.filter(({ kind }) => !this.isFull || (kind !== 'fill' && kind !== 'continue'));
   }
 
   /** Any of the moves that the rules allow, not only the most urgent. */
@@ -447,7 +455,7 @@ export class PlacementNode {
   private answer(volume: number, groups: GroupMask): HoldingsAnswer {
     const { id: nodeId, placement } = this;
     const { end, held, since } = this.copies[volume]!;
-    const isSound = end > 0 && !this.memory.isStuck;
+    const isSound = end > 0 && !this.memory.isStuck && !(this.isFull && this.cluster.broken === 'full');
     return answerOf(
       { nodeId, placement, isSound, appliedLsn: lsn(end), held, since: sinceIn(since) },
       groups,
@@ -481,7 +489,8 @@ export class PlacementNode {
           horizon: lsn(Math.max(0, end - HISTORY_BYTES)),
           since: sinceIn(since),
           oldestLease: Infinity,
-          isDiskShort: false,
+          isDiskShort: this.isFull,
+          isFull: (id: string) => this.liveStatus(id)?.isFull === true,
           hasWaited: (group: number) =>
             world.now >= (memory.keptSince.get(keyOf(group)) ?? Infinity) + HISTORY,
         };

@@ -66,6 +66,8 @@ class PlacementRun implements PlacementCluster {
   stallRate: number;
   /** Commands make groups move to and fro between a few nodes, so that drops under different placements overlap. */
   private readonly isRestless: boolean;
+  /** Disks also fill up for a while. */
+  private readonly fillsDisks: boolean;
   private readonly zones: readonly string[];
   /** Each placement that a node has acted on, by version. */
   private readonly placements = new Map<number, Placement>();
@@ -86,6 +88,7 @@ class PlacementRun implements PlacementCluster {
   ) {
     const world = (this.world = new World(seed * 7919 + 5, CALM));
     this.isRestless = seed % 2 === 0;
+    this.fillsDisks = seed % 4 === 3;
     world.faults = {
       dropRate: world.pick(this.isRestless ? [0, 0.02] : [0, 0.05, 0.2]),
       duplicateRate: world.pick([0, 0.1]),
@@ -120,6 +123,7 @@ class PlacementRun implements PlacementCluster {
     this.every(isRestless ? 30 * ROUND : world.pick([2, 6]) * ROUND, () => this.fault());
     this.every(isRestless ? 3 * ROUND : 6 * ROUND, () => this.command(this.someCommand(), true));
     if (!isRestless) this.every(15 * ROUND, () => this.wipe(world.pick(this.members)));
+    if (this.fillsDisks) this.every(8 * ROUND, () => this.fillDisk(world.pick(this.members)));
     world.run((isRestless ? 120 : 70) * ROUND);
     this.heal();
     this.converge('the faults have ended');
@@ -128,6 +132,7 @@ class PlacementRun implements PlacementCluster {
     const staying = this.members.filter(({ id }) => !draining.includes(id));
     if (!isRestless && this.zones.length === 1 && staying.length > copies) {
       const node = world.pick(staying);
+      if (this.fillsDisks) this.relieve(staying);
       this.gone.add(node.id);
       node.crash();
       this.converge(`node ${node.id} has died`);
@@ -205,7 +210,9 @@ class PlacementRun implements PlacementCluster {
     const isQuorum = (nodes: readonly PlacementNode[]): boolean =>
       nodes.filter(({ id }) => votersOf(this.configuration).includes(id)).length >= 2;
     for (const volume of VOLUMES) {
-      const current = reached.filter(({ copies }) => copies[volume]!.end === this.commits[volume]);
+      const current = reached.filter(
+        ({ copies, isFull }) => !isFull && copies[volume]!.end === this.commits[volume],
+      );
       if (!isQuorum(current)) continue;
       const end = (this.commits[volume]! += COMMIT_BYTES);
       for (const node of current) node.change(volume, { end });
@@ -249,6 +256,38 @@ class PlacementRun implements PlacementCluster {
     return GROUPS.map((group) =>
       this.members.filter(({ copies }) => hasGroup(copies[0]!.held, group)).map(({ id }) => id),
     ).sort((a, b) => votesOf(a) - votesOf(b))[0]!;
+  }
+
+  private fillDisk(node: PlacementNode): void {
+    node.isFull = true;
+    this.world.after(this.world.pick([3, 10, 25]) * ROUND, () => this.isHealed || (node.isFull = false));
+  }
+
+  /** All disks but one are full. A node that is drained must still hand a group over to that one. */
+  private relieve(staying: readonly PlacementNode[]): void {
+    const { world } = this;
+    const holds = ({ copies }: PlacementNode): boolean => hasGroup(copies[0]!.held, 0);
+    const [leaving, roomy] = [staying.find(holds)!, staying.find((node) => !holds(node))!];
+    const { draining } = this.newest;
+    const drain = (ids: readonly string[]): void =>
+      this.command((now) => ({ placement: { ...now, draining: ids, version: now.version + 1 } }), false);
+    const until = (isDone: () => boolean, failure: string, meanwhile = (): void => undefined): void => {
+      for (const deadline = world.now + CONVERGE_MAX; !isDone(); world.run(world.now + 3 * ROUND)) {
+        if (world.now > deadline) throw new Error(failure);
+        meanwhile();
+      }
+    };
+    const isDraining = (): boolean => this.newest.draining.includes(leaving.id);
+    for (const node of this.members) node.isFull = node !== roomy;
+    until(isDraining, 'no node can be drained', () => drain([...draining, leaving.id]));
+    until(() => !holds(leaving), `full node ${leaving.id} does not give up group 0`);
+    for (const node of this.members) node.isFull = false;
+    until(
+      () => !isDraining(),
+      'no node can be taken back',
+      () => drain(draining),
+    );
+    this.converge('the disks were full');
   }
 
   private restartAfter(node: PlacementNode, delay: number): void {
@@ -372,7 +411,10 @@ class PlacementRun implements PlacementCluster {
     this.stallRate = 0;
     world.faults = CALM;
     world.partition((this.sides = new Map()));
-    for (const node of this.nodes.values()) this.restartAfter(node, 0);
+    for (const node of this.nodes.values()) {
+      node.isFull = false;
+      this.restartAfter(node, 0);
+    }
     world.run(world.now + 5 * ROUND);
     for (let tries = 0; this.members.some(({ accepted }) => accepted?.placement?.isPaused); tries++) {
       if (tries === 100) throw new Error('the balancer cannot be resumed');

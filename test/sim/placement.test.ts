@@ -1,5 +1,5 @@
 // Moves of pages under a seeded simulation, with the real planner, register and rules of fills, drops and WAL
-// retention: a parent and a branch; crashes, lost disks, partitions, and messages that are lost, late or repeated; several
+// retention: a parent and a branch; crashes, lost and full disks, partitions, and messages that are lost, late or repeated; several
 // balancers; commands that add, drain, remove and pause, and die before they announce. Proves, per seed: no drop leaves
 // too few copies; no two placements have one version; some holder of each group can always get the WAL that it lacks;
 // after the faults, and after a node has died for good, everything gets to its place and stays there.
@@ -32,12 +32,18 @@ describe('simulation of moves', () => {
     assert.throws(() => runPlacement(377, 1, 'configuration'), /node 1 lacks generation 2/);
   });
 
+  it('moves a group on whose target has filled up, although its holders are full too (seed 31)', function () {
+    this.timeout(120_000);
+    runPlacement(31, 1);
+  });
+
   const BROKEN: Record<Exclude<BrokenMoveRule, 'configuration'>, [what: string, finding: RegExp]> = {
     confirmation: ['drops without a confirmation', /has left \d of \d copies|no holder/],
     version: ['ignores the version in a confirmation', /has left \d of \d copies/],
     'own-version': ['drops under a placement that it no longer has', /has left \d of \d copies/],
     accepted: ['acts on a placement that it has merely accepted', /two placements have version/],
     retention: ['keeps no WAL for the holders of groups', /can get the WAL that it lacks/],
+    full: ['confirms nothing while its disk is full', /does not give up group/],
   };
   for (const [rule, [what, finding]] of Object.entries(BROKEN))
     it(`finds out when a node ${what}`, function () {

@@ -177,7 +177,10 @@ describe('storage: moves of groups', function () {
   it('drops nothing while a named node is away, or fewer are named than there should be copies', async () => {
     await volume.stop('n5');
     name({ 0: '25', 1: '2' });
-    await until('n3 waits', () => moves('n3').waitingFor === 'other nodes to hold group 0');
+    await until(
+      'n3 waits',
+      () => moves('n3').waitingFor === 'other nodes to hold group 0 (node n5 does not answer)',
+    );
     await until('n4 waits', () => moves('n4').waitingFor === '3 other nodes to be named for group 1');
     assert.deepEqual([stateOf('n3', 0), stateOf('n4', 1)], ['held', 'held']);
     name({ 1: '24', 2: '25', 4: '25' });
@@ -260,6 +263,19 @@ describe('storage: moves of groups', function () {
     await until('n2 waits', () => moves('n2').waitingFor === 'readers that need the history of group 0');
     assert.equal(moves('n2').state, 'keeping');
     node('n2').home.hold('reader', null);
+    await settled();
+  });
+
+  it('hands a group over to nodes with full disks only when its own is full too', async () => {
+    const full = { disk: { reserveBytes: 1e15 } };
+    await restart('n3', full);
+    name({ 0: '23' });
+    const waits = 'free disk space on node n3, before it hands over group 0';
+    await until('n4 waits', () => moves('n4').waitingFor === waits);
+    await restart('n4', full);
+    await until('n4 has deleted it', () => stateOf('n4', 0) === 'absent');
+    for (const id of ['n3', 'n4']) await restart(id);
+    name({ 0: '34' });
     await settled();
   });
 

@@ -146,7 +146,7 @@ export function batchOf(groups: readonly number[], blocks: readonly number[]): n
 export interface HoldingsAnswer {
   /** The version of its newest placement; 0: it knows none. */
   readonly version: number;
-  /** False if its copy of the volume is damaged, is being rebuilt or cannot ingest WAL. */
+  /** False if its copy of the volume is damaged, is being rebuilt or cannot ingest WAL. A full disk does not count. */
   readonly isSound: boolean;
   readonly appliedLsn: Lsn;
   /** Those of the groups that it holds durably. */
@@ -192,6 +192,8 @@ export interface Dropper {
   /** The lowest LSN on which a reader has a lease here; Infinity without leases. */
   readonly oldestLease: number;
   readonly isDiskShort: boolean;
+  /** Whether another node's disk is full, as far as this one has heard. */
+  isFull(nodeId: string): boolean;
   /** Whether it has kept the group for one history window: the horizon of a closed branch does not move. */
   hasWaited(group: number): boolean;
 }
@@ -200,10 +202,11 @@ export interface Dropper {
  *   named        the placement names the node itself
  *   too-few      it names fewer nodes than `copies`
  *   unconfirmed  one of the named nodes has not answered as required
- *   history      none of them has all the history that this node has
+ *   full         one of them has a full disk, so its copy no longer follows the WAL
+ *   history      none of those that stay has all the history that this node has
  *   lease        a reader needs history that one of them lacks
  */
-export type DropVerdict = 'drop' | 'named' | 'too-few' | 'unconfirmed' | 'history' | 'lease';
+export type DropVerdict = 'drop' | 'named' | 'too-few' | 'unconfirmed' | 'full' | 'history' | 'lease';
 
 /** A holder that has applied this much less WAL than the dropping node could not take over its reads. */
 export const LAG_BYTES_MAX = 64 * 1024 * 1024;
@@ -219,16 +222,18 @@ export function dropVerdict(
   const isDraining = placement.draining.includes(nodeId);
   if (named.includes(nodeId)) return 'named';
   if (named.length < (isDraining ? 1 : placement.copies)) return 'too-few';
-  const sinces: Lsn[] = [];
+  let [oldest, newest] = [Infinity, 0];
   for (const id of named) {
     const answer = answers.get(id);
     if (!answer?.isSound || answer.version < placement.version) return 'unconfirmed';
     const held = answer.held.find((one) => one.group === group);
     if (!held?.isNamed || answer.appliedLsn < dropper.appliedLsn - LAG_BYTES_MAX) return 'unconfirmed';
-    sinces.push(held.since);
+    if (!placement.draining.includes(id)) oldest = Math.min(oldest, held.since);
+    newest = Math.max(newest, held.since);
   }
+  // Its own copy is no better than one on a full disk, and full nodes must not wait for each other.
   if (dropper.isDiskShort) return 'drop';
-  const [oldest, newest] = [Math.min(...sinces), Math.max(...sinces)];
+  if (named.some((id) => dropper.isFull(id))) return 'full';
   const keptFrom = Math.max(dropper.horizon, dropper.since(group));
   // A draining node waits only for readers that no other node could serve.
   if (Math.max(dropper.oldestLease, keptFrom) < (isDraining ? oldest : newest)) return 'lease';

@@ -1,14 +1,13 @@
 /** The next placement while the planner (plan.ts) works on it: the names of each group, and what they add up to. */
 import { BLCKSZ } from '../page/constants.js';
+import { shortBelow } from './disk-room.js';
 import { allGroups, groupsIn } from './group-mask.js';
 import { namedGroups, nodesFrom, type NamedNode, type Placement } from './placement.js';
-import { isAway, isOverdue, type PlanMember } from './plan-members.js';
+import { isAway, isFull, isOverdue, type PlanMember } from './plan-members.js';
 import { sharesOf, zonesOf } from './plan-shares.js';
 
 /** Evening out fills no disk beyond this fraction. */
 export const EVEN_FULL = 0.8;
-/** Other moves leave this many times a node's reserve free, for the WAL that arrives meanwhile. */
-const RESERVES_KEPT = 2;
 /** A group counts as empty below this fraction of a stripe. */
 const EMPTY_STRIPES = 0.25;
 
@@ -134,6 +133,13 @@ export class Draft {
     return this.nodes.some(({ member, heldInAll }) => member.isReady && heldInAll.has(group));
   }
 
+  /** As hasSource(), but a node whose disk is full counts too: it has the group as of the LSN at which it stopped. */
+  hasHolder(group: number): boolean {
+    return this.nodes.some(
+      ({ member, heldInAll }) => (member.isReady || isFull(member)) && heldInAll.has(group),
+    );
+  }
+
   /** Whether all of its named nodes answer and have it, apart from `except`. */
   isFilled(group: number, except?: DraftNode): boolean {
     return this.namedFor(group).every((node) => node === except || node.heldInAll.has(group));
@@ -152,10 +158,10 @@ export class Draft {
     );
   }
 
-  /** Whether, without `from`, one of the group's named nodes has all of its history. */
+  /** Whether, without `from`, one of the group's named nodes that stay has all of its history. */
   keepsHistory(group: number, from?: DraftNode): boolean {
     return this.namedFor(group).some(
-      (node) => node !== from && node.heldInAll.has(group) && !node.recent.has(group),
+      (node) => node !== from && !node.isDraining && node.heldInAll.has(group) && !node.recent.has(group),
     );
   }
 
@@ -175,7 +181,7 @@ export class Draft {
     if (node.heldInAll.has(group)) return true;
     if (!disk) return false;
     const left = disk.freeBytes - node.incoming.bytes - this.sizeOf(group);
-    return left >= Math.max(RESERVES_KEPT * disk.reserveBytes, (1 - fullest) * disk.totalBytes);
+    return left >= Math.max(shortBelow(disk), (1 - fullest) * disk.totalBytes);
   }
 
   /** How full the node would be with this group, for comparing nodes. */

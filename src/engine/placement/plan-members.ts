@@ -1,4 +1,5 @@
 /** What the balancer knows about the members when it plans, and the rules about members that are away. */
+import { shortBelow } from './disk-room.js';
 import type { GroupMask } from './group-mask.js';
 import { namedGroups, type Placement } from './placement.js';
 
@@ -33,6 +34,16 @@ type Presence = Pick<PlanMember, 'id' | 'zone' | 'voter' | 'deadMs'>;
 
 export function isAway({ deadMs }: Presence): boolean {
   return deadMs !== null;
+}
+
+/** Whether it answers, but accepts no WAL for lack of disk space. It resumes at a little more than its reserve. */
+export function isFull(member: PlanMember): boolean {
+  return !member.isReady && isShort(member);
+}
+
+/** Whether it answers, but has too little disk space to copy groups. */
+export function isShort(member: PlanMember): boolean {
+  return !isAway(member) && member.disk !== null && member.disk.freeBytes < shortBelow(member.disk);
 }
 
 /** Whether it has been dead for long enough to be replaced. */

@@ -18,7 +18,7 @@
 import type { Placement } from './placement.js';
 import { Draft, EVEN_FULL, lowest, type DraftNode } from './plan-draft.js';
 import { evenOutInSteps } from './plan-even.js';
-import { isAway, isOverdue, nodesText, outageOf, type PlanMember } from './plan-members.js';
+import { isAway, isFull, isOverdue, isShort, nodesText, outageOf, type PlanMember } from './plan-members.js';
 
 export interface PlanInput {
   readonly placement: Placement;
@@ -101,7 +101,7 @@ class Planner {
     const surplus = new Map<number, readonly DraftNode[]>();
     for (const group of draft.groups) {
       const named = draft.namedFor(group);
-      if (named.length <= this.wanted || !draft.hasSource(group)) continue;
+      if (named.length <= this.wanted || !draft.hasHolder(group)) continue;
       surplus.set(group, named);
       for (const node of named) draft.remove(group, node);
     }
@@ -152,12 +152,12 @@ class Planner {
     const { draft } = this;
     for (const node of draft.namedFor(group)) {
       const { member, isDraining, heldInAny, id } = node;
-      const isFull = member.disk !== null && member.disk.freeBytes < member.disk.reserveBytes;
-      const isStuck = !heldInAny.has(group) && (isDraining || (isFull && !isAway(member)));
+      const isStuck = !heldInAny.has(group) && (isDraining || isShort(member));
       if (!isStuck && !draft.isLost(member)) continue;
       const what = `node ${id} cannot be ${isDraining ? 'emptied' : 'replaced'}`;
-      // It may have the last copy, and while it is named the other nodes keep the WAL that it needs.
-      if (draft.hasSource(group)) this.replace(group, node, what);
+      // A node that is away may have the last copy, and while it is named the others keep the WAL that it needs.
+      if (isAway(member) ? draft.hasSource(group) : draft.hasHolder(group)) this.replace(group, node, what);
+      else if (draft.hasHolder(group)) this.report(`${what}: only nodes with full disks have the pages`);
       else this.report(`${what}: no running node has the pages`);
     }
   }
@@ -212,7 +212,8 @@ class Planner {
     const open = others.filter((node) => draft.isOpen(node));
     const to = this.best(group, open, from);
     if (to) return to;
-    if (open.length > 0) this.report(`${what}: no room on ${nodesText(open)}`);
+    const tooFull = others.filter((node) => open.includes(node) || isFull(node.member));
+    if (tooFull.length > 0) this.report(`${what}: no room on ${nodesText(tooFull)}`);
     else if (others.length > 0) this.report(`${what}: waiting for ${nodesText(others)}`);
     else this.report(`${what}: no other node is left to take the pages`);
     return undefined;

@@ -4,15 +4,13 @@
 import { promises as fs } from 'node:fs';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
+import { shortBelow } from '../../engine/placement/disk-room.js';
 import type { Pace } from '../../net/time/pace.js';
 import type { DiskConfig } from '../config.js';
 import type { Disk } from '../volume/disk.js';
 
 /** Pause after the file system has refused a write, however much free space it reports. */
 const REFUSED_MS = 3000;
-/** Multiples of the reserve. */
-const SHORT_MIN = 3;
-const SHORT_MAX = 32;
 /**
  * Number of intervals between checks in idle mode, while the disk has free space. Leaving idle mode triggers
  * a check at once.
@@ -57,12 +55,12 @@ export class DiskGuard implements Disk {
     return this.isFull;
   }
 
-  /** True below a twentieth of the disk, but at least SHORT_MIN and at most SHORT_MAX times the reserve. */
   get short(): boolean {
     const { reserveBytes } = this.config;
-    const bound = (totalBytes: number): number =>
-      Math.max(SHORT_MIN * reserveBytes, Math.min(totalBytes / 20, SHORT_MAX * reserveBytes));
-    return this.isFull || this.spaces.some(({ freeBytes, totalBytes }) => freeBytes < bound(totalBytes));
+    return (
+      this.isFull ||
+      this.spaces.some(({ freeBytes, totalBytes }) => freeBytes < shortBelow({ totalBytes, reserveBytes }))
+    );
   }
 
   /** The disk of the node's own directory, which has the pages. Null before the first check. */

@@ -105,7 +105,7 @@ describe('placement: a drop', () => {
       return holders[i] === null ? [] : [[nodeId, answerOf(holder, '1')] as const];
     });
     const rest = { horizon: lsn(100), oldestLease: Infinity, isDiskShort: false, hasWaited: () => false };
-    return dropVerdict({ ...common, ...rest, nodeId: 'a', ...own }, 0, new Map(answers));
+    return dropVerdict({ ...common, ...rest, isFull: () => false, nodeId: 'a', ...own }, 0, new Map(answers));
   }
 
   it('needs the confirmation of every named node', () => {
@@ -123,6 +123,13 @@ describe('placement: a drop', () => {
     for (const refusal of refusals) assert.equal(verdict({ isDiskShort: true }, refusal), 'unconfirmed');
   });
 
+  it('relies on a holder with a full disk only if its own disk is short too', () => {
+    const isFull = (id: string): boolean => id === 'c';
+    assert.equal(verdict({ isFull }), 'full');
+    assert.equal(verdict({ isFull, placement: { ...PLACEMENT, draining: ['a'] } }), 'full');
+    assert.equal(verdict({ isFull, isDiskShort: true }), 'drop');
+  });
+
   it('is judged by the placement of the moment', () => {
     assert.equal(verdict({ placement: placed(['abc'], { version: 6 }) }), 'named');
     assert.equal(verdict({ placement: { ...PLACEMENT, version: 6 } }), 'unconfirmed');
@@ -138,6 +145,8 @@ describe('placement: a drop', () => {
     const placement = { ...PLACEMENT, draining: ['a'] };
     assert.equal(verdict({}, since(400)), 'drop');
     assert.equal(verdict({}, ...young), 'history');
+    const leaving = { placement: { ...PLACEMENT, draining: ['d'] } };
+    assert.equal(verdict(leaving, since(200), since(300)), 'history');
     for (const own of [since(200), { horizon: lsn(200) }, { hasWaited: () => true }, { placement }])
       assert.equal(verdict(own, ...young), 'drop');
     assert.equal(verdict({ oldestLease: 399 }, since(400)), 'lease');

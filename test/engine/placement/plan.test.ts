@@ -148,12 +148,25 @@ describe('the planner', () => {
 
   it('counts the copies that are on their way to a disk, which nodes may share', () => {
     const model = new PlanModel(6);
-    for (const { id } of model.members) model.set(id, { disk: disk(100 * GB, 1 * GB) });
+    for (const { id } of model.members) model.set(id, { disk: disk(100 * GB, 3 * GB) });
     model.kill('1');
     const { problems } = model.step();
-    assert.equal(model.groupsOf('1').length, 128 - Math.floor((1024 - 128) / 40));
-    assert.deepEqual(problems, ['node 1 cannot be replaced: no room on nodes 4, 5, 6 (106 groups)']);
+    assert.equal(model.groupsOf('1').length, 128 - Math.floor(1024 / 40));
+    assert.deepEqual(problems, ['node 1 cannot be replaced: no room on nodes 4, 5, 6 (103 groups)']);
     assert.equal(model.step().next, null);
+  });
+
+  it('takes surplus copies from nodes that are all full, and says when a full node is in the way', () => {
+    const full = { isReady: false, disk: disk(1000 * GB, MB) };
+    const model = new PlanModel(5, [], 5);
+    for (const { id } of model.members) model.set(id, full);
+    model.configure({ copies: 3 });
+    model.step();
+    assert.ok(model.groups.every((group) => model.namesOf(group).length === 3));
+    const zoned = new PlanModel(6, ABC);
+    zoned.set('4', full);
+    zoned.configure({ draining: ['1'] });
+    assert.deepEqual(zoned.settle(0), ['node 1 cannot be emptied: no room on node 4 (128 groups)']);
   });
 
   it('follows a change of the number of copies, and names all nodes if there are fewer', () => {
@@ -240,6 +253,8 @@ describe('the planner', () => {
       (model) => model.kill('7'),
       (model) => model.configure({ draining: ['7'] }),
       (model) => model.set('7', { isReady: false, disk: disk(999 * GB, MB) }),
+      // It still accepts WAL, but copies nothing.
+      (model) => model.set('7', { disk: disk(999 * GB, GB) }),
     ];
     for (const fault of faults) {
       const model = new PlanModel(6);

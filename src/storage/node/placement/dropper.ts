@@ -12,11 +12,13 @@ import { groupsIn, hasGroup, maskOf, type GroupMask } from '../../../engine/plac
 import { holdsGroup } from '../../../engine/placement/held-groups.js';
 import {
   dropVerdict,
+  LAG_BYTES_MAX,
   type Dropper as DropperState,
   type DropVerdict,
   type HoldingsAnswer,
 } from '../../../engine/placement/moves.js';
 import { namedNodes } from '../../../engine/placement/placement.js';
+import { nodesText } from '../../../engine/placement/plan-members.js';
 import type { PeerStatus } from '../../volume/members/peer-status.js';
 import type { Volume } from '../../volume/volume.js';
 import {
@@ -144,6 +146,7 @@ export class Dropper {
       const named = namedNodes(placement, group);
       if (!isDraining && named.length < placement.copies) return 'too-few';
       if (!named.every((id) => seemsToHold(statuses.get(id), group))) return 'unconfirmed';
+      if (!disk.short && named.some((id) => statuses.get(id)?.state === 'disk-full')) return 'full';
       const last = kept.get(group);
       if (last?.version !== placement.version) return 'drop';
       if (!state) return last.verdict === 'history' && now < last.untilMs && !disk.short ? 'history' : 'drop';
@@ -156,6 +159,7 @@ export class Dropper {
     const { nodeId, placement, disk } = this.parts;
     const now = performance.now();
     const { kept } = this.memoryOf(id);
+    const full = this.fullPeers();
     return {
       nodeId,
       placement: placement.current!,
@@ -164,8 +168,13 @@ export class Dropper {
       since: (group) => pages.holdings.since(group),
       oldestLease: Math.min(...history.vacuum.leases.list(now).map(({ lsn }) => lsn)),
       isDiskShort: disk.short,
+      isFull: (peer) => full.includes(peer),
       hasWaited: (group) => now >= (kept.get(group)?.untilMs ?? Infinity),
     };
+  }
+
+  private fullPeers(): string[] {
+    return livePeers(this.parts).flatMap(({ id, status }) => (status.state === 'disk-full' ? [id] : []));
   }
 
   private memoryOf(volumeId: string): Memory {
@@ -176,7 +185,11 @@ export class Dropper {
 
   /** Describes the wait of the first group, and of those that wait for the same. */
   private waitText(groups: readonly number[], verdicts: readonly DropVerdict[]): string {
-    const these = groupsText(groups.filter((_, i) => verdicts[i] === verdicts[0]));
+    const alike = groups.filter((_, i) => verdicts[i] === verdicts[0]);
+    const these = groupsText(alike);
+    const named = [
+      ...new Set(alike.flatMap((group) => namedNodes(this.parts.placement.current!, group))),
+    ].sort();
     switch (verdicts[0]) {
       case 'too-few':
         return `${this.parts.placement.current!.copies} other nodes to be named for ${these}`;
@@ -184,8 +197,24 @@ export class Dropper {
         return `the history window to pass: no other node has all the history of ${these}`;
       case 'lease':
         return `readers that need the history of ${these}`;
-      default:
-        return `other nodes to hold ${these}`;
+      case 'full': {
+        const full = this.fullPeers().filter((id) => named.includes(id));
+        return `free disk space on ${nodesText(full.map((id) => ({ id })))}, before it hands over ${these}`;
+      }
+      default: {
+        const troubles = named.flatMap((id) => this.troubleOf(id) ?? []);
+        return `other nodes to hold ${these}${troubles.length > 0 ? ` (${troubles.join(', ')})` : ''}`;
+      }
     }
+  }
+
+  /** Why a peer cannot confirm any group, as far as gossip tells; null if it can. */
+  private troubleOf(id: string): string | null {
+    const status = livePeers(this.parts).find((peer) => peer.id === id)?.status;
+    if (!status) return `node ${id} does not answer`;
+    if (status.rebuild || status.damaged.length > 0) return `node ${id} is being repaired`;
+    if (status.ingestError) return `node ${id} cannot apply WAL`;
+    if (status.appliedLsn >= this.parts.home.pages.appliedLsn - LAG_BYTES_MAX) return null;
+    return `node ${id} is far behind${status.state === 'disk-full' ? ' with a full disk' : ''}`;
   }
 }

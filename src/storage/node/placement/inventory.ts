@@ -182,6 +182,7 @@ export function isReady(volume: Volume): boolean {
 
 function isSound(volume: Volume): boolean {
   const { state, ingestError, writeError, storeError } = volume.status();
-  const hasError = ingestError !== null || writeError !== null || Boolean(storeError);
-  return state === 'running' && !hasError && !volume.needsPeers;
+  const hasError =
+    ingestError !== null || Boolean(storeError) || (writeError !== null && state !== 'disk-full');
+  return state !== 'draining' && !hasError && !volume.needsPeers;
 }
