@@ -58,7 +58,11 @@ At first every node holds every page. --copies spreads the pages, so that furthe
     this.log(`a dead node is replaced after ${longAge(replaceAfterMs)}`);
     this.log(`the balancer is ${balancer}`);
     if (!hasNewCopies) return;
-    if (storageNodes <= copies)
+    if (storageNodes < copies)
+      this.printNotice(
+        `warning: pages have fewer than ${copies} copies until you add nodes: aurora storage add`,
+      );
+    else if (storageNodes === copies)
       this.log('every node holds every page until you add more: aurora storage add');
     else if (balancer === 'running')
       this.log('pages move in the background; to watch that, run: aurora inspect placement --wait');

@@ -83,6 +83,30 @@ describe('a spread cluster', () => {
   });
 });
 
+describe('the hint for missing copies', () => {
+  it('names full disks', () => {
+    const statuses = [...ALL.slice(0, 3), statusOf('4', { state: 'disk-full' })];
+    assert.match(
+      spreadWith(statuses).summary.hint!,
+      /^Free some disk space on storage node 4, .*storage add/,
+    );
+    assert.match(spreadWith(statuses, { isPaused: true }).summary.hint!, /^Free .*--balancer resume/);
+  });
+
+  it('asks for more nodes if there are fewer than copies, which --wait does not wait for', () => {
+    const statuses = IDS.map((id) => statusOf(id, { holdings: undefined }));
+    const everywhere = firstPlacement(
+      IDS.map((id) => ({ id, zone: '' })),
+      6,
+      striping,
+    );
+    const { problem, hint, groupsLackingCopies } = spreadWith(statuses, everywhere).summary;
+    assert.deepEqual([problem, groupsLackingCopies], ['8 of 8 groups have fewer than 6 copies', 8]);
+    assert.match(hint!, /^Add 2 storage nodes: aurora storage add/);
+    assert.equal(unsettled(statuses, everywhere), null);
+  });
+});
+
 describe('the text of inspect placement', () => {
   it('shows the rate and remaining time of a move, and what the balancer cannot do', () => {
     const node: PlacedNode = {

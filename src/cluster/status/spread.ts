@@ -119,7 +119,7 @@ function lackHint(
   home: string,
 ): string | null {
   if (lacking.length === 0) return null;
-  const { isPaused } = placement;
+  const { isPaused, draining } = placement;
   const directory = `-D ${shellWord(home)}`;
   const silent = members.filter(({ status }) => status === null).map(({ id }) => id);
   // A former holder may have the only copy, although the placement no longer names it.
@@ -128,10 +128,23 @@ function lackHint(
   const withoutQuorum = quorumHint(members, home);
   if (withoutQuorum !== null) return withoutQuorum;
   const awaited = silent.filter((id) => lacking.some(({ named }) => named.includes(id)));
-  if (awaited.length === 0)
+  if (awaited.length === 0) {
+    const resume = `aurora storage configure --balancer resume ${directory}`;
+    const full = members.filter(({ status }) => status?.state === 'disk-full').map(({ id }) => id);
+    if (full.length > 0) {
+      // A change of the members has to be committed, so a new node is no way out while commits wait.
+      const other = isPaused
+        ? `let other nodes take over some pages: ${resume}`
+        : `while commits are possible, add a node that takes over some pages: aurora storage add ${directory}`;
+      return `Free some disk space on ${nodesText(full)}, or ${other}`;
+    }
+    const missing = wanted - members.filter(({ id }) => !draining.includes(id)).length;
+    if (missing > 0)
+      return `Add ${missing === 1 ? 'a storage node' : `${missing} storage nodes`}: aurora storage add ${directory}`;
     return isPaused && lacking.some(({ named }) => named.length < wanted)
-      ? `Resume the balancer: aurora storage configure --balancer resume ${directory}`
+      ? `Resume the balancer: ${resume}`
       : `See what the nodes are copying: aurora inspect placement ${directory}`;
+  }
   const inOutage = outageHint(placement, members, awaited, home);
   if (inOutage !== null) return inOutage;
   const bringBack = `Bring back ${nodesText(awaited)}`;

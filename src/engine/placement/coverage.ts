@@ -8,6 +8,9 @@ export interface HolderStatus {
   readonly state: string;
   readonly appliedLsn: number;
   readonly ingestError: object | null;
+  /** Gossip does not carry these two. */
+  readonly writeError?: string | null;
+  readonly storeError?: string | null;
   readonly holdings?: HeldGroups | undefined;
   /** Without it, only this volume is judged. */
   readonly moves?:
@@ -37,7 +40,7 @@ export interface GroupCoverage {
 }
 
 export interface Coverage {
-  /** The placement's number of copies, unless there are fewer nodes. */
+  /** The placement's number of copies, even if there are fewer nodes. */
   readonly wanted: number;
   readonly groups: readonly GroupCoverage[];
   /** The groups with fewer copies than wanted, including the unavailable ones. */
@@ -50,9 +53,9 @@ export interface Coverage {
 type LiveMember = CoveredMember & { readonly status: HolderStatus };
 
 export function coverageOf(placement: Placement, members: readonly CoveredMember[]): Coverage {
-  const wanted = Math.min(placement.copies, members.length);
+  const wanted = placement.copies;
   const live = members.filter((member): member is LiveMember => member.status !== null);
-  const current = live.filter(({ status }) => status.ingestError === null && status.state !== 'disk-full');
+  const current = live.filter(({ status }) => followsWal(status));
   const moving: GroupCoverage[] = [];
   const groups = allGroups(placement.striping).map((group) => {
     const named = namedNodes(placement, group);
@@ -79,6 +82,10 @@ export function coverageOf(placement: Placement, members: readonly CoveredMember
     unavailable: groups.filter(({ state }) => state === 'unavailable'),
     moving,
   };
+}
+
+function followsWal({ state, ingestError, writeError, storeError }: HolderStatus): boolean {
+  return state !== 'disk-full' && ingestError === null && !writeError && !storeError;
 }
 
 /** In how many of its volumes a node serves a group. */

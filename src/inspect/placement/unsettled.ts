@@ -1,4 +1,4 @@
-/** Whether a spread cluster has come to rest: no move is left, and no group lacks copies. */
+/** Whether a spread cluster has come to rest: no move is left, and no group lacks copies that it could have. */
 import type { Spread } from '../../cluster/status/spread.js';
 import type { BalancerReport } from './balancer.js';
 
@@ -7,7 +7,8 @@ export function whyUnsettled(
   { placement, members, summary, groupsOf }: Spread,
   balancer: BalancerReport,
 ): string | null {
-  if (summary.problem !== null) return summary.problem;
+  // No wait brings more copies than there are nodes.
+  if (summary.problem !== null && summary.fewestCopies < members.length) return summary.problem;
   const paused = placement.isPaused ? ', and the balancer is paused' : '';
   const { groupsMoving } = summary;
   if (groupsMoving > 0)

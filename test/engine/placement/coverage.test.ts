@@ -60,6 +60,10 @@ describe('the coverage of a placement', () => {
   it('does not count a copy that has stopped following the WAL, although it can still be read', () => {
     const full = { ...ALL, state: 'disk-full' };
     assert.equal(judged(ALL, full, { ...ALL, ingestError: {} }), 'lacks copies: 1');
+    assert.equal(
+      judged(ALL, { ...ALL, writeError: 'EIO' }, { ...ALL, storeError: 'EIO' }),
+      'lacks copies: 1',
+    );
     assert.equal(judged(full, full, full), 'lacks copies: 0');
   });
 
@@ -69,7 +73,7 @@ describe('the coverage of a placement', () => {
     assert.equal(judged(whole, whole, { ...whole, appliedLsn: 0 }), 'lacks copies: 2');
   });
 
-  it('wants no more copies than there are nodes', () => {
-    assert.equal(judged(ALL, ALL), 'ok: 2');
+  it('wants all copies even if there are fewer nodes', () => {
+    assert.equal(judged(ALL, ALL), 'lacks copies: 2');
   });
 });
