@@ -46,7 +46,7 @@ export function statusText(report: ClusterReport): string {
     if (problem || hint) lines.push(chalk.yellow(`${member}: ${printable(problem ?? state)}`));
     if (hint) lines.push(`  hint: ${printable(hint)}`);
   };
-  const { volume, placement } = report;
+  const { volume, placement, history } = report;
   lines.push(`aurora: ${printable(headline(report))}`);
   lines.push(
     `\nvolume ${volume.id}  ${isSpread(report) ? 'voters' : 'copies'} ${volume.copies}, write quorum ${volume.writeQuorum}, read quorum ${volume.readQuorum}`,
@@ -54,7 +54,6 @@ export function statusText(report: ClusterReport): string {
   if (placement) lines.push(placementLine(placement));
   if (volume.commitLsn)
     lines.push(`epoch ${volume.epoch}  commit ${volume.commitLsn}  applied ${volume.appliedLsn}`);
-  const history = oldestHistory(report);
   if (history?.since) {
     const since = formatMicros(microsOf(new Date(history.since)));
     lines.push(`history since ${since}, ${shortBytes(history.bytes)} of WAL`);
@@ -109,12 +108,6 @@ function connectLine({ computes, endpoints }: ClusterReport): string {
   return computes.length === 1
     ? `connect: ${endpoints.writer}`
     : 'connection strings: aurora status --dsn --to writer|reader|any';
-}
-
-/** Returns the history of the node that keeps the most. */
-function oldestHistory({ storage }: ClusterReport): Node['history'] {
-  const kept = storage.flatMap(({ history }) => (history?.since ? [history] : []));
-  return kept.reduce<Node['history']>((a, b) => (a?.since && a.since <= b.since! ? a : b), null);
 }
 
 function isSpread({ placement, storage }: ClusterReport): boolean {

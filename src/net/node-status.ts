@@ -3,6 +3,7 @@ import { DbError } from '../engine/errors.js';
 import type { Lsn } from '../engine/lsn.js';
 import type { GroupMask } from '../engine/placement/group-mask.js';
 import { parseHeldGroups, type HeldGroups } from '../engine/placement/held-groups.js';
+import type { CopiedGroups } from '../engine/placement/history-start.js';
 import type { EpochHistory, LearnerReason, Configuration } from '../engine/quorum/types.js';
 import type { Restarts } from './daemon/restart-policy.js';
 
@@ -80,6 +81,8 @@ export interface NodeStatus {
   branches?: string;
   /** The groups of pages that it holds of this volume. Absent if it holds every page. */
   holdings?: HeldGroups;
+  /** The groups that it copied after `gcLsn`, and lacks the earlier history of. Absent if there are none. */
+  copiedGroups?: readonly CopiedGroups[] | undefined;
   /** The version of the newest placement that it knows. Absent if it knows none. */
   placementVersion?: number;
   /** On the first node of a restore on several hosts: the members that have not been restored yet, if any. */

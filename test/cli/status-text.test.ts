@@ -73,6 +73,7 @@ function shownWith(more: Partial<ClusterReport>): string {
     cannotCommit: null,
     missingCopies: [],
     wrongClocks: [],
+    history: null,
     volume: {
       id: '0d5f7c1e-8a3b-4c2d-9e6f-1a2b3c4d5e6f',
       systemIdentifier: '1',

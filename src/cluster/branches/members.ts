@@ -10,6 +10,7 @@ import { branchDirectory } from '../directory/layout.js';
 import { addStorageNode, removeStorageNode, type ChangeOptions } from '../hosts/members/change.js';
 import { withComputes } from '../status/all-computes.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
+import { HistoryLoss } from './history-loss.js';
 import { followBranches } from './hosts.js';
 import { BranchRegistry, MAIN } from './registry.js';
 import { whileWritten } from '../computes/own-writer.js';
@@ -45,6 +46,7 @@ async function followClusterMembers(options: ChangeOptions, without?: string): P
       .map((branch) => ({ ...branch, root: registry.directory(branch) })),
   );
   if (without !== undefined && !options.force) await assertAllKnown(home, without);
+  if (without !== undefined && progress) await new HistoryLoss(home, progress).warn(without);
   const wanted = configuration.members.filter(({ id, voter }) => voter && id !== without);
   for (const { name, root, isGivenUp } of branches) {
     const { members }: Configuration = Cluster.use(root, ({ manifest }) => manifest.configuration);

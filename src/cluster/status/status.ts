@@ -25,6 +25,7 @@ import { Computes, type AnyCompute } from './all-computes.js';
 import { backupReport, type BackupReport } from './backup.js';
 import { withClock, wrongClocks, type WrongClock } from './clocks.js';
 import { takeOverMembers } from './follow-members.js';
+import { historyOf, wholeHistory, type HistoryReport } from './history.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, withNodes, type NodeClients } from './node-clients.js';
 import { addPeerViews } from './peer-views.js';
 import { askedMembers, quorumHint, wipedMajority } from './lost-nodes.js';
@@ -75,7 +76,7 @@ export interface StorageNodeReport {
   gcLsn: string | null;
   /** Limits of the history that the node keeps: a time, and bytes of WAL. */
   retention: { timeMs: number; bytes: number } | null;
-  /** The history that there is: computes can start from `lsn` on. */
+  /** The history that the node has. In a spread cluster, that of some groups may begin later. */
   history: HistoryReport | null;
   /** The disk space that the node uses, and the free space on its file system, in bytes. */
   disk: DiskUse | null;
@@ -106,14 +107,6 @@ export interface StorageNodeReport {
    * With redo_verify: pages compared with PostgreSQL's since the node started, and how many were different.
    */
   redoVerify: { compared: number; mismatched: number } | null;
-}
-
-export interface HistoryReport {
-  /** ISO 8601; null when no time is known. */
-  since: string | null;
-  lsn: string;
-  /** Log written since then. Versions of pages take about as much again. */
-  bytes: number;
 }
 
 type FindingReport = Omit<ScrubFinding, 'lsn'> & { lsn: string };
@@ -196,6 +189,8 @@ export interface ClusterReport {
     appliedLsn: string | null;
     scl: string | null;
   };
+  /** The history of all pages, on the nodes that answer; null when it is not known. */
+  history: HistoryReport | null;
   storage: StorageNodeReport[];
   /** The primary first. */
   computes: ComputeReport[];
@@ -301,6 +296,7 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
       appliedLsn: highest((s) => s.appliedLsn),
       scl: highest((s) => s.scl),
     },
+    history: await wholeHistory(nodes, live),
     storage: reports,
     computes: computeReports,
     past,
@@ -403,14 +399,6 @@ function nodeReport(
     redoVerify: redoVerified(status.metrics),
   });
   return report;
-}
-
-function historyOf({ vacuum: { history } }: NodeStatus): HistoryReport | null {
-  if (!history) return null;
-  const { lsn, since, bytes } = history;
-  // To the next millisecond: history does not reach back to the one before.
-  const at = since === 0 ? null : new Date(Math.ceil(since / 1000)).toISOString();
-  return { since: at, lsn: formatLsn(lsn), bytes };
 }
 
 function rebuilding({ rebuild }: NodeStatus): StorageNodeReport['rebuild'] {

@@ -8,7 +8,7 @@
  */
 import type { Logger } from 'pino';
 import { errorMessage, isDbError } from '../../../engine/errors.js';
-import { maskOf } from '../../../engine/placement/group-mask.js';
+import { maskOf, type GroupMask } from '../../../engine/placement/group-mask.js';
 import { namedGroups, type Placement } from '../../../engine/placement/placement.js';
 import { isAway, isOverdue } from '../../../engine/placement/plan-members.js';
 import { planInSteps } from '../../../engine/placement/plan.js';
@@ -104,7 +104,6 @@ export class Balancer {
     const { home, placement, main } = this.parts;
     if (!placement.current) return undefined;
     const { isActive, outcome } = this;
-    const pages = main()?.pages;
     const isCurrent =
       outcome?.version === placement.current.version &&
       outcome.generation === home.membership.configuration?.generation;
@@ -117,9 +116,7 @@ export class Balancer {
         ...this.votes.problems(isActive),
       ],
       passesVotes: this.votes.state,
-      recentGroups: maskOf(
-        pages?.holdings.groups('held').filter((group) => pages.holdings.since(group) > pages.horizon) ?? [],
-      ),
+      recentGroups: recentGroups(main()),
     };
   }
 
@@ -224,6 +221,15 @@ export class Balancer {
     // At random, so that two proposers do not keep interrupting each other.
     this.notBeforeMs = this.parts.clock.now() + pauseMs * (0.5 + Math.random() / 2);
   }
+}
+
+/** A new node's own history begins with its first copies, so they are compared with the oldest that any node has. */
+function recentGroups(main: Volume | null): GroupMask {
+  if (!main) return '';
+  const { holdings, horizon } = main.pages;
+  const others = main.peers.connected.filter(({ status }) => status.appliedLsn > 0);
+  const oldest = Math.min(horizon, ...others.map(({ status }) => status.gcLsn));
+  return maskOf(holdings.groups('held').filter((group) => holdings.since(group) > oldest));
 }
 
 /** Everything that the planner depends on and that gossip carries. */

@@ -4,6 +4,7 @@
  * it too.
  */
 import { PG_MAJOR } from '../../../engine/page/constants.js';
+import { copiedAfter } from '../../../engine/placement/history-start.js';
 import { FEATURES } from '../../../net/features.js';
 import type { MainBranchStatus, NodeStatus } from '../../../net/node-status.js';
 import { daysUntil } from '../../../net/tls.js';
@@ -65,6 +66,9 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     logStart: log.startLsn,
     gcLsn: pages.horizon,
     holdings: pages.holdings.summary ?? undefined,
+    copiedGroups: copiedAfter(pages.horizon, pages.holdings.groups('held'), (group) =>
+      pages.holdings.since(group),
+    ),
     damaged: log.damages.map(({ begin, end, file }) => ({ begin, end, file })),
     ingestError: volume.ingest.error,
     writeError: volume.logService.writeError,
