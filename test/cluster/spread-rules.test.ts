@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { groupsLeft } from '../../src/cluster/spread/drain.js';
 import {
+  assertCopiesFit,
   assertPagesFit,
   assertVoteFits,
   assertVoteMayPass,
@@ -47,6 +48,13 @@ describe('in a spread cluster,', () => {
     assert.throws(() => assertPagesFit(roster('ABCa', ['4']), '1'), TOO_FEW);
     assert.throws(() => assertPagesFit(roster('ABCa'), '2'), UNEVEN);
     assert.throws(() => assertPagesFit(roster('ABC'), '2', { zone: 'a' }), UNEVEN);
+  });
+
+  it('the number of copies may not be raised beyond the nodes that a removal leaves', () => {
+    assertCopiesFit(roster('ABCa'), 5);
+    assertCopiesFit(roster('ABCab', ['5']), 4);
+    assertCopiesFit(roster('ABC', ['3']), 3);
+    assert.throws(() => assertCopiesFit(roster('ABCab', ['5']), 5), { code: 'MEMBER_CHANGING' });
   });
 
   it('a vote passes where no zone gets more of them', () => {

@@ -20,7 +20,7 @@ import type { ChangeResult, Steps } from '../hosts/members/steps.js';
 import { changePlacementWith, readPlacement } from '../hosts/placement/change-placement.js';
 import { ASK_TIMEOUT_MS } from '../status/node-clients.js';
 import { letBranchesFollow } from './follow.js';
-import { assertVoteFits, lacksVoters, zoneOfNewNode } from './rules.js';
+import { assertPagesFit, assertVoteFits, lacksVoters, rosterOf, zoneOfNewNode } from './rules.js';
 import { Session, type SpreadState } from './session.js';
 
 /** Adds a node, continues adding it, or takes back one that is draining. Throws MEMBER_*, CLUSTER_*. */
@@ -86,7 +86,15 @@ export async function bringIn(session: Session, node: NewNode, replaces?: string
   if (!isNew) return;
   await session.withHome((steps) =>
     changePlacementWith(steps, (now) => {
+      const zone = steps.member(id)?.zone;
+      if (zone === undefined)
+        throw new DbError('CLUSTER_CHANGED', `another command has removed storage node ${id} meanwhile`, {
+          hint: 'Run the same command again if a node is still to be added.',
+        });
       if (now?.adding !== id) return null;
+      // Other nodes may have begun to leave while this one was copying.
+      if (replaces !== undefined && !session.isForced)
+        assertPagesFit(rosterOf(steps.members, now), replaces, { zone });
       const draining = new Set([...now.draining, ...(replaces === undefined ? [] : [replaces])]);
       return { ...now, adding: undefined, draining: [...draining] };
     }),

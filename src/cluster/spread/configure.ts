@@ -26,6 +26,7 @@ import {
 } from '../hosts/placement/change-placement.js';
 import { haveBranchesOtherMembers, letBranchesFollow } from './follow.js';
 import { olderComputes } from './older-computes.js';
+import { assertCopiesFit, rosterOf } from './rules.js';
 import { notSpread, Session } from './session.js';
 
 const FOLLOW_MS = 3_600_000;
@@ -84,6 +85,7 @@ export async function configurePlacement(
     const { layout, record, nodes } = access;
     const change = (): Promise<Placement | null> =>
       changePlacementWith(access, (now) => {
+        if (now && copies !== undefined) assertCopiesFit(rosterOf(record.configuration.members, now), copies);
         const next = changed(now ?? everywhere(record, wanted));
         return JSON.stringify(next) === JSON.stringify(now) ? null : next;
       });

@@ -1,7 +1,7 @@
 /** Empties a storage node of a spread cluster. The command only marks it and watches: the nodes move the pages. */
 import { DbError } from '../../engine/errors.js';
 import { allGroups, groupsIn, hasGroup } from '../../engine/placement/group-mask.js';
-import { namedGroups, namedNodes } from '../../engine/placement/placement.js';
+import { namedGroups, namedNodes, type Placement } from '../../engine/placement/placement.js';
 import { shortBytes } from '../../terminal/units.js';
 import { statusesOf, type Statuses } from '../hosts/members/steps.js';
 import {
@@ -11,11 +11,14 @@ import {
 } from '../hosts/placement/change-placement.js';
 import { followMembers } from '../status/follow-members.js';
 import { Cluster } from '../directory/cluster.js';
-import { staying } from './rules.js';
+import { memberTroubles, moveObstacles } from './obstacles.js';
+import { rosterOf, staying, type Roster } from './rules.js';
 import type { Session, SpreadState } from './session.js';
 
 /** A node that is only restarting answers again within this time. */
 const DEAD_MS = 5000;
+/** Nodes wait for each other for a moment in every move, which is not worth a line. */
+const STALLED_MS = 3000;
 
 type Holdings = Pick<SpreadState, 'members' | 'statuses' | 'placement' | 'adding'>;
 
@@ -92,14 +95,29 @@ export function staysDead({ home, waiter }: Session, state: SpreadState, id: str
   });
 }
 
-/** Marks the node as draining, and waits until it may leave. Throws MEMBER_PAUSED, CLUSTER_*. */
-export function drain({ home, waiter }: Session, id: string): Promise<void> {
+/**
+ * Marks the node as draining, unless it is already, and returns the placement. `check` runs inside the compare-and-swap,
+ * so of two commands at once the second sees the mark of the first. Throws what it throws, and DOCUMENT_*.
+ */
+export function markDraining(
+  { home }: Session,
+  id: string,
+  check: (roster: Roster) => void,
+): Promise<Placement> {
   return withPlacementAccess(home, async (access) => {
-    const { nodes, record } = access;
-    let placement = (await changePlacementWith(access, (now) =>
-      !now || now.draining.includes(id) ? null : { ...now, draining: [...now.draining, id] },
-    ))!;
-    for (;;) {
+    const placement = await changePlacementWith(access, (now) => {
+      if (!now || now.draining.includes(id)) return null;
+      check(rosterOf(access.record.configuration.members, now));
+      return { ...now, draining: [...now.draining, id] };
+    });
+    return placement!;
+  });
+}
+
+/** Waits until a node that is marked in `placement` may leave. Throws MEMBER_PAUSED, CLUSTER_*. */
+export function awaitDrained({ home, waiter }: Session, id: string, placement: Placement): Promise<void> {
+  return withPlacementAccess(home, async ({ nodes, record }) => {
+    for (let last = { progress: '', atMs: 0 }; ;) {
       const statuses = await statusesOf(nodes);
       const reports = [...statuses.values()];
       if (
@@ -119,7 +137,13 @@ export function drain({ home, waiter }: Session, id: string): Promise<void> {
       const left = groupsLeft(state, id).length;
       if (left === 0) return;
       assertNotPaused(state, id);
-      await waiter.wait(progressText(state, id, left));
+      const progress = String([left, ...reports.map(({ moves }) => moves?.copiedBytes)]);
+      if (progress !== last.progress) last = { progress, atMs: performance.now() };
+      const others = members.filter((member) => member.id !== id || statuses.has(id));
+      const asked = others.map((member) => ({ id: member.id, status: statuses.get(member.id) ?? null }));
+      const isStalled = performance.now() - last.atMs >= STALLED_MS;
+      const reasons = [...memberTroubles(asked), ...(isStalled ? moveObstacles(home, asked) : [])];
+      await waiter.wait([progressText(state, id, left), ...reasons].join('; '));
     }
   });
 }
@@ -130,15 +154,13 @@ export function takenBack(id: string): DbError {
   });
 }
 
-function progressText({ members, statuses }: Holdings, id: string, left: number): string {
+function progressText({ statuses }: Holdings, id: string, left: number): string {
   const rate = [...statuses.values()].reduce((sum, { moves }) => sum + (moves?.bytesPerSecond ?? 0), 0);
-  const silent = members.filter((member) => member.id !== id && !statuses.has(member.id));
   const groups = `${left} ${left === 1 ? 'group' : 'groups'}`;
   return [
     statuses.has(id)
       ? `draining storage node ${id}: ${groups} left`
       : `storage node ${id} does not answer: ${groups} left to copy from the others`,
     ...(rate > 0 ? [`copying ${shortBytes(Math.round(rate))}/s`] : []),
-    ...silent.map((member) => `node ${member.id} does not answer`),
   ].join(', ');
 }

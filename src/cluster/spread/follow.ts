@@ -1,6 +1,7 @@
 /** Gives every branch of a spread cluster the members of the cluster, with the same votes. */
-import { isDbError } from '../../engine/errors.js';
+import { errorMessage, isDbError } from '../../engine/errors.js';
 import { sameConfiguration, type Member } from '../../engine/quorum/index.js';
+import { removeRemains } from '../branches/delete.js';
 import { followBranches } from '../branches/hosts.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry.js';
 import { Cluster } from '../directory/cluster.js';
@@ -26,6 +27,7 @@ type BranchAt = VolumeAt & { readonly volumeId: string; readonly label: string }
 export async function letBranchesFollow(session: Session, options: FollowOptions = {}): Promise<void> {
   const ended = new Set<string>();
   const failures: unknown[] = [];
+  if (options.awaited !== undefined) await removeUnfinishedBranches(session);
   for (;;) {
     await followBranches(session.home);
     const due = branchesOf(session.home).filter(({ volumeId }) => !ended.has(volumeId));
@@ -45,6 +47,28 @@ export async function letBranchesFollow(session: Session, options: FollowOptions
       }
   }
   if (failures.length > 0 && !options.isFirstTry) throw failures[0];
+}
+
+/**
+ * Removes what killed commands have left of branches. Such a volume gets no new members, so its groups could never
+ * move. A failure is a warning, because the wait for the moves names the branch.
+ */
+export async function removeUnfinishedBranches(session: Session): Promise<void> {
+  const { home, waiter } = session;
+  const unfinished = (): Branch[] =>
+    BranchRegistry.use(home, ({ all }) => all.filter(({ state }) => state !== 'ready'));
+  // With the lock of changes no command is creating or deleting a branch, except in a set-up, which has its own lock.
+  const removeAll = async (): Promise<void> => {
+    for (const { name } of unfinished().sort((a, b) => b.createdAt.localeCompare(a.createdAt)))
+      try {
+        await removeRemains(home, name);
+        if (!unfinished().some((branch) => branch.name === name))
+          waiter.say(`the remains of the unfinished branch "${name}" are removed`);
+      } catch (err) {
+        waiter.say(`warning: the unfinished branch "${name}" is not removed: ${errorMessage(err)}`);
+      }
+  };
+  while (unfinished().length > 0) if (await session.turn(removeAll)) return;
 }
 
 /** Whether this host's record of some branch lists other members than the cluster's. */

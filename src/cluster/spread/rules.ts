@@ -1,5 +1,6 @@
 /** Which changes of a spread cluster's members are allowed, and who gets a vote. These are pure functions. */
 import { DbError } from '../../engine/errors.js';
+import type { Placement } from '../../engine/placement/placement.js';
 import type { Member } from '../../engine/quorum/index.js';
 import { assertEven, emptiestZone, isEven, zoneCounts, type Zoned } from '../hosts/members/zones.js';
 
@@ -11,6 +12,15 @@ export interface Roster {
 }
 
 const FORCE = 'or proceed anyway with --force.';
+
+/** For a check inside a compare-and-swap, which must judge the placement that it is about to replace. */
+export function rosterOf(members: Roster['members'], placement: Placement): Roster {
+  return {
+    members,
+    placement,
+    adding: members.filter(({ id }) => id === placement.adding).map(({ id }) => id),
+  };
+}
 
 /** The members that the balancer may give pages to. */
 export function staying({ members, placement, adding }: Roster): Roster['members'] {
@@ -76,6 +86,22 @@ export function assertPagesFit(roster: Roster, id: string, successor?: Zoned): v
     reaction: 'usage',
     hint: `Add a node in zone ${leaving[0]?.zone} first, ${FORCE}`,
   });
+}
+
+/** A removal that has begun was allowed for the present number of copies. Throws MEMBER_CHANGING. */
+export function assertCopiesFit(roster: Roster, copies: number): void {
+  const { members, placement } = roster;
+  const leaving = members.find(({ id }) => placement.draining.includes(id));
+  const left = staying(roster).length;
+  if (!leaving || copies <= placement.copies || copies <= left) return;
+  throw new DbError(
+    'MEMBER_CHANGING',
+    `storage node ${leaving.id} is being removed, which leaves ${left} nodes for ${copies} copies of each page`,
+    {
+      reaction: 'usage',
+      hint: `Take it back with "aurora storage add ${leaving.id}", or add another node first.`,
+    },
+  );
 }
 
 /** The most copies of a group that one zone has, if they are spread as well as possible. */

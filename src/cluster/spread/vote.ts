@@ -5,7 +5,8 @@
  * where the storage nodes see it and run the command again.
  */
 import { DbError } from '../../engine/errors.js';
-import type { MembersDocument, PassingVote } from '../../engine/register/index.js';
+import type { Placement } from '../../engine/placement/placement.js';
+import { newestPlacement, type MembersDocument, type PassingVote } from '../../engine/register/index.js';
 import { sameMembers } from '../directory/members-document.js';
 import { changeDocument } from '../hosts/document.js';
 import type { ChangeOptions } from '../hosts/members/change.js';
@@ -96,18 +97,25 @@ async function begin(
       },
     );
   assertNoneUnfinished(state.adding.filter((id) => id === to));
-  if (state.placement.draining.includes(to))
-    throw new DbError('USAGE_VOTE', `storage node ${to} is being removed`, {
-      hint: `Choose another page node, or take this one back with: aurora storage add ${to}`,
-    });
+  assertStays(state.placement, to);
   if (checksZones) assertVoteMayPass(state, from, heir.zone);
   await steps.settled();
   await steps.rebuilt(to);
-  await steps.setVote(to, true, { amend });
+  // A command that removes the node marks it without the lock of changes, so it may have done so meanwhile.
+  await steps.setVote(to, true, {
+    amend: (next) => (assertStays(newestPlacement(next, state.placement)!, to), amend(next)),
+  });
+}
+
+function assertStays({ draining }: Placement, id: string): void {
+  if (!draining.includes(id)) return;
+  throw new DbError('USAGE_VOTE', `storage node ${id} is being removed`, {
+    hint: `Choose another page node, or take this one back with: aurora storage add ${id}`,
+  });
 }
 
 /** Throws MEMBER_CHANGING. */
-export function assertNonePassing({ passing }: SpreadState): void {
+export function assertNonePassing({ passing }: Pick<SpreadState, 'passing'>): void {
   if (!passing) return;
   const { from, to } = passing;
   throw new DbError(

@@ -1,6 +1,7 @@
 /** `aurora inspect placement`: asks the storage nodes once, or with --wait until all pages are in place. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster } from '../../cluster/directory/cluster.js';
+import { memberTroubles, moveObstacles } from '../../cluster/spread/obstacles.js';
 import { withNodes } from '../../cluster/status/node-clients.js';
 import { DbError } from '../../engine/errors.js';
 import {
@@ -31,13 +32,14 @@ export function inspectPlacement(
   return withNodes(root, 'inspect', (nodes) =>
     withNodes(root, { volumeId }, async (ofFirstVolume) => {
       const take = (): Promise<PlacementSample> => samplePlacement(nodes, ofFirstVolume);
-      const sample = await (wait ? settledSample(take, wait) : take());
+      const sample = await (wait ? settledSample(nodes.home, take, wait) : take());
       return { report: await placementReport(nodes, sample, options), home: nodes.home };
     }),
   );
 }
 
 async function settledSample(
+  home: string,
   take: () => Promise<PlacementSample>,
   { timeoutMs, onWait }: Wait,
 ): Promise<PlacementSample> {
@@ -51,14 +53,16 @@ async function settledSample(
     const now = performance.now();
     if (spread.coverage.moving.length > 0) movingAtMs = now;
     if (reason === null && (now - movingAtMs >= GOSSIP_MS || now >= deadline)) return sample;
-    if (now >= deadline)
+    if (now >= deadline) {
+      const reasons = [reason, ...memberTroubles(spread.members), ...moveObstacles(home, spread.members)];
       throw new DbError(
         'CLUSTER_TIMEOUT',
-        `the pages are not in place after ${timeoutMs / 1000} s: ${reason}`,
+        `the pages are not in place after ${timeoutMs / 1000} s: ${reasons.join('; ')}`,
         {
           hint: spread.summary.hint ?? 'Without --wait, this command shows what each node is doing.',
         },
       );
+    }
     onWait(spread.coverage.groups.filter(({ state }) => state !== 'ok').length);
     await sleep(POLL_MS);
   }

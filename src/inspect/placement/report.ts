@@ -1,5 +1,6 @@
 /** The report of `aurora inspect placement`: which storage nodes hold which pages, and the moves in progress. */
 import { Cluster } from '../../cluster/directory/cluster.js';
+import { branchNamer } from '../../cluster/spread/obstacles.js';
 import { takeOverMembers } from '../../cluster/status/follow-members.js';
 import { ASK_TIMEOUT_MS, type NodeAnswer, type NodeClients } from '../../cluster/status/node-clients.js';
 import { askSpread, type PlacementSummary, type Spread } from '../../cluster/status/spread.js';
@@ -139,6 +140,7 @@ export async function placementReport(
   const blocks = await groupSizes(nodes, answers);
   const bytesOf = (groups: readonly GroupCoverage[]): number | null =>
     blocks && groups.reduce((sum, { group }) => sum + blocks[group]! * BLCKSZ, 0);
+  const withNames = branchNamer(nodes.home);
   const placed = members.map(({ id, zone, voter }): PlacedNode => {
     const { value: status = null, problem = null } = answers.find((answer) => answer.id === id) ?? {};
     const { held, named, draining } = spread.groupsOf(id);
@@ -155,7 +157,7 @@ export async function placementReport(
       namedBytes: bytesOf(coverage.groups.filter((group) => group.named.includes(id))),
       pagesBytes: status?.vacuum.disk.pagesBytes ?? null,
       freeBytes: status?.disk.pagesFreeBytes ?? status?.vacuum.disk.freeBytes ?? null,
-      move: moveReport(status?.moves),
+      move: moveReport(status?.moves, withNames),
       problem: status ? problemText(status) : problem,
     };
   });
@@ -176,11 +178,18 @@ export async function placementReport(
   };
 }
 
-function moveReport(moves: MoveStatus | undefined): MoveReport | null {
+function moveReport(moves: MoveStatus | undefined, withNames: (text: string) => string): MoveReport | null {
   if (!moves || moves.state === 'idle') return null;
   const { state, bytesLeft, bytesPerSecond, waitingFor, lastError } = moves;
   const secondsLeft = bytesPerSecond > 0 ? Math.ceil(bytesLeft / bytesPerSecond) : null;
-  return { state, bytesLeft, bytesPerSecond, secondsLeft, waitingFor, lastError };
+  return {
+    state,
+    bytesLeft,
+    bytesPerSecond,
+    secondsLeft,
+    waitingFor: waitingFor && withNames(waitingFor),
+    lastError,
+  };
 }
 
 /** Any node knows the sizes of all groups; those that have applied the most WAL are asked first. Null if none answers. */
