@@ -1,9 +1,11 @@
 /** The random faults of the failover simulation, and what must hold after them (failover.test.ts). */
 import assert from 'node:assert/strict';
-import { FailoverSim, type SimCompute } from './failover-run.js';
+import { FailoverSim, HEARTBEAT, type SimCompute } from './failover-run.js';
 
 const CALM = 60_000;
 const FAULTS_FOR = 90_000;
+/** A heartbeat reaches a node, and the answer to another compute's next one returns. */
+const NEWS_MS = HEARTBEAT + 60;
 
 interface Tally {
   promotions: number;
@@ -138,7 +140,11 @@ function blackout(sim: FailoverSim): void {
   for (const node of sim.nodes) sim.restartNode(node, world.between(200, 3000));
   world.run(world.now + CALM / 2);
   const followed = sim.computes.some((c) => c.failover && c !== former) ? 1 : 0;
-  assert.equal(sim.promotions.length - before, followed, 'promotions after a primary died in a blackout');
+  // Replicas reconnect at different times, which can use up the first one's head start. Another may then decide before
+  // it can have heard of the first, and the election settles it.
+  const promotions = sim.promotions.slice(before);
+  const apart = promotions.filter(({ at }, i) => i === 0 || at - promotions[0]!.at > NEWS_MS);
+  assert.equal(apart.length, followed, 'promotions after a primary died in a blackout');
   former.start(sim.primary ? 'replica' : 'primary');
   world.run(world.now + CALM / 2);
   settled(sim);

@@ -22,6 +22,11 @@ describe('failover simulation', () => {
     assert.ok(totals.promotions > count, JSON.stringify(totals)); // else it proves nothing
     assert.ok(totals.forgotten < count / 10, JSON.stringify(totals));
   });
+
+  it('ends with one primary when two replicas are promoted at the same moment (seed 1161)', function () {
+    this.timeout(60_000);
+    runFailover(1161, 1);
+  });
 });
 
 describe('a primary that is restarted during a failover', function () {
