@@ -37,6 +37,11 @@ describe('simulation of moves', () => {
     runPlacement(31, 1);
   });
 
+  it('comes to rest after a page node alone has accepted the first document (seed 1495)', function () {
+    this.timeout(120_000);
+    runPlacement(1495, 1);
+  });
+
   const BROKEN: Record<Exclude<BrokenMoveRule, 'configuration'>, [what: string, finding: RegExp]> = {
     confirmation: ['drops without a confirmation', /has left \d of \d copies|no holder/],
     version: ['ignores the version in a confirmation', /has left \d of \d copies/],

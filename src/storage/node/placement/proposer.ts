@@ -31,12 +31,16 @@ export interface Planned {
   readonly next: Placement;
 }
 
-/** The change that stores the planned placement unless another has come first. With null it only reads. */
+/**
+ * The change that stores the planned placement unless another has come first. With null it only reads, but writes a
+ * first document if there is none: nothing else would replace a value that this node accepted and that was not chosen.
+ */
 export function placementChange(configuration: Configuration, planned: Planned | null): Apply {
-  return (now) =>
-    planned && newestPlacement(now, planned.from)?.version === planned.from.version
-      ? { ...asOf(configuration, now), placement: planned.next }
-      : null;
+  return (now) => {
+    if (!planned) return now ? null : asOf(configuration, null);
+    const isNext = newestPlacement(now, planned.from)?.version === planned.from.version;
+    return isNext ? { ...asOf(configuration, now), placement: planned.next } : null;
+  };
 }
 
 /**
