@@ -15,15 +15,12 @@ describe('e2e: in a spread cluster,', function () {
   this.timeout(900_000);
   let cluster: TestCluster;
   let root: string;
-  let past: string;
   let said: string[];
 
   before(async () => {
     cluster = await TestCluster.start({ storageNodes: 5, copies: 3 });
     root = cluster.layout.root;
     await cluster.sql('create table t as select generate_series(1, 1000) i');
-    past = (await cluster.sql('select pg_current_wal_flush_lsn()::text as lsn'))[0]!['lsn'] as string;
-    await cluster.sql('delete from t');
   });
   after(() => cluster?.destroy());
   beforeEach(() => (said = []));
@@ -63,6 +60,7 @@ describe('e2e: in a spread cluster,', function () {
   });
 
   it('only two of four removals at once are allowed, and the others drain nothing', async () => {
+    const before = (await clusterStatus(root)).history!.lsn;
     const results = await Promise.allSettled(
       ['1', '2', '3', '4'].map((id) => removeMember({ ...options(), id })),
     );
@@ -71,13 +69,16 @@ describe('e2e: in a spread cluster,', function () {
       ['MEMBER_TOO_FEW', 'MEMBER_TOO_FEW'],
     );
     await settled(cluster, ({ draining }) => draining.length === 0);
-    const { placement, volume } = await clusterStatus(root);
+    const { placement, volume, history } = await clusterStatus(root);
     assert.deepEqual([placement!.fewestCopies, volume.copies], [3, 3]);
+    if (history!.lsn !== before) assert.match(warnings(), /the history begins/);
   });
 
   it('replacements remove an unfinished branch, and warn before the history ends, which status then shows', async () => {
     const branch = { root, from: { name: 'main', moment: null }, expiresAt: null, progress };
     await createBranch({ ...branch, name: 'half', leaveUnfinished: () => Promise.resolve() });
+    const past = (await cluster.sql('select pg_current_wal_flush_lsn()::text as lsn'))[0]!['lsn'] as string;
+    await cluster.sql('truncate t');
     let hasHistory = true;
     for (const { id } of (await clusterStatus(root)).storage) {
       await cluster.sql('insert into t values (1)');
