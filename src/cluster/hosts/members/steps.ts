@@ -159,7 +159,15 @@ export class Steps implements DocumentAccess {
       const statuses = await this.sendConfiguration();
       const known = Math.max(0, ...[...statuses.values()].map((status) => status.membership.settled));
       if (known >= generation) this.record.setSettled(generation);
-      else await this.waiter.wait(`waiting for the primary to commit in generation ${generation}`);
+      else {
+        const reasons = votersOf(this.record.configuration).flatMap((id) => {
+          if (!statuses.has(id)) return `; node ${id} does not answer`;
+          return statuses.get(id)!.state === 'disk-full' ? `; the disk of node ${id} is full` : [];
+        });
+        await this.waiter.wait(
+          `waiting for the primary to commit in generation ${generation}${reasons.join('')}`,
+        );
+      }
     }
   }
 
