@@ -98,12 +98,24 @@ export function suspendCompute(root: string, name: string, timeoutMs: number): P
           hint: `Start it with: aurora compute start ${compute.name}`,
         });
       const daemon = await order<{ pid: number }>(computes, compute, '/suspend', timeoutMs);
-      if (daemon === null || !compute.isHere || (await gone(daemon.pid, WAKE_MS))) return compute.name;
+      if (daemon === null || !compute.isHere) return compute.name;
+      if ((await gone(daemon.pid, WAKE_MS)) && (await hasSettled(cluster.manifest.volume, compute.name)))
+        return compute.name;
       throw new DbError('CLUSTER_TIMEOUT', `compute "${compute.name}" is not asleep yet`, {
         hint: 'It continues to shut down. Check it with: aurora status',
       });
     }),
   );
+}
+
+/**
+ * The activator reports "starting" until it has noticed the daemon's exit, which takes a while on a busy host.
+ * Waits until the compute is asleep, or a client has woken it again. False: neither has happened in time.
+ */
+async function hasSettled(place: Place, name: string): Promise<boolean> {
+  for (const deadline = performance.now() + WAKE_MS; performance.now() < deadline; await sleep(POLL_MS))
+    if ((await computeStatus(place, name, ASK_MS)).state !== 'starting') return true;
+  return false;
 }
 
 /**
