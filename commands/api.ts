@@ -42,6 +42,16 @@ The API is the part of Neon's API v2 that CI jobs use, at /api/v2. The commands 
       description:
         "a gateway for all branches, for connection URIs to name (default: each branch's own port)",
     }),
+    'gateway-domain': Flags.string({
+      description: "that gateway's --domain, for the hosts of endpoints (default: each branch's own port)",
+      helpValue: 'DOMAIN',
+      dependsOn: ['gateway'],
+      parse: async (input) => {
+        const domain = input.replace(/^\*?\./, '');
+        if (/^[\w-]+(\.[\w-]+)*\.?$/.test(domain)) return domain;
+        throw new Error(`invalid domain "${input}": use a host name without a port, such as db.example.org`);
+      },
+    }),
     project: Flags.string({
       description: 'ID of the project, as in NEON_PROJECT_ID',
       default: 'aurora',
@@ -74,7 +84,7 @@ The API is the part of Neon's API v2 that CI jobs use, at /api/v2. The commands 
       root: this.requireCluster(flags.pgdata),
       listen: flags.listen,
       tls: certFile === undefined ? null : { certFile, keyFile: keyFile! },
-      gateway: flags.gateway ?? null,
+      gateway: flags.gateway ? { ...flags.gateway, domain: flags['gateway-domain'] } : null,
       projectId: flags.project,
       branchesMax: flags['max-branches'],
       rate: flags['max-rate'],

@@ -25,6 +25,10 @@ export const Cursor = Type.Optional(Type.String({ pattern: '^\\d{0,15}$' }));
 export const Ignored = Type.Optional(Type.Unknown({ description: 'Accepted, and without effect.' }));
 /** Figures for billing, which Neon's clients require. */
 const Unmetered = Type.Optional(Type.Integer({ default: 0, description: 'Always 0.' }));
+const NoLimit = Type.Integer({ description: '0: there is no limit.' });
+const Processors = Type.Integer({
+  description: "The processors of the API server's host, which all branches share.",
+});
 const Lines = Type.Array(Type.String());
 
 export const ProjectPath = Type.Object({ project_id: Text });
@@ -43,12 +47,32 @@ export const Failure = Type.Object(
 export const ProjectObject = Type.Object({
   id: Type.String(),
   name: Type.String(),
+  owner_id: Type.String({ description: "The cluster's superuser." }),
   pg_version: Type.Integer(),
   platform_id: Type.String(),
   region_id: Type.String(),
+  provisioner: Type.String(),
+  creation_source: Type.String(),
+  proxy_host: Type.String({
+    description: "As in main's endpoint; empty if this host knows no server of main.",
+  }),
   store_passwords: Type.Boolean(),
+  branch_logical_size_limit: NoLimit,
+  branch_logical_size_limit_bytes: NoLimit,
+  history_retention_seconds: Type.Optional(
+    Type.Integer({ description: 'The history window. Absent in lists, and while no storage node answers.' }),
+  ),
   created_at: Time,
   updated_at: Time,
+  consumption_period_start: Time,
+  consumption_period_end: Type.String({ format: 'date-time', description: 'Its start: nothing is metered.' }),
+  active_time: Unmetered,
+  active_time_seconds: Unmetered,
+  compute_time_seconds: Unmetered,
+  cpu_used_sec: Unmetered,
+  data_storage_bytes_hour: Unmetered,
+  data_transfer_bytes: Unmetered,
+  written_data_bytes: Unmetered,
 });
 
 export const BranchObject = Type.Object({
@@ -76,18 +100,31 @@ export const BranchObject = Type.Object({
   aurora: Type.Optional(AsInJson<ListedBranch>('As in "aurora branch list --json"; only with ?aurora=true.')),
 });
 
+export const Annotation = Type.Object({
+  object: Type.Object({ type: Type.String(), id: Type.String() }),
+  value: Type.Object({}, { description: 'Always empty: annotations are not stored.' }),
+});
+
 export const EndpointObject = Type.Object({
   id: Type.String({ description: "The branch's label, which names it to a gateway." }),
   project_id: Type.String(),
   branch_id: Type.String(),
   type: Type.Literal('read_write'),
-  host: Type.String({ description: 'HOST:PORT, or HOST alone if the port is 5432.' }),
+  host: Type.String({
+    description: 'HOST:PORT, or HOST alone if the port is 5432. With --gateway-domain, HOST is ID.DOMAIN.',
+  }),
+  proxy_host: Type.String({ description: 'The same as "host", but without the ID.' }),
   current_state: Type.String({ description: '"active", or "idle" while it is asleep or stopped.' }),
   suspend_timeout_seconds: Type.Integer({ description: '-1: it never sleeps by itself.' }),
   suspended_at: Type.Optional(Time),
   region_id: Type.String(),
   settings: Type.Object({}),
+  provisioner: Type.String(),
+  creation_source: Type.String(),
+  autoscaling_limit_min_cu: Processors,
+  autoscaling_limit_max_cu: Processors,
   pooler_enabled: Type.Boolean(),
+  pooler_mode: Type.Literal('transaction', { description: "Neon's only mode; there is no pooler." }),
   disabled: Type.Boolean(),
   passwordless_access: Type.Boolean(),
   created_at: Time,
@@ -254,6 +291,7 @@ export const DiffResponse = Type.Object({
   }),
 });
 
+export type ProjectObject = Static<typeof ProjectObject>;
 export type BranchObject = Static<typeof BranchObject>;
 export type EndpointObject = Static<typeof EndpointObject>;
 export type OperationObject = Static<typeof OperationObject>;

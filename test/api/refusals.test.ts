@@ -8,6 +8,7 @@ import type { FastifyInstance } from 'fastify';
 import pino from 'pino';
 import { RemoteBranches } from '../../src/api/client/branches.js';
 import { idOf } from '../../src/api/project/objects.js';
+import type { BranchObject, EndpointObject, ProjectObject } from '../../src/api/schemas.js';
 import type { Shape } from '../../src/api/server/nulls.js';
 import { serveApi, type ServeOptions } from '../../src/api/server/serve.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
@@ -24,11 +25,13 @@ const OPEN = [
   'GET /openapi.json',
   'GET /users/me/organizations',
   'GET /projects',
+  'GET /projects/shared',
   `GET ${PROJECT}`,
   `GET ${PROJECT}/operations`,
   `GET ${PROJECT}/operations/:operation_id`,
   `GET ${PROJECT}/endpoints`,
   `GET ${PROJECT}/branches`,
+  `GET ${PROJECT}/branches/count`,
   `POST ${PROJECT}/branches`,
   `GET ${BRANCH}`,
   `GET ${BRANCH}/schema`,
@@ -281,6 +284,29 @@ describe('the API server', function () {
       assert.ok(Number(response.headers['retry-after']) > 0);
     }
     assert.equal((await ask(route, newKey().key, { from })).said, '200');
+  });
+
+  it("gives the fields that Neon's types require, also while no daemon runs", async () => {
+    const { key } = newKey();
+    const get = async (place: string) => (await ask(`GET ${place}`, key)).json;
+    const { branch, annotation } = (await get(BRANCH)) as { branch: BranchObject; annotation: unknown };
+    assert.deepEqual(annotation, { object: { type: 'branch', id: 'br-main-0-0' }, value: {} });
+    const { endpoint } = (await get(`${PROJECT}/endpoints/:endpoint_id`)) as { endpoint: EndpointObject };
+    const origin = { provisioner: 'openaurora', creation_source: 'aurora', proxy_host: endpoint.host };
+    const processors = os.availableParallelism();
+    const size = { autoscaling_limit_min_cu: processors, autoscaling_limit_max_cu: processors };
+    assert.deepEqual(endpoint, { ...endpoint, ...origin, ...size, pooler_mode: 'transaction' });
+    const { project } = (await get(PROJECT)) as { project: ProjectObject };
+    const period = { consumption_period_start: branch.created_at, consumption_period_end: branch.created_at };
+    const zeros = `branch_logical_size_limit branch_logical_size_limit_bytes active_time active_time_seconds
+      compute_time_seconds cpu_used_sec data_storage_bytes_hour data_transfer_bytes written_data_bytes`.split(
+      /\s+/,
+    );
+    const figures = Object.fromEntries(zeros.map((name) => [name, 0]));
+    assert.deepEqual(project, { ...project, ...origin, ...period, ...figures, owner_id: 'me' });
+    assert.deepEqual((await get('/projects'))['projects'], [project]);
+    assert.deepEqual(await get('/projects/shared'), { projects: [] });
+    assert.deepEqual(await get(`${PROJECT}/branches/count`), { count: 5 });
   });
 
   it('describes every route in OpenAPI', async () => {

@@ -1,13 +1,22 @@
 /** The HTTP API with a real cluster: through our commands, the library, and plain requests. */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
+import { promisify } from 'node:util';
 import pg from 'pg';
 import { RemoteBranches } from '../../src/api/client/branches.js';
-import type { CreateResponse, OperationObject } from '../../src/api/schemas.js';
+import type {
+  BranchObject,
+  ChangeResponse,
+  CreateResponse,
+  OperationObject,
+  ProjectObject,
+} from '../../src/api/schemas.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
 import { INIT_SQL_BYTES_MAX } from '../../src/cluster/branches/init-sql/stored-script.js';
 import { BranchRegistry, type Branch } from '../../src/cluster/branches/registry.js';
+import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { connectCluster } from '../../src/index.js';
 import { aurora } from '../commands/cli.js';
@@ -140,6 +149,79 @@ describe('the HTTP API', function () {
     await ask(restricted, `DELETE ${branch}/databases/${odd}`, 200);
     await ask(restricted, `DELETE ${branch}/roles/${odd}`, 200);
     await ask(restricted, `GET ${branch}/roles/${odd}`, 404);
+  });
+
+  it('lists the database postgres and the superuser only while they are in use', async () => {
+    const names = async (kind: 'roles' | 'databases'): Promise<string[]> =>
+      (await ask<CreateResponse>(restricted, `GET ${branch}/${kind}`, 200))[kind].map(({ name }) => name);
+    assert.deepEqual(
+      [await names('databases'), await names('roles')],
+      [['postgres'], ['app', 'deputy', 'operator']],
+    );
+    const database = { name: 'a=b;c/$d@e', owner_name: cluster.superuser };
+    await ask(full, `POST ${branch}/databases`, 201, { database });
+    assert.deepEqual(await names('databases'), [database.name, 'postgres']);
+    assert.ok((await names('roles')).includes(cluster.superuser));
+    await query(url, 'drop table item');
+    assert.deepEqual(await names('databases'), [database.name]);
+    await ask(restricted, `GET ${branch}/databases/postgres`, 200);
+
+    const wanted = `branch_id=${path.basename(branch)}&role_name=app&database_name=${encodeURIComponent(database.name)}`;
+    const { uri } = await ask<{ uri: string }>(restricted, `GET /connection_uri?${wanted}`, 200);
+    assert.deepEqual(await query(uri, 'select current_database()'), [database.name]);
+    const { stdout } = await promisify(execFile)('psql', [uri, '-XAtc', 'select current_database()']);
+    assert.equal(stdout.trim(), database.name);
+  });
+
+  it('finds no URI and no schema for an unknown role or database, and reports the history window', async () => {
+    for (const [place, expected] of [
+      ['/connection_uri?role_name=none', 'ROLE_UNKNOWN'],
+      ['/connection_uri?database_name=none', 'DATABASE_UNKNOWN'],
+      [`/connection_uri?branch_id=${path.basename(branch)}&database_name=none`, 'DATABASE_UNKNOWN'],
+      [`${branch}/schema?db_name=none`, 'DATABASE_UNKNOWN'],
+      [`${branch}/compare_schema?db_name=none`, 'DATABASE_UNKNOWN'],
+    ])
+      assert.equal((await ask<{ code: string }>(full, `GET ${place}`, 404)).code, expected);
+    const { message } = await ask<{ message: string }>(full, `GET ${branch}/schema?db_name=template0`, 422);
+    assert.match(message, /error: FATAL: +database "template0" is not currently accepting connections/);
+    await new ClusterManager(cluster.layout.root).storage.configureHistory({ timeMs: 7_200_000 });
+    const { project } = await ask<{ project: ProjectObject }>(restricted, 'GET ', 200);
+    assert.equal(project.history_retention_seconds, 7200);
+  });
+
+  it("withholds a branch's own password with the reason, and keeps its times over a rename and a restore", async () => {
+    const body = {
+      branch: { name: 'own', parent_id: null },
+      endpoints: [{ type: 'read_write' }],
+      aurora: { role: 'app' },
+    };
+    const {
+      branch: made,
+      aurora: { access },
+    } = await ask<CreateResponse>(full, 'POST /branches', 201, body);
+    const own = `/branches/${made.id}`;
+    const { message } = await ask<{ message: string }>(
+      restricted,
+      `GET ${own}/roles/app/reveal_password`,
+      403,
+    );
+    assert.match(message, /it has the branch's own password/);
+    const { branch: renamed } = await ask<ChangeResponse>(full, `PATCH ${own}`, 200, {
+      branch: { name: 'renamed' },
+    });
+    assert.ok(renamed.updated_at > made.updated_at);
+
+    const [lsn] = await query(access.url, 'select pg_current_wal_flush_lsn()');
+    const wanted = { source_branch_id: made.id, source_lsn: lsn, preserve_under_name: 'old' };
+    const { branch: restored } = await ask<ChangeResponse>(full, `POST ${own}/restore`, 200, wanted);
+    assert.deepEqual([restored.created_at, restored.last_reset_at], [made.created_at, restored.updated_at]);
+    assert.ok(restored.updated_at > renamed.updated_at);
+    const get = async (id: string): Promise<BranchObject> =>
+      (await ask<{ branch: BranchObject }>(full, `GET /branches/${id}`, 200)).branch;
+    const kept = await get(restored.parent_id!);
+    assert.deepEqual([kept.name, kept.last_reset_at], ['old', undefined]);
+    assert.equal((await get(made.id)).parent_id, made.parent_id);
+    for (const { id } of [made, kept]) await ask(full, `DELETE /branches/${id}`, 200);
   });
 
   it('suspends an endpoint although a client has connected and sent nothing, and starts it', async () => {

@@ -51,7 +51,10 @@ export function restoreBranch(
                 initSql,
                 initSqlSignal,
               });
-        const answer = answerOf(project, caller, await project.find(id), notice);
+        const restored = await project.find(id);
+        // Neon's clients find the state that they have asked to keep as the parent, and it is the data's source.
+        const kept = isSelf && preserveAs !== undefined ? await project.named(preserveAs) : undefined;
+        const answer = answerOf(project, caller, { ...restored, parent: kept ?? restored.parent }, notice);
         return { ...answer, aurora: { ...answer.aurora, kept_as: keptAs ?? undefined } };
       });
     return keeps ? project.withinBranchLimit(null, restore) : restore();

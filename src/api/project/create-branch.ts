@@ -2,11 +2,11 @@
 import { randomBytes } from 'node:crypto';
 import type { Access, AccessOptions } from '../../cluster/branches/access.js';
 import { DEFAULT_DATABASE } from '../../cluster/branches/url.js';
-import type { Database } from '../../cluster/catalog/databases.js';
-import type { Role } from '../../cluster/catalog/roles.js';
+import type { InUse } from '../../cluster/catalog/in-use.js';
 import type { NewBranch, NewBranchOptions } from '../../cluster/manager/branches.js';
 import { errorMessage, isDbError } from '../../engine/errors.js';
 import type { CreateRequest, CreateResponse } from '../schemas.js';
+import { hostOf } from './addresses.js';
 import { accessFor, routed, withPassword } from './credentials.js';
 import {
   branchAt,
@@ -14,7 +14,6 @@ import {
   databaseObject,
   endpointObject,
   expiryOf,
-  hostText,
   MAIN_ID,
   momentText,
   roleObject,
@@ -118,10 +117,9 @@ async function describe(
   if (!branch) throw notFound('branch', name);
   assertMayUse(caller, branch);
   const manager = isStarted(request) ? await cluster.forBranch(name) : null;
-  const [roles, databases] = manager
-    ? await Promise.all([manager.roles.list(), manager.databases.list()])
-    : [[], []];
-  const wanted = aurora ?? likeliest(roles, databases);
+  const inUse = manager && (await manager.databases.inUse());
+  const { roles = [], databases = [] } = inUse ?? {};
+  const wanted = aurora ?? (inUse ? likeliest(inUse) : {});
   const without = (): Access => routed(project, branch, withPassword(made, null));
   const access =
     manager || !caller.key.isRestricted
@@ -134,10 +132,12 @@ async function describe(
   const server = manager && (await cluster.branches.server(name));
   return {
     branch: branchObject(id, branch),
-    endpoints: server ? [endpointObject(id, branch, server)] : [],
+    endpoints: server ? [endpointObject(project.options, branch, server)] : [],
     roles: roles.map((role) => roleObject(branch, role)),
     databases: databases.map((database) => databaseObject(branch, database)),
-    connection_uris: manager ? connectionUris(access) : undefined,
+    connection_uris: manager
+      ? connectionUris(access, hostOf(project.options.gateway, branch.label, access.connection))
+      : undefined,
     aurora: {
       branch: visible(caller, made.branch),
       access,
@@ -151,18 +151,16 @@ async function describe(
 }
 
 /** Neon's request names no database. If the user has created just one, that and its owner are meant. */
-function likeliest(roles: readonly Role[], databases: readonly Database[]): AccessOptions {
+function likeliest({ roles, databases, hasDefault }: InUse): AccessOptions {
   const [first, ...others] = databases.filter(({ name }) => name !== DEFAULT_DATABASE);
-  const hasDefault = databases.some(({ name }) => name === DEFAULT_DATABASE);
   if (!first || (others.length > 0 && hasDefault)) return {};
   const canLogIn = roles.some(({ name, canLogin }) => name === first.owner && canLogin);
   return { database: first.name, role: canLogIn ? first.owner : undefined };
 }
 
-function connectionUris({ url, connection }: Access): CreateResponse['connection_uris'] {
+function connectionUris({ url, connection }: Access, host: string): CreateResponse['connection_uris'] {
   const { role, password, database } = connection;
   if (password === null) return undefined;
-  const host = hostText(connection);
   return [
     { connection_uri: url, connection_parameters: { host, pooler_host: host, database, role, password } },
   ];

@@ -45,5 +45,7 @@ export function withPassword({ connection }: Access, password: string | null): A
 
 /** With a gateway the URLs lead there. `connection` has no field for the label, so it stays the server's own. */
 export function routed({ options: { gateway } }: Project, { label }: BranchEntry, access: Access): Access {
-  return gateway ? { ...access, ...urlsOf({ ...access.connection, ...gateway }, label) } : access;
+  return gateway
+    ? { ...access, ...urlsOf({ ...access.connection, host: gateway.host, port: gateway.port }, label) }
+    : access;
 }

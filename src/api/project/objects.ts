@@ -1,21 +1,33 @@
-/** Turns the facade's results into the objects of the API. Pure. */
+/** Turns the facade's results into the objects of the API. */
+import { availableParallelism } from 'node:os';
 import type { BranchEntry, BranchServer } from '../../cluster/branches/entries.js';
 import { identityOf, MAIN } from '../../cluster/branches/registry.js';
 import type { ShownBranch } from '../../cluster/branches/shown.js';
 import type { Database } from '../../cluster/catalog/databases.js';
 import type { Role } from '../../cluster/catalog/roles.js';
 import { DbError } from '../../engine/errors.js';
-import { addressText } from '../../net/routes.js';
 import type {
   BranchObject,
   DatabaseObject,
   EndpointObject,
   OperationObject,
+  ProjectObject,
   RoleObject,
 } from '../schemas.js';
 import type { OperationRecord } from '../store/operations.js';
+import { hostOf, proxyHostOf, type Gateway } from './addresses.js';
 
-export const REGION = 'local';
+export interface Place {
+  readonly projectId: string;
+  /** A gateway for all branches, which connection URIs then name; null: they name the branch's own port. */
+  readonly gateway: Gateway | null;
+}
+
+const POSTGRES_MAJOR = 18;
+const PLATFORM = 'openaurora';
+const SOURCE = 'aurora';
+const ORIGIN = { region_id: 'local', provisioner: PLATFORM, creation_source: SOURCE };
+const PROCESSORS = availableParallelism();
 /** Neon's command-line tool tells an ID from a name by this form: "br" and three words. */
 export const MAIN_ID = 'br-main-0-0';
 
@@ -23,13 +35,55 @@ export function idOf(branch: ShownBranch): string {
   return branch.name === MAIN ? MAIN_ID : `br-${identityOf(branch).slice(0, 18)}`;
 }
 
-/** PostgreSQL and the registry keep no times of changes, so everything is as old as the branch's data. */
-function timesOf({ createdAt }: ShownBranch): { created_at: string; updated_at: string } {
-  return { created_at: createdAt, updated_at: createdAt };
+/** Undefined if the branch was never reset or restored. A kept state has an identity without that. */
+function lastResetOf({
+  name,
+  identity,
+  isPutAside,
+  keptAt,
+  createdAt,
+  updatedAt,
+}: ShownBranch): string | undefined {
+  if (name === MAIN) return updatedAt;
+  return identity === undefined || isPutAside || keptAt !== undefined ? undefined : createdAt;
+}
+
+/** PostgreSQL keeps no times for roles and databases, so they have those of their branch, as its endpoint does. */
+function timesOf({ createdAt, existsSince = createdAt, updatedAt = createdAt }: ShownBranch): {
+  created_at: string;
+  updated_at: string;
+} {
+  return { created_at: existsSince, updated_at: [existsSince, createdAt, updatedAt].sort().at(-1)! };
+}
+
+/** `server`: main's. */
+export function projectObject(
+  { projectId: id, gateway }: Place,
+  main: ShownBranch,
+  server: BranchServer | null,
+  superuser: string,
+): ProjectObject {
+  const times = timesOf(main);
+  return {
+    id,
+    name: id,
+    owner_id: superuser,
+    pg_version: POSTGRES_MAJOR,
+    platform_id: PLATFORM,
+    ...ORIGIN,
+    proxy_host: server ? proxyHostOf(gateway, server) : '',
+    store_passwords: true,
+    branch_logical_size_limit: 0,
+    branch_logical_size_limit_bytes: 0,
+    ...times,
+    consumption_period_start: times.created_at,
+    consumption_period_end: times.created_at,
+  };
 }
 
 export function branchObject(projectId: string, branch: BranchEntry): BranchObject {
   const isMain = branch.name === MAIN;
+  const [times, lastReset] = [timesOf(branch), lastResetOf(branch)];
   return {
     id: idOf(branch),
     project_id: projectId,
@@ -43,33 +97,36 @@ export function branchObject(projectId: string, branch: BranchEntry): BranchObje
     default: isMain,
     primary: isMain,
     protected: branch.isProtected,
-    creation_source: 'aurora',
-    ...timesOf(branch),
-    state_changed_at: branch.createdAt,
+    creation_source: SOURCE,
+    ...times,
+    state_changed_at: lastReset ?? times.created_at,
     expires_at: branch.expiresAt ?? undefined,
-    last_reset_at: branch.identity === undefined ? undefined : branch.createdAt,
+    last_reset_at: lastReset,
   };
 }
 
-/** Neon's objects have no field for a port. Clients put the host into a URL, where HOST:PORT works. */
-export function hostText(address: { host: string; port: number }): string {
-  return addressText(address).replace(/:5432$/, '');
-}
-
-export function endpointObject(projectId: string, branch: ShownBranch, server: BranchServer): EndpointObject {
+export function endpointObject(
+  { projectId, gateway }: Place,
+  branch: ShownBranch,
+  server: BranchServer,
+): EndpointObject {
   const { suspendAfterMs, asleepSince } = server;
   return {
     id: branch.label,
     project_id: projectId,
     branch_id: idOf(branch),
     type: 'read_write',
-    host: hostText(server),
+    host: hostOf(gateway, branch.label, server),
+    proxy_host: proxyHostOf(gateway, server),
     current_state: server.isUp && asleepSince === null ? 'active' : 'idle',
     suspend_timeout_seconds: suspendAfterMs === null ? -1 : Math.ceil(suspendAfterMs / 1000),
     suspended_at: asleepSince ?? undefined,
-    region_id: REGION,
+    ...ORIGIN,
     settings: {},
+    autoscaling_limit_min_cu: PROCESSORS,
+    autoscaling_limit_max_cu: PROCESSORS,
     pooler_enabled: false,
+    pooler_mode: 'transaction',
     disabled: false,
     passwordless_access: false,
     ...timesOf(branch),

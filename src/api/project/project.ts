@@ -10,7 +10,7 @@ import type { ClusterManager } from '../../cluster/manager/manager.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import type { OperationObject } from '../schemas.js';
 import type { Action, OperationRecord, Operations } from '../store/operations.js';
-import { idOf, operationObject } from './objects.js';
+import { idOf, operationObject, type Place } from './objects.js';
 import { WorkQueue } from './queue.js';
 import { assertMayUse, type Caller } from './rights.js';
 
@@ -18,12 +18,9 @@ import { assertMayUse, type Caller } from './rights.js';
 const AT_ONCE = Math.min(Math.max(availableParallelism(), 4), 16);
 const WAITING_MAX = 200;
 
-export interface ProjectOptions {
-  readonly projectId: string;
+export interface ProjectOptions extends Place {
   /** The most branches that requests may bring the cluster to, not counting main. */
   readonly branchesMax: number;
-  /** A gateway for all branches, which connection URIs then name; null: they name the branch's own port. */
-  readonly gateway: { readonly host: string; readonly port: number } | null;
 }
 
 interface Change {

@@ -1,7 +1,8 @@
 /** All routes, and those about the project as a whole. */
-import { DbError } from '../../engine/errors.js';
+import { MAIN } from '../../cluster/branches/registry.js';
+import { DbError, isDbError } from '../../engine/errors.js';
 import { Type } from '../framework.js';
-import { MAIN_ID, operationObject, REGION } from '../project/objects.js';
+import { MAIN_ID, operationObject, projectObject } from '../project/objects.js';
 import type { Project } from '../project/project.js';
 import { notFound } from '../project/refusals.js';
 import {
@@ -20,7 +21,6 @@ import { addEndpointRoutes } from './endpoints.js';
 import { addRoleRoutes } from './roles.js';
 import { PROJECT, type Api } from './route.js';
 
-const POSTGRES_MAJOR = 18;
 const OPERATIONS_A_PAGE = 100;
 
 export function addRoutes(api: Api, project: Project): void {
@@ -43,13 +43,22 @@ export function addRoutes(api: Api, project: Project): void {
 }
 
 function addProjectRoutes(api: Api, project: Project): void {
-  const projectObject = async () => {
-    const { createdAt } = await project.find(MAIN_ID);
-    const place = { platform_id: 'openaurora', region_id: REGION };
-    const times = { created_at: createdAt, updated_at: createdAt };
-    const { id } = project;
-    return { id, name: id, pg_version: POSTGRES_MAJOR, store_passwords: true, ...place, ...times };
-  };
+  const { cluster, options } = project;
+  const described = async (): Promise<ProjectObject> =>
+    projectObject(
+      options,
+      await project.find(MAIN_ID),
+      await cluster.branches.server(MAIN),
+      await cluster.roles.superuser(),
+    );
+  const historySeconds = (): Promise<number | undefined> =>
+    cluster.storage.configureHistory().then(
+      ({ historyWindowMs }) => Math.floor(historyWindowMs / 1000),
+      (err: unknown) => {
+        if (!isDbError(err, 'INSPECT_NO_NODE')) throw err;
+        return undefined;
+      },
+    );
 
   api.get(
     '/openapi.json',
@@ -76,6 +85,10 @@ function addProjectRoutes(api: Api, project: Project): void {
     {
       schema: {
         summary: 'List projects: the cluster is the only one',
+        querystring: Type.Object({
+          search: Type.Optional(Type.String({ description: 'A part of the ID.' })),
+          recoverable: Type.Optional(Type.Boolean({ description: 'List deleted projects: there are none.' })),
+        }),
         response: {
           200: Type.Object({
             projects: Type.Array(ProjectObject),
@@ -85,8 +98,24 @@ function addProjectRoutes(api: Api, project: Project): void {
         },
       },
     },
-    async () => ({ projects: [await projectObject()], applications: {}, integrations: {} }),
+    async ({ query: { search = '', recoverable } }) => ({
+      projects: project.id.includes(search) && !recoverable ? [await described()] : [],
+      applications: {},
+      integrations: {},
+    }),
   );
+  // The route would hide a project of this name.
+  if (project.id !== 'shared')
+    api.get(
+      '/projects/shared',
+      {
+        schema: {
+          summary: "List shared projects: there are none, but Neon's command-line tool asks",
+          response: { 200: Type.Object({ projects: Type.Array(ProjectObject) }) },
+        },
+      },
+      async () => ({ projects: [] }),
+    );
   api.get(
     PROJECT,
     {
@@ -96,7 +125,7 @@ function addProjectRoutes(api: Api, project: Project): void {
         response: { 200: Type.Object({ project: ProjectObject }) },
       },
     },
-    async () => ({ project: await projectObject() }),
+    async () => ({ project: { ...(await described()), history_retention_seconds: await historySeconds() } }),
   );
 }
 

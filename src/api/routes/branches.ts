@@ -1,4 +1,5 @@
 /** The routes for branches and their schemas. */
+import type { BranchEntry } from '../../cluster/branches/entries.js';
 import { INIT_SQL_BYTES_MAX } from '../../cluster/branches/init-sql/stored-script.js';
 import type { ListedBranch } from '../../cluster/branches/list.js';
 import { MAIN } from '../../cluster/branches/registry.js';
@@ -11,6 +12,7 @@ import type { Project } from '../project/project.js';
 import { notSupported } from '../project/refusals.js';
 import { visible, type Caller } from '../project/rights.js';
 import {
+  Annotation,
   BranchObject,
   BranchPath,
   ChangeResponse,
@@ -29,6 +31,7 @@ import {
 } from '../schemas.js';
 import { BRANCH, PROJECT, type Api } from './route.js';
 
+const Search = Type.Optional(Type.String({ description: 'A part of the name or ID.' }));
 const WithDetails = Type.Optional(Type.Boolean({ description: 'Add the field "aurora" to each branch.' }));
 /** Escapes in JSON make a script up to three times as long, unless it has control characters. */
 const BYTES_WITH_INIT_SQL = 3 * INIT_SQL_BYTES_MAX + 1024 * 1024;
@@ -37,6 +40,8 @@ export function addBranchRoutes(api: Api, project: Project): void {
   const { branches } = project.cluster;
   const detailsOf = (caller: Caller, listed: ListedBranch | undefined): ListedBranch | undefined =>
     listed && visible(caller, listed);
+  const matching = async (search = ''): Promise<BranchEntry[]> =>
+    (await branches.entries()).filter((entry) => entry.name.includes(search) || idOf(entry).includes(search));
 
   api.get(
     `${PROJECT}/branches`,
@@ -45,7 +50,7 @@ export function addBranchRoutes(api: Api, project: Project): void {
         summary: 'List branches, with main',
         params: ProjectPath,
         querystring: Type.Object({
-          search: Type.Optional(Type.String({ description: 'A part of the name or ID.' })),
+          search: Search,
           sort_by: Type.Optional(Type.Enum(['name', 'created_at', 'updated_at'])),
           sort_order: Type.Optional(Type.Enum(['asc', 'desc'])),
           cursor: Cursor,
@@ -56,9 +61,9 @@ export function addBranchRoutes(api: Api, project: Project): void {
       },
     },
     async ({ caller, query }) => {
-      const { search = '', sort_by: by = 'updated_at', sort_order: order = 'desc', limit = Infinity } = query;
+      const { search, sort_by: by = 'updated_at', sort_order: order = 'desc', limit = Infinity } = query;
       const listed = query.aurora ? await branches.list() : [];
-      const found = (await branches.entries())
+      const found = (await matching(search))
         .map((entry) => ({
           ...branchObject(project.id, entry),
           aurora: detailsOf(
@@ -66,7 +71,6 @@ export function addBranchRoutes(api: Api, project: Project): void {
             listed.find(({ volumeId }) => volumeId === entry.volumeId),
           ),
         }))
-        .filter(({ id, name }) => name.includes(search) || id.includes(search))
         .sort((a, b) => (order === 'asc' ? 1 : -1) * (a[by] === b[by] ? 0 : a[by] < b[by] ? -1 : 1));
       const start = Number(query.cursor ?? 0);
       const end = start + limit;
@@ -76,6 +80,18 @@ export function addBranchRoutes(api: Api, project: Project): void {
         pagination: { next: end < found.length ? String(end) : undefined },
       };
     },
+  );
+  api.get(
+    `${PROJECT}/branches/count`,
+    {
+      schema: {
+        summary: 'Count branches, with main',
+        params: ProjectPath,
+        querystring: Type.Object({ search: Search }),
+        response: { 200: Type.Object({ count: Type.Integer() }) },
+      },
+    },
+    async ({ query }) => ({ count: (await matching(query.search)).length }),
   );
   api.post(
     `${PROJECT}/branches`,
@@ -97,13 +113,14 @@ export function addBranchRoutes(api: Api, project: Project): void {
         summary: 'Get a branch',
         params: BranchPath,
         querystring: Type.Object({ aurora: WithDetails }),
-        response: { 200: Type.Object({ branch: BranchObject }) },
+        response: { 200: Type.Object({ branch: BranchObject, annotation: Annotation }) },
       },
     },
     async ({ caller, params, query }) => {
       const entry = await project.find(params.branch_id);
       const branch = branchObject(project.id, entry);
-      if (!query.aurora) return { branch };
+      const annotation = { object: { type: 'branch', id: branch.id }, value: {} };
+      if (!query.aurora) return { branch, annotation };
       // Credentials come only from the routes that check the key's rights to them.
       const listed = {
         ...(await branches.get(entry.name)),
@@ -111,7 +128,7 @@ export function addBranchRoutes(api: Api, project: Project): void {
         jdbcUrl: undefined,
         connection: undefined,
       };
-      return { branch: { ...branch, aurora: detailsOf(caller, listed) } };
+      return { branch: { ...branch, aurora: detailsOf(caller, listed) }, annotation };
     },
   );
   api.patch(

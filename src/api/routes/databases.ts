@@ -15,14 +15,14 @@ export function addDatabaseRoutes(api: Api, project: Project): void {
     `${BRANCH}/databases`,
     {
       schema: {
-        summary: 'List databases, except templates',
+        summary: 'List databases, except templates and an unused "postgres"',
         params: BranchPath,
         response: { 200: Type.Object({ databases: Type.Array(DatabaseObject) }) },
       },
     },
     ({ caller, params }) =>
       project.withServer(caller, params.branch_id, async ({ databases }, branch) => ({
-        databases: (await databases.list()).map((database) => databaseObject(branch, database)),
+        databases: (await databases.inUse()).databases.map((database) => databaseObject(branch, database)),
       })),
   );
   api.post(

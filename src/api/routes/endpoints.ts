@@ -35,7 +35,7 @@ export function addEndpointRoutes(api: Api, project: Project): void {
 
   async function endpointsOf(branch: BranchEntry): Promise<EndpointObject[]> {
     const server = await cluster.branches.server(branch.name);
-    return server ? [endpointObject(project.id, branch, server)] : [];
+    return server ? [endpointObject(project.options, branch, server)] : [];
   }
   async function endpointOf(branch: BranchEntry): Promise<{ endpoint: EndpointObject }> {
     const [endpoint] = await endpointsOf(branch);
@@ -142,8 +142,15 @@ export function addEndpointRoutes(api: Api, project: Project): void {
       if (ofEndpoint !== undefined && ofEndpoint !== id)
         throw notFound('endpoint of that branch', endpointId!);
       return project.withBranch(caller, id, async (branch) => {
-        if (start) await cluster.forRunningBranch(branch.name);
         const wanted = { role: query.role_name, database: query.database_name };
+        if (start) {
+          const { roles, databases } = await cluster.forRunningBranch(branch.name);
+          // Main is never started, and has a URI also while it is stopped.
+          if ((await cluster.branches.server(branch.name))?.isUp) {
+            if (wanted.role !== undefined) await roles.get(wanted.role);
+            if (wanted.database !== undefined) await databases.assertExists(wanted.database);
+          }
+        }
         const access = await accessFor(project, caller, branch, wanted);
         return { uri: access.url, aurora: access };
       });

@@ -17,14 +17,14 @@ export function addRoleRoutes(api: Api, project: Project): void {
     `${BRANCH}/roles`,
     {
       schema: {
-        summary: 'List roles, except the predefined ones',
+        summary: 'List roles, except the predefined ones and an unused superuser',
         params: BranchPath,
         response: { 200: Type.Object({ roles: Type.Array(RoleObject) }) },
       },
     },
     ({ caller, params }) =>
-      project.withServer(caller, params.branch_id, async ({ roles }, branch) => ({
-        roles: (await roles.list()).map((role) => roleObject(branch, role)),
+      project.withServer(caller, params.branch_id, async ({ databases }, branch) => ({
+        roles: (await databases.inUse()).roles.map((role) => roleObject(branch, role)),
       })),
   );
   api.post(

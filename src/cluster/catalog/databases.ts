@@ -1,6 +1,7 @@
 /** Listing, creating and dropping the databases of a running server. */
 import pg from 'pg';
 import { DbError } from '../../engine/errors.js';
+import type { DefaultServer } from '../../psql/connection/options.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import { assertIdentifier } from '../branches/own-password.js';
 import { inSession } from '../computes/own-session.js';
@@ -13,10 +14,6 @@ export interface Database {
   readonly oid: number;
   readonly name: string;
   readonly owner: string;
-}
-
-export function listDatabases(root: string): Promise<Database[]> {
-  return inCatalog(root, databasesOf);
 }
 
 export function getDatabase(root: string, name: string): Promise<Database> {
@@ -43,7 +40,7 @@ export async function dropDatabase(root: string, name: string): Promise<Database
   return database;
 }
 
-async function databasesOf(wire: Wire): Promise<Database[]> {
+export async function databasesOf(wire: Wire): Promise<Database[]> {
   const rows = await sql(
     wire,
     'select oid, datname, pg_get_userbyid(datdba) from pg_database where not datistemplate order by datname',
@@ -54,5 +51,15 @@ async function databasesOf(wire: Wire): Promise<Database[]> {
 async function databaseNamed(wire: Wire, name: string): Promise<Database> {
   const database = (await databasesOf(wire)).find((one) => one.name === name);
   if (database) return database;
-  throw new DbError('DATABASE_UNKNOWN', `database "${name}" does not exist`, { reaction: 'usage' });
+  throw unknown(name);
+}
+
+/** Unlike getDatabase(), it accepts a template. Throws DATABASE_UNKNOWN. */
+export async function assertDatabase(server: DefaultServer, name: string): Promise<void> {
+  const rows = await inSession(server, null, (wire) => sql(wire, 'select datname from pg_database'));
+  if (!rows.some(([one]) => one === name)) throw unknown(name);
+}
+
+function unknown(name: string): DbError {
+  return new DbError('DATABASE_UNKNOWN', `database "${name}" does not exist`, { reaction: 'usage' });
 }

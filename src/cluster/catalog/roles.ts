@@ -33,8 +33,8 @@ export interface RoleOptions {
 /** The registry, which all hosts share, is limited in size. */
 const STORED_MAX = 16;
 
-export function listRoles(root: string): Promise<Role[]> {
-  return inCatalog(root, (wire) => rolesOf(wire, 'true'));
+export function superuserOf(root: string): string {
+  return Cluster.use(root, ({ manifest }) => manifest.volume.superuser);
 }
 
 export function getRole(root: string, name: string): Promise<Role> {
@@ -89,7 +89,12 @@ export function passwordOf(root: string, name: string, options: RoleOptions): Pr
     if (!own || !role.canLogin) return null;
     const other = own.others?.find((one) => one.role === name);
     // It would be set again after a restore to a time at which the role was privileged.
-    if (options.ordinaryOnly && other?.isOrdinary === false) throw privileged(name);
+    if (options.ordinaryOnly && other?.isOrdinary === false)
+      throw withheld(
+        name,
+        'it got its password while it had rights on the host',
+        'Give it a new one with the request reset_password.',
+      );
     const stored = own.role === name ? own : other;
     const has = await hasPassword(wire, name, stored);
     if (has === 'another') return null;
@@ -114,7 +119,7 @@ async function findRole(wire: Wire, name: string): Promise<Role | undefined> {
   return (await rolesOf(wire, `rolname = ${pg.escapeLiteral(name)}`))[0];
 }
 
-async function rolesOf(wire: Wire, condition: string): Promise<Role[]> {
+export async function rolesOf(wire: Wire, condition: string): Promise<Role[]> {
   const rows = await sql(
     wire,
     `select rolname, rolcanlogin, ${IS_PRIVILEGED} from pg_authid r
@@ -170,7 +175,7 @@ async function store(root: string, change: (own: OwnPassword) => OwnPassword): P
 }
 
 /** Undefined for main. */
-function entryOf(root: string): Branch | undefined {
+export function entryOf(root: string): Branch | undefined {
   const { volumeId } = Cluster.use(root, ({ manifest }) => manifest.volume);
   return BranchRegistry.use(homeOf(root), ({ all }) => all.find((one) => one.volumeId === volumeId));
 }
@@ -183,12 +188,24 @@ function assertAllowed(root: string, { name, isPrivileged }: Role, { ordinaryOnl
       reaction: 'usage',
       hint: 'Create a branch of it through the API, and use that.',
     });
-  if (isPrivileged || own.role === name) throw privileged(name);
+  if (isPrivileged)
+    throw withheld(
+      name,
+      'it has rights on the host, and so can reach main',
+      'Name an ordinary role, such as the owner of your database.',
+    );
+  // That password may also be one that its user has chosen, and uses elsewhere.
+  if (own.role === name)
+    throw withheld(
+      name,
+      "it has the branch's own password, which each reset sets again even if the role has become a superuser",
+      'Use a key without --restricted. Or create the branch without --role: a restricted key then gets a password for this role.',
+    );
 }
 
-function privileged(name: string): DbError {
-  return new DbError('ROLE_PRIVILEGED', `role "${name}" is not available to a restricted key`, {
+function withheld(name: string, reason: string, hint: string): DbError {
+  return new DbError('ROLE_PRIVILEGED', `role "${name}" is not available to a restricted key: ${reason}`, {
     reaction: 'usage',
-    hint: 'A superuser of a branch can reach main. Name an ordinary role, such as the owner of your database.',
+    hint,
   });
 }

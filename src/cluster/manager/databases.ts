@@ -3,6 +3,7 @@
  * point-in-time compute, which is stopped when they return.
  */
 import type { Database } from '../catalog/databases.js';
+import type { InUse } from '../catalog/in-use.js';
 import type { RestoredTable } from '../point-in-time/restore-table.js';
 import type { DiffedDatabase } from '../schema/schema-diff.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
@@ -27,9 +28,18 @@ export interface TableRestoreOptions extends OperationOptions {
 export class Databases {
   constructor(private readonly scope: Scope) {}
 
-  /** Lists all but templates. This and the next three need a server that runs or sleeps. */
-  async list(): Promise<Database[]> {
-    return (await import('../catalog/databases.js')).listDatabases(this.scope.root);
+  /**
+   * Lists databases and roles, without templates, predefined roles, and those of initdb that nothing uses. This
+   * and the next four need a server that runs or sleeps.
+   */
+  async inUse(): Promise<InUse> {
+    return (await import('../catalog/in-use.js')).listInUse(this.scope.root);
+  }
+
+  /** A template counts too. Throws DATABASE_UNKNOWN. */
+  async assertExists(name: string): Promise<void> {
+    const { defaultServer } = await import('../default-server.js');
+    await (await import('../catalog/databases.js')).assertDatabase(defaultServer(this.scope.root)!, name);
   }
 
   /** Throws DATABASE_UNKNOWN. */
@@ -62,7 +72,7 @@ export class Databases {
   /**
    * Compares the schemas of two branches, each given as BRANCH, BRANCH@TIME or BRANCH@LSN. A stopped branch is
    * started; cancelling undoes only that start. Throws BRANCH_UNKNOWN, CLUSTER_NOT_RUNNING, MOMENT_*,
-   * SQL_FAILED, CLUSTER_NO_PROGRAM.
+   * DATABASE_UNKNOWN, SQL_FAILED, CLUSTER_NO_PROGRAM.
    */
   async diffSchemas(from: string, to: string, options: SchemaDiffOptions = {}): Promise<SchemaDiff> {
     const { root, warn, cancellation } = begin(this.scope, options);

@@ -10,9 +10,9 @@ export type { RoleOptions };
 export class Roles {
   constructor(private readonly scope: Scope) {}
 
-  /** Lists all but PostgreSQL's predefined roles. */
-  async list(): Promise<Role[]> {
-    return (await import('../catalog/roles.js')).listRoles(this.scope.root);
+  /** The name of the role that initdb has created. This alone needs no server. */
+  async superuser(): Promise<string> {
+    return (await import('../catalog/roles.js')).superuserOf(this.scope.root);
   }
 
   async get(name: string): Promise<Role> {

@@ -9,6 +9,7 @@ import { splitBranchAt } from '../branches/branch-at.js';
 import { followBranches } from '../branches/hosts.js';
 import { homeOf, rootOfBranch } from '../branches/branch-directory.js';
 import { ensureRunning } from '../branches/start.js';
+import { assertDatabase } from '../catalog/databases.js';
 import { findProgram } from '../client-program.js';
 import type { Cancellation } from '../daemons/interrupt.js';
 import { defaultServer } from '../default-server.js';
@@ -46,7 +47,7 @@ interface Side {
 
 const START_MS = 60_000;
 
-/** Throws BRANCH_UNKNOWN, SQL_FAILED, MOMENT_*, CLUSTER_NOT_RUNNING, CLUSTER_NO_PROGRAM. */
+/** Throws BRANCH_UNKNOWN, DATABASE_UNKNOWN, SQL_FAILED, MOMENT_*, CLUSTER_NOT_RUNNING, CLUSTER_NO_PROGRAM. */
 export async function schemaDiff(options: DiffOptions): Promise<DiffedDatabase[]> {
   const done = new AbortController();
   try {
@@ -62,6 +63,7 @@ export async function schemaOf(branch: string, database: string, options: DumpOp
   try {
     const pgDump = await findProgram('pg_dump', options.root);
     const server = await serverOf(await splitBranchAt(options.root, branch), options, done.signal);
+    await assertDatabase(server, database);
     return await dumpSchema(pgDump, server, database, options.withoutSecrets);
   } finally {
     done.abort();
@@ -75,11 +77,14 @@ async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedD
   const servers = await Promise.all(sides.map((side) => serverOf(side, options, done)));
   const lists = await Promise.all(servers.map((server) => inSession(server, null, databasesOf)));
   const names = database === null ? [...new Set(lists.flat())].sort() : [database];
+  // It may be a template, which the lists leave out.
+  if (database !== null && !lists.flat().includes(database))
+    for (const server of servers) await assertDatabase(server, database);
   const diffs: DiffedDatabase[] = [];
   for (const name of names) {
     const texts = await Promise.all(
       servers.map((server, i) =>
-        // A database that only one side has is all difference. If neither has it, the server reports that.
+        // A database that only one side has is all difference.
         lists[i]!.includes(name) || !lists.flat().includes(name)
           ? dumpSchema(pgDump, server, name, options.withoutSecrets)
           : '',

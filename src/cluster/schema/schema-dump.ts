@@ -22,6 +22,9 @@ const OPTIONS = [
 /** The comment before each object, which repeats its statement. */
 const HEADING = /^--\n-- Name: .*; Type: .*; Schema: .*; Owner: .*\n--\n\n/gm;
 
+/** The socket is one of ours, which means nothing to the user. */
+const CONNECTION_FAILED = /connection to server on socket ".*?" failed: /;
+
 /** pg_dump has no option that leaves out user mappings. */
 function dropSecrets(dump: string): string {
   const entries = dump.split(/^(?=--\n-- (?:Name: .*; Type: |PostgreSQL database dump complete))/m);
@@ -51,7 +54,8 @@ export async function dumpSchema(
     });
     return (withoutSecrets ? dropSecrets(stdout) : stdout).replace(HEADING, '');
   } catch (cause) {
-    const reason = (cause as { stderr?: string }).stderr?.trim() || errorMessage(cause);
+    const reason =
+      (cause as { stderr?: string }).stderr?.trim().replace(CONNECTION_FAILED, '') || errorMessage(cause);
     throw new DbError('SQL_FAILED', `could not read the schema of database "${database}": ${reason}`, {
       reaction: 'usage',
       cause,
