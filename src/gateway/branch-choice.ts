@@ -102,8 +102,10 @@ export function chooseBranch(
 function meaningsOf(branches: readonly KnownBranch[], { by, text }: Naming): KnownBranch[] {
   if (by === 'name') return branches.filter(({ name }) => name === text);
   const wanted = text.toLowerCase();
+  // Neon's tools add this for a pooled connection. There is no pooler, so it leads to the same server.
+  const unpooled = wanted.replace(/-pooler$/, '');
   const labelled = branches.filter(
-    ({ label, name, isMain }) => label === wanted || (isMain && name === text),
+    ({ label, name, isMain }) => label === unpooled || (isMain && name === text),
   );
   return labelled.length > 0 ? labelled : branches.filter(({ name }) => name.toLowerCase() === wanted);
 }

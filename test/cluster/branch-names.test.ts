@@ -29,7 +29,7 @@ describe('the name of a branch', () => {
 
   it('is not one by which clients reach main or another branch', () => {
     const label = labelOf({ name: 'dev', volumeId: randomUUID() });
-    for (const name of ['Main', 'MAIN', 'ep-main', 'EP-Main', 'main@0/1A', MAIN_ID, label])
+    for (const name of ['Main', 'MAIN', 'ep-main', 'EP-Main', 'main@0/1A', MAIN_ID, label, `${label}-pooler`])
       assert.throws(() => assertBranchName(name), { code: 'USAGE_BRANCH_NAME', message: /reserved/ }, name);
     for (const name of ['main2', 'fix/Main', 'ep-12', 'domain@x']) assertBranchName(name);
   });

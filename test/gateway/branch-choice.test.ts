@@ -70,6 +70,7 @@ describe('the branch of a client', () => {
   it('is found by its label or its name', () => {
     assert.equal(choice(label('ep-5')), 'größe/x#1');
     assert.equal(choice(name('größe/x#1'), label('EP-5')), 'größe/x#1');
+    assert.equal(choice(label('ep-1-pooler')), 'dev');
     assert.equal(choice(label('fix')), 'Fix');
     assert.equal(choice(name('QA')), 'QA');
     assert.equal(choice(label('ep-1')), 'dev', 'a name cannot take over the label of another branch');

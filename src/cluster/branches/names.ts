@@ -12,7 +12,7 @@ export const NAME_BYTES_MAX = 255;
 const FORBIDDEN = /[\p{Cc}\p{Cs} ~^:?*[\\]|\.\.|\/\/|@\{|^[-./]|[./]$|^@?$/u;
 
 /** Names by which clients reach another branch: labels (registry.ts, labelOf) and main's ID in the API. */
-const LABEL_OR_ID = /^(?:ep-main|ep-[0-9a-f]{8}-[0-9a-f]{4}|br-main-0-0)$/i;
+const LABEL_OR_ID = /^(?:ep-(?:main|[0-9a-f]{8}-[0-9a-f]{4})(?:-pooler)?|br-main-0-0)$/i;
 
 /** For a name that a branch is about to get. Throws USAGE_BRANCH_NAME. */
 export function assertBranchName(name: string): void {
