@@ -109,6 +109,8 @@ export default class Psql extends AuroraCommand {
     if (root && branch !== undefined) root = await this.startBranch(root, branch);
     const status = await runPsqlOn(root, argv, (line) => this.forBranch(line));
     process.stdin.destroy(); // an open pipe would keep the process waiting
-    if (status !== 0) this.exit(status);
+    if (status === 0) return;
+    this.hintAtHome(argv);
+    this.exit(status);
   }
 }

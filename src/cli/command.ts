@@ -7,6 +7,7 @@ import type { ClusterManager } from '../cluster/manager/manager.js';
 import { DbError, ERRNO_WORDS, errnoWords, errorMessage } from '../engine/errors.js';
 import { jsonText, printable } from '../engine/printable.js';
 import { withBranch, withHintFields, type HintedBranch } from './branch-hints.js';
+import { directoryHint } from './directory-hint.js';
 
 /** -D of every cluster command; AURORA_HOME stands in for it, as PGDATA does for pg_ctl. */
 export const directoryFlag = {
@@ -160,6 +161,12 @@ export abstract class AuroraCommand extends Command {
     process.stderr.write(`${this.forBranch(line)}\n`);
   }
 
+  /** For a client command that has failed: says how to name the cluster, if the user has tried -D. */
+  protected hintAtHome(args: readonly string[]): void {
+    const hint = directoryHint(this.id!, args);
+    if (hint) this.printNotice(`${this.program}: hint: ${hint}`);
+  }
+
   protected override async catch(
     err: Error & { exitCode?: number; oclif?: { exit?: number } },
   ): Promise<void> {
@@ -179,6 +186,7 @@ export abstract class AuroraCommand extends Command {
       void process.stderr.write(`${this.program}: ${what}: ${printable(text, '\n\t')}\n`);
     say('error', message);
     if (err instanceof DbError && err.hint) say('hint', this.forBranch(err.hint));
+    if (/^(create|drop)db$/.test(this.id ?? '')) this.hintAtHome(this.argv);
     if (usage) say('hint', `Try "${this.program} --help" for more information.`);
     const signal =
       err instanceof DbError && err.code === 'INTERRUPTED' ? /SIG\w+/.exec(message)?.[0] : undefined;

@@ -51,6 +51,7 @@ export abstract class PostgresProgram extends AuroraCommand {
       env['PGUSER'] ||= server.user;
     }
     await runToItsEnd(program, args, env);
+    if (process.exitCode !== 0) this.hintAtHome(args);
   }
 
   /**
