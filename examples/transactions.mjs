@@ -1,7 +1,7 @@
 // Prints the changes of each transaction of a PostgreSQL 18 server, from its pg_wal directory:
 //   node transactions.mjs /var/lib/postgresql/18/main/pg_wal
-// In a project of your own: npm install openaurora. It also works beside a running server, and writes
-// nothing.
+// It also works beside a running server, and writes nothing. docs/LIBRARY.md says how to install the package in a
+// project of your own.
 import { WalReader, formatLsn, openWalDirectory, recordTypeName } from 'openaurora';
 
 const ENDS = { COMMIT: 'committed', COMMIT_PREPARED: 'committed', ABORT: 'rolled back' };

@@ -35,10 +35,15 @@ With --watch the views are redrawn every second until q or ^C. If the output is 
       } else if (!flags.json && process.stdout.isTTY && process.stdin.isTTY) {
         await tool.ask(); // a cluster that does not run is an error, not a picture
         const { showLive } = await import('../../src/terminal/live.js');
-        const poll = async (): Promise<ReturnType<typeof gossipLines>> => gossipLines(await tool.poll());
         const moreHint = '--node N shows one node';
         await showLive(
-          { title: root, refreshMs: REFRESH_MS, poll, lines: (lines) => lines, moreHint },
+          {
+            title: root,
+            refreshMs: REFRESH_MS,
+            poll: () => tool.poll(),
+            lines: (nodes, { columns }) => gossipLines(nodes, columns),
+            moreHint,
+          },
           'inline',
         );
       } else {

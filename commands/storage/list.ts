@@ -10,7 +10,7 @@ const COLUMNS: readonly Column<ListedNode>[] = [
   { title: 'member', cell: ({ member }) => member },
   { title: 'pid', cell: ({ pid }) => orDash(pid) },
   { title: 'address', cell: ({ host, port }) => `${host}:${port}` },
-  { title: 'directory', cell: ({ dir }) => dir || '(another host)' },
+  { title: 'directory', rank: 2, cell: ({ dir }) => dir || '(another host)' },
 ];
 
 export default class StorageList extends ClusterCommand {

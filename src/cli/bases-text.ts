@@ -19,9 +19,9 @@ const COLUMNS: readonly Column<Restorable>[] = [
   { title: 'restores from', cell: ({ base }) => formatMicros((timeOf(base) / 1_000_000n) * 1_000_000n) },
   { title: 'LSN', cell: ({ base }) => formatLsn(base.lsn) },
   { title: 'up to', cell: ({ end }) => formatLsn(end) },
-  { title: 'pages', align: 'right', cell: ({ base }) => shortCount(base.pages) },
-  { title: 'new', align: 'right', cell: ({ base }) => shortCount(base.newPages) },
-  { title: 'written', align: 'right', cell: ({ base }) => shortBytes(base.newBytes) },
+  { title: 'pages', rank: 2, align: 'right', cell: ({ base }) => shortCount(base.pages) },
+  { title: 'new', rank: 3, align: 'right', cell: ({ base }) => shortCount(base.newPages) },
+  { title: 'written', rank: 2, align: 'right', cell: ({ base }) => shortBytes(base.newBytes) },
 ];
 
 export function basesText(survey: Survey): string {

@@ -78,17 +78,19 @@ export const BRANCH_COLUMNS: readonly Column<ListedBranch>[] = [
   { title: 'branch', cell: ({ name }) => name },
   {
     title: 'made from',
+    rank: 2,
     cell: ({ parent, parentId }) => parent ?? (parentId === NO_PARENT ? '-' : '(deleted)'),
   },
   {
     title: 'as of',
+    rank: 4,
     cell: ({ parentId, lsn, committedAt }) =>
       parentId === NO_PARENT ? '-' : committedAt === null ? lsn : localTime(committedAt),
   },
   { title: 'state', cell: stateOf },
   { title: 'port', align: 'right', cell: ({ port }) => String(port ?? '-') },
-  { title: 'own data', align: 'right', cell: ({ bytes }) => shortBytes(bytes) },
-  { title: 'expires', cell: ({ expiresAt }) => (expiresAt === null ? NEVER : localTime(expiresAt)) },
+  { title: 'own data', rank: 3, align: 'right', cell: ({ bytes }) => shortBytes(bytes) },
+  { title: 'expires', rank: 2, cell: ({ expiresAt }) => (expiresAt === null ? NEVER : localTime(expiresAt)) },
 ];
 
 function stateOf({ state, pid, isProtected, asleepSince }: ListedBranch): string {

@@ -1,14 +1,14 @@
 /** The table that the cert commands print, with one line for each certificate. */
 import type { MemberCertificate } from '../cluster/tls/certificates.js';
+import { tableText, type Column } from '../terminal/table.js';
+
+const COLUMNS: readonly Column<MemberCertificate>[] = [
+  { title: 'member', cell: ({ identity }) => identity || 'authority' },
+  { title: 'valid until', cell: ({ notAfter }) => notAfter.toISOString().slice(0, 10) },
+  { title: 'addresses', rank: 2, cell: ({ hosts }) => hosts.join(' ') || '-' },
+  { title: 'file', rank: 3, cell: ({ file }) => file },
+];
 
 export function certificateTable(certificates: readonly MemberCertificate[]): string {
-  const rows = certificates.map(({ identity, notAfter, hosts, file }) => [
-    identity === '' ? 'authority' : identity,
-    notAfter.toISOString().slice(0, 10),
-    hosts.join(' ') || '-',
-    file,
-  ]);
-  const all = [['member', 'valid until', 'addresses', 'file'], ...rows];
-  const widths = [0, 1, 2].map((column) => Math.max(...all.map((row) => row[column]!.length)));
-  return all.map((row) => row.map((cell, i) => cell.padEnd(widths[i] ?? 0)).join('  ')).join('\n');
+  return tableText(COLUMNS, certificates);
 }

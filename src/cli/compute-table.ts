@@ -41,10 +41,10 @@ const LAG_COLUMN: Column<ComputeReport> = {
   cell: ({ replica }) => (replica ? `${replica.lagBytes} B, ${replica.lagMs} ms` : '-'),
 };
 const REPLICA_COLUMNS: readonly Column<ComputeReport>[] = [
-  COMMIT_COLUMN,
+  { ...COMMIT_COLUMN, rank: 7 },
   { title: 'replayed', cell: ({ replica }) => orDash(replica?.replayLsn) },
   LAG_COLUMN,
-  { title: 'lease', cell: ({ leaseLsn }) => orDash(leaseLsn) },
+  { title: 'lease', rank: 5, cell: ({ leaseLsn }) => orDash(leaseLsn) },
 ];
 const SHORT_REPLICA_COLUMNS: readonly Column<ComputeReport>[] = [
   { title: 'LSN', cell: ({ commitLsn, replica }) => orDash(replica?.replayLsn ?? commitLsn) },

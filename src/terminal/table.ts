@@ -40,9 +40,14 @@ export function tableLines<Row>(
   ];
 }
 
-/** All of a table as text, however wide. */
+/** The width to which tables on standard output are fitted. A file or a pipe gets every column. */
+export function outputWidth(): number {
+  return (process.stdout.isTTY && process.stdout.columns) || Infinity;
+}
+
+/** A table as text for standard output. */
 export function tableText<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): string {
-  return paintLines(tableLines(columns, rows, Infinity));
+  return paintLines(tableLines(columns, rows, outputWidth()));
 }
 
 function fitting<T extends { column: { rank?: number }; width: number }>(

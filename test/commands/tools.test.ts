@@ -126,6 +126,41 @@ describe('on a running cluster,', function () {
     });
   });
 
+  describe('client programs', () => {
+    const HINT = /: hint: For \w+, -D does not name the cluster\. Set AURORA_HOME /;
+
+    for (const program of ['psql', 'pg_dump', 'createdb', 'dropdb', 'pgbench'])
+      it(`${program} names AURORA_HOME when it is given the cluster with -D`, async () => {
+        const { status, stderr } = await run([program, '-D', cluster.layout.root, 'absent']);
+        assert.equal(status, 1, stderr);
+        assert.match(stderr, HINT);
+      });
+
+    it("keep PostgreSQL's own meaning of -D", async () => {
+      await ok('createdb', '-T', 'template0', '-D', 'pg_default', 'spaced');
+      await ok('dropdb', 'spaced');
+      const { stderr } = await run(['createdb', '-T', 'template0', '-D', 'absent', 'spaced']);
+      assert.match(stderr, /tablespace "absent" does not exist/);
+      assert.doesNotMatch(stderr, HINT);
+    });
+  });
+
+  for (const [command, columns] of [
+    ['inspect gossip', 80],
+    ['storage list', 60],
+    ['compute status primary', 60],
+  ] as const)
+    it(`${command} fits a terminal of ${columns} columns, and gives a pipe all columns`, async function () {
+      if (!hasTerminal()) this.skip();
+      const line = `NO_COLOR=1 ${process.execPath} ${PROGRAM} ${command} -D ${cluster.layout.root}`;
+      const { screen, status } = await playTerminal(line, { rows: 40, columns }, () => null);
+      const widest = (lines: string[]): number => Math.max(...lines.map(({ length }) => length));
+      assert.equal(status, 0, screen);
+      // The first and the last line are the terminal's modes.
+      assert.ok(widest(screen.trim().split('\r\n').slice(1, -1)) <= columns, screen);
+      assert.ok(widest((await ok(...command.split(' '))).split('\n')) > columns);
+    });
+
   describe('isready', () => {
     it('prints what pg_isready prints, with its exit status', async () => {
       const { socketDir, port } = cluster;

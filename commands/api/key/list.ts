@@ -10,7 +10,7 @@ const COLUMNS: readonly Column<ApiKey>[] = [
   { title: 'access', cell: ({ isRestricted }) => (isRestricted ? 'restricted' : 'full') },
   { title: 'state', cell: ({ state }) => state },
   { title: 'expires', cell: ({ expiresAt }) => timeText(expiresAt) },
-  { title: 'last used', cell: ({ lastUsedAt }) => timeText(lastUsedAt) },
+  { title: 'last used', rank: 2, cell: ({ lastUsedAt }) => timeText(lastUsedAt) },
 ];
 
 export default class ApiKeyList extends AuroraCommand {

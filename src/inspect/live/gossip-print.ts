@@ -1,8 +1,17 @@
 /** Gossip views as lines of text, the same for the terminal's live view and for plain output. */
 import { formatLsn } from '../../engine/lsn.js';
-import type { GossipView, MemberView } from '../../engine/gossip/types.js';
+import type { MemberView } from '../../engine/gossip/types.js';
 import type { NodeGossip } from './gossip.js';
-import { paintLines, piece, type Tone, type ToneLine } from '../../terminal/table.js';
+import {
+  outputWidth,
+  paintLines,
+  piece,
+  tableLines,
+  type Column,
+  type Tone,
+  type ToneLine,
+  type TonePiece,
+} from '../../terminal/table.js';
 import { shortAge } from '../../terminal/units.js';
 
 const TONES: Readonly<Record<MemberView['state'], Tone>> = {
@@ -12,24 +21,10 @@ const TONES: Readonly<Record<MemberView['state'], Tone>> = {
   left: 'plain',
   dead: 'bad',
 };
-const HEAD = [
-  'member',
-  'state',
-  'incarnation',
-  'epoch',
-  'SCL',
-  'applied',
-  'commit',
-  'horizon',
-  'load',
-  'news',
-  'address',
-];
-const STATE_COLUMN = 1;
 /** Updates older than this many rounds are highlighted. */
 const STALE_ROUNDS = 10;
 
-export function gossipLines(nodes: readonly NodeGossip[]): ToneLine[] {
+export function gossipLines(nodes: readonly NodeGossip[], width: number): ToneLine[] {
   return nodes.flatMap(({ id, address, view, problem }, i) => {
     const title: ToneLine[] = i > 0 ? [[]] : [];
     if (!view) {
@@ -41,49 +36,40 @@ export function gossipLines(nodes: readonly NodeGossip[]): ToneLine[] {
       { text: `view of node ${id}`, tone: 'strong' },
       { text: `  ${round}`, tone: 'plain' },
     ]);
-    return [...title, ...viewLines(view)];
+    return [...title, ...tableLines(memberColumns(view.intervalMs), view.members, width)];
   });
 }
 
 export function gossipText(nodes: readonly NodeGossip[]): string {
-  return paintLines(gossipLines(nodes));
+  return paintLines(gossipLines(nodes, outputWidth()));
 }
 
-function viewLines({ members, intervalMs }: GossipView): ToneLine[] {
-  const rows = members.map((member) => row(member));
-  const widths = HEAD.map((name, i) => Math.max(name.length, ...rows.map((cells) => cells[i]!.length)));
-  const padded = (cells: readonly string[]): string[] =>
-    cells.map((cell, i) => (i === cells.length - 1 ? cell : `${cell.padEnd(widths[i]!)}  `));
-  const head: ToneLine = [{ text: padded(HEAD).join(''), tone: 'plain' }];
+function memberColumns(intervalMs: number): Column<MemberView>[] {
+  const ifHeard = (text: (member: MemberView) => string) => (member: MemberView) =>
+    member.version > 0 ? text(member) : '-';
   return [
-    head,
-    ...members.map((member, m) =>
-      padded(rows[m]!).map((text, i) => ({ text, tone: toneOf(member, i, intervalMs) })),
-    ),
+    { title: 'member', cell: ({ id, self }) => (self ? `${id} (itself)` : id) },
+    { title: 'state', cell: statePiece },
+    { title: 'incarnation', rank: 5, cell: ({ incarnation }) => String(incarnation) },
+    { title: 'epoch', cell: ifHeard(({ epoch }) => String(epoch)) },
+    { title: 'SCL', cell: ifHeard(({ scl }) => formatLsn(scl)) },
+    { title: 'applied', cell: ifHeard(({ appliedLsn }) => formatLsn(appliedLsn)) },
+    { title: 'commit', rank: 2, cell: ifHeard(({ commitLsn }) => formatLsn(commitLsn)) },
+    { title: 'horizon', rank: 3, cell: ifHeard(({ gcLsn }) => formatLsn(gcLsn)) },
+    { title: 'load', rank: 2, cell: ifHeard(({ load }) => `${(load / 10).toFixed(0)}%`) },
+    {
+      title: 'news',
+      cell: ({ self, newsAgeMs }) =>
+        piece(
+          self ? '-' : shortAge(newsAgeMs),
+          (newsAgeMs ?? 0) > STALE_ROUNDS * intervalMs ? 'doubtful' : 'plain',
+        ),
+    },
+    { title: 'address', rank: 4, cell: ({ address }) => address },
   ];
 }
 
-function toneOf(member: MemberView, column: number, intervalMs: number): Tone {
-  if (column === STATE_COLUMN)
-    return member.state === 'alive' && member.condition !== 'ok' ? 'doubtful' : TONES[member.state];
-  const stale = member.newsAgeMs !== null && member.newsAgeMs > STALE_ROUNDS * intervalMs;
-  return HEAD[column] === 'news' && stale ? 'doubtful' : 'plain';
-}
-
-function row(member: MemberView): string[] {
-  const heard = member.version > 0;
-  const at = (value: number): string => (heard ? formatLsn(value) : '-');
-  return [
-    member.self ? `${member.id} (itself)` : member.id,
-    member.condition === 'ok' ? member.state : `${member.state}, ${member.condition}`,
-    String(member.incarnation),
-    heard ? String(member.epoch) : '-',
-    at(member.scl),
-    at(member.appliedLsn),
-    at(member.commitLsn),
-    at(member.gcLsn),
-    heard ? `${(member.load / 10).toFixed(0)}%` : '-',
-    member.self ? '-' : shortAge(member.newsAgeMs),
-    member.address,
-  ];
+function statePiece({ state, condition }: MemberView): TonePiece {
+  if (condition === 'ok') return piece(state, TONES[state]);
+  return piece(`${state}, ${condition}`, state === 'alive' ? 'doubtful' : TONES[state]);
 }
