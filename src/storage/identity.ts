@@ -1,5 +1,5 @@
 /** The file identity.db in a volume's directory: the ids of node and volume, and the node's promises. */
-import { existsSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import path from 'node:path';
 import type Database from 'better-sqlite3';
 import { DbError, errorMessage } from '../engine/errors.js';
@@ -103,7 +103,7 @@ export class Identity {
     isSynced = true,
   ): void {
     const file = path.join(dir, IDENTITY_FILE);
-    if (existsSync(file))
+    if (isCreated(file))
       throw new DbError('NODE_EXISTS', `${dir} already holds a storage node`, { reaction: 'usage' });
     const db = openDatabase(file);
     if (!isSynced) db.pragma('synchronous = OFF');
@@ -139,7 +139,7 @@ export class Identity {
    */
   static open(dir: string, expected: { nodeId: string; volumeId: string }): Identity | null {
     const file = path.join(dir, IDENTITY_FILE);
-    if (!existsSync(file)) return null;
+    if (!isCreated(file)) return null;
     let db: Database.Database;
     let birth: NodeBirth;
     let generation: number;
@@ -342,6 +342,11 @@ export class Identity {
   private write(key: string, value: unknown): void {
     this.put.run(key, JSON.stringify(value));
   }
+}
+
+/** A creation that has failed leaves an empty file. */
+function isCreated(file: string): boolean {
+  return (statSync(file, { throwIfNoEntry: false })?.size ?? 0) > 0;
 }
 
 function openDatabase(file: string): Database.Database {

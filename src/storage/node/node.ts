@@ -154,11 +154,11 @@ export class StorageNode implements NodeServices, ReportingNode {
     try {
       await node.disk.start();
       node.port = await node.server.listen();
+      writeFileSync(node.pidFile, `${process.pid}\n`);
     } catch (err) {
       await node.stop();
       throw err;
     }
-    writeFileSync(node.pidFile, `${process.pid}\n`);
     node.pace.allowIdleMode();
     node.loopDelay.start();
     node.home.start();
