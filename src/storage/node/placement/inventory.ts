@@ -118,7 +118,9 @@ export class Inventory {
   /** Brings the row of an open branch up to date. Does nothing for the home volume. */
   record(volume: Volume): void {
     if (volume.isStopping) return;
-    const holdings = isReady(volume) ? (volume.pages.holdings.summary ?? undefined) : null;
+    // After a failed write the store may have given up groups that it still reports.
+    const isKnown = isReady(volume) && volume.pages.isWritable;
+    const holdings = isKnown ? (volume.pages.holdings.summary ?? undefined) : null;
     this.parts.branches.recordHoldings(volume.id, holdings);
   }
 
@@ -184,5 +186,5 @@ function isSound(volume: Volume): boolean {
   const { state, ingestError, writeError, storeError } = volume.status();
   const hasError =
     ingestError !== null || Boolean(storeError) || (writeError !== null && state !== 'disk-full');
-  return state !== 'draining' && !hasError && !volume.needsPeers;
+  return state !== 'draining' && !hasError && !volume.needsPeers && volume.pages.isWritable;
 }
