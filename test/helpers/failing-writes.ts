@@ -12,7 +12,7 @@ import { nodeFs } from '../../src/engine/log/fs.js';
 import type { NativeBatch, NativeStore, StoreOptions } from '../../src/engine/pages/rocksdb/binding.js';
 import { bindingFor } from '../../src/engine/pages/rocksdb/choose.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
-import { Random } from '../chaos/random.js';
+import { hash, Random } from '../chaos/random.js';
 import { THOROUGH } from './thorough.js';
 
 const MESSAGES = {
@@ -121,12 +121,11 @@ export async function failEachWrite(
 ): Promise<void> {
   const writes = [...(await trial(null)).writes];
   const all = writes.flatMap((_, i) => kinds.map((kind): Failure => ({ ...kind, nth: i + 1 })));
-  const random = new Random(Number(process.env['SEED'] ?? 1));
+  const random = new Random(hash(`${process.env['SEED'] ?? 1} ${writes[0]} ${all.length}`));
   const given = process.env['FAILURE'];
   const chosen = given ? [JSON.parse(given) as Failure] : THOROUGH ? all : [];
   if (chosen.length === 0)
-    while (chosen.length < samples && all.length > 0)
-      chosen.push(...all.splice(random.below(all.length), 1));
+    while (chosen.length < samples && all.length > 0) chosen.push(...all.splice(random.below(all.length), 1));
   const next = chosen.values();
   const errors: Error[] = [];
   let hits = 0;

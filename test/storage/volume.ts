@@ -62,6 +62,8 @@ export class TestVolume {
   readonly secret = randomBytes(32).toString('hex');
   readonly nodes: TestNode[] = [];
   recording!: Recording;
+  /** The data directory that the nodes were imported from. Do not change it. */
+  source!: string;
   /** The one that clients speak with: the nodes' main volume, or a branch. */
   volumeId = VOLUME_ID;
   private readonly clients: StorageClient[] = [];
@@ -81,6 +83,7 @@ export class TestVolume {
       const place = TEMPLATES ?? volume.root;
       const base = path.join(await template(place, 'volume', makeBase), 'data');
       const source = await openSourceCluster(base);
+      volume.source = base;
       for (const id of nodeIds) {
         const dir = path.join(volume.root, id);
         const made = await template(place, `volume-${id}`, async (directory) => {
