@@ -134,6 +134,21 @@ writeFileSync(path.join(OUT, 'live.cjs'), LIVE);
 for (const directory of [OUT, DAEMONS])
   for (const name of readdirSync(directory)) if (name.includes('.code')) rmSync(path.join(directory, name));
 
+const MIT_GRANT = 'Permission is hereby granted';
+
+/** Returns the section of a README that has the whole MIT licence, or nothing. */
+function licenceSection(readme) {
+  const section = readme.split(/^#+ +licen[cs]e *$/im)[1]?.split(/^#+ /m)[0] ?? '';
+  return section.includes(MIT_GRANT) ? section.trim() : '';
+}
+
+/** This package has only a link to the MIT licence. Its terms are the same in every package, such as ws. */
+function linkedLicence(name, author) {
+  if (name !== 'abstract-logging') return '';
+  const mit = readFileSync(path.join(ROOT, 'node_modules/ws/LICENSE'), 'utf8');
+  return `Copyright (c) ${author}\n\n${mit.slice(mit.indexOf(MIT_GRANT)).trim()}`;
+}
+
 /** The licences of the packages whose code is now in these bundles. */
 function licences(...made) {
   const packages = new Set();
@@ -142,7 +157,7 @@ function licences(...made) {
     if (directory !== undefined) packages.add(directory);
   }
   return [...packages].sort().map((directory) => {
-    const { name, version, license } = JSON.parse(
+    const { name, version, license, author } = JSON.parse(
       readFileSync(path.join(ROOT, directory, 'package.json'), 'utf8'),
     );
     const inside = (dir) =>
@@ -154,9 +169,15 @@ function licences(...made) {
       ...inside('.').filter((file) => /^(licen[cs]e|notice)\b/i.test(file)),
       ...inside('licenses'),
     ];
-    const text = files
-      .map((file) => readFileSync(path.join(ROOT, directory, file), 'utf8').trim())
-      .join('\n\n');
+    const read = (file) => readFileSync(path.join(ROOT, directory, file), 'utf8').trim();
+    const inReadme = () =>
+      inside('.')
+        .filter((file) => /^readme\b/i.test(file))
+        .map(read)
+        .map(licenceSection);
+    const text =
+      (files.length > 0 ? files.map(read) : inReadme()).join('\n\n') || linkedLicence(name, author);
+    if (!text) throw new Error(`${name} ${version} is bundled, but the text of its licence was not found`);
     return `== ${name} ${version}, ${license}\n\n${text}\n`;
   });
 }
