@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
+import './node-version.js';
 import { requireWithCode } from './with-code.js';
 
 const BUNDLE = path.join(import.meta.dirname, '..', 'dist', 'cli', 'aurora.cjs');

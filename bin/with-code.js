@@ -16,14 +16,15 @@ import {
 import Module, { createRequire } from 'node:module';
 import path from 'node:path';
 import vm from 'node:vm';
-import { crc32 } from 'node:zlib';
+// Not by name: an old Node.js would refuse this file before node-version.js can say why.
+import zlib from 'node:zlib';
 
 /** A file of compiled code ends with its CRC: V8 checks only header and length, and crashes on a damaged body. */
 const CRC_BYTES = 4;
 
 function withCrc(compiled) {
   const crc = Buffer.alloc(CRC_BYTES);
-  crc.writeUInt32LE(crc32(compiled));
+  crc.writeUInt32LE(zlib.crc32(compiled));
   return Buffer.concat([compiled, crc]);
 }
 
@@ -32,7 +33,7 @@ function readCode(file) {
   const stored = readIfThere(file);
   if (stored === undefined || stored.length <= CRC_BYTES) return undefined;
   const compiled = stored.subarray(0, -CRC_BYTES);
-  return crc32(compiled) === stored.readUInt32LE(compiled.length) ? compiled : undefined;
+  return zlib.crc32(compiled) === stored.readUInt32LE(compiled.length) ? compiled : undefined;
 }
 
 function readIfThere(file) {

@@ -2,7 +2,7 @@
  * Commands that need no server start quickly: they load few files, run what they use of the bundle and
  * nothing else, and V8 does not compile that again. Time would say little on a busy machine, so what is
  * judged is which files and which modules of the bundle a command loads, by the coverage that V8 writes. `npm
- * run bench:startup` measures the milliseconds.
+ * run bench -- startup` measures the milliseconds.
  */
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
@@ -180,7 +180,8 @@ describe("V8's compiled code of the bundle", function () {
     cli = path.join(dir, 'dist/cli');
     await fs.mkdir(cli, { recursive: true });
     await fs.mkdir(path.join(dir, 'bin'));
-    for (const file of ['package.json', 'oclif.manifest.json', 'bin/run.js', 'bin/with-code.js', BUNDLE])
+    const scripts = ['bin/run.js', 'bin/node-version.js', 'bin/with-code.js'];
+    for (const file of ['package.json', 'oclif.manifest.json', ...scripts, BUNDLE])
       await fs.copyFile(path.join(ROOT, file), path.join(dir, file));
   });
   after(() => remove());

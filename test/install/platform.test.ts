@@ -55,6 +55,14 @@ describe('the platform', function () {
     assert.deepEqual({ isMusl, hasGlibc }, { isMusl: false, hasGlibc: true });
   });
 
+  it('is refused by "aurora" if its Node.js cannot load the program', () => {
+    const pretend = 'data:text/javascript,import zlib from "node:zlib"; delete zlib.crc32';
+    const args = ['--import', pretend, path.join(ROOT, 'bin/run.js'), 'initdb'];
+    const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+    assert.match(stderr, /^aurora: error: OpenAurora needs Node\.js 20\.19.*\naurora: hint: Install .*\n$/);
+    assert.equal(status, 1);
+  });
+
   for (const script of ['quickstart.js', 'test.js', 'prepare.js'])
     it(`is checked by bin/${script} before npm runs`, () => {
       const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-platform-'));
