@@ -5,8 +5,10 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const ROOT = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
+/** Whether SQLite's binary comes from an install script with this Node.js. */
+export const SQLITE_NEEDS_SCRIPT = Number(process.versions.napi) < 10;
 /** The package that src/engine/sqlite.ts uses with this Node.js. */
-const SQLITE = Number(process.versions.napi) >= 10 ? 'better-sqlite3-13' : 'better-sqlite3';
+const SQLITE = SQLITE_NEEDS_SCRIPT ? 'better-sqlite3' : 'better-sqlite3-13';
 
 /** npm's arguments. Every package contains its binaries, except for the one that BUILD_SQLITE is for. */
 export const INSTALL = [

@@ -4,27 +4,24 @@
  * data in it, saying each step. Only Node's built-ins: the dependencies are
  * what it installs. Safe to repeat: what is there already is kept and used.
  *
- *   node bin/quickstart.js [DIR]     DIR: directory of the cluster (default: ./aurora-data)
+ *   node bin/quickstart.js [--yes] [DIR]     DIR: directory of the cluster (default: ./aurora-data)
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import {
-  compilerProblem,
-  installAdvice,
-  installedPostgres,
-  lacksPostgres,
-} from '../src/compute/postgres/machine.js';
-import { platformProblem } from '../src/compute/postgres/platform.js';
-import { BUILD_SQLITE, dependenciesComplete, INSTALL, sqliteWorks } from './dependencies.js';
+import { BUILD_SQLITE } from './dependencies.js';
+import { SetUp, withoutYes } from './set-up.js';
 
 const PACKAGE = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const DATABASE = 'mydb';
 const PORT = 5432;
 
-const dir = path.resolve(process.argv[2] ?? 'aurora-data');
+const { yes, args: given } = withoutYes(process.argv.slice(2));
+const setUp = new SetUp('quickstart', { yes });
+const fail = (text, hint) => setUp.fail(text, hint);
+const dir = path.resolve(given[0] ?? 'aurora-data');
 const shown = path.relative(process.cwd(), dir).startsWith('..')
   ? dir
   : `./${path.relative(process.cwd(), dir)}`;
@@ -36,12 +33,6 @@ function word(text) {
 
 function step(text) {
   console.log(`\n==> ${text}`);
-}
-
-function fail(text, hint) {
-  console.error(`\nquickstart: error: ${text}`);
-  if (hint) console.error(`quickstart: hint: ${hint}`);
-  process.exit(1);
 }
 
 /** Runs a program with its output shown; ends the quick start when it fails. */
@@ -74,22 +65,6 @@ function aurora(args, { quiet = false, mayFail = false } = {}) {
   return { status, stdout };
 }
 
-/** Ends with one command to paste when PostgreSQL or a compiler is missing: the installation takes minutes. */
-function checkMachine() {
-  const unsupported = platformProblem();
-  if (unsupported) fail(unsupported.reason, unsupported.advice);
-  // A cluster may know a PostgreSQL of its own (--pg-bindir).
-  const isNew = !existsSync(path.join(dir, 'cluster.db'));
-  const named = process.env.AURORA_PG_BINDIR;
-  if (isNew && named !== undefined && installedPostgres() === null)
-    fail(`there is no PostgreSQL 18 in ${named}`, 'Correct or unset AURORA_PG_BINDIR.');
-  const postgres = isNew && lacksPostgres();
-  const compiler = compilerProblem();
-  const problems = [postgres && 'there is no PostgreSQL 18 on this machine', compiler].filter(Boolean);
-  if (problems.length > 0)
-    fail(problems.join('; '), installAdvice({ postgres, compiler: compiler !== null }));
-}
-
 function portIsFree(port) {
   return new Promise((resolve) => {
     const server = net.createServer();
@@ -104,21 +79,12 @@ async function choosePort() {
   return fail(`no free port between ${PORT} and ${PORT + 99}`);
 }
 
-checkMachine();
-if (!dependenciesComplete()) {
-  step('Installing dependencies (npm ci)');
-  run('npm', INSTALL, 'npm ci');
-}
-if (!sqliteWorks()) {
+// A cluster may know a PostgreSQL of its own (--pg-bindir).
+await setUp.prepare({ needsPostgres: !existsSync(path.join(dir, 'cluster.db')) });
+await setUp.prepareSqlite(() => {
   step("Downloading SQLite's binary, or compiling it, which takes minutes (npm rebuild)");
   spawnSync('npm', BUILD_SQLITE, { cwd: PACKAGE, stdio: 'inherit', env: { JOBS: 'max', ...process.env } });
-  // npm's exit status says nothing about an optional package.
-  if (!sqliteWorks())
-    fail(
-      'the binary of better-sqlite3 could be neither downloaded nor compiled',
-      'Install a C++ compiler, make and python3. Or use Node.js 22.14 or later, which needs none of them.',
-    );
-}
+});
 step('Building (npm run build)');
 run('npm', ['run', '--silent', 'build'], 'the build');
 

@@ -1,17 +1,22 @@
 #!/usr/bin/env node
 /**
- * npm test: everything that CI runs, in a fresh clone too. Installs the dependencies
- * when they are missing, builds, checks types, lint and format, then runs the tests.
- * Arguments go to mocha instead of the whole suite: npm test -- test/e2e/faults.test.ts
+ * npm test: the first tier of tiers.js, in a fresh clone too. Installs what is missing, builds, checks types,
+ * lint and format, then runs the tests.
+ *
+ *   --yes                         installs programs of the system without asking
+ *   --tier=second, --tier=all     runs those test files instead
+ *   --run PROGRAM ARGUMENT...     runs that instead, for jobs.js
+ *   other arguments               go to mocha: npm test -- test/e2e/faults.test.ts
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statfsSync } from 'node:fs';
+import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync, statfsSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { platformProblem } from '../src/compute/postgres/platform.js';
-import { BUILD_SQLITE, dependenciesComplete, INSTALL, sqliteWorks } from './dependencies.js';
+import { BUILD_SQLITE } from './dependencies.js';
+import { SetUp, withoutYes } from './set-up.js';
+import { testFiles } from './tiers.js';
 
 const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const bin = (name) => path.join(root, 'node_modules', '.bin', name);
@@ -101,35 +106,13 @@ const LONG_FIRST = [
   'engine',
 ];
 
-/**
- * Short forms of soaks, and long variants. A whole run includes them only with THOROUGH, because the tests named
- * beside each take the same path. They always run when they are given by name.
- */
-const LEFT_TO_THOROUGH = new Set([
-  'e2e/chaos.test.ts', // e2e/faults, e2e/failover-network
-  'e2e/custom-rmgr.test.ts', // compute/custom-rmgr
-  'e2e/failover-blackout.test.ts', // sim/failover, e2e/failover, e2e/faults
-  'e2e/point-in-time-lsn.test.ts', // e2e/point-in-time-computes
-  'e2e/rebuild.test.ts', // storage/rebuild, e2e/membership
-  'e2e/replicas-load.test.ts', // e2e/replicas
-  'e2e/garbage-collection.test.ts', // storage/gc
-  'e2e/two-hosts.test.ts', // e2e/hosts, cluster/document, sim/register
-  'engine/pages/gc-recorded.test.ts', // engine/pages/gc, storage/gc
-  'engine/redo/gin-deep.test.ts', // engine/redo/gin, engine/redo/gin-pages
-  'storage/database-copy.test.ts', // engine/pages/database-copy, e2e/create-database
-]);
+/** How long the tests of each selection take on two processors. */
+const DURATIONS = { first: 'about 5 minutes', second: 'about 25 minutes', all: 'over an hour' };
 
-/** Each e2e/spread-* repeats one subject on a spread cluster, of which e2e/spread takes the main paths. */
-const isLeftToThorough = (name) => LEFT_TO_THOROUGH.has(name) || name.startsWith('e2e/spread-');
-
-/** Lists the test files of a whole run, in an order that keeps all JOBS busy until the end. */
-function allTests() {
-  const found = readdirSync(path.join(root, 'test'), { recursive: true }).filter(
-    (name) => name.endsWith('.test.ts') && (process.env.THOROUGH || !isLeftToThorough(name)),
-  );
-  const rank = (name) => LONG_FIRST.indexOf(name.split(path.sep)[0]) + 1 || LONG_FIRST.length + 1;
-  const bySize = (a, b) => rank(a) - rank(b) || (a < b ? -1 : 1);
-  return found.sort(bySize).map((name) => path.join('test', name));
+/** Lists the test files of a tier, in an order that keeps all JOBS busy until the end. */
+function inOrder(tier) {
+  const rank = (file) => LONG_FIRST.indexOf(file.split('/')[1]) + 1 || LONG_FIRST.length + 1;
+  return testFiles(tier).sort((a, b) => rank(a) - rank(b));
 }
 
 /** Makes a directory that the test files of a run share. It is removed when this process ends. */
@@ -167,8 +150,7 @@ const WITHOUT_AUTHORITIES = { NODE_EXTRA_CA_CERTS: undefined, OA_TEST_AUTHORITIE
 
 function need(program) {
   if (!spawnSync(program, ['--version'], { stdio: 'ignore' }).error) return;
-  console.error(`npm test needs "${program}": install it (Debian: apt-get install gcc postgresql-client)`);
-  process.exit(1);
+  setUp.fail(`there is no "${program}"`, 'Install the client programs of PostgreSQL 18 too.');
 }
 
 /**
@@ -182,19 +164,17 @@ async function clientsFirst() {
     console.log(`\n== PostgreSQL ${version} in ${bindir}`);
     process.env.PATH = `${bindir}${path.delimiter}${process.env.PATH}`;
   } catch (err) {
-    console.error([err.message, err.hint].filter(Boolean).join('\n'));
-    process.exit(1);
+    setUp.fail(err.message, err.hint);
   }
   ['psql', 'pgbench'].forEach(need);
 }
 
-const unsupported = platformProblem();
-if (unsupported) {
-  console.error(`npm test: ${unsupported.reason}\n${unsupported.advice}`);
-  process.exit(1);
-}
-need('cc');
-if (!dependenciesComplete()) await succeed([step('install', 'npm', INSTALL)]);
+const { yes, args: given } = withoutYes(process.argv.slice(2));
+const setUp = new SetUp('npm test', { yes });
+const [, tier = given.length === 0 ? 'first' : null] =
+  /^--tier=(first|second|all)$/.exec(given[0] ?? '') ?? [];
+if (tier) console.log(`These tests take ${DURATIONS[tier]} on two processors, after the installation.`);
+await setUp.prepare();
 // For Node.js 20 npm leaves the second binding of RocksDB out, and its tests would be skipped.
 const HARPER = `@harperfast/rocksdb-js-linux-${process.arch}-glibc`;
 if (!existsSync(path.join(root, 'node_modules', HARPER)))
@@ -204,19 +184,25 @@ if (!existsSync(path.join(root, 'node_modules', HARPER)))
  * optimizations, which take most of the time and which a cluster's few rows do not need.
  */
 const QUICKLY = { JOBS: 'max', CFLAGS: '-O0', CXXFLAGS: '-O0' };
-const native = sqliteWorks() ? [] : [['native', 'npm', BUILD_SQLITE, QUICKLY]];
+const native = () => setUp.prepareSqlite(() => launch(['native', 'npm', BUILD_SQLITE, QUICKLY]));
 
 const script = (name) => [name, 'npm', ['run', '--silent', name]];
-const chosen = process.argv.slice(2);
-if (chosen.length > 0) {
-  await together([...native, script('build')]);
-  await clientsFirst();
-  await succeed([step('tests', bin('mocha'), chosen, WITHOUT_AUTHORITIES)]);
+// PostgreSQL is fetched while the rest still compiles.
+const built = together([script('build')]).then(clientsFirst);
+if (tier === null) {
+  await Promise.all([built, native()]);
+  const [first, ...rest] = given;
+  await succeed([
+    first === '--run'
+      ? step('job', rest[0], rest.slice(1))
+      : step('tests', bin('mocha'), given, WITHOUT_AUTHORITIES),
+  ]);
 } else {
-  // PostgreSQL is fetched while the rest still compiles.
-  const built = together([script('build')]).then(clientsFirst);
-  const checked = together([script('typecheck')]).then(() => together([script('lint')]));
-  await Promise.all([built, checked, together(native)]);
+  // The workers run what the type check compiles.
+  const checked = together([script('typecheck')]).then(() =>
+    together(tier === 'second' ? [] : [script('lint')]),
+  );
+  await Promise.all([built, checked, native()]);
   rmSync(TIMES, { force: true });
   // Not a directory of the run's own: in a longer path the sockets of branches would not fit.
   const memory = usesMemory() ? MEMORY : undefined;
@@ -225,7 +211,7 @@ if (chosen.length > 0) {
   const tests = step(
     'tests',
     bin('mocha'),
-    [...WORKERS, '--parallel', '--jobs', String(JOBS), ...hooks, ...allTests()],
+    [...WORKERS, '--parallel', '--jobs', String(JOBS), ...hooks, ...given.slice(1), ...inOrder(tier)],
     {
       ...WITHOUT_AUTHORITIES,
       OA_TEST_MEMORY: memory,

@@ -1,5 +1,5 @@
 /**
- * The run of bench:commit with limited bandwidth: TPC-B with 8 clients, while all that the primary sends to its
+ * The run of bench -- commit with limited bandwidth: TPC-B with 8 clients, while all that the primary sends to its
  * copies shares one line, and so does all that it receives. OpenAurora sends to three storage nodes, PostgreSQL
  * to two synchronous standbys, through the same proxy, which also counts the bytes. MBITS ("10,100": the
  * line's Mbit/s), SCALE (20), SECONDS_EACH (3), ROUNDS (3; the median counts).

@@ -2,7 +2,7 @@
  * The time from an API request for a new branch to the answer of the first query on it, for databases of several
  * sizes. The branch gets a password of its own, and the query reads the last row of the data over TCP.
  *
- *   npm run bench:branch        (MB=100,5000 BRANCHES=11 FILL=100)
+ *   npm run bench -- branch        (MB=100,5000 BRANCHES=11 FILL=100)
  *
  * Each page gets a single row and there is no index, which is the cheapest way to load a given size. FILL is the
  * percentage of a page that the row takes: 10 makes as many pages from a tenth of the WAL.

@@ -23,7 +23,7 @@ export function buildsToCompare(): Build[] {
 }
 
 /** Builds a commit of this repository in a temporary directory, which is removed when the process exits. */
-function buildCommit(commit: string): string {
+export function buildCommit(commit: string): string {
   const run = (cwd: string, program: string, ...args: string[]): void =>
     void execFileSync(program, args, { cwd, stdio: ['ignore', process.stderr, process.stderr] });
   const directory = mkdtempSync(path.join(os.tmpdir(), 'oa-build-'));

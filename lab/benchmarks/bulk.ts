@@ -1,5 +1,5 @@
 /**
- * npm run bench:bulk: the processor time of bulk statements in all processes, until all background work is
+ * npm run bench -- bulk: the processor time of bulk statements in all processes, until all background work is
  * done, compared with plain PostgreSQL alone and with two synchronous standbys. All run, and take turns. ROWS
  * (1000000), ROUNDS (3; the median counts), STANDBYS ("0,2": a PostgreSQL for each number). Prints Markdown
  * for docs/PERFORMANCE.md.

@@ -1,5 +1,5 @@
 /**
- * npm run bench:commit: the cost of a commit, and where its time goes. OpenAurora and PostgreSQL with two
+ * npm run bench -- commit: the cost of a commit, and where its time goes. OpenAurora and PostgreSQL with two
  * synchronous standbys both run, and are measured in turns, so that their ratio holds on a machine whose speed
  * changes. SECONDS_EACH (8), ROUNDS (3; the median of each figure counts), SCALE (40), CLIENTS ("1,8,32"),
  * BULK_ROWS (1500000; 0: no bulk load), STANDBYS ("on"; "": OpenAurora alone), RUNS ("local,bandwidth";

@@ -5,7 +5,7 @@
  * is 5 minutes
  * for users and shorter here.
  *
- *   npm run bench:idle        (SECONDS_IDLE=60 BRANCHES=50)
+ *   npm run bench -- idle        (SECONDS_IDLE=60 BRANCHES=50)
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createBranch } from '../../src/cluster/branches/create.js';

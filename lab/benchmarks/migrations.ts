@@ -1,5 +1,5 @@
 /**
- * npm run bench:migrations: many small transactions that change the schema, and databases copied from a template.
+ * npm run bench -- migrations: many small transactions that change the schema, and databases copied from a template.
  * OpenAurora and one PostgreSQL both run, and take turns. MIGRATIONS (200), DATABASES (16), SESSIONS (8; they
  * copy at the same time), ROUNDS (3; the median counts). Prints Markdown for docs/results/benchmarks.md.
  */

@@ -1,5 +1,5 @@
 /**
- * npm run bench:pages: bulk writes, cold reads, and reads after a restart, on three storage nodes and on plain
+ * npm run bench -- pages: bulk writes, cold reads, and reads after a restart, on three storage nodes and on plain
  * PostgreSQL. Each round begins with new servers, which take turns at every step. EARLIER (none; another
  * OpenAurora to compare with: a directory with a build, or a commit), SCALE (40), ROUNDS (3; the median
  * counts), STEPS ("scan,restart,wake,switchover,lookups,update"; the load is always measured). Prints Markdown

@@ -1,5 +1,5 @@
 /**
- * One measurement of bench:redo in a process of its own. Accepts the task as JSON in its argument, and prints
+ * One measurement of bench -- redo in a process of its own. Accepts the task as JSON in its argument, and prints
  * the result as one line of JSON.
  */
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 /**
- * The input of bench:redo: a base data directory, stopped cleanly, and
+ * The input of bench -- redo: a base data directory, stopped cleanly, and
  * the WAL that PostgreSQL 18 wrote from there on until it was killed.
  */
 import { execFile } from 'node:child_process';

@@ -1,5 +1,5 @@
 /**
- * npm run bench:redo: the cost of replay compared with PostgreSQL's own recovery of the same WAL, on this
+ * npm run bench -- redo: the cost of replay compared with PostgreSQL's own recovery of the same WAL, on this
  * machine, in one run. WORKLOADS ("pgbench,bulk"), SCALE (50), TRANSACTIONS (200000), CLIENTS (8), BULK_ROWS
  * (1000000), BULK_AFTER (0.05: the share of rows loaded after the indexes exist), INDEXES (all kinds),
  * FULL_PAGE_WRITES ("off", as computes run), SAMPLES (2000; reads per chain length), ROUNDS (1; the quickest

@@ -1,5 +1,5 @@
 /**
- * npm run bench:releases: a short check that this code is no worse than an earlier one at commits, replication,
+ * npm run bench -- releases: a short check that this code is no worse than an earlier one at commits, replication,
  * failover, starts and memory. Both run, and take turns. EARLIER (a directory with a build, or a commit; without
  * it this code is measured alone), SCALE (10), SECONDS_EACH (4), CLIENTS ("1,8"), BULK_ROWS (700000), ROUNDS (3;
  * the median counts), STEPS ("tpcb,beside,memory,lag,failover,start,wake"). Prints Markdown.

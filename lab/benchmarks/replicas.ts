@@ -1,5 +1,5 @@
 /**
- * npm run bench:replicas: OpenAurora with replicas compared with PostgreSQL with streaming standbys, one
+ * npm run bench -- replicas: OpenAurora with replicas compared with PostgreSQL with streaming standbys, one
  * after the other on this machine in one run. It measures a new reader's time to its first answer and its
  * disk use, for a small and a large database; the primary's throughput by the number of readers; and a
  * reader's lag under the same load and at the primary's full speed. SECONDS_EACH (15), ROUNDS (2; the best

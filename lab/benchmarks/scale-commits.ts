@@ -1,4 +1,4 @@
-/** The part of bench:scale that compares the processor time of commits. */
+/** The part of bench -- scale that compares the processor time of commits. */
 import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
 import { postgresMs, useOf } from '../servers/processor-time.js';

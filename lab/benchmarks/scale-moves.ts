@@ -1,4 +1,4 @@
-/** The parts of bench:scale in which pages move: a node is added to six, and a node dies. */
+/** The parts of bench -- scale in which pages move: a node is added to six, and a node dies. */
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { signalTo } from '../../src/cluster/daemons/daemon-process.js';

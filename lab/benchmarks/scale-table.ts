@@ -1,4 +1,4 @@
-/** The table of bench:scale. Its rows do not compress, so bytes on disk do not depend on RocksDB's levels. */
+/** The table of bench -- scale. Its rows do not compress, so bytes on disk do not depend on RocksDB's levels. */
 import { randomBytes, randomInt } from 'node:crypto';
 import type pg from 'pg';
 import { BLCKSZ } from '../../src/engine/page/constants.js';

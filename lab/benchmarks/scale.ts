@@ -1,5 +1,5 @@
 /**
- * npm run bench:scale: what spreading the pages gains and costs, in bytes on disk and processor time for each node.
+ * npm run bench -- scale: what spreading the pages gains and costs, in bytes on disk and processor time for each node.
  * SCALE (30; 15 MB each, as in pgbench), PARTS ("six,commits,seventh,dead,nine"; "nine" needs root), EARLIER (a
  * directory with a build, or a commit: a cluster without a placement is compared with it), ROUNDS (3; of the load).
  * For commits: SECONDS_EACH (2), CLIENTS ("1,8"), COMMIT_ROUNDS (15; the median counts).

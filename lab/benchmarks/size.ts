@@ -1,5 +1,5 @@
 /**
- * npm run bench:size: the costs of a cluster with one and ten times as much data, and as many relations and
+ * npm run bench -- size: the costs of a cluster with one and ten times as much data, and as many relations and
  * databases. Each row of the table is a cluster of its own with three storage nodes. MB ("50": of data,
  * once), RELATIONS ("1000"), DATABASES ("10"), FACTOR ("10"), ONLY ("data,relations,databases"; "" for the
  * first row alone). The part with 100,000 relations: RELATIONS=100000 MB=5 DATABASES=0 ONLY="". It fails if a

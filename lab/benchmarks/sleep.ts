@@ -1,7 +1,7 @@
 /**
  * Branches that sleep: their memory and processor time, and the time from a client's connect to its first answer.
  *
- *   npm run bench:sleep        (BRANCHES=50 WAKES=100 SECONDS=60 REST=210)
+ *   npm run bench -- sleep        (BRANCHES=50 WAKES=100 SECONDS=60 REST=210)
  *
  * REST: seconds between the last compute's sleep and the measurement. Storage nodes close an unused branch after 5 minutes
  * for users and sooner here, so that each wake has to open its branch. V8 returns the heap of closed branches within two

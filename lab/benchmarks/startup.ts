@@ -3,7 +3,7 @@
  * and `psql -c 'select 1'` against one, compared with PostgreSQL's own programs. Each round
  * runs every command once, so that a busy moment of the machine falls on all of them.
  *
- *   npm run bench:startup        (ROUNDS=21)
+ *   npm run bench -- startup        (ROUNDS=21)
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -7,7 +7,7 @@ import { packageRoot } from '../engine/package-root.js';
 
 function verifiedRelease(): string {
   const text = readFileSync(path.join(packageRoot(), 'package.json'), 'utf8');
-  return (JSON.parse(text) as { config: { postgres: string } }).config.postgres;
+  return (JSON.parse(text) as { config: { verifiedPostgres: string } }).config.verifiedPostgres;
 }
 
 /** Our psql reports that release's version, because scripts test these values. */

@@ -1,6 +1,6 @@
 /**
  * Query results of a compute whose pages are evicted in the middle of statements. SEED=n repeats a run; the
- * long run is `npm run soak:answers`.
+ * long run is `npm run soak -- answers`.
  */
 import assert from 'node:assert/strict';
 import { Trial } from './trial.js';

@@ -1,5 +1,5 @@
 /**
- * npm run soak:answers: answers.test.ts seed after seed, with tables up to three times as large as the tiny
+ * npm run soak -- answers: answers.test.ts seed after seed, with tables up to three times as large as the tiny
  * cache, rewrites, a replica, and events that end the primary (pair.ts). Even seeds have a large cache.
  * MINUTES (60), SEED (1; the first), CORES (no limit; 0.3 pauses so as to use about that share of one
  * processor), EVENTS (all; a list with commas), TURNS (100; statements after each event). Exits with 1 at the

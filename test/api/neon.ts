@@ -1,5 +1,5 @@
 /**
- * npm run test:neon: Neon's own API client and command-line tool create, connect to, reset and delete a branch.
+ * npm run test:long -- neon: Neon's own API client and command-line tool create, connect to, reset and delete a branch.
  * The client's answers are checked against its published types.
  * Both are installed into a temporary directory, or taken from the directory that is given as an argument.
  *

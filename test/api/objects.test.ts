@@ -1,4 +1,4 @@
-/** The times and hosts in the API's objects. `npm run test:neon` checks whole answers against Neon's types. */
+/** The times and hosts in the API's objects. `npm run test:long -- neon` checks whole answers against Neon's types. */
 import assert from 'node:assert/strict';
 import { branchObject, endpointObject } from '../../src/api/project/objects.js';
 import type { BranchEntry } from '../../src/cluster/branches/entries.js';

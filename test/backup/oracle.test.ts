@@ -1,6 +1,6 @@
 /**
  * A restore gives the same rows as PostgreSQL's own recovery of the archived segments, at moments of a load during
- * which the primary was killed and a replica took over. `npm run soak:backup` takes 50 moments. ON_BRANCH=1: of a
+ * which the primary was killed and a replica took over. `npm run soak -- backup` takes 50 moments. ON_BRANCH=1: of a
  * branch.
  */
 import assert from 'node:assert/strict';

@@ -1,10 +1,10 @@
 /**
- * npm run soak:mixed: everything at once for a long time (transfers and appends, reads, DDL, vacuum, bulk
+ * npm run soak -- mixed: everything at once for a long time (transfers and appends, reads, DDL, vacuum, bulk
  * loads, a storage node that is started again now and then), while memory and file descriptors of each daemon
  * are measured. Both must be flat in the second half; restarts of nodes are in the first, for a process that
  * is new has a warm-up to grow in.
  *
- *   npm run soak:mixed -- --minutes 30 [--every 10] [--seed 1] [--write]     (--write: into
+ *   npm run soak -- mixed --minutes 30 [--every 10] [--seed 1] [--write]     (--write: into
  *   docs/results/soak-mixed.md)
  */
 import { readdirSync, readFileSync } from 'node:fs';
@@ -261,7 +261,7 @@ try {
   const machine = `${os.cpus().length} cores, ${Math.round(os.totalmem() / 2 ** 30)} GiB of memory, Node.js ${process.version}`;
   if (flags.write)
     writeResults('soak-mixed', 'Memory over time', [
-      `Made by \`npm run soak:mixed -- --minutes ${minutes} --write\`, on ${machine}.`,
+      `Made by \`npm run soak -- mixed --minutes ${minutes} --write\`, on ${machine}.`,
       ...lines,
     ]);
 } catch (err) {

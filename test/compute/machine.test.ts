@@ -1,9 +1,6 @@
 /** A machine that lacks PostgreSQL 18 or a C compiler is given one command that installs them, before anything else. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import {
   ENVIRONMENT_LINK,
   installCommand,
@@ -71,31 +68,11 @@ describe('a fresh machine', function () {
       'sudo apt-get update && sudo apt-get install -y gcc libc6-dev',
     );
     assert.doesNotMatch(installCommand({ postgres: true }, system(DEBIAN))!, /gcc/);
+    assert.match(installCommand({ addonTools: true }, system(DEBIAN))!, /install -y g\+\+ make python3$/);
     assert.equal(installCommand({ compiler: true }, system('')), null);
   });
 
   it("is searched for the engine's major version", () => {
     assert.equal(ENVIRONMENT_LINK, `postgres-${PG_MAJOR}`);
-  });
-
-  it('is checked by the quick start before npm runs', () => {
-    const dir = mkdtempSync(path.join(os.tmpdir(), 'oa-machine-'));
-    try {
-      writeFileSync(path.join(dir, 'npm'), `#!/bin/sh\n: > ${dir}/ran\nexit 1\n`, { mode: 0o755 });
-      const script = path.resolve(import.meta.dirname, '../../bin/quickstart.js');
-      for (const [env, says] of [
-        [{}, /no C compiler: "cc" was not found\nquickstart: hint: .*(\n {4})?.*gcc/],
-        [{ AURORA_PG_BINDIR: dir }, /there is no PostgreSQL 18 in /],
-      ] as const) {
-        const { status, stderr } = spawnSync(process.execPath, [script, path.join(dir, 'cluster')], {
-          env: { PATH: dir, HOME: dir, ...env },
-          encoding: 'utf8',
-        });
-        assert.match(stderr, says);
-        assert.deepEqual([status, existsSync(path.join(dir, 'ran'))], [1, false]);
-      }
-    } finally {
-      rmSync(dir, { recursive: true });
-    }
   });
 });

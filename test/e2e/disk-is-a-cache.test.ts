@@ -1,7 +1,7 @@
 /**
  * The disk is a cache: kill -9 of the whole compute under load, its disk erased, started again from
  * storage. Every acknowledged commit is there, nothing half done is, prepared transactions wait for
- * their end, and amcheck finds nothing. ROUNDS=n runs more rounds (npm run soak:crash runs 20).
+ * their end, and amcheck finds nothing. ROUNDS=n runs more rounds (npm run soak -- crash runs 20).
  */
 import { strict as assert } from 'node:assert';
 import { createBank, runBank, auditBank } from '../helpers/bank.js';

@@ -1,7 +1,7 @@
 /**
  * The primary and the memory of the storage nodes are lost together, as when a rack loses its power. Nodes keep
  * the list of live computes in memory only, so just the replicas' knowledge is left. Runs one of the cases; both
- * with ROUNDS (npm run soak:failover).
+ * with ROUNDS (npm run soak -- failover).
  */
 import { strict as assert } from 'node:assert';
 import { bankCluster } from '../helpers/bank-cluster.js';

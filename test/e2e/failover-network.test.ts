@@ -1,7 +1,7 @@
 /**
  * A running primary that is cut off from storage nodes by the network alone: a replica takes over
  * automatically, writes that it could not make durable are nowhere, and once the network is repaired it
- * becomes a replica on its own. Runs one of the faults; all with ROUNDS (npm run soak:failover).
+ * becomes a replica on its own. Runs one of the faults; all with ROUNDS (npm run soak -- failover).
  */
 import { strict as assert } from 'node:assert';
 import pg from 'pg';

@@ -2,7 +2,7 @@
  * Changes of the primary: a planned switchover, a primary that is killed, one that is paused and wakes up, and
  * clients that find the new primary by one connection string. After each: nothing acknowledged is lost, nothing
  * unacknowledged of a fenced primary is visible. ROUNDS repeats the kill and prints how long each took (npm run
- * soak:failover).
+ * soak -- failover).
  */
 import { strict as assert } from 'node:assert';
 import { execFile } from 'node:child_process';

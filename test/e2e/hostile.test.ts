@@ -1,7 +1,7 @@
 // A hostile client sends garbage, half frames, false fields and floods to each port and socket of the daemons,
 // for a while and from a seed: the daemons live, their memory is bounded, another client is served meanwhile,
 // every refusal has a code in the log, and the log stays small. SEED=n repeats a run; HOSTILE_SECONDS makes it
-// longer (npm run soak:hostile).
+// longer (npm run soak -- hostile).
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';

@@ -21,7 +21,7 @@ import { recordLog, StoreDirectory, type RecordedLog } from '../engine/pages/rec
 import { THOROUGH } from '../helpers/thorough.js';
 
 /**
- * Workloads of one server, each in a database of its own. `npm run soak:past` takes them one by one, all
+ * Workloads of one server, each in a database of its own. `npm run soak -- past` takes them one by one, all
  * that a volume's settings allow: no volume has wal_level = logical. truncate.sql wants the two before it.
  */
 const GROUPS =

@@ -1,7 +1,7 @@
 /**
  * The LSN that a storage node returns for a time is the one at which PostgreSQL's own recovery stops with
  * that recovery_target_time: at the times of commits and aborts and a microsecond beside them, also when
- * clocks were set back and forward in between, unless the WAL shows that one was ahead. `npm run soak:times`
+ * clocks were set back and forward in between, unless the WAL shows that one was ahead. `npm run soak -- times`
  * takes them all.
  */
 import assert from 'node:assert/strict';

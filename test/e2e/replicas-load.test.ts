@@ -3,7 +3,7 @@
  * meanwhile sees whole transactions in order, nothing uncommitted, and all that was committed before an LSN that
  * it has waited for. At the end of each stage every replica equals the primary, passes amcheck, and has each
  * transfer that pgbench counted. LOAD_MS is the time of all stages together; RATE is transactions a second, 0 for
- * as many as it can (npm run soak:replicas: an hour).
+ * as many as it can (npm run soak -- replicas: an hour).
  */
 import { strict as assert } from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';

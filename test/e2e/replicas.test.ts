@@ -2,7 +2,7 @@
  * Read replicas on shared storage, with real PostgreSQL: a reader on a replica sees only what was committed,
  * whole transactions, in order; DDL, truncation, dropped databases and index builds arrive as they are; nothing
  * that dies in between (a storage node that it streams from, the replica itself) makes a difference. REPLICAS
- * makes it wider (npm run soak:replicas).
+ * makes it wider (npm run soak -- replicas).
  */
 import { strict as assert } from 'node:assert';
 import { promises as fs } from 'node:fs';

@@ -1,5 +1,5 @@
 /**
- * npm run hosts [-- SCENARIO...]: everything that can happen to a host, each on a fresh cluster of three hosts (network
+ * npm run test:long -- hosts [SCENARIO...]: everything that can happen to a host, each on a fresh cluster of three hosts (network
  * namespaces of this machine; root, iproute2). Shows what an operator types and reads, and prints Markdown for
  * docs/results/benchmarks.md. Fails when an acknowledged row is missing, or a line that a command proposes does not work.
  */
@@ -33,7 +33,7 @@ const unknown = names.find((name) => !SCENARIOS.has(name));
 const why =
   unknown === undefined ? whyNoHosts() : `"${unknown}" is not one of ${[...SCENARIOS.keys()].join(', ')}`;
 if (why !== null) {
-  say(`npm run hosts: ${why}`);
+  say(`npm run test:long -- hosts: ${why}`);
   process.exit(1);
 }
 const starts: number[] = [];

@@ -1,4 +1,4 @@
-/** The parts that all scenarios of `npm run hosts` share: the hosts' roles, an operator's commands, and waits. */
+/** The parts that all scenarios of `npm run test:long -- hosts` share: the hosts' roles, an operator's commands, and waits. */
 import assert from 'node:assert/strict';
 import { say } from '../../lab/benchmarks/benchmark.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';

@@ -1,7 +1,7 @@
 /**
- * npm run test:install [-- NODE:NPM ... FORM ...]: installs the last commit in each way that docs/INSTALL.md offers, with
+ * npm run test:long -- install [NODE:NPM ... FORM ...]: installs the last commit in each way that docs/INSTALL.md offers, with
  * each Node.js from conda-forge and a matching npm, and runs a cluster with SQL as an ordinary user.
- * It also follows the hints of incomplete installations. For example, `npm run test:install -- 24:12 clone global`.
+ * It also follows the hints of incomplete installations. For example, `npm run test:long -- install 24:12 clone global`.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -128,7 +128,7 @@ const args = process.argv.slice(2);
 const pairs = args.filter((word) => /^\d+:\d+$/.test(word));
 const named = args.filter((word) => Object.hasOwn(FORMS, word));
 if (pairs.length + named.length < args.length) {
-  console.error(`usage: npm run test:install -- [NODE:NPM ...] [${Object.keys(FORMS).join('|')} ...]`);
+  console.error(`usage: npm run test:long -- install [NODE:NPM ...] [${Object.keys(FORMS).join('|')} ...]`);
   process.exit(2);
 }
 const forms = Object.keys(FORMS).filter(

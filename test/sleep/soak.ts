@@ -1,7 +1,7 @@
 /**
  * Random cycles of connect, idle, sleep and kill (cycles.ts) on several branches at once.
  *
- *   npm run soak:sleep        (CYCLES=10000 SEED=1 BRANCHES=processors+1 NODES=3)
+ *   npm run soak -- sleep        (CYCLES=10000 SEED=1 BRANCHES=processors+1 NODES=3)
  */
 import os from 'node:os';
 import { processorMs, withEndedChildrenMs } from '../../lab/servers/processor-time.js';

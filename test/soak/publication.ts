@@ -2,7 +2,7 @@
  * Logical replication out of a cluster under pgbench, whose primary is killed, failed over and switched over again
  * and again, with rewrites of catalogs and large streamed transactions in between. A plain PostgreSQL that
  * subscribes ends with equal tables, and a second slot that is read only at the end has each commit once.
- * Part of npm run soak:failover; ROUNDS (20).
+ * Part of npm run soak -- failover; ROUNDS (20).
  */
 import { strict as assert } from 'node:assert';
 import { execFile } from 'node:child_process';

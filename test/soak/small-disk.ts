@@ -1,8 +1,8 @@
 /**
- * npm run soak:cache: a database four times as large as what its compute may keep on disk, under TPC-B and a scan of its
+ * npm run soak -- cache: a database four times as large as what its compute may keep on disk, under TPC-B and a scan of its
  * largest table at the same time, with a kill every other minute. After each part the balances must agree, and the disk
  * is watched all the time. Then it does the same in turns with PostgreSQL, which has all of it on its disk and as much
- * memory, as in bench:cache: once with two synchronous standbys, and once alone. MINUTES (10; of the
+ * memory, as in bench -- cache: once with two synchronous standbys, and once alone. MINUTES (10; of the
  * part with kills), SCALE (40, some 600 MB), CLIENTS (4). Prints Markdown for docs/PERFORMANCE.md.
  */
 import { numberSetting, onBench, print, say, table } from '../../lab/benchmarks/benchmark.js';

@@ -1,7 +1,7 @@
 /**
  * Logical replication from a plain PostgreSQL into a cluster whose primary is killed again and again: each
  * change arrives, and just once. How far a subscription has come is in the commits that it made; the next
- * primary continues from there. Part of npm run soak:failover.
+ * primary continues from there. Part of npm run soak -- failover.
  */
 import { strict as assert } from 'node:assert';
 import type pg from 'pg';

@@ -1,12 +1,12 @@
 /**
  * Random operations on a cluster that has every kind of state, checked against docs/STATE.md (walk.ts).
  *
- *   npm run soak:states                                an hour
- *   npm run soak:states -- --seed 7 --minutes 5
- *   npm run soak:states -- --only promote --only sleep only these columns
- *   npm run soak:states -- --spread                    on a spread cluster, with its operations too
- *   npm run soak:states -- --spread --once             each operation once
- *   npm run soak:states -- --program DIR/bin/run.js    tests another release
+ *   npm run soak -- states                                an hour
+ *   npm run soak -- states --seed 7 --minutes 5
+ *   npm run soak -- states --only promote --only sleep only these columns
+ *   npm run soak -- states --spread                    on a spread cluster, with its operations too
+ *   npm run soak -- states --spread --once             each operation once
+ *   npm run soak -- states --program DIR/bin/run.js    tests another release
  */
 import { parseArgs } from 'node:util';
 import { onInterrupt } from '../chaos/interrupt.js';

@@ -1,5 +1,5 @@
 /**
- * The scenarios of npm run coverage:wal: every workload, and the steps that SQL cannot take, under the
+ * The scenarios of npm run test:long -- wal-coverage: every workload, and the steps that SQL cannot take, under the
  * settings that each needs.
  */
 import {

@@ -1,5 +1,5 @@
 /**
- * npm run coverage:wal: drives every record type of PostgreSQL 18 in a real server,
+ * npm run test:long -- wal-coverage: drives every record type of PostgreSQL 18 in a real server,
  * replays and compares all of it, and writes docs/WAL-COVERAGE.md. Fails when a type
  * that can be produced was not seen, when nothing proves it, or when anything differs.
  */

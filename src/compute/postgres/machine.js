@@ -1,6 +1,6 @@
 /**
  * The programs that a compute needs on this machine: where they may be, and the command that installs the
- * missing ones. This is JavaScript with only Node's built-ins, because bin/quickstart.js runs it before
+ * missing ones. This is JavaScript with only Node's built-ins, because bin/set-up.js runs it before
  * anything is installed or built.
  */
 import { spawnSync } from 'node:child_process';
@@ -185,7 +185,7 @@ const RPM_SERVER = `dnf install -y postgresql${MAJOR}-server postgresql${MAJOR}-
  * `install` takes names of packages, such as those of `compiler`. `postgres` uses the
  * repositories of PostgreSQL's makers, and returns null for a release that those do not serve.
  * @type {{
- *   ids: string[], prepare?: string, install: string, compiler: string,
+ *   ids: string[], prepare?: string, install: string, compiler: string, addonTools: string,
  *   postgres?: (release: Record<string, string>, machine: string) => string[] | null
  * }[]}
  */
@@ -195,6 +195,7 @@ const FAMILIES = [
     prepare: 'apt-get update',
     install: 'apt-get install -y',
     compiler: 'gcc libc6-dev',
+    addonTools: 'g++ make python3',
     postgres({ ID, VERSION_CODENAME, UBUNTU_CODENAME, DEBIAN_CODENAME }) {
       // A derived distribution has code names of its own.
       const codename = UBUNTU_CODENAME ?? DEBIAN_CODENAME ?? (ID === 'debian' ? VERSION_CODENAME : undefined);
@@ -210,6 +211,7 @@ const FAMILIES = [
     ids: ['rhel', 'centos', 'ol', 'fedora'],
     install: 'dnf install -y',
     compiler: 'gcc',
+    addonTools: 'gcc-c++ make python3',
     postgres({ ID, VERSION_ID = '', PLATFORM_ID = '' }, machine) {
       if (ID === 'fedora')
         return [
@@ -226,18 +228,28 @@ const FAMILIES = [
       ];
     },
   },
-  { ids: ['suse'], install: 'zypper install -y', compiler: 'gcc' },
-  { ids: ['arch'], install: 'pacman -S --needed --noconfirm', compiler: 'gcc' },
+  { ids: ['suse'], install: 'zypper install -y', compiler: 'gcc', addonTools: 'gcc-c++ make python3' },
+  {
+    ids: ['arch'],
+    install: 'pacman -S --needed --noconfirm',
+    compiler: 'gcc',
+    addonTools: 'gcc make python',
+  },
 ];
+
+/**
+ * `addonTools`: the programs with which npm compiles a package's native part.
+ * @typedef {{ postgres?: boolean, compiler?: boolean, addonTools?: boolean }} Missing
+ */
 
 /**
  * Builds one line for a shell that installs what is missing; null: no command for a compiler is known on this system.
  * Without packages of PostgreSQL's makers, or without root, the way to PostgreSQL is Homebrew or micromamba.
- * @param {{ postgres?: boolean, compiler?: boolean }} missing
+ * @param {Missing} missing
  * @param {System} system
  */
 export function installCommand(
-  { postgres, compiler },
+  { postgres, compiler, addonTools },
   { release, arch, sudo, hasBrew, lacks } = thisSystem(),
 ) {
   const ids = `${release['ID']} ${release['ID_LIKE']}`.split(' ');
@@ -248,6 +260,7 @@ export function installCommand(
   const usesBrew = hasBrew || ids.includes('macos');
   const tools = [
     ...(compiler && family ? [family.compiler] : []),
+    ...(addonTools && family ? [family.addonTools] : []),
     ...(postgres && !packages && !usesBrew ? lacks : []),
   ];
   const asRoot = [
@@ -272,7 +285,7 @@ export function installCommand(
 
 /**
  * Ends a hint with installCommand(), on a line of its own so that it can be pasted.
- * @param {{ postgres?: boolean, compiler?: boolean }} missing
+ * @param {Missing} missing
  */
 export function installAdvice(missing) {
   // No package helps there: computes need glibc, as do the programs from conda-forge.

@@ -9,7 +9,7 @@ import { SCENARIOS } from '../../verify/coverage-scenarios.js';
 import { allRecordTypes, proofOf, UNPRODUCIBLE } from '../../verify/coverage-types.js';
 import { workloadNames } from './support/workload.js';
 
-const REGENERATE = 'run npm run coverage:wal';
+const REGENERATE = 'run npm run test:long -- wal-coverage';
 
 describe('docs/WAL-COVERAGE.md', () => {
   const document = readFileSync(new URL('../../../docs/WAL-COVERAGE.md', import.meta.url), 'utf8');

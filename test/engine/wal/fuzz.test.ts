@@ -45,7 +45,7 @@ describe('damaged WAL', function () {
       const where = process.env['FUZZ_CORPUS'] ?? kept;
       assert.fail(
         `seed ${seed}, case ${outcome.case}: ${outcome.message}\n` +
-          `again: FUZZ_CORPUS=${where} SEED=${seed} FUZZ_CASE=${outcome.case} npm run soak:fuzz`,
+          `again: FUZZ_CORPUS=${where} SEED=${seed} FUZZ_CASE=${outcome.case} npm run soak -- fuzz`,
       );
     }
     const { counts, rssGrowthMb } = outcome;

@@ -1,0 +1,63 @@
+# Runs each part of the long tier of tests (bin/tiers.js) every night, and keeps its output.
+name: Long tier
+
+on:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - id: list
+        run: echo "parts=$(node bin/jobs.js long --list | jq -Rnc '[inputs]')" >> "$GITHUB_OUTPUT"
+
+  part:
+    name: ${{ matrix.part }}
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    steps:
+      # With its history, from which the test of an upgrade builds an earlier release.
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
+          init-shell: none
+      - run: sudo apt-get update && sudo apt-get install -y iproute2 jq pgbouncer
+      # As root and outside the home directory, for the reasons in ci.yml.
+      - name: Run the part
+        shell: bash
+        env:
+          PART: ${{ matrix.part }}
+        run: |
+          sudo cp -r . /opt/openaurora
+          cd /opt/openaurora
+          sudo env "PATH=$RUNNER_TEMP/bin:$PATH" npm run test:long -- "$PART" 2>&1 | tee "$RUNNER_TEMP/output.log"
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: ${{ matrix.part }}
+          path: ${{ runner.temp }}/output.log

@@ -1,0 +1,41 @@
+#!/usr/bin/env node
+/**
+ * npm run bench, soak and test:long: builds, and runs one of the jobs in tiers.js with the further arguments.
+ * Without a name, test:long runs all of its jobs, and reports those that failed. --list prints the names.
+ *
+ *   node bin/jobs.js bench|soak|long [NAME [ARGUMENT...] | --list]
+ */
+import { spawnSync } from 'node:child_process';
+import path from 'node:path';
+import { BENCHMARKS, LONG_TIER, SOAKS } from './tiers.js';
+
+const ROOT = path.dirname(import.meta.dirname);
+
+/** Returns the exit status. The test script sets the machine up, builds, and puts PostgreSQL's programs on the PATH. */
+function run({ tests, program, command, env, args = [] }, given) {
+  const what = tests ?? ['--run', ...(command ?? [process.execPath, '--import', 'tsx', program])];
+  const { status, error } = spawnSync(process.execPath, ['bin/test.js', ...what, ...args, ...given], {
+    cwd: ROOT,
+    stdio: 'inherit',
+    env: { ...env, ...process.env },
+  });
+  if (error) throw error;
+  return status ?? 1;
+}
+
+const [kind, given, ...args] = process.argv.slice(2);
+const jobs = { bench: BENCHMARKS, soak: SOAKS, long: LONG_TIER }[kind];
+const name = given ?? (kind === 'bench' ? 'throughput' : undefined);
+if (name === '--list') console.log(Object.keys(jobs).join('\n'));
+else if (name !== undefined && Object.hasOwn(jobs, name)) process.exitCode = run(jobs[name], args);
+else if (name === undefined && kind === 'long') {
+  const failed = Object.keys(jobs).filter((one) => {
+    console.log(`\n==== ${one}`);
+    return run(jobs[one], []) !== 0;
+  });
+  console.log(`\n==== ${failed.length > 0 ? `failed: ${failed.join(', ')}` : 'all parts passed'}`);
+  process.exitCode = failed.length > 0 ? 1 : 0;
+} else {
+  console.error(`Name one of these after "--": ${Object.keys(jobs).join(', ')}`);
+  process.exitCode = 2;
+}

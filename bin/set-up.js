@@ -1,0 +1,114 @@
+/**
+ * The step that the quick start and the tests share: it finds what this machine lacks, shows the command that
+ * installs it, and runs that if it may. Only Node's built-ins: the dependencies are among what it installs.
+ */
+import { spawnSync } from 'node:child_process';
+import os from 'node:os';
+import path from 'node:path';
+import { createInterface } from 'node:readline/promises';
+import {
+  compilerProblem,
+  installAdvice,
+  installCommand,
+  installedPostgres,
+  lacksPostgres,
+  onPath,
+} from '../src/compute/postgres/machine.js';
+import { platformProblem } from '../src/compute/postgres/platform.js';
+import { dependenciesComplete, INSTALL, SQLITE_NEEDS_SCRIPT, sqliteWorks } from './dependencies.js';
+
+const ROOT = path.dirname(import.meta.dirname);
+/** What npm needs to compile SQLite, if it cannot download its binary. */
+const ADDON_TOOLS = ['c++', 'make', 'python3'];
+const NO_ADDON_TOOLS = `SQLite's binary may have to be compiled, which needs ${ADDON_TOOLS.join(', ')}`;
+const lacksAddonTools = () => ADDON_TOOLS.some((name) => onPath(name) === null);
+
+export class SetUp {
+  /** `name` begins each error. With `yes`, it installs without asking. */
+  constructor(name, { yes }) {
+    this.name = name;
+    this.yes = yes;
+  }
+
+  fail(text, hint) {
+    console.error(`\n${this.name}: error: ${text}`);
+    if (hint) console.error(`${this.name}: hint: ${hint}`);
+    process.exit(1);
+  }
+
+  /** Afterwards the system's programs and npm's packages are there, except perhaps SQLite's binary. */
+  async prepare({ needsPostgres = true } = {}) {
+    const unsupported = platformProblem();
+    if (unsupported) this.fail(unsupported.reason, unsupported.advice);
+    const named = process.env.AURORA_PG_BINDIR;
+    if (needsPostgres && named !== undefined && installedPostgres() === null)
+      this.fail(`there is no PostgreSQL 18 in ${named}`, 'Correct or unset AURORA_PG_BINDIR.');
+    const problems = () => ({
+      postgres: needsPostgres && lacksPostgres() && 'there is no PostgreSQL 18 on this machine',
+      compiler: compilerProblem(),
+    });
+    const found = problems();
+    if (found.postgres || found.compiler) {
+      // These are not always needed, but nobody should be asked twice.
+      const addonTools = SQLITE_NEEDS_SCRIPT && lacksAddonTools() && !sqliteWorks() && NO_ADDON_TOOLS;
+      await this.#install({ ...found, addonTools });
+      const left = Object.values(problems()).filter(Boolean);
+      if (left.length > 0) this.fail(`after that command, ${left.join('; ')}`, 'See docs/INSTALL.md.');
+    }
+    if (dependenciesComplete()) return;
+    console.log('\n==> Installing dependencies (npm ci)');
+    if (spawnSync('npm', INSTALL, { cwd: ROOT, stdio: 'inherit' }).status !== 0)
+      this.fail('npm ci failed', `The command was: npm ${INSTALL.join(' ')}`);
+  }
+
+  /** Gets SQLite's binary if it is missing. `rebuild` runs npm, whose exit status says nothing about an optional package. */
+  async prepareSqlite(rebuild) {
+    if (sqliteWorks()) return;
+    await rebuild();
+    if (sqliteWorks()) return;
+    if (lacksAddonTools()) {
+      await this.#install({ addonTools: NO_ADDON_TOOLS });
+      await rebuild();
+      if (sqliteWorks()) return;
+    }
+    this.fail(
+      'the binary of better-sqlite3 could be neither downloaded nor compiled',
+      'Install a C++ compiler, make and python3. Or use Node.js 22.14 or later, which needs none of them.',
+    );
+  }
+
+  /** Each value of `problems` says what is missing, or is false. */
+  async #install(problems) {
+    const text = Object.values(problems).filter(Boolean).join('; ');
+    const missing = Object.fromEntries(Object.entries(problems).map(([name, why]) => [name, Boolean(why)]));
+    const command = installCommand(missing);
+    const isAttended = process.stdin.isTTY === true;
+    const needsNoAnswer = this.yes || (!isAttended && process.getuid() === 0);
+    if (command === null || !(needsNoAnswer || isAttended)) this.fail(text, installAdvice(missing));
+    console.log(`\n==> Something is missing: ${text}. This command installs it:\n\n    ${command}\n`);
+    if (!needsNoAnswer && !(await confirmed('Run it now? [y/N] ')))
+      this.fail('nothing was installed', 'Run that command yourself, then try again.');
+    const env = { DEBIAN_FRONTEND: 'noninteractive', ...process.env };
+    if (spawnSync('/bin/sh', ['-c', command], { stdio: 'inherit', env }).status !== 0)
+      this.fail(`that command failed, and ${text}`, installAdvice(missing));
+    // The command may have put micromamba there.
+    process.env.PATH += `${path.delimiter}${path.join(os.homedir(), '.local/bin')}`;
+  }
+}
+
+async function confirmed(question) {
+  const terminal = createInterface({ input: process.stdin, output: process.stdout });
+  // The end of the input, and ^C, mean no.
+  const answer = await new Promise((resolve) => {
+    terminal.once('close', () => resolve(''));
+    terminal.question(question).then(resolve, () => resolve(''));
+  });
+  terminal.close();
+  return /^y(es)?$/i.test(answer.trim());
+}
+
+/** Takes --yes out of a script's arguments. npm keeps it for itself unless it follows "--", and then sets a variable. */
+export function withoutYes(args) {
+  const rest = args.filter((arg) => arg !== '--yes');
+  return { yes: rest.length < args.length || process.env.npm_config_yes === 'true', args: rest };
+}

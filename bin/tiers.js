@@ -1,0 +1,157 @@
+/**
+ * The three tiers of tests, and the benchmarks. docs/DEVELOPING.md describes them, and
+ * test/commands/tiers.test.ts fails for a file that none of them runs.
+ */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+
+const ROOT = path.dirname(import.meta.dirname);
+
+/** With the unit tests, these are the first tier: the main job and its guarantees. */
+const CORE = [
+  'sim/lifecycle',
+  'sim/quorum',
+  'engine/redo/replay',
+  'e2e/branches',
+  'e2e/changes-without-wal',
+  'e2e/failover',
+  'e2e/faults',
+  'e2e/spread',
+  'backup/restore',
+  'cluster/stored',
+  'psql/transcript',
+].map((name) => `test/${name}.test.ts`);
+
+/** Short forms of soaks, and long variants. The tests named beside each take the same path in an earlier tier. */
+const LONG = [
+  'e2e/chaos', // e2e/faults, e2e/failover-network
+  'e2e/custom-rmgr', // compute/custom-rmgr
+  'e2e/failover-blackout', // sim/failover, e2e/failover, e2e/faults
+  'e2e/point-in-time-lsn', // e2e/point-in-time-computes
+  'e2e/rebuild', // storage/rebuild, e2e/membership
+  'e2e/replicas-load', // e2e/replicas
+  'e2e/garbage-collection', // storage/gc
+  'e2e/two-hosts', // e2e/hosts, cluster/document, sim/register
+  'engine/pages/gc-recorded', // engine/pages/gc, storage/gc
+  'engine/redo/gin-deep', // engine/redo/gin, engine/redo/gin-pages
+  'storage/database-copy', // engine/pages/database-copy, e2e/create-database
+].map((name) => `test/${name}.test.ts`);
+
+/** Each e2e/spread-* repeats one subject on a spread cluster, of which e2e/spread takes the main paths. */
+const isLong = (file) => LONG.includes(file) || file.startsWith('test/e2e/spread-');
+
+/**
+ * A job is a `program` in TypeScript, a list of `tests` for mocha, or another `command`. `env` has defaults
+ * for variables, and `args` come before the user's.
+ */
+const tests = (env, ...names) => ({ env, tests: names.map((name) => `test/${name}.ts`) });
+const THOROUGH = { THOROUGH: '1' };
+
+export const SOAKS = {
+  answers: { program: 'test/answers/soak.ts' },
+  backup: tests({ ...THOROUGH, MOMENTS: '50' }, 'backup/oracle.test'),
+  cache: { program: 'test/soak/small-disk.ts' },
+  crash: tests({ ...THOROUGH, ROUNDS: '20', LOAD_MS: '3000' }, 'e2e/disk-is-a-cache.test'),
+  failover: tests(
+    { ...THOROUGH, ROUNDS: '20' },
+    'e2e/failover.test',
+    'e2e/failover-network.test',
+    'e2e/failover-blackout.test',
+    'soak/subscription',
+    'soak/publication',
+  ),
+  fuzz: tests(
+    { SEED: 'random', FUZZ_SECONDS: '300', FUZZ_RUNS: '20000' },
+    'engine/wal/fuzz.test',
+    'engine/wal/fuzz-roundtrip.test',
+  ),
+  hostile: tests({ SEED: '1', HOSTILE_SECONDS: '300' }, 'e2e/hostile.test'),
+  hour: { program: 'test/soak/hour.ts' },
+  mixed: { program: 'test/chaos/soak.ts' },
+  past: tests({ TEST_TIMEOUT_MS: '1200000', WORKLOADS: 'each' }, 'e2e/point-in-time-lsn.test'),
+  pgbouncer: tests({}, 'soak/pgbouncer'),
+  replicas: tests(
+    { ...THOROUGH, LOAD_MS: '3600000', RATE: '0', REPLICAS: '5' },
+    'e2e/replicas-load.test',
+    'e2e/replicas.test',
+    'soak/replica-limits',
+  ),
+  sleep: { program: 'test/sleep/soak.ts' },
+  states: { program: 'test/states/soak.ts' },
+  times: tests(THOROUGH, 'e2e/point-in-time-times.test'),
+  vacuum: tests({ LOAD_MIB: '300', LOAD_MS: '150000' }, 'e2e/garbage-collection.test'),
+};
+
+/** The third tier. Each day has other seeds for the simulations. */
+export const LONG_TIER = {
+  thorough: { env: THOROUGH, tests: ['--tier=all'] },
+  install: { program: 'test/install/versions.ts' },
+  audit: { command: ['npm', 'audit', '--include=dev', '--audit-level=moderate'] },
+  sim: {
+    program: 'test/sim/main.ts',
+    args: ['--seeds', '5000', '--seed', String(Math.floor(Date.now() / 86_400_000) * 5000)],
+  },
+  redo: { program: 'test/verify/redo.ts' },
+  'wal-coverage': { program: 'test/verify/coverage.ts' },
+  chaos: { program: 'test/chaos/run.ts' },
+  'chaos-spread': { program: 'test/chaos/run.ts', args: ['--spread'] },
+  hosts: { program: 'test/hosts/run.ts' },
+  neon: { program: 'test/api/neon.ts' },
+  jobs: { program: 'test/api/jobs.ts' },
+  arm64: { command: ['test/arm64/run.sh'] },
+  ...Object.fromEntries(Object.entries(SOAKS).map(([name, job]) => [`soak-${name}`, job])),
+};
+
+export const BENCHMARKS = Object.fromEntries(
+  `beside branch bulk cache commit far idle migrations pages redo releases replicas scale size sleep startup throughput`
+    .split(' ')
+    .map((name) => [name, { program: `lab/benchmarks/${name}.ts` }]),
+);
+
+/** Static imports and re-exports, except those of types, and dynamic imports. */
+const IMPORT = /^(?:import|export) (?!type )(?:[^;'=]*? from )?'([^']+)'|\bimport\('([^']+)'\)/gm;
+const imports = new Map();
+
+/** Lists the packages, and the paths of the files, that a file imports. */
+function importsOf(file) {
+  if (!imports.has(file)) {
+    const names = [...readFileSync(file, 'utf8').matchAll(IMPORT)].map((match) => match[1] ?? match[2]);
+    const source = (name) =>
+      ['.ts', '.tsx', '.js']
+        .map((ending) => path.resolve(file, '..', name).replace(/\.js$/, ending))
+        .find(existsSync);
+    imports.set(
+      file,
+      names.map((name) => (name.startsWith('.') && source(name)) || name),
+    );
+  }
+  return imports.get(file);
+}
+
+/** A unit test needs no build and no PostgreSQL, which only a process can reach. Simulations take too long to count. */
+function isUnit(file) {
+  if (file.startsWith('test/sim/')) return false;
+  const reached = new Set([path.join(ROOT, file)]);
+  for (const one of reached) if (path.isAbsolute(one)) for (const next of importsOf(one)) reached.add(next);
+  return !reached.has('node:child_process');
+}
+
+const isFirst = (file) => !isLong(file) && (CORE.includes(file) || isUnit(file));
+const SELECTIONS = {
+  unit: isUnit,
+  first: isFirst,
+  second: (file) => !isLong(file) && !isFirst(file),
+  all: () => true,
+};
+
+/** Lists the test files of a selection, from the package's root. */
+export function testFiles(selection) {
+  return readdirSync(path.join(ROOT, 'test'), { recursive: true })
+    .filter((name) => name.endsWith('.test.ts'))
+    .map((name) => `test/${name}`)
+    .filter(SELECTIONS[selection])
+    .sort();
+}
+
+/** The test files that this one names, and which must therefore exist. */
+export const NAMED_FILES = [...CORE, ...LONG];

@@ -1,0 +1,72 @@
+/** Every file of tests is run by one of the three tiers (bin/tiers.js), and CI and the nightly workflow run those. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+import { importsOf } from '../helpers/imports.js';
+
+const ROOT = path.resolve(import.meta.dirname, '../..');
+const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
+
+interface Tiers {
+  first: string[];
+  second: string[];
+  all: string[];
+  /** The programs and test files of the long tier's jobs. */
+  jobs: string[];
+  /** All other files that tiers.js names. */
+  named: string[];
+}
+
+/** In a process of its own, because this file may run from a compiled copy that has no bin/. */
+function readTiers(): Tiers {
+  const script = `import { BENCHMARKS, LONG_TIER, NAMED_FILES, testFiles } from './bin/tiers.js';
+    const filesOf = (jobs) => Object.values(jobs).flatMap((job) => job.tests ?? job.program ?? []);
+    console.log(JSON.stringify({
+      first: testFiles('first'), second: testFiles('second'), all: testFiles('all'),
+      jobs: filesOf(LONG_TIER), named: [...NAMED_FILES, ...filesOf(BENCHMARKS)] }))`;
+  const args = ['--input-type=module', '--eval', script];
+  return JSON.parse(execFileSync(process.execPath, args, { cwd: ROOT, encoding: 'utf8' })) as Tiers;
+}
+
+describe('the tiers of tests', () => {
+  let tiers: Tiers;
+  before(() => (tiers = readTiers()));
+
+  it('name only files that exist, and the first two share none', () => {
+    const files = [...tiers.jobs, ...tiers.named].filter((name) => !name.startsWith('--'));
+    assert.deepEqual(
+      files.filter((file) => !existsSync(path.join(ROOT, file))),
+      [],
+    );
+    assert.deepEqual(
+      tiers.first.filter((file) => tiers.second.includes(file)),
+      [],
+    );
+  });
+
+  it('reach every file: it is run, imported, or started by name from one that is', () => {
+    assert.ok(tiers.jobs.includes('--tier=all'), 'the long tier runs all test files');
+    const imports = importsOf(ROOT, ['test', 'lab']);
+    const files = [...imports.keys()].filter((file) => file.startsWith('test/'));
+    const reached = new Set([...tiers.all, ...tiers.jobs.filter((file) => imports.has(file))]);
+    for (const file of reached) {
+      const started = [...read(file).matchAll(/'([\w./-]+\.ts)'/g)].map(([, name]) =>
+        path.join(path.dirname(file), name!),
+      );
+      for (const next of [...imports.get(file)!, ...started]) if (imports.has(next)) reached.add(next);
+    }
+    assert.deepEqual(
+      files.filter((file) => !reached.has(file)),
+      [],
+    );
+  });
+
+  it('are run by CI and by the nightly workflow', () => {
+    assert.match(read('.ci/run'), /^npm test\nnpm run test:rest$/m);
+    assert.match(
+      read('.github/workflows/long.yml'),
+      /schedule:[^]*jobs\.js long --list[^]*npm run test:long -- /,
+    );
+  });
+});
