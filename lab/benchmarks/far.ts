@@ -2,7 +2,7 @@
  * npm run bench -- far: a commit with hosts that are some distance apart. One client's TPC-B on OpenAurora with
  * three storage nodes and on PostgreSQL with two synchronous standbys, whose connections all go through the
  * same proxy, which holds bytes back in each direction. DELAYS ("0,1,2", milliseconds each way), SECONDS_EACH
- * (6), ROUNDS (3, the median counts). Prints Markdown for docs/results/benchmarks.md.
+ * (6), ROUNDS (3, the median counts). Prints Markdown.
  */
 import type { LabBench } from '../servers/bench.js';
 import { FaultNet, type Address } from '../servers/fault-net.js';

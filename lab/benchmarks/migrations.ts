@@ -1,7 +1,7 @@
 /**
  * npm run bench -- migrations: many small transactions that change the schema, and databases copied from a template.
  * OpenAurora and one PostgreSQL both run, and take turns. MIGRATIONS (200), DATABASES (16), SESSIONS (8; they
- * copy at the same time), ROUNDS (3; the median counts). Prints Markdown for docs/results/benchmarks.md.
+ * copy at the same time), ROUNDS (3; the median counts). Prints Markdown.
  */
 import type { Server } from '../../src/experiment.js';
 import { median } from '../statistics.js';

@@ -1,4 +1,4 @@
-/** The tables of bench -- redo, in Markdown for docs/results/bench-redo.md. */
+/** The tables of bench -- redo, in Markdown. */
 import { table, type Goal } from './benchmark.js';
 import type { ChainsResult, DecodeResult, IngestResult } from './redo-engine.js';
 import type { PostgresReplay } from './redo-postgres.js';

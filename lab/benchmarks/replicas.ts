@@ -6,7 +6,7 @@
  * throughput counts), WARM_SECONDS (60: load before these, in which readers fill their caches), SCALE (20),
  * CLIENTS (8), RATE (400 transactions a second: the same load), REPLICAS ("0,1"), STANDBYS ("0,1"), SIZES_MB
  * ("10,1000"), CREATIONS (3 of each; the median counts), PROBES (400). "" leaves a part out. Prints Markdown
- * for docs/PERFORMANCE.md and docs/results/benchmarks.md.
+ * for docs/PERFORMANCE.md.
  */
 import type { Reader } from '../../src/experiment.js';
 import { spreadOf } from '../report/spread.js';

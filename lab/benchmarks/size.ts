@@ -3,8 +3,7 @@
  * databases. Each row of the table is a cluster of its own with three storage nodes. MB ("50": of data,
  * once), RELATIONS ("1000"), DATABASES ("10"), FACTOR ("10"), ONLY ("data,relations,databases"; "" for the
  * first row alone). The part with 100,000 relations: RELATIONS=100000 MB=5 DATABASES=0 ONLY="". It fails if a
- * storage node's event loop was held for longer than DELAY_MS ("500"). Prints Markdown for
- * docs/results/benchmarks.md.
+ * storage node's event loop was held for longer than DELAY_MS ("500"). Prints Markdown.
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';

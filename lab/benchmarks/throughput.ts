@@ -1,7 +1,7 @@
 /**
  * npm run bench: OpenAurora compared with plain PostgreSQL, one after the other on this machine in one run,
  * as ratios. SECONDS_EACH (20), SCALE (40), CLIENTS ("8,32"), ROUNDS (1; the best of each counts), COLD_MB
- * ("10,1024"; "" leaves it out). Prints Markdown for docs/results/benchmarks.md and exits with status 1 when
+ * ("10,1024"; "" leaves it out). Prints Markdown and exits with status 1 when
  * a goal is missed.
  */
 import type { LoadResult, Server } from '../../src/experiment.js';

@@ -1,15 +1,6 @@
-/** Results of the fault matrix and of the mixed soak as Markdown, and their pages in docs/results. */
-import { writeFileSync } from 'node:fs';
-import path from 'node:path';
+/** Results of the fault matrix as Markdown. */
 import type { RoundResult } from './one-round.js';
 import type { Round } from './all-rounds.js';
-
-const RESULTS = path.join(import.meta.dirname, '..', '..', 'docs', 'results');
-
-/** Replaces the page `name` in docs/results. */
-export function writeResults(name: string, title: string, lines: readonly string[]): void {
-  writeFileSync(path.join(RESULTS, `${name}.md`), `# ${title}\n\n${lines.join('\n')}\n`);
-}
 
 export const MATRIX_LEGEND = `How to read the table:
 

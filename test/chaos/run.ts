@@ -5,7 +5,6 @@
  *   npm run chaos -- --only "partition/one node"   rounds whose name holds this; may be given more than once
  *   npm run chaos -- --seed 7                      other victims, moments and positions (default 1)
  *   npm run chaos -- --spread                      on six nodes with three copies, while groups move
- *   npm run chaos -- --write                       puts the table into docs/results/chaos.md or chaos-spread.md
  *   npm run chaos -- --results FILE                keeps results there, and takes those of rounds that are not run from there
  *   npm run chaos -- --keep                        keeps the daemons' logs of rounds that pass, too
  *   npm run chaos -- --pause 500                   clients pause for up to 500 ms after each transaction, for a slow machine
@@ -20,7 +19,7 @@ import { onInterrupt } from './interrupt.js';
 import { hash } from './random.js';
 import { openBooks, runRound } from './one-round.js';
 import { allRounds, spreadSettings, STORAGE_SETTINGS, type Round } from './all-rounds.js';
-import { MATRIX_LEGEND, matrixTable, rowOf, writeResults, type Row } from './report.js';
+import { MATRIX_LEGEND, matrixTable, rowOf, type Row } from './report.js';
 
 // The helpers make every start cold. Here faults also meet adopted caches and the prewarmer, as a user's do.
 process.env['AURORA_WARM_START'] = 'on';
@@ -36,7 +35,6 @@ const { values: flags } = parseArgs({
     only: { type: 'string', multiple: true },
     seed: { type: 'string', default: '1' },
     spread: { type: 'boolean', default: false },
-    write: { type: 'boolean', default: false },
     list: { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
     pause: { type: 'string' },
@@ -73,21 +71,12 @@ async function runAll(): Promise<number> {
     if (row.failure !== null) failed.push(round.name);
   }
   const { table, notes } = matrixTable(flags.results ? withEarlier(flags.results, rows) : rows);
-  console.log(`\n${table}\n\n${notes}`);
+  console.log(`\n${table}\n\n${notes}\n\n${MATRIX_LEGEND}\n`);
   const minutes = ((Date.now() - begun) / 60_000).toFixed(1);
   console.log(
     `${rows.filter((row) => row.result).length} rounds passed, ${failed.length} failed, in ${minutes} minutes`,
   );
   for (const name of failed) console.log(`again: npm run chaos -- --only "${name}" ${same}`);
-  if (flags.write) {
-    const machine = `${os.cpus().length} cores (${os.cpus()[0]?.model.trim() ?? 'unknown'}), ${Math.round(os.totalmem() / 2 ** 30)} GiB of memory, Node.js ${process.version}`;
-    const how = flags.results ? 'in several runs (`--only`, `--results`)' : `in ${minutes} minutes`;
-    const about = `Made by \`npm run chaos -- --write ${same}\` ${how}, on ${machine}.`;
-    const [page, title] = flags.spread
-      ? ['chaos-spread', 'The fault matrix on a spread cluster']
-      : ['chaos', 'The fault matrix'];
-    writeResults(page, title, [about, '', table, '', notes, '', MATRIX_LEGEND]);
-  }
   return failed.length === 0 ? 0 : 1;
 }
 

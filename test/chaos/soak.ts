@@ -4,11 +4,9 @@
  * are measured. Both must be flat in the second half; restarts of nodes are in the first, for a process that
  * is new has a warm-up to grow in.
  *
- *   npm run soak -- mixed --minutes 30 [--every 10] [--seed 1] [--write]     (--write: into
- *   docs/results/soak-mixed.md)
+ *   npm run soak -- mixed --minutes 30 [--every 10] [--seed 1]
  */
 import { readdirSync, readFileSync } from 'node:fs';
-import os from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import type pg from 'pg';
@@ -16,7 +14,6 @@ import { parseLsn } from '../../src/engine/lsn.js';
 import { TestCluster } from '../helpers/cluster.js';
 import { assertSamePages } from '../helpers/same-pages.js';
 import { onInterrupt } from './interrupt.js';
-import { writeResults } from './report.js';
 import { Random } from './random.js';
 import { chart, flatness, type Flatness, type Point } from './flatness.js';
 import { SCHEMA, Workload } from './workload.js';
@@ -34,7 +31,6 @@ const { values: flags } = parseArgs({
     minutes: { type: 'string', default: '30' },
     every: { type: 'string', default: '10' },
     seed: { type: 'string', default: '1' },
-    write: { type: 'boolean', default: false },
   },
 });
 const minutes = Number(flags.minutes);
@@ -258,12 +254,6 @@ onInterrupt(() => cluster.destroy());
 try {
   const lines = await new Soak(cluster).run();
   console.log(`\n${lines.join('\n')}`);
-  const machine = `${os.cpus().length} cores, ${Math.round(os.totalmem() / 2 ** 30)} GiB of memory, Node.js ${process.version}`;
-  if (flags.write)
-    writeResults('soak-mixed', 'Memory over time', [
-      `Made by \`npm run soak -- mixed --minutes ${minutes} --write\`, on ${machine}.`,
-      ...lines,
-    ]);
 } catch (err) {
   console.error(await cluster.logs());
   throw err;

@@ -1,7 +1,7 @@
 /**
  * npm run test:long -- hosts [SCENARIO...]: everything that can happen to a host, each on a fresh cluster of three hosts (network
- * namespaces of this machine; root, iproute2). Shows what an operator types and reads, and prints Markdown for
- * docs/results/benchmarks.md. Fails when an acknowledged row is missing, or a line that a command proposes does not work.
+ * namespaces of this machine; root, iproute2). Shows what an operator types and reads, and prints Markdown.
+ * Fails when an acknowledged row is missing, or a line that a command proposes does not work.
  */
 import { print, say, timed } from '../../lab/benchmarks/benchmark.js';
 import { median } from '../../lab/statistics.js';

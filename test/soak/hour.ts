@@ -2,8 +2,7 @@
  * npm run soak -- hour: an hour of updates at a steady rate, in which the backup destination is down. The disk
  * use of the storage nodes must level off, no commit may wait for the archive, and once the destination is
  * back everything is in it: it is restored from there, and compared. MINUTES (60) that the destination is
- * down, RATE (60) in transactions a second, SCALE (10). Prints the curve as Markdown for
- * docs/results/soak-hour.md.
+ * down, RATE (60) in transactions a second, SCALE (10). Prints the curve as Markdown.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
