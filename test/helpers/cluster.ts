@@ -13,7 +13,7 @@ import { createPlainCluster } from './cluster-template.js';
 import { DROPS_TEMPLATES } from './small-catalog.js';
 import { createBranch } from '../../src/cluster/branches/create.js';
 import { MAIN } from '../../src/cluster/branches/registry.js';
-import { endDaemon } from '../../src/cluster/daemons/daemon-process.js';
+import { endDaemon, signalTo } from '../../src/cluster/daemons/daemon-process.js';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
 import { pointInTimeComputes } from '../../src/cluster/directory/point-in-time-records.js';
@@ -365,8 +365,6 @@ export class TestCluster {
   async destroy(): Promise<void> {
     await this.dropClients();
     if (this.computeDir === '') return fs.rm(this.root, { recursive: true, force: true });
-    const compute = this.computePid();
-    if (compute !== null || this.postgresPid() !== null) await this.killCompute();
     await this.killComputes();
     for (const node of this.storageNodes) await this.killStorage(node.id);
     await fs.rm(this.root, { recursive: true, force: true });
@@ -384,12 +382,9 @@ export class TestCluster {
       return [...computes, ...pointInTimeComputes(layout)].map((compute) => ({ ...compute, layout }));
     });
     for (const { name, dir, layout } of all) {
-      const pids = [computePid(layout, name), postmasterOf(lockFileIn(dir))];
-      for (const pid of pids) {
-        if (pid === null || !isAlive(pid)) continue;
-        process.kill(pid, 'SIGKILL');
-        await gone(pid, 10_000);
-      }
+      await endProcess(computePid(layout, name), 'SIGKILL');
+      // Only a postmaster that shuts down frees its shared memory.
+      await endProcess(postmasterOf(lockFileIn(dir)), 'SIGQUIT');
     }
   }
 
@@ -408,6 +403,16 @@ export class TestCluster {
       manifest.close();
     }
   }
+}
+
+/** Sends the signal, also to a process that is paused, and SIGKILL if that does not end it. */
+async function endProcess(pid: number | null, signal: NodeJS.Signals): Promise<void> {
+  if (pid === null) return;
+  signalTo(pid, signal);
+  signalTo(pid, 'SIGCONT');
+  if (await gone(pid, 10_000)) return;
+  signalTo(pid, 'SIGKILL');
+  if (!(await gone(pid, PATIENCE_MS))) throw new Error(`pid ${pid} does not die`);
 }
 
 /** The file with the pid of a compute's postmaster, if one runs. */
