@@ -15,7 +15,12 @@ const FILES = ['docs', 'src', 'commands', 'lab', 'bin', 'templates', 'examples',
       .map((name) => `${directory}/${name}`)
       .filter((name) => !name.includes('node_modules')),
 );
-const DOCUMENTS = ['README.md', ...FILES.filter((name) => name.endsWith('.md'))];
+const DOCUMENTS = [
+  'README.md',
+  'CHANGELOG.md',
+  'SECURITY.md',
+  ...FILES.filter((name) => name.endsWith('.md')),
+];
 const SOURCES = FILES.filter((name) => /\.(tsx?|m?js|[ch]|sh|service|yaml|conf)$|\/Dockerfile$/.test(name));
 
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8');
