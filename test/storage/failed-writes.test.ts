@@ -83,7 +83,10 @@ describe('storage: a node whose writes fail', function () {
         for (const id of ['n1', 'n2']) assert.ok((await rig.node(id).home.log.dropBefore(rig.middle)) > 0);
       },
     },
-    { 'the write that empties the store': { ...ONCE, only: /^rocksdb-sync/ } },
+    {
+      'the header of its new WAL': { ...ONCE, only: /^writev log/ },
+      'the write that empties the store': { ...ONCE, only: /^rocksdb-sync/ },
+    },
   );
 
   sweep(

@@ -182,7 +182,8 @@ function joinFiles(extents: Extents, header: FileHeader | null, file: string): v
   });
 }
 
-async function findFiles(
+/** Lists the files of a WAL, oldest first. Throws LOG_WRONG_OWNER, LOG_BAD_VERSION. */
+export async function findFiles(
   fs: LogFs,
   dir: string,
   owner: LogOwner,

@@ -16,7 +16,7 @@ import { WriteQueue } from './queue.js';
 import type { Batch } from './queue.js';
 import { LogReader, describeDamage } from './reader.js';
 import type { LogScrubReport } from './reader.js';
-import { recoverLog } from './recover.js';
+import { findFiles, recoverLog } from './recover.js';
 import { IndexKeeper } from './saved-index.js';
 import type { LogOwner, Recovered } from './recover.js';
 import { TailCache } from './tail-cache.js';
@@ -122,7 +122,7 @@ export class LogStore {
 
   /**
    * Creates an empty WAL that begins at `startLsn` (any LSN) with the given history. Durable on return.
-   * Throws LOG_EXISTS when the directory holds a WAL, LOG_WRITE_FAILED.
+   * Throws LOG_EXISTS or LOG_WRONG_OWNER when the directory holds a WAL, LOG_WRITE_FAILED.
    */
   static async create(
     dir: string,
@@ -132,8 +132,10 @@ export class LogStore {
   ): Promise<LogStore> {
     const fs = options.fs ?? nodeFs;
     await fs.mkdir(dir);
-    if ((await fs.list(dir)).some((name) => name.endsWith('.log')))
+    const { files, leftover } = await findFiles(fs, dir, options);
+    if (files.length > 0)
       throw new DbError('LOG_EXISTS', `${dir} already contains WAL`, { reaction: 'usage' });
+    if (leftover) await fs.unlink(leftover); // of an earlier attempt that could not write its header
     await new IndexKeeper(fs, options.indexFile).remove(); // left over from a WAL that no longer exists
     const store = new LogStore(dir, options, {
       startLsn,
