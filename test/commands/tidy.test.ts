@@ -29,7 +29,7 @@ const FLOORS = [
 const BESIDE_FACADE = new Set([
   // Parsing and printing.
   ...['HOST_PARTS', 'MAIN', 'networkOf', 'shellWord', 'localTime', 'aboutMoment', 'warningsOf'],
-  ...['clusterDenied', 'Interrupt', 'INIT_SQL_BYTES_MAX', 'otherHostAddress'],
+  ...['clusterDenied', 'Interrupt', 'INIT_SQL_BYTES_MAX', 'otherHostAddress', 'clusterLayout'],
   // Commands that are clients of PostgreSQL.
   ...['defaultServer', 'findProgram', 'ownSession', 'runSql', 'pointInTimeStarter'],
   // Reading a plain PostgreSQL before an import.
