@@ -6,8 +6,7 @@
  *
  *   node bin/make-reference.js [--check]      (needs no build)
  */
-import { errorsMade } from './reference/errors.js';
-import { code, plain, prose, table, writePage } from './reference/markdown.js';
+import { code, prose, table, writePage } from './reference/markdown.js';
 import { declared, docOf, filesIn, propertiesOf, treeOf, typeText, valueOf } from './reference/sources.js';
 
 /** Variables and their purposes. Each must be in the sources, and each AURORA_... of the sources must be here. */
@@ -153,28 +152,13 @@ function environment() {
   );
 }
 
-/** Picks an error for each code: the first that has words of its own. */
-function errorsByCode() {
-  const byCode = new Map();
-  for (const error of errorsMade()) {
-    const known = byCode.get(error.code);
-    if (!known || (known.message === '…' && error.message !== '…')) byCode.set(error.code, error);
-  }
-  return [...byCode.values()].sort((a, b) => (a.code < b.code ? -1 : 1));
-}
-
 function errors() {
-  const groups = new Map();
-  for (const error of errorsByCode()) {
-    const prefix = error.code.includes('_') ? `${error.code.split('_')[0]}_` : 'Others';
-    groups.set(prefix, [...(groups.get(prefix) ?? []), error]);
-  }
-  const rows = (group) =>
-    group.map(({ code: name, message, hint }) => [code(name), plain(message), plain(hint)]);
-  return [...groups]
-    .sort(([a], [b]) => (a === 'Others') - (b === 'Others'))
-    .map(([prefix, group]) => `### ${prefix}\n\n${table(['Code', 'Message', 'Hint'], rows(group))}`)
-    .join('\n\n');
+  const { initializer } = declared('ERROR_CODES', treeOf('src/engine/error-codes.ts'));
+  const kinds = initializer.properties.map((kind) => {
+    const rows = Object.entries(valueOf(kind.initializer)).map(([name, text]) => [code(name), prose(text)]);
+    return `### Kind ${code(kind.name.text)}\n\n${prose(docOf(kind))}\n\n${table(['Code', 'Meaning'], rows)}`;
+  });
+  return kinds.join('\n\n');
 }
 
 function page() {
@@ -212,7 +196,7 @@ ${environment()}
 
 ## Error codes
 
-Codes are stable: with \`--json\` a failure has its code in \`error.code\`, and the daemons' logs have it in \`code\`. In the texts, … stands for what is known only when the error happens, and " / " is between alternatives. Where one code has several messages, the first in the sources is shown.
+Codes are stable: with \`--json\` a failure has its code in \`error.code\`, and the daemons' logs have it in \`code\`. The message names the object, and the hint says what to do.
 
 ${errors()}
 `;

@@ -3,7 +3,7 @@
  * destination. A manifest only shows that a base backup was once complete; lifecycle rules, cron jobs and
  * people remove objects later.
  */
-import { DbError } from '../engine/errors.js';
+import { DbError, reworded } from '../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../engine/lsn.js';
 import { LogListing } from './log/log-listing.js';
 import {
@@ -117,7 +117,7 @@ export function requireBase({ whole, broken }: Survey, id: string): Restorable {
   const hint = 'List the base backups with: aurora backup list';
   const lost = broken.find((one) => one.id === id);
   if (!lost) throw new DbError('BACKUP_NONE', `there is no base backup "${id}"`, { reaction: 'usage', hint });
-  throw new DbError(lost.error.code, brokenText(lost), { reaction: 'corrupt', hint });
+  throw reworded(lost.error, brokenText(lost), { reaction: 'corrupt', hint });
 }
 
 export function brokenText({ id, error }: BrokenBase): string {

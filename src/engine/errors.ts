@@ -9,6 +9,9 @@
  *   usage    the caller's input is wrong: print message and hint, exit with a usage error
  *   bug      a broken invariant: crash, let the supervisor restart
  */
+import type { ErrorCode } from './error-codes.js';
+
+export type { ErrorCode };
 export type Reaction = 'retry' | 'fence' | 'corrupt' | 'usage' | 'bug';
 
 export interface DbErrorOptions {
@@ -20,12 +23,13 @@ export interface DbErrorOptions {
 }
 
 export class DbError extends Error {
+  /** One of error-codes.ts, unless a peer of another release has sent the error. */
   readonly code: string;
   readonly reaction: Reaction;
   readonly hint: string | undefined;
   readonly details: Record<string, unknown> | undefined;
 
-  constructor(code: string, message: string, options: DbErrorOptions = {}) {
+  constructor(code: ErrorCode, message: string, options: DbErrorOptions = {}) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.name = 'DbError';
     this.code = code;
@@ -48,6 +52,11 @@ function reactionOf(code: string): Reaction {
   if (code.startsWith('NET_') || code.startsWith('QUORUM_') || code.startsWith('NODE_')) return 'retry';
   if (code.startsWith('USAGE_') || code.startsWith('CLUSTER_')) return 'usage';
   return 'bug';
+}
+
+/** An error with the code of another, which is also its cause. */
+export function reworded(err: DbError, message: string, options: DbErrorOptions): DbError {
+  return new DbError(err.code as ErrorCode, message, { cause: err, ...options });
 }
 
 export function isDbError(err: unknown, code?: string): err is DbError {

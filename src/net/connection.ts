@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { WebSocket, type RawData } from 'ws';
-import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { DbError, errorMessage, isDbError, type ErrorCode } from '../engine/errors.js';
 import { everyTick, type Cancel } from './time/clock.js';
 import { Failure, Pages, decodeFrame, encodeFrame, isFrameOf, type Frame, type Message } from './messages.js';
 import { writePagesFrame } from './pages-frame.js';
@@ -210,5 +210,8 @@ const REACTIONS = ['retry', 'fence', 'corrupt', 'usage', 'bug'] as const;
 
 export function errorOf(failure: { code: string; reaction: string; message: string; hint: string }): DbError {
   const reaction = REACTIONS.find((known) => known === failure.reaction) ?? 'retry';
-  return new DbError(failure.code, failure.message, { reaction, hint: failure.hint || undefined });
+  return new DbError(failure.code as ErrorCode, failure.message, {
+    reaction,
+    hint: failure.hint || undefined,
+  });
 }

@@ -7,10 +7,10 @@ import { Interrupt } from '../../src/cluster/daemons/interrupt.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { Manifest } from '../../src/cluster/directory/manifest.js';
-import { CODES_OF_KIND, errorKind, type ErrorKind } from '../../src/cluster/manager/errors.js';
+import { ERROR_CODES, errorKind, type ErrorKind } from '../../src/engine/error-codes.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { DbError, isDbError } from '../../src/engine/errors.js';
+import { isDbError } from '../../src/engine/errors.js';
 
 describe('the errors of a cluster manager', function () {
   this.timeout(60_000);
@@ -102,17 +102,20 @@ describe('the errors of a cluster manager', function () {
       }));
 
   it('are internal when nothing is known about them', () => {
-    for (const err of [new Error('x'), 'x', new DbError('WAL_BAD_CRC', 'x')])
-      assert.equal(errorKind(err), 'internal');
+    for (const code of ['WAL_BAD_CRC', 'OF_A_LATER_RELEASE', 'toString'])
+      assert.equal(errorKind({ code }), 'internal');
   });
 
   it('are listed once, and only with codes that the sources use', () => {
-    const src = path.resolve(import.meta.dirname, '../../src');
-    const sources = readdirSync(src, { recursive: true, encoding: 'utf8' })
-      .filter((name) => name.endsWith('.ts') && name !== 'cluster/manager/errors.ts')
-      .map((name) => readFileSync(path.join(src, name), 'utf8'))
+    const sources = ['src', 'commands', 'lab']
+      .map((name) => path.resolve(import.meta.dirname, '../..', name))
+      .flatMap((top) =>
+        readdirSync(top, { recursive: true, encoding: 'utf8' }).map((name) => path.join(top, name)),
+      )
+      .filter((file) => file.endsWith('.ts') && !file.endsWith('/error-codes.ts'))
+      .map((file) => readFileSync(file, 'utf8'))
       .join('\n');
-    const codes = Object.values(CODES_OF_KIND).flat();
+    const codes = Object.values(ERROR_CODES).flatMap((meanings) => Object.keys(meanings));
     assert.equal(new Set(codes).size, codes.length);
     assert.deepEqual(
       codes.filter((code) => !sources.includes(`'${code}'`)),

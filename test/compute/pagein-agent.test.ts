@@ -16,7 +16,7 @@ import { ReadAhead } from '../../src/compute/pagein/readahead.js';
 import { createRemoteFile, MapFiles, type RemoteMaps } from '../../src/compute/pagein/files.js';
 import { VolumeSource } from '../../src/compute/pagein/volume-source.js';
 import { ReadRouter } from '../../src/compute/nodes/read-router.js';
-import { DbError, isDbError } from '../../src/engine/errors.js';
+import { DbError, isDbError, type ErrorCode } from '../../src/engine/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import type { StorageClient } from '../../src/net/storage-client.js';
 import { spreadDirectories } from '../../src/compute/dirs.js';
@@ -147,7 +147,7 @@ describe('demand paging in the daemon', () => {
           asked.push(at);
           const now = codes.get(nodeId);
           return now
-            ? Promise.reject(new DbError(now, `node says ${now}`, { reaction: 'retry' }))
+            ? Promise.reject(new DbError(now as ErrorCode, `node says ${now}`, { reaction: 'retry' }))
             : Promise.resolve(pagesOf(0, 1));
         };
         router.add({ nodeId, isOpen: true, getPages } as unknown as StorageClient);

@@ -307,12 +307,12 @@ describe('the page-in library', function () {
   it('tries again when the agent answers RETRY, and gives up at once on a final error', async () => {
     const d = drive();
     const fd = await d.call(`open ${FILE} r`);
-    source.failure = new DbError('NET_TEST', 'no storage node answers', { reaction: 'retry' });
+    source.failure = new DbError('NET_CLOSED', 'no storage node answers', { reaction: 'retry' });
     const answer = d.call(`pread ${fd} 8192 0`);
     while (source.fetches < 3) await sleep(5);
     source.failure = null;
     assert.equal(await answer, '8192 1x8192');
-    source.failure = new DbError('PAGE_TEST', 'page is damaged everywhere');
+    source.failure = new DbError('PAGE_BAD_VALUE', 'page is damaged everywhere');
     assert.equal(await d.call(`pread ${fd} 8192 8192`), '-1 EIO');
     assert.match(d.said, /openaurora pagein: base\/5\/100: blocks 1\.\.1: page is damaged everywhere\n/);
     source.failure = null;
@@ -448,7 +448,7 @@ describe('the page-in library', function () {
       path.join(root, 'data', f),
     );
     writeFileSync(tmp!, "work_mem = '64MB'\n");
-    source.putFailure = new DbError('QUORUM_TEST', 'no quorum', { reaction: 'usage' });
+    source.putFailure = new DbError('QUORUM_LOST', 'no quorum', { reaction: 'usage' });
     assert.equal(await d.call('rename postgresql.auto.conf.tmp postgresql.auto.conf'), '-1 EIO');
     assert.equal(existsSync(conf!), false);
     source.putFailure = null;

@@ -276,7 +276,7 @@ describe('PostgreSQL on demand-paged files', function () {
     const server = await coldStart();
     await server.sql(`alter system set work_mem = '11MB'`);
     assert.match(server.source.files.get('postgresql.auto.conf')!, /work_mem = '11MB'/);
-    server.source.putFailure = new DbError('QUORUM_TEST', 'no write quorum', { reaction: 'usage' });
+    server.source.putFailure = new DbError('QUORUM_LOST', 'no write quorum', { reaction: 'usage' });
     await assert.rejects(
       server.sql(`alter system set work_mem = '12MB'`),
       /postgresql.auto.conf: not stored in the volume: no write quorum/,

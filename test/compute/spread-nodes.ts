@@ -1,7 +1,7 @@
 /** The storage nodes of a spread cluster as a reader sees them, with groups that a test moves by hand. */
 import { Holders } from '../../src/compute/nodes/holders.js';
 import { ReadRouter, type ReadRouterOptions } from '../../src/compute/nodes/read-router.js';
-import { DbError } from '../../src/engine/errors.js';
+import { DbError, type ErrorCode } from '../../src/engine/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { allGroups, maskOf } from '../../src/engine/placement/group-mask.js';
 import { groupOf, stripesOf } from '../../src/engine/placement/striping.js';
@@ -58,7 +58,7 @@ export class SpreadNode {
     const stripes = fork === 0 ? [...stripesOf(STRIPING, relNumber, blkno, count)] : [];
     const lacks = stripes.some(({ group }) => this.held?.has(group) === false);
     const code = lacks ? 'PAGE_NOT_HERE' : at < this.since ? 'PAGE_GONE_BY_GC' : this.failure;
-    if (code) throw new DbError(code, `node ${this.nodeId} says ${code}`, { reaction: 'retry' });
+    if (code) throw new DbError(code as ErrorCode, `node ${this.nodeId} says ${code}`, { reaction: 'retry' });
     return Buffer.from(Array.from({ length: count }, (_, i) => blkno + i));
   }
 

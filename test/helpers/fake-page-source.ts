@@ -34,7 +34,7 @@ export class FakePageSource implements PageSource {
       const pages = Buffer.alloc(count * BLCKSZ);
       const { bytesRead } = await handle.read(pages, 0, pages.length, firstBlock * BLCKSZ);
       if (bytesRead !== pages.length)
-        throw new DbError('TEST_BEYOND_END', `${relPath} has no blocks ${firstBlock}+${count}`);
+        throw new DbError('PAGE_NO_RELATION', `${relPath} has no blocks ${firstBlock}+${count}`);
       return pages;
     } finally {
       await handle.close();

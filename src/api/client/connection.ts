@@ -4,7 +4,7 @@ import https from 'node:https';
 import { text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assertNotCancelled, type OperationOptions } from '../../cluster/manager/operation.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { DbError, errorMessage, type ErrorCode } from '../../engine/errors.js';
 import { isLoopback } from '../../net/tls.js';
 
 export interface ApiAddress {
@@ -137,7 +137,7 @@ export class ApiConnection {
     if (body && status < 300) return body;
     const { code, message, hint } = body ?? {};
     if (typeof code === 'string' && typeof message === 'string')
-      throw new DbError(code, message, {
+      throw new DbError(code as ErrorCode, message, {
         reaction: status === 429 || status === 503 ? 'retry' : 'usage',
         ...(typeof hint === 'string' && { hint }),
       });

@@ -1,6 +1,6 @@
 /** Errors as HTTP responses. The body has the code, message and hint that a command would print. */
 import type { FastifyError, FastifySchemaValidationError } from 'fastify';
-import { errorKind, type ErrorKind } from '../../cluster/manager/errors.js';
+import { errorKind, type ErrorKind } from '../../engine/error-codes.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { notSupported } from '../project/refusals.js';
 
@@ -17,8 +17,6 @@ const STATUS_OF_CODE: Readonly<Record<string, number>> = {
   API_UNAUTHORIZED: 401,
   API_FORBIDDEN: 403,
   ROLE_PRIVILEGED: 403,
-  API_NOT_FOUND: 404,
-  API_TOO_MANY_BRANCHES: 409,
   API_TOO_LARGE: 413,
   API_RATE_LIMIT: 429,
   API_QUEUE_FULL: 429,
@@ -26,7 +24,6 @@ const STATUS_OF_CODE: Readonly<Record<string, number>> = {
   ROLE_NO_PASSWORD: 412,
   // PostgreSQL has refused what the request asked for.
   SQL_FAILED: 422,
-  PSQL_CONNECT: 503,
 };
 
 export function statusOf(err: DbError): number {

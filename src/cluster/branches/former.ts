@@ -2,7 +2,7 @@
  * The history of a branch from before it was set back: that stays with the branch that the restore has put
  * aside.
  */
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { microsOf, type Moment } from '../../engine/moment.js';
 import { shellWord } from '../shell-word.js';
@@ -45,7 +45,7 @@ export function withFormerHint(err: unknown, root: string, moment: Moment): unkn
   const [name] = formerNames(root, moment);
   if (name === undefined) return err;
   const hint = `That moment precedes a restore. Try with: --branch ${shellWord(name)}`;
-  return new DbError(err.code, err.message, { reaction: 'usage', hint, cause: err });
+  return reworded(err, err.message, { reaction: 'usage', hint });
 }
 
 function formerNames(root: string, moment: Moment): string[] {

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import http from 'node:http';
 import { dirname } from 'node:path';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError, type ErrorCode } from '../../engine/errors.js';
 import { activatorSocketPath } from '../../compute/dirs.js';
 import { controlSocketPath, type ComputeStatus } from '../../compute/control/status.js';
 
@@ -81,7 +81,7 @@ export function answerOf<T>(status: number, text: string): T {
   }
   if (status === 200) return body;
   const { code, message, hint } = body.error ?? { code: 'NET_CONTROL', message: text };
-  throw new DbError(code, message, hint === undefined ? {} : { hint });
+  throw new DbError(code as ErrorCode, message, hint === undefined ? {} : { hint });
 }
 
 /** Returns a compute's status. Throws NET_CONTROL, NET_TIMEOUT. */

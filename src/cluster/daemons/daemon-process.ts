@@ -8,7 +8,7 @@ import { createRequire } from 'node:module';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { PointInTimeStatus } from '../../compute/control/status.js';
 import { packageRoot } from '../../engine/package-root.js';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
 import {
   LOG_FILE_VARIABLE,
   PID_FILE_VARIABLE,
@@ -168,7 +168,7 @@ export async function startDaemon(
         if (message.type === 'ready') resolve(message);
         else if (message.type === 'failed')
           reject(
-            new DbError(message.code, message.message, {
+            new DbError(message.code as ErrorCode, message.message, {
               reaction: 'usage',
               ...(message.hint ? { hint: message.hint } : {}),
             }),

@@ -9,7 +9,7 @@
  *   await dev.computes.addReplica('reader1');
  *
  * A manager holds no state and needs no closing: each operation opens the cluster's directory, takes the locks
- * that it needs, and releases them. Failures are DbErrors, which errorKind() in errors.ts sorts into kinds.
+ * that it needs, and releases them. Failures are DbErrors, which errorKind() in error-codes.ts sorts into kinds.
  *
  * Each operation imports its implementation when it is called, so that a command loads only what it uses.
  * This file and those that it imports must therefore import only types from the rest of src/cluster.

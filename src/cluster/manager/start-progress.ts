@@ -3,7 +3,7 @@
  * bulk load, and a replica accepts readers once it knows which transactions run.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, isDbError } from '../../engine/errors.js';
+import { isDbError, reworded } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { warnOfStart } from '../computes/start-warning.js';
 import { clusterStatus, type ClusterReport } from '../status/status.js';
@@ -31,11 +31,8 @@ export async function watchingStart<T>(
     if (!isDbError(err, 'CLUSTER_TIMEOUT')) throw err;
     const [why] = starting(await statusOrNull(operation.root), name);
     if (why === undefined) throw err;
-    const { code, message, hint } = err;
-    throw new DbError(code, `${message}: ${WAITS.test(why.problem) ? 'it ' : ''}${why.problem}`, {
-      cause: err,
-      ...(hint !== undefined && { hint }),
-    });
+    const { message, hint } = err;
+    throw reworded(err, `${message}: ${WAITS.test(why.problem) ? 'it ' : ''}${why.problem}`, { hint });
   } finally {
     done.abort();
     await watched;

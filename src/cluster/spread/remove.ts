@@ -2,7 +2,7 @@
  * `aurora storage remove` and `replace` in a spread cluster. The node is drained, passes its vote on, and then leaves
  * the branches and the first volume.
  */
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../engine/errors.js';
 import type { Placement } from '../../engine/placement/placement.js';
 import { newestPlacement } from '../../engine/register/index.js';
 import { HistoryLoss } from '../branches/history-loss.js';
@@ -115,7 +115,7 @@ async function remove(session: Session, removal: Removal, history: HistoryLoss):
     if (!isDbError(err) || !(err.code === 'CLUSTER_TIMEOUT' || err.code.startsWith('MEMBER_'))) throw err;
     const back = `While node ${id} is draining, "aurora storage add ${id}" takes it back.`;
     const hint = err.hint === undefined ? back : `${err.hint} ${back}`;
-    throw new DbError(err.code, err.message, { reaction: err.reaction, hint, cause: err.cause });
+    throw reworded(err, err.message, { reaction: err.reaction, hint, cause: err.cause });
   }
 }
 

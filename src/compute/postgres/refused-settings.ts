@@ -3,7 +3,7 @@
  * command line, ALTER SYSTEM and settings files. Values that a volume has already stored do not prevent a
  * start (`insteadOfRefused` in settings.ts).
  */
-import { DbError } from '../../engine/errors.js';
+import { DbError, type ErrorCode } from '../../engine/errors.js';
 
 /**
  * Settings on PostgreSQL's command line, which no user can change (settings.ts gives them their values;
@@ -89,7 +89,7 @@ function megabytes(value: string): number {
 }
 
 /** The refusal as an error, for commands and PostgreSQL's users alike. */
-export function refusal(code: string, { name, why, hint }: RefusedSetting, value: string): DbError {
+export function refusal(code: ErrorCode, { name, why, hint }: RefusedSetting, value: string): DbError {
   return new DbError(code, `"${name}" cannot be "${value}" here: ${why}`, { reaction: 'usage', hint });
 }
 

@@ -3,7 +3,7 @@
  * to 8192, CRC-32C of bytes 0..291 at 292. Only the fields named below are ever written by us; all others
  * (alignments, sizes, the authentication nonce, padding) come from the image of the imported cluster.
  */
-import { DbError } from '../errors.js';
+import { DbError, type ErrorCode } from '../errors.js';
 import { lsn, readLsn, writeLsn, type Lsn } from '../lsn.js';
 import {
   BLCKSZ,
@@ -169,7 +169,7 @@ function unsupported(message: string, hint: string): DbError {
   return new DbError('CONTROL_UNSUPPORTED', message, { reaction: 'usage', hint });
 }
 
-function controlError(code: string, message: string): DbError {
+function controlError(code: ErrorCode, message: string): DbError {
   return new DbError(code, message, {
     reaction: 'usage',
     hint: 'Is this the data directory of PostgreSQL 18?',

@@ -16,7 +16,7 @@
 import { advance } from '../control/advance.js';
 import type { ControlState } from '../control/state.js';
 import { endTimeOf } from '../control/xact-record.js';
-import { DbError, errorMessage } from '../errors.js';
+import { DbError, errorMessage, type ErrorCode } from '../errors.js';
 import { formatLsn, type Lsn } from '../lsn.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
 import { nextXidPast } from '../page/xid.js';
@@ -497,7 +497,7 @@ function longRecordOf(records: RecordSequence): WalRecord | null {
 function stopped(err: unknown, at: Lsn): DbError {
   const known = err instanceof DbError;
   return new DbError(
-    known ? err.code : 'PAGE_INGEST_FAILED',
+    known ? (err.code as ErrorCode) : 'PAGE_INGEST_FAILED',
     `ingest stopped before the record at ${formatLsn(at)}: ${errorMessage(err)}`,
     {
       cause: err,

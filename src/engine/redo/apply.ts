@@ -9,7 +9,7 @@
  *   pd_lsn >= end    left alone ('skipped')
  *   else             the handler edits it and pd_lsn := end of record
  */
-import { DbError } from '../errors.js';
+import { DbError, type ErrorCode } from '../errors.js';
 import { formatLsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import { isNewPage, pdLsn, setPdLsn } from '../page/header.js';
@@ -114,7 +114,7 @@ function located(err: unknown, rec: WalRecord, block?: BlockRef): unknown {
   if (!isDb && !(err instanceof RangeError)) return err;
   const where = block ? `, block ${blockName(block)}` : '';
   return new DbError(
-    isDb ? err.code : 'REDO_BAD_RECORD',
+    isDb ? (err.code as ErrorCode) : 'REDO_BAD_RECORD',
     `${err.message} (record ${recordTypeName(rec)} at ${formatLsn(rec.startLsn)}${where})`,
     { cause: err, ...(isDb ? { reaction: err.reaction, hint: err.hint } : {}) },
   );

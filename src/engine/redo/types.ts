@@ -4,7 +4,7 @@
  * pd_lsn test and its stamping belong to the driver, and a record's other blocks may live on another storage
  * node, so a handler never asks for them.
  */
-import { DbError } from '../errors.js';
+import { DbError, type ErrorCode } from '../errors.js';
 import type { BlockRef, WalRecord } from '../wal/types.js';
 
 /**
@@ -82,6 +82,6 @@ export const noPageEffect: PageRedo = (_page, rec) => {
  *   REDO_BAD_PAGE        the page itself is impossible (header, line pointer or tuple out of bounds)
  *   REDO_ADD_ITEM        no space for an item, or its slot is taken
  */
-export function redoError(code: string, message: string): DbError {
+export function redoError(code: ErrorCode, message: string): DbError {
   return new DbError(code, message);
 }

@@ -11,7 +11,7 @@
  *
  * Nothing here trusts a length: each is checked against the record before it is used.
  */
-import { DbError } from '../errors.js';
+import { DbError, type ErrorCode } from '../errors.js';
 import { formatLsn, type Lsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import { recordCrc } from './crc32c.js';
@@ -330,7 +330,7 @@ export function checkRecordLength(total: number, startLsn: Lsn): void {
 }
 
 /** An error about the record at `start`; `what` continues the sentence "WAL record at X/Y ...". */
-export function bad(code: string, start: Lsn, what: string): DbError {
+export function bad(code: ErrorCode, start: Lsn, what: string): DbError {
   return new DbError(code, `WAL record at ${formatLsn(start)} ${what}`, { details: { lsn: start } });
 }
 

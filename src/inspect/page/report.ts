@@ -1,5 +1,5 @@
 /** Fetches a page, its relation's size and its version chain from a volume. */
-import { DbError, isDbError } from '../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { decodePage, type DecodedPage } from './decode.js';
 import type { InspectedRelation } from './relation.js';
@@ -42,11 +42,10 @@ export async function pageReport(
     return await reportAt(volume, relation, fork, blkno, lsn);
   } catch (err) {
     if (!isDbError(err, 'INGEST_STOPPED')) throw err;
-    const { code, message, details } = err;
+    const { message, details } = err;
     const applied = formatLsn(volume.appliedLsn);
-    throw new DbError(code, message, {
+    throw reworded(err, message, {
       hint: `Pages can be inspected up to LSN ${applied}: --lsn ${applied}`,
-      cause: err,
       details,
     });
   }

@@ -14,7 +14,7 @@ import {
   type ControlFile,
 } from '../../engine/control/index.js';
 import { CHECKPOINT_SIZE } from '../../engine/control/checkpoint.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError, type ErrorCode } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { BLCKSZ, PG_MAJOR, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { openWalDirectory } from '../../engine/wal/segments.js';
@@ -325,6 +325,6 @@ function isAbsent(err: unknown): boolean {
   return code === 'ENOENT' || code === 'ENOTDIR';
 }
 
-export function refusal(code: string, message: string, hint: string): DbError {
+export function refusal(code: ErrorCode, message: string, hint: string): DbError {
   return new DbError(code, message, { reaction: 'usage', hint });
 }

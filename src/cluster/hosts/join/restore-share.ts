@@ -9,7 +9,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readManifest } from '../../../archive/base/page-index.js';
 import { openCatalog } from '../../../archive/catalog.js';
-import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
+import { DbError, errorMessage, isDbError, reworded } from '../../../engine/errors.js';
 import { namedGroups } from '../../../engine/placement/placement.js';
 import { parseConfiguration, type Member } from '../../../engine/quorum/index.js';
 import { syncPath } from '../../../engine/sync-path.js';
@@ -145,8 +145,8 @@ export async function restoreShare(
     return claimed;
   } catch (err) {
     if (!isDbError(err) || !err.code.startsWith('BACKUP_')) throw err;
-    const { code, message, reaction, hint = `Make ${restore.url} readable on this host.` } = err;
-    throw new DbError(code, message, { reaction, cause: err, hint: `${hint} ${NEW_TOKEN}` });
+    const { message, reaction, hint = `Make ${restore.url} readable on this host.` } = err;
+    throw reworded(err, message, { reaction, hint: `${hint} ${NEW_TOKEN}` });
   } finally {
     interrupt.release();
   }
