@@ -2,7 +2,7 @@
 import { closeSync, fsyncSync, mkdtempSync, openSync, rmSync, statfsSync, writeSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { readIfThere } from '../../src/net/daemon/pid-file.js';
+import { readIfThere } from '../../src/engine/absent-files.js';
 import { median } from '../statistics.js';
 
 export interface Machine {

@@ -1,8 +1,10 @@
 /** A run of the laboratory: some experiments one after the other, and the files of their results. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError, errnoWords, errorMessage, isAbsent } from '../../src/engine/errors.js';
+import { unlessAbsent } from '../../src/engine/absent-files.js';
+import { DbError, errnoWords, errorMessage } from '../../src/engine/errors.js';
 import { jsonText } from '../../src/engine/printable.js';
+import { replaceFile } from '../../src/engine/replace-file.js';
 import type { Experiment, Plan } from '../../src/experiment.js';
 import { chartFiles, reportPage } from '../report/report.js';
 import { machine } from '../results/machine.js';
@@ -41,8 +43,8 @@ export async function runLab(options: LabOptions): Promise<Results> {
   try {
     for (const experiment of experiments) {
       results = await runOne(experiment, results, options);
-      await write(path.join(out, RESULTS), `${jsonText(results, 2)}\n`);
-      await write(path.join(out, REPORT), reportPage(results));
+      await replaceFile(path.join(out, RESULTS), `${jsonText(results, 2)}\n`);
+      await replaceFile(path.join(out, REPORT), reportPage(results));
     }
     return results;
   } catch (err) {
@@ -81,12 +83,6 @@ async function runOne(
   return { ...results, experiments: [...results.experiments, measured] };
 }
 
-/** Replaces the file atomically: a report may be open, or the disk full. */
-async function write(file: string, text: string): Promise<void> {
-  await fs.writeFile(`${file}.new`, text);
-  await fs.rename(`${file}.new`, file);
-}
-
 /**
  * Makes the directory, and returns whether it is new. Throws LAB_OUT if it is not empty: two runs must not be
  * mixed.
@@ -96,10 +92,7 @@ async function makeEmpty(out: string): Promise<boolean> {
   const refused = (why: string, cause?: unknown): DbError =>
     new DbError('LAB_OUT', `cannot write results to "${out}": ${why}`, { reaction: 'usage', hint, cause });
   try {
-    const found = await fs.readdir(out).catch((err: unknown) => {
-      if (!isAbsent(err)) throw err;
-      return [];
-    });
+    const found = await unlessAbsent(fs.readdir(out), []);
     if (found.length > 0) throw refused('it is not empty');
     return (await fs.mkdir(out, { recursive: true })) !== undefined;
   } catch (err) {

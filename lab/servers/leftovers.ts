@@ -4,8 +4,9 @@ import os from 'node:os';
 import path from 'node:path';
 import { stopCluster } from '../../src/cluster/daemons/stop.js';
 import { postmasterOf } from '../../src/compute/postgres/former.js';
+import { readIfThere } from '../../src/engine/absent-files.js';
 import { errorMessage, isDbError } from '../../src/engine/errors.js';
-import { gone, isAlive, readIfThere } from '../../src/net/daemon/pid-file.js';
+import { gone, isAlive } from '../../src/net/daemon/pid-file.js';
 import { OWNER, PREFIX } from './bench.js';
 import { continueNodes } from './aurora-cluster.js';
 

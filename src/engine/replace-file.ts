@@ -1,23 +1,51 @@
-/** Replaces a small private file, such as a secret or a node's settings. */
-import { closeSync, fchmodSync, fsyncSync, openSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+/** Replaces a small file, so that a reader sees the old content or the new. Both functions throw the file system's error. */
+import { chmodSync, promises as fs, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { syncPathNow } from './sync-path.js';
+import { syncPath, syncPathNow } from './sync-path.js';
 
-/**
- * A crash leaves the old content or the new. The file gets `mode` whatever the umask is; by default only the owner can
- * read it. Durable on return.
- */
-export function replaceFile(file: string, text: string, mode = 0o600): void {
-  const next = `${file}.new`;
-  rmSync(next, { force: true });
-  const fd = openSync(next, 'wx', 0o600);
+export interface ReplaceOptions {
+  /** It applies whatever the umask is. By default only the owner can read the file. */
+  readonly mode?: number;
+  /** False for a file that a power failure may lose or empty. Default: true, and the change is durable on return. */
+  readonly isDurable?: boolean;
+  /** Several processes may replace it at once, so each needs a temporary file of its own. */
+  readonly isShared?: boolean;
+}
+
+const PRIVATE = { mode: 0o600, flag: 'wx' };
+
+const draftOf = (file: string, isShared = false): string => `${file}.${isShared ? process.pid : 'new'}`;
+
+export async function replaceFile(
+  file: string,
+  content: string | Buffer,
+  { mode, isDurable = true, isShared }: ReplaceOptions = {},
+): Promise<void> {
+  const draft = draftOf(file, isShared);
+  await fs.rm(draft, { force: true });
+  await fs.writeFile(draft, content, PRIVATE);
+  if (mode !== undefined) await fs.chmod(draft, mode);
+  if (isDurable) await syncPath(draft);
+  await fs.rename(draft, file);
+  if (isDurable) await syncPath(path.dirname(file));
+}
+
+/** Blocks the thread until it is done. */
+export function replaceFileNow(
+  file: string,
+  content: string | Buffer,
+  { mode, isDurable = true, isShared }: ReplaceOptions = {},
+): void {
+  const draft = draftOf(file, isShared);
+  rmSync(draft, { force: true });
   try {
-    writeFileSync(fd, text);
-    fchmodSync(fd, mode);
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
+    writeFileSync(draft, content, PRIVATE);
+    if (mode !== undefined) chmodSync(draft, mode);
+    if (isDurable) syncPathNow(draft);
+    renameSync(draft, file);
+  } catch (err) {
+    rmSync(draft, { force: true });
+    throw err;
   }
-  renameSync(next, file);
-  syncPathNow(path.dirname(file));
+  if (isDurable) syncPathNow(path.dirname(file));
 }

@@ -1,8 +1,10 @@
 /** The file that a running gateway keeps in the cluster's run/ directory, for `aurora status`. */
-import { existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
+import { readIfThere } from '../engine/absent-files.js';
 import { errorMessage } from '../engine/errors.js';
-import { readIfThere, runsWith } from '../net/daemon/pid-file.js';
+import { replaceFileNow } from '../engine/replace-file.js';
+import { runsWith } from '../net/daemon/pid-file.js';
 import { NO_RESTARTS, restartAfter, type Restarts } from '../net/daemon/restart-policy.js';
 
 export interface GatewayReport {
@@ -37,8 +39,7 @@ export class GatewayRecord {
   write(workerPid: number | null, restarts: Restarts): void {
     const report: GatewayReport = { ...this.address, pid: process.pid, workerPid, restarts };
     try {
-      writeFileSync(`${this.file}.new`, JSON.stringify(report), { mode: 0o600 });
-      renameSync(`${this.file}.new`, this.file);
+      replaceFileNow(this.file, JSON.stringify(report), { isDurable: false });
     } catch (err) {
       this.warn(`"aurora status" does not show this gateway: ${errorMessage(err)}`);
     }

@@ -6,7 +6,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import { randomBytes } from 'node:crypto';
 import { DbError, errnoWords } from '../engine/errors.js';
-import { replaceFile } from '../engine/replace-file.js';
+import { replaceFileNow } from '../engine/replace-file.js';
 
 const SECRET_BYTES_MIN = 16;
 const SECRET_BYTES = 32;
@@ -30,7 +30,7 @@ export function loadFileSecret(file: string): Buffer {
  */
 export function renewSecret(file: string): void {
   const signing = loadFileSecret(file).toString();
-  replaceFile(file, `${newSecret()}\n${signing}\n`);
+  replaceFileNow(file, `${newSecret()}\n${signing}\n`);
 }
 
 export function newSecret(): string {

@@ -11,11 +11,12 @@
  * It serves once it has sent {type: 'ready', pid, port} to its parent (when forked with an IPC channel) and
  * written the same to `readyFile`; a failed start is reported as {type: 'failed', code, message, hint}.
  */
-import { existsSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../engine/errors.js';
+import { replaceFileNow } from '../engine/replace-file.js';
 import { daemonLogger, logCrashes, LogOutput } from '../net/daemon/daemon-log.js';
 import { writeOwnPid, PID_FILE_VARIABLE } from '../net/daemon/pid-file.js';
 import { loadStorageConfig } from './config.js';
@@ -105,10 +106,7 @@ async function sendToParent(message: object): Promise<void> {
 
 async function notifyReady(readyFile: string, port: number): Promise<void> {
   const ready = { type: 'ready', pid: process.pid, port };
-  if (readyFile !== '') {
-    writeFileSync(`${readyFile}.tmp`, `${JSON.stringify(ready)}\n`, { mode: 0o600 });
-    renameSync(`${readyFile}.tmp`, readyFile);
-  }
+  if (readyFile !== '') replaceFileNow(readyFile, `${JSON.stringify(ready)}\n`, { isDurable: false });
   await sendToParent(ready);
 }
 

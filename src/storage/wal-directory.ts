@@ -11,14 +11,13 @@ import {
   readFileSync,
   readlinkSync,
   realpathSync,
-  renameSync,
   rmSync,
   statSync,
   symlinkSync,
-  writeFileSync,
 } from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isAbsent } from '../engine/errors.js';
+import { replaceFileNow } from '../engine/replace-file.js';
 import { LOG_DIRECTORY, WAL_LINK } from './directories.js';
 import { IDENTITY_FILE } from './identity.js';
 import { syncPathNow } from '../engine/sync-path.js';
@@ -90,7 +89,7 @@ export function recordWalDirectory(nodeDir: string): void {
   if (walDir === null || walDir === recordedWalDirectory(nodeDir)) return;
   const file = recordFile(nodeDir);
   try {
-    writeDurably(file, `${walDir}\n`);
+    replaceFileNow(file, `${walDir}\n`);
   } catch (cause) {
     throw new DbError('USAGE_WAL_DIR', `could not write "${file}": ${errnoWords(cause)}`, { cause });
   }
@@ -175,16 +174,10 @@ export function writeOwner(node: NodeAt, walDir: string): void {
   const file = path.join(walDir, OWNER_FILE);
   const text = `${JSON.stringify(ownerFor(node, walDir), null, 2)}\n`;
   try {
-    writeDurably(file, text);
+    replaceFileNow(file, text);
   } catch (cause) {
     throw inaccessible(walDir, cause);
   }
-}
-
-function writeDurably(file: string, text: string): void {
-  writeFileSync(`${file}.new`, text, { mode: 0o600, flush: true });
-  renameSync(`${file}.new`, file);
-  syncPathNow(path.dirname(file));
 }
 
 function ownerFor({ dir, nodeId, volumeId }: NodeAt, walDir: string): Owner {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import type { ListedBranch } from '../../src/cluster/branches/list.js';
+import { readIfThere } from '../../src/engine/absent-files.js';
 import { aurora } from '../commands/cli.js';
-import { readIfThere } from '../../src/net/daemon/pid-file.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 

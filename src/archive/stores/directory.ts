@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
 import { assertName, isName, noObject, type ObjectStore, type StoredObject } from './object-store.js';
 import { syncPath } from '../../engine/sync-path.js';
@@ -148,10 +149,7 @@ export class DirectoryStore implements ObjectStore {
    * BACKUP_STORE_AWAY.
    */
   private async assertThere(name: string): Promise<void> {
-    const found = await fs.stat(this.root).catch((err: unknown) => {
-      if (isAbsent(err)) return null;
-      throw err;
-    });
+    const found = await unlessAbsent(fs.stat(this.root), null);
     if (!found?.isDirectory())
       throw new DbError('BACKUP_STORE_AWAY', `directory ${this.root} does not exist`, {
         reaction: 'retry',

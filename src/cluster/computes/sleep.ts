@@ -2,11 +2,12 @@
  * What commands do about sleep: set a compute's idle time, suspend a compute, and wake the computes that they
  * need.
  */
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { activatorSocketPath } from '../../compute/dirs.js';
 import { wakeByConnecting } from '../../compute/sleep/wake.js';
 import { DbError, isDbError } from '../../engine/errors.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 import { gone } from '../../net/daemon/pid-file.js';
 import { computeStatus, controlRequest } from '../daemons/control-client.js';
 import { Cluster } from '../directory/cluster.js';
@@ -79,8 +80,7 @@ async function setIdleTime(
   // The daemons that its activator starts read this file.
   const file = configFile(layout.run, computeDaemonName(compute.name));
   const config = { ...(JSON.parse(readFileSync(file, 'utf8')) as object), suspendAfterMs: ms };
-  writeFileSync(`${file}.${process.pid}`, JSON.stringify(config, null, 2), { mode: 0o600 });
-  renameSync(`${file}.${process.pid}`, file);
+  replaceFileNow(file, JSON.stringify(config, null, 2), { isDurable: false, isShared: true });
   await order(computes, compute, `/suspend-after?ms=${ms ?? 'never'}`, WAKE_MS);
 }
 

@@ -8,8 +8,7 @@ import { endReasonFile, type EndReason } from '../../compute/point-in-time/end-r
 import type { ComputeConfig } from '../../compute/config.js';
 import { computeDirs } from '../../compute/dirs.js';
 import { evictFormerPostgres } from '../../compute/postgres/former.js';
-import { isAbsent } from '../../engine/errors.js';
-import { readIfThere } from '../../net/daemon/pid-file.js';
+import { readIfThere, unlessAbsentNow } from '../../engine/absent-files.js';
 import type { ClusterLayout } from './layout.js';
 import { realPath } from './place.js';
 import { computeDaemonName, computePid, configFile, forgetDaemon } from './running.js';
@@ -98,10 +97,5 @@ export async function clearUpSessionDirectories(
 }
 
 function ageMs(file: string): number {
-  try {
-    return Date.now() - statSync(file).mtimeMs;
-  } catch (err) {
-    if (isAbsent(err)) return 0; // it has just been removed
-    throw err;
-  }
+  return unlessAbsentNow(() => Date.now() - statSync(file).mtimeMs, 0); // it has just been removed
 }

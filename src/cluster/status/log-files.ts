@@ -7,6 +7,7 @@ import path from 'node:path';
 import { StringDecoder } from 'node:string_decoder';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { computeDirs } from '../../compute/dirs.js';
+import { unlessAbsent } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 import { daemonLogFile } from '../directory/layout.js';
 import { computeDaemonName, storageDaemonName } from '../directory/running.js';
@@ -125,7 +126,7 @@ class LogFileTail {
   async more(): Promise<string[]> {
     if (this.handle === null && !(await this.open())) return [];
     const lines = await this.readOn();
-    const now = await fs.stat(this.log.file).catch(absent);
+    const now = await unlessAbsent(fs.stat(this.log.file), null);
     if (now === null || now.ino === this.inode) return lines;
     lines.push(...(await this.readOn())); // the last lines of the old file
     await this.close();
@@ -138,7 +139,7 @@ class LogFileTail {
   }
 
   private async open(): Promise<boolean> {
-    this.handle = await fs.open(this.log.file, 'r').catch(absent);
+    this.handle = await unlessAbsent(fs.open(this.log.file, 'r'), null);
     if (this.handle === null) return false;
     this.inode = (await this.handle.stat()).ino;
     this.position = 0;
@@ -233,9 +234,4 @@ function lineTime(text: string): number | null {
   const [, day, time, zone] = postgres;
   const at = Date.parse(`${day}T${time}${/^(UTC|GMT)$/.test(zone!) ? 'Z' : ''}`);
   return Number.isNaN(at) ? null : at;
-}
-
-function absent(err: NodeJS.ErrnoException): null {
-  if (err.code === 'ENOENT') return null;
-  throw err;
 }

@@ -5,7 +5,7 @@ import { isIP, SocketAddress } from 'node:net';
 import path from 'node:path';
 import type * as X509 from '@peculiar/x509';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { replaceFile } from '../../engine/replace-file.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 import { makeDirectories } from '../directory/new-directory.js';
 import { identityUri, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
 
@@ -66,8 +66,8 @@ export class CertificateAuthority {
         await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
       ],
     });
-    replaceFile(path.join(dir, 'ca.key'), await privatePem(keys.privateKey));
-    replaceFile(path.join(dir, 'ca.crt'), certificate.toString('pem'), 0o644);
+    replaceFileNow(path.join(dir, 'ca.key'), await privatePem(keys.privateKey));
+    replaceFileNow(path.join(dir, 'ca.crt'), certificate.toString('pem'), { mode: 0o644 });
     return new CertificateAuthority(dir, x509, certificate, keys.privateKey);
   }
 
@@ -124,9 +124,9 @@ export class CertificateAuthority {
     });
     const files = memberFiles(dir, identity);
     makeDirectories(dir, 0o700);
-    replaceFile(files.certFile, `${certificate.toString('pem')}\n${await privatePem(keys.privateKey)}`);
+    replaceFileNow(files.certFile, `${certificate.toString('pem')}\n${await privatePem(keys.privateKey)}`);
     const ca = path.join(this.dir, 'ca.crt');
-    if (files.caFile !== ca) replaceFile(files.caFile, readFileSync(ca, 'utf8'), 0o644);
+    if (files.caFile !== ca) replaceFileNow(files.caFile, readFileSync(ca, 'utf8'), { mode: 0o644 });
     return files;
   }
 }

@@ -3,9 +3,10 @@
  * commands that want to connect to it. It decides nothing (epochs do). If it is lost, commands fall back on
  * the primary in the cluster's manifest.
  */
-import { closeSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, writeSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { isAbsent } from '../../engine/errors.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 
 export interface LastPrimary {
   readonly name: string;
@@ -31,15 +32,7 @@ export function readLastPrimary(socketDir: string): LastPrimary | null {
 export function writeLastPrimary(socketDir: string, last: LastPrimary): void {
   const known = readLastPrimary(socketDir);
   if (known && known.epoch >= last.epoch) return;
-  const file = lastPrimaryFile(socketDir);
-  const fd = openSync(`${file}.${last.name}`, 'w', 0o600);
-  try {
-    writeSync(fd, JSON.stringify(last));
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
-  renameSync(`${file}.${last.name}`, file);
+  replaceFileNow(lastPrimaryFile(socketDir), JSON.stringify(last), { isShared: true });
 }
 
 /** Removes the file when the compute switches to another volume, whose epochs may be lower. */

@@ -2,10 +2,11 @@
  * The last known release of each member, in a small file beside the sockets. Computes keep it, so that `aurora status`
  * can name the release of a member that does not answer.
  */
-import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
 import { ownRelease } from '../../engine/package-root.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 import { RELEASES_FEATURE } from '../../net/features.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import type { RunContext } from '../run/context.js';
@@ -39,9 +40,7 @@ export async function exchangeReleases(
     const after = { ...before, [`node:${node.nodeId}`]: release };
     for (const compute of computes) after[`compute:${compute.name}`] = compute.release;
     if (Object.keys(after).every((member) => after[member] === before[member])) return;
-    const draft = `${releasesFile(socketDir)}.${process.pid}`;
-    writeFileSync(draft, JSON.stringify(after), { mode: 0o600 });
-    renameSync(draft, releasesFile(socketDir));
+    replaceFileNow(releasesFile(socketDir), JSON.stringify(after), { isDurable: false, isShared: true });
   } catch (err) {
     log.debug({ node: node.nodeId, err: errorMessage(err) }, "could not note the members' releases");
   }

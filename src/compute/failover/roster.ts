@@ -4,12 +4,13 @@
  * it from here. A fenced compute also learns here that the other writer belongs to its cluster, and becomes
  * its replica.
  */
-import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
 import { DEFAULT_FAILOVER_TIMES, isHeard } from '../../engine/computes/policy.js';
 import type { KnownCompute } from '../../engine/computes/types.js';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 
 export interface RosterEntry {
   readonly name: string;
@@ -39,9 +40,7 @@ export function removeFromRoster(socketDir: string, name: string): boolean {
 }
 
 function writeRoster(socketDir: string, entries: readonly RosterEntry[]): void {
-  const draft = `${rosterFile(socketDir)}.${process.pid}`;
-  writeFileSync(draft, JSON.stringify(entries), { mode: 0o600 });
-  renameSync(draft, rosterFile(socketDir));
+  replaceFileNow(rosterFile(socketDir), JSON.stringify(entries), { isDurable: false, isShared: true });
 }
 
 /**

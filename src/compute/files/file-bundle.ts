@@ -7,7 +7,8 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
-import { DbError, isAbsent } from '../../engine/errors.js';
+import { isThere } from '../../engine/absent-files.js';
+import { DbError } from '../../engine/errors.js';
 import { openSealed, sealContent } from '../../engine/pages/effects/files.js';
 import type { NamedFile } from './named-files.js';
 import type { FileOwner } from '../pagein/files.js';
@@ -96,15 +97,5 @@ export async function writeFiles(
     await own(fresh);
     if (replace || !(await isThere(file))) await fs.rename(fresh, file);
     else await fs.rm(fresh);
-  }
-}
-
-async function isThere(file: string): Promise<boolean> {
-  try {
-    await fs.lstat(file);
-    return true;
-  } catch (err) {
-    if (isAbsent(err)) return false;
-    throw err;
   }
 }

@@ -208,14 +208,14 @@ class Search {
 
   private async text(file: string): Promise<string | null> {
     if (file === ALTERED_FILE && this.altered !== null) return this.altered;
-    if (path.isAbsolute(file)) return readIfThere(file);
+    if (path.isAbsolute(file)) return readIfReadable(file);
     const content = await readInside(this.dataDir, file);
-    return typeof content === 'string' ? readIfThere(content) : (content?.toString() ?? null);
+    return typeof content === 'string' ? readIfReadable(content) : (content?.toString() ?? null);
   }
 }
 
 /** Returns null also for an unreadable file: PostgreSQL reports the reason when it tries to read it. */
-async function readIfThere(file: string): Promise<string | null> {
+async function readIfReadable(file: string): Promise<string | null> {
   try {
     return await fs.readFile(file, 'utf8');
   } catch (err) {

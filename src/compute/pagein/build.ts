@@ -9,6 +9,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { isThere } from '../../engine/absent-files.js';
 import { DbError, errorMessage, isDbError, isAbsent } from '../../engine/errors.js';
 import { credentials, keptDir, type PgInstall } from '../postgres/install.js';
 import {
@@ -207,7 +208,7 @@ async function sourceHash(sourceDir: string, compiler: string): Promise<string> 
 
 /** Creates a world-readable executable file with `make`, unless it exists. It appears atomically. */
 async function createOnce(file: string, make: (scratch: string) => Promise<void>): Promise<void> {
-  if (await exists(file)) return;
+  if (await isThere(file)) return;
   const dir = path.dirname(file);
   await fs.mkdir(dir, { recursive: true, mode: 0o755 });
   const scratch = await fs.mkdtemp(path.join(dir, 'build-'));
@@ -286,7 +287,7 @@ async function findSources(): Promise<string> {
       path.join(dir, 'library'),
       path.join(dir, 'src', 'compute', 'pagein', 'library'),
     ])
-      if (await exists(path.join(candidate, LANDMARK))) return candidate;
+      if (await isThere(path.join(candidate, LANDMARK))) return candidate;
     if (dir === path.dirname(dir)) break;
   }
   throw new DbError(
@@ -316,15 +317,5 @@ async function compile(target: Target, sourceDir: string, output: string): Promi
         cause,
       },
     );
-  }
-}
-
-async function exists(file: string): Promise<boolean> {
-  try {
-    await fs.access(file);
-    return true;
-  } catch (err) {
-    if (isAbsent(err)) return false;
-    throw err;
   }
 }

@@ -5,7 +5,7 @@
 import fs from 'node:fs';
 import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { isAbsent } from '../../engine/errors.js';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { PACKED_FORK, unpackForks } from '../../engine/pages/rows/packed-forks.js';
 import type { RelationFork } from '../../engine/pages/types.js';
@@ -262,13 +262,8 @@ export class MapFiles implements RemoteMaps {
 
   /** Map bytes from `first` on; shorter at the map's end, empty when the file has no map (it is local). */
   private read(relPath: string, first: number, count: number): Buffer {
-    let fd: number;
-    try {
-      fd = fs.openSync(path.join(this.mapsDir, relPath), 'r');
-    } catch (err) {
-      if (isAbsent(err)) return Buffer.alloc(0);
-      throw err;
-    }
+    const fd = unlessAbsentNow(() => fs.openSync(path.join(this.mapsDir, relPath), 'r'), null);
+    if (fd === null) return Buffer.alloc(0);
     try {
       const marks = Buffer.allocUnsafe(Math.min(count, this.blocksFrom(relPath, first)));
       return marks.subarray(0, fs.readSync(fd, marks, 0, marks.length, first));

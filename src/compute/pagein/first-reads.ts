@@ -6,10 +6,12 @@
 import { promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
-import { DbError, isAbsent } from '../../engine/errors.js';
+import { unlessAbsent } from '../../engine/absent-files.js';
+import { DbError } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { ForkCursor, PACKED_FORK } from '../../engine/pages/rows/packed-forks.js';
 import type { RelationFork } from '../../engine/pages/types.js';
+import { replaceFile } from '../../engine/replace-file.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { mayBeLate } from './files.js';
 
@@ -38,9 +40,7 @@ export interface FirstReadsOptions {
 
 /** Copies the list to the socket directory of another compute with the same databases. */
 export async function copyFirstReads(from: string, to: string): Promise<void> {
-  await fs.copyFile(path.join(from, LIST_FILE), path.join(to, LIST_FILE)).catch((err: unknown) => {
-    if (!isAbsent(err)) throw err;
-  });
+  await unlessAbsent(fs.copyFile(path.join(from, LIST_FILE), path.join(to, LIST_FILE)), null);
 }
 
 export class FirstReads {
@@ -113,9 +113,7 @@ export class FirstReads {
     if (this.recorded.length <= least) return;
     const file = path.join(this.dir, LIST_FILE);
     // Two sessions may end at once.
-    const fresh = `${file}.${process.pid}`;
-    await fs.writeFile(fresh, JSON.stringify(this.recorded), { mode: 0o600 });
-    await fs.rename(fresh, file);
+    await replaceFile(file, JSON.stringify(this.recorded), { isDurable: false, isShared: true });
   }
 
   private record(file: string, first: number, count: number): void {

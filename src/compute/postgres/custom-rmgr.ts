@@ -7,7 +7,8 @@ import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError, isAbsent } from '../../engine/errors.js';
+import { unlessAbsent } from '../../engine/absent-files.js';
+import { DbError } from '../../engine/errors.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
 import { credentials, giveTo, type PgInstall } from './install.js';
 
@@ -94,7 +95,7 @@ async function mayPreload({ dataDir, settings }: ProbedServer): Promise<boolean>
   const given = settings[PRELOAD];
   if (given !== undefined) return given.trim() !== '';
   for (const name of ['postgresql.conf', 'postgresql.auto.conf']) {
-    const text = await readIfThere(path.join(dataDir, name));
+    const text = await unlessAbsent(fs.readFile(path.join(dataDir, name)), null);
     if (text !== null && /^\s*(shared_preload_libraries|include)/im.test(text.toString())) return true;
   }
   return false;
@@ -107,7 +108,7 @@ async function mayPreload({ dataDir, settings }: ProbedServer): Promise<boolean>
 async function makeProbeDir(install: PgInstall, dataDir: string, directory: string): Promise<void> {
   await fs.mkdir(path.join(directory, 'global'), { mode: 0o700 });
   for (const name of ['PG_VERSION', 'postgresql.auto.conf', 'global/pg_control']) {
-    const content = await readIfThere(path.join(dataDir, name));
+    const content = await unlessAbsent(fs.readFile(path.join(dataDir, name)), null);
     if (content === null) continue;
     await fs.writeFile(path.join(directory, name), content, { mode: 0o600 });
     await giveTo(install, path.join(directory, name));
@@ -144,13 +145,4 @@ export function registrations(said: string): CustomRmgr[] {
 function reasons(said: string): string {
   const lines = said.split('\n').flatMap((line) => /^(?:FATAL|PANIC|ERROR): +(.*)$/.exec(line)?.[1] ?? []);
   return lines.join('; ') || said.slice(-800) || 'postgres ended without a message';
-}
-
-async function readIfThere(file: string): Promise<Buffer | null> {
-  try {
-    return await fs.readFile(file);
-  } catch (err) {
-    if (isAbsent(err)) return null;
-    throw err;
-  }
 }

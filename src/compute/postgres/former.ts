@@ -3,10 +3,11 @@
  * postmaster's memory.
  */
 import { execFile } from 'node:child_process';
-import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import type { Logger } from 'pino';
+import { readIfThere } from '../../engine/absent-files.js';
 import { DbError } from '../../engine/errors.js';
 import { serverCommand, type PgInstall } from './install.js';
 
@@ -83,16 +84,6 @@ export function postmasterOf(lockFile: string): number | null {
   const commandLine = readIfThere(`/proc/${pid}/cmdline`);
   if (state === null || commandLine === null || /^\d+ \(.*\) [ZX]/.test(state)) return null;
   return commandLine.includes(dataDir) ? pid : null;
-}
-
-function readIfThere(file: string): string | null {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch (err) {
-    const { code } = err as NodeJS.ErrnoException;
-    if (code === 'ENOENT' || code === 'ESRCH') return null;
-    throw err;
-  }
 }
 
 function signal(pid: number, name: NodeJS.Signals): void {

@@ -8,10 +8,11 @@ import { constants, existsSync, promises as fs, readdirSync, realpathSync } from
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
+import { readIfThere, unlessAbsent } from '../../engine/absent-files.js';
+import { DbError, errorMessage } from '../../engine/errors.js';
 import { PG_MAJOR } from '../../engine/page/constants.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
-import { isAlive, readIfThere } from '../../net/daemon/pid-file.js';
+import { isAlive } from '../../net/daemon/pid-file.js';
 import {
   condaTool,
   ENVIRONMENT_LINK,
@@ -422,13 +423,8 @@ async function packagedBindir(): Promise<string | null> {
 
 /** npm packages hold no symlinks: the package lists them in pg-symlinks.json. */
 async function hydrateSymlinks(native: string): Promise<void> {
-  let text: string;
-  try {
-    text = await fs.readFile(path.join(native, 'pg-symlinks.json'), 'utf8');
-  } catch (err) {
-    if (isAbsent(err)) return;
-    throw err;
-  }
+  const text = await unlessAbsent(fs.readFile(path.join(native, 'pg-symlinks.json'), 'utf8'), null);
+  if (text === null) return;
   const root = path.dirname(native);
   for (const { source, target } of JSON.parse(text) as { source: string; target: string }[]) {
     const link = path.join(root, target);

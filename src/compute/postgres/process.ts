@@ -1,8 +1,9 @@
 /** The PostgreSQL server as a child process of the compute daemon, and its log file. */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { closeSync, fstatSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, renameSync, writeSync } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
+import { readIfThere } from '../../engine/absent-files.js';
+import { DbError, errorMessage } from '../../engine/errors.js';
 import { isRotated } from '../../net/daemon/daemon-log.js';
 import { notWaitedFor } from '../../net/time/waiting.js';
 import { serverCommand, type PgInstall } from './install.js';
@@ -162,13 +163,8 @@ export class PostgresProcess {
 }
 
 function isReady(dataDir: string, pid: number): boolean {
-  let lines: string[];
-  try {
-    lines = readFileSync(path.join(dataDir, 'postmaster.pid'), 'utf8').split('\n');
-  } catch (err) {
-    if (isAbsent(err)) return false;
-    throw err;
-  }
+  const lines = readIfThere(path.join(dataDir, 'postmaster.pid'))?.split('\n');
+  if (!lines) return false;
   return Number(lines[0]) === pid && READY_STATUS.has((lines[7] ?? '').trim());
 }
 

@@ -4,7 +4,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { isAbsent } from '../../engine/errors.js';
+import { unlessAbsent } from '../../engine/absent-files.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { isSequencePage } from '../../engine/page/sequence.js';
 import { printable } from '../../engine/printable.js';
@@ -130,9 +130,9 @@ function hasMoved({ last_value: value, is_called: isCalled, initial }: Sequence)
 /** By the database's OID. A database gets its directory at its first use: one without has not changed. */
 async function suspectsIn(dataDir: string, signal: AbortSignal): Promise<Map<number, Suspects>> {
   const list = (directory: string): Promise<string[]> =>
-    orElse(fs.readdir(path.join(dataDir, directory)), []);
+    unlessAbsent(fs.readdir(path.join(dataDir, directory)), []);
   const sizeOf = async (file: string): Promise<number> =>
-    (await orElse(fs.stat(path.join(dataDir, file)), null))?.size ?? 0;
+    (await unlessAbsent(fs.stat(path.join(dataDir, file)), null))?.size ?? 0;
   const suspects = new Map<number, Suspects>();
   const tablespaces = (await list('pg_tblspc')).map((oid) => `pg_tblspc/${oid}/${TABLESPACE_VERSION_DIR}`);
   for (const parent of ['base', ...tablespaces])
@@ -144,19 +144,11 @@ async function suspectsIn(dataDir: string, signal: AbortSignal): Promise<Map<num
         const [size, initSize] = await Promise.all([sizeOf(file), sizeOf(file + INIT)]);
         if (size > initSize) own.grown.add(file);
         else if (size === BLCKSZ && !own.hasSequence) {
-          const page = await orElse(fs.readFile(path.join(dataDir, file)), null);
+          const page = await unlessAbsent(fs.readFile(path.join(dataDir, file)), null);
           own.hasSequence = page?.length === BLCKSZ && isSequencePage(page);
         }
       }
       if (own.grown.size > 0 || own.hasSequence) suspects.set(Number(oid), own);
     }
   return suspects;
-}
-
-/** PostgreSQL may remove a file at any time. */
-function orElse<T, U>(reading: Promise<T>, absent: U): Promise<T | U> {
-  return reading.catch((err: unknown) => {
-    if (isAbsent(err)) return absent;
-    throw err;
-  });
 }

@@ -4,7 +4,7 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { isAbsent } from '../../engine/errors.js';
+import { unlessAbsent } from '../../engine/absent-files.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { PAGE_HEADER_SIZE } from '../../engine/page/header.js';
 import { isSequencePage } from '../../engine/page/sequence.js';
@@ -51,12 +51,7 @@ export async function* exactSequences(
 
 /** Null: the sequence was dropped, and the name may be another relation's by now. */
 async function readTuple(file: string): Promise<Buffer | null> {
-  try {
-    if ((await fs.stat(file)).size !== BLCKSZ) return null;
-  } catch (err) {
-    if (isAbsent(err)) return null;
-    throw err;
-  }
+  if ((await unlessAbsent(fs.stat(file), null))?.size !== BLCKSZ) return null;
   const page = await fs.readFile(file);
   if (!isSequencePage(page)) return null;
   const item = page.readUInt32LE(PAGE_HEADER_SIZE);

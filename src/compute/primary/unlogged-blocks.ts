@@ -7,7 +7,8 @@
 import { chownSync, linkSync, promises as fs, renameSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { errorMessage, isAbsent } from '../../engine/errors.js';
+import { unlessAbsent } from '../../engine/absent-files.js';
+import { errorMessage } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import {
   BLOCKS_MESSAGE_PREFIX,
@@ -229,12 +230,7 @@ export class UnloggedBlocks {
 }
 
 async function openIfThere(file: string): Promise<fs.FileHandle | null> {
-  try {
-    return await fs.open(file, 'r');
-  } catch (err) {
-    if (isAbsent(err)) return null;
-    throw err;
-  }
+  return unlessAbsent(fs.open(file, 'r'), null);
 }
 
 /**

@@ -6,6 +6,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { isAbsent } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
+import { replaceFile } from '../../engine/replace-file.js';
 import type { ComputeDirs } from '../dirs.js';
 
 type Root = Pick<ComputeDirs, 'root'>;
@@ -30,23 +31,10 @@ export async function readPosition(dirs: Root, volumeId: string): Promise<Lsn | 
 
 /** `isDurable`: it must survive a power failure. Throws the file system's error. */
 export async function writePosition(dirs: Root, position: ReplayPosition, isDurable: boolean): Promise<void> {
-  const file = fileIn(dirs);
-  await fs.writeFile(`${file}.new`, JSON.stringify(position), { mode: 0o600 });
-  if (isDurable) await sync(`${file}.new`);
-  await fs.rename(`${file}.new`, file);
-  if (isDurable) await sync(dirs.root);
+  await replaceFile(fileIn(dirs), JSON.stringify(position), { isDurable });
 }
 
 /** A primary shows all that is committed, so it must not resume from here. Throws the file system's error. */
 export async function forgetPosition(dirs: Root): Promise<void> {
   await fs.rm(fileIn(dirs), { force: true });
-}
-
-async function sync(file: string): Promise<void> {
-  const handle = await fs.open(file, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
 }

@@ -1,7 +1,9 @@
 /** The settings of a start: those in the files, or as many of them as PostgreSQL can start with. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { unlessAbsent } from '../../engine/absent-files.js';
 import { errorMessage, isAbsent, isDbError } from '../../engine/errors.js';
+import { replaceFile } from '../../engine/replace-file.js';
 import type { RunDirs } from '../dirs.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { confEntries, settingValues, type NamedFiles } from '../files/named-files.js';
@@ -145,8 +147,7 @@ async function withoutTooSmall(dirs: RunDirs, settings: Settings): Promise<Repai
 async function remember(dirs: RunDirs, placed: NamedFiles['values']): Promise<void> {
   const values = [...placed].map(([name, { value }]) => [name, value]);
   const file = path.join(dirs.root, LAST_GOOD);
-  await fs.writeFile(`${file}.new`, JSON.stringify(Object.fromEntries(values)), { mode: 0o600 });
-  await fs.rename(`${file}.new`, file);
+  await replaceFile(file, JSON.stringify(Object.fromEntries(values)), { isDurable: false });
 }
 
 async function lastGood(dirs: RunDirs): Promise<Map<string, string>> {
@@ -163,10 +164,7 @@ async function texts(dirs: RunDirs): Promise<[string, string][]> {
   const names = ['postgresql.conf', ALTERED_FILE];
   const read = names.map(async (name): Promise<[string, string]> => {
     // The file was just written from storage. If the volume has none, it sets nothing.
-    const text = await fs.readFile(path.join(dirs.data, name), 'utf8').catch((err: NodeJS.ErrnoException) => {
-      if (err.code === 'ENOENT') return '';
-      throw err;
-    });
+    const text = await unlessAbsent(fs.readFile(path.join(dirs.data, name), 'utf8'), '');
     return [name, text];
   });
   return Promise.all(read);

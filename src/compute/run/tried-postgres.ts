@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
+import { replaceFile } from '../../engine/replace-file.js';
 import type { ComputeConfig } from '../config.js';
 import { isBuilt, usablePagein } from '../pagein/build.js';
 import { findPostgres, type PgInstall } from '../postgres/install.js';
@@ -125,7 +126,5 @@ function read(trialPath: string): Tried | null {
 
 /** Two computes may start at once. */
 async function write(trialPath: string, tried: Tried): Promise<void> {
-  const fresh = `${trialPath}.${process.pid}`;
-  await fs.writeFile(fresh, JSON.stringify(tried), { mode: 0o600 });
-  await fs.rename(fresh, trialPath);
+  await replaceFile(trialPath, JSON.stringify(tried), { isDurable: false, isShared: true });
 }

@@ -6,8 +6,10 @@
 import { createHash } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { unlessAbsent } from '../../engine/absent-files.js';
 import type { ComputeRole } from '../../engine/computes/types.js';
 import { isAbsent } from '../../engine/errors.js';
+import { replaceFile } from '../../engine/replace-file.js';
 import { BASELINE_FILE } from '../dirs.js';
 import { namedFiles, type NamedFile } from '../files/named-files.js';
 import { readInside } from '../files/read-inside.js';
@@ -53,9 +55,7 @@ export function isInBaseline(baseline: Baseline | null, { name, content }: Edit)
 }
 
 export async function writeBaseline(dataDir: string, baseline: Baseline): Promise<void> {
-  const file = baselineFile(dataDir);
-  await fs.writeFile(`${file}.new`, JSON.stringify(baseline), { mode: 0o600 });
-  await fs.rename(`${file}.new`, file);
+  await replaceFile(baselineFile(dataDir), JSON.stringify(baseline), { isDurable: false });
 }
 
 /** Reads the settings files and all that they name. `settings`: those of the command line. */
@@ -71,10 +71,7 @@ export function readEach(dataDir: string, names: readonly string[]): Promise<Edi
 
 /** Finds the edits in a data directory, or in the one that a link names. Null when there are none. */
 export async function findEdits(place: string, settings: Settings): Promise<Edits | null> {
-  const dataDir = await fs.realpath(place).catch((err: unknown) => {
-    if (isAbsent(err)) return null;
-    throw err;
-  });
+  const dataDir = await unlessAbsent(fs.realpath(place), null);
   if (dataDir === null) return null;
   const [baseline, found] = await Promise.all([readBaseline(dataDir), settingsFilesIn(dataDir, settings)]);
   const names = new Set(found.map(({ name }) => name));

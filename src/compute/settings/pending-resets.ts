@@ -2,18 +2,11 @@
  * Settings that `aurora config reset` reset while nothing was running. They are listed in a file in the
  * cluster's directory. The next primary starts without them, stores that in the volume, and removes the file.
  */
-import {
-  closeSync,
-  fsyncSync,
-  openSync,
-  promises as fs,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeSync,
-} from 'node:fs';
+import { promises as fs, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
+import { unlessAbsentNow } from '../../engine/absent-files.js';
+import { DbError, errorMessage } from '../../engine/errors.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 import { confEntries } from '../files/named-files.js';
 import { writeFiles } from '../files/file-bundle.js';
 import type { FileOwner } from '../pagein/files.js';
@@ -21,13 +14,8 @@ import { ALTERED_FILE } from '../files/volume-files.js';
 
 /** Returns the names in lower case, or none if the file does not exist. Throws COMPUTE_RESETS. */
 export function readResets(file: string): string[] {
-  let text: string;
-  try {
-    text = readFileSync(file, 'utf8');
-  } catch (err) {
-    if (isAbsent(err)) return [];
-    throw err;
-  }
+  const text = unlessAbsentNow(() => readFileSync(file, 'utf8'), null);
+  if (text === null) return [];
   try {
     const names: unknown = JSON.parse(text);
     if (Array.isArray(names) && names.every((name) => typeof name === 'string')) return names;
@@ -73,12 +61,5 @@ export async function applyResets(
 }
 
 function writeResets(file: string, names: readonly string[]): void {
-  const fd = openSync(`${file}.new`, 'w', 0o600);
-  try {
-    writeSync(fd, JSON.stringify(names));
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
-  renameSync(`${file}.new`, file);
+  replaceFileNow(file, JSON.stringify(names));
 }

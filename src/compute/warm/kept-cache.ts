@@ -3,11 +3,12 @@
  * start. Nothing is synced: the description is valid only within one boot and one mount.
  */
 import { createHash } from 'node:crypto';
-import { existsSync, readFileSync, realpathSync, renameSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { isAbsent } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { EpochHistory } from '../../engine/quorum/types.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 import { changesIn, type Changes, type ReadWal } from './changes.js';
 import {
   doubtAboutFiles,
@@ -66,9 +67,7 @@ function digestOf(bytes: Buffer): string {
 export function keepCache(dataDir: string, programs: string, run: Omit<KeptCache, 'surroundings'>): void {
   if (existsSync(path.join(dataDir, 'postmaster.pid'))) return;
   const kept: KeptCache = { ...run, surroundings: surroundingsOf(realpathSync(dataDir), programs) };
-  const file = keptFileOf(dataDir);
-  writeFileSync(`${file}.new`, JSON.stringify(kept), { mode: 0o600 });
-  renameSync(`${file}.new`, file);
+  replaceFileNow(keptFileOf(dataDir), JSON.stringify(kept), { isDurable: false });
 }
 
 /** Checks all that needs no storage node. `current` is the link to the last run's data directory. */

@@ -8,7 +8,8 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DbError, isAbsent } from '../../engine/errors.js';
+import { unlessAbsent } from '../../engine/absent-files.js';
+import { DbError } from '../../engine/errors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { pageinEnvironment, type PageinEnvironment } from '../pagein/build.js';
 import { credentials, type PgInstall } from '../postgres/install.js';
@@ -60,10 +61,7 @@ export async function fetchHotBlocks(
   limits: PrewarmLimits,
   progress: PrewarmProgress,
 ): Promise<void> {
-  const list = await fs.readFile(file).catch((err: unknown) => {
-    if (isAbsent(err)) return Buffer.alloc(0);
-    throw err;
-  });
+  const list = await unlessAbsent(fs.readFile(file), Buffer.alloc(0));
   if (list.length === 0) return;
   const { child, ended } = start(prewarmer, 'fetch', 'pipe');
   ended.catch(() => undefined); // it is awaited below

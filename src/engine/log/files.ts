@@ -1,6 +1,7 @@
 /** The files that hold a node's WAL: durable writes to the newest, reads from all, removal of the oldest. */
 import path from 'node:path';
-import { DbError, errorMessage, isAbsent } from '../errors.js';
+import { unlessAbsent } from '../absent-files.js';
+import { DbError, errorMessage } from '../errors.js';
 import type { Lsn } from '../lsn.js';
 import type { EpochHistory } from '../quorum/types.js';
 import {
@@ -206,11 +207,7 @@ export class LogFiles {
       const fd = this.readers.get(sequence);
       if (fd !== undefined) this.fs.close(fd);
       this.readers.delete(sequence);
-      try {
-        await this.fs.unlink(this.pathOf(sequence));
-      } catch (err) {
-        if (!isAbsent(err)) throw err;
-      }
+      await unlessAbsent(this.fs.unlink(this.pathOf(sequence)), null);
       await this.fs.syncDir(this.dir);
       this.begun.shift();
       dropped++;

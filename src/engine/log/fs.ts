@@ -1,6 +1,7 @@
 /** File access for the WAL: the interface that it uses, and the implementation on Node.js. */
 import fs from 'node:fs';
 import { promisify } from 'node:util';
+import { replaceFile } from '../replace-file.js';
 
 /** The few file operations the WAL needs. Tests substitute a failing disk; errors are Node's, with `code`. */
 export interface LogFs {
@@ -63,9 +64,5 @@ export const nodeFs: LogFs = {
     }),
   readSync: (fd, into, position) => fs.readSync(fd, into, 0, into.length, position),
   unlink: (path) => fs.promises.unlink(path),
-  async replaceFile(path, bytes) {
-    const scratch = `${path}.new`;
-    await fs.promises.writeFile(scratch, bytes, { mode: 0o600, flush: true });
-    await fs.promises.rename(scratch, path);
-  },
+  replaceFile,
 };

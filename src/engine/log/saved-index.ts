@@ -6,8 +6,8 @@
  * The file: "AURIDX1\n", CRC-32C of what follows (u32), length of the JSON (u32), the JSON, and the points of
  * all runs one after the other, as float64. Little-endian.
  */
+import { unlessAbsent } from '../absent-files.js';
 import { crc32c } from '../native-crc32c.js';
-import { isAbsent } from '../errors.js';
 import type { Lsn } from '../lsn.js';
 import type { EpochHistory } from '../quorum/types.js';
 import { Extents, type Patch, type Run } from './extents.js';
@@ -107,11 +107,7 @@ export class IndexKeeper {
 
   /** Like forget(), but throws on failure. */
   async remove(): Promise<void> {
-    try {
-      if (this.file !== undefined) await this.fs.unlink(this.file);
-    } catch (err) {
-      if (!isAbsent(err)) throw err;
-    }
+    if (this.file !== undefined) await unlessAbsent(this.fs.unlink(this.file), null);
   }
 
   /** Resolves when all requested writes are done. */
@@ -126,10 +122,5 @@ export class IndexKeeper {
 
 /** Null when there is none that can be used. */
 export async function readIndex(fs: LogFs, file: string): Promise<SavedIndex | null> {
-  try {
-    return decodeIndex(await fs.readFile(file));
-  } catch (err) {
-    if (isAbsent(err)) return null;
-    throw err;
-  }
+  return unlessAbsent(fs.readFile(file).then(decodeIndex), null);
 }

@@ -1,6 +1,7 @@
 /** The WAL store of a storage node: appends, syncs, reads, truncation, healing and removal of old WAL. */
+import { unlessAbsent } from '../absent-files.js';
 import { crc32c } from '../native-crc32c.js';
-import { DbError, errorMessage, isAbsent } from '../errors.js';
+import { DbError, errorMessage } from '../errors.js';
 import { formatLsn, INVALID_LSN, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
 import type { LogState } from '../quorum/acceptor.js';
@@ -169,8 +170,7 @@ export class LogStore {
   ): Promise<LogStore> {
     const fs = options.fs ?? nodeFs;
     const read = (): Promise<Recovered | null> => recoverLog(fs, dir, options, options.indexFile);
-    const found =
-      known ?? (await read().catch((err: unknown) => (isAbsent(err) ? null : Promise.reject(err))));
+    const found = known ?? (await unlessAbsent(read(), null));
     if (!found) throw new DbError('LOG_MISSING', `no WAL in ${dir}`, { reaction: 'corrupt' });
     const store = new LogStore(dir, options, found);
     if (found.leftover) await fs.unlink(found.leftover);

@@ -11,6 +11,7 @@ import { isPageNode } from '../../net/node-problems.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { logDirectory } from '../../storage/directories.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../cluster/status/node-clients.js';
+import { unlessAbsent } from '../../engine/absent-files.js';
 
 export interface LeaseReport {
   node: string;
@@ -156,7 +157,7 @@ async function logFilesIn(nodeDir: string): Promise<LogFileReport[] | null> {
   if (!existsSync(dir)) return null;
   const files: LogFileReport[] = [];
   for (const name of (await fs.readdir(dir)).filter((file) => fileSequence(file) !== null).sort()) {
-    const handle = await fs.open(path.join(dir, name), 'r').catch(absent);
+    const handle = await unlessAbsent(fs.open(path.join(dir, name), 'r'), null);
     if (handle === null) continue;
     try {
       const area = Buffer.alloc(HEADER_AREA);
@@ -169,9 +170,4 @@ async function logFilesIn(nodeDir: string): Promise<LogFileReport[] | null> {
     }
   }
   return files;
-}
-
-function absent(err: NodeJS.ErrnoException): null {
-  if (err.code === 'ENOENT') return null;
-  throw err;
 }

@@ -2,7 +2,8 @@
  * Files that name a daemon's process, and checks whether it is alive. Both the starting command and the
  * daemon write the file, because either may end before the other gets to it.
  */
-import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { readIfThere } from '../../engine/absent-files.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 
 /** The variable that names the file for a daemon's pid. Unset if no `aurora` command started the daemon. */
 export const PID_FILE_VARIABLE = 'AURORA_PID_FILE';
@@ -10,15 +11,7 @@ export const PID_FILE_VARIABLE = 'AURORA_PID_FILE';
 export const LOG_FILE_VARIABLE = 'AURORA_LOG_FILE';
 
 export function writePid(file: string, pid: number): void {
-  // Two processes may write at once.
-  const fresh = `${file}.${process.pid}`;
-  writeFileSync(fresh, `${pid}\n`, { mode: 0o600 });
-  try {
-    renameSync(fresh, file);
-  } catch (err) {
-    rmSync(fresh, { force: true });
-    throw err;
-  }
+  replaceFileNow(file, `${pid}\n`, { isDurable: false, isShared: true });
 }
 
 /** Writes the daemon's pid, before anything else. Its children must not mistake the file for their own. */
@@ -83,15 +76,4 @@ export async function gone(pid: number, timeoutMs: number): Promise<boolean> {
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
   return true;
-}
-
-/** Returns null if the file does not exist or may not be read. */
-export function readIfThere(file: string): string | null {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch (err) {
-    const code = (err as NodeJS.ErrnoException).code;
-    if (code === 'ENOENT' || code === 'ESRCH' || code === 'EACCES') return null;
-    throw err;
-  }
 }

@@ -10,7 +10,7 @@ import path from 'node:path';
 import { DbError, errorMessage, isAbsent } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { parsePlacement, type Placement } from '../../engine/placement/placement.js';
-import { replaceFile } from '../../engine/replace-file.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 
 export interface PendingRestore {
   /** The volume's directory in the backup store. Each host reads it with its own credentials. */
@@ -71,7 +71,7 @@ export function loadPendingRestore(nodeDir: string): PendingRestore | null {
 
 /** Durable on return. */
 export function savePendingRestore(nodeDir: string, restore: PendingRestore): void {
-  replaceFile(path.join(nodeDir, FILE), JSON.stringify(restore));
+  replaceFileNow(path.join(nodeDir, FILE), JSON.stringify(restore));
 }
 
 /** Throws WIRE_BAD_VALUE. */

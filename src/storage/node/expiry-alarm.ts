@@ -4,11 +4,12 @@
  * the cluster's run/ directory, and at that time a node runs `aurora branch list`, which deletes what has
  * expired.
  */
-import { existsSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
+import { readIfThere } from '../../engine/absent-files.js';
 import { errorMessage } from '../../engine/errors.js';
-import { readIfThere } from '../../net/daemon/pid-file.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 import type { OwnCommands } from './own-commands.js';
 
 const NEVER = 'never';
@@ -30,8 +31,7 @@ const expiryFile = (runDir: string): string => path.join(runDir, 'next-expiry');
 export function writeExpiryFile(runDir: string, at: string | null): void {
   const file = expiryFile(runDir);
   if (readIfThere(file) === (at ?? NEVER)) return;
-  writeFileSync(`${file}.${process.pid}`, at ?? NEVER, { mode: 0o600 });
-  renameSync(`${file}.${process.pid}`, file);
+  replaceFileNow(file, at ?? NEVER, { isDurable: false, isShared: true });
 }
 
 export class ExpiryAlarm {

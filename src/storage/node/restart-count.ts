@@ -5,8 +5,8 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
+import { readIfThere } from '../../engine/absent-files.js';
 import { errorMessage } from '../../engine/errors.js';
-import { readIfThere } from '../../net/daemon/pid-file.js';
 import { NO_RESTARTS, restartAfter, restartsText, type Restarts } from '../../net/daemon/restart-policy.js';
 
 let restarts = NO_RESTARTS;

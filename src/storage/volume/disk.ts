@@ -2,10 +2,10 @@
  * The disk as a volume sees it: whether it is full, the size of the volume's directories, and the limit of
  * open files.
  */
-import { promises as fs, readFileSync } from 'node:fs';
+import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
-import { isAbsent } from '../../engine/errors.js';
+import { readIfThere, unlessAbsent } from '../../engine/absent-files.js';
 import { openFilesProblem } from '../../net/node-problems.js';
 import type { DiskUse } from '../../net/node-status.js';
 import { PAGES_DIRECTORY } from '../directories.js';
@@ -67,8 +67,8 @@ export class DirectoryUse {
     const directories = [...this.dirs];
     for (let dir = directories.pop(); dir !== undefined; dir = directories.pop()) {
       // A store that was replaced numbers its files from the start again.
-      const place = await fs.stat(dir).then(({ ino }) => ino, absent(0));
-      for (const entry of await fs.readdir(dir, { withFileTypes: true }).catch(absent([]))) {
+      const place = (await unlessAbsent(fs.stat(dir), null))?.ino ?? 0;
+      for (const entry of await unlessAbsent(fs.readdir(dir, { withFileTypes: true }), [])) {
         const name = path.join(dir, entry.name);
         if (entry.isDirectory()) {
           directories.push(name);
@@ -78,7 +78,7 @@ export class DirectoryUse {
         const known = `${place}/${entry.name}`;
         let size = this.settled.get(known);
         if (size === undefined) {
-          const stat = await fs.stat(name).catch(absent(null));
+          const stat = await unlessAbsent(fs.stat(name), null);
           size = stat?.size ?? 0;
           if (stat && WRITTEN_ONCE.test(name) && Date.now() - stat.mtimeMs > SETTLED_MS)
             settled.set(known, size);
@@ -114,18 +114,11 @@ export class VolumeDiskUse {
       this.log.bytes(),
       this.pages.bytes(),
       fs.statfs(this.dir),
-      fs.statfs(this.logDir).catch(absent(null)),
+      unlessAbsent(fs.statfs(this.logDir), null),
     ]);
     const freeBytes = Math.min(...disks.map((disk) => (disk ? disk.bavail * disk.bsize : Infinity)));
     return { logBytes, pagesBytes, freeBytes };
   }
-}
-
-function absent<T>(instead: T): (err: NodeJS.ErrnoException) => T {
-  return (err) => {
-    if (err.code === 'ENOENT') return instead;
-    throw err;
-  };
 }
 
 /**
@@ -133,13 +126,8 @@ function absent<T>(instead: T): (err: NodeJS.ErrnoException) => T {
  * of its files open. Null outside Linux. Node.js has raised the soft limit to the hard one.
  */
 export function openFilesLimit(): number | null {
-  let text: string;
-  try {
-    text = readFileSync('/proc/self/limits', 'latin1');
-  } catch (err) {
-    if (isAbsent(err)) return null;
-    throw err;
-  }
+  const text = readIfThere('/proc/self/limits');
+  if (text === null) return null;
   const soft = /^Max open files\s+(\d+)/m.exec(text)?.[1];
   return soft === undefined ? null : Number(soft);
 }

@@ -4,10 +4,11 @@
  * finds the other nodes through the members that it is told to join, and is added with `aurora storage add ID
  * --at`.
  */
-import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage } from '../../../engine/errors.js';
+import { replaceFileNow } from '../../../engine/replace-file.js';
 import type { NodeStatus } from '../../../net/node-status.js';
 import { loadSecret } from '../../../net/secret.js';
 import { TlsCredentials, type TlsFiles } from '../../../net/tls.js';
@@ -129,8 +130,7 @@ function prepareLoneNode(dir: string, node: LoneNode): string[] {
   if (node.tls) TlsCredentials.load(node.tls).assertOf(`node:${node.nodeId}`);
   const made = makeDirectories(dir, 0o700);
   makeDirectories(runDirOf(dir), 0o700);
-  writeFileSync(`${fileOf(dir)}.new`, `${JSON.stringify(node, null, 2)}\n`, { mode: 0o600 });
-  renameSync(`${fileOf(dir)}.new`, fileOf(dir));
+  replaceFileNow(fileOf(dir), `${JSON.stringify(node, null, 2)}\n`);
   return made;
 }
 

@@ -10,7 +10,8 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
-import { DbError, errorMessage, isAbsent, isDbError } from '../../errors.js';
+import { unlessAbsent } from '../../absent-files.js';
+import { DbError, errorMessage, isDbError } from '../../errors.js';
 import {
   AFTER_LAST_KEY,
   FIRST_KEY,
@@ -451,10 +452,7 @@ export async function memtableBudget(dir: string, least: number, maxFiles: numbe
 
 async function storedBytes(dir: string): Promise<number> {
   let bytes = 0;
-  const names = await fs.readdir(dir).catch((err: unknown) => {
-    if (isAbsent(err)) return [];
-    throw err;
-  });
+  const names = await unlessAbsent(fs.readdir(dir), []);
   for (const name of names) if (name.endsWith('.sst')) bytes += (await fs.stat(path.join(dir, name))).size;
   return bytes;
 }

@@ -6,7 +6,8 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
-import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/errors.js';
+import { isThere } from '../../../engine/absent-files.js';
+import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import type { Recovered } from '../../../engine/log/index.js';
 import { formatLsn, type Lsn } from '../../../engine/lsn.js';
 import { pointAgain, releasePoint, type SharedParent } from '../../../engine/pages/upkeep/share.js';
@@ -408,14 +409,4 @@ function once(
   const done = running.get(volumeId) ?? work().finally(() => running.delete(volumeId));
   running.set(volumeId, done);
   return done;
-}
-
-function isThere(dir: string): Promise<boolean> {
-  return fs.stat(dir).then(
-    () => true,
-    (err: unknown) => {
-      if (isAbsent(err)) return false;
-      throw err;
-    },
-  );
 }

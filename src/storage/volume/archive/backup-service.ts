@@ -10,7 +10,7 @@ import { DbError, errorMessage, isAbsent, isDbError } from '../../../engine/erro
 import type { LogStore } from '../../../engine/log/index.js';
 import { lsn, type Lsn } from '../../../engine/lsn.js';
 import type { BackupStatus, NodeStatus } from '../../../net/node-status.js';
-import { replaceFile } from '../../../engine/replace-file.js';
+import { replaceFileNow } from '../../../engine/replace-file.js';
 import type { PeerStatus } from '../members/peer-status.js';
 import { BackupRun, type RunParts } from './backup-run.js';
 
@@ -289,5 +289,5 @@ export function loadBackupSettings(dir: string): { settings: BackupSettings; mov
 
 /** Durable on return. */
 export function saveBackupSettings(dir: string, settings: BackupSettings): void {
-  replaceFile(path.join(dir, FILE), JSON.stringify({ dir, settings } satisfies Kept));
+  replaceFileNow(path.join(dir, FILE), JSON.stringify({ dir, settings } satisfies Kept));
 }
