@@ -41,7 +41,7 @@ function storageRows(cluster: AuroraCluster): Rows {
 }
 
 function computeRows(cluster: AuroraCluster): Rows {
-  const { daemon, postmaster } = cluster.computePids();
+  const [daemon, postmaster] = [cluster.computePid(), cluster.postgresPid()];
   return {
     "compute's daemon and its helpers": () => withChildren(daemon).filter((pid) => pid !== postmaster),
     "compute's PostgreSQL": () => withChildren(postmaster),

@@ -125,19 +125,19 @@ async function measure(bench: LabBench, name: string, size: Size): Promise<strin
     await sql(cluster, FIRST_QUERY);
   });
   const heir = await cluster.addReader(FIRST_QUERY, { failover: true });
-  const { daemon, postmaster } = cluster.computePids();
+  const [daemon, postmaster] = [cluster.computePid(), cluster.postgresPid()];
   const memory = [cluster.nodes()[0]!.pid, daemon, postmaster].map(residentBytes);
   const { logBytes } = (await cluster.status()).storage[0]!.disk!;
   await copyAndDrop(cluster);
   const delayBeforeMs = await loopDelayMs(cluster);
-  await cluster.killNode('1', 'SIGTERM');
+  await cluster.killStorage('1', 'SIGTERM');
   const nodeMs = await timed(() => cluster.startNode('1'));
   const hasTakenOver = async (): Promise<boolean> =>
     (await cluster.status()).computes.some(
       (one) => one.name === heir.name && one.role === 'primary' && one.state === 'running',
     );
   const failoverMs = await timed(async () => {
-    await cluster.killPrimary();
+    await cluster.killCompute();
     await until(hasTakenOver, { failure: 'the replica has not taken over', timeoutMs: TIMEOUT_MS, signal });
     await sql(heir, 'create table written_by_heir ()');
   });

@@ -1,28 +1,13 @@
 /** An OpenAurora cluster as a server of the laboratory. */
-import { existsSync, promises as fs } from 'node:fs';
-import path from 'node:path';
+import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type pg from 'pg';
-import {
-  addReplica,
-  removeReplica,
-  startComputeNamed,
-  stopComputeNamed,
-} from '../../src/cluster/computes/computes.js';
-import { createCluster } from '../../src/cluster/create/create.js';
 import { controlRequest } from '../../src/cluster/daemons/control-client.js';
-import { endDaemon, signalTo } from '../../src/cluster/daemons/daemon-process.js';
-import { startCluster, startStorageNode } from '../../src/cluster/daemons/start.js';
-import { stopCluster } from '../../src/cluster/daemons/stop.js';
+import { signalTo } from '../../src/cluster/daemons/daemon-process.js';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
-import { computePid, storageDaemonName, storagePid } from '../../src/cluster/directory/running.js';
+import { storagePid } from '../../src/cluster/directory/running.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { clusterStatus, type ClusterReport } from '../../src/cluster/status/status.js';
 import { controlSocketPath, type ComputeStatus } from '../../src/compute/control/status.js';
-import { postmasterOf } from '../../src/compute/postgres/former.js';
-import { DbError, isDbError } from '../../src/engine/errors.js';
-import { gone } from '../../src/net/daemon/pid-file.js';
 import type {
   AuroraServer,
   ClusterOptions,
@@ -32,12 +17,12 @@ import type {
   Settings,
   Stalls,
 } from '../../src/experiment.js';
+import { ClusterDriver, PRIMARY } from './cluster-driver.js';
 import { diskBytes, SHARED_SETTINGS } from './postgres-instance.js';
 import { postgresMs, processorMs, withEndedChildrenMs } from './processor-time.js';
-import { Sessions, sql } from './sessions.js';
+import { sql } from './sessions.js';
 import { untilIdle, until } from './waiting.js';
 
-const PRIMARY = 'primary';
 const TIMEOUT_MS = 120_000;
 /** How long storage nodes may take to apply a bulk load. */
 const SETTLE_MS = 900_000;
@@ -49,26 +34,17 @@ export interface Replica extends Reader {
   readonly createdProcessorMs: number;
 }
 
-/** The processes of a compute; null: it does not run. */
-export interface ComputePids {
-  readonly daemon: number | null;
-  readonly postmaster: number | null;
-}
-
-export class AuroraCluster implements AuroraServer {
-  private readonly sessions = new Sessions();
+export class AuroraCluster extends ClusterDriver implements AuroraServer {
   private made = 0;
-  /** The socket's directory, the superuser and the port; set once the cluster is created. */
-  host = '';
-  user = '';
-  port = 0;
 
   private constructor(
     readonly root: string,
     private options: ClusterOptions,
     private readonly signal: AbortSignal,
     private readonly say: (text: string) => void,
-  ) {}
+  ) {
+    super(root, TIMEOUT_MS);
+  }
 
   /** Creates a cluster in the new directory `root`, and starts it. */
   static async start(
@@ -82,13 +58,7 @@ export class AuroraCluster implements AuroraServer {
       await server.create();
       await server.startNodes();
       await server.compute(() =>
-        startCluster({
-          root,
-          timeoutMs: TIMEOUT_MS,
-          wait: true,
-          settings: server.settings({}),
-          hooks: { signal },
-        }),
+        server.manager.start({ timeoutMs: TIMEOUT_MS, settings: server.settings({}), signal }),
       );
       return server;
     } catch (err) {
@@ -97,12 +67,12 @@ export class AuroraCluster implements AuroraServer {
     }
   }
 
-  client(database?: string): Promise<pg.Client> {
-    return this.sessions.connect(this, database);
+  get host(): string {
+    return this.socketDir;
   }
 
-  status(): Promise<ClusterReport> {
-    return clusterStatus(this.root);
+  get user(): string {
+    return this.superuser;
   }
 
   async settle(): Promise<void> {
@@ -150,38 +120,13 @@ export class AuroraCluster implements AuroraServer {
   async reconfigure(compute: DaemonSettings, { erase = false } = {}): Promise<void> {
     this.options = { ...this.options, compute };
     await this.stopPrimary();
-    if (erase) await this.erasePrimary();
+    if (erase) this.eraseCompute();
     await this.startPrimary();
   }
 
-  async stopPrimary(): Promise<void> {
-    await this.sessions.end();
-    await stopComputeNamed({ root: this.root, name: PRIMARY, mode: 'fast', timeoutMs: TIMEOUT_MS });
-  }
-
-  /** Kills the primary's daemon and postmaster, and returns when both are gone. */
-  async killPrimary(): Promise<void> {
-    const { daemon, postmaster } = this.computePids();
-    const pids = [daemon, postmaster].filter((pid) => pid !== null);
-    for (const pid of pids) signalTo(pid, 'SIGKILL');
-    for (const pid of pids)
-      if (!(await gone(pid, TIMEOUT_MS)))
-        throw new DbError('LAB_NODE', `process ${pid} of the primary does not end`);
-  }
-
-  /** Removes all files of the primary, which must not run. */
-  async erasePrimary(): Promise<void> {
-    const dir = this.computeDir(PRIMARY);
-    for (const name of await fs.readdir(dir))
-      await fs.rm(path.join(dir, name), { recursive: true, force: true });
-  }
-
-  async startPrimary(settings: Settings = {}): Promise<void> {
+  override async startPrimary(settings: Settings = {}): Promise<void> {
     this.signal.throwIfAborted();
-    const { root } = this;
-    await this.compute(() =>
-      startComputeNamed({ root, name: PRIMARY, timeoutMs: TIMEOUT_MS, settings: this.settings(settings) }),
-    );
+    await this.compute(() => super.startPrimary(this.settings(settings)));
   }
 
   /** With `failover` the replica takes over when the primary fails. */
@@ -190,17 +135,13 @@ export class AuroraCluster implements AuroraServer {
     { failover = false, compute = this.options.compute } = {},
   ): Promise<Replica> {
     this.signal.throwIfAborted();
-    const { root, host, user } = this;
+    const { host, user } = this;
     const name = `r${++this.made}`;
     const begun = performance.now();
     const { port } = await withDaemonSettings('compute', compute, () =>
-      addReplica({
-        root,
-        name,
-        start: true,
+      this.manager.computes.addReplica(name, {
         timeoutMs: TIMEOUT_MS,
         failover,
-        priority: 50,
         settings: this.settings({}),
       }),
     );
@@ -208,35 +149,29 @@ export class AuroraCluster implements AuroraServer {
     const first = await this.sessions.connect(at);
     await first.query(query);
     const createdMs = performance.now() - begun;
-    const { daemon, postmaster } = this.computePids(name);
-    const createdProcessorMs = withEndedChildrenMs(daemon) + withEndedChildrenMs(postmaster);
+    const { dir } = this.withManifest(({ computes }) => computes.find((one) => one.name === name)!);
+    const createdProcessorMs =
+      withEndedChildrenMs(this.computePid(name)) + withEndedChildrenMs(this.postgresPid(dir));
     await first.end();
     return {
       name,
       createdMs,
       createdProcessorMs,
-      createdBytes: await diskBytes(this.computeDir(name)),
+      createdBytes: await diskBytes(dir),
       client: (database) => this.sessions.connect(at, database),
-      remove: () => removeReplica({ root, name, mode: 'immediate', timeoutMs: TIMEOUT_MS }),
+      remove: () => this.manager.computes.removeReplica(name, { mode: 'immediate', timeoutMs: TIMEOUT_MS }),
     };
   }
 
-  async killNode(id: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
-    const { run } = clusterLayout(this.root);
-    if (!(await endDaemon(run, storageDaemonName(id), signal, TIMEOUT_MS)))
-      throw new DbError('LAB_NODE', `storage node ${id} does not end`);
+  killNode(id: string): Promise<void> {
+    return this.killStorage(id);
   }
 
   async startNode(id: string): Promise<void> {
     this.signal.throwIfAborted();
     const { storage = {} } = this.options;
     const settings: DaemonSettings = typeof storage === 'function' ? storage(id) : storage;
-    await Cluster.use(this.root, ({ layout, manifest }) => {
-      const node = manifest.storageNodes.find((one) => one.id === id)!;
-      return withDaemonSettings('storage', settings, () =>
-        startStorageNode(layout, manifest, manifest.volume, node, TIMEOUT_MS),
-      );
-    });
+    await withDaemonSettings('storage', settings, () => this.startStorage(id));
   }
 
   whileStalling<T>(stalls: Stalls, work: () => Promise<T>): Promise<T> {
@@ -245,34 +180,12 @@ export class AuroraCluster implements AuroraServer {
 
   /** The storage nodes, with a pid where they run. */
   nodes(): { id: string; host: string; port: number; pid: number | null }[] {
-    return Cluster.use(this.root, ({ layout, manifest }) =>
-      manifest.storageNodes.map(({ id, host, port }) => ({ id, host, port, pid: storagePid(layout, id) })),
-    );
-  }
-
-  computePids(name = PRIMARY): ComputePids {
-    return {
-      daemon: Cluster.use(this.root, ({ layout }) => computePid(layout, name)),
-      postmaster: postmasterOf(path.join(this.computeDir(name), 'pgdata', 'postmaster.pid')),
-    };
-  }
-
-  async close(): Promise<void> {
-    await this.sessions.end();
-    if (!existsSync(this.root)) return;
-    await stopCluster({ root: this.root, mode: 'immediate', timeoutMs: TIMEOUT_MS, wait: true }).catch(
-      (err: unknown) => {
-        // The cluster was not fully created, or has ended on its own.
-        if (!isDbError(err, 'CLUSTER_NOT_RUNNING') && !isDbError(err, 'CLUSTER_MISSING')) throw err;
-      },
-    );
+    return this.storageNodes.map(({ id, host, port }) => ({ id, host, port, pid: this.storagePid(id) }));
   }
 
   private async create(): Promise<void> {
-    const { root, signal } = this;
     const { storageNodes = 3, copies, writeQuorum, zones } = this.options;
-    const made = await createCluster({
-      root,
+    await this.manager.create({
       port: await freePort(),
       storageNodes,
       copies,
@@ -285,21 +198,15 @@ export class AuroraCluster implements AuroraServer {
       authHost: 'reject',
       password: null,
       initdbArgs: ['-E', 'UTF8', '--locale', 'C'],
-      signal,
+      signal: this.signal,
     });
-    this.port = made.port;
-    this.user = made.superuser;
-    this.host = Cluster.use(root, ({ manifest }) => manifest.volume.socketDir);
+    this.poll();
   }
 
-  /** Starts the nodes one by one if they have settings of their own; otherwise startCluster starts them. */
+  /** Starts the nodes one by one if they have settings of their own; otherwise the cluster's start does. */
   private async startNodes(): Promise<void> {
     if (this.options.storage === undefined) return;
     for (const { id } of this.nodes()) await this.startNode(id);
-  }
-
-  private computeDir(name: string): string {
-    return Cluster.use(this.root, ({ manifest }) => manifest.computes.find((one) => one.name === name)!.dir);
   }
 
   private compute<T>(start: () => Promise<T>): Promise<T> {
@@ -313,10 +220,9 @@ export class AuroraCluster implements AuroraServer {
   private processorMs(): number {
     let sum = 0;
     for (const { pid } of this.nodes()) sum += processorMs(pid);
-    for (const { name } of Cluster.use(this.root, ({ manifest }) => manifest.computes)) {
-      const { daemon, postmaster } = this.computePids(name);
-      const { senders, others } = postgresMs(postmaster);
-      sum += processorMs(daemon) + senders + others;
+    for (const { name, dir } of this.withManifest(({ computes }) => computes)) {
+      const { senders, others } = postgresMs(this.postgresPid(dir));
+      sum += processorMs(this.computePid(name)) + senders + others;
     }
     return sum;
   }

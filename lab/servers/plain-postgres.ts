@@ -5,7 +5,7 @@ import type pg from 'pg';
 import { freePort } from '../../src/cluster/ports.js';
 import type { Counters, PostgresOptions, Reader, Server, Settings } from '../../src/experiment.js';
 import type { Address } from './fault-net.js';
-import { diskBytes, newInstance, standbyOf, type Instance } from './postgres-instance.js';
+import { diskBytes, newInstance, SHARED_SETTINGS, standbyOf, type Instance } from './postgres-instance.js';
 import { postgresMs } from './processor-time.js';
 import { Sessions, sql } from './sessions.js';
 import { untilIdle } from './waiting.js';
@@ -131,7 +131,10 @@ export class PlainPostgres implements Server {
       names.length > 0 ? { synchronous_standby_names: `ANY 1 (${names.join(', ')})` } : {};
     const environment = await this.options.environment?.(this.primary.dir);
     const listen: Settings = this.options.route ? { listen_addresses: LOOPBACK } : {};
-    await this.primary.start({ wal_keep_size: '4GB', ...listen, ...synchronous, ...settings }, environment);
+    await this.primary.start(
+      { ...SHARED_SETTINGS, wal_keep_size: '4GB', ...listen, ...synchronous, ...settings },
+      { environment },
+    );
   }
 
   /** Adds a standby. Commits wait only for the first ones, whose names are in synchronous_standby_names. */
@@ -141,7 +144,12 @@ export class PlainPostgres implements Server {
     this.standbys.add(standby);
     const { host, port } = (await this.options.route?.(name, { host: LOOPBACK, port: this.port })) ?? this;
     const conninfo = `host=${host} port=${port} user=${USER} application_name=${name}`;
-    await standby.start({ ...this.options.settings, hot_standby: 'on', primary_conninfo: conninfo });
+    await standby.start({
+      ...SHARED_SETTINGS,
+      ...this.options.settings,
+      hot_standby: 'on',
+      primary_conninfo: conninfo,
+    });
     return standby;
   }
 

@@ -26,6 +26,14 @@ export const SHARED_SETTINGS = {
 /** Settings that undo SHARED_SETTINGS, for measuring a cluster as `aurora initdb` makes it. */
 export const DEFAULT_SETTINGS = { shared_buffers: '128MB', max_wal_size: '1GB', checkpoint_timeout: '5min' };
 
+interface StartOptions {
+  readonly environment?: Settings | undefined;
+  /** The line of its log to wait for. */
+  readonly ready?: RegExp;
+  /** By default it has its own process group: ^C goes to the laboratory, which then stops the server cleanly. */
+  readonly isDetached?: boolean;
+}
+
 export class Instance {
   /** The end of the server's log since its last start. */
   log = '';
@@ -40,13 +48,15 @@ export class Instance {
 
   /** The postmaster's pid; null while it does not run. */
   get pid(): number | null {
-    return this.child?.pid ?? null;
+    return (this.child?.exitCode === null && this.child.signalCode === null && this.child.pid) || null;
   }
 
   /** Starts the server, and returns when it accepts clients. Throws LAB_POSTGRES with the end of its log. */
-  async start(settings: Settings, environment: Settings = {}): Promise<void> {
+  async start(
+    settings: Settings,
+    { environment, ready = READY, isDetached = true }: StartOptions = {},
+  ): Promise<void> {
     const args = Object.entries({
-      ...SHARED_SETTINGS,
       listen_addresses: '',
       unix_socket_directories: this.socketDir,
       port: String(this.port),
@@ -57,8 +67,7 @@ export class Instance {
       cwd: '/',
       env: { ...serverEnvironment(), ...environment },
       stdio: ['ignore', 'ignore', 'pipe'],
-      // A process group of its own: ^C goes to the laboratory, which then stops the server cleanly.
-      detached: true,
+      detached: isDetached,
     });
     this.log = '';
     const failed = (why: string): DbError =>
@@ -68,7 +77,7 @@ export class Instance {
       await new Promise<void>((resolve, reject) => {
         child.stderr!.on('data', (chunk: Buffer) => {
           this.log = (this.log + chunk.toString()).slice(-8000);
-          if (READY.test(this.log)) resolve();
+          if (ready.test(this.log)) resolve();
         });
         child.once('error', reject);
         child.once('exit', (code) => reject(failed(`ended with ${code}`)));

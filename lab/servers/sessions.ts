@@ -8,16 +8,23 @@ export class Sessions {
 
   async connect({ host, port, user }: PgbenchTarget, database = 'postgres'): Promise<pg.Client> {
     const client = new pg.Client({ host, port, user, database });
-    client.on('error', () => undefined); // a server that ends takes its sessions along; the next query says so
+    client.on('error', () => this.open.delete(client)); // a server that ends takes its sessions along; the next query says so
     client.once('end', () => this.open.delete(client));
     await client.connect();
     this.open.add(client);
     return client;
   }
 
+  /** For sessions whose server was killed. Their backends may hang, and would never answer their end. */
+  forget(): void {
+    this.open.clear();
+  }
+
   async end(): Promise<void> {
+    const clients = [...this.open];
+    this.forget();
     // A session whose server has died cannot be ended cleanly; there is nothing to report about that.
-    await Promise.allSettled([...this.open].map((client) => client.end()));
+    await Promise.allSettled(clients.map((client) => client.end()));
   }
 }
 

@@ -3,33 +3,21 @@
  * the end.
  */
 import { execFile } from 'node:child_process';
-import { existsSync, promises as fs, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { existsSync, promises as fs, readdirSync, readFileSync, statSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
+import { ClusterDriver, PRIMARY } from '../../lab/servers/cluster-driver.js';
 import { adoptCluster, createCluster } from '../../src/cluster/create/create.js';
 import { createPlainCluster } from './cluster-template.js';
 import { DROPS_TEMPLATES } from './small-catalog.js';
 import { createBranch } from '../../src/cluster/branches/create.js';
 import { MAIN } from '../../src/cluster/branches/registry.js';
-import { endDaemon, signalTo } from '../../src/cluster/daemons/daemon-process.js';
-import { Cluster } from '../../src/cluster/directory/cluster.js';
-import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
-import { pointInTimeComputes } from '../../src/cluster/directory/point-in-time-records.js';
-import { Manifest, type StorageNodeInfo } from '../../src/cluster/directory/manifest.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { startComputeNamed, stopComputeNamed } from '../../src/cluster/computes/computes.js';
-import { startCluster, startStorageNode } from '../../src/cluster/daemons/start.js';
-import { clusterStatus, type ClusterReport } from '../../src/cluster/status/status.js';
-import { stopCluster } from '../../src/cluster/daemons/stop.js';
-import { postmasterOf } from '../../src/compute/postgres/former.js';
 import { defaultQuorum } from '../../src/engine/quorum/config.js';
 import { loadSecret } from '../../src/net/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
-import { gone, isAlive } from '../../src/net/daemon/pid-file.js';
-import { storageDaemonName, computePid, storagePid } from '../../src/cluster/directory/running.js';
-import type { StopMode } from '../../src/compute/postgres/process.js';
 
 // Tests, the fault matrix and soaks decide when a killed node comes back, and must notice one that dies on
 // its own. Clusters that commands start (test/commands/cli.ts) restart their nodes, as users' do.
@@ -78,23 +66,16 @@ function isPlain({ storageNodes = 3, writeQuorum, ...others }: TestClusterOption
   );
 }
 
-export class TestCluster {
-  readonly layout: ClusterLayout;
-  port = 0;
-  socketDir = '';
-  computeDir = '';
-  superuser = '';
-  private clients = new Set<pg.Client>();
-
+export class TestCluster extends ClusterDriver {
   private constructor(
     readonly root: string,
     private readonly options: TestClusterOptions,
     directory = path.join(root, 'c'),
   ) {
-    this.layout = clusterLayout(directory);
+    super(directory, PATIENCE_MS);
   }
 
-  /** A directory for a cluster that the test makes in its own way; look() finds it there. */
+  /** A directory for a cluster that the test makes in its own way; poll() finds it there. */
   static async place(options: TestClusterOptions = {}): Promise<TestCluster> {
     const root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-e2e-'));
     await fs.chmod(root, 0o711);
@@ -108,7 +89,7 @@ export class TestCluster {
     try {
       cluster.port = await freePort();
       const common = {
-        computeName: 'primary', // as in clusters of older releases
+        computeName: PRIMARY, // as in clusters of older releases
         root: cluster.layout.root,
         port: cluster.port,
         storageNodes: options.storageNodes ?? 3,
@@ -138,14 +119,6 @@ export class TestCluster {
     }
   }
 
-  poll(): void {
-    this.withManifest((manifest) => {
-      this.socketDir = manifest.volume.socketDir;
-      this.superuser = manifest.volume.superuser;
-      this.computeDir = manifest.computes[0]!.dir;
-    });
-  }
-
   /** Created and started. */
   static async start(options: TestClusterOptions = {}): Promise<TestCluster> {
     const cluster = await TestCluster.create(options);
@@ -163,17 +136,7 @@ export class TestCluster {
   }
 
   async start(): Promise<void> {
-    await startCluster({
-      root: this.layout.root,
-      timeoutMs: PATIENCE_MS,
-      wait: true,
-      settings: this.options.settings ?? {},
-    });
-  }
-
-  async stop(mode: StopMode = 'fast'): Promise<void> {
-    await this.dropClients();
-    await stopCluster({ root: this.layout.root, mode, timeoutMs: PATIENCE_MS, wait: true });
+    await this.manager.start({ timeoutMs: PATIENCE_MS, settings: this.options.settings ?? {} });
   }
 
   /** Makes and starts a branch, which can be used like a cluster. It is destroyed with this cluster. */
@@ -188,29 +151,6 @@ export class TestCluster {
     return branch;
   }
 
-  /** Stops the primary alone, cleanly; storage and replicas continue. */
-  async stopPrimary(): Promise<void> {
-    await this.dropClients();
-    await stopComputeNamed({ root: this.layout.root, name: 'primary', mode: 'fast', timeoutMs: 60_000 });
-  }
-
-  async startPrimary(settings: Record<string, string>): Promise<void> {
-    await startComputeNamed({ root: this.layout.root, name: 'primary', timeoutMs: 60_000, settings });
-  }
-
-  status(): Promise<ClusterReport> {
-    return clusterStatus(this.layout.root);
-  }
-
-  /** A connected client; ended by stop() and destroy(). The loss of its server is ignored while it is idle. */
-  async client(database = 'postgres', user = this.superuser): Promise<pg.Client> {
-    const client = new pg.Client({ host: this.socketDir, port: this.port, user, database });
-    client.on('error', () => this.clients.delete(client));
-    await client.connect();
-    this.clients.add(client);
-    return client;
-  }
-
   /** Runs SQL in a session of its own; the last statement's rows. */
   async sql(text: string, database = 'postgres'): Promise<Record<string, unknown>[]> {
     const client = await this.client(database);
@@ -218,7 +158,6 @@ export class TestCluster {
       const result = (await client.query(text)) as pg.QueryResult | pg.QueryResult[];
       return (Array.isArray(result) ? result[result.length - 1]! : result).rows as Record<string, unknown>[];
     } finally {
-      this.clients.delete(client);
       await client.end();
     }
   }
@@ -246,10 +185,6 @@ export class TestCluster {
     return stdout;
   }
 
-  get storageNodes(): StorageNodeInfo[] {
-    return this.withManifest((manifest) => manifest.storageNodes);
-  }
-
   /** Bytes on disk of a compute's files of databases. */
   bytesOnDisk(computeDir = this.computeDir): number {
     const base = path.join(computeDir, 'pgdata', 'base');
@@ -257,49 +192,6 @@ export class TestCluster {
     const blocksOf = (name: string): number =>
       statSync(path.join(base, name), { throwIfNoEntry: false })?.blocks ?? 0;
     return names.reduce((sum, name) => sum + blocksOf(name) * 512, 0);
-  }
-
-  computePid(): number | null {
-    return computePid(this.layout, 'primary');
-  }
-
-  postgresPid(): number | null {
-    return postmasterOf(lockFileIn(this.computeDir));
-  }
-
-  /** kill -9 of the compute daemon and of the postmaster; returns when both are gone. */
-  async killCompute(): Promise<void> {
-    const pids = [this.computePid(), this.postgresPid()].filter(
-      (pid): pid is number => pid !== null && isAlive(pid),
-    );
-    for (const pid of pids) process.kill(pid, 'SIGKILL');
-    for (const pid of pids) if (!(await gone(pid, PATIENCE_MS))) throw new Error(`pid ${pid} does not die`);
-    this.clients.clear();
-  }
-
-  /** Removes all that the compute has on disk; it must not run. */
-  eraseCompute(): void {
-    for (const name of readdirSync(this.computeDir))
-      rmSync(path.join(this.computeDir, name), { recursive: true, force: true });
-  }
-
-  storagePid(id: string): number | null {
-    return storagePid(this.layout, id);
-  }
-
-  async killStorage(id: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
-    if (!(await endDaemon(this.layout.run, storageDaemonName(id), signal, PATIENCE_MS)))
-      throw new Error(`storage node ${id} does not end`);
-  }
-
-  async startStorage(id: string): Promise<void> {
-    const manifest = Manifest.open(this.layout);
-    try {
-      const node = manifest.storageNodes.find((n) => n.id === id)!;
-      await startStorageNode(this.layout, manifest, manifest.volume, node, PATIENCE_MS);
-    } finally {
-      manifest.close();
-    }
   }
 
   /** A tool's connection to a storage node, for as long as `use` takes. */
@@ -341,7 +233,6 @@ export class TestCluster {
       );
       return { indexes: indexes.rows[0].n as number, heaps: heaps.rows[0].n as number };
     } finally {
-      this.clients.delete(client);
       await client.end();
     }
   }
@@ -363,61 +254,9 @@ export class TestCluster {
 
   /** Ends every process of the cluster and removes it. */
   async destroy(): Promise<void> {
-    await this.dropClients();
-    if (this.computeDir === '') return fs.rm(this.root, { recursive: true, force: true });
-    await this.killComputes();
-    for (const node of this.storageNodes) await this.killStorage(node.id);
+    await this.close();
     await fs.rm(this.root, { recursive: true, force: true });
   }
-
-  /** Every compute's daemon and postmaster, also one that is paused, and those of branches. */
-  private async killComputes(): Promise<void> {
-    const branches = path.join(this.layout.root, 'branches');
-    const directories = existsSync(branches)
-      ? readdirSync(branches).map((name) => path.join(branches, name))
-      : [];
-    const all = [this.layout, ...directories.map(clusterLayout)].flatMap((layout) => {
-      if (!existsSync(layout.manifest)) return []; // it was not made to its end
-      const computes = Cluster.use(layout.root, ({ manifest }) => manifest.computes);
-      return [...computes, ...pointInTimeComputes(layout)].map((compute) => ({ ...compute, layout }));
-    });
-    for (const { name, dir, layout } of all) {
-      await endProcess(computePid(layout, name), 'SIGKILL');
-      // Only a postmaster that shuts down frees its shared memory.
-      await endProcess(postmasterOf(lockFileIn(dir)), 'SIGQUIT');
-    }
-  }
-
-  private async dropClients(): Promise<void> {
-    const clients = [...this.clients];
-    this.clients.clear();
-    // A session whose server has died cannot be ended cleanly; there is nothing to report about that.
-    await Promise.allSettled(clients.map((client) => client.end()));
-  }
-
-  withManifest<T>(use: (manifest: Manifest) => T): T {
-    const manifest = Manifest.open(this.layout);
-    try {
-      return use(manifest);
-    } finally {
-      manifest.close();
-    }
-  }
-}
-
-/** Sends the signal, also to a process that is paused, and SIGKILL if that does not end it. */
-async function endProcess(pid: number | null, signal: NodeJS.Signals): Promise<void> {
-  if (pid === null) return;
-  signalTo(pid, signal);
-  signalTo(pid, 'SIGCONT');
-  if (await gone(pid, 10_000)) return;
-  signalTo(pid, 'SIGKILL');
-  if (!(await gone(pid, PATIENCE_MS))) throw new Error(`pid ${pid} does not die`);
-}
-
-/** The file with the pid of a compute's postmaster, if one runs. */
-function lockFileIn(computeDir: string): string {
-  return path.join(computeDir, 'pgdata', 'postmaster.pid');
 }
 
 /**

@@ -1,11 +1,13 @@
 /** A real, plain PostgreSQL 18 on a private socket: the oracle of the tests, and a source of WAL. */
-import { execFile, spawn, type ChildProcess } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import pg from 'pg';
-import { credentials, findPostgres, giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
+import type pg from 'pg';
+import { Instance } from '../../lab/servers/postgres-instance.js';
+import { Sessions } from '../../lab/servers/sessions.js';
+import { findPostgres, giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
 import { newDataDir } from './data-template.js';
 
 const run = promisify(execFile);
@@ -48,58 +50,22 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
   await giveTo(install, root);
   const dataDir = path.join(root, 'data');
   const port = 5432;
-  let child: ChildProcess | null = null;
-  const clients = new Set<pg.Client>();
-
-  async function client(database = 'postgres'): Promise<pg.Client> {
-    const c = new pg.Client({ host: root, port, user: 'postgres', database });
-    c.on('error', () => clients.delete(c)); // the server going away is the tests' business
-    await c.connect();
-    clients.add(c);
-    return c;
-  }
-
-  async function start(): Promise<void> {
-    const settings = {
-      listen_addresses: '',
-      unix_socket_directories: root,
-      port: String(port),
-      fsync: 'off',
-      ...options.settings,
-    };
-    const args = Object.entries(settings).flatMap(([k, v]) => ['-c', `${k}=${v}`]);
-    const proc = spawn(path.join(install.bindir, 'postgres'), ['-D', dataDir, ...args], {
-      ...credentials(install),
-      cwd: '/',
-      stdio: ['ignore', 'ignore', 'pipe'],
-    });
-    // A server that recovers to a target accepts readers on the way there, so its first "ready" does not count.
-    const ready =
-      options.signalFile === 'standby.signal'
-        ? /ready to accept read-only connections/
-        : /ready to accept connections/;
-    let said = '';
-    await new Promise<void>((resolve, reject) => {
-      proc.stderr.on('data', (chunk: Buffer) => {
-        said = (said + chunk.toString()).slice(-16384);
-        if (ready.test(said)) resolve();
-      });
-      proc.on('exit', (code) => reject(new Error(`postgres exited with ${code}:\n${said}`)));
-    });
-    child = proc;
-    proc.on('exit', () => {
-      if (child === proc) child = null;
-    });
-  }
+  const server = new Instance(install, dataDir, root, port);
+  const sessions = new Sessions();
+  const client = (database?: string): Promise<pg.Client> =>
+    sessions.connect({ host: root, port, user: 'postgres' }, database);
+  // A server that recovers to a target accepts readers on the way there, so its first "ready" does not count.
+  const ready =
+    options.signalFile === 'standby.signal'
+      ? /ready to accept read-only connections/
+      : /ready to accept connections/;
+  const start = (): Promise<void> =>
+    server.start({ fsync: 'off', ...options.settings }, { ready, isDetached: false });
 
   async function stop(mode: 'fast' | 'immediate' = 'fast'): Promise<void> {
-    const proc = child;
-    if (!proc) return;
-    if (mode === 'fast') await Promise.all([...clients].map((c) => c.end()));
-    clients.clear();
-    const gone = new Promise<void>((resolve) => proc.once('exit', () => resolve()));
-    proc.kill(mode === 'fast' ? 'SIGINT' : 'SIGQUIT');
-    await gone;
+    if (mode === 'fast') await sessions.end();
+    sessions.forget();
+    await server.stop(mode === 'fast' ? 'SIGINT' : 'SIGQUIT');
   }
 
   try {
@@ -136,7 +102,7 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
     socketDir: root,
     port,
     get pid() {
-      return child?.pid ?? -1;
+      return server.pid ?? -1;
     },
     client,
     async sql(text, database = 'postgres') {
@@ -146,7 +112,6 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
         const last = Array.isArray(result) ? result[result.length - 1]! : result;
         return last.rows as Record<string, unknown>[];
       } finally {
-        clients.delete(c);
         await c.end();
       }
     },

@@ -1,0 +1,152 @@
+/** Drives a cluster of this build for tests, experiments and benchmarks: its sessions, daemons and processes. */
+import { existsSync, readdirSync, rmSync } from 'node:fs';
+import path from 'node:path';
+import type pg from 'pg';
+import { endDaemon, signalTo } from '../../src/cluster/daemons/daemon-process.js';
+import { startStorageNode } from '../../src/cluster/daemons/start.js';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
+import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
+import type { Manifest, StorageNodeInfo } from '../../src/cluster/directory/manifest.js';
+import { pointInTimeComputes } from '../../src/cluster/directory/point-in-time-records.js';
+import { computePid, storageDaemonName, storagePid } from '../../src/cluster/directory/running.js';
+import { ClusterManager } from '../../src/cluster/manager/manager.js';
+import type { ClusterReport } from '../../src/cluster/status/status.js';
+import { postmasterOf } from '../../src/compute/postgres/former.js';
+import type { StopMode } from '../../src/compute/postgres/process.js';
+import { DbError } from '../../src/engine/errors.js';
+import type { Settings } from '../../src/experiment.js';
+import { gone } from '../../src/net/daemon/pid-file.js';
+import { Sessions } from './sessions.js';
+
+/** The name of the first compute. */
+export const PRIMARY = 'primary';
+/** How long a process may take to end by itself. */
+const ENDING_MS = 10_000;
+
+const postmasterIn = (computeDir: string): number | null =>
+  postmasterOf(path.join(computeDir, 'pgdata', 'postmaster.pid'));
+
+export abstract class ClusterDriver {
+  readonly layout: ClusterLayout;
+  readonly manager: ClusterManager;
+  /** These four are the primary's, and set by poll(). */
+  port = 0;
+  socketDir = '';
+  computeDir = '';
+  superuser = '';
+  protected readonly sessions = new Sessions();
+
+  constructor(
+    directory: string,
+    protected readonly timeoutMs: number,
+  ) {
+    this.layout = clusterLayout(directory);
+    this.manager = new ClusterManager(directory);
+  }
+
+  /** Reads the cluster's directory, once it has been created. */
+  poll(): void {
+    this.withManifest(({ volume, computes }) => {
+      this.socketDir = volume.socketDir;
+      this.superuser = volume.superuser;
+      this.computeDir = computes[0]!.dir;
+      this.port ||= computes[0]!.port;
+    });
+  }
+
+  withManifest<T>(use: (manifest: Manifest) => T): T {
+    return Cluster.use(this.layout.root, ({ manifest }) => use(manifest));
+  }
+
+  /** The session ends when the primary is stopped. */
+  client(database?: string, user = this.superuser): Promise<pg.Client> {
+    return this.sessions.connect({ host: this.socketDir, port: this.port, user }, database);
+  }
+
+  status(): Promise<ClusterReport> {
+    return this.manager.status();
+  }
+
+  async stop(mode: StopMode = 'fast'): Promise<void> {
+    await this.sessions.end();
+    await this.manager.stop({ mode, timeoutMs: this.timeoutMs });
+  }
+
+  /** Stops the primary alone, cleanly; storage and replicas continue. */
+  async stopPrimary(): Promise<void> {
+    await this.sessions.end();
+    await this.manager.computes.stop(PRIMARY, { timeoutMs: this.timeoutMs });
+  }
+
+  async startPrimary(settings: Settings): Promise<void> {
+    await this.manager.computes.start(PRIMARY, { timeoutMs: this.timeoutMs, settings });
+  }
+
+  computePid(name = PRIMARY): number | null {
+    return computePid(this.layout, name);
+  }
+
+  postgresPid(computeDir = this.computeDir): number | null {
+    return postmasterIn(computeDir);
+  }
+
+  /** Kills the primary's daemon and postmaster, and returns when both are gone. */
+  async killCompute(): Promise<void> {
+    await Promise.all([this.computePid(), this.postgresPid()].map((pid) => this.end(pid, 'SIGKILL')));
+    this.sessions.forget();
+  }
+
+  /** Removes all files of the primary, which must not run. */
+  eraseCompute(): void {
+    for (const name of readdirSync(this.computeDir))
+      rmSync(path.join(this.computeDir, name), { recursive: true, force: true });
+  }
+
+  get storageNodes(): StorageNodeInfo[] {
+    return this.withManifest((manifest) => manifest.storageNodes);
+  }
+
+  storagePid(id: string): number | null {
+    return storagePid(this.layout, id);
+  }
+
+  async killStorage(id: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
+    if (!(await endDaemon(this.layout.run, storageDaemonName(id), signal, this.timeoutMs)))
+      throw new DbError('LAB_NODE', `storage node ${id} does not end`);
+  }
+
+  /** Starts the daemon and nothing else, where a command would first ask the other nodes about the members. */
+  async startStorage(id: string): Promise<void> {
+    await Cluster.use(this.layout.root, ({ layout, manifest }) => {
+      const node = manifest.storageNodes.find((one) => one.id === id)!;
+      return startStorageNode(layout, manifest, manifest.volume, node, this.timeoutMs);
+    });
+  }
+
+  /** Ends every process of the cluster and its branches, also those that are paused. */
+  async close(): Promise<void> {
+    await this.sessions.end();
+    const branches = path.join(this.layout.root, 'branches');
+    const names = existsSync(branches) ? readdirSync(branches) : [];
+    for (const layout of [this.layout, ...names.map((name) => clusterLayout(path.join(branches, name)))]) {
+      if (!existsSync(layout.manifest)) continue; // its creation has not finished
+      const computes = Cluster.use(layout.root, ({ manifest }) => manifest.computes);
+      for (const { name, dir } of [...computes, ...pointInTimeComputes(layout)]) {
+        await this.end(computePid(layout, name), 'SIGKILL');
+        // Only a postmaster that shuts down frees its shared memory.
+        await this.end(postmasterIn(dir), 'SIGQUIT');
+      }
+    }
+    if (existsSync(this.layout.manifest)) for (const { id } of this.storageNodes) await this.killStorage(id);
+  }
+
+  /** Sends the signal, and SIGKILL if that does not end the process. */
+  private async end(pid: number | null, signal: NodeJS.Signals): Promise<void> {
+    if (pid === null) return;
+    signalTo(pid, signal);
+    signalTo(pid, 'SIGCONT');
+    if (await gone(pid, ENDING_MS)) return;
+    signalTo(pid, 'SIGKILL');
+    if (!(await gone(pid, this.timeoutMs))) throw new DbError('LAB_NODE', `process ${pid} does not end`);
+  }
+}
