@@ -6,17 +6,17 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AuroraCluster } from '../servers/aurora-cluster.js';
-import type { LabBench } from '../servers/bench.js';
-import { FaultNet, type Address, type Flow } from '../servers/fault-net.js';
+import type { Flow } from '../servers/fault-net.js';
 import { sql } from '../servers/sessions.js';
-import { judge, listSetting, numberSetting, onBench, print, say, table, timed } from './benchmark.js';
+import { judge, listSetting, numberSetting, print, timed } from './benchmark.js';
+import { onNetwork, WRITER } from './network.js';
+import { runSteps, type Step } from './runner.js';
 
 const lines = listSetting('LINES', '0.5MB,10MB,20ms');
 const seconds = numberSetting('SECONDS_EACH', 4);
 const rows = numberSetting('ROWS', 300_000);
 const COMMIT_EVERY_MS = 50;
 const COMMIT_MS_MAX = 1000;
-const WRITER = 'writer';
 const CANCELLED = '57014';
 
 const WORK: Readonly<Record<string, string>> = {
@@ -59,41 +59,33 @@ async function beside(cluster: AuroraCluster, text: string): Promise<{ longestMs
   return { longestMs, mbs };
 }
 
-async function measure(bench: LabBench, net: FaultNet): Promise<void> {
-  const cluster = await bench.cluster({ settings: { autovacuum: 'off' } });
-  const routes: Record<string, Address> = {};
-  for (const { id, host, port } of cluster.nodes()) routes[id] = await net.link(WRITER, id, { host, port });
-  await cluster.reconfigure({ routes });
+await onNetwork(async (network) => {
+  const { server: cluster, copies } = await network.cluster({ autovacuum: 'off' });
   await sql(
     cluster,
     `create table small (id int);
      create table bulk as select g as id, md5(g::text) as name from generate_series(1, ${rows}) g;
      alter table bulk add primary key (id)`,
   );
-  const cells = new Map(Object.keys(WORK).map((name) => [name, [name]]));
   let longestOfAll = 0;
-  for (const line of lines) {
-    net.between(WRITER, Object.keys(routes), flowOf(line));
-    // The first load after a sudden change still has the window of the previous link.
-    await beside(cluster, WORK['CREATE TABLE AS']!);
-    for (const [name, text] of Object.entries(WORK)) {
-      await cluster.caughtUp();
-      const { longestMs, mbs } = await beside(cluster, text);
-      const cell = `${longestMs.toFixed(0)} ms, ${mbs.toFixed(1)} MB/s`;
-      say(`${line}: ${name}: ${cell}`);
-      cells.get(name)!.push(cell);
-      longestOfAll = Math.max(longestOfAll, longestMs);
-    }
-  }
-  print(
-    table(['Longest commit, and WAL written', ...lines], [...cells.values()]),
-    judge([['no commit takes a second', longestOfAll < COMMIT_MS_MAX]]),
-  );
-}
-
-const net = new FaultNet();
-try {
-  await onBench((bench) => measure(bench, net));
-} finally {
-  await net.close();
-}
+  const steps = lines.map((line): Step<AuroraCluster> => ({
+    async prepare() {
+      network.net.between(WRITER, copies, flowOf(line));
+      // The first load after a sudden change still has the window of the previous link.
+      await beside(cluster, WORK['CREATE TABLE AS']!);
+    },
+    async measure() {
+      const figures: Record<string, number> = {};
+      for (const [name, text] of Object.entries(WORK)) {
+        await cluster.caughtUp();
+        const { longestMs, mbs } = await beside(cluster, text);
+        figures[`${line}, ${name}: longest commit, ms`] = longestMs;
+        figures[`${line}, ${name}: WAL, MB/s`] = mbs;
+        longestOfAll = Math.max(longestOfAll, longestMs);
+      }
+      return figures;
+    },
+  }));
+  const found = await runSteps({ OpenAurora: cluster }, steps, 1);
+  print(found.table(''), judge([['no commit takes a second', longestOfAll < COMMIT_MS_MAX]]));
+});

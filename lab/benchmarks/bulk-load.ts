@@ -7,43 +7,42 @@ import { pgbench, type PgbenchTarget } from '../servers/pgbench.js';
 import { sql } from '../servers/sessions.js';
 import { quantile } from '../statistics.js';
 import { timed } from './benchmark.js';
+import type { Step, System } from './runner.js';
 
 /** Runs one client's TPC-B, and returns the milliseconds of each transaction. */
 async function latencies(bench: LabBench, server: PgbenchTarget, seconds: number): Promise<number[]> {
   const directory = await bench.folder();
-  const args = [
-    '-n',
-    '-c',
-    '1',
-    '-T',
-    String(seconds),
-    '-M',
-    'prepared',
-    '-l',
-    `--log-prefix=${path.join(directory, 'latency')}`,
-  ];
-  await pgbench(server, args, { signal: bench.signal });
+  const args = ['-n', '-c', '1', '-T', String(seconds), '-M', 'prepared', '-l'];
+  await pgbench(server, [...args, `--log-prefix=${path.join(directory, 'latency')}`], {
+    signal: bench.signal,
+  });
   const [log] = await fs.readdir(directory);
   const lines = (await fs.readFile(path.join(directory, log!), 'utf8')).trim().split('\n');
   // client, transaction, microseconds, script, time
   return lines.map((line) => Number(line.split(' ')[2]) / 1000);
 }
 
-/**
- * Measures one client's transactions, in milliseconds, while another session makes a large table and an index
- * on it. `caughtUp` waits until the server has applied its WAL.
- */
-export async function commitsBesideBulkLoad(
+/** Measures one client's transactions while another session makes a large table and an index on it. */
+export function besideBulkLoad(
   bench: LabBench,
-  server: PgbenchTarget & Pick<Server, 'client'>,
-  caughtUp: () => Promise<unknown>,
   { bulkRows, seconds }: { bulkRows: number; seconds: number },
-): Promise<{ p50: number; p99: number; max: number; bulkMs: number }> {
-  await sql(server, 'drop table if exists bulk');
-  await caughtUp();
+): Step<PgbenchTarget & Pick<Server, 'client'> & System> {
   const bulk = `create table bulk as select g as id, md5(g::text) as name from generate_series(1, ${bulkRows}) g;
     create index on bulk (name)`;
-  const [bulkMs, ms] = await Promise.all([timed(() => sql(server, bulk)), latencies(bench, server, seconds)]);
-  await caughtUp(); // the next measurement, of either server, must not share the processors with its ingest
-  return { p50: quantile(ms, 0.5), p99: quantile(ms, 0.99), max: quantile(ms, 1), bulkMs };
+  return {
+    async measure(server) {
+      await sql(server, 'drop table if exists bulk');
+      await server.rest();
+      const [bulkMs, ms] = await Promise.all([
+        timed(() => sql(server, bulk)),
+        latencies(bench, server, seconds),
+      ]);
+      return {
+        'one client beside a bulk load, p50, ms': quantile(ms, 0.5),
+        'the same, p99, ms': quantile(ms, 0.99),
+        'the same, longest, ms': quantile(ms, 1),
+        'that bulk load, s': bulkMs / 1000,
+      };
+    },
+  };
 }

@@ -5,10 +5,11 @@
  * data), SCALE (40), CLIENTS (8), SECONDS_EACH (10), ROUNDS (3; the median counts). Prints Markdown for
  * docs/PERFORMANCE.md.
  */
+import type { AuroraCluster } from '../servers/aurora-cluster.js';
+import type { PlainPostgres } from '../servers/plain-postgres.js';
 import { databaseBytes, sql } from '../servers/sessions.js';
-import { median } from '../statistics.js';
-import { inTurns } from '../turns.js';
-import { numberSetting, onBench, print, say, table } from './benchmark.js';
+import { numberSetting, onBench, print } from './benchmark.js';
+import { runSteps, type Step } from './runner.js';
 
 const share = numberSetting('SHARE', 0.1);
 const scale = numberSetting('SCALE', 40);
@@ -29,28 +30,19 @@ await onBench(async (bench) => {
     settings: { shared_buffers: `${BUFFERS_MIB + cacheMib}MB`, debug_io_direct: 'data' },
   });
   await bench.fill(postgres, scale);
-  const servers = [cluster, postgres];
-  for (const server of servers) await server.settle();
-  // This scan and one more round, which does not count, fill the caches.
-  for (const server of servers) await sql(server, 'select sum(abalance) from pgbench_accounts');
-  const found = await inTurns(servers, 1 + rounds, async (server) => {
-    const { tps } = await bench.load(server, { clients, seconds, kind: 'read' });
-    say(`${server === cluster ? 'OpenAurora' : 'PostgreSQL'}: ${tps.toFixed(0)} tps`);
-    return tps;
-  });
-  const [ours, theirs] = found.map((tps) => median(tps.slice(1))) as [number, number];
-  print(
-    table(
-      ['Database', "on the compute's disk", 'OpenAurora', 'PostgreSQL, all on its disk', 'ratio'],
-      [
-        [
-          `${Math.round(sizeMib)} MiB`,
-          `${cacheMib} MiB`,
-          `${ours.toFixed(0)} tps`,
-          `${theirs.toFixed(0)} tps`,
-          (ours / theirs).toFixed(2),
-        ],
-      ],
-    ),
+  const step: Step<AuroraCluster | PlainPostgres> = {
+    // Fills the caches.
+    async prepare(server) {
+      await server.settle();
+      await sql(server, 'select sum(abalance) from pgbench_accounts');
+      await bench.load(server, { clients, seconds, kind: 'read' });
+    },
+    measure: async (server) => ({ tps: (await bench.load(server, { clients, seconds, kind: 'read' })).tps }),
+  };
+  const found = await runSteps(
+    { OpenAurora: cluster, 'PostgreSQL, all on its disk': postgres },
+    [step],
+    rounds,
   );
+  print(found.table(`${cacheMib} of ${Math.round(sizeMib)} MiB on the compute's disk`));
 });

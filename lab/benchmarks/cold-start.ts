@@ -1,17 +1,13 @@
-/** The time from a start after a crash to the first answer, by the amount of WAL written since creation. */
+/**
+ * npm run bench -- cold-start: the time from a start after a crash to the first answer, by the WAL written since
+ * creation. The compute starts on an erased disk. WAL_MB ("10,1024"). The exit status is 1 if it takes 3 s.
+ */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import type { Server } from '../../src/experiment.js';
 import { sql } from '../servers/sessions.js';
-import { onBench, say, secondsText, timed } from './benchmark.js';
-
-export interface ColdStart {
-  readonly walMb: number;
-  /** From the start of the compute on an erased disk, with storage nodes running, to the first answer. */
-  readonly auroraMs: number;
-  /** From the start of the killed server to the first answer. */
-  readonly postgresMs: number;
-}
+import { judge, numbersSetting, onBench, print, timed, type Goal } from './benchmark.js';
+import { Comparison } from './comparison.js';
 
 const FIRST_QUERY = 'select count(*) from (select from bulk limit 1) b';
 
@@ -30,14 +26,16 @@ async function writeWal(server: Server, mb: number): Promise<void> {
   await client.end();
 }
 
-export async function coldStarts(walMb: number): Promise<ColdStart> {
+const found = new Comparison(['OpenAurora', 'PostgreSQL']);
+const goals: Goal[] = [];
+for (const walMb of numbersSetting('WAL_MB', '10,1024')) {
   const auroraMs = await onBench(async (bench) => {
     const cluster = await bench.cluster();
     await writeWal(cluster, walMb);
     // A kill in the middle of ingest would measure the backlog, not the start.
     await cluster.caughtUp();
-    await cluster.killPrimary();
-    await cluster.erasePrimary();
+    await cluster.killCompute();
+    cluster.eraseCompute();
     return timed(async () => {
       await cluster.startPrimary();
       await sql(cluster, FIRST_QUERY);
@@ -54,8 +52,8 @@ export async function coldStarts(walMb: number): Promise<ColdStart> {
       await sql(server, FIRST_QUERY);
     });
   });
-  say(
-    `-- cold start, ${walMb} MB of WAL: OpenAurora ${secondsText(auroraMs)} s, PostgreSQL ${secondsText(postgresMs)} s`,
-  );
-  return { walMb, auroraMs, postgresMs };
+  found.add('OpenAurora', `${walMb} MB`, auroraMs);
+  found.add('PostgreSQL', `${walMb} MB`, postgresMs);
+  goals.push([`under 3 s with ${walMb} MB of WAL`, auroraMs < 3000]);
 }
+print(found.table('To the first answer, ms'), judge(goals));

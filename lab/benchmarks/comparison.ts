@@ -23,6 +23,14 @@ export class Comparison {
     this.values.set(title, row.set(system, [...(row.get(system) ?? []), value]));
   }
 
+  /** The first system's median, divided by that of `other`; NaN if either has no such figure. */
+  ratio(title: string, other: string): number {
+    const [ours, theirs] = [this.systems[0]!, other].map(
+      (system) => this.values.get(title)?.get(system) ?? [],
+    );
+    return median(ours!) / median(theirs!);
+  }
+
   /** Medians with the range of the rounds, and ratios of the medians. Systems without figures are left out. */
   table(heading: string): string {
     const rows = [...this.values];

@@ -5,14 +5,12 @@
  * the median counts), STEPS ("tpcb,beside,memory,lag,failover,start,wake"). Prints Markdown.
  */
 import { readFileSync } from 'node:fs';
-import type { Figures } from '../../src/experiment.js';
 import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
 import { measureLags, PROBE_TABLE } from '../servers/lag.js';
 import { SHARED_SETTINGS } from '../servers/postgres-instance.js';
 import { sql } from '../servers/sessions.js';
 import { median, quantile } from '../statistics.js';
-import { inTurns } from '../turns.js';
 import {
   describeMachine,
   namesSetting,
@@ -20,13 +18,13 @@ import {
   numbersSetting,
   onBench,
   print,
-  say,
   timed,
 } from './benchmark.js';
 import { buildsToCompare } from './builds.js';
-import { commitsBesideBulkLoad } from './bulk-load.js';
-import { Comparison, figuresText } from './comparison.js';
+import { besideBulkLoad } from './bulk-load.js';
+import { runSteps, type Step } from './runner.js';
 
+const chosen = namesSetting('STEPS', ['tpcb', 'beside', 'memory', 'lag', 'failover', 'start', 'wake']);
 const scale = numberSetting('SCALE', 10);
 const seconds = numberSetting('SECONDS_EACH', 4);
 const clients = numbersSetting('CLIENTS', '1,8');
@@ -37,14 +35,6 @@ const RATE = 400;
 const FIRST_QUERY = 'select abalance from pgbench_accounts where aid = 1';
 /** Autovacuum would run at an arbitrary time, also during the other cluster's turn. */
 const SETTINGS = { ...SHARED_SETTINGS, autovacuum: 'off' };
-
-interface Step {
-  /** Default: ROUNDS. */
-  readonly rounds?: number;
-  /** Runs once, before the rounds. */
-  prepare?(cluster: BuildCluster, bench: LabBench): Promise<unknown>;
-  measure(cluster: BuildCluster, bench: LabBench): Promise<Figures>;
-}
 
 /** The median of a field of /proc/PID/status over the nodes. */
 function nodeMib({ nodePids }: BuildCluster, field: 'VmRSS' | 'VmHWM'): number {
@@ -62,10 +52,10 @@ const untilAnswer = (cluster: BuildCluster, start?: () => Promise<void>): Promis
   });
 
 /** The steps that empty a cache come last. */
-const STEPS = {
+const stepsOn = (bench: LabBench): Record<(typeof chosen)[number], Step<BuildCluster>> => ({
   tpcb: {
-    prepare: (cluster, bench) => bench.load(cluster, { clients: 8, seconds }), // warms up
-    async measure(cluster, bench) {
+    prepare: (cluster) => bench.load(cluster, { clients: 8, seconds }), // warms up
+    async measure(cluster) {
       const figures: Record<string, number> = {};
       for (const count of clients)
         figures[`TPC-B, ${count} clients, tps`] = (
@@ -74,17 +64,7 @@ const STEPS = {
       return figures;
     },
   },
-  beside: {
-    async measure(cluster, bench) {
-      const found = await commitsBesideBulkLoad(bench, cluster, () => cluster.rest(), { bulkRows, seconds });
-      return {
-        'one client beside a bulk load, p50, ms': found.p50,
-        'the same, p99, ms': found.p99,
-        'the same, longest, ms': found.max,
-        'that bulk load, s': found.bulkMs / 1000,
-      };
-    },
-  },
+  beside: besideBulkLoad(bench, { bulkRows, seconds }),
   memory: {
     rounds: 1,
     measure: (cluster) =>
@@ -102,7 +82,7 @@ const STEPS = {
         set enable_seqscan = off; select count(aid) from pgbench_accounts`);
       await reader.end();
     },
-    async measure(cluster, bench) {
+    async measure(cluster) {
       const [writing, reading] = [await cluster.client(), await cluster.replicaClient()];
       const lags = await measureLags(
         writing,
@@ -117,7 +97,7 @@ const STEPS = {
     },
   },
   failover: {
-    async measure(cluster, bench) {
+    async measure(cluster) {
       await cluster.ensureReplica();
       // The nodes have WAL to apply when the primary dies.
       await bench.load(cluster, { clients: 8, seconds: 1 });
@@ -148,31 +128,22 @@ const STEPS = {
       return { 'wake to an answer, ms': await untilAnswer(cluster) };
     },
   },
-} satisfies Record<string, Step>;
+});
 
-const chosen = namesSetting('STEPS', Object.keys(STEPS) as (keyof typeof STEPS)[]);
 const builds = buildsToCompare();
 const machine = describeMachine();
-const found = new Comparison(builds.map(({ name }) => name));
-
-await onBench(async (bench) => {
-  const all = await Promise.all(
-    builds.map(async ({ name, directory }) => {
-      const cluster = await bench.clusterOf(directory, SETTINGS);
-      await bench.fill(cluster, scale);
-      await sql(cluster, PROBE_TABLE);
-      return { name, cluster };
-    }),
-  );
-  for (const step of chosen.map((name): Step => STEPS[name])) {
-    await Promise.all(all.map(async ({ cluster }) => step.prepare?.(cluster, bench)));
-    await Promise.all(all.map(({ cluster }) => cluster.rest()));
-    await inTurns(all, step.rounds ?? rounds, async ({ name, cluster }, round) => {
-      const figures = await step.measure(cluster, bench);
-      say(`[${process.uptime().toFixed(0)} s] round ${round + 1}, ${name}: ${figuresText(figures)}`);
-      for (const [title, value] of Object.entries(figures)) found.add(name, title, value);
-      await cluster.rest();
-    });
+const found = await onBench(async (bench) => {
+  const clusters: Record<string, BuildCluster> = {};
+  for (const { name, directory } of builds) {
+    const cluster = (clusters[name] = await bench.clusterOf(directory, SETTINGS));
+    await bench.fill(cluster, scale);
+    await sql(cluster, PROBE_TABLE);
   }
+  const steps = stepsOn(bench);
+  return runSteps(
+    clusters,
+    chosen.map((name) => steps[name]),
+    rounds,
+  );
 });
 print(`Machine: ${machine} Scale ${scale}, rounds: ${rounds}.`, found.table(''));

@@ -1,153 +1,156 @@
 /**
- * npm run bench: OpenAurora compared with plain PostgreSQL, one after the other on this machine in one run,
- * as ratios. SECONDS_EACH (20), SCALE (40), CLIENTS ("8,32"), ROUNDS (1; the best of each counts), COLD_MB
- * ("10,1024"; "" leaves it out). Prints Markdown and exits with status 1 when
- * a goal is missed.
+ * npm run bench: OpenAurora beside plain PostgreSQL, with two synchronous standbys and alone. STEPS
+ * ("tpcb,select,beside,bulk"), SCALE (40), SECONDS_EACH (8), CLIENTS ("1,8,32"), BULK_ROWS (1000000), STANDBYS
+ * ("2,0": a PostgreSQL for each number), ROUNDS (3; the median counts). The exit status is 1 if a goal is missed.
  */
-import type { LoadResult, Server } from '../../src/experiment.js';
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import type { Figures } from '../../src/experiment.js';
 import { AuroraCluster } from '../servers/aurora-cluster.js';
 import type { LabBench } from '../servers/bench.js';
+import type { PlainPostgres } from '../servers/plain-postgres.js';
+import { postgresMs, processorMs } from '../servers/processor-time.js';
 import { sql } from '../servers/sessions.js';
 import {
-  judge,
   describeMachine,
+  judge,
+  namesSetting,
   numberSetting,
   numbersSetting,
   onBench,
   print,
-  say,
-  secondsText,
-  table,
   timed,
   type Goal,
 } from './benchmark.js';
-import { coldStarts, type ColdStart } from './cold-start.js';
+import { besideBulkLoad } from './bulk-load.js';
+import { runSteps, type Step } from './runner.js';
 
-const seconds = numberSetting('SECONDS_EACH', 20);
+type Server = AuroraCluster | PlainPostgres;
+
+const chosen = namesSetting('STEPS', ['tpcb', 'select', 'beside', 'bulk']);
 const scale = numberSetting('SCALE', 40);
-const clients = numbersSetting('CLIENTS', '8,32');
-const rounds = numberSetting('ROUNDS', 1);
-const coldMb = numbersSetting('COLD_MB', '10,1024');
+const seconds = numberSetting('SECONDS_EACH', 8);
+const clients = numbersSetting('CLIENTS', '1,8,32');
+const bulkRows = numberSetting('BULK_ROWS', 1_000_000);
+const standbys = numbersSetting('STANDBYS', '2,0');
+const rounds = numberSetting('ROUNDS', 3);
 
-interface Figures {
-  /** By the number of clients. */
-  readonly tpcb: ReadonlyMap<number, LoadResult>;
-  readonly select: LoadResult;
-  readonly walPerTransaction: number;
-  /** Bytes sent for each byte of WAL. */
-  readonly sentPerWal: number;
-  /** Time until storage nodes have applied the bulk load, and the TPC-B load; 0 for PostgreSQL. */
-  readonly fillLagMs: number;
-  readonly loadLagMs: number;
+const nameOf = (count: number): string =>
+  count === 0 ? 'PostgreSQL alone' : `PostgreSQL, ${count} standbys`;
+const tpcbTitle = (count: number): string => `TPC-B, ${count} clients, tps`;
+const SELECT_TITLE = 'select-only, 8 clients, tps';
+
+/** What a server has used so far. Its copies are storage nodes or standbys. */
+async function usage(server: Server): Promise<Figures> {
+  const isOurs = server instanceof AuroraCluster;
+  const { walBytes, sentBytes, processorMs: all } = await server.counters();
+  const copies = isOurs
+    ? server.nodes().map(({ pid }) => processorMs(pid))
+    : [...server.standbys].map(({ pid }) => postgresMs(pid).others);
+  return {
+    'processor ms': all,
+    'of which the copies': copies.reduce((sum, ms) => sum + ms, 0),
+    'WAL senders': postgresMs(isOurs ? server.postgresPid() : server.primary.pid).senders,
+    "the compute's daemon": isOurs ? processorMs(server.computePid()) : 0,
+    'bytes of WAL': walBytes,
+    'bytes sent': sentBytes,
+  };
 }
 
-async function measure(bench: LabBench, name: string, server: Server): Promise<Figures> {
-  const lagMs = async (): Promise<number> =>
-    server instanceof AuroraCluster ? timed(() => server.caughtUp()) : 0;
-  let transactions = 0;
-  const best = async (count: number, kind: 'write' | 'read'): Promise<LoadResult> => {
-    const results: LoadResult[] = [];
-    for (let round = 0; round < rounds; round++) {
-      const result = await bench.load(server, { clients: count, seconds, kind });
-      transactions += result.transactions;
-      results.push(result);
-      say(
-        `   ${kind === 'read' ? 'select-only' : 'TPC-B'} ${count} clients: ${result.tps.toFixed(0)} tps, ${result.latencyMs.toFixed(1)} ms`,
-      );
-    }
-    return results.reduce((a, b) => (b.tps > a.tps ? b : a));
-  };
-
-  say(`-- ${name}`);
-  await bench.fill(server, scale);
-  // Each set-up starts idle: dirty pages written, the WAL of the bulk load applied.
-  await sql(server, 'checkpoint');
-  const fillLagMs = await lagMs();
-  await bench.load(server, { clients: 8 }); // warms up
-  const before = await server.counters();
-  const tpcb = new Map<number, LoadResult>();
-  for (const count of clients) tpcb.set(count, await best(count, 'write'));
-  const loadLagMs = await lagMs();
-  const after = await server.counters();
-  const walBytes = after.walBytes - before.walBytes;
-  const walPerTransaction = walBytes / transactions;
-  const sentPerWal = (after.sentBytes - before.sentBytes) / walBytes;
-  await bench.load(server, { clients: 8, seconds: 3, kind: 'read' }); // warms up
-  return { tpcb, select: await best(8, 'read'), walPerTransaction, sentPerWal, fillLagMs, loadLagMs };
+/** The growth of each figure since `before`, for each of `count` units of work. */
+async function usedSince(server: Server, before: Figures, title: string, count = 1): Promise<Figures> {
+  const used = Object.entries(await usage(server)).filter(([part, now]) => now > before[part]!);
+  return Object.fromEntries(used.map(([part, now]) => [`${title}: ${part}`, (now - before[part]!) / count]));
 }
 
-function report(single: Figures, standbys: Figures, aurora: Figures, cold: readonly ColdStart[]): string[] {
-  const rows: string[][] = [];
-  const goals: Goal[] = [];
-  /** Adds a row, and returns OpenAurora's ratios. */
-  const row = (
-    name: string,
-    pick: (figures: Figures) => number,
-    digits = 0,
-  ): { toStandbys: number; toSingle: number } => {
-    const [toStandbys, toSingle] = [pick(aurora) / pick(standbys), pick(aurora) / pick(single)];
-    const cells = [single, standbys, aurora].map((figures) => pick(figures).toFixed(digits));
-    rows.push([name, ...cells, toStandbys.toFixed(2), toSingle.toFixed(2)]);
-    return { toStandbys, toSingle };
+/** Autovacuum is off: it would run at an arbitrary time, and be charged to another statement. */
+const BULK_TABLES = `drop table if exists bare, keyed, made;
+  create table bare (id int, amount int, name text, at timestamptz) with (autovacuum_enabled = off);
+  create table keyed (like bare, primary key (id)) with (autovacuum_enabled = off)`;
+
+/** Measures bulk statements until they return, and their cost until their pages are on disk. */
+function bulkStatements(bench: LabBench): Step<Server> {
+  const file = path.join(bench.root, 'rows.copy');
+  const line = (_: unknown, id: number): string =>
+    `${id}\t${id % 1000}\t${`customer ${id}`.padEnd(32, '.')}\t2026-01-01 12:00:00+00\n`;
+  // Each works on what those before it have left.
+  const statements = {
+    COPY: `copy bare from '${file}'`,
+    'COPY with a primary key': `copy keyed from '${file}'`,
+    'UPDATE with a primary key': 'update keyed set amount = amount + 1',
+    'CREATE TABLE AS, CREATE INDEX': `create table made as select g as id, md5(g::text) as name from generate_series(1, ${bulkRows}) g;
+      create index on made (name)`,
   };
-  for (const count of clients) {
-    const { toStandbys } = row(`TPC-B, ${count} clients, tps`, ({ tpcb }) => tpcb.get(count)!.tps);
-    row(`TPC-B, ${count} clients, mean latency ms`, ({ tpcb }) => tpcb.get(count)!.latencyMs, 1);
-    goals.push([`TPC-B with ${count} clients at least 0.5x of two standbys`, toStandbys >= 0.5]);
-  }
-  const { toSingle } = row('select-only, 8 clients, tps', ({ select }) => select.tps);
-  row('WAL bytes per transaction', ({ walPerTransaction }) => walPerTransaction);
-  const { loadLagMs, fillLagMs, sentPerWal, walPerTransaction } = aurora;
-  goals.push(
-    ['select-only at least 0.9x of single PostgreSQL', toSingle >= 0.9],
-    ['applied LSN catches up within 5 s', loadLagMs < 5000],
-    ...cold.map(({ walMb, auroraMs }): Goal => [
-      `cold start with ${walMb} MB of WAL under 3 s`,
-      auroraMs < 3000,
-    ]),
-  );
-  const coldTable = table(
-    [
-      'WAL since creation',
-      'OpenAurora: start to first answer, s',
-      'PostgreSQL: crash recovery to first answer, s',
-    ],
-    cold.map(({ walMb, auroraMs, postgresMs }) => [
-      `${walMb} MB`,
-      secondsText(auroraMs),
-      secondsText(postgresMs),
-    ]),
-  );
-  return [
-    table(
-      [
-        '',
-        'PostgreSQL single, fsync',
-        'PostgreSQL + 2 sync standbys',
-        'OpenAurora 3 nodes 2/3',
-        'vs standbys',
-        'vs single',
-      ],
-      rows,
-    ),
-    `Ingest: all three nodes had applied everything ${secondsText(loadLagMs)} s after the load's end (after the bulk load of pgbench -i: ${secondsText(fillLagMs, 1)} s).
-Bytes sent by the compute: ${(walPerTransaction * sentPerWal).toFixed(0)} per transaction to all three nodes together (${sentPerWal.toFixed(2)} x its WAL); a physical standby's stream carries PostgreSQL's ${standbys.walPerTransaction.toFixed(0)} per transaction to each standby.`,
-    ...(cold.length > 0 ? [coldTable] : []),
-    judge(goals),
-  ];
+  return {
+    async prepare() {
+      await fs.writeFile(file, Array.from({ length: bulkRows }, line).join(''));
+      await fs.chmod(file, 0o644); // PostgreSQL may run under another account
+    },
+    async measure(server) {
+      await sql(server, BULK_TABLES);
+      await server.settle();
+      const figures: Record<string, number> = {};
+      for (const [title, text] of Object.entries(statements)) {
+        const before = await usage(server);
+        figures[`${title}, ms`] = await timed(() => sql(server, text));
+        await server.settle();
+        Object.assign(figures, await usedSince(server, before, title));
+      }
+      return figures;
+    },
+  };
+}
+
+function stepsOn(bench: LabBench): Record<(typeof chosen)[number], Step<Server>[]> {
+  const tpcb = (count: number): Step<Server> => ({
+    prepare: (server) => bench.load(server, { clients: count }), // warms up
+    async measure(server) {
+      const before = await usage(server);
+      const { tps, transactions } = await bench.load(server, { clients: count, seconds });
+      const each = await usedSince(server, before, `a commit of ${count} clients`, transactions);
+      return { [tpcbTitle(count)]: tps, ...each };
+    },
+  });
+  const select: Step<Server> = {
+    prepare: (server) => bench.load(server, { clients: 8, kind: 'read' }),
+    measure: async (server) => ({
+      [SELECT_TITLE]: (await bench.load(server, { clients: 8, seconds, kind: 'read' })).tps,
+    }),
+  };
+  return {
+    tpcb: clients.map(tpcb),
+    select: [select],
+    beside: [besideBulkLoad(bench, { bulkRows, seconds })],
+    bulk: [bulkStatements(bench)],
+  };
 }
 
 const machine = describeMachine();
-const alone = (name: string, start: (bench: LabBench) => Promise<Server>): Promise<Figures> =>
-  onBench(async (bench) => measure(bench, name, await start(bench)));
-const single = await alone('PostgreSQL 18, single, fsync', (bench) => bench.postgres());
-const standbys = await alone('PostgreSQL 18, two synchronous standbys (ANY 1)', (bench) =>
-  bench.postgres({ standbys: 2 }),
-);
-const aurora = await alone('OpenAurora, 3 storage nodes, 2/3', (bench) => bench.cluster());
-const cold: ColdStart[] = [];
-for (const mb of coldMb) cold.push(await coldStarts(mb));
+const found = await onBench(async (bench) => {
+  const servers: Record<string, Server> = { OpenAurora: await bench.cluster() };
+  for (const count of standbys) servers[nameOf(count)] = await bench.postgres({ standbys: count });
+  for (const server of Object.values(servers)) {
+    await bench.fill(server, scale);
+    await server.settle();
+  }
+  const steps = stepsOn(bench);
+  return runSteps(
+    servers,
+    chosen.flatMap((name) => steps[name]),
+    rounds,
+  );
+});
+
+/** No goal if one of the two figures was not measured. */
+function goal(title: string, other: string, least: number): Goal[] {
+  const ratio = found.ratio(title, other);
+  return Number.isNaN(ratio) ? [] : [[`${title}: at least ${least} of ${other}`, ratio >= least]];
+}
 print(
-  `Machine: ${machine} Scale ${scale}, ${seconds} s each, best of ${rounds}, prepared statements, shared_buffers 512MB.`,
-  ...report(single, standbys, aurora, cold),
+  `Machine: ${machine} Scale ${scale}, rounds: ${rounds}, prepared statements, shared_buffers 512MB.`,
+  found.table(''),
+  judge([
+    ...clients.filter((count) => count >= 8).flatMap((count) => goal(tpcbTitle(count), nameOf(2), 0.5)),
+    ...goal(SELECT_TITLE, nameOf(0), 0.9),
+  ]),
 );
