@@ -1,4 +1,8 @@
 /** More rounds, points and variants of what CI tests with fewer: `npm run test:long -- thorough` runs them all. */
 export const THOROUGH = process.env['THOROUGH'] !== undefined;
-export const thorough = THOROUGH ? it : it.skip;
-export const thoroughSuite = THOROUGH ? describe : describe.skip;
+
+// Mocha replaces `it` and `describe` for each file that a process runs, so they are looked up at each call.
+export const thorough = (title: string, test: (this: Mocha.Context) => unknown): Mocha.Test =>
+  (THOROUGH ? it : it.skip)(title, test);
+export const thoroughSuite = (title: string, suite: (this: Mocha.Suite) => void): void =>
+  void (THOROUGH ? describe : describe.skip)(title, suite);
