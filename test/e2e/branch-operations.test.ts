@@ -193,4 +193,15 @@ describe('a branch in use', function () {
     await run('branch', 'delete', 'job-child');
     assert.deepEqual(left(), []);
   });
+
+  it('is deleted by "branch expire" if no node has done so yet', async () => {
+    await run('branch', 'create', 'due', '--no-compute');
+    assert.equal(await run('branch', 'expire'), '');
+    // A node would notice only what a command has recorded.
+    BranchRegistry.use(cluster.layout.root, (registry) =>
+      registry.change([{ volumeId: registry.find('due')!.volumeId, expiresAt: new Date(0).toISOString() }]),
+    );
+    assert.equal(await run('branch', 'expire'), 'branch "due" deleted');
+    assert.ok(!names().includes('due'));
+  });
 });

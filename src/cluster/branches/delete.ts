@@ -58,29 +58,33 @@ export async function deleteBranch({ root, name, progress }: DeleteBranchOptions
   );
 }
 
-/** Deletes the branches that have expired. A failure is a warning. */
-export async function deleteExpired(home: string, warn: (line: string) => void): Promise<void> {
+/** Deletes the branches that have expired, and returns their names. A failure is a warning. */
+export async function deleteExpired(home: string, warn: (line: string) => void): Promise<string[]> {
   const layout = clusterLayout(home);
+  let deleted: string[] = [];
   try {
     if (expired(home).length > 0)
-      await whileChanging(layout, () => removeExpired(home, warn), EXPIRY_WAIT_MS);
+      deleted = await whileChanging(layout, () => removeExpired(home, warn), EXPIRY_WAIT_MS);
     // Older releases keep no marker.
     await whileNaming(layout, async () => recordNextExpiry(home));
   } catch (err) {
     warn(`warning: expired branches are not deleted: ${errorMessage(err)}`);
   }
+  return deleted;
 }
 
 /** As deleteExpired, for a caller that holds the lock of changes. */
-export async function removeExpired(home: string, warn: (line: string) => void): Promise<void> {
+export async function removeExpired(home: string, warn: (line: string) => void): Promise<string[]> {
   const tried = new Set<string>();
+  const deleted: string[] = [];
   for (;;) {
     // The deletion of one may free its parent.
     const branch = expired(home).find(({ volumeId }) => !tried.has(volumeId));
-    if (!branch) return;
+    if (!branch) return deleted;
     tried.add(branch.volumeId);
-    await removeBranch(home, branch).catch((err: unknown) =>
-      warn(`warning: expired branch "${branch.name}" is not deleted: ${errorMessage(err)}`),
+    await removeBranch(home, branch).then(
+      () => deleted.push(branch.name),
+      (err: unknown) => warn(`warning: expired branch "${branch.name}" is not deleted: ${errorMessage(err)}`),
     );
   }
 }

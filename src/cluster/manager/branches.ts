@@ -100,6 +100,14 @@ export class Branches {
     return (await import('../branches/list.js')).listBranches(root, warn);
   }
 
+  /** Deletes the branches that have expired, and returns their names. Each failure is a warning. */
+  async deleteExpired(options: OperationOptions = {}): Promise<string[]> {
+    const { root, warn } = begin(this.scope, options);
+    const home = (await import('../branches/branch-directory.js')).homeOf(root);
+    await (await import('../branches/hosts.js')).followBranches(home);
+    return (await import('../branches/delete.js')).deleteExpired(home, warn);
+  }
+
   /** Returns a branch, or main, with its URL. */
   async get(name: string, options: OperationOptions & AccessOptions = {}): Promise<BranchDetails> {
     const { root, warn } = begin(this.scope, options);

@@ -1,8 +1,7 @@
 /**
  * The alarm that deletes expired branches. Storage nodes are the only processes that always run, but a
  * deletion also stops computes and changes the registry. So commands record the time of the next expiry in
- * the cluster's run/ directory, and at that time a node runs `aurora branch list`, which deletes what has
- * expired.
+ * the cluster's run/ directory, and at that time a node runs `aurora branch expire`.
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
@@ -80,7 +79,7 @@ export class ExpiryAlarm {
     };
     this.logger.info({ due: expiry }, 'deleting expired branches');
     this.isRunning = true;
-    void this.commands.run(['branch', 'list']).then(({ complaint }) => {
+    void this.commands.run(['branch', 'expire']).then(({ complaint }) => {
       this.isRunning = false;
       if (complaint !== '') this.logger.warn(`deleting expired branches: ${complaint}`);
     });
