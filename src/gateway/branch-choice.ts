@@ -4,7 +4,7 @@
  * over TLS, so with a default it would reach main whenever it does not encrypt. Pure.
  */
 import { printable } from '../engine/printable.js';
-import type { Refusal } from './startup.js';
+import type { Refusal } from '../pgwire/startup.js';
 import type { Routing, Target } from './routing.js';
 
 /** A finished branch, or main. */

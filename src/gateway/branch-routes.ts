@@ -7,7 +7,7 @@ import { chooseBranch, isOwnServer, type KnownBranch, type Naming } from './bran
 import type { VolumeAccess } from './nodes.js';
 import { Route, type RouteOptions } from './route.js';
 import type { Purpose, Target } from './routing.js';
-import type { Refusal } from './startup.js';
+import type { Refusal } from '../pgwire/startup.js';
 
 /** A route is closed after one to two times this without a client. */
 const IDLE_MS = 15_000;

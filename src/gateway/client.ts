@@ -1,6 +1,7 @@
 /** A client's connection from its first byte until it is handed on to a server, or refused. */
 import type { Socket } from 'node:net';
-import { errorResponse, PACKET_BYTES_MAX, parseOpening, type Opening, type Refusal } from './startup.js';
+import { errorResponse } from '../pgwire/frames.js';
+import { PACKET_BYTES_MAX, parseOpening, type Opening, type Refusal } from '../pgwire/startup.js';
 
 /** A client asks for at most two kinds of encryption before it starts its session. */
 const OPENINGS_MAX = 3;
@@ -63,7 +64,7 @@ export class Client {
     for (let i = 0; i < OPENINGS_MAX; i++) {
       const opening = await this.opening(timeoutMs);
       if (opening?.kind === 'startup') {
-        this.socket.end(errorResponse(sqlstate, message, hint));
+        this.socket.end(errorResponse('FATAL', sqlstate, message, hint));
         this.socket.setTimeout(timeoutMs, () => this.socket.destroy());
         return;
       }

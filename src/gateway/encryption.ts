@@ -10,7 +10,7 @@ import { isLoopback } from '../net/tls.js';
 import { serverLeg } from './branch-choice.js';
 import type { GatewayCertificate, LoadedCertificate } from './certificate.js';
 import { Client } from './client.js';
-import { isSslRequest, SSL_REQUEST_PACKET, type Opening, type Refusal } from './startup.js';
+import { isSslRequest, SSL_REQUEST_PACKET, type Opening, type Refusal } from '../pgwire/startup.js';
 
 const ALPN = 'postgresql';
 /** GSSAPI, TLS, and then the packet that counts. */

@@ -23,7 +23,7 @@ import {
   within,
   type Session,
 } from './session.js';
-import { KeyFinder, keyOfCancel, type Refusal } from './startup.js';
+import { KeyFinder, keyOfCancel, type Refusal } from '../pgwire/startup.js';
 
 /** The options of a gateway that serves all branches. */
 export interface AllBranches {

@@ -10,6 +10,7 @@ const ROOT = path.resolve(import.meta.dirname, '../..');
  */
 const FLOORS = [
   ['src/engine'],
+  ['src/pgwire'],
   ['src/net', 'src/psql', 'src/terminal'],
   ['src/archive'],
   ['src/storage', 'src/compute', 'src/gateway'],

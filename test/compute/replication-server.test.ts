@@ -18,7 +18,7 @@ import {
   FrontendReader,
   parseCommand,
   parseStandbyMessage,
-} from '../../src/compute/replication/codec.js';
+} from '../../src/pgwire/replication.js';
 import { ReplicationServer, type CommittedSource } from '../../src/compute/replication/server.js';
 import { WholeRecords } from '../../src/compute/replication/whole-records.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';

@@ -7,7 +7,7 @@ import type { ComputeRole } from '../../engine/computes/types.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { controlSocketPath } from '../../compute/control/status.js';
 import { readRoster } from '../../compute/failover/roster.js';
-import { ASLEEP, ping } from '../../psql/connection/ping.js';
+import { ASLEEP, ping } from '../../pgwire/ping.js';
 import { answerOf, controlRequest } from '../daemons/control-client.js';
 import type { Cluster } from '../directory/cluster.js';
 import { computePid } from '../directory/running.js';

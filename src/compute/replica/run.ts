@@ -13,7 +13,7 @@ import { setEditsAside } from '../settings/take-edits.js';
 import { newestFiles, checkSettingsFiles, replaceSettingsFiles } from './settings-files.js';
 import type { ReplicaPoint } from './start-point.js';
 import { startReplica, type ReplicaParts } from './start.js';
-import type { HotStandbyFeedback } from '../replication/codec.js';
+import type { HotStandbyFeedback } from '../../pgwire/replication.js';
 import { lacking, readControlFile } from '../postgres/standby-limits.js';
 import type { StopMode } from '../postgres/process.js';
 import { addBundle } from '../files/volume-bundles.js';

@@ -10,8 +10,9 @@ import net from 'node:net';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, parseLsn, readLsnBE, writeLsnBE, type Lsn } from '../../engine/lsn.js';
 import { writeNow } from '../../net/write-now.js';
+import { cstring, errorFields, frameAt, message as frameOf, startupMessage } from '../../pgwire/frames.js';
 import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../postgres/session-settings.js';
-import { encodeFeedback, type HotStandbyFeedback } from './codec.js';
+import { encodeFeedback, PG_EPOCH_MS, type HotStandbyFeedback } from '../../pgwire/replication.js';
 
 export interface ReplicationOptions {
   socketDir: string;
@@ -37,14 +38,12 @@ export interface StreamHandlers {
   onEnd(reason: DbError | null): void;
 }
 
-const PROTOCOL_3_0 = 196608;
 const STATUS_BYTES = 34;
 /** A WAL message carries at most 128 KiB of WAL, so anything much larger does not come from PostgreSQL. */
 const MAX_MESSAGE = 64 * 1024 * 1024;
 const WAL_HEADER = 25;
 const KEEPALIVE_BYTES = 18;
 const LSN_HIGH_MAX = 0x1f_ffff;
-const PG_EPOCH_MS = 946684800000;
 /** PostgreSQL's own authentication_timeout is a minute; commands are answered at once. */
 const ANSWER_MS = 60_000;
 const READ_BYTES = 256 * 1024;
@@ -112,25 +111,14 @@ export class ReplicationClient {
         resolve();
       });
     });
-    const parameters = [
-      'user',
-      options.user,
-      'replication',
-      'true',
-      'application_name',
-      options.applicationName,
-      // While paused, the client cannot answer PostgreSQL's keepalives. A dead client closes the socket
-      // anyway.
-      'wal_sender_timeout',
-      '0',
-      'options',
-      sessionOptions(SUPERUSER_SESSION_SETTINGS),
-    ];
-    const body = Buffer.from(parameters.map((p) => `${p}\0`).join('') + '\0');
-    const startup = Buffer.alloc(8 + body.length);
-    startup.writeInt32BE(startup.length, 0);
-    startup.writeInt32BE(PROTOCOL_3_0, 4);
-    body.copy(startup, 8);
+    const startup = startupMessage({
+      user: options.user,
+      replication: 'true',
+      application_name: options.applicationName,
+      // While paused, the client cannot answer PostgreSQL's keepalives. A dead client closes the socket anyway.
+      wal_sender_timeout: '0',
+      options: sessionOptions(SUPERUSER_SESSION_SETTINGS),
+    });
     try {
       await client.request(startup, false);
     } catch (err) {
@@ -236,12 +224,12 @@ export class ReplicationClient {
     buf.set(chunk, pending.length);
     const { handlers } = this;
     let at = 0;
-    while (buf.length - at >= 5 && !this.failure) {
-      const length = buf.readInt32BE(at + 1);
-      if (length < 4 || length > MAX_MESSAGE) this.garbled(`a message of impossible length ${length}`);
-      else if (buf.length - at < 1 + length) break;
-      else this.message(String.fromCharCode(buf[at]!), buf.subarray(at + 5, (at += 1 + length)));
-    }
+    for (let frame; !this.failure && (frame = frameAt(buf, at, MAX_MESSAGE));)
+      if (frame === 'bad') this.garbled(`a message of impossible length ${buf.readInt32BE(at + 1)}`);
+      else {
+        at = frame.end;
+        this.message(frame.type, frame.body);
+      }
     this.pending = at === buf.length ? NOTHING : buf.subarray(at);
     handlers?.onRead?.();
   }
@@ -278,7 +266,7 @@ export class ReplicationClient {
         if (this.waiter && (this.waiter.error || !this.waiter.untilCopy)) this.finish();
         return;
       case 'c': // CopyDone: the server has sent all it will ever send
-        this.socket.write(Buffer.from([0x63, 0, 0, 0, 4]));
+        this.socket.write(frameOf('c'));
         this.end(null);
         return;
       default:
@@ -336,14 +324,7 @@ export class ReplicationClient {
   }
 }
 
-function queryMessage(text: string): Buffer {
-  const size = Buffer.byteLength(text);
-  const message = Buffer.alloc(6 + size);
-  message[0] = 0x51; // 'Q'
-  message.writeInt32BE(5 + size, 1);
-  message.write(text, 5);
-  return message;
-}
+const queryMessage = (text: string): Buffer => frameOf('Q', cstring(text));
 
 /** Null when the message is shorter than it says. */
 function dataRow(body: Buffer): (string | null)[] | null {
@@ -362,9 +343,7 @@ function dataRow(body: Buffer): (string | null)[] | null {
 }
 
 function serverError(body: Buffer): DbError {
-  const fields = new Map<string, string>();
-  for (const field of body.toString('utf8').split('\0'))
-    if (field.length > 1) fields.set(field[0]!, field.slice(1));
+  const fields = errorFields(body);
   return new DbError('NET_PG_REFUSED', `PostgreSQL: ${fields.get('M') ?? 'unknown error'}`, {
     ...(fields.has('H') ? { hint: fields.get('H')! } : {}),
     details: { sqlstate: fields.get('C') },

@@ -6,16 +6,16 @@ import { EventEmitter, once } from 'node:events';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
+import type { Frame } from '../../pgwire/frames.js';
 import {
   backend,
   FrontendReader,
   garbled,
   parseCommand,
   parseStandbyMessage,
-  type FrontendMessage,
   type HotStandbyFeedback,
   type StandbyStatus,
-} from './codec.js';
+} from '../../pgwire/replication.js';
 import { WholeRecords } from './whole-records.js';
 import type { FileOwner } from '../pagein/files.js';
 
@@ -173,7 +173,7 @@ class Sender {
     );
   }
 
-  private take({ type, body }: FrontendMessage): void {
+  private take({ type, body }: Frame): void {
     if (type === 'X') return this.end();
     if (this.streaming) {
       if (type === 'c') this.finish();

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
-import type { HotStandbyFeedback } from '../replication/codec.js';
+import type { HotStandbyFeedback } from '../../pgwire/replication.js';
 import { ReplicationClient, type ReplicationOptions } from '../replication/client.js';
 import type { BulkLoadLimit, StreamLimit, WalGate } from './back-pressure.js';
 import { untilStopped } from '../../net/time/waiting.js';

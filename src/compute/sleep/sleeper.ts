@@ -8,7 +8,7 @@ import { primaryOf } from '../../engine/computes/policy.js';
 import type { ComputeRole, KnownCompute } from '../../engine/computes/types.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { untilStopped } from '../../net/time/waiting.js';
-import { ASLEEP, ping } from '../../psql/connection/ping.js';
+import { ASLEEP, ping } from '../../pgwire/ping.js';
 import type { Activity, ComputeStatus } from '../control/status.js';
 import type { RunDirs } from '../dirs.js';
 import type { Beacon } from '../failover/beacon.js';

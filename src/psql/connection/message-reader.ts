@@ -3,11 +3,9 @@
  * U+FFFD for invalid bytes; here every byte is kept (see text.ts).
  */
 import pg from 'pg';
+import { HEAD_BYTES } from '../../pgwire/frames.js';
 import { decodeText } from '../text/text.js';
 import type { Field, Message, TextRow } from './wire-types.js';
-
-/** A message's type and its length, which counts itself but not the type. */
-const HEAD_BYTES = 5;
 
 /** Messages that consist only of their type. */
 const BARE: Readonly<Record<string, string>> = {

@@ -2,42 +2,26 @@
  * Messages to the server whose text may be in any encoding:
  * the pg package's writer makes UTF-8 of everything.
  */
+import {
+  cstring as terminated,
+  int16,
+  int32,
+  message,
+  startupMessage as startupOf,
+  ZERO,
+} from '../../pgwire/frames.js';
 import { bytesOf } from '../text/text.js';
 
-const PROTOCOL_3_0 = 196608;
-
-function int16(value: number): Buffer {
-  const bytes = Buffer.allocUnsafe(2);
-  bytes.writeUInt16BE(value);
-  return bytes;
-}
-
-function int32(value: number): Buffer {
-  const bytes = Buffer.allocUnsafe(4);
-  bytes.writeInt32BE(value);
-  return bytes;
-}
-
-const ZERO = Buffer.alloc(1);
-
-/** A text and the zero byte that ends it. */
-function cstring(text: string): Buffer {
-  return Buffer.concat([bytesOf(text), ZERO]);
-}
-
-function message(type: string, ...parts: Buffer[]): Buffer {
-  const length = parts.reduce((sum, part) => sum + part.length, 4);
-  return Buffer.concat([Buffer.from(type, 'latin1'), int32(length), ...parts]);
-}
+const cstring = (text: string): Buffer => terminated(bytesOf(text));
 
 export const SYNC = message('S');
 export const FLUSH = message('H');
 export const COPY_DONE = message('c');
 
 export function startupMessage(parameters: Record<string, string>): Buffer {
-  const pairs = Object.entries(parameters).flatMap(([name, value]) => [cstring(name), cstring(value)]);
-  const body = Buffer.concat([int32(PROTOCOL_3_0), ...pairs, ZERO]);
-  return Buffer.concat([int32(body.length + 4), body]);
+  return startupOf(
+    Object.fromEntries(Object.entries(parameters).map(([name, value]) => [name, bytesOf(value)])),
+  );
 }
 
 export function queryMessage(text: string): Buffer {

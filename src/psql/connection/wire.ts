@@ -6,6 +6,7 @@
 import net from 'node:net';
 import type { Writable } from 'node:stream';
 import type pg from 'pg';
+import { CANCEL_REQUEST, int32, message } from '../../pgwire/frames.js';
 import * as write from './message-writer.js';
 import type { ServerConnection } from './server-connection.js';
 import type { ServerMessage } from './server-message.js';
@@ -191,11 +192,7 @@ export class Wire {
   cancel(): void {
     const { host, port } = this.client;
     const socket = host.startsWith('/') ? net.connect(`${host}/.s.PGSQL.${port}`) : net.connect(port, host);
-    const request = Buffer.alloc(16);
-    request.writeInt32BE(16, 0);
-    request.writeInt32BE(80877102, 4); // CancelRequestCode
-    request.writeInt32BE(this.processId, 8);
-    request.writeInt32BE(this.secretKey, 12);
+    const request = message('', ...[CANCEL_REQUEST, this.processId, this.secretKey].map(int32));
     socket.on('error', () => socket.destroy()); // the query then simply runs on
     socket.end(request);
   }

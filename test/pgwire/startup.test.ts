@@ -1,6 +1,7 @@
 /** The first packets of PostgreSQL's protocol as a gateway reads and writes them. */
 import assert from 'node:assert/strict';
-import { errorResponse, KeyFinder, keyOfCancel, parseOpening } from '../../src/gateway/startup.js';
+import { errorResponse } from '../../src/pgwire/frames.js';
+import { KeyFinder, keyOfCancel, parseOpening } from '../../src/pgwire/startup.js';
 
 const packet = (code: number, body = ''): Buffer => {
   const bytes = Buffer.alloc(8 + body.length);
@@ -69,7 +70,7 @@ describe('the start of a session, as a gateway sees it', () => {
   });
 
   it('ends with an error as PostgreSQL writes it', () => {
-    const bytes = errorResponse('57P03', 'not yet');
+    const bytes = errorResponse('FATAL', '57P03', 'not yet');
     assert.equal(bytes.toString('latin1', 0, 1), 'E');
     assert.equal(bytes.readUInt32BE(1), bytes.length - 1);
     assert.equal(bytes.toString('latin1', 5), 'SFATAL\0VFATAL\0C57P03\0Mnot yet\0\0');

@@ -1,34 +1,34 @@
 /**
- * The server's half of PostgreSQL's protocol 3.0 as far as a walreceiver speaks it
- * (all integers big-endian): what it may send, checked, and what it is answered.
+ * The messages of physical replication: what a walreceiver may send, checked, and what it is answered. While WAL is
+ * streamed, each CopyData has one of these, with its fields at these offsets:
  *
- *   startup    i32 length, i32 196608, name\0 value\0 ... \0; before it perhaps i32 8, i32 80877103 (SSL) or 80877104 (GSS encryption)
- *   message    u8 type, i32 length including itself, payload
  *   XLogData   'w': 1 start LSN, 9 end of WAL here, 17 send time, 25 WAL bytes
  *   keepalive  'k': 1 end of WAL here, 9 time, 17 reply requested
  *   status     'r': 1 written, 9 flushed, 17 applied, 25 time, 33 reply requested
  *   feedback   'h': 1 time, 9 xmin, 13 its epoch, 17 catalog xmin, 21 its epoch
  */
-import { DbError } from '../../engine/errors.js';
-import { parseLsn, readLsnBE, writeLsnBE, type Lsn } from '../../engine/lsn.js';
+import { DbError } from '../engine/errors.js';
+import { parseLsn, readLsnBE, writeLsnBE, type Lsn } from '../engine/lsn.js';
+import {
+  cstring,
+  errorResponse,
+  frameAt,
+  int16,
+  int32,
+  message,
+  PROTOCOL_3_0,
+  type Frame,
+} from './frames.js';
+import { parseOpening } from './startup.js';
 
-const PROTOCOL_3_0 = 196608;
-const SSL_REQUEST = 80877103;
-const GSS_REQUEST = 80877104;
 /** A walreceiver's messages are small. */
 const MESSAGE_BYTES_MAX = 16 * 1024;
 const TWO_32 = 0x1_0000_0000;
-const PG_EPOCH_MS = 946684800000;
+export const PG_EPOCH_MS = 946684800000;
 const INT8_OID = 20;
 const TEXT_OID = 25;
 
 export type Startup = { kind: 'encryption' } | { kind: 'startup'; parameters: ReadonlyMap<string, string> };
-
-/** One message from the walreceiver, without its header. */
-export interface FrontendMessage {
-  readonly type: string;
-  readonly body: Buffer;
-}
 
 export interface StandbyStatus {
   readonly written: Lsn;
@@ -53,12 +53,12 @@ export class FrontendReader {
 
   /** Null: needs more bytes. */
   startup(): Startup | null {
-    if (this.pending.length < 8) return null;
-    const length = this.length(0, 8);
-    const code = this.pending.readInt32BE(4);
-    if (this.pending.length < length) return null;
-    const body = this.take(length).subarray(8);
-    if (code === SSL_REQUEST || code === GSS_REQUEST) return { kind: 'encryption' };
+    const opening = parseOpening(this.pending);
+    if (opening === null) return null;
+    if (opening === 'bad' || opening.kind === 'tls') throw garbled('a message of impossible length');
+    this.pending = this.pending.subarray(opening.packet.length);
+    if (opening.kind === 'encryption') return { kind: 'encryption' };
+    const [code, body] = [opening.packet.readInt32BE(4), opening.packet.subarray(8)];
     if (code !== PROTOCOL_3_0 || body.at(-1) !== 0) throw garbled(`a startup message with code ${code}`);
     const words = body.toString('utf8').split('\0');
     const parameters = new Map<string, string>();
@@ -67,25 +67,11 @@ export class FrontendReader {
   }
 
   /** Null: needs more bytes. */
-  message(): FrontendMessage | null {
-    if (this.pending.length < 5) return null;
-    const length = this.length(1, 4);
-    if (this.pending.length < 1 + length) return null;
-    const whole = this.take(1 + length);
-    return { type: String.fromCharCode(whole[0]!), body: whole.subarray(5) };
-  }
-
-  private length(at: number, least: number): number {
-    const length = this.pending.readInt32BE(at);
-    if (length < least || length > MESSAGE_BYTES_MAX)
-      throw garbled(`a message of impossible length ${length}`);
-    return length;
-  }
-
-  private take(length: number): Buffer {
-    const taken = this.pending.subarray(0, length);
-    this.pending = this.pending.subarray(length);
-    return taken;
+  message(): Frame | null {
+    const frame = frameAt(this.pending, 0, MESSAGE_BYTES_MAX);
+    if (frame === 'bad') throw garbled('a message of impossible length');
+    if (frame) this.pending = this.pending.subarray(frame.end);
+    return frame;
   }
 }
 
@@ -165,28 +151,6 @@ function pgTime(): bigint {
   return BigInt(Date.now() - PG_EPOCH_MS) * 1000n;
 }
 
-function message(type: string, body: Buffer): Buffer {
-  const out = Buffer.allocUnsafe(5 + body.length);
-  out[0] = type.charCodeAt(0);
-  out.writeInt32BE(4 + body.length, 1);
-  body.copy(out, 5);
-  return out;
-}
-
-const cString = (text: string): Buffer => Buffer.from(`${text}\0`, 'utf8');
-
-function int32(value: number): Buffer {
-  const out = Buffer.alloc(4);
-  out.writeInt32BE(value);
-  return out;
-}
-
-function int16(value: number): Buffer {
-  const out = Buffer.alloc(2);
-  out.writeInt16BE(value);
-  return out;
-}
-
 /** The answers that a walreceiver is given, each one whole message or a sequence of them. */
 export const backend = {
   noEncryption: Buffer.from('N'),
@@ -195,10 +159,8 @@ export const backend = {
   welcome(parameters: Readonly<Record<string, string>>): Buffer {
     return Buffer.concat([
       message('R', int32(0)),
-      ...Object.entries(parameters).map(([name, value]) =>
-        message('S', Buffer.concat([cString(name), cString(value)])),
-      ),
-      message('K', Buffer.concat([int32(process.pid), int32(0)])),
+      ...Object.entries(parameters).map(([name, value]) => message('S', cstring(name), cstring(value))),
+      message('K', int32(process.pid), int32(0)),
       backend.ready(),
     ]);
   },
@@ -208,14 +170,14 @@ export const backend = {
   },
 
   complete(tag: string): Buffer {
-    return message('C', cString(tag));
+    return message('C', cstring(tag));
   },
 
   /** One row of text columns. */
   row(columns: readonly { name: string; value: string | null; int8?: boolean }[], tag: string): Buffer {
     const description = columns.map(({ name, int8 }) =>
       Buffer.concat([
-        cString(name),
+        cstring(name),
         int32(0),
         int16(0),
         int32(int8 ? INT8_OID : TEXT_OID),
@@ -230,23 +192,22 @@ export const backend = {
       return Buffer.concat([int32(bytes.length), bytes]);
     });
     return Buffer.concat([
-      message('T', Buffer.concat([int16(columns.length), ...description])),
-      message('D', Buffer.concat([int16(columns.length), ...values])),
+      message('T', int16(columns.length), ...description),
+      message('D', int16(columns.length), ...values),
       backend.complete(tag),
     ]);
   },
 
   error(sqlstate: string, text: string): Buffer {
-    const fields = [`SERROR`, `VERROR`, `C${sqlstate}`, `M${text}`].map(cString);
-    return message('E', Buffer.concat([...fields, Buffer.from([0])]));
+    return errorResponse('ERROR', sqlstate, text);
   },
 
   copyBoth(): Buffer {
-    return message('W', Buffer.concat([Buffer.from([0]), int16(0)]));
+    return message('W', Buffer.from([0]), int16(0));
   },
 
   copyDone(): Buffer {
-    return message('c', Buffer.alloc(0));
+    return message('c');
   },
 
   /** Header of one XLogData message of `bytes` WAL bytes, which follow it. */

@@ -1,5 +1,6 @@
 /** Checks whether a server accepts connections (PQping of libpq), by its answer to one start-up packet. */
 import net from 'node:net';
+import { errorFields, frameAt, startupMessage } from './frames.js';
 
 /** Exit statuses of pg_isready. */
 export const PING = { accepting: 0, rejecting: 1, noResponse: 2, noAttempt: 3 } as const;
@@ -20,7 +21,6 @@ type Answer = PingResult | typeof ASLEEP;
 const ASLEEP_STATE = '57S01';
 /** ERRCODE_CANNOT_CONNECT_NOW: starting up, shutting down. */
 const CANNOT_CONNECT_NOW = '57P03';
-const PROTOCOL_3 = 196608;
 const ANSWER_BYTES_MAX = 64 * 1024;
 
 /**
@@ -30,14 +30,16 @@ export async function ping(
   target: { host: string; port: number; user: string; database: string },
   timeoutMs: number,
 ): Promise<Answer> {
-  const { host, port } = target;
+  const { host, port, user, database } = target;
   const socket = net.connect(host.startsWith('/') ? { path: `${host}/.s.PGSQL.${port}` } : { host, port });
   return new Promise<Answer>((resolve) => {
     let answer = Buffer.alloc(0);
     socket.on('error', () => resolve(PING.noResponse));
     socket.on('close', () => resolve(PING.noResponse));
     if (timeoutMs > 0) socket.setTimeout(timeoutMs, () => resolve(PING.noResponse));
-    socket.on('connect', () => socket.write(startupPacket(target)));
+    socket.on('connect', () =>
+      socket.write(startupMessage({ user, database, application_name: 'aurora isready' })),
+    );
     socket.on('data', (chunk: Buffer) => {
       answer = Buffer.concat([answer, chunk]);
       const result = judge(answer);
@@ -46,27 +48,13 @@ export async function ping(
   }).finally(() => socket.destroy());
 }
 
-function startupPacket({ user, database }: { user: string; database: string }): Buffer {
-  const parameters = Buffer.from(
-    `user\0${user}\0database\0${database}\0application_name\0aurora isready\0\0`,
-    'utf8',
-  );
-  const head = Buffer.alloc(8);
-  head.writeUInt32BE(8 + parameters.length, 0);
-  head.writeUInt32BE(PROTOCOL_3, 4);
-  return Buffer.concat([head, parameters]);
-}
-
 /** Null: more bytes are needed. */
 function judge(answer: Buffer): Answer | null {
-  if (answer.length < 5) return null;
-  const type = String.fromCharCode(answer[0]!);
-  if (type === 'R') return PING.accepting;
-  const length = answer.readUInt32BE(1);
-  if (type !== 'E' || length > ANSWER_BYTES_MAX) return PING.noResponse;
-  if (answer.length < 1 + length) return null;
-  const fields = answer.toString('latin1', 5, 1 + length).split('\0');
-  const state = fields.find((field) => field.startsWith('C'))?.slice(1);
+  const frame = frameAt(answer, 0, ANSWER_BYTES_MAX);
+  if (frame === null) return null;
+  if (frame === 'bad') return PING.noResponse;
+  if (frame.type === 'R') return PING.accepting;
+  const state = frame.type === 'E' ? errorFields(frame.body).get('C') : undefined;
   if (state === ASLEEP_STATE) return ASLEEP;
   if (state === CANNOT_CONNECT_NOW) return PING.rejecting;
   return state?.length === 5 ? PING.accepting : PING.noResponse;

@@ -1,8 +1,6 @@
-/** The first packets of PostgreSQL's protocol, as far as a proxy must know them. Pure. */
+/** The first packets of PostgreSQL's protocol, as a server or a proxy reads them. Pure. */
+import { CANCEL_REQUEST, frameAt, GSSENC_REQUEST, int32, message, SSL_REQUEST } from './frames.js';
 
-const CANCEL_REQUEST = 80877102;
-const SSL_REQUEST = 80877103;
-const GSSENC_REQUEST = 80877104;
 /** The first byte of a direct TLS connection (sslnegotiation=direct). */
 const TLS_HANDSHAKE = 0x16;
 /** PostgreSQL's own limit (MAX_STARTUP_PACKET_LENGTH), and the length word, which it does not count. */
@@ -32,7 +30,7 @@ export function parseOpening(bytes: Buffer): Opening | 'bad' | null {
   return { kind: code === SSL_REQUEST || code === GSSENC_REQUEST ? 'encryption' : 'startup', packet };
 }
 
-export const SSL_REQUEST_PACKET = Buffer.from(`00000008${SSL_REQUEST.toString(16).padStart(8, '0')}`, 'hex');
+export const SSL_REQUEST_PACKET = message('', int32(SSL_REQUEST));
 
 export function isSslRequest({ packet }: Opening): boolean {
   return packet.equals(SSL_REQUEST_PACKET);
@@ -50,19 +48,9 @@ export interface Refusal {
   readonly hint?: string;
 }
 
-/** An ErrorResponse as PostgreSQL sends it before a session begins. */
-export function errorResponse(sqlstate: string, message: string, hint?: string): Buffer {
-  const fields = ['SFATAL', 'VFATAL', `C${sqlstate}`, `M${message}`, ...(hint ? [`H${hint}`] : [])];
-  const body = Buffer.from(`${fields.map((field) => `${field}\0`).join('')}\0`);
-  const header = Buffer.alloc(5);
-  header.write('E', 0, 'latin1');
-  header.writeUInt32BE(body.length + 4, 1);
-  return Buffer.concat([header, body]);
-}
-
 /** Limit of the search for a session's key: the messages before it are few and short. */
 const SEARCH_BYTES_MAX = 256 * 1024;
-const [KEY_DATA, READY, NO, TLS, GSS] = [...Buffer.from('KZNSG')];
+const [NO, TLS, GSS] = [...Buffer.from('NSG')];
 
 /**
  * Finds the key by which a session's queries are cancelled (BackendKeyData) in the server's messages at its
@@ -87,14 +75,14 @@ export class KeyFinder {
       if (answer === NO) this.rest = this.rest.subarray(1);
       else this.begun = true;
     }
-    while (this.rest.length >= 5) {
-      const length = this.rest.readUInt32BE(1) + 1;
-      if (length < 5 || length > SEARCH_BYTES_MAX) return true;
-      if (this.rest.length < length) return false;
-      const [type] = this.rest;
-      if (type === KEY_DATA) this.key = this.rest.toString('hex', 5, length);
-      if (type === KEY_DATA || type === READY) return true;
-      this.rest = this.rest.subarray(length);
+    for (
+      let frame;
+      (frame = frameAt(this.rest, 0, SEARCH_BYTES_MAX));
+      this.rest = this.rest.subarray(frame.end)
+    ) {
+      if (frame === 'bad') return true;
+      if (frame.type === 'K') this.key = frame.body.toString('hex');
+      if (frame.type === 'K' || frame.type === 'Z') return true;
     }
     return false;
   }
