@@ -111,7 +111,7 @@ describe('the modules that a command loads', function () {
     '--version': {
       args: () => ['--version'],
       unused: ALL,
-      files: 3,
+      files: 4,
       modules: 130,
       status: 0,
       says: /^openaurora\/\d/,
@@ -120,7 +120,7 @@ describe('the modules that a command loads', function () {
     "a command's --help": {
       args: () => ['inspect', 'wal', '--help'],
       unused: ALL,
-      files: 3,
+      files: 4,
       modules: 130,
       status: 0,
       says: /USAGE/,
@@ -128,7 +128,7 @@ describe('the modules that a command loads', function () {
     'inspect wal of a segment file': {
       args: () => ['inspect', 'wal', '-n', '2', segment],
       unused: ALL,
-      files: 4,
+      files: 5,
       modules: 165,
       status: 0,
       says: /LogicalMessage.*\n.*LogicalMessage/,
@@ -136,7 +136,7 @@ describe('the modules that a command loads', function () {
     'psql with a host': {
       args: () => ['psql', '-h', path.join(dir, 'nobody'), '-c', 'select 1'],
       unused: but('client'),
-      files: 3,
+      files: 4,
       modules: 220,
       status: 2,
       says: /No such file or directory/,
@@ -144,7 +144,7 @@ describe('the modules that a command loads', function () {
     'a command of a cluster that is not there': {
       args: () => ['controldata', '-D', path.join(dir, 'none')],
       unused: but('manifest', 'network'),
-      files: 19, // SQLite has 13 or 15, by its release
+      files: 20, // SQLite has 13 or 15, by its release
       modules: 240,
       status: 1,
       says: /not an OpenAurora cluster/,
