@@ -89,7 +89,9 @@ export default class BranchCreate extends BranchCommand {
       onDirectory: (root) => this.hintAt(root),
     });
     const { branch, root, port, isNew, url, jdbcUrl, connection } = made;
-    say(`branch "${name}" ${isNew ? `made of "${flags.parent}" as of ${branch.lsn}` : 'exists already'}`);
+    say(
+      `branch "${name}" ${isNew ? `created from "${flags.parent}" as of ${branch.lsn}` : 'exists already'}`,
+    );
     for (const line of made.notice) this.printNotice(line);
     if (flags.psql) {
       for (const variable of SERVER_VARIABLES) delete process.env[variable];

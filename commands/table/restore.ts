@@ -35,8 +35,8 @@ export default class TableRestore extends ClusterCommand {
     const { args, flags } = await this.parse(TableRestore);
     const asOf = flags['as-of'];
     if (asOf === undefined)
-      throw new DbError('USAGE_MOMENT', 'no moment is given', {
-        hint: 'Give it with --as-of "10 minutes ago".',
+      throw new DbError('USAGE_MOMENT', '--as-of is required', {
+        hint: 'Name the point in time, as in: --as-of "10 minutes ago"',
       });
     const { databases } = this.cluster(flags.pgdata);
     const restored = await databases.restoreTable(args.dbname, args.table, asOf, {

@@ -80,7 +80,7 @@ describe('aurora inspect gossip', function () {
     const [first, second] = stdout.split('\n\n');
     assert.match(
       first!,
-      /^view of node n1 .*\nmember +state +incarnation +epoch +SCL +applied +commit +horizon +load +news +address\nn1 \(itself\) +alive +1000\d .*\nn2 +alive +1000\d +0 +0\/\w+ .* \d\.\d s +127/,
+      /^view of node n1 .*\nmember +state +incarnation +epoch +SCL +applied +commit +horizon +load +last heard +address\nn1 \(itself\) +alive +1000\d .*\nn2 +alive +1000\d +0 +0\/\w+ .* \d\.\d s +127/,
     );
     assert.match(second!, /^view of node n2 .*\n.*\nn1 +alive .*\nn2 \(itself\) +alive/);
   });

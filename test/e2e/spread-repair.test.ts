@@ -200,7 +200,7 @@ describe('e2e: the last copies of a group', function () {
     const left = node('n4').home.log.durableEnd;
     for (const id of PAGE_NODES) await volume.stop(id);
     for (const to of [at(0.7), at(0.8), at(0.9), recordEnds.at(-2)!]) await write(to);
-    const passes = (): number[] => VOTERS.map((id) => node(id).home.history.vacuum.counters.passes);
+    const passes = (): number[] => VOTERS.map((id) => node(id).home.history.gc.counters.passes);
     await until('the history is removed', () => VOTERS.every((id) => pagesOf(id).horizon >= at(0.9)));
     // A node that has restarted knows nothing of the holders.
     await volume.stop('n1');

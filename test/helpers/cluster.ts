@@ -7,7 +7,7 @@ import { existsSync, promises as fs, readdirSync, readFileSync, statSync } from 
 import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import pg from 'pg';
+import type pg from 'pg';
 import { ClusterDriver, PRIMARY } from '../../lab/servers/cluster-driver.js';
 import { adoptCluster, createCluster } from '../../src/cluster/create/create.js';
 import { createPlainCluster } from './cluster-template.js';

@@ -100,7 +100,7 @@ describe('the screen of aurora top', () => {
       'SCL',
       'LAG',
       'APPLY LAG',
-      'LOG/s',
+      'READ ms',
       'SHARE',
       'TPS',
       'COMMIT ms',

@@ -205,7 +205,7 @@ describe('storage: a node whose writes fail', function () {
       vacuum: { intervalMs: 50, sliceMs: 20, dutyPercent: 100, passBytes: 1, passMs: 50 },
     },
     isDone({ home: { pages, history, rebuild } }) {
-      const { passes, state, lastError } = history.vacuum.status();
+      const { passes, state, lastError } = history.gc.status();
       const isClean = passes > 0 || rebuild.bytes > 0;
       return pages.horizon === rig.end && isClean && state === 'idle' && lastError === null;
     },

@@ -134,7 +134,7 @@ export class RemoteBranches implements BranchService {
     const all = await this.all(options);
     const target = branchIn(all, name);
     if (target.default)
-      throw new DbError('BRANCH_PROTECTED', `"${name}" is the cluster itself`, {
+      throw new DbError('BRANCH_PROTECTED', 'cannot reset or restore the main branch with this command', {
         reaction: 'usage',
         hint: 'Restore it with: aurora restore --to MOMENT',
       });

@@ -44,7 +44,7 @@ export async function deleteBranch({ root, name, progress }: DeleteBranchOptions
     whileChanging(layout, async () => {
       const { branch, isShared } = BranchRegistry.use(home, (registry) => {
         if (name === MAIN)
-          throw new DbError('BRANCH_PROTECTED', `"${MAIN}" is the cluster itself`, { reaction: 'usage' });
+          throw new DbError('BRANCH_PROTECTED', 'cannot delete the main branch', { reaction: 'usage' });
         const found = registry.get(name);
         const kept = found.keptAt !== undefined && registry.sharing(found.volumeId).length > 0;
         return { branch: kept ? assertUnprotected(found) : assertGivenUp(registry, found), isShared: kept };
@@ -208,9 +208,13 @@ export function protectBranch(root: string, name: string, isProtected: boolean):
 
 async function change(root: string, name: string, wanted: Partial<Branch>): Promise<void> {
   if (name === MAIN)
-    throw new DbError('BRANCH_PROTECTED', `"${MAIN}" is the cluster itself: it keeps its name, and stays`, {
-      reaction: 'usage',
-    });
+    throw new DbError(
+      'BRANCH_PROTECTED',
+      'cannot rename the main branch, or change its protection or expiry',
+      {
+        reaction: 'usage',
+      },
+    );
   const home = homeOf(root);
   await followBranches(home);
   await Cluster.use(home, ({ layout }) =>

@@ -2,7 +2,7 @@
  * The history of a branch from before it was set back: that stays with the branch that the restore has put
  * aside.
  */
-import { DbError, isDbError, reworded } from '../../engine/errors.js';
+import { isDbError, reworded, type DbError } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
 import { microsOf, type Moment } from '../../engine/moment.js';
 import { shellWord } from '../shell-word.js';

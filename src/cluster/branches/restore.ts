@@ -114,7 +114,7 @@ export async function restoreBranch(options: RestoreBranchOptions): Promise<Rest
 function planOf(home: string, options: RestoreBranchOptions, replacement?: string): Plan {
   const { name, source, preserveAs } = options;
   if (name === MAIN)
-    throw new DbError('BRANCH_PROTECTED', `"${MAIN}" is the cluster itself`, {
+    throw new DbError('BRANCH_PROTECTED', 'cannot reset or restore the main branch with this command', {
       reaction: 'usage',
       hint: 'Restore it with: aurora restore --to MOMENT',
     });

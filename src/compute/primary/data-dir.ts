@@ -17,7 +17,7 @@ import { onDisk, type OnFailure } from '../run/start-steps.js';
 import { readWholeFork } from '../run/start-paging.js';
 import { warmthOfStart, type LocalStart } from '../run/start-warm.js';
 import type { StartingVolume } from '../warm/kept-cache.js';
-import type { Warmth } from '../warm/warmth.js';
+import type { CacheWarmer } from '../warm/warmth.js';
 import { synthesizeDataDir } from '../run/data-dir.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { addBundle, singleFiles } from '../files/volume-bundles.js';
@@ -30,7 +30,7 @@ import type { Beginning, Recovery } from './recovery.js';
 export interface PreparedDataDir {
   readonly dirs: RunDirs;
   readonly directories: DatabaseDirectories;
-  readonly warmth: Warmth;
+  readonly warmth: CacheWarmer;
   /** The settings for PostgreSQL's command line. */
   readonly settings: Record<string, string>;
   readonly files: ConfigFiles;
@@ -106,7 +106,7 @@ async function makeDataDir(
   context: RunContext,
   dirs: RunDirs,
   { point, recoveryLsn, contents, isClean: keepStatistics, earlyLog }: Beginning,
-  warmth: Warmth,
+  warmth: CacheWarmer,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseDirectories> {
   const { config, install, reader, log } = context;

@@ -9,7 +9,7 @@ import type { StartPoint } from './start-point.js';
 import { forgetPosition } from '../run/replay-position.js';
 import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
 import { beginLocally } from '../run/start-warm.js';
-import type { Warmth } from '../warm/warmth.js';
+import type { CacheWarmer } from '../warm/warmth.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
@@ -27,7 +27,7 @@ export interface RunParts extends PageServices, ServerServices {
   point: StartPoint;
   files: ConfigFiles;
   slots: SlotKeeper;
-  warmth: Warmth;
+  warmth: CacheWarmer;
 }
 
 /**

@@ -22,7 +22,7 @@ import { ReplicationServer } from '../replication/server.js';
 import { readControlFile, limitsWith, type Limits } from '../postgres/standby-limits.js';
 import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
 import { beginLocally, warmthOfStart } from '../run/start-warm.js';
-import type { Warmth } from '../warm/warmth.js';
+import type { CacheWarmer } from '../warm/warmth.js';
 import { committedWal } from './committed-wal.js';
 import { makeDiskCache, readWholeFork, startAgent } from '../run/start-paging.js';
 import { startPostgres } from '../run/start-postgres.js';
@@ -53,7 +53,7 @@ export interface ReplicaParts {
   /** Null: the compute's disk has no limit. */
   cache: DiskCache | null;
   postgres: PostgresProcess;
-  warmth: Warmth;
+  warmth: CacheWarmer;
 }
 
 export interface ReplicaStartOptions {
@@ -193,7 +193,7 @@ async function makeStandbyDir(
   { lsn, state, controlFile }: ReplicaPoint,
   settings: VolumeFiles,
   lease: LeaseKeeper,
-  warmth: Warmth,
+  warmth: CacheWarmer,
   stop: AbortSignal | undefined,
 ): Promise<DatabaseDirectories> {
   const { config, install, reader, log } = context;

@@ -68,7 +68,7 @@ export async function onDisk<T>({ dirs }: Pick<RunContext, 'dirs'>, step: () => 
 }
 
 /**
- * Creates new directories, which are removed if the start fails. `cached`: see makeRoom(). Throws
+ * Creates new directories, which are removed if the start fails. `cached`: see freeSpace(). Throws
  * COMPUTE_DISK.
  */
 export async function directoriesOfStart(
@@ -80,7 +80,7 @@ export async function directoriesOfStart(
   const isOnly = past?.session || (ofBranch && !existsSync(context.dirs.current));
   const dirs = await onDisk(context, () => newRunDirs(context.dirs, isOnly));
   onFailure(() => removeDirectory(path.dirname(dirs.data)));
-  await makeRoom(context, dirs, cached);
+  await freeSpace(context, dirs, cached);
   return dirs;
 }
 
@@ -89,7 +89,7 @@ export async function directoriesOfStart(
  * full disk this removes them first, since they may be what fills it. The data directory `cached`, whose files
  * may be adopted, goes only if the start would have no space otherwise. Throws COMPUTE_DISK.
  */
-export async function makeRoom(context: RunContext, dirs: RunDirs, cached: string | null): Promise<void> {
+export async function freeSpace(context: RunContext, dirs: RunDirs, cached: string | null): Promise<void> {
   const { bavail, blocks, bsize } = await statfs(dirs.root);
   if (bavail * bsize >= Math.min(blocks * bsize * AMPLE_SHARE, AMPLE_BYTES)) return;
   await onDisk(context, async () => {

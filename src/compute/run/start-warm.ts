@@ -13,10 +13,10 @@ import {
 } from '../warm/kept-cache.js';
 import { adoptsIndexes, type ColdReason } from '../warm/rule.js';
 import { programsOf } from '../warm/surroundings.js';
-import { Warmth } from '../warm/warmth.js';
+import { CacheWarmer } from '../warm/warmth.js';
 import type { RunContext } from './context.js';
 import { pageinOf } from './start-paging.js';
-import { directoriesOfStart, makeRoom, type OnFailure } from './start-steps.js';
+import { directoriesOfStart, freeSpace, type OnFailure } from './start-steps.js';
 
 /** If storage takes longer to supply the WAL that decides, the start is cold. */
 const COMPARE_MS = 3000;
@@ -43,17 +43,20 @@ export async function warmthOfStart(
   start: StartingVolume,
   onFailure: OnFailure,
   stop: AbortSignal | undefined,
-): Promise<Warmth> {
+): Promise<CacheWarmer> {
   const { config, install, log } = context;
   const outcome = typeof found === 'string' ? found : await tryToAdopt(context, dirs, found, start, stop);
   if (typeof outcome !== 'string') log.info('warm start: the cache of the last run is adopted');
   else {
     log.info({ why: outcome }, 'cold start');
-    if (typeof found !== 'string') await makeRoom(context, dirs, null);
+    if (typeof found !== 'string') await freeSpace(context, dirs, null);
   }
   const pagein = pageinOf(context, dirs);
   const { volume, isPrimary } = start;
-  const warmth = new Warmth({ config, dirs, install, pagein, programs, volume, isPrimary, log }, outcome);
+  const warmth = new CacheWarmer(
+    { config, dirs, install, pagein, programs, volume, isPrimary, log },
+    outcome,
+  );
   onFailure(() => warmth.close());
   return warmth;
 }
@@ -65,7 +68,7 @@ async function tryToAdopt(
   start: StartingVolume,
   stop: AbortSignal | undefined,
 ): Promise<Adoption | ColdReason> {
-  if (!existsSync(keptFileOf(found.dataDir))) return 'no-space'; // makeRoom() has removed it
+  if (!existsSync(keptFileOf(found.dataDir))) return 'no-space'; // freeSpace() has removed it
   try {
     const compared = untilStopped(compareWithVolume(found.kept, start), AbortSignal.timeout(COMPARE_MS));
     const changes = await untilStopped(compared, stop);

@@ -28,7 +28,7 @@ export type ColdReason =
   | 'no-space';
 
 /** What must stay the same for files that were never synced to be as they were written. Null: unknown. */
-export interface Surroundings {
+export interface HostIdentity {
   readonly boot: string | null;
   readonly mount: string | null;
   /** Identifies the run's directory; a copy of it has another value. */
@@ -63,7 +63,7 @@ export interface Extent {
 
 /** What a run records about its files once no process can change them any more. */
 export interface KeptCache extends Extent {
-  readonly surroundings: Surroundings;
+  readonly surroundings: HostIdentity;
   readonly volume: VolumeIdentity;
   readonly isPrimary: boolean;
 }
@@ -79,8 +79,8 @@ export interface Evidence {
 export const SPAN_BYTES_MAX = 64 * 1024 * 1024;
 
 /** Returns why the files themselves cannot be trusted; null if they can. */
-export function doubtAboutFiles(then: Surroundings, now: Surroundings): ColdReason | null {
-  const differs = (name: keyof Surroundings): boolean => now[name] === null || now[name] !== then[name];
+export function doubtAboutFiles(then: HostIdentity, now: HostIdentity): ColdReason | null {
+  const differs = (name: keyof HostIdentity): boolean => now[name] === null || now[name] !== then[name];
   if (differs('boot')) return 'reboot';
   if (differs('directory')) return 'moved';
   if (differs('mount')) return 'remount';

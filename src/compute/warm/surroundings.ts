@@ -1,9 +1,9 @@
-/** Identifies the boot, the mount, the directory and the programs of a run (Surroundings in rule.ts). */
+/** Identifies the boot, the mount, the directory and the programs of a run (HostIdentity in rule.ts). */
 import { closeSync, openSync, readFileSync, readlinkSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { ownRelease } from '../../engine/package-root.js';
 import type { PgInstall } from '../postgres/install.js';
-import type { Surroundings } from './rule.js';
+import type { HostIdentity } from './rule.js';
 
 /** These have a directory in sysfs for each mounted device. Its inode number is new at each mount. */
 const IN_SYSFS = ['ext4', 'xfs', 'f2fs'];
@@ -17,7 +17,7 @@ export function programsOf({ bindir, version, runAs }: PgInstall): string {
 }
 
 /** `dataDir` is a real path, and no PostgreSQL runs in it. */
-export function surroundingsOf(dataDir: string, programs: string): Surroundings {
+export function surroundingsOf(dataDir: string, programs: string): HostIdentity {
   return {
     boot: orNull(() => readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim()),
     mount: orNull(() => superblockOf(dataDir)) ?? orNull(() => mountOf(dataDir)),

@@ -64,7 +64,7 @@ export interface WarmthParts {
   readonly beforePrewarm?: () => Promise<void>;
 }
 
-export class Warmth {
+export class CacheWarmer {
   /** Null after a cold start. */
   readonly adoption: Adoption | null;
   private readonly coldReason: ColdReason | null;

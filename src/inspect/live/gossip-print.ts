@@ -58,7 +58,7 @@ function memberColumns(intervalMs: number): Column<MemberView>[] {
     { title: 'horizon', rank: 3, cell: ifHeard(({ gcLsn }) => formatLsn(gcLsn)) },
     { title: 'load', rank: 2, cell: ifHeard(({ load }) => `${(load / 10).toFixed(0)}%`) },
     {
-      title: 'news',
+      title: 'last heard',
       cell: ({ self, newsAgeMs }) =>
         piece(
           self ? '-' : shortAge(newsAgeMs),

@@ -399,7 +399,7 @@ export class Volume {
     });
     this.node.disk.onSpace(() => this.resumeWrites(), signal);
     this.ingest.kick();
-    this.history.vacuum.start();
+    this.history.gc.start();
     this.scrub.start();
     this.backup.start();
     this.upkeep = this.logUpkeep.run(signal).catch((err: unknown) => this.fail(err));
@@ -411,7 +411,7 @@ export class Volume {
 
   /** Keeps WAL and pages from `at` on, under a lease of that name; null releases it. */
   hold(name: string, at: Lsn | null): void {
-    this.history.vacuum.lease({ name, lsn: at ?? INVALID_LSN }, at === null);
+    this.history.gc.lease({ name, lsn: at ?? INVALID_LSN }, at === null);
   }
 
   /** Restarts ingest if the parent's page store was reopened: ingest waits while that store is closed. */

@@ -166,7 +166,7 @@ export class Dropper {
       appliedLsn: pages.appliedLsn,
       horizon: pages.horizon,
       since: (group) => pages.holdings.since(group),
-      oldestLease: Math.min(...history.vacuum.leases.list(now).map(({ lsn }) => lsn)),
+      oldestLease: Math.min(...history.gc.leases.list(now).map(({ lsn }) => lsn)),
       isDiskShort: disk.short,
       isFull: (peer) => full.includes(peer),
       hasWaited: (group) => now >= (kept.get(group)?.untilMs ?? Infinity),

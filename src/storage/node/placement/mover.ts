@@ -20,7 +20,7 @@ import type { Survey } from './inventory.js';
 import { assertOpen, livePeers, type MoveParts, type Waiting } from './move-parts.js';
 
 /** A move that has failed or has had to wait. */
-interface Setback {
+interface Backoff {
   readonly attempts: number;
   readonly notBeforeMs: number;
   readonly waitingFor: Waiting;
@@ -40,7 +40,7 @@ export class Mover {
   private running: Promise<void> | null = null;
   private isDue = false;
   private deletion: { readonly volumeId: string; readonly done: Promise<void> } | null = null;
-  private readonly setbacks = new Map<string, Setback>();
+  private readonly backoffs = new Map<string, Backoff>();
   private waitingFor: Waiting = null;
   /** The placement under which its only work was to keep groups for their history. */
   private keepingUnder: Placement | null = null;
@@ -78,7 +78,7 @@ export class Mover {
     const survey = inventory.survey(placement);
     const { filler } = this;
     const state = this.stateOf(placement, survey);
-    const errors = [this.error, ...[...this.setbacks.values()].map(({ error }) => error), filler.lastError];
+    const errors = [this.error, ...[...this.backoffs.values()].map(({ error }) => error), filler.lastError];
     return {
       state,
       heldInAll: survey.heldInAll,
@@ -140,11 +140,11 @@ export class Mover {
       if (performance.now() - sliceBegun > SLICE_MS) sliceBegun = await turn().then(() => performance.now());
       if (stop.aborted) return false;
       if (move.kind === 'delete' && this.deletion) continue;
-      const setback = this.setbacks.get(keyOf(move));
+      const backoff = this.backoffs.get(keyOf(move));
       const obstacle = this.obstacleOf(move);
       if (
         obstacle === null &&
-        performance.now() >= (setback?.notBeforeMs ?? 0) &&
+        performance.now() >= (backoff?.notBeforeMs ?? 0) &&
         (await this.attempt(move))
       ) {
         this.waitingFor = null;
@@ -152,7 +152,7 @@ export class Mover {
         pace.markActive(); // so that gossip spreads the new holdings at once
         return true;
       }
-      waitingFor ??= this.inVolume(move, obstacle ?? this.setbacks.get(keyOf(move))?.waitingFor ?? null);
+      waitingFor ??= this.inVolume(move, obstacle ?? this.backoffs.get(keyOf(move))?.waitingFor ?? null);
     }
     this.waitingFor = waitingFor;
     const isKept = ({ kind, volumeId, groups }: Move): boolean =>
@@ -183,7 +183,7 @@ export class Mover {
     return both(groups, same.map((move) => move.groups).reduce(either, ''));
   }
 
-  /** Forgets the setbacks of moves that are over, and ends all backoff when there is news. */
+  /** Forgets the backoffs of moves that are over, and ends all backoff when there is news. */
   private reviewSetbacks({ version }: Placement, moves: readonly Move[]): void {
     const peers = livePeers(this.parts).map(({ id, status }) => [
       id,
@@ -192,9 +192,9 @@ export class Mover {
     ]);
     const outlook = JSON.stringify([version, peers]);
     const keys = new Set(moves.map(keyOf));
-    for (const [key, setback] of this.setbacks)
-      if (!keys.has(key)) this.setbacks.delete(key);
-      else if (outlook !== this.outlook) this.setbacks.set(key, { ...setback, attempts: 0, notBeforeMs: 0 });
+    for (const [key, backoff] of this.backoffs)
+      if (!keys.has(key)) this.backoffs.delete(key);
+      else if (outlook !== this.outlook) this.backoffs.set(key, { ...backoff, attempts: 0, notBeforeMs: 0 });
     this.outlook = outlook;
   }
 
@@ -251,7 +251,7 @@ export class Mover {
   private async watched(move: Move, work: () => Promise<Waiting>): Promise<boolean> {
     const { stop, logger } = this.parts;
     const key = keyOf(move);
-    const last = this.setbacks.get(key);
+    const last = this.backoffs.get(key);
     let waitingFor: Waiting = null;
     let error: string | null = null;
     try {
@@ -263,12 +263,12 @@ export class Mover {
         logger[isDbError(err) ? 'warn' : 'error']({ err, move: kind, volumeId }, `moving pages: ${error}`);
     }
     if (waitingFor === null && error === null) {
-      this.setbacks.delete(key);
+      this.backoffs.delete(key);
       return true;
     }
     const attempts = (last?.attempts ?? 0) + 1;
     const backoffMs = Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** Math.min(attempts - 1, 10));
-    this.setbacks.set(key, { attempts, notBeforeMs: performance.now() + backoffMs, waitingFor, error });
+    this.backoffs.set(key, { attempts, notBeforeMs: performance.now() + backoffMs, waitingFor, error });
     return false;
   }
 

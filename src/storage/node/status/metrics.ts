@@ -109,8 +109,8 @@ const IN_STATUS: Readonly<Record<string, Metric<Measured, number>>> = {
   diskFull: gauge('disk_full', '1 while this node accepts no WAL because its disk is full', ({ node }) => node.disk.full ? 1 : 0),
   diskReserveBytes: gauge('disk_reserve_bytes', 'Free space below which this node accepts no WAL', ({ volume }) => volume.config.disk.reserveBytes),
   versions: gauge('versions', 'Versions of pages, relation sizes and facts in the store, as RocksDB estimates', ({ volume }) => volume.pages.versionsEstimated),
-  pageFiles: gauge('page_files', 'Files of the page store; all of them are open', ({ volume }) => volume.history.vacuum.diskUse.pageFiles),
-  openFilesLimit: gauge('open_files_limit', 'Files that this process may have open; 0 when that is not known', ({ volume }) => volume.history.vacuum.openFiles.limit ?? 0),
+  pageFiles: gauge('page_files', 'Files of the page store; all of them are open', ({ volume }) => volume.history.gc.diskUse.pageFiles),
+  openFilesLimit: gauge('open_files_limit', 'Files that this process may have open; 0 when that is not known', ({ volume }) => volume.history.gc.openFiles.limit ?? 0),
   pagesDamaged: gauge('pages_damaged', '1 while the page store is damaged, or is being rebuilt after damage', ({ volume }) => volume.rebuild.status?.cause ? 1 : 0),
 };
 
@@ -223,8 +223,8 @@ export function metricsRegistry(measured: Measured): Registry {
   collectDefaultMetrics({ register: registry });
   addMetrics(registry, STORAGE_METRICS, measured);
   addMetrics(registry, GOSSIP_METRICS, volume.gossip);
-  addMetrics(registry, GC_METRICS, volume.history.vacuum);
-  addMetrics(registry, DISK_METRICS, volume.history.vacuum);
+  addMetrics(registry, GC_METRICS, volume.history.gc);
+  addMetrics(registry, DISK_METRICS, volume.history.gc);
   addMetrics(registry, BACKUP_METRICS, { backup: volume.backup, commitLsn: () => commitLsnOf(volume) });
   addMetrics(registry, PLACEMENT_METRICS, {
     placement: () => node.placement.current,

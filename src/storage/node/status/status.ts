@@ -76,7 +76,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     catchUp: { ...volume.catchUp.status },
     membership: volume.membership.status,
     rebuild: volume.rebuild.status,
-    vacuum: volume.history.vacuum.status(),
+    vacuum: volume.history.gc.status(),
     scrub: volume.scrub.status,
     backup: volume.backup.status,
     gossipVersion: volume.gossip.version,

@@ -34,7 +34,7 @@ export interface HistoryParts {
 
 export class History {
   readonly window: WindowSetting;
-  readonly vacuum: GcService;
+  readonly gc: GcService;
   readonly moments: Moments;
   private readonly times: LogTimes;
 
@@ -53,7 +53,7 @@ export class History {
     });
     const retention = { ...config.retention };
     this.window = new WindowSetting(identity.window, retention, logger);
-    this.vacuum = new GcService(
+    this.gc = new GcService(
       {
         window: this.window,
         times: this.times,
@@ -78,17 +78,17 @@ export class History {
     this.moments = new Moments({
       pages,
       times: this.times,
-      horizon: () => this.vacuum.starts.lsn,
+      horizon: () => this.gc.starts.lsn,
       newestLog: () => newestLog({ ...this.volumeNodes(), durableEnd: log.durableEnd }),
       committed: () => acceptor.readableLsn,
       waitApplied: (at, timeoutMs) => ingest.waitApplied(at, timeoutMs),
-      lease: (lease) => this.vacuum.lease(lease, false),
+      lease: (lease) => this.gc.lease(lease, false),
       clock: () => Date.now() * 1000,
     });
   }
 
   async stop(): Promise<void> {
-    await this.vacuum.stop();
+    await this.gc.stop();
     await this.times.stop();
   }
 
