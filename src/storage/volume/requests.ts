@@ -166,13 +166,13 @@ function pageRoutes({ pages, pageService, ingest }: RequestParts): Route[] {
   ];
 }
 
-function historyRoutes({ history: { vacuum, window, moments } }: RequestParts): Route[] {
+function historyRoutes({ history: { gc, window, moments } }: RequestParts): Route[] {
   return [
     route(m.RenewLease, ALL_ROLES, ({ release, ...lease }, reply) =>
-      reply.send(m.LeaseHeld, vacuum.lease(lease, release)),
+      reply.send(m.LeaseHeld, gc.lease(lease, release)),
     ),
     route(m.HoldPointInTime, ALL_ROLES, ({ name, lsn: at, purpose, leftMs }, reply) =>
-      reply.send(m.LeaseHeld, vacuum.lease({ name, lsn: at, past: { purpose, leftMs } }, false)),
+      reply.send(m.LeaseHeld, gc.lease({ name, lsn: at, past: { purpose, leftMs } }, false)),
     ),
     route(m.ConfigureHistory, TOOLS, (body, reply) =>
       reply.send(m.HistoryConfigured, window.configure(body)),
