@@ -84,6 +84,7 @@ describe('storage: a node whose writes fail', function () {
       },
     },
     {
+      'the last write of its start': { ...ONCE, nth: 3, only: /identity.db COMMIT/ },
       'the header of its new WAL': { ...ONCE, only: /^writev log/ },
       'the write that empties the store': { ...ONCE, only: /^rocksdb-sync/ },
     },

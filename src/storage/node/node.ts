@@ -13,7 +13,7 @@ import type { StorageConfig } from '../config.js';
 import { NODE_PID_FILE } from '../directories.js';
 import type { Route } from '../volume/sessions.js';
 import { LogThread } from '../volume/log/thread/log-thread.js';
-import { openStores, type VolumeStores } from '../volume/stores.js';
+import { giveStores, openStores, type VolumeStores } from '../volume/stores.js';
 import { Volume, type NodeServices } from '../volume/volume.js';
 import { walDirectoryOf } from '../wal-directory.js';
 import { lowerCompaction } from './compaction-priority.js';
@@ -150,7 +150,10 @@ export class StorageNode implements NodeServices, ReportingNode {
     tls?.assertOf(`node:${config.nodeId}`);
     const claims = new RestoreClaims(config.dir);
     const stores = await openStores(config, {}, logger);
-    const node = new StorageNode(config, secret, tls, claims, stores, commands, logger);
+    const node = await giveStores(
+      stores,
+      () => new StorageNode(config, secret, tls, claims, stores, commands, logger),
+    );
     try {
       await node.disk.start();
       node.port = await node.server.listen();

@@ -95,6 +95,7 @@ export async function openStores(
       Identity.create(dir, { ...expected, importLsn: lsn(0) }, true);
       identity = Identity.open(dir, expected)!;
     }
+    let opened: LogStore | undefined;
     try {
       if (walDir !== null) identity.markWalDirectory();
       else if (identity.hasWalDirectory && !existsSync(logDir))
@@ -102,6 +103,7 @@ export async function openStores(
           hint: `Make "${path.join(dir, WAL_LINK)}" a symbolic link to the node's WAL directory again. If the WAL is lost, run: aurora storage replace ${nodeId}`,
         });
       const { log, lost } = await openLog(config, logDir, identity, onDamage, knownLog ?? null, logger);
+      opened = log;
       const record = identity.record();
       // Pages prove nothing while they are known to be absent.
       const noPages = pages.appliedLsn === 0 && !identity.pagesGivenUp;
@@ -128,6 +130,7 @@ export async function openStores(
         );
       return { identity, log, pages, acceptor, faults, logDir };
     } catch (err) {
+      await Promise.allSettled([opened?.close()]);
       identity.close();
       throw err;
     }
@@ -204,6 +207,17 @@ async function openLog(
     logger.error({ err }, `the WAL of this node is lost: ${err.message}`);
     if (unreadable && existsSync(dir)) renameSync(dir, `${dir}.damaged-${generation}`);
     return { log: await LogStore.create(dir, options, lsn(0), []), lost: true };
+  }
+}
+
+/** Creates the owner of stores that were just opened. If that fails they are closed, so that the next attempt can open them. */
+export async function giveStores<T>({ log, pages, identity }: VolumeStores, create: () => T): Promise<T> {
+  try {
+    return create();
+  } catch (err) {
+    await Promise.allSettled([log.close(), pages.close()]); // the first error says more
+    identity.close();
+    throw err;
   }
 }
 

@@ -8,7 +8,7 @@ import type { PageStoreOptions } from '../../../engine/pages/types.js';
 import type { SharedParent } from '../../../engine/pages/upkeep/share.js';
 import type { BranchRow } from '../../branch-row.js';
 import type { PeerConfig, StorageConfig } from '../../config.js';
-import { openStores } from '../../volume/stores.js';
+import { giveStores, openStores } from '../../volume/stores.js';
 import { Volume, type NodeServices } from '../../volume/volume.js';
 import { LowPriorityQueue } from './low-priority-queue.js';
 import type { Budget } from './volumes.js';
@@ -69,7 +69,10 @@ export function branchOpener(
       { nodeDir: nodeConfig.dir, parent: parent?.pages, knownLog },
       logger,
     );
-    const volume = new Volume(stores, { config, turn, sharedParent: parent?.shared }, node, logger);
+    const volume = await giveStores(
+      stores,
+      () => new Volume(stores, { config, turn, sharedParent: parent?.shared }, node, logger),
+    );
     volume.start();
     return volume;
   };
