@@ -4,9 +4,8 @@
  * copy at the same time), ROUNDS (3; the median counts). Prints Markdown.
  */
 import type { Server } from '../../src/experiment.js';
-import { median } from '../statistics.js';
-import { inTurns } from '../turns.js';
-import { numberSetting, onBench, print, say, secondsText, table } from './benchmark.js';
+import { numberSetting, onBench, print } from './benchmark.js';
+import { runSteps, type Step, type System } from './runner.js';
 
 const migrations = numberSetting('MIGRATIONS', 200);
 const databases = numberSetting('DATABASES', 16);
@@ -67,25 +66,12 @@ async function copy(server: Server): Promise<number> {
 }
 
 await onBench(async (bench) => {
-  const cluster = await bench.cluster();
-  const found = await inTurns([cluster, await bench.postgres()], rounds, async (server) => {
-    const tookMs = { migrate: await migrate(server), copy: await copy(server) };
-    say(
-      `${server === cluster ? 'OpenAurora' : 'PostgreSQL'}: migrations ${tookMs.migrate.toFixed(0)} ms, copies ${tookMs.copy.toFixed(0)} ms`,
-    );
-    return tookMs;
-  });
-  const row = (title: string, name: 'migrate' | 'copy'): string[] => {
-    const [ours, theirs] = found.map((all) => median(all.map((tookMs) => tookMs[name]))) as [number, number];
-    return [title, `${secondsText(ours)} s`, `${secondsText(theirs)} s`, (ours / theirs).toFixed(1)];
+  const servers = { OpenAurora: await bench.cluster(), 'PostgreSQL alone': await bench.postgres() };
+  const step: Step<Server & System> = {
+    measure: async (server) => ({
+      [`${migrations} migrations, one client`]: await migrate(server),
+      [`${databases} databases from a template, ${sessions} clients`]: await copy(server),
+    }),
   };
-  print(
-    table(
-      ['', 'OpenAurora', 'PostgreSQL alone, fsync', 'ratio'],
-      [
-        row(`${migrations} migrations, one client`, 'migrate'),
-        row(`${databases} databases from a template, ${sessions} clients`, 'copy'),
-      ],
-    ),
-  );
+  print((await runSteps<Server & System>(servers, [step], rounds)).table('ms'));
 });

@@ -19,7 +19,7 @@ import type {
 } from '../../src/experiment.js';
 import { ClusterDriver, PRIMARY } from './cluster-driver.js';
 import { diskBytes, SHARED_SETTINGS } from './postgres-instance.js';
-import { postgresMs, processorMs, withEndedChildrenMs } from './processor-time.js';
+import { postgresMs, processorMs } from './processor-time.js';
 import { sql } from './sessions.js';
 import { untilIdle, until } from './waiting.js';
 
@@ -27,12 +27,6 @@ const TIMEOUT_MS = 120_000;
 /** How long storage nodes may take to apply a bulk load. */
 const SETTLE_MS = 900_000;
 const STATUS_TIMEOUT_MS = 5000;
-
-export interface Replica extends Reader {
-  readonly name: string;
-  /** Processor time of its daemon and postmaster until the first answer. Other load on the machine does not change it. */
-  readonly createdProcessorMs: number;
-}
 
 export class AuroraCluster extends ClusterDriver implements AuroraServer {
   private made = 0;
@@ -133,7 +127,7 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer {
   async addReader(
     query: string,
     { failover = false, compute = this.options.compute } = {},
-  ): Promise<Replica> {
+  ): Promise<Reader & { name: string }> {
     this.signal.throwIfAborted();
     const { host, user } = this;
     const name = `r${++this.made}`;
@@ -150,13 +144,10 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer {
     await first.query(query);
     const createdMs = performance.now() - begun;
     const { dir } = this.withManifest(({ computes }) => computes.find((one) => one.name === name)!);
-    const createdProcessorMs =
-      withEndedChildrenMs(this.computePid(name)) + withEndedChildrenMs(this.postgresPid(dir));
     await first.end();
     return {
       name,
       createdMs,
-      createdProcessorMs,
       createdBytes: await diskBytes(dir),
       client: (database) => this.sessions.connect(at, database),
       remove: () => this.manager.computes.removeReplica(name, { mode: 'immediate', timeoutMs: TIMEOUT_MS }),
