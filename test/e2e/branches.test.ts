@@ -150,6 +150,14 @@ describe('branches', function () {
     assert.deepEqual(await names(), ['dev', 'emptied', 'rescue']);
   });
 
+  it('say how to start a storage node of this host that is down', async () => {
+    await sql('rescue', 'select 1');
+    await cluster.killStorage('3');
+    const { storage } = await (await cluster.manager.forBranch('rescue')).status();
+    await cluster.startStorage('3');
+    assert.match(storage.find(({ id }) => id === '3')!.hint!, /^Start it: aurora storage start 3 -D /);
+  });
+
   // In CI: e2e/restore-in-place replaces a node of a cluster that has branches.
   thorough('follow a storage node that is replaced', async () => {
     await run('storage', 'replace', '2', '--delete-data');

@@ -11,7 +11,7 @@ import { changeBranches } from '../branches/hosts.js';
 import type { Branch } from '../branches/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import { startCluster, startStorageNode } from '../daemons/start.js';
-import { stopCompute } from '../daemons/stop.js';
+import { stopCompute, warnOfLoss } from '../daemons/stop.js';
 import type { Cluster } from '../directory/cluster.js';
 import { branchDirectory } from '../directory/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../directory/running.js';
@@ -49,6 +49,7 @@ export async function changeMain(
   await stopComputes(nextDirectory);
   const taken = await takeOver({ home: root, next, replacedId: volume.volumeId, timeoutMs });
   const running = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
+  await warnOfLoss(cluster, { warn: progress, timeoutMs });
   if (running.length > 0) progress('stopping the server');
   const mode = { mode: 'fast', timeoutMs, wait: true } as const;
   await Promise.all(running.map((compute) => stopCompute(layout, volume, compute, mode)));

@@ -16,7 +16,7 @@ import type { DiskUse, NodeStatus, ScrubFinding, ScrubStatus } from '../../net/n
 import type { Restarts } from '../../net/daemon/restart-policy.js';
 import { lostAddress } from '../daemons/move-to-network.js';
 import { Cluster } from '../directory/cluster.js';
-import { daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
+import { clusterLayout, daemonLogFile, homeOfBranch, type ClusterLayout } from '../directory/layout.js';
 import type { MembershipInfo, StorageNodeInfo, VolumeInfo } from '../directory/manifest.js';
 import { pointInTimeComputes, type PointInTimeCompute } from '../directory/point-in-time-records.js';
 import { isStorageActive, storageDaemonName, storagePid } from '../directory/running.js';
@@ -254,10 +254,14 @@ async function reportOn(cluster: Cluster, nodes: NodeClients): Promise<ClusterRe
     const isCutOff =
       2 * live.filter(({ id }) => !pageNodes.includes(id)).length <= reports.length - pageNodes.length;
     const home = volume.isBranch ? homeOfBranch(layout) : layout.root;
-    for (const [i, report] of reports.entries())
+    for (const report of reports) {
+      // A branch's directory does not know which nodes are this host's.
+      const dir = manifest.cluster.storageNodes.find(({ id }) => id === report.id)?.dir ?? '';
+      const state = dir !== '' && storagePid(clusterLayout(home), report.id) === null ? 'down' : report.state;
       report.hint =
         refusalHint(report, answers.get(report.id)?.cause) ??
-        nodeHint(report, storageNodes[i]!.dir, home, isCutOff);
+        nodeHint({ ...report, state }, dir, home, isCutOff);
+    }
     const successor = successorOf(computeReports);
     for (const report of computeReports) report.hint = computeHint(report, layout.root, isCutOff, successor);
     if (volume.network) {
@@ -585,8 +589,6 @@ export interface Endpoints {
   /** Any compute. */
   any: string;
 }
-
-export type EndpointName = keyof Endpoints;
 
 export interface EndpointOptions {
   superuser: string;
