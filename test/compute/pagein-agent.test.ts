@@ -13,7 +13,7 @@ import { PageAgent, type PageSource } from '../../src/compute/pagein/page-agent.
 import { activatorProgram, ensurePagein, probePagein } from '../../src/compute/pagein/build.js';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { ReadAhead } from '../../src/compute/pagein/readahead.js';
-import { createRemoteFile, MapFiles, type RemoteMaps } from '../../src/compute/pagein/files.js';
+import { MapFiles, RemoteFiles, type RemoteMaps } from '../../src/compute/pagein/files.js';
 import { VolumeSource } from '../../src/compute/pagein/volume-source.js';
 import { ReadRouter } from '../../src/compute/nodes/read-router.js';
 import { DbError, isDbError, type ErrorCode } from '../../src/engine/errors.js';
@@ -327,9 +327,9 @@ describe('demand paging in the daemon', () => {
   describe('remote files', () => {
     it('are sparse, of full size, in segments, with maps of a byte a block', async () => {
       const [data, maps] = [path.join(root, 'data'), path.join(root, 'maps')];
-      createRemoteFile(data, maps, 'base/5/1', 131072 + 5);
-      createRemoteFile(data, maps, 'base/5/2', 0);
-      createRemoteFile(data, maps, 'base/5/3', 131072);
+      new RemoteFiles(data, maps, null).create('base/5/1', 131072 + 5);
+      new RemoteFiles(data, maps, null).create('base/5/2', 0);
+      new RemoteFiles(data, maps, null).create('base/5/3', 131072);
       assert.deepEqual((await fs.readdir(path.join(data, 'base/5'))).sort(), ['1', '1.1', '2', '3']);
       assert.deepEqual((await fs.readdir(path.join(maps, 'base/5'))).sort(), ['1', '1.1', '3']);
       const file = statSync(path.join(data, 'base/5/1'));
@@ -337,7 +337,7 @@ describe('demand paging in the daemon', () => {
       assert.equal(file.blocks, 0);
       assert.equal(statSync(path.join(data, 'base/5/1.1')).size, 5 * BLOCK);
       assert.equal(statSync(path.join(maps, 'base/5/1.1')).size, 5);
-      assert.throws(() => createRemoteFile(data, maps, 'base/5/2', 1), /EEXIST/);
+      assert.throws(() => new RemoteFiles(data, maps, null).create('base/5/2', 1), /EEXIST/);
       const map = new MapFiles(maps);
       assert.deepEqual(map.remoteRun('base/5/1.1', 2, 100), { first: 2, count: 3 });
       assert.equal(map.remoteRun('base/5/1.1', 5, 100), null);

@@ -20,7 +20,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError } from '../../src/engine/errors.js';
 import { PageAgent } from '../../src/compute/pagein/page-agent.js';
 import { pageinEnvironment } from '../../src/compute/pagein/build.js';
-import { createRemoteFile, MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
+import { MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
 import { FakePageSource } from '../helpers/fake-page-source.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
@@ -57,7 +57,7 @@ describe('the page-in library', function () {
       Buffer.concat(Array.from({ length: BLOCKS }, (_, b) => Buffer.alloc(BLOCK, (b % 255) + 1))),
     );
     source = new FakePageSource(original);
-    createRemoteFile(path.join(root, 'data'), path.join(root, 'maps'), FILE, BLOCKS);
+    new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps'), null).create(FILE, BLOCKS);
     agent = await startAgent();
   });
 
@@ -229,7 +229,7 @@ describe('the page-in library', function () {
     const fd = await d.call('open base/5/200 r');
     assert.equal(await d.call(`pread ${fd} ${3 * BLOCK} 0`), '24576 1x8192 44x8192 3x8192');
     assert.equal(source.asked.size, BLOCKS - 1);
-    createRemoteFile(path.join(root, 'data'), path.join(root, 'maps'), 'base/6/1', 1);
+    new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps'), null).create('base/6/1', 1);
     assert.match(await d.call('rename base/6 base/7'), /^-1 /);
   });
 

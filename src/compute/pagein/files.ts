@@ -223,17 +223,6 @@ export class RemoteFiles {
   }
 }
 
-/** Creates a single remote file; a data directory is made faster with one RemoteFiles. */
-export function createRemoteFile(
-  dataDir: string,
-  mapsDir: string,
-  relPath: string,
-  nblocks: number,
-  owner: FileOwner | null = null,
-): void {
-  new RemoteFiles(dataDir, mapsDir, owner).create(relPath, nblocks);
-}
-
 /** The view of the maps that the agent needs to read ahead of a scan. */
 export interface RemoteMaps {
   /**

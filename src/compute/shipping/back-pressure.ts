@@ -106,11 +106,6 @@ class RateByLag {
 
   constructor(private readonly options: BackPressureOptions) {}
 
-  /** Bytes per second applied recently, while the nodes had enough to do; otherwise 0. */
-  get appliedPerSecond(): number {
-    return this.applyRate ?? 0;
-  }
-
   /** Updates the rate from the nodes' progress, and returns it. */
   update(now: Applied | null, nowMs: number): number {
     const { lagBytes, bytesPerSecondMin } = this.options;

@@ -39,10 +39,6 @@ export class TailCache {
     return this.start;
   }
 
-  get bytesHeld(): number {
-    return this.held;
-  }
-
   /**
    * Adds bytes at the end. Returns the bytes as kept here: a stable copy when small, else the given buffer
    * itself.

@@ -62,8 +62,3 @@ export function setCategories(page: Buffer, categories: ReadonlyMap<number, numb
   }
   return page[NODES_AT]!;
 }
-
-/** The leaf of a map page. */
-export function categoryAt(page: Buffer, slot: number): number {
-  return page[NODES_AT + INNER_NODES + slot]!;
-}

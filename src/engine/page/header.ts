@@ -55,10 +55,6 @@ export function pdPruneXid(page: Buffer): number {
   return readU32(page, 20);
 }
 
-export function setPdChecksum(page: Buffer, value: number): void {
-  page[8] = value;
-  page[9] = value >>> 8;
-}
 export function setPdFlags(page: Buffer, value: number): void {
   page[10] = value;
   page[11] = value >>> 8;

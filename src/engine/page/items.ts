@@ -12,7 +12,6 @@ import {
   PAGE_HEADER_SIZE,
   PD_HAS_FREE_LINES,
   checkPageBounds,
-  pageInit,
   pdFlags,
   pdLower,
   pdSpecial,
@@ -404,16 +403,4 @@ function dropLastPointers(page: Buffer, drop: number, anyUnusedLeft: boolean): v
   setPdLower(page, pdLower(page) - drop * ITEM_ID_SIZE);
   const flags = pdFlags(page);
   setPdFlags(page, anyUnusedLeft ? flags | PD_HAS_FREE_LINES : flags & ~PD_HAS_FREE_LINES);
-}
-
-/**
- * PageGetTempPageCopySpecial: initialises `into` as an empty page with the special area of `page` copied.
- * Build the new content there, then copy it over the whole page (pd_flags and pd_prune_xid are meant to
- * become 0; the LSN is stamped later). Throws REDO_BAD_PAGE.
- */
-export function tempPageCopySpecial(page: Buffer, into: Buffer): void {
-  checkPageBounds(page);
-  const special = pdSpecial(page);
-  pageInit(into, BLCKSZ - special);
-  page.copy(into, special, special, BLCKSZ);
 }

@@ -26,8 +26,6 @@ export const SPGIST_SPECIAL = BLCKSZ - SPGIST_SPECIAL_SIZE;
 export const SPGIST_PAGE_ID = 0xff82;
 
 export const SPGIST_META = 0x1;
-/** Never set by current versions. */
-export const SPGIST_DELETED = 0x2;
 export const SPGIST_LEAF = 0x4;
 export const SPGIST_NULLS = 0x8;
 

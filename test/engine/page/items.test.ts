@@ -29,7 +29,6 @@ import {
   pageInit,
   repairFragmentation,
   setItemId,
-  tempPageCopySpecial,
   truncateLinePointerArray,
 } from '../../../src/engine/page/items.js';
 import { pageOps, performOp } from './page-ops.js';
@@ -164,17 +163,6 @@ describe('page items', () => {
     indexTupleDeleteNoCompact(page, 3);
     assert.equal(itemCount(page), 2);
     refuses('REDO_BAD_ITEM', () => item(page, 2));
-  });
-
-  it('copy only the special area to a temporary page', () => {
-    const page = emptyPage(16);
-    page.fill(7, BLCKSZ - 16);
-    addItem(page, Buffer.alloc(100, 1), 1);
-    const temp = Buffer.alloc(BLCKSZ, 0xff);
-    tempPageCopySpecial(page, temp);
-    const expected = emptyPage(16);
-    expected.fill(7, BLCKSZ - 16);
-    assert.ok(temp.equals(expected));
   });
 
   it('refuse items that do not fit or do not exist', () => {
