@@ -14,7 +14,6 @@ import pino from 'pino';
 import { RemoteBranches } from '../../src/api/client/branches.js';
 import { serveApi } from '../../src/api/server/serve.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
-import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { AuroraCluster } from '../servers/aurora-cluster.js';
 import { DEFAULT_SETTINGS } from '../servers/postgres-instance.js';
@@ -48,7 +47,7 @@ async function admitPasswords(cluster: AuroraCluster): Promise<void> {
     .finally(() => client.end());
   const file = path.join(rows[0]!.data_directory, 'pg_hba.conf');
   await fs.writeFile(file, `host all all 127.0.0.1/32 scram-sha-256\n${await fs.readFile(file, 'utf8')}`);
-  await new ClusterManager(cluster.root).computes.reload();
+  await cluster.manager.computes.reload();
 }
 
 async function addPages(cluster: AuroraCluster, from: number, to: number): Promise<void> {

@@ -9,13 +9,11 @@
  */
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createBranch } from '../../src/cluster/branches/create.js';
-import { MAIN } from '../../src/cluster/branches/registry.js';
-import { suspendCompute } from '../../src/cluster/computes/sleep.js';
-import { startCluster } from '../../src/cluster/daemons/start.js';
 import { defaultServer } from '../../src/cluster/default-server.js';
 import { clusterLayout } from '../../src/cluster/directory/layout.js';
 import { computePid } from '../../src/cluster/directory/running.js';
+import { ClusterManager } from '../../src/cluster/manager/manager.js';
+import { PRIMARY } from '../servers/cluster-driver.js';
 import { useOf } from '../servers/processor-time.js';
 import { Sessions, sql } from '../servers/sessions.js';
 import { quantile } from '../statistics.js';
@@ -36,7 +34,6 @@ const wakes = numberSetting('WAKES', 100);
 const seconds = numberSetting('SECONDS', 60);
 const idleSeconds = numberSetting('REST', 210);
 const BRANCH_IDLE_MS = 5000;
-const PRIMARY = 'primary';
 const TIMEOUT_MS = 120_000;
 
 const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b, 0);
@@ -49,27 +46,20 @@ function memoryMib(pid: number): number {
 const machine = describeMachine();
 await onBench(async (bench) => {
   const cluster = await bench.cluster({ settings: {}, storage: { branches: { idleMs: BRANCH_IDLE_MS } } });
-  const { root } = cluster;
+  const { manager } = cluster;
+  const patiently = { timeoutMs: TIMEOUT_MS };
   await sql(cluster, 'create table item (id int primary key, name text)');
   await sql(cluster, 'insert into item select i, md5(i::text) from generate_series(1, 100000) i');
-  await suspendCompute(root, PRIMARY, TIMEOUT_MS);
-  const branches: { root: string }[] = [];
+  await manager.computes.suspend(PRIMARY, patiently);
+  const branches: ClusterManager[] = [];
   while (branches.length < branchCount) {
-    const name = `b${branches.length}`;
-    const made = await createBranch({
-      root,
-      name,
-      from: { name: MAIN, moment: null },
-      expiresAt: null,
-      progress: say,
-    });
-    await startCluster({ root: made.root, timeoutMs: TIMEOUT_MS, wait: true, settings: {} });
-    await suspendCompute(made.root, PRIMARY, TIMEOUT_MS);
-    branches.push(made);
+    const branch = new ClusterManager((await manager.branches.create(`b${branches.length}`, patiently)).root);
+    await branch.computes.suspend(PRIMARY, patiently);
+    branches.push(branch);
   }
   say(`${branchCount} branches are asleep; waiting for ${idleSeconds} s, then measuring for ${seconds} s`);
   await sleep(idleSeconds * 1000);
-  const activators = [{ root }, ...branches].map((one) => computePid(clusterLayout(one.root), PRIMARY)!);
+  const activators = [manager, ...branches].map((one) => computePid(clusterLayout(one.root), PRIMARY)!);
   const nodes = (await cluster.status()).storage.map(({ pid }) => pid!);
   const groups = [
     [`main and ${branchCount} branches, asleep`, activators],
@@ -87,13 +77,13 @@ await onBench(async (bench) => {
   const sessions = new Sessions();
   const times: number[] = [];
   for (let i = 0; i < wakes; i++) {
-    const directory = branches[i % branches.length]!.root;
-    const address = defaultServer(directory)!;
+    const branch = branches[i % branches.length]!;
+    const address = defaultServer(branch.root)!;
     const server = { client: () => sessions.connect(address) };
     times.push(
       await timed(() => sql(server, `select name from item where id = ${1 + ((i * 997) % 100_000)}`)),
     );
-    await suspendCompute(directory, PRIMARY, TIMEOUT_MS);
+    await branch.computes.suspend(PRIMARY, patiently);
   }
   const [p50, p99] = [quantile(times, 0.5), quantile(times, 0.99)];
   print(
