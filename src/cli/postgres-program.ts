@@ -67,9 +67,6 @@ export abstract class PostgresProgram extends AuroraCommand {
       throw new DbError(
         'USAGE_CONNECTION',
         '--branch shows the cluster of AURORA_HOME: name no other server',
-        {
-          reaction: 'usage',
-        },
       );
     const root = await this.enterBranch(this.clusterOf(home, this.id!), branch);
     return this.startBranch(root, branch);

@@ -175,9 +175,6 @@ export function pickReader<T extends { readonly name: string; readonly lagMs: nu
   throw new DbError(
     'USAGE_POLICY',
     `the balancing policy chose "${String(chosen)}", which is not one of ${names}`,
-    {
-      reaction: 'usage',
-      hint: 'The policy must return the name of one of the readers that it is given.',
-    },
+    { hint: 'The policy must return the name of one of the readers that it is given.' },
   );
 }

@@ -18,13 +18,11 @@ const LABEL_OR_ID = /^(?:ep-(?:main|[0-9a-f]{8}-[0-9a-f]{4})(?:-pooler)?|br-main
 export function assertBranchName(name: string): void {
   if (FORBIDDEN.test(name) || Buffer.byteLength(name) > NAME_BYTES_MAX)
     throw new DbError('USAGE_BRANCH_NAME', `invalid branch name "${name}"`, {
-      reaction: 'usage',
       hint: 'Use a name that Git allows for a branch, of at most 255 bytes: no spaces, none of ~ ^ : ? * [ and no backslash.',
     });
   // Host names ignore case, and main@MOMENT is a point in main's history.
   if (LABEL_OR_ID.test(name) || (name !== MAIN && name.toLowerCase() === MAIN) || name.startsWith(`${MAIN}@`))
     throw new DbError('USAGE_BRANCH_NAME', `branch name "${name}" is reserved`, {
-      reaction: 'usage',
       hint: 'Clients would take it for main, or for the label of another branch. Add a prefix, such as "pr-".',
     });
 }

@@ -130,9 +130,6 @@ async function assertAble({ nodes }: Steps, node: { id: string; host: string; po
   throw new DbError(
     'CLUSTER_OLD_NODES',
     `storage node ${node.id} runs a release that cannot hold a share of the pages`,
-    {
-      reaction: 'usage',
-      hint: 'Restart it with this release first.',
-    },
+    { hint: 'Restart it with this release first.' },
   );
 }

@@ -189,7 +189,6 @@ async function assertAllAble({ layout, record, nodes }: DocumentAccess): Promise
       'CLUSTER_OLD_NODES',
       `these storage nodes run a release that cannot spread pages: ${unable.join(', ')}`,
       {
-        reaction: 'usage',
         hint: 'Restart one after the other with this release, on its host: aurora storage stop ID, aurora storage start ID.',
       },
     );

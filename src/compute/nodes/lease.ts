@@ -63,11 +63,7 @@ export class LeaseKeeper {
     const isGone = (nodeIds: readonly string[]): boolean =>
       nodeIds.some((id) => hasHistory.has(id)) && !nodeIds.some((id) => hasHistory.get(id));
     if (isGone([...hasHistory.keys()]) || links.holders.sets.some(isGone))
-      throw new DbError(
-        'NODE_HISTORY_GONE',
-        `no storage node has history from ${formatLsn(at)} on any more`,
-        { reaction: 'retry' },
-      );
+      throw new DbError('NODE_HISTORY_GONE', `no storage node has history from ${formatLsn(at)} on any more`);
   }
 
   /** The LSN from which the lease keeps history: the compute has written or replayed all WAL before it. */

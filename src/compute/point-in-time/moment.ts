@@ -50,8 +50,7 @@ async function askNodes(
   { moment, lease }: { moment: Moment; lease: string },
 ): Promise<FoundMoment> {
   const nodes = votersFirst(links);
-  if (nodes.length === 0)
-    throw new DbError('NODE_NONE_READABLE', 'no storage node can be reached', { reaction: 'retry' });
+  if (nodes.length === 0) throw new DbError('NODE_NONE_READABLE', 'no storage node can be reached');
   let last: unknown = null;
   for (const node of nodes) {
     if (!(await features.has(node, MOMENTS_FEATURE))) continue;

@@ -36,7 +36,6 @@ function noLibrary(file: string, cause: unknown): DbError {
 export function loadPolicy(file: string): (...given: never[]) => unknown {
   const bad = (why: string, cause?: unknown): DbError =>
     new DbError('USAGE_POLICY', `cannot use the policy ${file}: ${why}`, {
-      reaction: 'usage',
       hint: 'A policy is a JavaScript module with "export function policy". docs/LAB.md has examples.',
       cause,
     });

@@ -171,7 +171,7 @@ export class LogStore {
     const fs = options.fs ?? nodeFs;
     const read = (): Promise<Recovered | null> => recoverLog(fs, dir, options, options.indexFile);
     const found = known ?? (await unlessAbsent(read(), null));
-    if (!found) throw new DbError('LOG_MISSING', `no WAL in ${dir}`, { reaction: 'corrupt' });
+    if (!found) throw new DbError('LOG_MISSING', `no WAL in ${dir}`);
     const store = new LogStore(dir, options, found);
     if (found.leftover) await fs.unlink(found.leftover);
     await store.files.settle(found.unsettled);
@@ -495,9 +495,7 @@ export class LogStore {
   private assertOurs(): void {
     this.assertOpen();
     if (this.isLent)
-      throw new DbError('BUG_LOG_LENT', 'the WAL was changed while it was lent to another thread', {
-        reaction: 'bug',
-      });
+      throw new DbError('BUG_LOG_LENT', 'the WAL was changed while it was lent to another thread');
   }
 
   /** Writes batches until no caller waits. Never rejects: failures go to the waiters. */

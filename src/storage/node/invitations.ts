@@ -25,7 +25,6 @@ export class Invitations {
     if (ttlMs === 0) return;
     if (this.offered.size >= INVITATIONS_MAX)
       throw new DbError('USAGE_INVITATIONS', `there are ${INVITATIONS_MAX} unused tokens`, {
-        reaction: 'usage',
         hint: 'Use them, or wait until they expire.',
       });
     this.offered.set(id, { sealed: Buffer.from(sealed), untilMs: this.now() + Math.min(ttlMs, TTL_MS_MAX) });

@@ -30,9 +30,7 @@ export class Questions {
   ask({ compute, method, path, timeoutMs }: m.BodyOf<typeof m.AskCompute>): Promise<Answer> {
     const via = this.computes.get(compute);
     if (!via?.isOpen)
-      throw new DbError('NODE_NO_COMPUTE', `compute "${compute}" is not connected to this node`, {
-        reaction: 'retry',
-      });
+      throw new DbError('NODE_NO_COMPUTE', `compute "${compute}" is not connected to this node`);
     if (this.waiting.size >= WAITING_MAX)
       throw new DbError('NODE_BUSY', `more than ${WAITING_MAX} questions to computes at once`);
     const number = (this.last = (this.last % 0xffff_ffff) + 1);

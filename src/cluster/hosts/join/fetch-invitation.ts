@@ -45,7 +45,6 @@ export async function fetchInvitation({ id, nodes }: Token): Promise<Fetched> {
       hint: 'Their ports must be open to this host.',
     });
   throw new DbError('USAGE_TOKEN', 'the token has expired, or was used already', {
-    reaction: 'usage',
     hint: 'Make another one on a host of the cluster: aurora token create',
   });
 }
@@ -62,10 +61,7 @@ export function clockWarning({ aheadMs, isInDate }: Pick<Fetched, 'aheadMs' | 'i
   throw new DbError(
     'CLUSTER_CLOCK',
     `this host's clock is ${difference} the cluster's, whose certificates are not valid at that time`,
-    {
-      reaction: 'usage',
-      hint: 'Set the clocks, then join with a new token: aurora token create',
-    },
+    { hint: 'Set the clocks, then join with a new token: aurora token create' },
   );
 }
 

@@ -71,7 +71,6 @@ export function createToken({ root, parts, name, ttlMs }: InviteOptions): Promis
         const status = await client.status(ASK_TIMEOUT_MS);
         if (lacking(HOSTS_FEATURE, [{ id: client.nodeId, status }]).length > 0)
           throw new DbError('CLUSTER_OLD_NODES', `storage node ${client.nodeId} runs an older release`, {
-            reaction: 'usage',
             hint: 'Restart the storage nodes with this release first.',
           });
         await client.offerInvitation({ id: token.id, ttlMs, sealed }, ASK_TIMEOUT_MS);

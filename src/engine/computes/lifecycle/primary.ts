@@ -47,7 +47,7 @@ export function primaryStartFailed(draft: StepDraft, error: unknown): void {
 
 /** Retrying would take the volume away from the compute that came first. */
 export function overtakenWhileStarting(draft: StepDraft, cause: DbError): void {
-  const error = new DbError('EPOCH_FENCED', 'another compute is the primary', { reaction: 'fence', cause });
+  const error = new DbError('EPOCH_FENCED', 'another compute is the primary', { cause });
   draft.goTo({ kind: 'check-fencer', error });
 }
 

@@ -55,7 +55,6 @@ function namesWanted(wanted: string | undefined): readonly BindingName[] {
   const name = BINDING_NAMES.find((each) => each === wanted);
   if (name) return [name];
   throw new DbError('USAGE_BAD_OPTION', `AURORA_ROCKSDB is "${wanted}"`, {
-    reaction: 'usage',
     hint: `Set it to ${BINDING_NAMES.join(' or ')}, or leave it unset.`,
   });
 }

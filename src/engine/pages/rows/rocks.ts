@@ -247,9 +247,7 @@ export class Rocks {
   }
 
   private busy(): DbError {
-    return new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} is being opened`, {
-      reaction: 'retry',
-    });
+    return new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} is being opened`);
   }
 
   /** Exact match, or null. */
@@ -393,7 +391,6 @@ function faultOf(err: unknown, dir: string): Fault | null {
     return {
       fault: 'space',
       err: new DbError('NODE_DISK_FULL', `the page store in ${dir} cannot be written: ${text}`, {
-        reaction: 'retry',
         cause: err,
         hint: 'Free some disk space; the node then resumes automatically.',
       }),
@@ -405,7 +402,6 @@ function faultOf(err: unknown, dir: string): Fault | null {
     return {
       fault: 'damage',
       err: new DbError('PAGE_STORE_DAMAGED', `the page store in ${dir} is damaged: ${text}`, {
-        reaction: 'corrupt',
         cause: err,
         hint: 'The node is rebuilt from its peers automatically. Check its disk.',
       }),
@@ -420,7 +416,6 @@ function refusal(err: unknown, dir: string): Fault {
       'NODE_STORE_REFUSED',
       `the page store in ${dir} cannot use its files: ${errorMessage(err)}`,
       {
-        reaction: 'retry',
         cause: err,
         hint: 'Check that the directory is writable, and check the limit on open files; the node then resumes automatically.',
       },

@@ -149,7 +149,7 @@ export class FillSources {
 }
 
 function notConnected(id: string): DbError {
-  return new DbError('NET_CLOSED', `node ${id} is not connected`, { reaction: 'retry' });
+  return new DbError('NET_CLOSED', `node ${id} is not connected`);
 }
 
 /** Whether the holder might answer the same request later. Other errors concern the pages that were asked for. */

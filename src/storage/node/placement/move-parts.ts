@@ -53,7 +53,7 @@ export async function askHoldings(
 /** A branch may be closed or dropped during any wait, and its store must not be used then. Throws NODE_STOPPING. */
 export function assertOpen({ stop }: Pick<MoveParts, 'stop'>, volume: Volume): void {
   if (stop.aborted || volume.isStopping)
-    throw new DbError('NODE_STOPPING', `volume ${volume.id} is being closed`, { reaction: 'retry' });
+    throw new DbError('NODE_STOPPING', `volume ${volume.id} is being closed`);
 }
 
 /** Like takeSteps(), for as long as the volume is open. `pause` is told how long the last step took. */

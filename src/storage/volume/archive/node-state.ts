@@ -45,8 +45,7 @@ export class NodeState implements BaseSource {
     private readonly options: NodeStateOptions,
   ) {
     const snapshot = pages.controlSnapshot(lsn);
-    if (snapshot?.lsn !== lsn)
-      throw new DbError('NODE_NO_PAGES', 'this node has no pages yet', { reaction: 'retry' });
+    if (snapshot?.lsn !== lsn) throw new DbError('NODE_NO_PAGES', 'this node has no pages yet');
     this.control = structuredClone(snapshot.state);
     this.committedAt = options.committedAt;
     this.fileSecret = options.fileSecret;

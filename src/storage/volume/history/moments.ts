@@ -66,7 +66,7 @@ export class Moments {
   /** `lease`: '' = none is taken. Throws MOMENT_TOO_OLD, MOMENT_AHEAD, NODE_BEHIND. */
   async find(moment: Moment, lease: string): Promise<FoundMoment> {
     if (this.parts.pages.appliedLsn === INVALID_LSN)
-      throw new DbError('NODE_NO_PAGES', 'this node has no pages yet', { reaction: 'retry' });
+      throw new DbError('NODE_NO_PAGES', 'this node has no pages yet');
     await this.ready();
     const place = moment.kind === 'lsn' ? await this.placeOf(moment.lsn) : await this.placeAt(moment.micros);
     // No await from here until the lease is taken.
@@ -380,7 +380,7 @@ export class LogTimes {
   private async begin(): Promise<void> {
     const { pages } = this.parts;
     const control = pages.controlSnapshot(pages.horizon || this.past.oldestControlLsn());
-    if (!control) throw new DbError('NODE_NO_PAGES', 'this node has no pages yet', { reaction: 'retry' });
+    if (!control) throw new DbError('NODE_NO_PAGES', 'this node has no pages yet');
     const { lastCheckpoint, lastRecordLsn, checkpoint } = control.state;
     const isStopped = lastCheckpoint?.online === false && lastCheckpoint.lsn === lastRecordLsn;
     const time = isStopped ? checkpoint.time * 1_000_000 : await this.parts.askPeers(control.lsn);

@@ -209,10 +209,7 @@ export class LogService {
    */
   async rebase(at: Lsn, history: EpochHistory): Promise<void> {
     const record = this.acceptor.rebase(at, history);
-    if (!record)
-      throw new DbError('BUG_REBASE', `attempt to reset the WAL of a voter at ${formatLsn(at)}`, {
-        reaction: 'bug',
-      });
+    if (!record) throw new DbError('BUG_REBASE', `attempt to reset the WAL of a voter at ${formatLsn(at)}`);
     this.save(record);
     const { startLsn, endLsn } = this.log;
     if (endLsn > startLsn) this.log.setHistory(startLsn, this.log.history);

@@ -293,9 +293,7 @@ export class Rebuild {
     for (let failures = 0; !signal.aborted && this.hasWork;) {
       try {
         if (this.parts.isFull())
-          throw new DbError('NODE_DISK_FULL', 'there is not enough free disk space to rebuild this node', {
-            reaction: 'retry',
-          });
+          throw new DbError('NODE_DISK_FULL', 'there is not enough free disk space to rebuild this node');
         // Each step discards pages or WAL because of what the peers have, so it relies on direct answers.
         await this.parts.peers().refresh();
         if (signal.aborted || !this.hasWork) break;

@@ -368,9 +368,7 @@ export class ScrubService {
     this.scrub.replace(run, image, at);
     this.parts.onReplaced();
     if (this.scrub.digest(one, at).crcs[0] !== crc)
-      throw new DbError('SCRUB_BAD_PAGE', `${runText(run, blkno)} could not be repaired`, {
-        reaction: 'bug',
-      });
+      throw new DbError('SCRUB_BAD_PAGE', `${runText(run, blkno)} could not be repaired`);
     this.status.pagesRepaired += 1;
     this.logger.warn(
       { peer: peer.id },
