@@ -54,7 +54,9 @@ describe('a page store without writes', function () {
     log.drop(rel);
     log.flush();
     const use = new DirectoryUse(store.dir);
-    assert.ok((await use.bytes()) > BLOCKS * BLCKSZ);
+    // A count misses the files that a flush replaces while it runs.
+    for (let attempt = 1; (await use.bytes()) <= BLOCKS * BLCKSZ; attempt++)
+      assert.ok(attempt < 10, 'the store is smaller than the table');
 
     const collector = new GarbageCollector(store);
     collector.begin(store.appliedLsn);
