@@ -50,9 +50,14 @@ export class GarbageCollector {
     return this.sweeps.length > 0;
   }
 
-  /** True when a point was released: there is work even if the horizon has not moved. */
+  /**
+   * There is work even if the horizon has not moved: a point was released, or the store was reopened, which
+   * ends a pass.
+   */
   get isDue(): boolean {
-    return this.removals !== this.store.parts.points.removals;
+    return (
+      this.removals !== this.store.parts.points.removals || this.replacements !== this.store.replacements
+    );
   }
 
   /**
