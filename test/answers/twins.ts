@@ -63,6 +63,8 @@ export function assertSame(found: string[], right: string[], what: string): void
 export interface Session {
   ours: pg.Client;
   theirs: pg.Client;
+  /** The compute's answer to the latest statements. */
+  ourAnswer: Promise<string[]>;
   /** Runs statements on both servers. Returns the answer, and throws when they differ. */
   run(sql: string): Promise<string[]>;
 }
@@ -103,13 +105,14 @@ export class Twins {
   async session(): Promise<Session> {
     const [ours, theirs] = await Promise.all([this.cluster.client(), this.plain.client()]);
     const run = async (sql: string): Promise<string[]> => {
-      const [found, right] = await Promise.all([answerOf(session.ours, sql), answerOf(theirs, sql)]);
+      session.ourAnswer = answerOf(session.ours, sql);
+      const [found, right] = await Promise.all([session.ourAnswer, answerOf(theirs, sql)]);
       assertSame(found, right, sql);
       this.counters.statements++;
       this.counters.rows += found.length - 1;
       return found;
     };
-    const session = { ours, theirs, run };
+    const session: Session = { ours, theirs, ourAnswer: Promise.resolve([]), run };
     return session;
   }
 
@@ -159,17 +162,23 @@ export class Twins {
     this.counters.blocksAbsent += marks().filter((mark) => !isOnDisk(mark)).length;
   }
 
-  /** Waits until a statement of the compute waits for this event. False: it has ended instead. */
-  async waitsFor(event: string, statement: Promise<unknown>): Promise<boolean> {
+  /**
+   * Waits until the compute's side of a session waits for this event, or has its answer. Only the compute
+   * counts: its daemon's snapshots can leave a VACUUM with nothing to do, while the other server's waits.
+   */
+  async waitsFor(event: string, session: Session): Promise<void> {
     let ended = false;
-    void Promise.allSettled([statement]).then(() => (ended = true));
-    const waiting = 'select from pg_stat_activity where wait_event = $1';
+    void Promise.allSettled([session.ourAnswer]).then(() => (ended = true));
+    const active = async (): Promise<{ wait_event: string | null }[]> =>
+      (await this.stagehand.query("select wait_event, query from pg_stat_activity where state = 'active'"))
+        .rows;
     await eventually(
       `a statement ends or waits for ${event}`,
-      async () => ended || (await this.stagehand.query(waiting, [event])).rowCount! > 0,
+      async () => ended || (await active()).some((row) => row.wait_event === event),
       SLOW_MS,
-    );
-    return !ended;
+    ).catch(async (cause: Error) => {
+      throw new Error(`${cause.message}: ${JSON.stringify(await active())}`, { cause });
+    });
   }
 
   private async fill(table: string, bytes: number): Promise<void> {
