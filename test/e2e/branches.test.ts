@@ -152,10 +152,10 @@ describe('branches', function () {
 
   it('say how to start a storage node of this host that is down', async () => {
     await sql('rescue', 'select 1');
-    await cluster.killStorage('3');
+    await cluster.killStorage('1');
     const { storage } = await (await cluster.manager.forBranch('rescue')).status();
-    await cluster.startStorage('3');
-    assert.match(storage.find(({ id }) => id === '3')!.hint!, /^Start it: aurora storage start 3 -D /);
+    await cluster.startStorage('1');
+    assert.match(storage.find(({ id }) => id === '1')!.hint!, /^Start it: aurora storage start 1 -D /);
   });
 
   // In CI: e2e/restore-in-place replaces a node of a cluster that has branches.
