@@ -2,7 +2,17 @@
  * A new directory that a command fills. If the command fails, only the entries that it made are removed
  * again.
  */
-import { lstatSync, mkdirSync, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from 'node:fs';
+import {
+  accessSync,
+  constants,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmdirSync,
+  rmSync,
+} from 'node:fs';
 import path from 'node:path';
 import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
 import { syncPathNow } from '../../engine/sync-path.js';
@@ -129,8 +139,12 @@ export class NewClusterDirectory {
 
   /** Marks the cluster as complete, once a power failure can no longer lose its directory or the entries in it. */
   complete(): void {
-    for (const directory of [this.root, ...this.made.map((made) => path.dirname(made))])
-      syncPathNow(directory);
+    syncPathNow(this.root);
+    // Not only the parents of `made`: an attempt that failed can have left a directory behind, unsynced.
+    for (let dir = path.resolve(this.root); dir !== path.dirname(dir); dir = path.dirname(dir)) {
+      if (!isWritable(path.dirname(dir))) break;
+      syncPathNow(path.dirname(dir));
+    }
     rmSync(path.join(clusterLayout(this.root).run, MAKER), { force: true });
   }
 
@@ -161,6 +175,15 @@ function makerOf(root: string): number | null {
 function busy(root: string, maker: number | null): DbError {
   const who = maker === null ? 'another process' : `another process (PID: ${maker})`;
   return new DbError('CLUSTER_BUSY', `${who} is creating a cluster in "${root}"`);
+}
+
+function isWritable(directory: string): boolean {
+  try {
+    accessSync(directory, constants.R_OK | constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 function isDirectory(file: string): boolean {
