@@ -116,7 +116,7 @@ describe('the modules that a command loads', function () {
       status: 0,
       says: /^openaurora\/\d/,
     },
-    '--help': { args: () => ['--help'], unused: ALL, files: 3, modules: 130, status: 0, says: /COMMANDS/ },
+    '--help': { args: () => ['--help'], unused: ALL, files: 4, modules: 130, status: 0, says: /COMMANDS/ },
     "a command's --help": {
       args: () => ['inspect', 'wal', '--help'],
       unused: ALL,

@@ -28,7 +28,7 @@ describe('on a running cluster,', function () {
   };
 
   before(async () => {
-    cluster = await TestCluster.start();
+    cluster = await TestCluster.start({ hasTemplates: true });
   });
   after(() => cluster?.destroy());
 
@@ -137,9 +137,9 @@ describe('on a running cluster,', function () {
       });
 
     it("keep PostgreSQL's own meaning of -D", async () => {
-      await ok('createdb', '-T', 'postgres', '-D', 'pg_default', 'spaced');
+      await ok('createdb', '-D', 'pg_default', 'spaced');
       await ok('dropdb', 'spaced');
-      const { stderr } = await run(['createdb', '-T', 'postgres', '-D', 'absent', 'spaced']);
+      const { stderr } = await run(['createdb', '-D', 'absent', 'spaced']);
       assert.match(stderr, /tablespace "absent" does not exist/);
       assert.doesNotMatch(stderr, HINT);
     });
