@@ -103,7 +103,7 @@ export const LONG_TIER = {
 };
 
 export const BENCHMARKS = Object.fromEntries(
-  `bandwidth beside branch cache cold-start far idle migrations pages redo releases replicas scale size sleep startup throughput`
+  `bandwidth beside branch cache cold-start far idle migrations pages redo releases replicas scale size sleep startup steady throughput`
     .split(' ')
     .map((name) => [name, { program: `lab/benchmarks/${name}.ts` }]),
 );

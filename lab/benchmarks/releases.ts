@@ -4,11 +4,11 @@
  * it this code is measured alone), SCALE (10), SECONDS_EACH (4), CLIENTS ("1,8"), BULK_ROWS (700000), ROUNDS (3;
  * the median counts), STEPS ("tpcb,beside,memory,lag,failover,start,wake"). Prints Markdown.
  */
-import { readFileSync } from 'node:fs';
 import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
 import { measureLags, PROBE_TABLE } from '../servers/lag.js';
 import { SHARED_SETTINGS } from '../servers/postgres-instance.js';
+import { procField } from '../servers/processor-time.js';
 import { sql } from '../servers/sessions.js';
 import { median, quantile } from '../statistics.js';
 import {
@@ -38,10 +38,7 @@ const SETTINGS = { ...SHARED_SETTINGS, autovacuum: 'off' };
 
 /** The median of a field of /proc/PID/status over the nodes. */
 function nodeMib({ nodePids }: BuildCluster, field: 'VmRSS' | 'VmHWM'): number {
-  const pattern = new RegExp(`^${field}:\\s*(\\d+)`, 'm');
-  return median(
-    nodePids.map((pid) => Number(pattern.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]) / 1024),
-  );
+  return median(nodePids.map((pid) => procField(pid, 'status', field) / 1024));
 }
 
 /** Measures the time from the beginning of `start` to the first answer. */

@@ -101,8 +101,12 @@ export class BuildCluster {
     return this.sessions.connect(this, database);
   }
 
+  get replicaAddress(): { host: string; user: string; port: number } {
+    return { host: this.host, user: this.user, port: this.replica!.port };
+  }
+
   replicaClient(): Promise<pg.Client> {
-    return this.sessions.connect({ host: this.host, user: this.user, port: this.replica!.port });
+    return this.sessions.connect(this.replicaAddress);
   }
 
   /** Processor time of the storage nodes so far. */

@@ -84,3 +84,10 @@ export function postgresMs(postmaster: number | null): { senders: number; others
     if (processOf(postmaster)?.endedMs === main?.endedMs || triesLeft === 1) return sum;
   }
 }
+
+/** A number from a file of /proc/PID that has one line for each name, such as "status" or "io". */
+export function procField(pid: number, file: string, name: string): number {
+  return Number(
+    new RegExp(`^${name}:\\s*(\\d+)`, 'm').exec(readFileSync(`/proc/${pid}/${file}`, 'utf8'))![1],
+  );
+}
