@@ -4,15 +4,17 @@
  * replay.
  */
 import { BLCKSZ } from '../page/constants.js';
+import { ChangeList } from './rows/changes.js';
 import type { CoalesceQueue, DuePage } from './writing/image-queue.js';
 import { oldestVisible } from './versions/forks.js';
-import { Kind, OLDEST, PageVersionKey, SlruVersionKey, type VersionedKey } from './rows/keys.js';
+import { Kind, OLDEST, PageVersionKey, REL_PREFIX, SlruVersionKey, type VersionedKey } from './rows/keys.js';
 import type { BuiltPage, BulkRead } from './versions/origin.js';
 import type { RocksBatch } from './rows/rocks.js';
 import type { PageStore } from './store.js';
 import { encodeImage } from './rows/values.js';
 
 const UNCACHED: BulkRead = { rows: null, page: Buffer.alloc(BLCKSZ) };
+const changes = new ChangeList();
 const encoded = Buffer.alloc(BLCKSZ);
 
 /**
@@ -29,41 +31,47 @@ export function coalesce(
 ): void {
   const { counters } = store.parts;
   batch.clear();
+  changes.clear();
+  let newest = 0;
   for (const due of pages) {
     try {
-      if (due.kind === 'page') coalescePage(store, queue, batch, due);
+      if (due.kind === 'page') newest = Math.max(newest, coalescePage(store, queue, batch, due));
       else coalesceSlru(store, queue, batch, due);
     } catch {
       counters.coalesceFailures++;
     }
   }
+  // Records end at even LSNs, so this row never shares its key with that of a batch. It must lie after the horizon.
+  changes.append(store.parts.db, batch, newest - 1 > store.horizon ? newest - 1 : store.appliedLsn + 1);
   if (batch.length > 0) batch.write(false);
 }
 
+/** Lists the page for garbage collection, which removes its former chain. Returns the LSN of the image; 0: none. */
 function coalescePage(
   store: PageStore,
   queue: CoalesceQueue,
   batch: RocksBatch,
-
   due: Extract<DuePage, { kind: 'page' }>,
-): void {
+): number {
   const { forks, builder, holdings } = store.parts;
+  const { blkno } = due.key;
   const fork = forks.current(due.key, due.key.fork);
-  if (!fork.exists || due.key.blkno >= fork.nblocks) return;
-  if (!holdings.holds(fork.relNumber, fork.fork, due.key.blkno)) return;
-  const key = new PageVersionKey().setPage(due.key, due.key.fork, due.key.blkno);
-  const kept = queue.keptPage(fork, due.key.blkno);
-  if (kept) {
-    putImage(store, batch, key, kept);
-    queue.coalesced(fork, due.key.blkno, kept.page, kept.version);
-    return;
-  }
+  if (!fork.exists || blkno >= fork.nblocks || !holdings.holds(fork.relNumber, fork.fork, blkno)) return 0;
+  const key = new PageVersionKey().setPage(due.key, due.key.fork, blkno);
+  // Also if the page turns out to be damaged, which would otherwise be built again after every change.
+  fork.weights.set(blkno, 0);
+  const kept = queue.keptPage(fork, blkno);
   // The pages of a scan would fill the page cache, and the memory for kept pages.
-  const bulk = due.isRead ? UNCACHED : null;
-  const built = builder.build(key, due.key, store.appliedLsn, oldestVisible(fork, due.key.blkno), bulk);
+  const bulk = due.isCold ? UNCACHED : null;
+  const built = kept
+    ? { ...kept, deltas: -1 }
+    : builder.build(key, due.key, store.appliedLsn, oldestVisible(fork, blkno), bulk);
   if (built.deltas !== 0) putImage(store, batch, key, built);
-  if (due.isRead) queue.base(queue.page(fork, due.key.blkno));
-  else queue.coalesced(fork, due.key.blkno, built.page, built.version);
+  if (due.isCold && !kept) queue.base(queue.page(fork, blkno));
+  else queue.coalesced(fork, blkno, built.page, built.version);
+  if (built.deltas === 0) return 0;
+  changes.pages(key.bytes, REL_PREFIX, blkno, blkno);
+  return built.version;
 }
 
 function coalesceSlru(
@@ -87,8 +95,8 @@ function coalesceSlru(
 }
 
 /**
- * Skips a page that has not changed since the horizon. Garbage collection has shortened its chain or will do
- * so, and would not notice the versions that a new image makes obsolete.
+ * Skips a page that has not changed since the horizon. That part of the history is left to garbage collection,
+ * which may be at work on it.
  */
 function putImage(
   store: PageStore,

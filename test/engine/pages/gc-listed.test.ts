@@ -9,11 +9,13 @@ import { lsn, writeLsnBE, type Lsn } from '../../../src/engine/lsn.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
 import { pageInit } from '../../../src/engine/page/items.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
+import { COLD_PAGE_DELTAS } from '../../../src/engine/pages/rows/changes.js';
 import { spaceKey, KeySpace, markerKey, prefixEnd } from '../../../src/engine/pages/rows/keys.js';
 import type { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
 import type { GcCounters } from '../../../src/engine/pages/upkeep/pass.js';
 import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
+import { HEAVY } from '../../../src/engine/pages/versions/chain-weights.js';
 import { QUESTIONS, random, RandomHistory } from './random-history.js';
 import { StoreDirectory } from './recorded-log.js';
 import { difference, stateOf } from './volume-state.js';
@@ -81,7 +83,7 @@ describe('garbage collection, with its list of changes,', function () {
     assert.ok(pass(store).keysVisited <= 1, 'an import leaves nothing to do');
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     for (const blkno of [3, 4, 17_000])
-      for (let offset = 1; offset <= 10; offset++) log.insert(rel, blkno, offset, 'a row');
+      for (let offset = 1; offset <= 1 + COLD_PAGE_DELTAS; offset++) log.insert(rel, blkno, offset, 'a row');
     const other = { ...rel, relNumber: rel.relNumber + 1 };
     log.create(other);
     log.insert(other, 0, 1, 'a row');
@@ -117,7 +119,7 @@ describe('garbage collection, with its list of changes,', function () {
     assert.equal(keysVisited, versionsRemoved + 2, 'and the last ones, but no page');
     log.insert(rel, 500, 4, 'one more');
     log.flush();
-    assert.equal(pass(store).keysVisited, 5, 'three rows of the page, two control states');
+    assert.equal(pass(store).keysVisited, 2, 'control states: one more delta makes nothing obsolete');
 
     log.truncate(rel, 900);
     log.flush();
@@ -131,6 +133,35 @@ describe('garbage collection, with its list of changes,', function () {
     );
     await directory.close(store);
   });
+
+  for (const restartEvery of [Infinity, 5])
+    it(`keeps chains short, and visits about as many keys as it removes (a restart every ${restartEvery} batches)`, async () => {
+      const [blocks, batches] = [40, 200];
+      const store = await largeStore(blocks);
+      const log = new WrittenLog(new Ingester(store, { secret: null }));
+      const rowsOf = (blkno: number): number =>
+        store.versions({ ...rel, fork: 0, blkno }, store.appliedLsn).length;
+      const total = { keysVisited: 0, versionsRemoved: 0 };
+      const lengths: number[] = [];
+      for (let offset = 1; offset <= batches; offset++) {
+        for (let blkno = 0; blkno < blocks; blkno++) log.insert(rel, blkno, offset, 'r');
+        log.flush();
+        // Without restarts the node is never idle, and writes only the images that cannot wait.
+        if (restartEvery !== Infinity) log.ingester.coalesce(blocks);
+        else while (log.ingester.writeOverdue(blocks));
+        if (offset % restartEvery === 0) log.ingester.reload();
+        const { keysVisited, versionsRemoved } = pass(store, lsn(store.appliedLsn - 8));
+        total.keysVisited += keysVisited;
+        total.versionsRemoved += versionsRemoved;
+        if (offset % 10 === 0) for (let blkno = 0; blkno < blocks; blkno++) lengths.push(rowsOf(blkno));
+      }
+      if (restartEvery === Infinity)
+        assert.ok(Math.max(...lengths) <= 2 * HEAVY + 1, `${Math.max(...lengths)} rows`);
+      else assert.ok(lengths.reduce((sum, rows) => sum + rows) / lengths.length < 1.25 * HEAVY);
+      assert.ok(total.versionsRemoved > (blocks * batches) / 2, JSON.stringify(total));
+      assert.ok(total.keysVisited < 1.2 * total.versionsRemoved, JSON.stringify(total));
+      await directory.close(store);
+    });
 
   it('visits only the end of a relation that loses its end', async () => {
     const store = await largeStore(20_000);
@@ -148,7 +179,7 @@ describe('garbage collection, with its list of changes,', function () {
     let store = await largeStore(blocks);
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     const rows = (blkno: number): void => {
-      for (let offset = 1; offset <= 10; offset++) log.insert(rel, blkno, offset, 'a row');
+      for (let offset = 1; offset <= 1 + COLD_PAGE_DELTAS; offset++) log.insert(rel, blkno, offset, 'a row');
     };
     rows(1);
     log.flush();

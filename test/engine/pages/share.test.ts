@@ -106,7 +106,7 @@ describe('stores that share pages', function () {
     const child = await branch(parent);
     const before = keysIn(store, KeySpace.page);
     assert.equal(keysIn(child.store, KeySpace.page), 0);
-    for (const blkno of [5, 6, 2000]) rows(log, blkno, 4, 20);
+    for (const blkno of [5, 6, 2000]) rows(log, blkno, 4, 40);
     log.flush();
     assert.ok(vacuumed(store).keysVisited < 40);
     assert.equal(keysIn(store, KeySpace.page), before + 3, 'three images, and what they were before');

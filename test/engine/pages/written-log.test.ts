@@ -408,7 +408,7 @@ describe('the page store, on hand-written histories,', () => {
     assert.deepEqual(chain(), ['coalesced']);
   });
 
-  it('garbage-collects the long chain of a page that still changes, unless the horizon lies within a delta run', () => {
+  it('garbage-collects the long chain of a page that still changes, up to a delta run that spans the horizon', () => {
     const collectGarbageTo = (horizon: Lsn): void => {
       const vacuum = new GarbageCollector(store);
       vacuum.begin(horizon);
@@ -422,9 +422,7 @@ describe('the page store, on hand-written histories,', () => {
     const ends = log.records.map(({ endLsn }) => endLsn).filter((end) => end >= endOfRun);
     const before = ends.map((at) => page(0, at));
     collectGarbageTo(withinRun);
-    assert.equal(chain().length, 80);
-    collectGarbageTo(endOfRun);
-    assert.deepEqual(chain(), [...Array<string>(5).fill('delta'), 'coalesced']);
+    assert.deepEqual(chain(), [...Array<string>(10).fill('delta'), 'coalesced']);
     store.parts.cache.clear();
     assert.deepEqual(
       ends.map((at) => page(0, at)),

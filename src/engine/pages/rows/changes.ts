@@ -1,7 +1,7 @@
 /**
  * The change list: one row for each batch of ingest, written with it, under the LSN where it ends. It lists
- * the pages, forks and facts that have new versions, so that garbage collection visits only these instead of
- * the whole store; new pages that need none are left out (COLD_PAGE_DELTAS). A row is removed when all its
+ * the forks and facts that have new versions, and the pages with a new base version or many deltas, so that garbage
+ * collection visits only what it can shrink. Images that are written between batches get rows too. A row is removed when all its
  * entries have been collected as of a horizon at or after its LSN.
  *
  *   head      05 zero:4               rows at or before this LSN are gone: u64
@@ -21,11 +21,10 @@ export type ChangedRange = readonly [first: number, last: number];
 
 export const LAST_PAGE = 0xffff_ffff;
 /**
- * A page that has stopped changing gets an image in place of its chain if it has this many deltas. Fewer take
- * less space than an image might, and hardly any time to replay. So a new page with a base version and fewer
- * deltas needs no garbage collection, and is not listed.
+ * A page that has stopped changing gets an image in place of its chain if it has this many deltas. Fewer mostly take
+ * less space than an image, and hardly any time to replay.
  */
-export const COLD_PAGE_DELTAS = 8;
+export const COLD_PAGE_DELTAS = 32;
 const BYTES = 64 * 1024;
 /** A name, and two varints of up to 5 bytes each. */
 const ENTRY_HEAD = 2;
@@ -90,6 +89,13 @@ export class ChangeList {
   /** Puts the row, if there is anything to list. */
   put(batch: RocksBatch, at: Lsn): void {
     if (this.end > 0) batch.put(rowKey(at), this.bytes.subarray(0, this.end));
+  }
+
+  /** Like put(), but keeps the entries of a row that is stored under that LSN already. */
+  append(db: Rocks, batch: RocksBatch, at: number): void {
+    const key = rowKey(at);
+    if (this.end > 0)
+      batch.put(key, Buffer.concat([db.get(key) ?? Buffer.alloc(0), this.bytes.subarray(0, this.end)]));
   }
 
   /** Begins a new row, after the current one was written or discarded. */

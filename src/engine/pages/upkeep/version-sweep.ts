@@ -57,10 +57,7 @@ const CHAIN_MAX = 1024;
  * read after each new one, which takes seconds when a database of many small tables is dropped.
  */
 const FEW_VERSIONS = 64;
-/**
- * A page that is still changing gets an image in place of this many deltas before the horizon. Ingest makes
- * none for a page that nobody reads, until its chain has several times the size of an image.
- */
+/** A page that is still changing gets an image in place of this many deltas before the horizon. */
 const LONG_CHAIN_DELTAS = 64;
 const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 
@@ -89,9 +86,9 @@ interface PageInSweep extends PageAtHorizon {
   based: boolean;
   /** It has changed after the horizon. */
   changed: boolean;
-  /** One of its delta runs spans the horizon, so no image may be stored there. */
-  straddles: boolean;
-  /** Deltas at or before the horizon that stay. */
+  /** Where an image may replace its chain: at the horizon, or before a delta run that spans the horizon. */
+  imageAt: Lsn;
+  /** Deltas up to there that stay. */
   deltas: number;
   /**
    * For a page that does not exist: its newest version at or before the horizon, which hides the older ones
@@ -130,7 +127,7 @@ abstract class VersionSweep extends KeySweep {
         held: false,
         based: false,
         changed: false,
-        straddles: false,
+        imageAt: horizon,
         deltas: 0,
         last: null,
       };
@@ -164,12 +161,9 @@ abstract class VersionSweep extends KeySweep {
    */
   private stays(page: PageInSweep, key: Buffer): void {
     const run = versionKind(key) === Kind.run ? this.pass.parts.db.get(key) : null;
-    if (run === null) {
-      page.deltas++;
-      return;
-    }
-    if (runEnd(key, run) > this.pass.horizon) page.straddles = true;
-    page.deltas += runLength(key, run);
+    if (run === null) page.deltas++;
+    else if (runEnd(key, run) > this.pass.horizon) page.imageAt = (versionLsn(key) - 1) as Lsn;
+    else page.deltas += runLength(key, run);
   }
 
   private holdPage(page: PageInSweep, point: Lsn): void {
@@ -181,20 +175,20 @@ abstract class VersionSweep extends KeySweep {
     const { page } = this;
     this.page = null;
     if (page?.last && !page.held && !this.hidesMore) this.remove(page.last);
-    if (!page?.visible || page.straddles) return;
+    if (!page?.visible) return;
     if (page.deltas >= (page.changed ? LONG_CHAIN_DELTAS : COLD_PAGE_DELTAS)) this.replaceChainByImage(page);
   }
 
-  /** Replaces the page's chain up to the horizon by an image. */
+  /** Replaces the page's chain up to `imageAt` by an image. */
   private replaceChainByImage(page: PageInSweep): void {
-    const { parts, batch, horizon, counters, failed } = this.pass;
+    const { parts, batch, counters, failed } = this.pass;
     const { key, target } = this.keyOf(page.name);
     this.images++;
     let image: Buffer;
     let version: Lsn;
     try {
       // Bypasses the cache, because readers are unlikely to want cold pages.
-      const built = parts.uncached.build(key, target, horizon, page.oldest);
+      const built = parts.uncached.build(key, target, page.imageAt, page.oldest);
       image = encodeImage(built.page);
       version = built.version;
     } catch (err) {

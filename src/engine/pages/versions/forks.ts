@@ -27,6 +27,7 @@ import {
 import type { ForkNow } from '../rows/packed-forks.js';
 import type { RocksBatch } from '../rows/rocks.js';
 import type { DatabaseEntry, RelationFork } from '../types.js';
+import { ChainWeights } from './chain-weights.js';
 import { ForkGaps, forkOrder, type ForkRows } from './fork-rows.js';
 import type { PageState, PageStates } from './pending-versions.js';
 import type { PageOwner } from './version-puts.js';
@@ -70,6 +71,7 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
   /** Ingest's state of its pages. */
   pages: PageStates | null = null;
   readonly touched: PageState[] = [];
+  private chainWeights: ChainWeights | null = null;
   /** Another fork with the same slot in the table. */
   next: Fork | null = null;
   readonly spcOid: number;
@@ -108,6 +110,11 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
 
   versionKey(blkno: number): PageVersionKey {
     return this.pageKey.setBlock(blkno);
+  }
+
+  /** Made on first use, because most cached forks are only read. */
+  get weights(): ChainWeights {
+    return (this.chainWeights ??= new ChainWeights());
   }
 
   get newFrom(): number {

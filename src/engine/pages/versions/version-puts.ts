@@ -32,6 +32,7 @@ import {
   writeRunHead,
 } from '../rows/values.js';
 import type { SlruName } from '../../page/slru.js';
+import { HEAVY, rowWeight, type ChainWeights } from './chain-weights.js';
 
 /** An object with numbered pages: a fork or an SLRU. */
 export interface PageOwner {
@@ -43,6 +44,8 @@ export interface PageOwner {
   readonly touched: PageState[];
   /** The states of its pages, from which idle ones are released. */
   readonly pages: PageStates | null;
+  /** Null if garbage collection is to visit each page that changes. */
+  readonly weights: ChainWeights | null;
   /** No page from this one on had a version before this batch. */
   readonly newFrom: number;
   /** Key of one page's versions, valid until the next call. */
@@ -59,6 +62,7 @@ class SlruOwner implements PageOwner {
   readonly order: number;
   readonly touched: PageState[] = [];
   readonly pages = null;
+  readonly weights = null;
   readonly newFrom = Infinity;
   private readonly key = new SlruVersionKey();
 
@@ -83,8 +87,8 @@ export class VersionPuts {
   constructor(
     private readonly bytes: BatchBytes,
     private readonly changes: ChangeList,
-    /** If true, new pages with short chains are not listed, since only long chains get images. */
-    private readonly passesOverNew: boolean,
+    /** Told of each page whose chain is heavy. Returns false to leave that page to garbage collection. */
+    private readonly onHeavy: (owner: PageOwner, state: PageState, weight: number) => boolean,
   ) {}
 
   /**
@@ -114,13 +118,11 @@ export class VersionPuts {
     this.owners.sort((a, b) => a.order - b.order);
     const { changes } = this;
     for (const owner of this.owners) {
-      const newFrom = this.passesOverNew ? owner.newFrom : Infinity;
       const { bytes, nameLength } = owner.versionKey(0);
       changes.beginPages(bytes, nameLength - PAGENO_BYTES);
       for (const key of inOrder(owner.touched)) {
         const state = owner.touched[key % TOUCHED_MAX]!;
-        const settled = this.putPage(batch, owner.versionKey(state.pageno), state.pending);
-        if (!settled || state.pageno < newFrom) changes.page(state.pageno);
+        if (this.putPage(batch, owner, state)) changes.page(state.pageno);
         state.pending = NONE;
         owner.pages?.release(state);
       }
@@ -158,17 +160,27 @@ export class VersionPuts {
   }
 
   /**
-   * Puts a page's pending versions. Returns true if they are a base version and only a few deltas, so that
-   * the page needs no garbage collection unless it has other versions.
+   * Puts a page's pending versions. Returns true if garbage collection is to visit the page: a new base version
+   * may have made older rows obsolete, or there are so many deltas that an image is worth its space.
    */
-  private putPage(batch: RocksBatch, key: VersionedKey, newest: number): boolean {
+  private putPage(batch: RocksBatch, owner: PageOwner, state: PageState): boolean {
     const { versions, bytes, span } = this;
+    const { pageno, pending } = state;
+    const key = owner.versionKey(pageno);
+    // These two count from the newest base version on.
     let deltas = 0;
-    let settled = true;
-    for (let from = newest; from !== NONE;) {
-      const { oldest, count } = span.from(from);
-      if (versions.kind(from) >= FIRST_DELTA_KIND) deltas += count;
-      else if (versions.older(from) !== NONE) settled = false;
+    let weight = 0;
+    let hasBase = false;
+    let hasGarbage = false;
+    for (let from = pending; from !== NONE;) {
+      const { oldest, count, valueBytes } = span.from(from);
+      if (versions.kind(from) < FIRST_DELTA_KIND) {
+        hasGarbage ||= pageno < owner.newFrom || versions.older(from) !== NONE;
+        hasBase = true;
+      } else if (!hasBase) {
+        deltas += count;
+        weight += rowWeight(valueBytes);
+      }
       if (count === 1) {
         const value = bytes.view(versions.value(from), versions.length(from));
         batch.put(key.set(versions.at(from), versions.kind(from)), value);
@@ -177,7 +189,12 @@ export class VersionPuts {
       }
       from = versions.older(oldest);
     }
-    return settled && deltas < COLD_PAGE_DELTAS;
+    const { weights } = owner;
+    if (weights === null) return true;
+    weight = hasBase ? weights.set(pageno, weight) : weights.add(pageno, weight, versions.at(pending));
+    if (weight < HEAVY || this.onHeavy(owner, state, weight)) return hasGarbage || deltas >= COLD_PAGE_DELTAS;
+    weights.set(pageno, 0);
+    return true;
   }
 
   /** Puts the delta run of `span`. It is assembled in the same memory as its values, where copying is fastest. */

@@ -5,8 +5,9 @@
  *
  * An image falls due at the policy's number of deltas, and is written when ingest has nothing else to do.
  * While it is busy only overdue ones are written, at OVERDUE times as many, so that under load a hot page
- * gets one image where it would have got OVERDUE. On demand, a relation's page falls due only by a read: the
- * compute that changed it usually still has it, and a read goes to only one of the nodes.
+ * gets one image where it would have got OVERDUE. On demand, a relation's page falls due only by a read, or when
+ * its chain is heavy (chain-weights.ts): the compute that changed it usually still has it, and a read goes to only
+ * one of the nodes.
  *
  * Pages that their changes have made due are kept up to date in memory, SLRU pages too, and each delta is applied
  * as it comes: the image that falls due later then costs no reading. Hot
@@ -24,6 +25,7 @@ import { PageStates, type PageState } from '../versions/pending-versions.js';
 import type { CoalescePolicy, PageKey, ReplayPolicy } from '../types.js';
 import { applyMapChange } from '../rows/values.js';
 import type { SlruName } from '../../page/slru.js';
+import { HEAVY } from '../versions/chain-weights.js';
 
 export const DEFAULT_POLICY = {
   kind: 'demand',
@@ -36,9 +38,9 @@ const OWN_LIMITS = { ...DEFAULT_POLICY, kind: 'background', pageDeltas: 1 } as c
 
 /** A page whose image is due. */
 export type DuePage = { readonly chain: PageState } &
-  /** `isRead`: a read has made it due, so nothing suggests that it will change again. */
+  /** `isCold`: a read or its weight has made it due, so nothing suggests that it will change again soon. */
   (
-    | { readonly kind: 'page'; readonly key: PageKey; readonly isRead?: true }
+    | { readonly kind: 'page'; readonly key: PageKey; readonly isCold?: true }
     | { readonly kind: 'slru'; readonly slru: SlruName; readonly pageno: number }
   );
 
@@ -96,11 +98,6 @@ export class CoalesceQueue {
     return this.due.length + this.overdue.length;
   }
 
-  /** No relation page with fewer deltas, the one that began it included, gets an image. */
-  get shortestChain(): number {
-    return this.isLazy ? Infinity : this.pageDeltas;
-  }
-
   /** Returns the page's state. Valid until trim() or forget(). */
   page(fork: Fork, blkno: number): PageState {
     return (fork.pages = this.states(fork.pages)).at(blkno);
@@ -156,7 +153,23 @@ export class CoalesceQueue {
     const chain = this.page(fork, blkno);
     if (chain.due) return;
     chain.deltas = Math.max(chain.deltas, this.pageDeltas); // the count may be lost, or from before a restart
-    this.enqueue({ kind: 'page', chain, key: keyOf(fork, chain), isRead: true });
+    this.enqueue({ kind: 'page', chain, key: keyOf(fork, chain), isCold: true });
+  }
+
+  /** Makes the image of a page with a heavy chain due. Returns false if the policy writes none for that reason. */
+  heavy(fork: Fork, chain: PageState, weight: number): boolean {
+    if (!this.isOnDemand) return false;
+    const isOverdue = weight >= 2 * HEAVY;
+    if (chain.due && !isOverdue) return true;
+    chain.deltas = Math.max(chain.deltas, this.pageDeltas);
+    chain.due ||= !isOverdue;
+    (isOverdue ? this.overdue : this.due).push({
+      kind: 'page',
+      chain,
+      key: keyOf(fork, chain),
+      isCold: true,
+    });
+    return true;
   }
 
   /** Records a change of a visibility map page, as stored under `kind`. */

@@ -11,7 +11,6 @@ import type { ChangedBlock, PlainRecord } from '../../redo/plain-record.js';
 import { decodeRecord } from '../../wal/decode.js';
 import { ForkNumber, type BlockRef, type RelFileLocator, type WalRecord } from '../../wal/types.js';
 import type { BatchBytes, PageState } from '../versions/pending-versions.js';
-import { COLD_PAGE_DELTAS } from '../rows/changes.js';
 import type { CoalesceQueue } from './image-queue.js';
 import type { Fork } from '../versions/forks.js';
 import { Kind } from '../rows/keys.js';
@@ -62,7 +61,9 @@ export class PageWriter {
 
     private readonly bytes: BatchBytes,
   ) {
-    this.puts = new VersionPuts(bytes, parts.changes, queue.shortestChain > COLD_PAGE_DELTAS);
+    this.puts = new VersionPuts(bytes, parts.changes, (owner, page, weight) =>
+      queue.heavy(owner as Fork, page, weight),
+    );
     this.slru = new SlruWriter(parts, batch, this.puts, bytes, queue);
   }
 
