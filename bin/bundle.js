@@ -22,8 +22,6 @@ const DAEMONS = path.join(ROOT, 'dist', 'daemons');
 
 /** Loaded from node_modules, when they are used at all. */
 const EXTERNAL = [
-  // native code, found relative to the package's own files
-  '@nxtedition/rocksdb',
   // large, and only for making certificates
   '@peculiar/x509',
   'reflect-metadata',

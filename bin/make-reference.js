@@ -23,10 +23,6 @@ const ENVIRONMENT = [
   [['AURORA_BACKUP_PASSPHRASE'], 'Passphrase that encrypts and decrypts backups.'],
   [['AURORA_REDO_VERIFY'], '`on` or `off`: overrides `redoVerify` of storage nodes that are started now.'],
   [
-    ['AURORA_ROCKSDB'],
-    '`nxtedition` or `harper`: the binding of RocksDB, in place of the first that loads. A page store that `harper` has opened stays with it.',
-  ],
-  [
     ['AURORA_NODE_OPTIONS'],
     'Options of Node.js for daemons that are started now, also those that `NODE_OPTIONS` does not take.',
   ],

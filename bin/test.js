@@ -10,7 +10,7 @@
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync, statfsSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readFileSync, rmSync, statfsSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -175,10 +175,6 @@ const [, tier = given.length === 0 ? 'first' : null] =
   /^--tier=(first|second|all)$/.exec(given[0] ?? '') ?? [];
 if (tier) console.log(`These tests take ${DURATIONS[tier]} on two processors, after the installation.`);
 await setUp.prepare();
-// For Node.js 20 npm leaves the second binding of RocksDB out, and its tests would be skipped.
-const HARPER = `@harperfast/rocksdb-js-linux-${process.arch}-glibc`;
-if (!existsSync(path.join(root, 'node_modules', HARPER)))
-  await succeed([step('binding', process.execPath, ['test/arm64/add-packages.js', HARPER])]);
 /**
  * Where better-sqlite3's binary is needed and cannot be downloaded, it is compiled: beside the rest, and without
  * optimizations, which take most of the time and which a cluster's few rows do not need.

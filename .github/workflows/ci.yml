@@ -24,7 +24,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
         node: [20, 22, 24, 26]
         exclude:
-          # The RocksDB binding for arm64 needs Node.js 22.
+          # npm installs RocksDB for arm64 only with Node.js 22 and later.
           - { runner: ubuntu-24.04-arm, node: 20 }
     steps:
       - uses: actions/checkout@v5

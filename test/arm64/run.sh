@@ -8,14 +8,12 @@ home=$dir/root/home/user
 mkdir -p "$dir"
 [ -d "$dir/root" ] || test/arm64/debian.sh "$dir"
 npm run --silent build >/dev/null
-# The cluster comes back to this machine with harper's tables, and npm leaves that out for Node.js 20.
-node test/arm64/add-packages.js @harperfast/rocksdb-js-linux-x64-glibc
 
 rm -rf "$home/openaurora" "$home/new" "$home/2d8c38b4"
 mkdir "$home/openaurora"
 cp -a .mocharc.json ./*.json bin dist src templates test "$home/openaurora"
 cp -al node_modules "$home/openaurora" 2>/dev/null || cp -a node_modules "$home/openaurora"
-(cd "$home/openaurora" && node test/arm64/add-packages.js \
+(cd "$home/openaurora" && node bin/add-packages.js \
   @harperfast/rocksdb-js-linux-arm64-glibc @node-rs/crc32-linux-arm64-gnu better-sqlite3-13)
 node --import tsx -e 'import("./test/helpers/stored-cluster.ts").then((m) => m.unpackCluster("2d8c38b4", process.argv[1]))' "$home"
 

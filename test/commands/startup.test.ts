@@ -26,12 +26,7 @@ const HEAVY = {
     'node_modules/yoga-layout',
     'dist/src/terminal/live.js',
   ],
-  pages: [
-    'node_modules/@nxtedition',
-    'node_modules/@harperfast',
-    'src/engine/pages/store.ts',
-    'src/engine/redo',
-  ],
+  pages: ['dist/rocksdb', 'node_modules/@harperfast', 'src/engine/pages/store.ts', 'src/engine/redo'],
   manifest: ['node_modules/better-sqlite3', 'node_modules/better-sqlite3-13'],
   client: ['node_modules/pg', 'node_modules/pg-protocol', 'src/psql'],
   network: ['node_modules/ws', 'src/net'],

@@ -9,8 +9,8 @@ import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import path from 'node:path';
 import { nodeFs } from '../../src/engine/log/fs.js';
-import type { NativeBatch, NativeStore, StoreOptions } from '../../src/engine/pages/rocksdb/binding.js';
-import { bindingFor } from '../../src/engine/pages/rocksdb/choose.js';
+import type { NativeBatch, NativeStore } from '../../src/engine/pages/rocksdb/binding.js';
+import { binding } from '../../src/engine/pages/rocksdb/harper.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
 import { hash, Random } from '../chaos/random.js';
 import { THOROUGH } from './thorough.js';
@@ -29,7 +29,7 @@ export interface Failure {
   readonly code: keyof typeof MESSAGES;
   /** The first of them takes effect, although it reports the error. */
   readonly isApplied?: boolean;
-  /** A RocksDB store that has failed repeats its error until it is reopened, as the real one mostly does. */
+  /** A RocksDB store that has failed repeats its error until it is reopened, and then lacks all that was not flushed. */
   readonly isSticky?: boolean;
   /** Only writes whose description matches are counted, and can fail. */
   readonly only?: RegExp;
@@ -236,10 +236,10 @@ function wrapAll(dir: string): () => void {
   };
   wrapFs(replace, dir);
   wrapSqlite(replace);
-  replace(bindingFor(dir), 'open', (real) => async (storeDir, options) => {
+  replace(binding, 'open', (real) => (storeDir, options) => {
     const verdict = judge('rocksdb-open', storeDir);
     if (verdict) throw rocksError(verdict);
-    return failingStore((await real(storeDir, options as StoreOptions)) as NativeStore, storeDir as string);
+    return failingStore(real(storeDir, options) as NativeStore, storeDir as string);
   });
   syncBuiltinESMExports();
   return () => {
@@ -313,19 +313,11 @@ function wrapSqlite(replace: Replace): void {
 
 function failingStore(store: NativeStore, dir: string): NativeStore {
   let stuck: Verdict | null = null;
-  const write = (name: string, call: () => void): void => {
+  const write = <T>(name: string, call: () => T): T => {
     if (stuck) throw rocksError(stuck);
     const verdict = judge(name, dir);
     if (verdict?.isSticky) stuck = verdict;
-    now(verdict, rocksError, call);
-  };
-  /** Range deletions report their errors to a callback. */
-  const remove = (failed: (err: Error) => void, call: () => void): void => {
-    try {
-      write('rocksdb-delete', call);
-    } catch (err) {
-      process.nextTick(failed, err);
-    }
+    return now(verdict, rocksError, call);
   };
   return {
     batch(): NativeBatch {
@@ -340,20 +332,43 @@ function failingStore(store: NativeStore, dir: string): NativeStore {
         },
       };
     },
-    deleteRange: (gte, lt, failed) => remove(failed, () => store.deleteRange(gte, lt, failed)),
-    deleteAllFrom: (gte, failed) => remove(failed, () => store.deleteAllFrom(gte, failed)),
-    *purgeInSteps(gte, lt, rows, failed): Generator<void, void> {
-      const steps = store.purgeInSteps(gte, lt, rows, failed);
-      for (let isDone = false; !isDone;) {
-        write('rocksdb-purge', () => (isDone = steps.next().done === true));
-        if (!isDone) yield;
+    async flush(): Promise<void> {
+      let flushing = Promise.resolve();
+      try {
+        write('rocksdb-flush', () => void (flushing = store.flush()));
+      } finally {
+        await flushing;
+      }
+    },
+    deleteRange: (gte, lt) => write('rocksdb-delete', () => store.deleteRange(gte, lt)),
+    deleteAllFrom(gte, failed): void {
+      try {
+        write('rocksdb-delete', () => store.deleteAllFrom(gte, failed));
+      } catch (err) {
+        process.nextTick(failed, err);
+      }
+    },
+    *purgeInSteps(gte, lt): Generator<void, number> {
+      for (const steps = store.purgeInSteps(gte, lt); ; yield) {
+        const step = write('rocksdb-purge', () => steps.next());
+        if (step.done) return step.value;
       }
     },
     get: (key) => store.get(key),
     read: (gte, lt, limit, bytes, mode) => store.read(gte, lt, limit, bytes, mode),
-    reclaim: (bytes) => store.reclaim(bytes),
     reclaimPurged: (rows) => store.reclaimPurged(rows),
     property: (name) => store.property(name),
-    close: () => store.close(),
+    close: () => (stuck ? closeUnflushed(store, dir) : store.close()),
   };
+}
+
+/** RocksDB cannot flush while its directory is elsewhere. */
+async function closeUnflushed(store: NativeStore, dir: string): Promise<void> {
+  const away = `${dir}.away`;
+  nested(() => fs.renameSync(dir, away));
+  try {
+    await store.close();
+  } finally {
+    nested(() => fs.renameSync(away, dir));
+  }
 }

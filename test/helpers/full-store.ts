@@ -1,6 +1,6 @@
 /**
  * A process with a page store on a disk that fills up: writes until it is refused, waits for a line on its
- * standard input, opens the store again, and checks that all which was accepted is there. One argument: the
+ * standard input, opens the store again, and checks that all which was flushed is there, and no row after a lost one. One argument: the
  * directory. Says "full", then "whole" and what it saw.
  */
 import assert from 'node:assert/strict';
@@ -28,6 +28,7 @@ const write = (): void => {
   accepted++;
 };
 for (let i = 0; i < 200; i++) write();
+await db.flush();
 console.log('ready');
 await once(process.stdin, 'data');
 assert.throws(
@@ -49,6 +50,8 @@ assert.throws(
 await opening;
 assert.equal(batch.length, 0, 'what was refused is still in the batch');
 const refusedAt = accepted;
+accepted = db.keys(key(0), key(refusedAt + 1), refusedAt + 1).length;
+assert.ok(accepted >= 200, `only ${accepted} rows are left`);
 for (let i = 0; i < 200; i++) write();
 for (let n = 0; n < accepted; n++) assert.ok(db.get(key(n)), `key ${n} of ${refusedAt} is gone`);
 await db.close();

@@ -15,8 +15,13 @@ export const storedClusters = readdirSync(STORED)
   .map((file) => file.slice(0, -SUFFIX.length));
 
 /** Unpacks one below `dir`; returns its directory. `name` may begin with a directory of stored/. */
-export async function unpackCluster(name: string, dir: string): Promise<string> {
-  const packed = await readFile(path.join(STORED, `${name}${SUFFIX}`));
+export function unpackCluster(name: string, dir: string): Promise<string> {
+  return unpack(path.join(STORED, name), dir);
+}
+
+/** Unpacks the file `name`.tar.br below `dir`; returns the directory that it contains. */
+export async function unpack(name: string, dir: string): Promise<string> {
+  const packed = await readFile(name + SUFFIX);
   const params = { [constants.BROTLI_DECODER_PARAM_LARGE_WINDOW]: 1 };
   const tar = await promisify(brotliDecompress)(packed, { params });
   const unpacking = promisify(execFile)('tar', ['-x', '-C', dir]);

@@ -14,7 +14,6 @@ const DEBIAN: Platform = {
   isMusl: false,
   hasGlibc: true,
   hasGlibcxx: true,
-  cpuFlags: ['sse2', 'avx', 'avx2', 'bmi2'],
 };
 
 describe('the platform', function () {
@@ -27,7 +26,6 @@ describe('the platform', function () {
     ['Debian 11', { hasGlibc: false, hasGlibcxx: false }, /glibc 2\.34/, /docker build/],
     ['RHEL 9', { hasGlibcxx: false }, /GLIBCXX_3\.4\.30/, /docker build/],
     ['32-bit ARM', { arch: 'arm' }, /x64 or arm64/, /64-bit/],
-    ['a baseline virtual machine', { cpuFlags: ['sse2'] }, /AVX2 and BMI2/, /-cpu host/],
     ['Node.js 20.18', { node: '20.18.3' }, /Node\.js 20\.19 or later/, /later Node\.js/],
     ['Node.js 20 on arm64', { arch: 'arm64' }, /Node\.js 22\.18 or later on arm64/, /later Node\.js/],
   ];
@@ -42,9 +40,8 @@ describe('the platform', function () {
     const accepted: Partial<Platform>[] = [
       {},
       { node: '26.0.0' },
-      { node: '22.18.0', cpuFlags: ['sse2'] },
-      { arch: 'arm64', node: '22.18.0', cpuFlags: [] },
-      { hasGlibc: null, hasGlibcxx: null, cpuFlags: null },
+      { arch: 'arm64', node: '22.18.0' },
+      { hasGlibc: null, hasGlibcxx: null },
     ];
     for (const other of accepted) assert.equal(platformProblem({ ...DEBIAN, ...other }), null);
   });

@@ -63,8 +63,8 @@ const FORMS: Readonly<Record<string, (machine: Machine) => Promise<string>>> = {
     assert.match(await hintOf('hints', initdb), /^Install OpenAurora again .* without --omit=optional/);
     await sh('hints', install);
     // As in an installation that was copied from another kind of processor.
-    await sh('hints', 'rm -rf node_modules/@nxtedition node_modules/@harperfast');
-    assert.match(await hintOf('hints', initdb), /^Install OpenAurora again with Node.js 22/);
+    await sh('hints', 'rm -rf node_modules/@harperfast node_modules/openaurora/dist/rocksdb');
+    assert.match(await hintOf('hints', initdb), /^Install OpenAurora again on this machine/);
     await sh('hints', install);
     return path.join(dir, 'hints/node_modules/.bin');
   },

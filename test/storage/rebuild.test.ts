@@ -318,12 +318,7 @@ describe('storage: the rebuild', function () {
   for (const [title, unnoticed] of THOROUGH ? damages : damages.slice(0, 1))
     it(`of all nodes whose pages are damaged at once: ${title}`, async () => {
       const ids = volume.nodes.map(({ id }) => id);
-      for (const id of ids) {
-        // Reopening turns the contents of RocksDB's own WAL into a file.
-        await volume.kill(id, 'SIGTERM');
-        await volume.spawn(id);
-        await volume.kill(id, 'SIGTERM');
-      }
+      for (const id of ids) await volume.kill(id, 'SIGTERM');
       for (const [i, id] of ids.entries()) await flip(path.join(volume.node(id).dir, 'pages'), (i + 0.3) / 3);
       if (unnoticed === 'none')
         for (const id of ids) {

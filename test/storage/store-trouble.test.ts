@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { bindingFor } from '../../src/engine/pages/rocksdb/choose.js';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
 import { StoreTrouble } from '../../src/storage/volume/pages/store-trouble.js';
@@ -57,11 +56,11 @@ describe("among a node's stores,", () => {
     }
   });
 
-  it('RocksDB gets the largest cache that its binding accepts when more is asked for', async () => {
+  it('RocksDB gets a cache of more than 4 GiB', async () => {
     const db = await Rocks.open(dir, { ...SIZES, blockCacheBytes: 5 * 2 ** 30 });
     const capacity = Number(db.property('rocksdb.block-cache-capacity'));
     await db.close();
-    assert.equal(capacity, bindingFor(dir).name === 'nxtedition' ? 2 ** 32 - 1 : 5 * 2 ** 30);
+    assert.equal(capacity, 5 * 2 ** 30);
   });
 
   it("SQLite syncs through the drive's cache", () => {

@@ -9,8 +9,6 @@ import process from 'node:process';
 /** The symbol versions that the binaries of RocksDB and SQLite need. */
 const GLIBC = 'GLIBC_2.34';
 const GLIBCXX = 'GLIBCXX_3.4.30';
-/** The only binding of RocksDB for Node.js 20 uses these instructions without checking for them. */
-const X64_FLAGS = ['avx2', 'bmi2'];
 
 export const CONTAINER_ADVICE = `Run it in a Linux container. In a clone of OpenAurora (see docs/INSTALL.md):
     docker build -f templates/container/Dockerfile -t openaurora .
@@ -25,7 +23,6 @@ export const CONTAINER_ADVICE = `Run it in a Linux container. In a clone of Open
  * @property {boolean} isMusl
  * @property {boolean | null} hasGlibc Whether the C library is recent enough.
  * @property {boolean | null} hasGlibcxx Whether the C++ library is.
- * @property {string[] | null} cpuFlags
  */
 
 /** @param {string} file */
@@ -47,7 +44,6 @@ export function thisPlatform() {
     const file = library.exec(maps)?.[0];
     return file === undefined ? null : (readIfPossible(file)?.includes(`${version}\0`) ?? null);
   };
-  const flags = /^flags\s*:(.*)$/m.exec(readIfPossible('/proc/cpuinfo')?.toString() ?? '')?.[1];
   return {
     os: process.platform,
     arch: process.arch,
@@ -55,7 +51,6 @@ export function thisPlatform() {
     isMusl: maps.includes('/ld-musl-'),
     hasGlibc: provides(/\/.*\/libc(\.so\.6|-2\.\d+\.so)$/m, GLIBC),
     hasGlibcxx: provides(/\/.*\/libstdc\+\+\.so[.\d]*$/m, GLIBCXX),
-    cpuFlags: flags?.trim().split(' ') ?? null,
   };
 }
 
@@ -64,7 +59,7 @@ export function thisPlatform() {
  * @param {Platform} platform
  * @returns {{ reason: string, advice: string } | null}
  */
-export function platformProblem({ os, arch, node, isMusl, hasGlibc, hasGlibcxx, cpuFlags } = thisPlatform()) {
+export function platformProblem({ os, arch, node, isMusl, hasGlibc, hasGlibcxx } = thisPlatform()) {
   /** @type {(reason: string, advice?: string) => { reason: string, advice: string }} */
   const needs = (reason, advice = CONTAINER_ADVICE) => ({ reason: `a cluster needs ${reason}`, advice });
   if (os !== 'linux') return needs(`Linux, and this is ${{ darwin: 'macOS', win32: 'Windows' }[os] ?? os}`);
@@ -75,13 +70,6 @@ export function platformProblem({ os, arch, node, isMusl, hasGlibc, hasGlibcxx, 
       'Use a 64-bit Node.js on such a machine.',
     );
   const [major = 0, minor = 0] = node.split('.').map(Number);
-  const hasBothBindings = major > 22 || (major === 22 && minor >= 18);
-  const missing = X64_FLAGS.filter((flag) => arch === 'x64' && cpuFlags?.includes(flag) === false);
-  if (missing.length > 0 && !hasBothBindings)
-    return needs(
-      `a processor with ${missing.map((flag) => flag.toUpperCase()).join(' and ')}, or Node.js 22.18 or later`,
-      'Install a later Node.js. Or, in a virtual machine, choose the processor model of the host (QEMU: -cpu host).',
-    );
   if (isMusl) return needs('glibc, and this system has musl');
   if (hasGlibc === false) return needs('glibc 2.34 or later, and this system has an older one');
   if (hasGlibcxx === false)

@@ -78,6 +78,8 @@ export class PageStore implements PageReader {
    * applied. @internal
    */
   onBuilt: ((key: PageKey, deltas: number) => void) | null = null;
+  /** The store is known to reach this far after a crash. The rest would be built from the WAL again. */
+  flushed: Position;
   private marker: Marker;
   private kept: Lsn;
   /** The last reopening: they run one after the other. */
@@ -90,7 +92,7 @@ export class PageStore implements PageReader {
     readonly parts: StoreParts,
     readonly policy: CoalescePolicy | ReplayPolicy,
   ) {
-    this.marker = readMarker(parts.db);
+    this.flushed = this.marker = readMarker(parts.db);
     this.kept = this.storedHorizon();
     parts.relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
   }
@@ -480,7 +482,7 @@ export class PageStore implements PageReader {
   /** Makes the store look empty at once, because replaced() may fail. */
   private emptied(): void {
     this.replacements++;
-    this.marker = EMPTY_MARKER;
+    this.flushed = this.marker = EMPTY_MARKER;
     this.kept = INVALID_LSN;
   }
 
@@ -493,7 +495,7 @@ export class PageStore implements PageReader {
     times.forget();
     cache.clear();
     checkFormat(db);
-    this.marker = readMarker(db);
+    this.flushed = this.marker = readMarker(db);
     this.kept = this.storedHorizon();
     relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
     points.load();
@@ -507,17 +509,32 @@ export class PageStore implements PageReader {
   }
 
   /**
-   * Makes everything up to the applied LSN survive a power cut, and returns that LSN: WAL before it is not
-   * needed to rebuild this store.
+   * Makes everything up to the applied LSN survive a crash, and returns that LSN: WAL before it is not
+   * needed to rebuild this store. The thread waits meanwhile.
    */
   sync(): Lsn {
+    this.writeMarker(true);
+    this.flushed = this.marker;
+    return this.appliedLsn;
+  }
+
+  /** Like sync(), in the background. Throws NODE_STORE_BUSY if the store is replaced meanwhile. */
+  async flush(): Promise<void> {
+    if (this.marker.hasRelations !== this.parts.relations.isWhole) this.writeMarker(false);
+    const { replacements, marker } = this;
+    await this.parts.db.flush();
+    if (replacements !== this.replacements)
+      throw new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} was reopened`);
+    if (marker.appliedLsn > this.flushed.appliedLsn) this.flushed = marker;
+  }
+
+  private writeMarker(isSynced: boolean): void {
     const { db, relations } = this.parts;
     const batch = db.batch();
     const marker = { ...this.marker, hasRelations: relations.isWhole };
     putMarker(batch, marker);
-    batch.write(true);
+    batch.write(isSynced);
     this.marker = marker;
-    return marker.appliedLsn;
   }
 
   /** Writes a batch with its marker, and with its list of changes. For ingest only. @internal */
@@ -531,6 +548,7 @@ export class PageStore implements PageReader {
     batch.write(isSynced);
     changes.clear();
     this.marker = marker;
+    if (isSynced) this.flushed = marker;
     this.parts.forks.unwritten = false;
     this.parts.forks.trim();
   }

@@ -83,7 +83,7 @@ export interface PageStoreOptions {
   readonly coalesce?: CoalescePolicy;
   /** A custom policy that replaces `coalesce`. SLRU pages keep the default policy. */
   readonly replay?: ReplayPolicy;
-  /** Bytes of RocksDB's cache of uncompressed blocks; more than 4 GiB count as 4 GiB. Default 64 MiB. */
+  /** Bytes of RocksDB's cache of uncompressed blocks. Default 64 MiB. */
   readonly blockCacheBytes?: number;
   /**
    * Bytes of memtables. Default 128 MiB; up to four times that where there would otherwise be too many files.

@@ -231,7 +231,7 @@ export async function closeStores(
 ): Promise<void> {
   try {
     logUpkeep.save();
-    pages.sync();
+    await pages.flush();
   } catch (err) {
     // Both only save the next start some work: everything that was acknowledged is already durable.
     logger.error({ err }, `the last state was not saved: ${errorMessage(err)}`);

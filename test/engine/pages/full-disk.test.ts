@@ -1,5 +1,5 @@
 /**
- * RocksDB on a disk without a free byte: it refuses to write, keeps reading, loses nothing, and writes again
+ * RocksDB on a disk without a free byte: it refuses to write, keeps reading, loses nothing that was flushed, and writes again
  * once it is opened again.
  */
 import assert from 'node:assert/strict';

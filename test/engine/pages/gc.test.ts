@@ -242,7 +242,7 @@ describe('garbage collection in the page store', function () {
   it('may die at any moment: the copy of its directory answers the same, and a second pass finishes the first', async () => {
     const chance = random(7);
     const whole = await emptyVolume({ coalesce: { kind: 'lazy' }, pageCachePages: 0 });
-    // Memtables so large that all is still in RocksDB's own WAL, whose end a dead machine loses.
+    // Memtables so large that RocksDB does not flush by itself.
     const store = await emptyVolume({ coalesce: { kind: 'lazy' }, memtableBytes: 512 << 20 });
     const log = new WrittenLog(new Ingester(store, { secret: null }));
     const history = new RandomHistory(log, chance);
@@ -253,9 +253,6 @@ describe('garbage collection in the page store', function () {
       ingestEach(wholeIngester, log, log.records.length - 100);
     }
     store.sync();
-    const [walName] = (await fs.readdir(store.dir)).filter((file) => file.endsWith('.log'));
-    const walBytes = async (): Promise<number> => (await fs.stat(path.join(store.dir, walName!))).size;
-    const synced = await walBytes();
     const vacuum = new GarbageCollector(store, THOROUGH ? 23 : 131);
     vacuum.begin(history.ends[700]!);
     let states = 0;
@@ -263,12 +260,8 @@ describe('garbage collection in the page store', function () {
     for (let done = false; !done;) {
       done = vacuum.slice(() => true);
       const copy = `died-${states++}`;
-      const dir = path.join(directory.root, copy);
-      await fs.cp(store.dir, dir, { recursive: true, filter: (file) => path.basename(file) !== 'LOCK' });
-      // The first one loses all that was not synced.
-      const end = synced + Math.floor(((await walBytes()) - synced) * (states === 1 ? 0 : chance()));
-      await fs.truncate(path.join(dir, walName!), end);
-      const survivor = await directory.store(copy);
+      if (states > 1 && chance() < 0.7) await store.flush();
+      const survivor = await directory.crashed(store, copy);
       assert.ok(survivor.horizon <= store.horizon);
       if (survivor.horizon < store.horizon) cutShort++;
       assert.equal(survivor.appliedLsn, store.appliedLsn);
@@ -278,7 +271,7 @@ describe('garbage collection in the page store', function () {
       finish(again);
       compare(survivor, whole, history, chance, `${copy}, after a second pass`);
       await directory.close(survivor);
-      await fs.rm(dir, { recursive: true });
+      await fs.rm(survivor.dir, { recursive: true });
     }
     assert.ok(states > 5, `only ${states} states`);
     assert.ok(cutShort > 0, 'no crash came before the horizon was on disk');

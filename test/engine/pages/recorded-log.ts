@@ -4,6 +4,7 @@
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { unlessAbsent } from '../../../src/engine/absent-files.js';
 import { formatLsn, type Lsn } from '../../../src/engine/lsn.js';
 import { PageStore } from '../../../src/engine/pages/store.js';
 import type { PageStoreOptions } from '../../../src/engine/pages/types.js';
@@ -11,6 +12,7 @@ import { WalReader } from '../../../src/engine/wal/reader.js';
 import { openWalDirectory } from '../../../src/engine/wal/segments.js';
 import type { WalRecord } from '../../../src/engine/wal/types.js';
 import { importCluster, openSourceCluster } from '../../../src/storage/import/import.js';
+import { eventually } from '../../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../../helpers/plain-postgres.js';
 
 export interface RecordedLog {
@@ -95,6 +97,21 @@ export class StoreDirectory {
     const cluster = await openSourceCluster(dataDir);
     await importCluster(cluster, { pages: store.beginImport(cluster.lsn), appendLog: () => undefined });
     return store;
+  }
+
+  /** Opens a copy of `store` as a crash would leave it: with the writes up to its last flush. */
+  async crashed(store: PageStore, name: string): Promise<PageStore> {
+    const copy = path.join(this.root, name);
+    const listing = async (): Promise<string> => (await fs.readdir(store.dir)).join();
+    const count = (property: string): number => Number(store.parts.db.property(`rocksdb.${property}`));
+    await eventually('a copy during which no compaction ran', async () => {
+      if (count('compaction-pending') + count('num-running-compactions') > 0) return false;
+      const before = await listing();
+      await fs.rm(copy, { recursive: true, force: true });
+      await unlessAbsent(fs.cp(store.dir, copy, { recursive: true }), undefined);
+      return before === (await listing());
+    });
+    return this.store(name);
   }
 
   async close(store: PageStore): Promise<void> {

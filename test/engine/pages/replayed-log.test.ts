@@ -4,8 +4,6 @@
  * crash; and at the end against PostgreSQL's own files.
  */
 import assert from 'node:assert/strict';
-import { promises as fs } from 'node:fs';
-import path from 'node:path';
 import { isDbError } from '../../../src/engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../../src/engine/lsn.js';
 import { BLCKSZ } from '../../../src/engine/page/constants.js';
@@ -297,24 +295,15 @@ describe('the page store, compared with a replay of the same WAL,', function () 
   });
 
   it('continues after a crash in mid-ingest, and ingesting again changes nothing', async () => {
-    // Memtables so large that all is still in RocksDB's own WAL.
+    // Memtables so large that RocksDB does not flush by itself.
     const dying = await directory.imported('dying', log.baseDir, { memtableBytes: 512 << 20 });
     const half = log.records.length >> 1;
-    const [logFile] = (await fs.readdir(dying.dir)).filter((file) => file.endsWith('.log'));
-    const logBytes = async () => (await fs.stat(path.join(dying.dir, logFile!))).size;
-    const imported = await logBytes();
+    ingestAll(dying, () => 250, half >> 1);
+    await dying.flush();
     ingestAll(dying, () => 250, half);
-    // The directory as a dead machine leaves it: not closed, memtables lost, and the end of the unsynced WAL,
-    // too.
-    const copy = path.join(directory.root, 'survivor');
-    await fs.cp(dying.dir, copy, { recursive: true, filter: (file) => path.basename(file) !== 'LOCK' });
-    await fs.truncate(
-      path.join(copy, logFile!),
-      imported + Math.floor(((await logBytes()) - imported) * 0.6),
-    );
+    const store = await directory.crashed(dying, 'survivor');
+    assert.equal(store.appliedLsn, dying.flushed.appliedLsn);
     await directory.close(dying);
-
-    const store = await directory.store('survivor');
     assert.ok(store.appliedLsn > log.importLsn, 'the copy holds some of the ingest');
     assert.ok(store.appliedLsn < log.records[half - 1]!.endLsn, 'the copy lost some of the ingest');
     const applied = store.appliedLsn;

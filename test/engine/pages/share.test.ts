@@ -347,7 +347,7 @@ describe('stores that share pages', function () {
   });
 
   it("survive the parent's death at any moment of garbage collection, even after a point is released", async () => {
-    // Memtables so large that all is still in RocksDB's own WAL, whose end a dead machine loses.
+    // Memtables so large that RocksDB does not flush by itself.
     const parent = await filled(12, { memtableBytes: 256 << 20, coalesce: { kind: 'lazy' } });
     const { store, log } = parent;
     const child = await branch(parent);
@@ -362,26 +362,16 @@ describe('stores that share pages', function () {
     log.drop(rel);
     log.flush();
     store.sync();
-    const [walName] = (await fs.readdir(store.dir)).filter((file) => file.endsWith('.log'));
-    const walBytes = async (): Promise<number> => (await fs.stat(path.join(store.dir, walName!))).size;
-    let synced = await walBytes();
     let moments = 0;
     const vacuum = new GarbageCollector(store, 5);
     for (const round of ['kept', 'second given up'] as const) {
-      if (round !== 'kept') {
-        releasePoint(store, 'second');
-        synced = await walBytes();
-      }
+      if (round !== 'kept') releasePoint(store, 'second');
       vacuum.begin(store.appliedLsn);
       for (let done = false; !done; moments++) {
         done = vacuum.slice(() => true);
+        if (moments % 4 !== 0) await store.flush();
         if (moments % 3 !== 0 && !done) continue;
-        const copy = `died-${moments}`;
-        const copied = path.join(directory.root, copy);
-        await fs.cp(store.dir, copied, { recursive: true, filter: (file) => path.basename(file) !== 'LOCK' });
-        const lost = ((await walBytes()) - synced) * ((moments % 4) / 4);
-        await fs.truncate(path.join(copied, walName!), (await walBytes()) - Math.floor(lost));
-        const survivor = await directory.store(copy);
+        const survivor = await directory.crashed(store, `died-${moments}`);
         const reader = await directory.store(path.basename(dir), {}, survivor);
         assert.equal(difference(then, stateOf(reader, at)), null, `${round}, moment ${moments}`);
         if (round === 'kept') assert.equal(survivor.relationSize(rel, 0, second), 7);
@@ -394,7 +384,7 @@ describe('stores that share pages', function () {
         vacuumed(survivor);
         assert.equal(keysIn(survivor, KeySpace.page) + keysIn(survivor, KeySpace.held), 0);
         await directory.close(survivor);
-        await fs.rm(copied, { recursive: true });
+        await fs.rm(survivor.dir, { recursive: true });
       }
     }
     assert.ok(moments > 10, `only ${moments} moments`);

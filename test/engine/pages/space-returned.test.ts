@@ -12,7 +12,7 @@ import { DirectoryUse } from '../../../src/storage/volume/disk.js';
 import { StoreDirectory } from './recorded-log.js';
 import { controlAt, rel, START, WrittenLog } from './written-log.js';
 
-/** Enough rows for the binding harper to compact their range. */
+/** Enough rows for their range to be compacted. */
 const BLOCKS = 8200;
 /** The table that stays has one page for this many, so that it has some in every file. */
 const SPREAD = 32;

@@ -1,34 +1,16 @@
-/** What the tests of the RocksDB bindings share. */
-import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
+/** What the tests of RocksDB share. */
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import os from 'node:os';
 import path from 'node:path';
-import { AFTER_LAST_KEY, FIRST_KEY, type BindingName } from '../../../src/engine/pages/rocksdb/binding.js';
-import { bindingFor } from '../../../src/engine/pages/rocksdb/choose.js';
-import { HARPER_PACKAGE } from '../../../src/engine/pages/rocksdb/harper-addon.js';
+import { AFTER_LAST_KEY, FIRST_KEY } from '../../../src/engine/pages/rocksdb/binding.js';
 import { Rocks } from '../../../src/engine/pages/rows/rocks.js';
 import { LOADER } from '../../helpers/loader.js';
 
 export const SIZES = { blockCacheBytes: 1 << 20, memtableBytes: 1 << 20 };
 
-/**
- * Skips the suite unless this process uses nxtedition, and harper is installed too. npm leaves harper out for
- * Node.js 20; test/arm64/add-packages.js adds it.
- */
-export function needBothBindings(): void {
-  before(function () {
-    if (bindingFor(import.meta.dirname).name !== 'nxtedition') this.skip();
-    try {
-      createRequire(import.meta.url).resolve(HARPER_PACKAGE);
-    } catch {
-      this.skip();
-    }
-  });
-}
-
 export const key = (n: number): Buffer => Buffer.from(`k${String(n).padStart(7, '0')}`);
-/** Every fifth is as large as a page image, which one binding keeps in blob files. */
+/** Every fifth is as large as a page image, which RocksDB keeps in blob files. */
 export const value = (n: number): Buffer => Buffer.alloc(n % 5 === 0 ? 8192 : 40, `${n} `);
 export const numbers = (from: number, to: number): number[] =>
   Array.from({ length: to - from }, (_, i) => from + i);
@@ -87,16 +69,10 @@ export function scratchForEach(): Scratch {
   return scratch;
 }
 
-/** Runs store-child.ts. A process can have one binding only. */
-export function inChild(action: string, dir: string, binding?: BindingName): SpawnSyncReturns<string> {
+/** Runs store-child.ts, and returns the rows that it leaves. */
+export function writeAndBeKilled(dir: string): number[] {
   const program = path.join(import.meta.dirname, 'store-child.ts');
-  const env = { ...process.env, ...(binding && { AURORA_ROCKSDB: binding }) };
-  return spawnSync(process.execPath, [...LOADER, program, action, dir], { env, encoding: 'utf8' });
-}
-
-/** Returns the rows that the killed writer leaves. */
-export function writeAndBeKilled(dir: string, binding?: BindingName): number[] {
-  const { signal, stderr } = inChild('write', dir, binding);
+  const { signal, stderr } = spawnSync(process.execPath, [...LOADER, program, dir], { encoding: 'utf8' });
   if (signal !== 'SIGKILL') throw new Error(`the writer ended by itself: ${stderr}`);
   return [...numbers(0, 100), ...numbers(2900, 3100)];
 }

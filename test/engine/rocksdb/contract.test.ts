@@ -1,12 +1,22 @@
-/** The contract of `Rocks`, with the binding of this process. both-bindings.test.ts runs it with the other. */
+/** The contract of `Rocks`. */
 import assert from 'node:assert/strict';
-import { closeSync, existsSync, openSync, readdirSync, rmSync, statSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  openSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeSync,
+} from 'node:fs';
 import path from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
 import { isDbError } from '../../../src/engine/errors.js';
 import { AFTER_LAST_KEY, FIRST_KEY } from '../../../src/engine/pages/rocksdb/binding.js';
 import type { Rocks } from '../../../src/engine/pages/rows/rocks.js';
+import { unpack } from '../../helpers/stored-cluster.js';
 import { THOROUGH } from '../../helpers/thorough.js';
 import { content, fill, key, numbers, rethrow, scratchForEach, value, writeAndBeKilled } from './bindings.js';
 
@@ -93,7 +103,7 @@ describe('RocksDB', () => {
       if (does === 'reopen') await db.openAgain(null);
       else if (does === 'wait') for (let turn = 0; turn < 3; turn++) await nextTurn();
       else if (does === 'delete') {
-        db.deleteRange(key(from), key(to), rethrow);
+        db.deleteRange(key(from), key(to));
         for (const n of numbers(from, to)) model.delete(n);
       } else {
         fill(db, from, to);
@@ -125,10 +135,42 @@ describe('RocksDB', () => {
     assert.deepEqual(readdirSync(path.dirname(scratch.dir)), ['pages']);
   });
 
-  it('keeps its writes and range deletions when its process is killed', async () => {
+  it('keeps its flushed writes and range deletions when its process is killed', async () => {
     const expected = writeAndBeKilled(scratch.dir);
     assert.deepEqual(content(await open()), expected);
   });
+
+  it('finds its store after a crash while it forced RocksDB to close', async () => {
+    const expected = writeAndBeKilled(scratch.dir);
+    renameSync(scratch.dir, `${scratch.dir}.closing`);
+    assert.deepEqual(content(await open()), expected);
+  });
+
+  it('refuses writes after a flush has failed, and has only the flushed ones when it is reopened', async () => {
+    const db = await open();
+    fill(db, 0, 10);
+    await db.flush();
+    fill(db, 10, 20);
+    renameSync(scratch.dir, `${scratch.dir}-away`);
+    await assert.rejects(db.flush(), isDamage);
+    assert.throws(() => fill(db, 20, 21), isDamage);
+    await db.close();
+    renameSync(`${scratch.dir}-away`, scratch.dir);
+    await db.openAgain(null);
+    assert.deepEqual(content(db), numbers(0, 10));
+  });
+
+  for (const binding of ['nxtedition', 'harper'])
+    it(`opens a store that 2d4df45c wrote with ${binding} and did not close, and continues it`, async () => {
+      const dir = await unpack(path.join(import.meta.dirname, 'stored', binding), path.dirname(scratch.dir));
+      const db = await scratch.open(dir);
+      const expected = [...numbers(0, 100), ...numbers(4000, 5000), ...numbers(9000, 10_100)];
+      assert.deepEqual(content(db), expected);
+      fill(db, 10_100, 12_000);
+      await db.openAgain(null);
+      assert.deepEqual(content(db), [...expected, ...numbers(10_100, 12_000)]);
+      assert.deepEqual(scratch.faults, []);
+    });
 
   it('cannot be opened twice', async () => {
     const db = await open();

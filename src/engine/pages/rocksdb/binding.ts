@@ -1,4 +1,4 @@
-/** What the page store needs from a RocksDB binding. Its methods throw RocksDB's errors as they are. */
+/** What the page store needs from the binding of RocksDB. Its methods throw RocksDB's errors as they are. */
 
 export interface StoreOptions {
   readonly blockCacheBytes: number;
@@ -35,23 +35,13 @@ export interface NativeStore {
   batch(): NativeBatch;
   get(key: Buffer): Buffer | null;
   read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult;
-  deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void;
-  reclaim(bytes: number): void;
-  purgeInSteps(gte: Buffer, lt: Buffer, rows: number, failed: (err: Error) => void): Generator<void, void>;
+  flush(): Promise<void>;
+  deleteRange(gte: Buffer, lt: Buffer): void;
+  purgeInSteps(gte: Buffer, lt: Buffer): Generator<void, number>;
   reclaimPurged(rows: number): void;
   deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void;
   property(name: string): string;
   close(): Promise<void>;
-}
-
-/** The faster one first. */
-export const BINDING_NAMES = ['nxtedition', 'harper'] as const;
-export type BindingName = (typeof BINDING_NAMES)[number];
-
-export interface Binding {
-  readonly name: BindingName;
-  /** Opens or creates. */
-  open(dir: string, options: StoreOptions): Promise<NativeStore>;
 }
 
 /** The suffix of a store's directory while its files are being removed. The next opening removes what is left. */

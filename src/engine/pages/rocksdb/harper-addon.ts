@@ -5,10 +5,19 @@
  * itself, and has dependencies with install scripts. These types describe the add-on of the exact version in
  * package.json.
  */
+import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import path from 'node:path';
+import { DbError, errorMessage } from '../../errors.js';
+import { packageRoot } from '../../package-root.js';
 
 /** If a key or value has `start` and `end`, the add-on uses only that part. */
 export type Slice = Buffer & { start?: number; end?: number };
+
+export interface FlushOptions {
+  /** If false, the flush first waits for compactions that are behind, without a limit. */
+  readonly allowWriteStall: boolean;
+}
 
 /** A handle on one column family. Handles with the same path share one RocksDB. */
 export interface Database {
@@ -17,7 +26,9 @@ export interface Database {
   close(): void;
   /** Closes, and removes whatever is at the path. */
   destroy(): void;
-  flush(resolve: () => void, reject: (err: Error) => void): void;
+  /** Writes the memtables of all column families, atomically. */
+  flush(resolve: () => void, reject: (err: Error) => void, options: FlushOptions): void;
+  flushSync(options: FlushOptions): void;
   /** `bottommost` also rewrites the last level, and the blob files that it refers to. */
   compact(
     resolve: () => void,
@@ -26,7 +37,6 @@ export interface Database {
     end: Buffer,
     bottommost: boolean,
   ): void;
-  syncWalSync(): void;
   getSync(key: Buffer, flags: number): Buffer | undefined;
   getDBProperty(name: string): string | undefined;
   /** Iterators take their bounds from this buffer, and return keys in it. */
@@ -69,14 +79,36 @@ export interface Addon {
   };
 }
 
-export const HARPER_PACKAGE = `@harperfast/rocksdb-js-${process.platform}-${process.arch}-glibc`;
+const PACKAGE = `@harperfast/rocksdb-js-${process.platform}-${process.arch}-glibc`;
+let loaded: Addon | null = null;
 
-/** Throws if the package is not installed, or its binary cannot be loaded. */
+/** Throws INSTALL_NATIVE. */
 export function loadAddon(): Addon {
-  const addon = createRequire(import.meta.url)(HARPER_PACKAGE) as Addon;
+  if (loaded) return loaded;
+  const addon = requireAddon();
   // One thread writes, so the pool of locks for parallel commits would only take memory.
   addon.config({ occValidation: 'serial' });
   // process.exit() runs no cleanup hooks, and RocksDB's threads must end before its static objects do.
   process.once('exit', () => addon.shutdownOnExit());
-  return addon;
+  return (loaded = addon);
+}
+
+function requireAddon(): Addon {
+  // npm leaves the package out for Node.js 20, so the build has a copy (bin/rocksdb.js).
+  const copy = path.join(packageRoot(), 'dist', 'rocksdb', 'rocksdb-js.node');
+  const hasCopy = process.platform === 'linux' && process.arch === 'x64' && existsSync(copy);
+  try {
+    return createRequire(import.meta.url)(hasCopy ? copy : PACKAGE) as Addon;
+  } catch (cause) {
+    const reason = errorMessage(cause).trim().split('\n')[0];
+    throw new DbError(
+      'INSTALL_NATIVE',
+      `RocksDB cannot be loaded on ${process.platform}-${process.arch}: ${reason}`,
+      {
+        cause,
+        reaction: 'usage',
+        hint: 'Install OpenAurora again on this machine, without --omit=optional. See docs/INSTALL.md.',
+      },
+    );
+  }
 }

@@ -2,7 +2,7 @@
  * Range deletion for Harper's add-on, which can only delete row by row.
  *
  * A short range is deleted at once. A long one is recorded in a second column family and hidden from reads,
- * and its rows are deleted in slices, between other work. Both families share RocksDB's WAL, so the record is
+ * and its rows are deleted in slices, between other work. Both families are flushed together, so the record is
  * in order with batches.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -86,10 +86,11 @@ export class HiddenRanges {
     this.work();
   }
 
-  /** Deletes a range slice by slice, without hiding it. */
-  *deleteInSteps(gte: Buffer, lt: Buffer): Generator<void, void> {
+  /** Deletes a range slice by slice, without hiding it. Returns the number of its rows. */
+  *deleteInSteps(gte: Buffer, lt: Buffer): Generator<void, number> {
     const range = newRange(gte, lt);
     for (; range.next; yield) this.deleteSlice(range, range.next);
+    return range.deleted;
   }
 
   /**

@@ -1,5 +1,5 @@
 /**
- * Frees the space of many short ranges, for the binding harper. Page images lie in blob files, and such a file stays
+ * Frees the space of many short ranges. Page images lie in blob files, and such a file stays
  * as long as one of its pages does. So the ranges free nothing until the pages between them are rewritten, which
  * only a compaction of the whole store does.
  */

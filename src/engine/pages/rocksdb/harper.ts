@@ -1,9 +1,11 @@
 /**
- * The binding `@harperfast/rocksdb-js`, with RocksDB 11. It has binaries for x64 and arm64.
+ * A store on the binding `@harperfast/rocksdb-js`, with RocksDB 11.
  *
- * It reads the stores of RocksDB 9, but writes tables in a format that RocksDB 9 considers corrupt, and has
- * no option for that. So a store is marked before this binding opens it, and must use this binding from then
- * on.
+ * RocksDB's own WAL is off, since it would repeat ours. So writes become durable by a flush, and a crash leaves those
+ * up to the last flush. Logged writes must never be mixed in: recovery would add them, but not the writes between them.
+ *
+ * It reads the stores of RocksDB 9, which earlier releases used, and their WAL. But it writes tables in a format that
+ * RocksDB 9 considers corrupt, so a store is marked before it is opened.
  */
 import { closeSync, existsSync, mkdirSync, openSync, renameSync, rmSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -12,7 +14,6 @@ import {
   FIRST_KEY,
   REMOVED,
   UNLIMITED,
-  type Binding,
   type NativeBatch,
   type NativeStore,
   type ReadMode,
@@ -42,18 +43,14 @@ const openStores = new Map<string, number>();
 /** Handles whose RocksDB has refused to close, by directory. */
 const stuck = new Map<string, Database>();
 
-/** Whether only this binding can open the store. */
-export const needsHarper = (dir: string): boolean =>
-  [dir, dir + CLOSING].some((place) => existsSync(path.join(place, MARK_FILE)));
+const AT_ONCE = { allowWriteStall: true };
 
-/** Throws if the package is not installed, or its binary cannot be loaded. */
-export function loadHarper(): Binding {
-  const addon = loadAddon();
-  return {
-    name: 'harper',
-    open: async (dir, options) => new HarperStore(addon, path.resolve(dir), options),
-  };
-}
+/** An object, so that tests can make its calls fail. */
+export const binding = {
+  /** Opens or creates. */
+  open: (dir: string, options: StoreOptions): NativeStore =>
+    new HarperStore(loadAddon(), path.resolve(dir), options),
+};
 
 function mark(dir: string): void {
   const file = path.join(dir, MARK_FILE);
@@ -65,7 +62,7 @@ function mark(dir: string): void {
 
 /**
  * After a failed write the add-on closes RocksDB only by destroy(), so the files are moved out of its reach
- * meanwhile. RocksDB's WAL has all that was written, as after a crash. A call that was interrupted is
+ * meanwhile. The memtables are lost, as in a crash. A call that was interrupted is
  * completed by the next.
  */
 function forceClose(dir: string): void {
@@ -84,9 +81,9 @@ function familyOptions(name: string, { memtableBytes }: StoreOptions): Record<st
   return {
     name,
     mode: 'optimistic',
-    compression: 'zstd',
-    compressionLevel: 1,
-    // The sizes that the other binding derives from its budget.
+    disableWAL: true,
+    // The add-on refuses a second handle whose compression differs from the stored one.
+    ...(name === SECOND_FAMILY ? { compression: 'zstd', compressionLevel: 1 } : { compression: 'lz4' }),
     writeBufferSize: Math.floor(memtableBytes / 4),
     maxWriteBufferNumber: 6,
     // The minimum history for conflict checks; 0 would mean the maximum.
@@ -121,7 +118,7 @@ class HarperStore implements NativeStore {
       const { rows, hidden } = this.parts;
       if (!hidden.isEmpty) for (const key of batch.keysPut()) hidden.uncover(key);
       rows.write((transaction) => batch.addTo(transaction));
-      if (sync) rows.db.syncWalSync();
+      if (sync) rows.db.flushSync(AT_ONCE);
     });
   }
 
@@ -135,18 +132,15 @@ class HarperStore implements NativeStore {
     return (hidden.isEmpty ? rows : hidden).read(gte, lt, limit, bytes, mode);
   }
 
-  deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void {
-    try {
-      this.parts.hidden.delete(gte, lt);
-    } catch (err) {
-      process.nextTick(failed, err);
-    }
+  flush(): Promise<void> {
+    return new Promise((resolve, reject) => this.parts.rows.db.flush(resolve, reject, AT_ONCE));
   }
 
-  /** HiddenRanges counts the rows that it deletes, and compacts by itself. */
-  reclaim(): void {}
+  deleteRange(gte: Buffer, lt: Buffer): void {
+    this.parts.hidden.delete(gte, lt);
+  }
 
-  purgeInSteps(gte: Buffer, lt: Buffer): Generator<void, void> {
+  purgeInSteps(gte: Buffer, lt: Buffer): Generator<void, number> {
     return this.parts.hidden.deleteInSteps(gte, lt);
   }
 
@@ -178,12 +172,12 @@ class HarperStore implements NativeStore {
   }
 
   async close(): Promise<void> {
-    const { rows, hidden, rewriter } = this.parts;
+    const { hidden, rewriter } = this.parts;
     hidden.stop();
     rewriter.stop();
     try {
       // Otherwise closing would flush on this thread.
-      await new Promise<void>((resolve, reject) => rows.db.flush(resolve, reject));
+      await this.flush();
     } finally {
       this.closeNow();
     }

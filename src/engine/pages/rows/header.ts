@@ -37,11 +37,10 @@ export function checkFormat(db: Rocks): void {
     throw new DbError('PAGE_FORMAT', `the page store in ${db.dir} has format "${found.toString()}"`, {
       hint: `This release reads up to "${FORMAT_HOLDINGS.toString()}".`,
     });
-  // Written before the first delta run: a release that does not support them must not open the store after
-  // that.
+  // A release without delta runs must not open a store that has one. Writes become durable in their order.
   const batch = db.batch();
   batch.put(FORMAT_KEY, FORMAT);
-  batch.write(true);
+  batch.write(false);
 }
 
 /** Another major version has other WAL records and page layouts. */

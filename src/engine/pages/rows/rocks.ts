@@ -5,8 +5,6 @@
  *
  * A write that fails may have been applied all the same, or may appear at the next opening. So every later write is
  * refused until resume() or openAgain(), after which the caller must read its state from the store again.
- *
- * ../rocksdb/choose.ts picks one of two bindings.
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -22,7 +20,7 @@ import {
   type ReadMode,
   type ReadResult,
 } from '../rocksdb/binding.js';
-import { bindingFor } from '../rocksdb/choose.js';
+import { binding } from '../rocksdb/harper.js';
 import type { OnStoreFault, StoreFault } from '../types.js';
 
 /**
@@ -66,8 +64,9 @@ export class RocksBatch {
 
   /**
    * Writes all or nothing, after every batch written before it, and empties the batch. Without `sync` it
-   * survives a crash of the process, but perhaps not of the machine; what survives then is a prefix of the
-   * writes. After an error it is unknown whether the batch was written.
+   * is lost if the process dies, or the store is reopened after an error, before the next flush; what survives is a
+   * prefix of the writes. With `sync` the thread waits for a flush, which Rocks.flush() beforehand keeps short. After
+   * an error it is unknown whether the batch was written.
    */
   write(sync: boolean): void {
     const { batch } = this;
@@ -183,13 +182,13 @@ export class Rocks {
 
   private async openNative(): Promise<NativeStore> {
     const { sizes, dir } = this;
-    const binding = bindingFor(dir);
     const memtableBytes = await memtableBudget(dir, sizes.memtableBytes, sizes.maxFiles ?? Infinity);
     const onError = (err: unknown): void => void this.writeFailed(err);
     try {
       await fs.rm(dir + REMOVED, { recursive: true, force: true });
-      return await binding.open(dir, { blockCacheBytes: sizes.blockCacheBytes, memtableBytes, onError });
+      return binding.open(dir, { blockCacheBytes: sizes.blockCacheBytes, memtableBytes, onError });
     } catch (cause) {
+      if (isDbError(cause, 'INSTALL_NATIVE')) throw cause;
       const fault = faultOf(cause, dir);
       if (fault && fault.fault !== 'refused') throw fault.err;
       throw new DbError('NODE_STORE_OPEN', `cannot open the page store in ${dir}: ${errorMessage(cause)}`, {
@@ -216,6 +215,18 @@ export class Rocks {
     } catch (err) {
       throw this.writeFailed(err);
     }
+  }
+
+  /** Makes all earlier writes durable, in another thread. Throws like a write, also if the store is reopened meanwhile. */
+  async flush(): Promise<void> {
+    const db = this.write(() => this.db);
+    try {
+      await db.flush();
+    } catch (err) {
+      throw this.native === db ? this.writeFailed(err) : this.busy();
+    }
+    if (this.native !== db) throw this.busy();
+    this.assertWritable();
   }
 
   private writeFailed(err: unknown): DbError {
@@ -301,30 +312,23 @@ export class Rocks {
 
   /**
    * Removes all keys with gte <= key < lt, in a time that does not depend on their number; their space is
-   * freed later. In order with batches, unsynced like them. `failed` gets any error, soon after the call.
+   * freed later. In order with batches, unsynced like them.
    */
-  deleteRange(gte: Buffer, lt: Buffer, failed: (err: Error) => void): void {
-    this.write(() => this.db.deleteRange(gte, lt, this.reporting(failed)));
-  }
-
-  /**
-   * Reports that range deletions have just removed about `bytes`. Once that adds up to enough, the space is
-   * freed in the background, even if nothing more is written.
-   */
-  reclaim(bytes: number): void {
-    this.db.reclaim(bytes);
+  deleteRange(gte: Buffer, lt: Buffer): void {
+    this.write(() => this.db.deleteRange(gte, lt));
   }
 
   /**
    * Like deleteRange(), for one of many short ranges that lie between live rows, whose space RocksDB would not
-   * free by itself. It holds about `rows` rows, and nothing may be put into it before the last step. Call
+   * free by itself. Nothing may be put into it before the last step, which returns the number of its rows. Call
    * reclaimPurged() after the last range.
    */
-  *purgeInSteps(gte: Buffer, lt: Buffer, rows: number, failed: (err: Error) => void): Generator<void, void> {
-    const steps = this.db.purgeInSteps(gte, lt, rows, this.reporting(failed));
+  *purgeInSteps(gte: Buffer, lt: Buffer): Generator<void, number> {
+    const steps = this.db.purgeInSteps(gte, lt);
     for (const { db } = this; ; yield) {
       if (this.db !== db) throw new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} was reopened`);
-      if (this.write(() => steps.next().done)) return;
+      const step = this.write(() => steps.next());
+      if (step.done) return step.value;
     }
   }
 
@@ -335,17 +339,14 @@ export class Rocks {
 
   /**
    * Like deleteRange() up to the last key, for a store that is about to be filled again. Only few keys may
-   * lie before `gte`, and a crash during the call may remove them too.
+   * lie before `gte`, and a crash during the call may remove them too. `failed` gets any error, after the call.
    */
   deleteAllFrom(gte: Buffer, failed: (err: Error) => void): void {
-    this.write(() => this.db.deleteAllFrom(gte, this.reporting(failed)));
-  }
-
-  private reporting(failed: (err: Error) => void): (err: Error) => void {
-    return (err) => {
+    const report = (err: Error): void => {
       this.writeFailed(err);
       failed(err);
     };
+    this.write(() => this.db.deleteAllFrom(gte, report));
   }
 
   /** Removes everything. */
@@ -368,8 +369,8 @@ export class Rocks {
   }
 
   /**
-   * Safe to repeat. A close that fails still closes the store: data that it could not write comes back from
-   * the WAL.
+   * Safe to repeat. A close that fails still closes the store: what it could not write is lost, as in a
+   * crash.
    */
   async close(): Promise<void> {
     const { native } = this;
@@ -423,10 +424,7 @@ function refusal(err: unknown, dir: string): Fault {
   };
 }
 
-/**
- * The binding nxtedition makes files of 1/8 of the memtables' budget (binding.cc, InitOptions), and has no
- * option for them alone.
- */
+/** A memtable has a quarter of the budget, and its file is compressed to about half. */
 const FILES_PER_BUDGET = 8;
 /** The limit of the factor, because memory use grows with it. */
 const BUDGET_FACTOR_MAX = 4;
@@ -448,6 +446,7 @@ export async function memtableBudget(dir: string, least: number, maxFiles: numbe
 async function storedBytes(dir: string): Promise<number> {
   let bytes = 0;
   const names = await unlessAbsent(fs.readdir(dir), []);
-  for (const name of names) if (name.endsWith('.sst')) bytes += (await fs.stat(path.join(dir, name))).size;
+  for (const name of names)
+    if (/\.(sst|blob)$/.test(name)) bytes += (await fs.stat(path.join(dir, name))).size;
   return bytes;
 }

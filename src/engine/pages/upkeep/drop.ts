@@ -5,16 +5,12 @@
 import { DbError } from '../../errors.js';
 import { groupOf, isStriped, type Striping } from '../../placement/striping.js';
 import { deleteFillRows } from '../rows/fill-rows.js';
-import { KeySpace, PAGENO_BYTES, prefixEnd, REL_PREFIX, spaceKey, versionPageno } from '../rows/keys.js';
+import { KeySpace, PAGENO_BYTES, prefixEnd, REL_PREFIX, spaceKey } from '../rows/keys.js';
 import type { Rocks } from '../rows/rocks.js';
 import type { PageStore } from '../store.js';
 
-/** A stripe with fewer versions needs no range deletion, each of which slows reads until the next flush. */
-const FEW_VERSIONS = 64;
 /** About two milliseconds. */
 const SEARCHES_PER_STEP = 16;
-/** More than this in the first pages of a stripe says little about the others. */
-const ROWS_PER_PAGE_MAX = 8;
 const BLOCK_NUMBERS = 2 ** 32;
 
 /**
@@ -56,8 +52,6 @@ function* deleteStripesInSteps(
   striping: Striping,
   groups: ReadonlySet<number>,
 ): Generator<void, void> {
-  const batch = db.batch();
-  const failures: Error[] = [];
   const end = prefixEnd(spaceKey(KeySpace.page));
   let rows = 0;
   // The keys lead the way, because history has pages of forks that no longer exist.
@@ -69,32 +63,11 @@ function* deleteStripesInSteps(
     const next = blkno - (blkno % striping.stripeBlocks) + striping.stripeBlocks;
     const isMain = isStriped(key[REL_PREFIX - 1]!);
     from = isMain && next < BLOCK_NUMBERS ? blockKey(fork, next) : prefixEnd(fork);
-    if (isMain && groups.has(groupOf(striping, key.readUInt32BE(13), blkno))) {
-      const keys = db.keys(key, from, FEW_VERSIONS);
-      if (keys.length < FEW_VERSIONS) {
-        for (const version of keys) batch.delete(version);
-        batch.write(false);
-        rows += keys.length;
-      } else {
-        const estimate = estimateRows(db, keys, from, Math.min(next, BLOCK_NUMBERS) - blkno);
-        yield* db.purgeInSteps(key, from, estimate, (err) => failures.push(err));
-        rows += estimate;
-      }
-    }
+    if (isMain && groups.has(groupOf(striping, key.readUInt32BE(13), blkno)))
+      rows += yield* db.purgeInSteps(key, from);
     if (searches % SEARCHES_PER_STEP === 0) yield;
   }
-  yield; // a range deletion reports its failure after the call
-  if (failures[0]) throw failures[0];
   db.reclaimPurged(rows);
-}
-
-/** Estimates the rows of a stripe from its first keys. Its fork may end before all of its `blocks`. */
-function estimateRows(db: Rocks, first: readonly Buffer[], end: Buffer, blocks: number): number {
-  const [fork, blkno] = [first[0]!.subarray(0, REL_PREFIX), versionPageno(first[0]!)];
-  const rowsPerPage = first.length / (versionPageno(first.at(-1)!) - blkno + 1);
-  while (blocks > FEW_VERSIONS && db.keys(blockKey(fork, blkno + (blocks >> 1)), end, 1).length === 0)
-    blocks >>= 1;
-  return Math.ceil(blocks * Math.min(rowsPerPage, ROWS_PER_PAGE_MAX));
 }
 
 function blockKey(fork: Buffer, blkno: number): Buffer {

@@ -37,7 +37,6 @@ export class GarbageCollector {
   private replacements = 0;
   /** Points.removals when the pass began. */
   private removals = 0;
-  private failure: Error | null = null;
 
   constructor(
     private readonly store: PageStore,
@@ -75,7 +74,6 @@ export class GarbageCollector {
       batch: parts.db.batch(),
       counters: this.counters,
       stepKeys: this.stepKeys,
-      failed: (err) => (this.failure = err),
     };
     this.sweeps = [new RowSweep(pass, controlStates()), new ListedSweep(pass), new HeldSweep(pass)];
     if (unlistedLsn > 0 && unlistedLsn <= pass.horizon) this.sweeps.push(new WholeSweep(this.store, pass));
@@ -102,9 +100,6 @@ export class GarbageCollector {
   }
 
   private step(): void {
-    const { failure } = this;
-    this.failure = null;
-    if (failure) throw failure;
     if (this.sweeps[0]!.step()) return;
     this.sweeps.shift();
     if (this.sweeps.length === 0) this.counters.passes++;

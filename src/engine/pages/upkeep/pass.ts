@@ -29,7 +29,6 @@ export interface Pass {
   readonly counters: GcCounters;
   /** Keys of one step. */
   readonly stepKeys: number;
-  failed(err: Error): void;
 }
 
 export interface Sweep {

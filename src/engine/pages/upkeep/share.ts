@@ -12,6 +12,7 @@ import { DbError } from '../../errors.js';
 import { formatLsn, type Lsn } from '../../lsn.js';
 import type { SlruName } from '../../page/slru.js';
 import type { RelFileLocator } from '../../wal/types.js';
+import { AFTER_LAST_KEY, FIRST_KEY } from '../rocksdb/binding.js';
 import { EMPTY_ID, FactClass, rangesHave } from '../rows/facts.js';
 import { goneError, putLentForksFormat, putSharedFormat } from '../rows/header.js';
 import {
@@ -101,7 +102,8 @@ export function* shareFrom(
   assertThere();
   // Leftovers of an interrupted attempt are removed by one range deletion; if that fails, beginImport()
   // removes them row by row.
-  if (child.appliedLsn === 0) child.reset(() => undefined);
+  if (child.appliedLsn === 0 && child.parts.db.keys(FIRST_KEY, AFTER_LAST_KEY, 2).length > 1)
+    child.reset(() => undefined);
   child.beginImport(at);
   const { db, facts, origin, holdings } = child.parts;
   const batch = db.batch();

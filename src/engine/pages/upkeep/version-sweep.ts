@@ -4,7 +4,6 @@
  */
 import { isDbError } from '../../errors.js';
 import type { Lsn } from '../../lsn.js';
-import { BLCKSZ } from '../../page/constants.js';
 import { COLD_PAGE_DELTAS } from '../rows/changes.js';
 import { rangesHave, type PageRange } from '../rows/facts.js';
 import {
@@ -13,7 +12,6 @@ import {
   Kind,
   LSN_BYTES,
   OLDEST,
-  PAGENO_BYTES,
   PageVersionKey,
   prefixEnd,
   REL_PREFIX,
@@ -181,7 +179,7 @@ abstract class VersionSweep extends KeySweep {
 
   /** Replaces the page's chain up to `imageAt` by an image. */
   private replaceChainByImage(page: PageInSweep): void {
-    const { parts, batch, counters, failed } = this.pass;
+    const { parts, batch, counters } = this.pass;
     const { key, target } = this.keyOf(page.name);
     this.images++;
     let image: Buffer;
@@ -213,7 +211,7 @@ abstract class VersionSweep extends KeySweep {
       // The image must be written before the rest of the chain is removed.
       batch.write(false);
       if (page.points.length > 0) continue;
-      parts.db.deleteRange(behind, end, failed);
+      parts.db.deleteRange(behind, end);
       return;
     }
   }
@@ -285,24 +283,8 @@ function droppedFor(pass: Pass, name: Buffer): { readonly point: Lsn | null } | 
 function removeAtOnce(pass: Pass, name: Buffer): void {
   const keys = pass.parts.db.keys(name, prefixEnd(name), FEW_VERSIONS);
   if (keys.length < FEW_VERSIONS) for (const key of keys) pass.batch.delete(key);
-  else {
-    const bytes = blocksAtLeast(pass, name) * BLCKSZ;
-    pass.parts.db.deleteRange(name, prefixEnd(name), pass.failed);
-    pass.parts.db.reclaim(bytes);
-  }
+  else pass.parts.db.deleteRange(name, prefixEnd(name));
   pass.counters.forksRemoved++;
-}
-
-/** Estimates the length of a dropped fork to within a factor of two, with one search for each doubling. */
-function blocksAtLeast({ parts }: Pass, name: Buffer): number {
-  const [from, end] = [Buffer.concat([name, Buffer.alloc(PAGENO_BYTES)]), prefixEnd(name)];
-  let blocks = 0;
-  for (let next = FEW_VERSIONS; next < 2 ** 32; next *= 2) {
-    from.writeUInt32BE(next, name.length);
-    if (parts.db.keys(from, end, 1).length === 0) break;
-    blocks = next;
-  }
-  return blocks;
 }
 
 /** Removes the pages of the fork with this key, if it was dropped for good and there are any. */

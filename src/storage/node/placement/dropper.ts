@@ -80,6 +80,7 @@ export class Dropper {
     const asked = wanted.filter((_, i) => forecast[i] === 'drop');
     if (asked.length === 0) return wanted.length === 0 ? null : this.waitText(wanted, forecast);
     const named = new Set(asked.flatMap((group) => namedNodes(parts.placement.current!, group)));
+    await volume.pages.flush();
     const peers = livePeers(parts).filter(({ id }) => named.has(id));
     const answers = await askHoldings(parts, peers, volume.id, maskOf(asked));
     assertOpen(parts, volume);

@@ -129,6 +129,7 @@ export class Filler {
         if (!isDbError(err, 'NODE_BEHIND')) throw err;
         return `the WAL up to ${formatLsn(needed)}, where the history of the other nodes begins`;
       }
+      await pages.flush();
       assertOpen(parts, volume);
       const still = allowed();
       const groups = batch.filter((group) => hasGroup(still, group));
@@ -212,8 +213,10 @@ export class Filler {
     const { parts } = this;
     for (let isDone = false; !isDone;) {
       const round = await takeStepsIn(parts, volume, fill.roundInSteps());
-      if (round === null) isDone = await takeStepsIn(parts, volume, fill.finishInSteps());
-      else if (!(await this.copy(volume, fill, round, sources, progress))) return false;
+      if (round === null) {
+        await volume.pages.flush();
+        isDone = await takeStepsIn(parts, volume, fill.finishInSteps());
+      } else if (!(await this.copy(volume, fill, round, sources, progress))) return false;
     }
     parts.inventory.record(volume);
     parts.logger.info(

@@ -241,7 +241,8 @@ export class Branches {
     const isWhole = (): boolean => volumes.find(volumeId)?.needsPeers === false;
     const isShared = (): boolean => volumes.find(volumeId)?.pages.sharedFrom !== null;
     if (shares && !isShared() && volumes.has(parentId))
-      await volumes.with(parentId, (parent) => {
+      await volumes.with(parentId, async (parent) => {
+        await parent.pages.flush();
         // The branch may be in repair again, and share pages by now.
         if (isWhole() && !isShared()) releasePoint(parent.pages, volumeId);
       });
@@ -379,7 +380,10 @@ export class Branches {
     await volumes.remove(volumeId);
     await this.removeFiles(volumeId);
     if (branch.row.shares && volumes.has(parentId))
-      await volumes.with(parentId, (parent) => releasePoint(parent.pages, volumeId));
+      await volumes.with(parentId, async ({ pages }) => {
+        await pages.flush();
+        releasePoint(pages, volumeId);
+      });
     this.save({ ...branch.row, state: 'dropped', shares: false, holdings: undefined });
     this.logger.info({ branch: volumeId }, 'branch dropped');
   }

@@ -44,6 +44,7 @@ export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): 
   const { dir, nodeDir, nodeId, volumeId } = birth;
   assertWalPresent({ dir: nodeDir, nodeId });
   const apart = walApart(dir, nodeDir);
+  await parent.pages.flush();
   const control = await parent.logReader.controlState(at);
   retainPoint(parent.pages, volumeId, at, control);
   // A compute that starts at `at` continues in the middle of the segment of the last record.

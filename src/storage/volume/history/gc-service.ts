@@ -35,6 +35,8 @@ export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
 type Work = 'round' | 'pass' | 'times';
 
 const DISK_USE_MS = 5000;
+/** The pages of this much WAL are flushed, which bounds the replay after a crash, however few of them a node stores. */
+const UNFLUSHED_BYTES = 32 * 1024 * 1024;
 /** In idle mode the directories are measured this many times less often. */
 const IDLE_MEASURES = 12;
 /**
@@ -195,7 +197,14 @@ export class GcService {
       () => (this.updatingTimes = null),
     );
     await this.measure();
-    if (!this.config.enabled) return;
+    if (this.config.enabled) await this.collect();
+    // After the removal of WAL, which may free the space for it.
+    if (pages.appliedLsn - pages.flushed.appliedLsn >= UNFLUSHED_BYTES && pages.isWritable)
+      await pages.flush();
+  }
+
+  private async collect(): Promise<void> {
+    const { pages } = this.parts;
     if (this.parts.isShort()) this.endPointInTime();
     pages.raiseHorizon(this.target());
     this.starts.raise(this.target(true));
@@ -291,7 +300,7 @@ export class GcService {
 //   groups   In a spread cluster, the WAL that two holders of some group do not have yet, without any limit
 //            (engine/placement/wal-need.ts).
 //   archive  The WAL that is not in the volume's backups yet, up to a bound (volume/archive).
-//   pages    The WAL whose pages are not synced yet: they are made from it again after a crash.
+//   pages    The WAL whose pages are not flushed yet: they are made from it again after a crash.
 //   slots    The WAL from which replication slots decode, unless the disk is nearly full: then they are lost.
 //
 // Nothing else needs WAL. Versions of pages hold the records that they are made of, so neither point-in-time
@@ -329,14 +338,22 @@ export class LogRetention {
 
   /** Removes the WAL files that are no longer needed. */
   async drop(): Promise<void> {
-    const { log, pages } = this.parts;
+    // What is flushed goes first, since a flush needs disk space. Other needs may change while it runs.
+    if (!(await this.dropFlushed())) return;
+    await this.parts.pages.flush();
+    await this.dropFlushed();
+  }
+
+  /** Returns true if a flush would free more. */
+  private async dropFlushed(): Promise<boolean> {
+    const { log } = this.parts;
     this.recordPeers();
     const starts = this.parts.starts.neededLog || log.startLsn;
     const peers = this.peersNeed();
     const archive = this.parts.archiveNeeds?.() ?? log.durableEnd;
     const slots = this.parts.slotsNeed?.() ?? log.durableEnd;
     const others = lsn(Math.min(starts, peers, archive, slots, log.durableEnd));
-    if (others <= log.startLsn || !log.hasFilesBefore(others)) return;
+    if (others <= log.startLsn || !log.hasFilesBefore(others)) return false;
     const groups = this.parts.groupsNeed?.() ?? null;
     const needed = lsn(Math.min(others, groups ?? others));
     const isHeld = needed <= log.startLsn || !log.hasFilesBefore(needed);
@@ -347,20 +364,31 @@ export class LogRetention {
         'WAL is kept beyond its retention, until two holders of each group of pages have it',
       );
     }
-    if (isHeld) return;
-    const synced = pages.sync();
-    const dropped = await log.dropBefore(lsn(Math.min(needed, synced)));
+    if (isHeld) return false;
+    const flushed = this.pagesNeed();
+    const dropped = await log.dropBefore(lsn(Math.min(needed, flushed)));
     this.droppedBytes += dropped;
-    if (dropped === 0) return;
+    const isWorthFlush = flushed < needed && log.hasFilesBefore(needed);
+    if (dropped === 0) return isWorthFlush;
     const neededBy = {
       starts: formatLsn(starts),
       peers: formatLsn(peers),
       ...(groups !== null && { groups: formatLsn(groups) }),
       archive: formatLsn(archive),
       slots: formatLsn(slots),
-      pages: formatLsn(synced),
+      pages: formatLsn(flushed),
     };
     this.logger.info({ logStart: formatLsn(log.startLsn), bytes: dropped, neededBy }, 'old WAL removed');
+    return isWorthFlush;
+  }
+
+  /** After a crash, a compute may have to start where the flushed pages end: in the segment of their last record. */
+  private pagesNeed(): Lsn {
+    const { pages } = this.parts;
+    const last = pages.flushed.lastRecordLsn || pages.flushed.appliedLsn;
+    if (last === INVALID_LSN) return last;
+    const { segmentSize } = pages.controlSnapshot(pages.appliedLsn)!.state;
+    return lsn(last - (last % segmentSize));
   }
 
   private recordPeers(): void {

@@ -444,6 +444,8 @@ export class Rebuild {
     const control = pages.controlSnapshot(at);
     const peer = this.source.withLog(at, this.parts.holders.walNeed());
     if (peer && control) {
+      // The pages cannot be built again from a WAL that begins after them.
+      await pages.flush();
       await this.rebaseLog(peer, at, control.state);
       return;
     }
@@ -528,6 +530,7 @@ export class Rebuild {
       return false;
     }
     this.phase = 'finishing';
+    await this.parts.pages.flush();
     for (const steps = current.finishInSteps(); !steps.next().done; await turn())
       if (this.stopping.signal.aborted) throw new DbError('NODE_STOPPING', 'this node is stopping');
     return true;

@@ -355,6 +355,7 @@ export class ScrubService {
    */
   private async repair(run: ScrubRun, blkno: number, at: Lsn, peer: ReadyPeer, crc: number): Promise<void> {
     const one: ScrubRun = { ...run, first: blkno, count: 1 };
+    await this.parts.pages.flush();
     const [found] = await fetchPage(peer, one, at);
     const image = found ?? { blkno, version: lsn(0), image: Buffer.alloc(0) };
     if (image.blkno !== blkno || image.version > at || imageCrc(image.image) !== crc)

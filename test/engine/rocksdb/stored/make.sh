@@ -1,7 +1,7 @@
 #!/bin/bash
 # Makes a store with each of the two bindings of 2d4df45c, and kills the writer:
 #   make.sh CHECKOUT      CHECKOUT is a built clone of that commit, with both bindings installed
-# Each has compressed tables, range deletions, and rows in RocksDB's WAL alone. ../stored.test.ts has the expected rows.
+# Each has compressed tables, range deletions, and rows in RocksDB's WAL alone. ../contract.test.ts has the expected rows.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$1"
@@ -17,11 +17,3 @@ db.deleteRange(key(100), key(4000), rethrow);
 await db.openAgain(null);
 db.deleteRange(key(5000), key(9000), rethrow);
 fill(db, 10_000, 10_100);
-console.log(db.property('rocksdb.levelstats'), [1, 2, 3, 4, 5, 6].map((n) => db.property(`rocksdb.compression-ratio-at-level${n}`)));
-process.kill(process.pid, 'SIGKILL');
-JS
-  rm -f "$root/$binding"/LOG*
-  tar --sort=name --owner=0 --group=0 --numeric-owner -C "$root" -c "$binding" |
-    node -e 'process.stdin.pipe(require("node:zlib").createBrotliCompress()).pipe(process.stdout)' >"$here/$binding.tar.br"
-  rm -r "${root:?}/$binding"
-done
