@@ -103,6 +103,9 @@ export class FailingWrites {
   }
 }
 
+/** A sweep takes minutes, so it reports several failures at once. */
+const ERRORS_MAX = 8;
+
 export interface SweepOptions {
   /** The number of trials without THOROUGH. SEED chooses them. */
   readonly samples: number;
@@ -131,7 +134,7 @@ export async function failEachWrite(
   let hits = 0;
   const lane = async (): Promise<void> => {
     for (const failure of next) {
-      if (errors.length > 0) return;
+      if (errors.length >= ERRORS_MAX) return;
       try {
         if ((await trial(failure)).failed.length > 0) hits++;
       } catch (cause) {
@@ -141,7 +144,7 @@ export async function failEachWrite(
     }
   };
   await Promise.all(Array.from({ length: lanes }, lane));
-  if (errors[0]) throw errors[0];
+  if (errors[0]) throw new Error(errors.map(({ message }) => message).join('\n'), { cause: errors[0].cause });
   if (hits === 0) throw new Error(`no write was made to fail in ${chosen.length} trials`);
 }
 

@@ -118,8 +118,11 @@ export class NewClusterDirectory {
       assertEmpty(root);
       mkdirSync(run, { mode: 0o700 });
     } catch (cause) {
+      const isTaken = (cause as NodeJS.ErrnoException).code === 'EEXIST';
+      // On a network file system, a mkdir can fail after it has taken effect.
+      if (!isTaken && !(cause instanceof DbError)) removeEmpty([run]);
       removeEmpty(made);
-      if ((cause as NodeJS.ErrnoException).code === 'EEXIST') throw busy(root, makerOf(root));
+      if (isTaken) throw busy(root, makerOf(root));
       throw cause;
     }
     const directory = new NewClusterDirectory(root, made);
