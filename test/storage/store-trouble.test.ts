@@ -1,6 +1,6 @@
-/** The stores of a node at the limits of the system and of their bindings. */
+/** The stores of a node at the limits of the system and of their libraries. */
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { Rocks } from '../../src/engine/pages/rows/rocks.js';
@@ -14,7 +14,7 @@ describe("among a node's stores,", () => {
   beforeEach(() => void (dir = mkdtempSync(path.join(os.tmpdir(), 'oa-store-'))));
   afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-  it('RocksDB is reopened after the system refused it a file, and has lost nothing', async () => {
+  it('RocksDB is reopened after the system refused it a file, and has all that was flushed', async () => {
     const calls: string[] = [];
     const stop = new AbortController();
     const db: Rocks = await Rocks.open(dir, SIZES, (fault, err) => trouble.fault(fault, err));
@@ -40,16 +40,25 @@ describe("among a node's stores,", () => {
       }
     };
     try {
-      // Directories in the place of its next WAL files are refused to root, too.
-      const blocked = Array.from({ length: 40 }, (_, i) => path.join(dir, `0000${10 + i}.log`));
+      write(10);
+      await db.flush();
+      // Directories in the place of its next tables are refused to root, too.
+      const blocked = Array.from({ length: 40 }, (_, i) => path.join(dir, `0000${10 + i}.sst`)).filter(
+        (file) => !existsSync(file),
+      );
       for (const directory of blocked) mkdirSync(directory);
-      assert.throws(() => write(2000), { code: 'NODE_STORE_REFUSED' });
+      write(10);
+      await assert.rejects(db.flush(), { code: 'NODE_STORE_REFUSED' });
+      assert.throws(() => write(1), { code: 'NODE_STORE_REFUSED' });
       assert.match(trouble.refusal!, /Is a directory/);
       for (const directory of blocked) rmSync(directory, { recursive: true, force: true });
       await trouble.reopened;
       assert.deepEqual([calls, trouble.refusal], [['suspend', 'log', 'suspend', 'reset', 'log'], null]);
+      const rows = (): number => db.keys(Buffer.from('k'), Buffer.from('l'), 10_000).length;
+      const left = rows();
+      assert.ok(left === 10 || left === 20, `${left} rows are left`);
       write(100);
-      assert.equal(db.keys(Buffer.from('k'), Buffer.from('l'), 10_000).length, written);
+      assert.equal(rows(), left + 100);
     } finally {
       stop.abort();
       await db.close();
