@@ -135,7 +135,8 @@ export class Connection extends EventEmitter<ConnectionEvents> {
     this.lastHeardMs = performance.now();
   }
 
-  protected receive(data: RawData, isBinary: boolean): void {
+  /** Handles a message of the WebSocket, from ws or from a FrameReader. */
+  receive(data: RawData, isBinary: boolean): void {
     if (this.closedWith !== undefined) return;
     this.heard();
     try {

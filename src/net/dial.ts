@@ -61,11 +61,11 @@ export async function dial(
     finishRequest: (request) => void request.once('socket', (socket) => reader.attach(socket)).end(),
     ...socketOptions(reader, options),
   });
-  ws.once('open', () => reader.begin());
   const [peerName, keepAlive] = [`storage node ${where}`, options.keepAlive ?? DEFAULT_KEEP_ALIVE];
   const connection = options.delay
     ? new DistantConnection(ws, peerName, keepAlive, options.delay)
     : new DialedConnection(ws, peerName, keepAlive);
+  ws.once('open', () => reader.begin((payload) => connection.receive(payload, true)));
   let socket: TLSSocket | null = null;
   ws.once('upgrade', (response) => {
     if (options.tls) socket = response.socket as TLSSocket;

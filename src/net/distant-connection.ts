@@ -37,7 +37,7 @@ export class DistantConnection extends Connection {
     super.close(reason);
   }
 
-  protected override receive(data: RawData, isBinary: boolean): void {
+  override receive(data: RawData, isBinary: boolean): void {
     this.delay.after(() => super.receive(data, isBinary));
   }
 
