@@ -218,10 +218,11 @@ export class DiskCache implements PageSource {
     await Promise.all([this.work, this.catchingUp]);
   }
 
-  async fetch(file: string, firstBlock: number, count: number): Promise<Buffer> {
+  fetch(file: string, firstBlock: number, count: number): Promise<Buffer> {
+    const { source } = this.options;
     if (this.volume && !this.closed && !this.unable && this.used > this.limit && !isCatalog(file))
-      await this.writersFirst(count * BLCKSZ);
-    return await this.options.source.fetch(file, firstBlock, count);
+      return this.writersFirst(count * BLCKSZ).then(() => source.fetch(file, firstBlock, count));
+    return source.fetch(file, firstBlock, count);
   }
 
   /**

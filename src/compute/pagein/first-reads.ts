@@ -87,6 +87,7 @@ export class FirstReads {
   /** Returns these blocks as `fetch` would, or null if some were not prefetched: at once, if the first was not. */
   take(file: string, first: number, count: number): Promise<Buffer | null> | null {
     this.record(file, first, count);
+    if (this.pages.size === 0) return null;
     return this.pages.has(`${file} ${first}`) ? this.takeHeld(file, first, count) : null;
   }
 

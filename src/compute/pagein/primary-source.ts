@@ -56,12 +56,14 @@ export class PrimarySource extends VolumeSource {
     return this.first.files;
   }
 
-  override async fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
+  override fetch(path: string, firstBlock: number, count: number): Promise<Buffer> {
     const ahead = this.first.take(path, firstBlock, count);
-    const blocks = (ahead && (await ahead)) ?? super.fetch(path, firstBlock, count);
+    const blocks = ahead
+      ? ahead.then((held) => held ?? super.fetch(path, firstBlock, count))
+      : super.fetch(path, firstBlock, count);
     // By its first request PostgreSQL is running, and needs little else from us until it accepts sessions.
     this.begun ??= this.first.begin();
-    return await blocks;
+    return blocks;
   }
 
   /** From now on changed blocks may be evicted, so prefetched blocks may be stale. */
