@@ -9,6 +9,7 @@ import { useOf } from '../servers/processor-time.js';
 import { sql } from '../servers/sessions.js';
 import { numberSetting } from './benchmark.js';
 import type { Build } from './builds.js';
+import type { Comparison } from './comparison.js';
 import { runSteps, type Step } from './runner.js';
 
 const reads = numberSetting('PAGE_READS', 2000);
@@ -42,9 +43,9 @@ async function coldPasses(cluster: BuildCluster, source: string): Promise<Figure
     const [nodeMs, daemonMs] = [useOf(cluster.nodePids).ms, useOf([daemon]).ms];
     const { rows } = await client.query<{ us: number }>(`select micros_per_read(${first}) as us`);
     const title = `${source}, ${pass}`;
-    figures[`${title}: elapsed`] = rows[0]!.us;
-    figures[`${title}: the node`] = ((useOf(cluster.nodePids).ms - nodeMs) * 1000) / reads;
-    figures[`${title}: the compute's daemon`] = ((useOf([daemon]).ms - daemonMs) * 1000) / reads;
+    figures[`${title}: elapsed, µs`] = rows[0]!.us;
+    figures[`${title}: the node, µs`] = ((useOf(cluster.nodePids).ms - nodeMs) * 1000) / reads;
+    figures[`${title}: the compute's daemon, µs`] = ((useOf([daemon]).ms - daemonMs) * 1000) / reads;
   }
   return figures;
 }
@@ -66,10 +67,10 @@ const READS: Step<BuildCluster> = {
   },
 };
 
-/** Returns a table of the elapsed time, and of the processor time of both daemons, for each build. */
-export async function comparePageReads(bench: LabBench, builds: readonly Build[]): Promise<string> {
+/** Compares the elapsed time, and the processor time of both daemons, in microseconds for one page. */
+export async function pageReads(bench: LabBench, builds: readonly Build[]): Promise<Comparison> {
   const clusters: Record<string, BuildCluster> = {};
   for (const { name, directory } of builds)
     clusters[name] = await bench.clusterOf(directory, {}, { initdb: ['--storage-nodes=1'] });
-  return (await runSteps(clusters, [READS], ROUNDS)).table('Microseconds for one page');
+  return runSteps(clusters, [READS], ROUNDS);
 }

@@ -1,6 +1,6 @@
 /**
- * npm run bench -- steady: what storage costs on a cluster that is no longer new. PARTS ("aged,again,paced"), EARLIER
- * (none; a directory with a build, or a commit). aged-store.ts and paced-load.ts list the settings of their parts.
+ * npm run bench -- steady: what storage costs on a cluster that is no longer new. PARTS ("aged,page,again,paced"), EARLIER
+ * (none; a directory with a build, or a commit). The files of the parts list their settings.
  * "again" repeats pgbench's load of SCALE (20) and an UPDATE of a quarter of its rows on three nodes.
  */
 import type { LabBench } from '../servers/bench.js';
@@ -11,6 +11,7 @@ import { describeMachine, namesSetting, numberSetting, onBench, print } from './
 import { buildsToCompare, type Build } from './builds.js';
 import type { Comparison } from './comparison.js';
 import { pacedLoad } from './paced-load.js';
+import { pageReads } from './page-read.js';
 import { runSteps } from './runner.js';
 
 const scale = numberSetting('SCALE', 20);
@@ -33,7 +34,7 @@ async function loadAgain(bench: LabBench, builds: readonly Build[]): Promise<Com
   return runSteps(clusters, [{ prepare: measure, measure }], 3);
 }
 
-const PARTS = { aged: agedStore, again: loadAgain, paced: pacedLoad };
+const PARTS = { aged: agedStore, page: pageReads, again: loadAgain, paced: pacedLoad };
 const builds = buildsToCompare();
 print(`Machine: ${describeMachine()}`);
 for (const part of namesSetting('PARTS', Object.keys(PARTS) as (keyof typeof PARTS)[]))
