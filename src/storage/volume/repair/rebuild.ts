@@ -565,6 +565,7 @@ export class Rebuild {
       PageRebuild.beginInSteps(this.parts.pages, at, rows, control, parent, share),
     );
     this.rescued.begun();
+    await this.parts.pages.flush();
     this.logger.warn(
       { peer, lsn: formatLsn(at), pages: begun.pagesTotal, ...(groups.length > 0 && { groups }) },
       `rebuild begins: ${begun.pagesTotal} pages of node ${peer} as of ${formatLsn(at)}`,
@@ -583,6 +584,8 @@ export class Rebuild {
       this.lastError = null;
       if (performance.now() - told <= PROGRESS_MS) continue;
       told = performance.now();
+      // A slow copy would otherwise lose all its progress in a crash.
+      await this.parts.pages.flush();
       this.logger.info(this.progress(), 'rebuild continues');
     }
     return null;
