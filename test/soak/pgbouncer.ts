@@ -47,6 +47,10 @@ class Application {
 
   constructor(private readonly url: string) {}
 
+  get isConnected(): boolean {
+    return this.client !== null;
+  }
+
   async connect(): Promise<void> {
     const client = new pg.Client(this.url);
     client.on('error', () => {
@@ -135,6 +139,8 @@ describe(`PgBouncer with ${CLIENTS} clients`, function () {
       }
     };
     await Promise.all([...applications.map(work), happen()]);
+    // A connection that was lost after its last transaction counts for this phase, not for the next.
+    await Promise.all(applications.filter((one) => !one.isConnected).map((one) => one.write(tally)));
     const { acknowledged, errors, reconnects, longestMs } = tally;
     const seconds = (longestMs / 1000).toFixed(1);
     console.log(
