@@ -110,7 +110,7 @@ describe('PostgreSQL', function () {
     /** Records how it was called, and makes what `then` says in the directory "$prefix". */
     async function tool(then: string): Promise<string> {
       const file = path.join(dir, 'micromamba');
-      await program(file, `echo "$@" >> '${dir}/calls'\nprefix="$5"\nmkdir -p "$prefix/bin"\n${then}`);
+      await program(file, `echo "$@" >> '${dir}/calls'\nprefix="$4"\nmkdir -p "$prefix/bin"\n${then}`);
       return file;
     }
     const WORKS = `for one in postgres initdb; do
@@ -133,7 +133,7 @@ done`;
       assert.equal(bindir, path.join(realpathSync(dir), 'kept', environment!, 'bin'));
       assert.equal(
         await fs.readFile(path.join(dir, 'calls'), 'utf8'),
-        `create -y -q -p ${path.join(dir, 'kept', environment!)} --override-channels -c conda-forge postgresql=18\n`,
+        `create -y -p ${path.join(dir, 'kept', environment!)} --override-channels -c conda-forge postgresql=18\n`,
       );
       assert.equal(await first([environmentIn(path.join(dir, 'kept'))]), bindir);
     });

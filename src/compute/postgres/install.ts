@@ -268,7 +268,8 @@ async function removeHalfMade(dir: string): Promise<void> {
 }
 
 async function create(tool: string, prefix: string): Promise<void> {
-  const args = ['create', '-y', '-q', '-p', prefix, '--override-channels', '-c', 'conda-forge'];
+  // Not with -q, which also hides the reason of a failure.
+  const args = ['create', '-y', '-p', prefix, '--override-channels', '-c', 'conda-forge'];
   // PostgreSQL's account must be able to read it, whatever root's umask is.
   const shell = ['-c', 'umask 022; exec "$@"', 'sh', tool, ...args, `postgresql=${PG_MAJOR}`];
   const said = await new Promise<string | null>((resolve, reject) => {
