@@ -88,6 +88,8 @@ function familyOptions(name: string, { memtableBytes }: StoreOptions): Record<st
     maxWriteBufferNumber: 6,
     // The minimum history for conflict checks; 0 would mean the maximum.
     maxWriteBufferSizeToMaintain: 1,
+    // Pages are found by range reads, which use no Bloom filter. Nor would a scrub find damage in one.
+    bloomFilterBitsPerKey: 0,
     parallelismThreads: 2,
     infoLogLevel: 5,
   };
