@@ -1,5 +1,6 @@
 // The ingest loop does no work that nobody needs yet: small commits gather, and images are for computes' reads.
 import assert from 'node:assert/strict';
+import { setImmediate } from 'node:timers/promises';
 import { pino } from 'pino';
 import { DbError } from '../../src/engine/errors.js';
 import type { LogStore } from '../../src/engine/log/index.js';
@@ -61,6 +62,19 @@ describe('the pace of ingest', () => {
       loop.kick();
     });
     assert.ok(performance.now() - begun > 4 * LINGER_MS);
+  });
+
+  it('lets the event loop turn between attempts to read damaged WAL, which its repair needs', async () => {
+    let attempts = 0;
+    const isEndless = (): boolean => attempts > 100;
+    startLoop({
+      readable: () => lsn(store.appliedLsn + (isEndless() ? 0 : 2 << 20)),
+      onDamage: () => attempts++,
+    });
+    loop.kick();
+    await setImmediate();
+    assert.equal(attempts, 1);
+    await eventually('it tries again', () => attempts > 1);
   });
 
   describe('with WAL that keeps arriving', () => {

@@ -56,6 +56,7 @@ const HOLD_MS = 500;
  */
 const COPY_WAIT_MS = 20;
 const COPY_WAITS_MAX = 250;
+const DAMAGE_WAIT_MS = 50;
 /** Images written at a time: up to a millisecond, when their pages are not kept. */
 const IMAGES_AT_ONCE = 4;
 /**
@@ -249,6 +250,9 @@ export class IngestLoop {
       } catch (err) {
         if (!isDbError(err, 'LOG_DAMAGED')) throw err;
         this.options.onDamage(err);
+        this.write();
+        // Known damage is reported without any I/O, so an immediate retry would keep the repair from running.
+        await sleep(DAMAGE_WAIT_MS);
         return false;
       }
       if (this.decoder !== decoder) continue; // truncated meanwhile
