@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
+import { DbError } from '../../src/engine/errors.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import type { RelationFork } from '../../src/engine/pages/types.js';
@@ -193,6 +194,41 @@ describe('e2e: the last copies of a group', function () {
     await settled();
     assert.deepEqual(copied, before);
     await until('it is applied', () => IDS.every((id) => pagesOf(id).appliedLsn >= at(0.5)));
+  });
+
+  it('are put together from two damaged stores, one of which was given up for the other', async () => {
+    for (const id of ['n5', 'n6']) {
+      await volume.stop(id);
+      await start(id, { retention: {} });
+    }
+    const { rel, first, count } = stripeOf(0, at(0.5));
+    // n4 can apply no more WAL, n5 has yet to find an unreadable page, and the damaged store of n6 cannot be opened.
+    const { ingest } = node('n4').home;
+    const reset = ingest.reset.bind(ingest);
+    ingest.suspend();
+    ingest.reset = (): void => void ((hasAside('n4') || pagesOf('n4').appliedLsn !== at(0.5)) && reset());
+    writer.write(at(0.6));
+    await writer.committed(at(0.6));
+    await until('it is applied', () => IDS.every((id) => id === 'n4' || pagesOf(id).appliedLsn >= at(0.6)));
+    const expected = pagesOf('n5').getPages(rel, 0, first, count, at(0.6));
+    const unreadable = new DbError('PAGE_STORE_DAMAGED', 'the test says so');
+    const base = node('n5').home['base'];
+    const relation = base.relation.bind(base);
+    base.relation = (run, known): ReturnType<typeof relation> => {
+      if (run.relNumber !== ACCOUNT || run.blkno !== first || hasAside('n5')) return relation(run, known);
+      damage('n5');
+      return Promise.reject(unreadable);
+    };
+    pagesOf('n6').takeBack = (): Promise<void> => Promise.reject(unreadable);
+    for (const id of ['n4', 'n6']) damage(id);
+    await until('n5 is rebuilt', () => node('n5').home.rebuild.bytes > 0);
+    await settled();
+    await until('it is applied', () => IDS.every((id) => pagesOf(id).appliedLsn >= at(0.6)));
+    for (const id of PAGE_NODES) {
+      assert.ok(pagesOf(id).getPages(rel, 0, first, count, at(0.6)).equals(expected), id);
+      await volume.stop(id);
+      await start(id);
+    }
   });
 
   it('get their WAL after an absence beyond all retention, in which full disks made commits wait', async () => {

@@ -64,3 +64,27 @@ export function groupsOfDamagedOnly(groups: readonly number[], others: readonly 
     (group) => soundHolders(others, group).length === 0 && damagedHolders(others, group).length > 0,
   );
 }
+
+/** A fill that could not get pages of a group as of an LSN. `isUnreadable`: a holder has reported them as damaged. */
+export interface FailedFill {
+  readonly group: number;
+  readonly lsn: number;
+  readonly isUnreadable: boolean;
+}
+
+/**
+ * Says what may help, if only damaged peers hold the group; the better remedy comes first.
+ *
+ * - `rebuild`: a holder does not reach the LSN of the fill (see groupsOfDamagedOnly).
+ * - `take back`: the node may have given up its own damaged pages for a holder that had yet to find its damage. Once they
+ *   are back, another node can copy from both. With enough damaged holders the node would only give them up again.
+ */
+export function remediesFor(
+  { group, lsn, isUnreadable }: FailedFill,
+  others: readonly OtherCopy[],
+): ('rebuild' | 'take back')[] {
+  const damaged = soundHolders(others, group).length > 0 ? [] : damagedHolders(others, group);
+  const isBehind = damaged.some(({ appliedLsn }) => appliedLsn < lsn);
+  const isTooFew = damaged.length > 0 && damaged.length < DAMAGED_HOLDERS && (isUnreadable || isBehind);
+  return [...(isBehind ? (['rebuild'] as const) : []), ...(isTooFew ? (['take back'] as const) : [])];
+}

@@ -5,6 +5,7 @@ import type { HeldGroups } from '../../../src/engine/placement/held-groups.js';
 import {
   groupsOfDamagedOnly,
   irreplaceableGroups,
+  remediesFor,
   type OtherCopy,
 } from '../../../src/engine/placement/last-copies.js';
 import { walNeededByHolders, type HolderProgress } from '../../../src/engine/placement/wal-need.js';
@@ -82,5 +83,18 @@ describe('the groups that a node could not get back', () => {
   it('are copied by the rebuild itself only if a damaged node has them, and no sound one', () => {
     assert.deepEqual(groupsOfDamagedOnly([0, 1], [copy('a', 'damaged'), copy('c', 'sound', [1])]), [0]);
     assert.deepEqual(groupsOfDamagedOnly([0, 1], [copy('a', 'stuck'), copy('c', 'damaged', [1])]), [1]);
+  });
+
+  it('are sought in other ways when a fill fails that has only damaged holders', () => {
+    const remedies = (lsn: number, isUnreadable: boolean, ...others: OtherCopy[]): string[] =>
+      remediesFor({ group: 0, lsn, isUnreadable }, others);
+    const [a, b] = [copy('a', 'damaged'), copy('b', 'damaged')];
+    assert.deepEqual(remedies(1, true, a), ['take back']);
+    assert.deepEqual(remedies(2, false, a), ['rebuild', 'take back']);
+    assert.deepEqual(remedies(2, true, a, b), ['rebuild']);
+    assert.deepEqual(remedies(1, true, a, b), []);
+    assert.deepEqual(remedies(1, false, a), [], 'an outage');
+    assert.deepEqual(remedies(2, true, a, copy('c', 'sound')), []);
+    assert.deepEqual(remedies(2, true), []);
   });
 });

@@ -291,8 +291,9 @@ export class Filler {
     if (now - newer.atMs >= RATE_MS) progress.marks = [newer, { atMs: now, pages: progress.pagesDone }];
   }
 
-  private failed(volume: Volume, { group }: FillStep, err: unknown): never {
+  private failed(volume: Volume, { group, lsn: at }: FillStep, err: unknown): never {
     assertOpen(this.parts, volume);
+    volume.rebuild.fillFailed({ group, lsn: at, isUnreadable: isDbError(err, 'PAGE_STORE_DAMAGED') });
     if (this.isStalled(volume)) {
       const why = errorMessage(err);
       this.abandon(volume, [group], why);

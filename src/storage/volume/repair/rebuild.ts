@@ -36,7 +36,12 @@ import { PageRebuild } from '../../../engine/pages/upkeep/rebuild.js';
 import { retainedPoints, type SharedParent } from '../../../engine/pages/upkeep/share.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import { allGroups } from '../../../engine/placement/group-mask.js';
-import { irreplaceableGroups, type OtherCopy } from '../../../engine/placement/last-copies.js';
+import {
+  irreplaceableGroups,
+  remediesFor,
+  type FailedFill,
+  type OtherCopy,
+} from '../../../engine/placement/last-copies.js';
 import type { Acceptor } from '../../../engine/quorum/index.js';
 import type { RebuildStatus } from '../../../net/node-status.js';
 import type { IngestLoop } from '../pages/ingest-loop.js';
@@ -109,8 +114,9 @@ export class Rebuild {
   private damage: string | null = null;
   /** Damage that was found while there were no pages, so in the store that is being filled. */
   private copyDamage: string | null = null;
-  /** The reason why the pages are about to be exchanged for the damaged ones. */
+  /** The reason why intact pages are about to be given up. */
   private exchange: string | null = null;
+  private failedFill: FailedFill | null = null;
 
   constructor(
     private readonly parts: RebuildParts,
@@ -145,6 +151,12 @@ export class Rebuild {
   pagesDamaged(why: string): void {
     if (this.pagesMissing) this.copyDamage = why;
     else this.damage ??= why;
+    this.wake();
+  }
+
+  /** A rebuild, or the damaged pages that are kept aside, may provide what a fill could not get. */
+  fillFailed(fill: FailedFill): void {
+    this.failedFill = fill;
     this.wake();
   }
 
@@ -199,8 +211,8 @@ export class Rebuild {
       this.registration.wake();
       this.tryRejoin();
     }
-    if (this.running || !(this.hasWork || this.isAsideDue)) return;
-    this.running = (this.hasWork ? this.run() : this.reviewAside()).finally(() => {
+    if (this.running || !(this.hasWork || this.failedFill || this.isAsideDue)) return;
+    this.running = (this.hasWork ? this.run() : this.reviewCopies()).finally(() => {
       this.running = null;
     });
   }
@@ -394,31 +406,52 @@ export class Rebuild {
     return this.parts.holders.ask(retainedPoints(this.parts.pages).length > 0);
   }
 
-  /** Removes the damaged store when its groups are held again, or takes it back if one has no other copy left. */
-  private async reviewAside(): Promise<void> {
-    const { peers, holders, recordPagesGivenUp } = this.parts;
+  /** Removes the damaged store when its groups are held again, and acts if a group cannot be filled. */
+  private async reviewCopies(): Promise<void> {
+    const { aside, rescued, failedFill } = this;
+    this.failedFill = null;
     try {
       const others = await this.askHolders();
       if (this.stopping.signal.aborted) return;
-      if (this.aside.isDispensable(others)) {
-        await this.aside.remove();
+      if (aside.isKept && aside.isDispensable(others)) {
+        await aside.remove();
         this.logger.info('the damaged pages are removed: their groups are held again');
         return;
       }
-      const { length } = peers().all;
-      const lost = this.aside.lostGroups(others).length;
-      if (lost === 0 || others.length < length || !this.aside.canBeTakenBack) return;
-      // The status reports it before the peers are asked, as for any pages that are given up.
-      this.exchange = `${lost} groups have no copy except in the damaged pages of this node`;
-      const own = { id: this.options.nodeId, groups: holders.held, isDamaged: false };
-      if (irreplaceableGroups(own, await this.askHolders(), length).length > 0) return;
-      recordPagesGivenUp(true);
-      await this.takeBack(this.exchange);
+      if (others.length < this.parts.peers().all.length) return;
+      const lost = aside.lostGroups(others).length;
+      const remedies = failedFill ? remediesFor(failedFill, others) : [];
+      const unfilled = `only damaged nodes hold group ${failedFill?.group}, and it cannot be copied from them`;
+      if (lost > 0 && aside.canBeTakenBack) {
+        const why = `${lost} groups have no copy except in the damaged pages of this node`;
+        if (await this.givesUpIntactPages(why, true)) await this.takeBack(why);
+      } else if (remedies.includes('rebuild') && rescued.isWorthTrying(others)) {
+        if (!(await this.givesUpIntactPages(unfilled))) return;
+        this.logger.warn(`${unfilled}: this node is rebuilt as of an LSN that they have`);
+        rescued.remember();
+        await this.exchanging(() => this.parts.pages.discard());
+        rescued.tried(others);
+      } else if (remedies.includes('take back') && aside.canBeTakenBack) {
+        if (await this.givesUpIntactPages(unfilled)) await this.takeBack(unfilled);
+      }
     } catch (err) {
       this.logger.error({ err }, `rebuild: ${errorMessage(err)}`);
     } finally {
       this.exchange = null;
     }
+  }
+
+  /** Returns false if this node could not get all of its groups back. Damaged holders count only for a `lastResort`. */
+  private async givesUpIntactPages(why: string, lastResort = false): Promise<boolean> {
+    const { peers, holders, recordPagesGivenUp } = this.parts;
+    // The status reports it before the peers are asked, as for any pages that are given up.
+    this.exchange = why;
+    const own = { id: this.options.nodeId, groups: holders.held, isDamaged: false };
+    const others = (await this.askHolders()).filter(({ condition }) => lastResort || condition === 'sound');
+    if (irreplaceableGroups(own, others, peers().all.length).length > 0) return false;
+    if (this.stopping.signal.aborted || this.hasWork) return false;
+    recordPagesGivenUp(true);
+    return true;
   }
 
   /** Puts the damaged pages back into service until a peer is intact, if they can still be opened. */

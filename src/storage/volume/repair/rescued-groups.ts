@@ -17,6 +17,8 @@ export class RescuedGroups {
   private formerlyHeld: readonly number[] = [];
   private chosen: readonly number[] = [];
   private beginnings = 0;
+  /** The damaged peers at the last rebuild that began because a fill had failed. */
+  private triedWith = '';
 
   constructor(
     private readonly pages: Pick<PageStore, 'holdings'>,
@@ -38,6 +40,15 @@ export class RescuedGroups {
     const own = [...new Set([...this.formerlyHeld, ...(this.holders.named ?? [])])];
     this.chosen = this.beginnings < BEGINNINGS_MAX ? groupsOfDamagedOnly(own, others) : [];
     return this.chosen;
+  }
+
+  /** Whether a rebuild is worth beginning for a failed fill: only once, until the damaged peers or the slowest one change. */
+  isWorthTrying(others: readonly OtherCopy[]): boolean {
+    return describeDamaged(others) !== this.triedWith;
+  }
+
+  tried(others: readonly OtherCopy[]): void {
+    this.triedWith = describeDamaged(others);
   }
 
   /** The rebuild has written its plan. */
@@ -65,4 +76,12 @@ export class RescuedGroups {
     this.formerlyHeld = this.chosen = [];
     this.beginnings = 0;
   }
+}
+
+function describeDamaged(others: readonly OtherCopy[]): string {
+  const damaged = others.filter(({ condition }) => condition === 'damaged');
+  return [
+    ...damaged.map(({ id }) => id).sort(),
+    Math.min(...damaged.map(({ appliedLsn }) => appliedLsn)),
+  ].join();
 }
