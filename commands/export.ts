@@ -11,7 +11,7 @@ import { terminalProgress } from '../src/terminal/progress.js';
 
 export default class Export extends AuroraCommand {
   static override summary =
-    'Export a cluster, even a running one, as a data directory for any PostgreSQL 18.';
+    'Export a cluster, even a running one, as a data directory for a plain PostgreSQL.';
   static override description = `The directory contains all databases, roles and settings, as after a clean shutdown at one point in time, and nothing specific to OpenAurora. The pages come from the storage nodes, so no primary needs to run. The cluster is not changed.
 
 Prepared transactions are exported, and are still prepared. Unlogged tables are empty, as after a crash. Replication slots are not exported. A sequence may skip up to 32 values. Settings that have no effect in a cluster, such as archive_mode, are commented out in the new configuration files. The cluster's port is left out too; to run next to the cluster, choose a port with -o "-p 5433".
@@ -96,10 +96,11 @@ With --for-recovery, PostgreSQL first replays the cluster's WAL from that point,
   }
 }
 
-function nextStep({ pgdata, owner, replayFrom }: Exported): string {
+function nextStep({ pgdata, owner, replayFrom, postgresMajor }: Exported): string {
   const as = owner === null ? '' : ` as "${owner}"`;
   const start = `\n\n    pg_ctl -D ${shellWord(pgdata)} -l logfile start\n`;
-  if (replayFrom === null) return `\nSuccess. You can now start a PostgreSQL 18 on it${as} using:${start}`;
+  if (replayFrom === null)
+    return `\nSuccess. You can now start a PostgreSQL ${postgresMajor} on it${as} using:${start}`;
   return `\nSuccess. It continues with the cluster's WAL, of which it needs all segments from ${replayFrom} on. Set restore_command, and if it is
-not to go to the end a recovery_target, in ${path.join(pgdata, 'postgresql.conf')}; then start a PostgreSQL 18 on it${as} using:${start}`;
+not to go to the end a recovery_target, in ${path.join(pgdata, 'postgresql.conf')}; then start a PostgreSQL ${postgresMajor} on it${as} using:${start}`;
 }

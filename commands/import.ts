@@ -19,9 +19,10 @@ import { promptPassword } from '../src/terminal/progress.js';
 import { importNotice } from '../src/cluster/create/import-notice.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { clusterOptions, newClusterFlags } from '../src/cli/new-cluster-flags.js';
+import { MAJORS_TEXT } from '../src/engine/majors.js';
 
 export default class Import extends ClusterCommand {
-  static override summary = 'Create a cluster from the data directory of a stopped PostgreSQL 18.';
+  static override summary = `Create a cluster from the data directory of a stopped PostgreSQL ${MAJORS_TEXT}.`;
   static override description = `PGDATA must have been stopped cleanly (pg_ctl stop). It is only read, and can be
 started again as before; the two are independent from then on. The new cluster has its databases, roles, passwords and settings: postgresql.conf,
 postgresql.auto.conf, pg_hba.conf and pg_ident.conf. Replication slots and the contents of unlogged tables and sequences do not come along; they are named. Data checksums are verified
@@ -55,9 +56,8 @@ while pages are read, and are off in the new cluster: storage nodes have their o
   async run(): Promise<CreatedCluster | ImportSurvey> {
     const { args, flags } = await this.parse(Import);
     if (flags.check)
-      return this.check(
-        args.pgdata,
-        await findPostgres({ bindir: flags['pg-bindir'], user: flags['run-as'] }),
+      return this.check(args.pgdata, (postgresMajor) =>
+        findPostgres({ postgresMajor, bindir: flags['pg-bindir'], user: flags['run-as'] }),
       );
     const root = this.requireCluster(flags.pgdata);
     const options: AdoptOptions = {
@@ -84,7 +84,10 @@ while pages are read, and are off in the new cluster: storage nodes have their o
     return created;
   }
 
-  private async check(source: string, install: PgInstall): Promise<ImportSurvey> {
+  private async check(
+    source: string,
+    install: (postgresMajor: number) => Promise<PgInstall>,
+  ): Promise<ImportSurvey> {
     const survey =
       isConnectionString(source) && !existsSync(source)
         ? await surveyServer(await connector(source), install)

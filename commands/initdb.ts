@@ -1,12 +1,14 @@
 import { Args, Flags } from '@oclif/core';
 import { ClusterCommand } from '../src/cli/cluster-command.js';
 import { directoryFlag } from '../src/cli/command.js';
+import { pgVersionFlag } from '../src/cli/flags.js';
 import type { CreatedCluster, CreateOptions } from '../src/cluster/create/create.js';
 import { passwordIn } from '../src/cli/input-files.js';
 import { clusterOptions, newClusterFlags } from '../src/cli/new-cluster-flags.js';
 import { promptPasswords } from '../src/terminal/progress.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { DbError } from '../src/engine/errors.js';
+import { DEFAULT_MAJOR, MAJORS_TEXT } from '../src/engine/majors.js';
 
 /** Flags that PostgreSQL's initdb takes and that go through to it as they are. */
 const PASS_THROUGH = [
@@ -36,6 +38,7 @@ export default class Initdb extends ClusterCommand {
     '<%= config.bin %> initdb -D ./aurora-data -p 5433 -U alice -W',
     '<%= config.bin %> initdb -D ./aurora-data --storage-nodes 6 --zones 3',
     '<%= config.bin %> initdb -D ./aurora-data --tls',
+    '<%= config.bin %> initdb -D ./aurora-data --pg-version 17',
   ];
   static override args = {
     directory: Args.string({
@@ -47,6 +50,9 @@ export default class Initdb extends ClusterCommand {
   static override flags = {
     ...directoryFlag,
     ...newClusterFlags,
+    'pg-version': pgVersionFlag(
+      `major version of PostgreSQL: ${MAJORS_TEXT} (default: ${DEFAULT_MAJOR.postgresMajor})`,
+    ),
     username: Flags.string({ char: 'U', description: 'database superuser name', helpValue: 'NAME' }),
     auth: Flags.string({
       char: 'A',
@@ -145,6 +151,7 @@ export default class Initdb extends ClusterCommand {
       authLocal: flags['auth-local'] ?? flags.auth ?? 'trust',
       authHost: flags['auth-host'] ?? flags.auth ?? 'scram-sha-256',
       password,
+      postgresMajor: flags['pg-version'],
       initdbArgs,
     };
     const created = await this.cluster(root).create(options);

@@ -1,9 +1,9 @@
 /**
  * The catalog of a backup destination: opens a volume's backups, and chooses the base backup for a restore.
  */
-import { requireOurMajor } from '../engine/control/major-version.js';
 import { DbError } from '../engine/errors.js';
 import { formatLsn, type Lsn } from '../engine/lsn.js';
+import { majorOf } from '../engine/majors.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import type { BaseManifest } from './base/page-index.js';
 import { readVolumeFacts, volumeKey, VolumeStore, type VolumeFacts } from './format/volume.js';
@@ -47,7 +47,7 @@ export async function openCatalog(
       reaction: 'usage',
       hint: 'Use the URL that was given to "aurora backup configure --to".',
     });
-  requireOurMajor(volume, `the backup in ${url}`);
+  majorOf(volume, `the backup in ${url}`);
   const key = await volumeKey(volume, passphrase);
   return { volume, store: new VolumeStore(store, volume.volumeId, key) };
 }

@@ -3,6 +3,7 @@
  * destination is the right one.
  */
 import { DbError } from '../engine/errors.js';
+import type { OfMajorVersion } from '../engine/majors.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import { BASES, TAIL, VOLUME_OBJECT, WALS } from './format/names.js';
 import { isKeyOf, isLoss, readVolumeFacts, writeVolumeFacts, type VolumeFacts } from './format/volume.js';
@@ -44,7 +45,7 @@ export async function describeVolumes(store: ObjectStore, ids: readonly string[]
   return lines.sort((a, b) => a.logMs - b.logMs).map(({ line }) => line);
 }
 
-export interface OwnVolume {
+export interface OwnVolume extends OfMajorVersion {
   readonly volumeId: string;
   readonly systemIdentifier: string | undefined;
   readonly key: Buffer | null;
@@ -61,11 +62,11 @@ export interface OwnVolume {
  * errors of ObjectStore.
  */
 export async function recoverVolumeFacts(store: ObjectStore, own: OwnVolume): Promise<VolumeFacts | null> {
-  const { volumeId, timeline, copy } = own;
+  const { volumeId, timeline, copy, postgresMajor } = own;
   const there = await readableFacts(store, volumeId);
   if (there) return there;
   const model = copy && (await firstObject(store, `${volumeId}/`)) ? copy : await relativeOf(store, own);
-  return model && writeVolumeFacts(store, { ...model, volumeId, timeline });
+  return model && writeVolumeFacts(store, { ...model, volumeId, timeline, postgresMajor });
 }
 
 /** Builds the error for a configured destination that lacks the volume. */

@@ -1,7 +1,8 @@
 /** Flags and arguments that several commands share, and parsers for their sizes and durations. */
-import { Args, Flags } from '@oclif/core';
+import { Args, Flags, type Interfaces } from '@oclif/core';
 import { CACHE_BYTES_MIN, isCacheSize } from '../compute/cache-size.js';
 import type { StopMode } from '../compute/postgres/process.js';
+import { requestedMajor } from '../engine/majors.js';
 import { timerMs } from '../engine/timers.js';
 
 /** The compute that a command is about. */
@@ -168,3 +169,9 @@ export const expiresFlag = Flags.custom<number>({
     return ms;
   },
 });
+
+/** A major version of PostgreSQL that this release serves. */
+export function pgVersionFlag(description: string): Interfaces.OptionFlag<number | undefined> {
+  const parse = async (text: string): Promise<number> => requestedMajor(text).postgresMajor;
+  return Flags.custom<number>({ description, helpValue: 'MAJOR', parse })();
+}

@@ -78,7 +78,7 @@ export const newClusterFlags = {
   }),
   'cache-size': cacheSizeFlag(),
   'pg-bindir': Flags.string({
-    description: 'bin directory of the PostgreSQL 18 to use (default: the first that is found)',
+    description: 'bin directory of the PostgreSQL to use (default: the first that is found)',
     helpValue: 'DIR',
   }),
   'run-as': Flags.string({

@@ -1,24 +1,21 @@
 /** Finds PostgreSQL's client programs, such as pg_dump, for a cluster. */
 import path from 'node:path';
-import { findPostgres } from '../compute/postgres/install.js';
+import { findPostgres, postgresOf } from '../compute/postgres/install.js';
 import { installAdvice, installedPostgres, isProgram } from '../compute/postgres/machine.js';
 import { lastInstall } from '../compute/run/tried-postgres.js';
 import { DbError } from '../engine/errors.js';
 import { Cluster } from './directory/cluster.js';
 
 /**
- * Finds the program in the cluster's PostgreSQL installation, or else in any PostgreSQL 18. Throws
+ * Finds the program in the cluster's PostgreSQL installation, or else in one of the default version. Throws
  * CLUSTER_NO_PROGRAM, and what findPostgres throws.
  */
 export async function findProgram(name: string, home: string | undefined): Promise<string> {
   const volume = home === undefined ? null : Cluster.use(home, ({ manifest }) => manifest.volume);
-  const { bindir } =
-    (volume && lastInstall(volume)) ??
-    (await findPostgres({
-      bindir: volume?.pgBindir ?? undefined,
-      user: volume?.runAs ?? undefined,
-      progress: (line) => void process.stderr.write(`${line}\n`),
-    }));
+  const progress = (line: string): void => void process.stderr.write(`${line}\n`);
+  const { bindir } = volume
+    ? (lastInstall(volume) ?? (await postgresOf(volume, { progress })))
+    : await findPostgres({ progress });
   if (isProgram(path.join(bindir, name))) return path.join(bindir, name);
   // The npm package of earlier releases had only the server.
   const other = installedPostgres();

@@ -5,6 +5,7 @@ import { DEFAULT_FAILOVER_TIMES } from '../engine/computes/policy.js';
 import { computeSwitches, COMPUTE_SWITCHES, type ComputeSwitches } from '../engine/lab/switches.js';
 import { COMPUTE_ROLES, type ComputeRole } from '../engine/computes/types.js';
 import { DbError, errorMessage } from '../engine/errors.js';
+import { majorOf, UNRECORDED_MAJOR } from '../engine/majors.js';
 import { environmentSettings } from '../net/daemon/environment.js';
 import { isRoutes, routed, type Routes } from '../net/routes.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
@@ -112,8 +113,12 @@ export interface ComputeConfig {
   configuration: Configuration | null;
   /** The database role that the daemon's own sessions use. */
   superuser: string;
-  /** The directory of the PostgreSQL 18 programs; null: AURORA_PG_BINDIR, or else the first that is found. */
+  /** The volume's major version of PostgreSQL. */
+  postgresMajor: number;
+  /** The directory of that version's programs; null: AURORA_PG_BINDIR, or else the first that is found. */
   pgBindir: string | null;
+  /** The same for each major version, in case that a volume of another becomes main. */
+  pgBindirs: Readonly<Record<number, string>>;
   /** The account that PostgreSQL runs as when the daemon runs as root; null: postgres, or else `nobody`. */
   runAs: string | null;
   /** PostgreSQL settings for its command line, in addition to those that the daemon puts there. */
@@ -176,7 +181,9 @@ const DEFAULTS = {
   routes: {},
   tls: null,
   allowPlaintext: false,
+  postgresMajor: UNRECORDED_MAJOR,
   pgBindir: null,
+  pgBindirs: {},
   runAs: null,
   settings: {},
   postgresLog: null,
@@ -274,6 +281,7 @@ export function loadComputeConfig(file: string): ComputeConfig {
     requireTls(`storage node ${node.id}:`, node.host, config.tls, config.allowPlaintext);
   if (new Set(config.storage.map((node) => node.id)).size !== voters)
     throw bad('storage', 'a list of nodes with different ids');
+  majorOf(config);
   for (const field of ['pgBindir', 'runAs', 'postgresLog', 'resetsFile', 'copiedFile'] as const) {
     if (config[field] !== null && typeof config[field] !== 'string') throw bad(field, 'text or null');
   }

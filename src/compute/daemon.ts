@@ -18,6 +18,7 @@ import type {
 import { bestSuccessor } from '../engine/computes/policy.js';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
+import { UNRECORDED_MAJOR } from '../engine/majors.js';
 import { RefusalLog } from '../net/refusal-log.js';
 import { addTlsMetrics } from '../net/metrics.js';
 import { IsolationWatch } from './failover/isolation.js';
@@ -237,11 +238,16 @@ export class ComputeDaemon {
     return { role, state: phase, primary: this.primary, replica: this.replica, problem };
   }
 
-  private mainChanged({ volumeId, configuration }: MainBranchStatus): void {
+  private mainChanged(main: MainBranchStatus): void {
+    const { volumeId, configuration, postgresMajor = UNRECORDED_MAJOR } = main;
+    const { config } = this.context;
     // The machine follows only the first change that it is told of.
     this.nextConfig ??= {
-      ...this.context.config,
+      ...config,
       volumeId,
+      postgresMajor,
+      pgBindir:
+        postgresMajor === config.postgresMajor ? config.pgBindir : (config.pgBindirs[postgresMajor] ?? null),
       role: this.lifecycle.role,
       suspendAfterMs: this.sleeper.suspendAfterMs,
       ...(configuration && heldBy(configuration)),

@@ -2,7 +2,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { inHistory } from '../cluster/branches/former.js';
-import { findPostgres, reachableBy, type PgInstall } from '../compute/postgres/install.js';
+import { postgresOf, reachableBy, type PgInstall } from '../compute/postgres/install.js';
 import { DataDirFiles, writeDatabases, writeFrame } from '../compute/run/data-dir.js';
 import { ALTERED_FILE } from '../compute/files/volume-files.js';
 import { catalogsAt } from '../compute/nodes/catalogs.js';
@@ -10,6 +10,7 @@ import { inheritedNotice, withoutCronJobs } from '../engine/copies/inherited.js'
 import { subscriptionCatalog } from '../engine/copies/subscriptions.js';
 import { DbError, errnoWords } from '../engine/errors.js';
 import { formatLsn, type Lsn } from '../engine/lsn.js';
+import { majorOf } from '../engine/majors.js';
 import type { Moment } from '../engine/moment.js';
 import { BLCKSZ } from '../engine/page/constants.js';
 import { databaseDir } from '../engine/wal/relation-path.js';
@@ -43,6 +44,8 @@ export interface ExportOptions {
 
 export interface Exported {
   readonly pgdata: string;
+  /** The major version of PostgreSQL that can start on it. */
+  readonly postgresMajor: number;
   /** The LSN that all files are as of. */
   readonly lsn: string;
   /** The account that owns the directory, if it is not the current one. */
@@ -68,8 +71,7 @@ export function exportCluster(options: ExportOptions): Promise<Exported> {
 async function exportFrom(root: string, options: ExportOptions): Promise<Exported> {
   const source = await ExportSource.open(root, options.stop, options.warn);
   try {
-    const { pgBindir, runAs } = source.volume;
-    const install = await findPostgres({ bindir: pgBindir ?? undefined, user: runAs ?? undefined });
+    const install = await postgresOf(source.volume);
     const directory = ExportDirectory.claim(options.dataDir, install.runAs);
     try {
       return await fill(directory, source, install, options);
@@ -106,9 +108,11 @@ async function fill(
   await requireSpace(dir, total * BLCKSZ + state.segmentSize);
   const writer = new DataDirFiles(dir, owner);
   writeFrame(writer, frame);
-  writeDatabases(writer, manifest);
+  writeDatabases(writer, manifest, state);
   if (options.forRecovery) writer.write('recovery.signal', '');
-  for (const directoryOf of new Set(manifest.relations.map((fork) => databaseDir(fork.spcOid, fork.dbOid))))
+  for (const directoryOf of new Set(
+    manifest.relations.map((fork) => databaseDir(fork.spcOid, fork.dbOid, state)),
+  ))
     writer.mkdir(directoryOf);
   const { secret } = source;
   await writeBundles(dir, { files: manifest.files, secret, install, isClean: point.keepStatistics, warn });
@@ -146,6 +150,7 @@ async function fill(
     );
   return {
     pgdata: dir,
+    postgresMajor: majorOf(state).postgresMajor,
     lsn: formatLsn(at),
     owner: owner?.name ?? null,
     replayFrom: point.replayFrom,

@@ -12,6 +12,7 @@ import { BLCKSZ, RELSEG_SIZE } from '../engine/page/constants.js';
 import type { DataDirManifest, RelationFork } from '../engine/pages/types.js';
 import { splitPages } from '../engine/copies/catalog.js';
 import { disableOnPage, subscriptionCatalog } from '../engine/copies/subscriptions.js';
+import type { OfMajorVersion } from '../engine/majors.js';
 import { relationPath, segmentPath } from '../engine/wal/relation-path.js';
 import { ForkNumber } from '../engine/wal/types.js';
 import type { ExportSource } from './source.js';
@@ -41,12 +42,16 @@ export function* pageFiles(
 ): Generator<PageFile> {
   const { relations } = input.manifest;
   const isUnlogged = unloggedAmong(relations.filter((fork) => fork.fork === ForkNumber.init));
-  const subscriptions = relationPath(subscriptionCatalog(input.manifest.relmaps), ForkNumber.main);
+  const subscriptions = relationPath(
+    subscriptionCatalog(input.manifest.relmaps),
+    ForkNumber.main,
+    input.state,
+  );
   for (const fork of relations) {
     if (isUnlogged(fork) && fork.fork !== ForkNumber.init) continue;
-    for (const file of segments(source, fork, fork.fork, at))
+    for (const file of segments(source, fork, fork.fork, at, input.state))
       yield file.path === subscriptions ? disabled(file) : file;
-    if (fork.fork === ForkNumber.init) yield* segments(source, fork, ForkNumber.main, at);
+    if (fork.fork === ForkNumber.init) yield* segments(source, fork, ForkNumber.main, at, input.state);
   }
   for (const { path: file, slru, firstPage, pages } of slruFiles(input))
     yield {
@@ -73,8 +78,14 @@ function disabled(file: PageFile): PageFile {
 }
 
 /** The segment files of a fork, under the name of `as`. */
-function* segments(source: ExportSource, fork: RelationFork, as: number, at: Lsn): Generator<PageFile> {
-  const name = relationPath(fork, as);
+function* segments(
+  source: ExportSource,
+  fork: RelationFork,
+  as: number,
+  at: Lsn,
+  of: OfMajorVersion,
+): Generator<PageFile> {
+  const name = relationPath(fork, as, of);
   for (let segment = 0; segment === 0 || segment * RELSEG_SIZE < fork.nblocks; segment++) {
     const firstBlock = segment * RELSEG_SIZE;
     yield {

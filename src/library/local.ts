@@ -45,6 +45,7 @@ export class Local extends ClusterBranches implements LocalCluster {
         authLocal: 'trust',
         authHost: 'scram-sha-256',
         initdbArgs: [...(options.initdbArgs ?? [])],
+        postgresMajor: options.postgresMajor,
         pgBindir,
         signal,
       });

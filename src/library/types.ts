@@ -13,7 +13,9 @@ export interface ClusterOptions {
   readonly password?: string;
   /** Options for PostgreSQL's initdb, such as `--locale=C` or `--set=shared_buffers=32MB`. */
   readonly initdbArgs?: readonly string[];
-  /** The directory of PostgreSQL's programs. Default: the first PostgreSQL 18 that is found. */
+  /** The major version of PostgreSQL: 17 or 18. Default: 18. */
+  readonly postgresMajor?: number;
+  /** The directory of that version's programs. Default: the first that is found. */
   readonly pgBindir?: string;
   /** Default: true. */
   readonly start?: boolean;

@@ -18,8 +18,8 @@ export interface NodeStatus {
    * from older releases, which have none.
    */
   features?: readonly string[];
-  /** The volume's major version of PostgreSQL. Absent from older releases: 18. */
-  postgresMajor?: number;
+  /** The volume's major version of PostgreSQL. Absent while the node has no pages, and from older releases: 18. */
+  postgresMajor?: number | undefined;
   pid: number;
   /** How many times this node's process has started. */
   generation: number;
@@ -146,6 +146,8 @@ export interface MoveStatus {
 /** The volume that the computes in the cluster's own directories serve. A restore changes it. */
 export interface MainBranchStatus {
   volumeId: string;
+  /** Its major version of PostgreSQL, if the hosts have agreed on it. Absent: 18. */
+  postgresMajor?: number | undefined;
   /** Its members; null: this node does not know them, or voters are fixed. */
   configuration: Configuration | null;
   /** True if all hosts have agreed on it. Otherwise it is the setting that this node was started with. */

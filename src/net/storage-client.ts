@@ -1,5 +1,4 @@
 /** The client of a storage node, with a method for each request of the protocol. */
-import { requireOurMajor } from '../engine/control/major-version.js';
 import { DbError } from '../engine/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { formatMicros, type Moment } from '../engine/moment.js';
@@ -21,6 +20,7 @@ import type { RunDigest, ScrubRun } from '../engine/pages/upkeep/scrub.js';
 import type { ControlState } from '../engine/control/state.js';
 import type { ComputeHeartbeat, ComputesView } from '../engine/computes/types.js';
 import type { GossipView } from '../engine/gossip/types.js';
+import { majorOf } from '../engine/majors.js';
 import type { BaseImage, BaseRow } from '../engine/pages/upkeep/base.js';
 import { unpackForks } from '../engine/pages/rows/packed-forks.js';
 import type { DatabaseEntry, DataDirManifest, PackedManifest, VersionInfo } from '../engine/pages/types.js';
@@ -204,7 +204,7 @@ export class StorageClient extends RequestClient {
   /** Throws VOLUME_OTHER_POSTGRES: no data directory or copy is made without this state. */
   async controlState(request: { lsn: Lsn }, timeoutMs?: number): Promise<ControlState> {
     const { state } = await this.request(m.GetControlState, request, m.ControlStateAt, timeoutMs);
-    requireOurMajor(state, `the volume on storage node ${this.nodeId}`);
+    majorOf(state, `the volume on storage node ${this.nodeId}`);
     return state;
   }
 

@@ -8,6 +8,7 @@ const DEV: BranchEntry = {
   name: 'dev',
   label: 'ep-1',
   volumeId: 'v1',
+  postgresMajor: 18,
   parentId: 'v0',
   parent: null,
   lsn: '0/1000000',

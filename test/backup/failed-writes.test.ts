@@ -43,6 +43,7 @@ import type { IngestLoop } from '../../src/storage/volume/pages/ingest-loop.js';
 import { BaseService } from '../../src/storage/volume/pages/page-service.js';
 import { difference, stateOf, type VolumeState } from '../engine/pages/volume-state.js';
 import { failEachWrite, FailingWrites, type Failure } from '../helpers/failing-writes.js';
+import { TEST_MAJOR } from '../helpers/major.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
@@ -299,7 +300,7 @@ describe('after a failed write', function () {
       disturbed(failure, async (dir, disk) => {
         const root = path.join(dir, 'c');
         await create(root, disk, () =>
-          buildCluster({ root, port: 5432, storageNodes: 1, tls: 'own' }, async () => ({
+          buildCluster({ root, port: 5432, storageNodes: 1, tls: 'own', major: TEST_MAJOR }, async () => ({
             superuser: 'postgres',
             fileSecret: null,
             open: async () => ({

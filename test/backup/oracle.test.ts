@@ -110,6 +110,7 @@ describe("restores, compared with PostgreSQL's recovery,", function () {
     for (const time of times) {
       const theirs = await startPlainPostgres({
         copyOf: plain,
+        superuser: cluster.superuser,
         signalFile: 'recovery.signal',
         settings: { restore_command: fetch, recovery_target_time: time, recovery_target_action: 'promote' },
       });

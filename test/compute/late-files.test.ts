@@ -17,6 +17,7 @@ import type { PackedManifest, RelationFork } from '../../src/engine/pages/types.
 import { contentsOf } from '../../src/compute/run/data-dir.js';
 import { testedLibrary } from '../helpers/cold-postgres.js';
 import { FakePageSource } from '../helpers/fake-page-source.js';
+import { TEST_MAJOR } from '../helpers/major.js';
 import { compileDriver, Driver } from '../helpers/pagein-driver.js';
 
 const BLOCK = 8192;
@@ -71,13 +72,15 @@ describe('files that are created on first use', function () {
   beforeEach(async () => {
     root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-late-'));
     for (const fork of FILES) {
-      const name = relationPath(fork, fork.fork);
+      const name = relationPath(fork, fork.fork, TEST_MAJOR);
       mkdirSync(path.join(root, 'storage', path.dirname(name)), { recursive: true });
       const pages = Array.from({ length: fork.nblocks }, (_, b) => Buffer.alloc(BLOCK, b + 1));
       await fs.writeFile(path.join(root, 'storage', name), Buffer.concat(pages));
     }
     for (const { spcOid, dbOid } of FILES)
-      mkdirSync(path.join(root, 'data', path.dirname(databaseDir(spcOid, dbOid))), { recursive: true });
+      mkdirSync(path.join(root, 'data', path.dirname(databaseDir(spcOid, dbOid, TEST_MAJOR))), {
+        recursive: true,
+      });
     const manifest = { relations: packSorted(FILES), databases: [{ spcOid: 1663, dbOid: 77 }] };
     const { frame, relations } = contentsOf(manifest as unknown as PackedManifest);
     asked = [];
@@ -253,7 +256,7 @@ describe('files that are created on first use', function () {
     await directories.make('base/5');
     const late = LateFiles.open(path.join(root, 'maps'), 'base/5');
     const files = new RemoteFiles(path.join(root, 'data'), path.join(root, 'maps'));
-    for (const name of ['base/5/100_fsm', 'base/5/100_fsm', 'base/5/999']) late.make(name, files);
+    for (const name of ['base/5/100_fsm', 'base/5/100_fsm', 'base/5/999']) late.make(name, files, TEST_MAJOR);
     assert.deepEqual(readdirSync(path.join(root, 'data/base/5')), ['100_fsm']);
     const d = drive();
     assert.equal(await d.call('fopen base/5/100_fsm'), '16384 1x8192 2x8192');

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import {
-  ENVIRONMENT_LINK,
+  environmentIn,
   installCommand,
   parseRelease,
   type System,
 } from '../../src/compute/postgres/machine.js';
-import { PG_MAJOR } from '../../src/engine/page/constants.js';
+import { DEFAULT_MAJOR } from '../../src/engine/majors.js';
 
 const BOTH = { postgres: true, compiler: true };
 const DEBIAN = 'ID=debian\nVERSION_CODENAME=bookworm\n';
@@ -73,6 +73,6 @@ describe('a fresh machine', function () {
   });
 
   it("is searched for the engine's major version", () => {
-    assert.equal(ENVIRONMENT_LINK, `postgres-${PG_MAJOR}`);
+    assert.equal(environmentIn('/cache'), `/cache/postgres-${DEFAULT_MAJOR.postgresMajor}/bin`);
   });
 });

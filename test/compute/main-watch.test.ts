@@ -65,7 +65,7 @@ describe('the main branch', () => {
       hosts: [],
     };
     let document: string | null = null;
-    const main = (): [string, string | null] => [branch.volumeId, branch.agreed];
+    const main = (): [string, string | null] => [branch.volumeId, branch.agreed?.volumeId ?? null];
     const branch = new MainBranch({ volumeId: 'first', told: 'restored', document: () => document });
     assert.deepEqual(main(), ['restored', null]);
     assert.equal(new MainBranch({ volumeId: 'first', told: '', document: () => null }).volumeId, 'first');

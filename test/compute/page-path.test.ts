@@ -7,6 +7,7 @@ import { parseDataPath, slruSegmentPath } from '../../src/compute/pagein/page-pa
 import { isDbError } from '../../src/engine/errors.js';
 import { SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../src/engine/page/slru.js';
 import { databaseDir, relationPath } from '../../src/engine/wal/relation-path.js';
+import { TEST_MAJOR } from '../helpers/major.js';
 
 describe('the conversion of page paths', () => {
   it('uses the same names as PostgreSQL', () => {
@@ -42,9 +43,11 @@ describe('the conversion of page paths', () => {
     fc.assert(
       fc.property(fc.constantFrom(1663, 1664, 16500), oid, oid, fc.nat(3), (spcOid, db, relNumber, fork) => {
         const rel = { spcOid, dbOid: spcOid === 1664 ? 0 : db, relNumber };
-        const parsed = parseDataPath(relationPath(rel, fork));
+        const parsed = parseDataPath(relationPath(rel, fork, TEST_MAJOR));
         assert.deepEqual(parsed, { kind: 'relation', rel, fork, firstBlock: 0 });
-        assert.ok(relationPath(rel, fork).startsWith(`${databaseDir(spcOid, rel.dbOid)}/`));
+        assert.ok(
+          relationPath(rel, fork, TEST_MAJOR).startsWith(`${databaseDir(spcOid, rel.dbOid, TEST_MAJOR)}/`),
+        );
       }),
     );
     const slrus: SlruName[] = ['xact', 'multixact_offsets', 'multixact_members', 'commit_ts'];

@@ -7,7 +7,8 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { findPostgres } from '../../src/compute/postgres/install.js';
+import { MAJORS } from '../../src/engine/majors.js';
+import { testPostgres } from '../helpers/major.js';
 
 const BASE = path.join(import.meta.dirname, '../../src/compute/pagein/library/base');
 
@@ -33,9 +34,6 @@ const CONSTANTS: Record<string, string> = {
   COMMIT_REMOTE_FLUSH: 'SYNCHRONOUS_COMMIT_REMOTE_FLUSH',
   ACCESS_FUNCTION_EXECUTE: 'OAT_FUNCTION_EXECUTE',
   B_INVALID: 'B_INVALID',
-  B_AUTOVAC_WORKER: 'B_AUTOVAC_WORKER',
-  B_CHECKPOINTER: 'B_CHECKPOINTER',
-  B_STARTUP: 'B_STARTUP',
   CONTEXT_POSTMASTER: 'PGC_POSTMASTER',
   CONTEXT_USER: 'PGC_USERSET',
   SOURCE_DYNAMIC_DEFAULT: 'PGC_S_DYNAMIC_DEFAULT',
@@ -105,7 +103,6 @@ const CONSTANTS: Record<string, string> = {
 
 /** A struct of the library, PostgreSQL's type, and their members as `ours:theirs`, or one name if both agree. */
 const STRUCTS: readonly (readonly [string, string, string])[] = [
-  ['struct planned_statement', 'PlannedStmt', 'utility:utilityStmt'],
   ['struct option', 'DefElem', 'tag:type space:defnamespace name:defname'],
   ['struct list', 'List', 'tag:type length capacity:max_length elements'],
   ['struct create_database', 'CreatedbStmt', 'tag:type name:dbname options'],
@@ -153,8 +150,16 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
   ],
 ];
 
+/** The numbers in a row of `majors`, after the version, and PostgreSQL's expressions for them. */
+const BY_MAJOR = {
+  autovacuum_worker: 'B_AUTOVAC_WORKER',
+  checkpointer: 'B_CHECKPOINTER',
+  startup: 'B_STARTUP',
+  utility_at: 'offsetof(PlannedStmt, utilityStmt)',
+};
+
 /** Members that only stand for bytes that the library skips. */
-const FILLERS = ['header', 'plan', 'in_memory', 'generic', 'padding'];
+const FILLERS = ['in_memory', 'generic', 'padding'];
 
 const withoutComments = (file: string): string =>
   readFileSync(path.join(BASE, file), 'utf8').replaceAll(/\/\*[^]*?\*\/|\/\/.*/g, '');
@@ -166,6 +171,16 @@ function prefixed(code: string): string {
   return code
     .replaceAll(/\b[A-Z][A-Z_]+\b/g, (name) => (name in CONSTANTS ? `OUR_${name}` : name))
     .replaceAll(/\bstruct (?=\w)/g, 'struct our_');
+}
+
+/** Checks the row of a major version, and gives its function the name that `struct server` has for it. */
+function majorChecks(layouts: string, major: number): string[] {
+  const [, numbers, name] = new RegExp(`\\{${major}, ([\\d, ]+), "(\\w+)"\\}`).exec(layouts)!;
+  const values = numbers!.split(', ');
+  return [
+    ...Object.values(BY_MAJOR).map((theirs, i) => check(`${values[i]} == ${theirs}`)),
+    `__typeof__(${name}) ProcessParallelApplyMessages;`,
+  ];
 }
 
 function layoutChecks(): string[] {
@@ -217,6 +232,7 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
       const rows = STRUCTS.filter(([ours]) => new RegExp(`${struct}\\b`).test(ours));
       const known = [
         ...FILLERS,
+        ...(struct === 'struct major' ? ['version', ...Object.keys(BY_MAJOR), 'apply_messages'] : []),
         ...rows.flatMap(([, , pairs]) => matches(pairs.replaceAll(/:\S+/g, ''), /(\w+)/g)),
       ];
       const members = matches(body!, /(\w+)(?:\[\w*\])?[,;]/g);
@@ -225,61 +241,70 @@ describe("the page-in library's copies of PostgreSQL's declarations", () => {
     assert.deepEqual(unchecked, []);
   });
 
-  describe('compiled with the server headers', () => {
-    let includeDir: string;
-    let stubs: string;
+  for (const major of MAJORS)
+    describe(`compiled with the server headers of ${major.postgresMajor}`, () => {
+      let includeDir: string;
+      let stubs: string;
 
-    /** Returns the compiler's error messages. */
-    function compile(ours: string, checks: readonly string[]): string {
-      const includes = HEADERS.map((name) => `#include "${name}.h"`);
-      const { status, stderr } = spawnSync(
-        'cc',
-        [
-          '-fsyntax-only',
-          '-w',
-          '-D_GNU_SOURCE',
-          '-I',
-          includeDir,
-          '-I',
-          path.dirname(includeDir),
-          '-idirafter',
-          stubs,
-          '-xc',
-          '-',
-        ],
-        {
-          input: [...includes, prefixed(ours), ...checks].join('\n'),
-          encoding: 'utf8',
-        },
-      );
-      return status === 0 ? '' : stderr || 'the compiler did not run';
-    }
+      /** Returns the compiler's error messages. */
+      function compile(ours: string, checks: readonly string[]): string {
+        const includes = HEADERS.map((name) => `#include "${name}.h"`);
+        const { status, stderr } = spawnSync(
+          'cc',
+          [
+            '-fsyntax-only',
+            '-w',
+            '-D_GNU_SOURCE',
+            '-I',
+            includeDir,
+            '-I',
+            path.dirname(includeDir),
+            '-idirafter',
+            stubs,
+            '-xc',
+            '-',
+          ],
+          {
+            input: [...includes, prefixed(ours), ...checks].join('\n'),
+            encoding: 'utf8',
+          },
+        );
+        return status === 0 ? '' : stderr || 'the compiler did not run';
+      }
 
-    // PostgreSQL from conda-forge was built with an old glibc, and includes a header that has since been removed.
-    before(() => {
-      stubs = mkdtempSync(path.join(tmpdir(), 'aurora-layouts-'));
-      writeFileSync(path.join(stubs, 'xlocale.h'), '');
+      // PostgreSQL from conda-forge was built with an old glibc, and includes a header that has since been removed.
+      before(() => {
+        stubs = mkdtempSync(path.join(tmpdir(), 'aurora-layouts-'));
+        writeFileSync(path.join(stubs, 'xlocale.h'), '');
+      });
+      after(() => rmSync(stubs, { recursive: true, force: true }));
+
+      before(async function () {
+        if (process.platform !== 'linux') this.skip();
+        this.timeout(600_000); // it may have to be fetched
+        const pgConfig = path.join((await testPostgres(major)).bindir, 'pg_config');
+        // Distributions put pg_config and the headers into separate packages.
+        if (!existsSync(pgConfig)) this.skip();
+        includeDir = execFileSync(pgConfig, ['--includedir-server'], { encoding: 'utf8' }).trim();
+        if (!existsSync(path.join(includeDir, 'postgres.h'))) this.skip();
+      });
+
+      it('have the same values, offsets and sizes', () => {
+        assert.equal(
+          compile(layouts + server, [
+            ...majorChecks(layouts, major.postgresMajor),
+            ...layoutChecks(),
+            ...symbolChecks(server),
+          ]),
+          '',
+        );
+      });
+
+      it('are rejected when a member has moved or a constant has changed', () => {
+        const wrong = layouts.replace('generic[18]', 'generic[17]').replaceAll(/(\{\d+), \d+,/g, '$1, 99,');
+        const errors = compile(wrong, [...majorChecks(wrong, major.postgresMajor), ...layoutChecks()]);
+        assert.match(errors, /config_int/);
+        assert.match(errors, /B_AUTOVAC_WORKER/);
+      });
     });
-    after(() => rmSync(stubs, { recursive: true, force: true }));
-
-    before(async function () {
-      if (process.platform !== 'linux') this.skip();
-      const pgConfig = path.join((await findPostgres()).bindir, 'pg_config');
-      // Distributions put pg_config and the headers into separate packages.
-      if (!existsSync(pgConfig)) this.skip();
-      includeDir = execFileSync(pgConfig, ['--includedir-server'], { encoding: 'utf8' }).trim();
-      if (!existsSync(path.join(includeDir, 'postgres.h'))) this.skip();
-    });
-
-    it('have the same values, offsets and sizes', () => {
-      assert.equal(compile(layouts + server, [...layoutChecks(), ...symbolChecks(server)]), '');
-    });
-
-    it('are rejected when a member has moved or a constant has changed', () => {
-      const wrong = layouts.replace('plan[13]', 'plan[12]').replace('B_STARTUP = 13', 'B_STARTUP = 12');
-      const errors = compile(wrong, layoutChecks());
-      assert.match(errors, /utilityStmt/);
-      assert.match(errors, /B_STARTUP/);
-    });
-  });
 });

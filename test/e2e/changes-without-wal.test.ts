@@ -10,7 +10,6 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import type pg from 'pg';
 import { promote } from '../../src/cluster/computes/promote.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
 import { splitPages } from '../../src/engine/copies/catalog.js';
 import { BRIN_EVACUATE_PAGE, brinPageType, BrinPageType, setBrinFlags } from '../../src/engine/page/brin.js';
 import { btFlags, BTP_LEAF, BTP_SPLIT_END, setBtCycleId, setBtFlags } from '../../src/engine/page/btree.js';
@@ -19,6 +18,7 @@ import { itemCount, itemFlags, itemOffset, LP_NORMAL } from '../../src/engine/pa
 import { exportCluster } from '../../src/export/export.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
+import { testPostgres } from '../helpers/major.js';
 import { startPlainPostgres, type PlainOptions, type PlainPostgres } from '../helpers/plain-postgres.js';
 
 const run = promisify(execFile);
@@ -192,7 +192,7 @@ describe('what a primary changes without WAL gives no wrong answer', function ()
     for (const [change, sql] of Object.entries(CHANGES))
       assert.equal((await first.query(`${sql} limit 1`)).rowCount, 1, change);
 
-    const { bindir } = await findPostgres();
+    const { bindir } = await testPostgres();
     const from = ['-h', '127.0.0.1', '-p', String(cluster.port), '-U', cluster.superuser];
     await run(path.join(bindir, 'pg_basebackup'), [...from, '-D', at('backup'), '-N', '-c', 'fast']);
     await run(path.join(bindir, 'pg_verifybackup'), ['--no-parse-wal', at('backup')]);

@@ -9,9 +9,9 @@ import { checkBackups } from '../../src/cluster/backup/check.js';
 import { whileWritten } from '../../src/cluster/computes/own-writer.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { RestoredInPlace } from '../../src/cluster/restore/in-place.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { testPostgres } from '../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
@@ -48,7 +48,7 @@ describe('on copies and rewinds, the cluster', function () {
   };
   /** A standby of a base backup that is taken now. */
   const standby = async (name: string): Promise<PlainPostgres> => {
-    const { bindir } = await findPostgres();
+    const { bindir } = await testPostgres();
     const copyOf = path.join(dir, name);
     const to = ['-h', '127.0.0.1', '-p', String(cluster.port), '-U', cluster.superuser];
     await run(path.join(bindir, 'pg_basebackup'), [...to, '-D', copyOf, '-R', '-N', '-c', 'fast']);

@@ -12,12 +12,12 @@ import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgre
 import { compareWithFiles, permanentRelations } from '../engine/redo/support/files.js';
 import { forkKey, PageMap } from '../engine/redo/support/pages.js';
 import { runSqlFile } from '../engine/redo/support/workload.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
 import { formatLsn, type Lsn } from '../../src/engine/lsn.js';
 import { Ingester } from '../../src/engine/pages/ingest.js';
 import type { PageStore } from '../../src/engine/pages/store.js';
 import { openWalDirectory, type WalDirectory } from '../../src/engine/wal/segments.js';
 import { recordLog, StoreDirectory, type RecordedLog } from '../engine/pages/recorded-log.js';
+import { testPostgres } from '../helpers/major.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
 /**
@@ -94,7 +94,7 @@ for (const workloads of GROUPS)
           await theirs.start();
           await comparePages(store, lsn, pages, theirs);
           const ours = await PointInTimeCompute.start({
-            install: await findPostgres(),
+            install: await testPostgres(),
             store,
             lsn,
             readLog: (begin, end) => wal.read(begin, end),

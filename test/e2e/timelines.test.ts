@@ -3,9 +3,9 @@ import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import type { RestoredInPlace } from '../../src/cluster/restore/in-place.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { testPostgres } from '../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { THOROUGH } from '../helpers/thorough.js';
 
@@ -43,7 +43,7 @@ for (const layout of THOROUGH ? [{ storageNodes: 3 }, { storageNodes: 4, copies:
         initdbArgs: ['--wal-segsize=1', '-c', 'wal_keep_size=200MB'],
       });
       await cluster.sql('create table t (v text)');
-      const { bindir } = await findPostgres();
+      const { bindir } = await testPostgres();
       const copyOf = path.join(path.dirname(cluster.layout.root), 'base-backup');
       const to = ['-h', '127.0.0.1', '-p', String(cluster.port), '-U', cluster.superuser];
       await run(path.join(bindir, 'pg_basebackup'), [...to, '-D', copyOf, '-R', '-N', '-c', 'fast']);

@@ -9,14 +9,14 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { adoptCluster, createCluster, type CreateOptions } from '../../src/cluster/create/create.js';
-import { readTemplate } from '../../src/cluster/create/templates.js';
+import { templateFor } from '../../src/cluster/create/templates.js';
 import { makeComputeDirectories } from '../../src/cluster/directory/compute-directories.js';
 import { clusterLayout, storageDir } from '../../src/cluster/directory/layout.js';
 import { Manifest, type StorageNodeInfo } from '../../src/cluster/directory/manifest.js';
 import { freePort } from '../../src/cluster/ports.js';
-import { findPostgres } from '../../src/compute/postgres/install.js';
 import { PageStore } from '../../src/engine/pages/store.js';
 import { loadFileSecret, newSecret } from '../../src/net/secret.js';
+import { TEST_MAJOR, testPostgres } from './major.js';
 import { startPlainPostgres } from './plain-postgres.js';
 import { DROP_TEMPLATES } from './small-catalog.js';
 import { template, TEMPLATES } from './templates.js';
@@ -39,7 +39,12 @@ export async function createPlainCluster(options: PlainCluster): Promise<void> {
 async function create(options: PlainCluster): Promise<void> {
   if (options.isSmall) return createSmall(options);
   const trust = { authLocal: 'trust', authHost: 'trust', password: null };
-  await createCluster({ ...options, ...trust, computeName: 'primary' });
+  await createCluster({
+    ...options,
+    ...trust,
+    postgresMajor: TEST_MAJOR.postgresMajor,
+    computeName: 'primary',
+  });
 }
 
 async function createSmall(options: PlainCluster): Promise<void> {
@@ -48,7 +53,10 @@ async function createSmall(options: PlainCluster): Promise<void> {
     for (const statement of DROP_TEMPLATES) await plain.sql(statement);
     await plain.stop();
     // Each start forks all I/O workers, and a few pages need few.
-    const settings = `\n${await readTemplate('postgresql.conf')}\nio_workers = 3\n`;
+    const settings = `\n${await templateFor(TEST_MAJOR, 'postgresql.conf')}`.replace(
+      /^io_workers.*/m,
+      '$&\nio_workers = 3',
+    );
     await fs.appendFile(path.join(plain.dataDir, 'postgresql.conf'), settings);
     await adoptCluster({ ...options, pgdata: plain.dataDir, computeName: 'primary' });
   } finally {
@@ -81,7 +89,7 @@ async function copy(from: string, { root, port }: PlainCluster): Promise<void> {
     }
     const directories = await makeComputeDirectories(
       layout,
-      await findPostgres(),
+      await testPostgres(),
       path.basename(path.dirname(root)),
     );
     const dir = path.join(directories.computes, 'primary');

@@ -18,6 +18,7 @@ import { freePort } from '../../src/cluster/ports.js';
 import { defaultQuorum } from '../../src/engine/quorum/config.js';
 import { loadSecret } from '../../src/net/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
+import { TEST_MAJOR } from './major.js';
 
 // Tests, the fault matrix and soaks decide when a killed node comes back, and must notice one that dies on
 // its own. Clusters that commands start (test/commands/cli.ts) restart their nodes, as users' do.
@@ -34,6 +35,8 @@ const INITDB_ARGS = ['-E', 'UTF8', '--locale', 'C'];
 export const PATIENCE_MS = 60_000;
 
 export interface TestClusterOptions {
+  /** Default: TEST_MAJOR. */
+  postgresMajor?: number;
   /** Default: 3. A test that is not about copies needs only 1. */
   storageNodes?: number;
   /** Spreads the pages, in stripes so small that any table of a test is on all nodes. */
@@ -104,6 +107,7 @@ export class TestCluster extends ClusterDriver {
       else
         await createCluster({
           ...common,
+          postgresMajor: options.postgresMajor ?? TEST_MAJOR.postgresMajor,
           authLocal: 'trust',
           authHost: options.password === undefined ? 'trust' : 'scram-sha-256',
           password: options.password ?? null,

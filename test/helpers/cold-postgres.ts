@@ -21,6 +21,7 @@ import { parseDataPath } from '../../src/compute/pagein/page-path.js';
 import { MapFiles, RemoteFiles } from '../../src/compute/pagein/files.js';
 import { FakePageSource } from './fake-page-source.js';
 import { spreadDirectories } from '../../src/compute/dirs.js';
+import { TEST_MAJOR } from './major.js';
 
 const PAGE_FILE =
   /^(?:(?:global|base\/\d+|pg_tblspc\/\d+\/PG_18_\d+\/\d+)\/\d+(?:_(?:fsm|vm|init))?(?:\.\d+)?|pg_xact\/[0-9A-F]+|pg_multixact\/\w+\/[0-9A-F]+)$/;
@@ -244,7 +245,7 @@ async function copyCold(install: PgInstall, from: string, root: string): Promise
   const { frame, relations } = contentsOf(manifest as PackedManifest);
   const { databases } = frame;
   const readFork = async (fork: RelationFork): Promise<Buffer> =>
-    fs.readFile(path.join(from, relationPath(fork, fork.fork)));
+    fs.readFile(path.join(from, relationPath(fork, fork.fork, TEST_MAJOR)));
   const directories = new DatabaseDirectories({
     dataDir: data,
     mapsDir: maps,

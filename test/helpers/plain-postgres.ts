@@ -1,4 +1,4 @@
-/** A real, plain PostgreSQL 18 on a private socket: the oracle of the tests, and a source of WAL. */
+/** A real, plain PostgreSQL on a private socket: the oracle of the tests, and a source of WAL. */
 import { execFile } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
@@ -7,8 +7,10 @@ import { promisify } from 'node:util';
 import type pg from 'pg';
 import { Instance } from '../../lab/servers/postgres-instance.js';
 import { Sessions } from '../../lab/servers/sessions.js';
-import { findPostgres, giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
+import { giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
+import { majorOf } from '../../src/engine/majors.js';
 import { newDataDir } from './data-template.js';
+import { TEST_MAJOR, testPostgres } from './major.js';
 
 const run = promisify(execFile);
 
@@ -34,6 +36,9 @@ export interface PlainPostgres {
 }
 
 export interface PlainOptions {
+  postgresMajor?: number;
+  /** With `copyOf`: the role to connect as. Default: postgres. */
+  superuser?: string;
   settings?: Record<string, string>;
   initdbArgs?: string[];
   /** As PostgreSQL's own default is; off unless asked for. */
@@ -45,7 +50,8 @@ export interface PlainOptions {
 }
 
 export async function startPlainPostgres(options: PlainOptions = {}): Promise<PlainPostgres> {
-  const install = await findPostgres();
+  const major = majorOf({ postgresMajor: options.postgresMajor ?? TEST_MAJOR.postgresMajor });
+  const install = await testPostgres(major);
   const root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-pg-'));
   await giveTo(install, root);
   const dataDir = path.join(root, 'data');
@@ -53,7 +59,7 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
   const server = new Instance(install, dataDir, root, port);
   const sessions = new Sessions();
   const client = (database?: string): Promise<pg.Client> =>
-    sessions.connect({ host: root, port, user: 'postgres' }, database);
+    sessions.connect({ host: root, port, user: options.superuser ?? 'postgres' }, database);
   // A server that recovers to a target accepts readers on the way there, so its first "ready" does not count.
   const ready =
     options.signalFile === 'standby.signal'
@@ -76,7 +82,7 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
         'postgres',
         '-A',
         'trust',
-        ...(options.checksums === true ? [] : ['--no-data-checksums']),
+        ...(options.checksums === true ? ['--data-checksums'] : major.withoutChecksums),
         '-E',
         'UTF8',
         '--locale',

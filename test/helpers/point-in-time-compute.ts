@@ -152,7 +152,7 @@ async function makeDataDir(options: PointInTimeComputeOptions, dirs: RunDirs): P
   const contents = contentsOf({ ...manifest, relations: packForks(manifest.relations) });
   return synthesizeDataDir({
     dirs,
-    runAs: install.runAs,
+    install,
     manifest: contents.frame,
     relations: contents.relations,
     state: point.state,

@@ -9,7 +9,7 @@ import { PassThrough, Writable } from 'node:stream';
 import { promisify } from 'node:util';
 import { findPostgres } from '../../src/compute/postgres/install.js';
 import { onPath } from '../../src/compute/postgres/machine.js';
-import { PG_MAJOR } from '../../src/engine/page/constants.js';
+import { DEFAULT_MAJOR } from '../../src/engine/majors.js';
 import { runPsql } from '../../src/psql/main.js';
 import { decodeText } from '../../src/psql/text/text.js';
 
@@ -18,8 +18,8 @@ async function findPsql(): Promise<string> {
   const beside = path.join((await findPostgres()).bindir, 'psql');
   const program = fs.existsSync(beside) ? beside : onPath('psql');
   const version = program === null ? '' : (await promisify(execFile)(program, ['--version'])).stdout;
-  if (version.includes(` ${PG_MAJOR}.`)) return program!;
-  throw new Error(`psql ${PG_MAJOR} is not installed: this test compares with it`);
+  if (version.includes(` ${DEFAULT_MAJOR.postgresMajor}.`)) return program!;
+  throw new Error(`psql ${DEFAULT_MAJOR.postgresMajor} is not installed: this test compares with it`);
 }
 
 let original: Promise<string> | undefined;

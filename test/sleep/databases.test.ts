@@ -9,6 +9,7 @@ import { UnloggedRelations, type UnloggedData } from '../../src/compute/postgres
 import { DatabaseProbe } from '../../src/compute/sleep/databases.js';
 import { silent } from '../compute/fake-storage.js';
 import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
+import { TEST_MAJOR } from '../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 
 const ONLY_VACUUM = 'autovacuum_analyze_threshold = 1000000';
@@ -49,6 +50,7 @@ describe('the wait for autovacuum before a sleep', function () {
     probe = new DatabaseProbe(
       new VolumeSessions({ socketDir, port, superuser: 'postgres', log: silent }),
       dataDir,
+      TEST_MAJOR,
     );
   });
   after(() => server?.destroy());
@@ -94,7 +96,8 @@ describe('the search for what a restart would destroy', function () {
   };
   const find = (ms = PATIENCE_MS): Promise<UnloggedData[]> =>
     new UnloggedRelations({ run }, server.dataDir, AbortSignal.timeout(ms)).find(10);
-  const wouldBeLost = (): Promise<string | null> => new DatabaseProbe({ run }, server.dataDir).wouldBeLost();
+  const wouldBeLost = (): Promise<string | null> =>
+    new DatabaseProbe({ run }, server.dataDir, TEST_MAJOR).wouldBeLost();
 
   before(async () => {
     server = await startPlainPostgres({ settings: { max_prepared_transactions: '1' } });

@@ -212,7 +212,7 @@ describe('the import of a data directory', function () {
     const synthesis = (manifest: DataDirManifest): SynthesisInput => ({
       ...inDataDir(manifest),
       dirs: { data: at('data'), maps: at('maps') } as RunDirs,
-      runAs: null,
+      install: { bindir: '', version: String(result.control.postgresMajor), runAs: null },
       state: result.control,
       controlFile: Buffer.alloc(0),
       walSegments: [],

@@ -6,6 +6,7 @@ import type { ShownBranch } from '../../cluster/branches/shown.js';
 import type { Database } from '../../cluster/catalog/databases.js';
 import type { Role } from '../../cluster/catalog/roles.js';
 import { DbError } from '../../engine/errors.js';
+import { majorOf } from '../../engine/majors.js';
 import type {
   BranchObject,
   DatabaseObject,
@@ -23,7 +24,6 @@ export interface Place {
   readonly gateway: Gateway | null;
 }
 
-const POSTGRES_MAJOR = 18;
 const PLATFORM = 'openaurora';
 const SOURCE = 'aurora';
 const ORIGIN = { region_id: 'local', provisioner: PLATFORM, creation_source: SOURCE };
@@ -68,7 +68,7 @@ export function projectObject(
     id,
     name: id,
     owner_id: superuser,
-    pg_version: POSTGRES_MAJOR,
+    pg_version: majorOf(main).postgresMajor,
     platform_id: PLATFORM,
     ...ORIGIN,
     proxy_host: server ? proxyHostOf(gateway, server) : '',

@@ -2,9 +2,8 @@
 import { hkdfSync, randomBytes, scrypt, timingSafeEqual, webcrypto } from 'node:crypto';
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
-import type { OfMajorVersion } from '../../engine/control/major-version.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { PG_MAJOR } from '../../engine/page/constants.js';
+import type { OfMajorVersion } from '../../engine/majors.js';
 import { below, noObject, sha256, type ObjectStore, type StoredObject } from '../stores/object-store.js';
 import { VOLUME_OBJECT, type SegmentForm } from './names.js';
 
@@ -205,7 +204,7 @@ export async function writeVolumeFacts(store: ObjectStore, facts: VolumeFacts): 
  */
 export async function prepareVolume(
   store: ObjectStore,
-  volume: Omit<VolumeFacts, 'format' | 'postgresMajor' | 'encryption'>,
+  volume: Omit<VolumeFacts, 'format' | 'encryption'>,
   { encrypt, passphrase }: { encrypt: boolean; passphrase: string | null },
 ): Promise<{ facts: VolumeFacts; key: Buffer | null }> {
   const there = await readVolumeFacts(store, volume.volumeId);
@@ -221,7 +220,7 @@ export async function prepareVolume(
   const key = encrypt ? await derive(passphrase!, salt) : null;
   const encryption = key && { salt: salt.toString('hex'), check: checkOf(key) };
   return {
-    facts: await writeVolumeFacts(store, { format: FORMAT, postgresMajor: PG_MAJOR, ...volume, encryption }),
+    facts: await writeVolumeFacts(store, { format: FORMAT, ...volume, encryption }),
     key,
   };
 }

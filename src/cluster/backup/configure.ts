@@ -46,13 +46,14 @@ export async function configureBackup(
       () => true,
     );
     const form = { segmentSize, timeline: checkpoint.thisTimeLineId };
-    const { volumeId, systemId: systemIdentifier, superuser } = volume;
+    const { volumeId, systemId: systemIdentifier, superuser, postgresMajor } = volume;
     const { passphrase = null, schedule = before ? before.schedule : SCHEDULE } = choice;
     let { encrypt = false } = choice;
     if (before?.place && openStore(before.place).url === store.url) {
       const own = {
         volumeId,
         systemIdentifier,
+        postgresMajor,
         key: keyOf(before),
         timeline: before.form.timeline,
         copy: before.volume,
@@ -64,7 +65,7 @@ export async function configureBackup(
     }
     const { facts, key } = await prepareVolume(
       store,
-      { volumeId, systemIdentifier, superuser, ...form },
+      { volumeId, systemIdentifier, superuser, postgresMajor, ...form },
       { encrypt, passphrase },
     );
     const settings = await sendSettings(nodes, {

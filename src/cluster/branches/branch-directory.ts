@@ -6,7 +6,7 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { spreadDirectories } from '../../compute/dirs.js';
 import { copyFirstReads } from '../../compute/pagein/first-reads.js';
-import { findPostgres } from '../../compute/postgres/install.js';
+import { postgresOf } from '../../compute/postgres/install.js';
 import { copyTried, lastInstall } from '../../compute/run/tried-postgres.js';
 import { DbError } from '../../engine/errors.js';
 import type { Moment } from '../../engine/moment.js';
@@ -72,10 +72,7 @@ export async function makeDirectory(
   const layout = clusterLayout(root);
   // A killed command may have left an unfinished directory.
   if (!existsSync(layout.manifest)) await fs.rm(root, { recursive: true, force: true });
-  const { pgBindir, runAs } = volume;
-  const install =
-    lastInstall({ pgBindir, runAs, socketDir: volume.socketDir }) ??
-    (await findPostgres({ bindir: pgBindir ?? undefined, user: runAs ?? undefined }));
+  const install = lastInstall(volume) ?? (await postgresOf(volume));
   const isFirst = await fs.mkdir(path.dirname(root), { recursive: true, mode: 0o711 });
   // Done here, so that the first compute starts sooner.
   if (isFirst !== undefined) await spreadDirectories(path.dirname(root));
@@ -88,7 +85,7 @@ export async function makeDirectory(
   await copyTried(volume.socketDir, directories.sockets);
   await copyFirstReads(volume.socketDir, directories.sockets);
   const { generation, members, writeQuorum, readQuorum } = configuration;
-  const { systemId, superuser, cacheBytes } = volume;
+  const { systemId, superuser, pgBindir, runAs, cacheBytes } = volume;
   const taken = port ?? (await unassignedPort(home));
   Manifest.create(
     layout,

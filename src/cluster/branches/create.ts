@@ -106,6 +106,7 @@ export async function makeFrom(
     const branch: Branch = {
       name,
       volumeId,
+      postgresMajor: found.volume.postgresMajor,
       parentId: found.volume.volumeId,
       lsn: formatLsn(lsn),
       committedAt,

@@ -4,6 +4,7 @@
  */
 import type Database from 'better-sqlite3';
 import { DbError } from '../../engine/errors.js';
+import type { OfMajorVersion } from '../../engine/majors.js';
 import { openSqlite } from '../../engine/sqlite.js';
 import { MAIN } from '../../storage/branch-row.js';
 import type { VolumeInfo } from '../directory/cluster-info.js';
@@ -38,7 +39,7 @@ export interface Lasting {
   readonly initSqlDigest?: string | undefined;
 }
 
-export interface Branch extends Lasting {
+export interface Branch extends Lasting, OfMajorVersion {
   readonly name: string;
   readonly volumeId: string;
   /** The volume that it was made from; empty for the cluster's first volume. */
@@ -169,8 +170,8 @@ export class BranchRegistry {
     const stored = this.volumes.find(({ name }) => name === MAIN);
     if (stored) return stored;
     const { info } = this.db.prepare('select info from volume').get() as { info: string };
-    const { volumeId, createdAt } = JSON.parse(info) as VolumeInfo;
-    const origin = { parentId: '', lsn: '0/0', committedAt: null, createdAt };
+    const { volumeId, createdAt, postgresMajor } = JSON.parse(info) as VolumeInfo;
+    const origin = { parentId: '', lsn: '0/0', committedAt: null, createdAt, postgresMajor };
     return { name: MAIN, volumeId, ...origin, expiresAt: null, isProtected: false, state: 'ready' };
   }
 

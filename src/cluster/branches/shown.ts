@@ -1,7 +1,10 @@
 /** A branch as callers see it: without its encrypted password, and without the init volume behind it. Pure. */
+import { UNRECORDED_MAJOR } from '../../engine/majors.js';
 import { labelOf, withoutInitVolume, type Branch } from './registry.js';
 
 export interface ShownBranch extends Omit<Branch, 'password' | 'isInitVolume' | 'timeline' | 'formerly'> {
+  /** Its major version of PostgreSQL. */
+  readonly postgresMajor: number;
   /** A DNS label that names it to a gateway. It stays the same over renames, resets and restores. */
   readonly label: string;
   /** The role that has the branch's own password; null: it has none. */
@@ -12,5 +15,10 @@ export function shownBranch(volumes: readonly Branch[], branch: Branch): ShownBr
   const { password, ...rest } = withoutInitVolume(volumes, branch);
   delete rest.timeline;
   delete rest.formerly;
-  return { ...rest, label: labelOf(branch), passwordRole: password?.role ?? null };
+  return {
+    ...rest,
+    postgresMajor: branch.postgresMajor ?? UNRECORDED_MAJOR,
+    label: labelOf(branch),
+    passwordRole: password?.role ?? null,
+  };
 }

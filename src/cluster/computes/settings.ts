@@ -6,7 +6,7 @@ import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import type pg from 'pg';
-import { findPostgres, giveTo } from '../../compute/postgres/install.js';
+import { giveTo, postgresOf } from '../../compute/postgres/install.js';
 import { settingAtStart } from '../../compute/settings/check.js';
 import { recordResets } from '../../compute/settings/pending-resets.js';
 import { DbError, isDbError } from '../../engine/errors.js';
@@ -231,10 +231,7 @@ export function isStopped(root: string): Promise<boolean> {
  */
 export function resetAtNextStart(root: string, names: readonly string[]): Promise<void> {
   return Cluster.use(root, async ({ layout, manifest: { volume } }) => {
-    const install = await findPostgres({
-      bindir: volume.pgBindir ?? undefined,
-      user: volume.runAs ?? undefined,
-    });
+    const install = await postgresOf(volume);
     const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-config-'));
     try {
       for (const file of ['postgresql.conf', 'postgresql.auto.conf'])

@@ -22,14 +22,17 @@ import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { DbError } from '../../engine/errors.js';
 import { labVolumeId } from '../../engine/lab/switches.js';
+import { DEFAULT_MAJOR, requestedMajor, type Major } from '../../engine/majors.js';
 import type { Striping } from '../../engine/placement/striping.js';
 import { syncPath } from '../../engine/sync-path.js';
 import { addressText } from '../../net/routes.js';
 import type { Endpoint } from '../../net/storage-client.js';
 import { loadFileSecret, newSecret } from '../../net/secret.js';
 import { TlsCredentials, type TlsFiles, type TlsIdentity } from '../../net/tls.js';
+import { majorOfDirectory } from '../../storage/import/import-source.js';
 import { createNodes, openSourceCluster } from '../../storage/import/import.js';
 import { walDirectoryOf } from '../../storage/wal-directory.js';
+import { withBindir } from '../directory/cluster-record.js';
 import { makeComputeDirectories } from '../directory/compute-directories.js';
 import { clusterLayout, storageDir, type ClusterLayout } from '../directory/layout.js';
 import { Manifest, type ClusterTls, type StorageNodeInfo, type VolumeInfo } from '../directory/manifest.js';
@@ -41,7 +44,7 @@ import { CertificateAuthority, hostNames } from '../tls/certificates.js';
 import { fillNodes, type FillOptions, type NodeSource } from './fill-nodes.js';
 import { firstMembers, placementWarnings, type FirstMembers } from './first-members.js';
 import { checkAdoptedSettings, superuserOf } from './import-checks.js';
-import { readTemplate } from './templates.js';
+import { templateFor } from './templates.js';
 import { unloggedRelations } from './source-catalogs.js';
 
 /** Options of every new cluster, wherever its data comes from. */
@@ -77,6 +80,7 @@ export interface ClusterOptions extends FillOptions {
 }
 
 interface BuildOptions extends ClusterOptions {
+  major: Major;
   /** The addresses of the last of the `storageNodes`, which are on other hosts and are not filled here. */
   otherHosts?: readonly Endpoint[] | undefined;
 }
@@ -86,12 +90,14 @@ export interface CreateOptions extends ClusterOptions {
   authHost: string;
   /** Superuser's password, or null for none. */
   password: string | null;
+  /** Default: DEFAULT_MAJOR. */
+  postgresMajor?: number | undefined;
   /** Passed on to PostgreSQL's initdb: encoding, locale, ... */
   initdbArgs: string[];
 }
 
 export interface AdoptOptions extends ClusterOptions {
-  /** Data directory of a cleanly stopped PostgreSQL 18. It is only read. */
+  /** Data directory of a cleanly stopped PostgreSQL. It is only read. */
   pgdata: string;
 }
 
@@ -129,12 +135,13 @@ const COMPUTE_NAME = 'compute1';
  * nodes, and writes the manifest. A failure leaves the directory as it was. Throws CLUSTER_NOT_EMPTY,
  * USAGE_*, CLUSTER_*.
  */
-export function createCluster(options: CreateOptions): Promise<CreatedCluster> {
-  return buildCluster(options, async (install, scratch) => {
+export async function createCluster(options: CreateOptions): Promise<CreatedCluster> {
+  const major = requestedMajor(options.postgresMajor ?? DEFAULT_MAJOR.postgresMajor);
+  return buildCluster({ ...options, major }, async (install, scratch) => {
     const superuser = options.superuser ?? install.runAs?.name ?? os.userInfo().username;
     options.progress?.(`creating a PostgreSQL ${install.version} database cluster`);
     const pgdata = path.join(scratch, 'pgdata');
-    await initdbInto(install, pgdata, scratch, superuser, options);
+    await initdbInto(install, pgdata, scratch, superuser, { ...options, major });
     refuseNewInFile(await fs.readFile(path.join(pgdata, 'postgresql.conf'), 'utf8'), '');
     await refuseCustomRmgrs({ install, dataDir: pgdata, settings: {} }, 'Leave that library out.');
     await warnOfFixedSettings(pgdata, options);
@@ -149,7 +156,8 @@ export function createCluster(options: CreateOptions): Promise<CreatedCluster> {
 export async function adoptCluster(options: AdoptOptions): Promise<CreatedCluster> {
   const pgdata = path.resolve(options.pgdata);
   let unlogged: string[] = [];
-  const created = await buildCluster(options, async (install, scratch) => {
+  const major = await majorOfDirectory(pgdata);
+  const created = await buildCluster({ ...options, major }, async (install, scratch) => {
     options.progress?.(`checking ${pgdata}`);
     const source = await openSourceCluster(pgdata); // reports problems in the source before anything is created
     await checkAdoptedSettings(install, pgdata, scratch);
@@ -184,6 +192,7 @@ export async function buildCluster(
   assertSupportedPlatform();
   await assertPageinAvailable(options.pgBindir);
   const install = await findPostgres({
+    postgresMajor: options.major.postgresMajor,
     bindir: options.pgBindir,
     user: options.runAs,
     progress: options.progress,
@@ -263,7 +272,8 @@ async function fillCluster(
       copies: quorum.voters.length,
       writeQuorum: quorum.writeQuorum,
       readQuorum: quorum.readQuorum,
-      pgBindir: options.pgBindir ? path.resolve(options.pgBindir) : null,
+      postgresMajor: options.major.postgresMajor,
+      ...withBindir({}, options.major, options.pgBindir ? path.resolve(options.pgBindir) : null),
       runAs: options.runAs ?? null,
       socketDir: directories.sockets,
       createdAt: new Date().toISOString(),
@@ -333,14 +343,14 @@ async function initdbInto(
   pgdata: string,
   scratch: string,
   superuser: string,
-  options: CreateOptions,
+  options: CreateOptions & { major: Major },
 ): Promise<void> {
   const args = [
     '-U',
     superuser,
     `--auth-local=${options.authLocal}`,
     `--auth-host=${options.authHost}`,
-    '--no-data-checksums',
+    ...options.major.withoutChecksums,
     '--no-sync',
     '--no-instructions',
     ...options.initdbArgs,
@@ -353,7 +363,7 @@ async function initdbInto(
   }
   await runInitdb(install, pgdata, args);
   for (const name of ['postgresql.conf', 'pg_hba.conf'])
-    await fs.appendFile(path.join(pgdata, name), `\n${await readTemplate(name)}`);
+    await fs.appendFile(path.join(pgdata, name), `\n${await templateFor(options.major, name)}`);
   if (options.network) await fs.appendFile(path.join(pgdata, 'pg_hba.conf'), NEIGHBOURS);
 }
 

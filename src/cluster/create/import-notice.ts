@@ -20,7 +20,7 @@ export async function importNotice(pgdata: string): Promise<string[]> {
   const read = (file: string): Promise<Buffer> => fs.readFile(path.join(pgdata, file));
   const catalogs: CatalogSource = {
     relmaps: [{ spcOid: GLOBAL_TABLESPACE, dbOid: 0, data: await read(`global/${RELMAP_FILE}`) }],
-    pages: async (rel) => splitPages(await read(relationPath(rel, ForkNumber.main))),
+    pages: async (rel) => splitPages(await read(relationPath(rel, ForkNumber.main, {}))),
     xactPage: async (pageno) =>
       splitPages(await read(slruSegmentPath('xact', pageno)))[pageno % SLRU_PAGES_PER_SEGMENT]!,
   };

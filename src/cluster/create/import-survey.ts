@@ -14,7 +14,7 @@ import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { assertSupportedCluster, parseControlFile } from '../../engine/control/index.js';
 import { isDbError } from '../../engine/errors.js';
-import { PG_MAJOR } from '../../engine/page/constants.js';
+import { DEFAULT_MAJOR, MAJORS_TEXT, majorWith } from '../../engine/majors.js';
 import { findDirectories, list, readOptional, refusal } from '../../storage/import/import-source.js';
 import { checkAdoptedSettings } from './import-checks.js';
 import { extensionsIn, unloggedRelations } from './source-catalogs.js';
@@ -42,27 +42,33 @@ type Found = Omit<ImportSurvey, 'extensions' | 'settingsWithoutEffect'> & {
   settings: Iterable<readonly [string, PlacedValue]>;
 };
 
+/** Finds the programs that the import would use. */
+type FindInstall = (postgresMajor: number) => Promise<PgInstall>;
+
+const isServed = (version: string): boolean => majorWith('postgresMajor', Number(version)) !== undefined;
+
 const otherVersion = (version: string): string =>
-  `import takes PostgreSQL ${PG_MAJOR}, not ${version}: run pg_upgrade first, or move by pg_dump or logical replication (docs/MOVING.md)`;
+  `import takes PostgreSQL ${MAJORS_TEXT}, not ${version}: run pg_upgrade first, or move by pg_dump or logical replication (docs/MOVING.md)`;
 
 /** Throws IMPORT_NOT_A_CLUSTER, IMPORT_TABLESPACE. */
-export async function surveyDirectory(dataDir: string, install: PgInstall): Promise<ImportSurvey> {
+export async function surveyDirectory(dataDir: string, find: FindInstall): Promise<ImportSurvey> {
   const version = (await readOptional(path.join(dataDir, 'PG_VERSION')))?.toString().trim();
   const image = await readOptional(path.join(dataDir, 'global', 'pg_control'));
   if (version === undefined || image === null)
     throw refusal(
       'IMPORT_NOT_A_CLUSTER',
       `${dataDir} is not a PostgreSQL data directory`,
-      `Give the data directory of PostgreSQL ${PG_MAJOR}.`,
+      `Give the data directory of PostgreSQL ${MAJORS_TEXT}.`,
     );
-  if (version !== String(PG_MAJOR))
+  if (!isServed(version))
     throw refusal(
       'IMPORT_NOT_A_CLUSTER',
       otherVersion(version),
       'For the other checks, give a connection string of the running server.',
     );
   const control = parseControlFile(image);
-  const { directories } = await findDirectories(dataDir);
+  const install = await find(control.postgresMajor);
+  const { directories } = await findDirectories(dataDir, control);
   const links = (await list(path.join(dataDir, 'pg_tblspc'))).filter((entry) => entry.isSymbolicLink());
   const obstacles = ['backup_label', 'recovery.signal', 'standby.signal']
     .filter((name) => existsSync(path.join(dataDir, name)))
@@ -82,7 +88,7 @@ export async function surveyDirectory(dataDir: string, install: PgInstall): Prom
     version,
     obstacles,
     slots: (await list(path.join(dataDir, 'pg_replslot'))).map(({ name }) => name),
-    unlogged: await unloggedRelations({ dataDir, directories }),
+    unlogged: await unloggedRelations({ dataDir, directories, control }),
     tablespaces: await Promise.all(
       links.map(({ name }) => fs.readlink(path.join(dataDir, 'pg_tblspc', name))),
     ),
@@ -103,7 +109,7 @@ export async function surveyDirectory(dataDir: string, install: PgInstall): Prom
  */
 export async function surveyServer(
   connect: (database?: string) => Promise<pg.Client>,
-  install: PgInstall,
+  find: FindInstall,
 ): Promise<ImportSurvey> {
   const inDatabase = async (
     database: string | undefined,
@@ -128,9 +134,10 @@ export async function surveyServer(
       "select name || '=' || current_setting(name) from pg_settings where source = 'configuration file' order by 1",
       'select datname from pg_database where datallowconn order by 1',
     ]);
+  const install = await find(isServed(version) ? Number(version) : DEFAULT_MAJOR.postgresMajor);
   const found: Found = {
     version,
-    obstacles: version === String(PG_MAJOR) ? [] : [otherVersion(version)],
+    obstacles: isServed(version) ? [] : [otherVersion(version)],
     slots,
     unlogged: [],
     tablespaces,

@@ -20,6 +20,7 @@ import { placeTarget, type PlacedTarget } from '../../archive/target-time.js';
 import { claimTimeline } from '../../archive/timelines.js';
 import type { DbError } from '../../engine/errors.js';
 import { formatLsn } from '../../engine/lsn.js';
+import { majorOf } from '../../engine/majors.js';
 import { formatMicros } from '../../engine/moment.js';
 import type { Endpoint } from '../../net/storage-client.js';
 import { savePendingRestore } from '../../storage/import/pending-restore.js';
@@ -152,7 +153,7 @@ async function restoreFrom(
     }
     return restored;
   };
-  const created = await buildCluster(options, async () => {
+  const created = await buildCluster({ ...options, major: majorOf(base.control) }, async () => {
     await warnOfSize(base, options);
     return {
       superuser: options.superuser ?? catalog.volume.superuser,

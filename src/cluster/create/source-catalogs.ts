@@ -5,6 +5,7 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
+import { majorOf } from '../../engine/majors.js';
 import { list, type SourceCluster } from '../../storage/import/import-source.js';
 import { CatalogFiles, RELMAP_FILE } from './catalog-files.js';
 
@@ -13,7 +14,7 @@ const PG_DATABASE = 1262;
 const PG_NAMESPACE = 2615;
 const PG_EXTENSION = 3079;
 /** The offsets of columns in a row of pg_class. */
-const AT = { relnamespace: 68, relfilenode: 88, relpersistence: 118 };
+const AT = { relnamespace: 68, relfilenode: 88 };
 /** The adjacent columns relpersistence and relkind, for unlogged tables and sequences. */
 const UNLOGGED_KINDS = ['ur', 'uS'];
 
@@ -33,7 +34,8 @@ export async function extensionsIn({ dataDir, directories }: Source): Promise<st
 }
 
 /** Lists unlogged sequences, and unlogged tables that have pages, as database.schema.name. */
-export async function unloggedRelations(source: Source): Promise<string[]> {
+export async function unloggedRelations(source: Source & Pick<SourceCluster, 'control'>): Promise<string[]> {
+  const { relpersistenceAt } = majorOf(source.control);
   const { dataDir, directories } = source;
   const catalogs = new CatalogFiles(dataDir);
   const found = new Set<string>();
@@ -48,7 +50,7 @@ export async function unloggedRelations(source: Source): Promise<string[]> {
       (await catalogs.rows(home, schemasFile ?? PG_NAMESPACE)).map(({ oid, name }) => [oid, name]),
     );
     for (const { name, data } of relations) {
-      const kind = data.toString('latin1', AT.relpersistence, AT.relpersistence + 2);
+      const kind = data.toString('latin1', relpersistenceAt, relpersistenceAt + 2);
       if (!UNLOGGED_KINDS.includes(kind) || !filled.has(data.readUInt32LE(AT.relfilenode))) continue;
       const schema = data.readUInt32LE(AT.relnamespace);
       found.add([database.name, schemas.get(schema) ?? String(schema), name].map(quoted).join('.'));

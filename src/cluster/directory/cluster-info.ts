@@ -18,8 +18,12 @@ export interface VolumeInfo {
   readonly copies: number;
   readonly writeQuorum: number;
   readonly readQuorum: number;
-  /** The user's own PostgreSQL, or null for the packaged one. */
+  /** Its major version of PostgreSQL. Absent: 18. A cluster's file has the first volume's; others' are in the registry. */
+  readonly postgresMajor?: number | undefined;
+  /** The user's own programs of that version; null: the first that are found. As stored, those of 18. */
   readonly pgBindir: string | null;
+  /** The same by major version. Stored in a cluster's file only, without 18. */
+  readonly pgBindirs?: Readonly<Record<number, string>> | undefined;
   readonly runAs: string | null;
   /** Directory of the unix sockets, 0700. */
   readonly socketDir: string;

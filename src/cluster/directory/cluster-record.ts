@@ -4,6 +4,7 @@
  * (branches/registry.ts).
  */
 import { existsSync } from 'node:fs';
+import { majorOf, UNRECORDED_MAJOR, type OfMajorVersion } from '../../engine/majors.js';
 import { MAIN } from '../../storage/branch-row.js';
 import type { StorageNodeInfo, VolumeInfo } from './cluster-info.js';
 import { branchDirectory, clusterLayout } from './layout.js';
@@ -30,6 +31,27 @@ export class ClusterRecord {
       tls: { ...tls, caFile: here(tls.caFile), certFile: here(tls.certFile), keyFile: here(tls.keyFile) },
       network,
     };
+  }
+
+  /** The major version of a volume, and the programs that the user has named. */
+  programsOf(volumeId: string): Pick<VolumeInfo, 'postgresMajor' | 'pgBindir' | 'pgBindirs'> {
+    const { db, info } = this.file;
+    const sql = `select info ->> 'postgresMajor' from branch where volume_id = ?`;
+    const stored =
+      volumeId === info.volumeId || !this.file.hasTable('branch')
+        ? info.postgresMajor
+        : (db.prepare(sql).pluck().get(volumeId) as number | null | undefined);
+    const postgresMajor = stored ?? UNRECORDED_MAJOR;
+    const pgBindirs = {
+      ...info.pgBindirs,
+      ...(info.pgBindir !== null && { [UNRECORDED_MAJOR]: info.pgBindir }),
+    } as Record<number, string>;
+    return { postgresMajor, pgBindir: pgBindirs[postgresMajor] ?? null, pgBindirs };
+  }
+
+  /** Stores the directory of a version's programs; null: the first that is found. */
+  setBindir(of: OfMajorVersion, bindir: string | null): void {
+    this.file.atomically(() => this.file.update(withBindir(this.file.info, of, bindir)));
   }
 
   /** Whether the storage nodes have a placement, as far as this host knows. */
@@ -78,4 +100,16 @@ export class ClusterRecord {
   close(): void {
     for (const file of this.opened.values()) file.close();
   }
+}
+
+/** The fields of a cluster's file that name the programs, after a change for one version. */
+export function withBindir(
+  { pgBindir = null, pgBindirs }: Partial<VolumeInfo>,
+  of: OfMajorVersion,
+  bindir: string | null,
+): Pick<VolumeInfo, 'pgBindir' | 'pgBindirs'> {
+  const { postgresMajor } = majorOf(of);
+  if (postgresMajor === UNRECORDED_MAJOR) return { pgBindir: bindir, pgBindirs };
+  const { [postgresMajor]: _, ...others } = pgBindirs ?? {};
+  return { pgBindir, pgBindirs: bindir === null ? others : { ...others, [postgresMajor]: bindir } };
 }

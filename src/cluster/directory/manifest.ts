@@ -18,7 +18,7 @@ import type {
   StorageNodeInfo,
   VolumeInfo,
 } from './cluster-info.js';
-import { ClusterRecord } from './cluster-record.js';
+import { ClusterRecord, withBindir } from './cluster-record.js';
 import { FORMAT_SECRETS } from './format.js';
 import { clusterLayout, homeOfBranch, type ClusterLayout } from './layout.js';
 import type { Standing } from './place.js';
@@ -80,7 +80,14 @@ export class Manifest {
 
   /** Returns this directory's settings together with those of the cluster and of a volume. */
   describe(volume: VolumeRecord): VolumeInfo {
-    return { ...this.file.info, ...this.cluster.transport, ...volume.info, socketDir: this.socketDir };
+    const programs = this.cluster.programsOf(volume.volumeId);
+    return {
+      ...this.file.info,
+      ...this.cluster.transport,
+      ...volume.info,
+      ...programs,
+      socketDir: this.socketDir,
+    };
   }
 
   get membership(): MembershipInfo {
@@ -220,7 +227,7 @@ export class Manifest {
         tls: before.tls,
         place,
         socketDir,
-        pgBindir,
+        ...withBindir(this.file.info, this.volume, pgBindir),
         runAs,
         network,
         ...(renumber && membership.settled === membership.generation && { membership: next }),

@@ -22,7 +22,7 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { computeDirs, type ComputeDirs } from '../../compute/dirs.js';
-import { findPostgres, type PgInstall } from '../../compute/postgres/install.js';
+import { postgresOf, type PgInstall } from '../../compute/postgres/install.js';
 import { markCopied } from '../../compute/primary/copied-marker.js';
 import { COPY_NAME } from '../../compute/settings/edit-copies.js';
 import { findEdits } from '../../compute/settings/edits.js';
@@ -151,7 +151,7 @@ function originalOf(layout: ClusterLayout, storedRoot: string | null): string | 
  * the defaults. Throws what findPostgres throws.
  */
 async function postgresHere(
-  { pgBindir, runAs }: VolumeInfo,
+  { pgBindir, runAs, postgresMajor }: VolumeInfo,
   say: Say,
 ): Promise<Pick<VolumeInfo, 'pgBindir' | 'runAs'> & { install: PgInstall }> {
   if (pgBindir !== null && !existsSync(path.join(pgBindir, 'postgres'))) {
@@ -159,7 +159,7 @@ async function postgresHere(
     pgBindir = null;
   }
   const find = (user: string | null): Promise<PgInstall> =>
-    findPostgres({ bindir: pgBindir ?? undefined, user: user ?? undefined });
+    postgresOf({ postgresMajor, pgBindir, runAs: user });
   try {
     return { pgBindir, runAs, install: await find(runAs) };
   } catch (err) {

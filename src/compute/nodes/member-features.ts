@@ -91,7 +91,8 @@ export class MemberFeatures {
 
 /**
  * Features that PostgreSQL 18's WAL needs from a certain minor release on. Storage nodes without them would
- * stop at its records. 18.4 does not need this one and 18.7 does; releases in between count as the newer.
+ * stop at its records. 18.4 does not need this one and 18.7 does; releases in between count as the newer. A node that serves
+ * another major version has all of these.
  */
 const WAL_FEATURES: readonly { readonly since: number; readonly feature: Feature }[] = [
   { since: 5, feature: HEAP_MAPS_FEATURE },
@@ -105,9 +106,9 @@ export async function refuseOldStorage(
   version: string,
   members: Pick<MemberFeatures, 'refusing'>,
 ): Promise<void> {
-  const minor = Number(version.split('.')[1] ?? 0);
+  const [major, minor = 0] = version.split('.').map(Number);
   for (const { since, feature } of WAL_FEATURES) {
-    if (minor < since) continue;
+    if (major !== 18 || minor < since) continue;
     const old = await members.refusing(feature);
     if (old.length === 0) continue;
     throw new DbError(

@@ -11,6 +11,7 @@ import path from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import { sealRelmap } from '../../engine/control/index.js';
 import { DbError } from '../../engine/errors.js';
+import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
 import type { DatabaseEntry, RelationFork, RelmapEntry } from '../../engine/pages/types.js';
 import { databaseDir, relationPath, segmentPath } from '../../engine/wal/relation-path.js';
@@ -43,7 +44,7 @@ export interface KeptFiles {
   adoptListed(file: string): void;
 }
 
-export interface DatabaseDirectoriesOptions {
+export interface DatabaseDirectoriesOptions extends OfMajorVersion {
   readonly kept?: KeptFiles | null | undefined;
   readonly dataDir: string;
   readonly mapsDir: string;
@@ -66,7 +67,9 @@ export class DatabaseDirectories {
   constructor(private readonly options: DatabaseDirectoriesOptions) {
     const order = (a: DatabaseEntry, b: DatabaseEntry): number => a.spcOid - b.spcOid || a.dbOid - b.dbOid;
     this.places = [...options.databases].sort(order);
-    this.numbers = new Map(this.places.map(({ spcOid, dbOid }, i) => [databaseDir(spcOid, dbOid), i]));
+    this.numbers = new Map(
+      this.places.map(({ spcOid, dbOid }, i) => [databaseDir(spcOid, dbOid, options), i]),
+    );
     const list = Buffer.alloc(HEAD_BYTES + (PLACE_BYTES + 1) * this.places.length);
     list.writeUInt32LE(MAGIC, 0);
     list.writeUInt32LE(this.places.length, 4);
@@ -133,7 +136,8 @@ export class DatabaseDirectories {
     if (map) {
       const file = `${directory}/pg_filenode.map`;
       local.write(file, sealRelmap(map.data, file));
-      if (directory !== SHARED_DIRECTORY) local.write(`${directory}/PG_VERSION`, '18\n');
+      if (directory !== SHARED_DIRECTORY)
+        local.write(`${directory}/PG_VERSION`, `${majorOf(this.options).postgresMajor}\n`);
     }
     await this.makeFiles(atOnce, local, new RemoteFiles(unfinished, mapsDir, owner));
     LateFiles.create(new LocalFiles(mapsDir, owner), directory, late);
@@ -153,10 +157,10 @@ export class DatabaseDirectories {
     let since = performance.now();
     for (const fork of forks) {
       if (fork.fork === ForkNumber.main) this.makeSegments(fork, remote);
-      else createRelation(remote, fork);
+      else createRelation(remote, fork, this.options);
       if (fork.fork === ForkNumber.init)
         local.write(
-          relationPath(fork, ForkNumber.main),
+          relationPath(fork, ForkNumber.main, this.options),
           fork.nblocks === 0 ? '' : await this.options.readFork(fork),
         );
       if (performance.now() - since < TURN_MS) continue;
@@ -169,7 +173,7 @@ export class DatabaseDirectories {
   private makeSegments(fork: RelationFork, remote: RemoteFiles): void {
     const { kept, mapsDir } = this.options;
     for (let first = 0; first < fork.nblocks; first += RELSEG_SIZE) {
-      const file = segmentPath(relationPath(fork), first / RELSEG_SIZE);
+      const file = segmentPath(relationPath(fork, ForkNumber.main, this.options), first / RELSEG_SIZE);
       const nblocks = Math.min(fork.nblocks - first, RELSEG_SIZE);
       if (!kept?.adopt(file, nblocks, path.join(mapsDir, UNFINISHED)))
         remote.create(file, nblocks, RELSEG_SIZE);

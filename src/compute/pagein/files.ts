@@ -6,6 +6,7 @@ import fs from 'node:fs';
 import { chownSync, mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsentNow } from '../../engine/absent-files.js';
+import type { OfMajorVersion } from '../../engine/majors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { PACKED_FORK, unpackForks } from '../../engine/pages/rows/packed-forks.js';
 import type { RelationFork } from '../../engine/pages/types.js';
@@ -58,7 +59,7 @@ export class LateFiles {
    * Creates `relPath` if it is on the list. Use this only before postgres runs; later the library creates the
    * files, under its locks.
    */
-  make(relPath: string, files: RemoteFiles): void {
+  make(relPath: string, files: RemoteFiles, of: OfMajorVersion): void {
     const contents = parseDataPath(relPath);
     const i = contents.kind === 'relation' ? this.find({ ...contents.rel, fork: contents.fork }) : -1;
     if (i < 0 || contents.firstBlock > 0) return;
@@ -68,7 +69,7 @@ export class LateFiles {
       const at = this.stateAt(i);
       fs.readSync(fd, state, 0, 1, at);
       if (state[0] === DONE) return;
-      createRelation(files, this.forkAt(i));
+      createRelation(files, this.forkAt(i), of);
       fs.writeSync(fd, Buffer.of(DONE), 0, 1, at);
     } finally {
       fs.closeSync(fd);
@@ -122,8 +123,8 @@ export class LateFiles {
 /**
  * Creates all files of a fork. Main forks get marks for a whole segment, so that their blocks can be evicted.
  */
-export function createRelation(files: RemoteFiles, fork: RelationFork): void {
-  files.create(relationPath(fork, fork.fork), fork.nblocks, fork.fork === 0 ? RELSEG_SIZE : 0);
+export function createRelation(files: RemoteFiles, fork: RelationFork, of: OfMajorVersion): void {
+  files.create(relationPath(fork, fork.fork, of), fork.nblocks, fork.fork === 0 ? RELSEG_SIZE : 0);
 }
 
 /** Makes directories and small files for the account that PostgreSQL runs as. */

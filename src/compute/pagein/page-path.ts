@@ -8,11 +8,7 @@ import {
   slruSegmentName,
   type SlruName,
 } from '../../engine/page/slru.js';
-import {
-  DEFAULT_TABLESPACE,
-  GLOBAL_TABLESPACE,
-  TABLESPACE_VERSION_DIR,
-} from '../../engine/wal/relation-path.js';
+import { DEFAULT_TABLESPACE, GLOBAL_TABLESPACE } from '../../engine/wal/relation-path.js';
 
 /**
  * The contents of a file of the data directory, in the volume's terms. `firstBlock` is the block (or SLRU
@@ -24,7 +20,7 @@ export type FileContents = Readonly<
 >;
 
 const RELATION = new RegExp(
-  `^(?:global|base/(?<db>\\d+)|pg_tblspc/(?<spc>\\d+)/${TABLESPACE_VERSION_DIR}/(?<spcDb>\\d+))/(?<rel>\\d+)(?:_(?<fork>fsm|vm|init))?(?:\\.(?<seg>\\d+))?$`,
+  `^(?:global|base/(?<db>\\d+)|pg_tblspc/(?<spc>\\d+)/PG_\\d+_\\d+/(?<spcDb>\\d+))/(?<rel>\\d+)(?:_(?<fork>fsm|vm|init))?(?:\\.(?<seg>\\d+))?$`,
 );
 const SLRU =
   /^(?<dir>pg_xact|pg_multixact\/offsets|pg_multixact\/members|pg_commit_ts)\/(?<seg>[0-9A-F]{4,6})$/;

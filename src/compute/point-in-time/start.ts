@@ -9,6 +9,7 @@ import { withoutCronJobs } from '../../engine/copies/inherited.js';
 import { disableOnPage, subscriptionCatalog } from '../../engine/copies/subscriptions.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
+import { majorOf } from '../../engine/majors.js';
 import { relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { MOMENTS_FEATURE } from '../../net/features.js';
@@ -96,7 +97,7 @@ export async function startPointInTime(
     );
     const readMs = sinceMs();
     const point = makeStartPoint(state, lsn, Math.floor(Date.now() / 1000));
-    const subscriptions = relationPath(subscriptionCatalog(contents.frame.relmaps), ForkNumber.main);
+    const subscriptions = relationPath(subscriptionCatalog(contents.frame.relmaps), ForkNumber.main, state);
     const readsDir = past.session ? config.socketDir : null;
     const source = new PointInTimeSource(reader, lsn, past.scratch, subscriptions, onGone, readsDir);
     const kept: VolumeContents = {
@@ -109,7 +110,8 @@ export async function startPointInTime(
       contents: kept,
       isStandby: !past.scratch,
     });
-    if (past.session) await startWithFewWorkers(dirs.data);
+    if (past.session && !majorOf(state).unknownSettings.includes('io_workers'))
+      await startWithFewWorkers(dirs.data);
     const madeMs = sinceMs();
     const prepared = contents.frame.twoPhase.length;
     const settings = past.scratch
@@ -173,7 +175,7 @@ async function makeDataDir(
   const directories = await onDisk(context, () =>
     synthesizeDataDir({
       dirs,
-      runAs: install.runAs,
+      install,
       manifest: { ...frame, files: [...singleFiles(files), ...signal] },
       relations,
       state: point.state,

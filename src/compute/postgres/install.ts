@@ -1,5 +1,5 @@
 /**
- * The PostgreSQL 18 that a compute uses: how it is found or fetched, where copies are kept, and the account
+ * The PostgreSQL that a compute uses: how it is found or fetched, where copies are kept, and the account
  * that runs it.
  */
 import { execFile, spawn } from 'node:child_process';
@@ -10,13 +10,13 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { readIfThere, unlessAbsent } from '../../engine/absent-files.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
-import { PG_MAJOR } from '../../engine/page/constants.js';
+import { DEFAULT_MAJOR, majorOf, majorWith, type OfMajorVersion } from '../../engine/majors.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
 import { isAlive } from '../../net/daemon/pid-file.js';
 import {
   condaTool,
-  ENVIRONMENT_LINK,
   environmentIn,
+  environmentLink,
   installAdvice,
   isOurs,
   isProgram,
@@ -28,7 +28,7 @@ import {
 } from './machine.js';
 import { platformProblem } from './platform.js';
 
-/** A usable PostgreSQL 18: where its programs are and whom they run as. */
+/** A usable PostgreSQL: where its programs are and whom they run as. */
 export interface PgInstall {
   readonly bindir: string;
   /** e.g. "18.4" */
@@ -38,10 +38,14 @@ export interface PgInstall {
 }
 
 export interface FindOptions {
+  /** Default: that of a new cluster. */
+  postgresMajor?: number | undefined;
+  /** False: one that is not installed is not downloaded. */
+  mayFetch?: boolean;
   known?: Known;
   /**
-   * Directory with the user's own postgres and initdb; default: AURORA_PG_BINDIR, else the first that is
-   * found.
+   * Directory with the user's own postgres and initdb; default: AURORA_PG_BINDIR, unless that has another
+   * version that we serve, else the first that is found.
    */
   bindir?: string | undefined;
   /** Account to run as when we are root; default: postgres, else `nobody`. */
@@ -60,63 +64,87 @@ export function assertSupportedPlatform(): void {
 const unknown: Known = () => null;
 
 /**
- * Finds PostgreSQL 18, or gets it, and makes sure that the account which will run it can reach it. Throws
+ * Finds PostgreSQL, or gets it, and makes sure that the account which will run it can reach it. Throws
  * CLUSTER_NO_POSTGRES, CLUSTER_WRONG_POSTGRES (the one that was named has another major version),
  * CLUSTER_POSTGRES_FETCH, CLUSTER_PG_UNREACHABLE, CLUSTER_NO_USER.
  */
 export async function findPostgres(options: FindOptions = {}): Promise<PgInstall> {
-  const { known = unknown, progress } = options;
-  const named = options.bindir ?? process.env['AURORA_PG_BINDIR'];
+  const { known = unknown, postgresMajor: major = DEFAULT_MAJOR.postgresMajor } = options;
+  const named = options.bindir ?? (await namedByVariable(major, known));
   const runAs = await chooseAccount(options.user);
   const { bindir, version } =
     named === undefined
-      ? ((await firstPostgres(places(), runAs, known)) ?? (await fetchPostgres(runAs, progress)))
-      : await namedPostgres(named, known);
+      ? ((await firstPostgres(places(major), runAs, known, major)) ??
+        (await fetchPostgres(major, runAs, options)))
+      : await namedPostgres(named, known, major);
   return { bindir: runAs ? await whereReachable(bindir, runAs) : bindir, version, runAs };
 }
 
-async function namedPostgres(bindir: string, known: Known): Promise<Programs> {
+/** Like findPostgres(), for a volume or a compute. */
+export function postgresOf(
+  of: OfMajorVersion & { readonly pgBindir: string | null; readonly runAs: string | null },
+  options: Pick<FindOptions, 'known' | 'mayFetch' | 'progress'> = {},
+): Promise<PgInstall> {
+  const { postgresMajor } = majorOf(of);
+  return findPostgres({
+    ...options,
+    postgresMajor,
+    bindir: of.pgBindir ?? undefined,
+    user: of.runAs ?? undefined,
+  });
+}
+
+/** One variable cannot name the programs of all volumes. A directory that serves none is returned, to be reported. */
+async function namedByVariable(major: number, known: Known): Promise<string | undefined> {
+  const bindir = process.env['AURORA_PG_BINDIR'];
+  if (bindir === undefined) return undefined;
+  const version = known(path.join(bindir, 'postgres')) ?? (await versionOf(bindir).catch(() => ''));
+  const found = majorWith('postgresMajor', Number.parseInt(version, 10));
+  return found && found.postgresMajor !== major ? undefined : bindir;
+}
+
+async function namedPostgres(bindir: string, known: Known, major: number): Promise<Programs> {
   const program = path.join(bindir, 'postgres');
   const version =
     known(program) ??
     (await versionOf(bindir).catch((cause: unknown) => {
-      throw noPostgres(program, cause);
+      throw noPostgres(major, program, cause);
     }));
-  if (isOurMajor(version)) return { bindir, version };
-  throw new DbError(
-    'CLUSTER_WRONG_POSTGRES',
-    `PostgreSQL ${PG_MAJOR} is needed, but ${bindir} has ${version}`,
-    {
-      hint: `Point --pg-bindir at the bin directory of a PostgreSQL ${PG_MAJOR}.`,
-    },
-  );
+  if (Number.parseInt(version, 10) === major) return { bindir, version };
+  throw new DbError('CLUSTER_WRONG_POSTGRES', `PostgreSQL ${major} is needed, but ${bindir} has ${version}`, {
+    hint: `Point --pg-bindir at the bin directory of a PostgreSQL ${major}.`,
+  });
 }
 
 /** Lists the directories to search when the user has named none, the first choice first. */
-async function* places(): AsyncGenerator<string> {
-  yield* systemDirectories();
-  yield* keptDirs().map(environmentIn);
+async function* places(major: number): AsyncGenerator<string> {
+  yield* systemDirectories(major);
+  yield* keptDirs().map((dir) => environmentIn(dir, major));
   const packaged = await packagedBindir();
   if (packaged !== null) yield packaged;
 }
 
 /** Throws CLUSTER_NO_POSTGRES if there is no tool to download it with, and like makeEnvironment. */
-async function fetchPostgres(runAs: RunAs | null, progress: FindOptions['progress']): Promise<Programs> {
+async function fetchPostgres(
+  major: number,
+  runAs: RunAs | null,
+  { progress, mayFetch = true }: FindOptions,
+): Promise<Programs> {
   const tool = condaTool();
-  if (tool === null) throw noPostgres(null);
+  if (tool === null || !mayFetch) throw noPostgres(major, null);
   const dir = await keptDir(runAs);
-  progress?.(`fetching PostgreSQL ${PG_MAJOR} from conda-forge into ${dir}, with ${path.basename(tool)}`);
-  return namedPostgres(await makeEnvironment(tool, dir), unknown);
+  progress?.(`fetching PostgreSQL ${major} from conda-forge into ${dir}, with ${path.basename(tool)}`);
+  return namedPostgres(await makeEnvironment(tool, dir, major), unknown, major);
 }
 
-function noPostgres(program: string | null, cause?: unknown): DbError {
+function noPostgres(major: number, program: string | null, cause?: unknown): DbError {
   return new DbError(
     'CLUSTER_NO_POSTGRES',
     program === null
-      ? `there is no PostgreSQL ${PG_MAJOR} on this machine`
+      ? `there is no PostgreSQL ${major} on this machine`
       : `could not run ${program}: ${errorMessage(cause)}`,
     {
-      hint: `Name the directory of its programs with --pg-bindir or AURORA_PG_BINDIR, or install it. ${installAdvice({ postgres: true })}`,
+      hint: `Name the directory of its programs with --pg-bindir or AURORA_PG_BINDIR, or install it. ${installAdvice({ postgres: true, major })}`,
       cause,
     },
   );
@@ -238,17 +266,21 @@ const FETCH_TIMEOUT_MS = 30 * 60_000;
  * Creates the environment in `dir`, or uses the one that another process has created meanwhile, and returns
  * its bin directory. Throws CLUSTER_POSTGRES_FETCH, leaving nothing behind.
  */
-export async function makeEnvironment(tool: string, dir: string): Promise<string> {
+export async function makeEnvironment(
+  tool: string,
+  dir: string,
+  major = DEFAULT_MAJOR.postgresMajor,
+): Promise<string> {
   await fs.mkdir(dir, { recursive: true, mode: 0o755 });
   await removeHalfMade(dir);
-  const link = path.join(dir, ENVIRONMENT_LINK);
-  const programs = environmentIn(dir);
+  const link = path.join(dir, environmentLink(major));
+  const programs = environmentIn(dir, major);
   // The link's target may have been removed.
   if (!existsSync(programs)) await fs.rm(link, { force: true });
-  const name = `${ENVIRONMENT_LINK}.${process.pid}.${randomBytes(4).toString('hex')}`;
+  const name = `${environmentLink(major)}.${process.pid}.${randomBytes(4).toString('hex')}`;
   const made = path.join(dir, name);
   try {
-    await create(tool, made);
+    await create(tool, made, major);
     await fs.writeFile(path.join(made, WHOLE), '');
     await fs.symlink(name, link);
   } catch (err) {
@@ -261,17 +293,17 @@ export async function makeEnvironment(tool: string, dir: string): Promise<string
 /** Removes environments whose creation was killed. */
 async function removeHalfMade(dir: string): Promise<void> {
   for (const name of readdirSync(dir)) {
-    const maker = Number(new RegExp(`^${ENVIRONMENT_LINK}\\.(\\d+)\\.`).exec(name)?.[1] ?? NaN);
+    const maker = Number(/^postgres-\d+\.(\d+)\./.exec(name)?.[1] ?? NaN);
     if (Number.isNaN(maker) || isAlive(maker) || existsSync(path.join(dir, name, WHOLE))) continue;
     await fs.rm(path.join(dir, name), { recursive: true, force: true });
   }
 }
 
-async function create(tool: string, prefix: string): Promise<void> {
+async function create(tool: string, prefix: string, major: number): Promise<void> {
   // Not with -q, which also hides the reason of a failure.
   const args = ['create', '-y', '-p', prefix, '--override-channels', '-c', 'conda-forge'];
   // PostgreSQL's account must be able to read it, whatever root's umask is.
-  const shell = ['-c', 'umask 022; exec "$@"', 'sh', tool, ...args, `postgresql=${PG_MAJOR}`];
+  const shell = ['-c', 'umask 022; exec "$@"', 'sh', tool, ...args, `postgresql=${major}`];
   const said = await new Promise<string | null>((resolve, reject) => {
     const child = spawn('/bin/sh', shell, { stdio: ['ignore', 'pipe', 'pipe'], timeout: FETCH_TIMEOUT_MS });
     let text = '';
@@ -285,8 +317,8 @@ async function create(tool: string, prefix: string): Promise<void> {
   if (said === null && existsSync(path.join(prefix, 'bin', 'initdb'))) return;
   throw new DbError(
     'CLUSTER_POSTGRES_FETCH',
-    `${path.basename(tool)} could not get PostgreSQL ${PG_MAJOR} from conda-forge: ${said ?? 'there is no initdb in it'}`,
-    { hint: `Try again, or install PostgreSQL ${PG_MAJOR} yourself.` },
+    `${path.basename(tool)} could not get PostgreSQL ${major} from conda-forge: ${said ?? 'there is no initdb in it'}`,
+    { hint: `Try again, or install PostgreSQL ${major} yourself.` },
   );
 }
 
@@ -303,10 +335,8 @@ export interface Programs {
   readonly version: string;
 }
 
-const isOurMajor = (version: string): boolean => Number.parseInt(version, 10) === PG_MAJOR;
-
 /**
- * Returns the first directory with a PostgreSQL 18 that this account can run. Other major versions are
+ * Returns the first directory with a PostgreSQL `major` that this account can run. Other versions are
  * skipped, and so are programs that fail to run, such as a version manager's shim for one that is not
  * installed.
  */
@@ -314,6 +344,7 @@ export async function firstPostgres(
   directories: Iterable<string> | AsyncIterable<string>,
   runAs: RunAs | null,
   known: Known,
+  major = DEFAULT_MAJOR.postgresMajor,
 ): Promise<Programs | null> {
   const seen = new Set<string>();
   for await (const directory of directories) {
@@ -324,7 +355,7 @@ export async function firstPostgres(
     if (seen.has(bindir) || !isProgram(path.join(bindir, 'initdb'))) continue;
     seen.add(bindir);
     const version = known(path.join(bindir, 'postgres')) ?? (await versionOf(bindir).catch(() => null));
-    if (version === null || !isOurMajor(version)) continue;
+    if (version === null || Number.parseInt(version, 10) !== major) continue;
     if (runAs && isBoundToPlace(bindir) && !(await reachableBy(runAs, path.join(bindir, 'postgres'))))
       continue;
     return { bindir, version };

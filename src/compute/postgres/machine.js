@@ -10,18 +10,24 @@ import path from 'node:path';
 import process from 'node:process';
 import { CONTAINER_ADVICE, thisPlatform } from './platform.js';
 
-/** PG_MAJOR of the engine, which cannot be imported before the build. */
+/** DEFAULT_MAJOR of the engine, which cannot be imported before the build. */
 const MAJOR = 18;
-/** The link, in a cache directory, to the environment from conda-forge. */
-export const ENVIRONMENT_LINK = `postgres-${MAJOR}`;
+/**
+ * Names the link, in a cache directory, to the environment from conda-forge.
+ * @param {number} major
+ */
+export const environmentLink = (major) => `postgres-${major}`;
 /** Root's cache directories, in order of preference. */
 export const ROOT_CACHES = ['/var/cache/openaurora', path.join(os.tmpdir(), 'openaurora-cache')];
-/** Directories where packages put PostgreSQL's programs when they do not put them on PATH. */
-const USUAL = [
-  `/usr/lib/postgresql/${MAJOR}/bin`, // Debian, and apt.postgresql.org
-  `/usr/pgsql-${MAJOR}/bin`, // the RPMs of PostgreSQL's makers
+/**
+ * Directories where packages put PostgreSQL's programs when they do not put them on PATH.
+ * @param {number} major
+ */
+const usualDirectories = (major) => [
+  `/usr/lib/postgresql/${major}/bin`, // Debian, and apt.postgresql.org
+  `/usr/pgsql-${major}/bin`, // the RPMs of PostgreSQL's makers
   ...['/home/linuxbrew/.linuxbrew', '/opt/homebrew', '/usr/local'].map(
-    (brew) => `${brew}/opt/postgresql@${MAJOR}/bin`,
+    (brew) => `${brew}/opt/postgresql@${major}/bin`,
   ),
 ];
 
@@ -48,13 +54,13 @@ export function keptDirs() {
  * Names the directory of the programs in the environment that was made in `dir`.
  * @param {string} dir
  */
-export function environmentIn(dir) {
-  return path.join(dir, ENVIRONMENT_LINK, 'bin');
+export function environmentIn(dir, major = MAJOR) {
+  return path.join(dir, environmentLink(major), 'bin');
 }
 
 /** Lists the directories where a PostgreSQL of the system, or of an active environment, can be. */
-export function systemDirectories() {
-  return [...directoriesOnPath(), ...USUAL];
+export function systemDirectories(major = MAJOR) {
+  return [...directoriesOnPath(), ...usualDirectories(major)];
 }
 
 /** A relative directory depends on the working directory, and is no installation. */
@@ -96,7 +102,7 @@ export function condaTool() {
 export function installedPostgres() {
   const named = process.env['AURORA_PG_BINDIR'];
   for (const directory of named === undefined
-    ? [...systemDirectories(), ...keptDirs().map(environmentIn)]
+    ? [...systemDirectories(), ...keptDirs().map((dir) => environmentIn(dir))]
     : [named]) {
     const program = path.join(directory, 'postgres');
     if (!isProgram(program)) continue;
@@ -178,7 +184,8 @@ export function parseRelease(text) {
 }
 
 const RPMS = 'https://download.postgresql.org/pub/repos/yum/reporpms';
-const RPM_SERVER = `dnf install -y postgresql${MAJOR}-server postgresql${MAJOR}-contrib`;
+/** @param {number} major */
+const rpmServer = (major) => `dnf install -y postgresql${major}-server postgresql${major}-contrib`;
 
 /**
  * The commands, all for root, by ID and ID_LIKE of os-release. `prepare` comes before the others.
@@ -186,7 +193,7 @@ const RPM_SERVER = `dnf install -y postgresql${MAJOR}-server postgresql${MAJOR}-
  * repositories of PostgreSQL's makers, and returns null for a release that those do not serve.
  * @type {{
  *   ids: string[], prepare?: string, install: string, compiler: string, addonTools: string,
- *   postgres?: (release: Record<string, string>, machine: string) => string[] | null
+ *   postgres?: (release: Record<string, string>, machine: string, major: number) => string[] | null
  * }[]}
  */
 const FAMILIES = [
@@ -196,14 +203,14 @@ const FAMILIES = [
     install: 'apt-get install -y',
     compiler: 'gcc libc6-dev',
     addonTools: 'g++ make python3',
-    postgres({ ID, VERSION_CODENAME, UBUNTU_CODENAME, DEBIAN_CODENAME }) {
+    postgres({ ID, VERSION_CODENAME, UBUNTU_CODENAME, DEBIAN_CODENAME }, _machine, major) {
       // A derived distribution has code names of its own.
       const codename = UBUNTU_CODENAME ?? DEBIAN_CODENAME ?? (ID === 'debian' ? VERSION_CODENAME : undefined);
       if (!codename) return null;
       return [
         'apt-get install -y postgresql-common ca-certificates gnupg',
         `/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y ${codename}`,
-        `apt-get install -y postgresql-${MAJOR}`,
+        `apt-get install -y postgresql-${major}`,
       ];
     },
   },
@@ -212,11 +219,11 @@ const FAMILIES = [
     install: 'dnf install -y',
     compiler: 'gcc',
     addonTools: 'gcc-c++ make python3',
-    postgres({ ID, VERSION_ID = '', PLATFORM_ID = '' }, machine) {
+    postgres({ ID, VERSION_ID = '', PLATFORM_ID = '' }, machine, major) {
       if (ID === 'fedora')
         return [
           `dnf install -y ${RPMS}/F-${VERSION_ID}-${machine}/pgdg-fedora-repo-latest.noarch.rpm`,
-          RPM_SERVER,
+          rpmServer(major),
         ];
       const version = /^platform:el(\d+)$/.exec(PLATFORM_ID)?.[1];
       if (version === undefined) return null;
@@ -224,7 +231,7 @@ const FAMILIES = [
         `dnf install -y ${RPMS}/EL-${version}-${machine}/pgdg-redhat-repo-latest.noarch.rpm`,
         // The distribution's module would hide these packages.
         ...(version === '8' ? ['dnf -qy module disable postgresql'] : []),
-        RPM_SERVER,
+        rpmServer(major),
       ];
     },
   },
@@ -239,7 +246,7 @@ const FAMILIES = [
 
 /**
  * `addonTools`: the programs with which npm compiles a package's native part.
- * @typedef {{ postgres?: boolean, compiler?: boolean, addonTools?: boolean }} Missing
+ * @typedef {{ postgres?: boolean, major?: number, compiler?: boolean, addonTools?: boolean }} Missing
  */
 
 /**
@@ -249,14 +256,14 @@ const FAMILIES = [
  * @param {System} system
  */
 export function installCommand(
-  { postgres, compiler, addonTools },
+  { postgres, major = MAJOR, compiler, addonTools },
   { release, arch, sudo, hasBrew, lacks } = thisSystem(),
 ) {
   const ids = `${release['ID']} ${release['ID_LIKE']}`.split(' ');
   const family = FAMILIES.find((one) => one.ids.some((id) => ids.includes(id)));
   const isArm = arch === 'arm64';
   const packages =
-    postgres && sudo !== null ? family?.postgres?.(release, isArm ? 'aarch64' : 'x86_64') : null;
+    postgres && sudo !== null ? family?.postgres?.(release, isArm ? 'aarch64' : 'x86_64', major) : null;
   const usesBrew = hasBrew || ids.includes('macos');
   const tools = [
     ...(compiler && family ? [family.compiler] : []),
@@ -273,7 +280,7 @@ export function installCommand(
   if (postgres && !packages)
     steps.push(
       ...(usesBrew
-        ? [`brew install postgresql@${MAJOR}`]
+        ? [`brew install postgresql@${major}`]
         : [
             'mkdir -p ~/.local',
             `curl -fsSL https://micro.mamba.pm/api/micromamba/linux-${isArm ? 'aarch64' : '64'}/latest | tar -xj -C ~/.local bin/micromamba`,
@@ -292,7 +299,7 @@ export function installAdvice(missing) {
   if (thisPlatform().isMusl) return CONTAINER_ADVICE;
   const command = installCommand(missing);
   if (command === null) return "Your system's packages have gcc and the headers of the C library.";
-  const port = command.includes(`apt-get install -y postgresql-${MAJOR}`)
+  const port = /apt-get install -y postgresql-\d/.test(command)
     ? ' (the package starts a server of its own on port 5432: give "aurora initdb" another with -p)'
     : '';
   return `Run this, then try again${port}:\n    ${command}`;

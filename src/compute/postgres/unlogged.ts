@@ -8,7 +8,6 @@ import { unlessAbsent } from '../../engine/absent-files.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { isSequencePage } from '../../engine/page/sequence.js';
 import { printable } from '../../engine/printable.js';
-import { TABLESPACE_VERSION_DIR } from '../../engine/wal/relation-path.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import type { VolumeSessions } from './sessions.js';
 import { sqlstateOf } from './some-database.js';
@@ -134,7 +133,9 @@ async function suspectsIn(dataDir: string, signal: AbortSignal): Promise<Map<num
   const sizeOf = async (file: string): Promise<number> =>
     (await unlessAbsent(fs.stat(path.join(dataDir, file)), null))?.size ?? 0;
   const suspects = new Map<number, Suspects>();
-  const tablespaces = (await list('pg_tblspc')).map((oid) => `pg_tblspc/${oid}/${TABLESPACE_VERSION_DIR}`);
+  const tablespaces: string[] = [];
+  for (const oid of await list('pg_tblspc'))
+    for (const version of await list(`pg_tblspc/${oid}`)) tablespaces.push(`pg_tblspc/${oid}/${version}`);
   for (const parent of ['base', ...tablespaces])
     for (const oid of (await list(parent)).filter((name) => /^\d+$/.test(name))) {
       const own = suspects.get(Number(oid)) ?? { grown: new Set<string>(), hasSequence: false };

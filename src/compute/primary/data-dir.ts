@@ -96,6 +96,7 @@ function startingVolume(volumeId: string, { epoch, beginning }: Recovery): Start
     lsn,
     isPrimary: true,
     segmentSize: state.segmentSize,
+    postgresMajor: state.postgresMajor,
     read: (begin, end) => epoch.writer.readLog(begin, end),
     history: () => Promise.resolve(epoch.core.history),
   };
@@ -116,7 +117,7 @@ async function makeDataDir(
   const directories = await onDisk(context, () =>
     synthesizeDataDir({
       dirs,
-      runAs: install.runAs,
+      install,
       manifest: { ...frame, files: singleFiles(frame.files) },
       relations,
       state: point.state,

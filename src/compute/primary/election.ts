@@ -5,10 +5,10 @@ import { DbError, errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { QuorumConfig } from '../../engine/quorum/config.js';
 import type { ControlState } from '../../engine/control/index.js';
-import { requireOurMajor } from '../../engine/control/major-version.js';
 import { quorumOf } from '../../engine/quorum/membership.js';
 import { WriterCore } from '../../engine/quorum/writer.js';
 import { writerIdOf } from '../../engine/computes/types.js';
+import { majorOf } from '../../engine/majors.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { enoughAnswers } from '../../net/time/waiting.js';
 import type { StorageLinks } from '../nodes/links.js';
@@ -61,7 +61,7 @@ export async function elect(
     const ofVoters = links.connected().flatMap(({ nodeId }, i) => (config.isVoter(nodeId) ? [seen[i]!] : []));
     // Checked before asking for a promise, which would fence the volume's own primary.
     for (const status of await enoughAnswers(ofVoters, config.electQuorum, GRACE_MS))
-      requireOurMajor(status, 'the volume');
+      majorOf(status, 'the volume');
     const core = new WriterCore({ config, writerId, epoch: highestEpoch + 1 });
     await gatherPromises(core, links, log);
     const election = await leadFromDonor(core, links, log, deadline, timeoutMs);

@@ -34,10 +34,12 @@ export async function endLostTransactions(
   manifest: PackedManifest,
 ): Promise<EndOfCrash> {
   const { state, point, recoveryLsn } = epoch;
-  const lost = await findLostFiles(reader, manifest, state.checkpoint.oldestXid).catch((err: unknown) => {
-    log.warn({ err: errorMessage(err) }, 'could not search for files that a crash may have left behind');
-    return null;
-  });
+  const lost = await findLostFiles(reader, manifest, state.checkpoint.oldestXid, state).catch(
+    (err: unknown) => {
+      log.warn({ err: errorMessage(err) }, 'could not search for files that a crash may have left behind');
+      return null;
+    },
+  );
   const records = lost ? recordsOf(lost) : [];
   if (!lost || records.length === 0) return { point, recoveryLsn };
 

@@ -10,6 +10,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { errorMessage } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
+import type { OfMajorVersion } from '../../engine/majors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { FSM_SLOTS, fsmPath, heapPageCategory, setCategories } from '../../engine/page/fsm.js';
 import { ForkCursor } from '../../engine/pages/rows/packed-forks.js';
@@ -33,7 +34,7 @@ const PAGES_MS_MAX = 600;
 /** The number of pages read per map page. The others are assumed to have the median free space of these. */
 const SAMPLES = 32;
 
-export interface NewDataDir {
+export interface NewDataDir extends OfMajorVersion {
   dirs: Pick<RunDirs, 'data' | 'maps'>;
   owner: FileOwner | null;
   reader: ReadRouter;
@@ -71,10 +72,10 @@ export async function mapFreedSpace(dir: NewDataDir, freed: FreedBlocks): Promis
       if (performance.now() > deadline) break;
       await map.set(await freeSpaceOn(dir, rel, group));
     }
-    const directory = databaseDir(rel.spcOid, rel.dbOid);
+    const directory = databaseDir(rel.spcOid, rel.dbOid, dir);
     await dir.directories.make(directory);
     const late = LateFiles.open(dir.dirs.maps, directory);
-    written.push(...(await map.write((file) => late.make(file, files))));
+    written.push(...(await map.write((file) => late.make(file, files, dir))));
   }
   return written;
 }
@@ -89,7 +90,7 @@ async function sizesOf(
   const sizes = new Map<string, Sizes>();
   const wanted = new Map<string, { place: DatabaseEntry; numbers: Set<number> }>();
   for (const { spcOid, dbOid, relNumber } of relations) {
-    const directory = databaseDir(spcOid, dbOid);
+    const directory = `${spcOid}/${dbOid}`;
     const known = wanted.get(directory) ?? { place: { spcOid, dbOid }, numbers: new Set() };
     wanted.set(directory, known);
     known.numbers.add(relNumber);
@@ -173,7 +174,7 @@ class SpaceMap {
     const blocks = new Map<string, number[]>();
     for (const [blkno, page] of this.pages) {
       const segno = Math.floor(blkno / RELSEG_SIZE);
-      const file = `${relationPath(this.rel, ForkNumber.fsm)}${segno === 0 ? '' : `.${segno}`}`;
+      const file = `${relationPath(this.rel, ForkNumber.fsm, this.dir)}${segno === 0 ? '' : `.${segno}`}`;
       const block = blkno % RELSEG_SIZE;
       const name = path.join(dirs.data, file);
       prepare(file);

@@ -5,6 +5,7 @@
 import { existsSync, promises as fs, readFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Logger } from 'pino';
+import { pageIdentity } from '../../engine/control/append.js';
 import { DbState, parseControlFile } from '../../engine/control/index.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -56,8 +57,7 @@ export async function handOver(
     );
   }
   if (control.dbState !== DbState.shutdowned) return null;
-  const { segmentSize, systemIdentifier, checkpoint } = point.state;
-  const identity = { segmentSize, systemId: BigInt(systemIdentifier), timeline: checkpoint.thisTimeLineId };
+  const identity = pageIdentity(point.state);
   let prevLsn: Lsn = control.checkpointLsn;
   let last = null as { begin: Lsn; bytes: Buffer } | null;
   const appendRecord = async (record: Omit<RecordToWrite, 'prevLsn'>): Promise<void> => {

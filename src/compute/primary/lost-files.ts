@@ -10,6 +10,7 @@
 import { parseRelmap, parseTwoPhaseState, xidPrecedes } from '../../engine/control/index.js';
 import { DbError } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
+import type { OfMajorVersion } from '../../engine/majors.js';
 import { parseBtreePage, type BtreePageInfo, type BtreeTuple, type Tid } from '../../engine/page/btree.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import {
@@ -29,7 +30,7 @@ import { DEFAULT_TABLESPACE, GLOBAL_TABLESPACE } from '../../engine/wal/relation
 import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
 import type { ReadRouter } from '../nodes/read-router.js';
 
-/** Oids of catalogs and their indexes, the same in each PostgreSQL 18. */
+/** Oids of catalogs and their indexes, the same in each version. */
 const PG_CLASS = 1259;
 const PG_CLASS_TBLSPC_RELFILENODE_INDEX = 3455;
 const PG_DATABASE = 1262;
@@ -60,11 +61,12 @@ export async function findLostFiles(
   reader: ReadRouter,
   manifest: PackedManifest,
   oldestXid: number,
+  of: OfMajorVersion,
 ): Promise<LostFiles> {
   const lostRelations = new Map<number, RelFileLocator[]>();
   const databases: { dbOid: number; spcOids: number[] }[] = [];
   const relations = unpackForks(manifest.relations);
-  const search = new Search(reader, manifest, oldestXid);
+  const search = new Search(reader, manifest, oldestXid, of);
   const deadline = performance.now() + SEARCH_MS_MAX;
 
   const newestDatabases = [...new Set(manifest.databases.map(({ dbOid }) => dbOid))]
@@ -119,9 +121,10 @@ class Search {
     private readonly reader: ReadRouter,
     private readonly manifest: PackedManifest,
     private readonly oldestXid: number,
+    of: OfMajorVersion,
   ) {
     this.catalogs = new CatalogRows(reader, manifest, manifest.lsn);
-    const states = manifest.twoPhase.map(({ data }) => parseTwoPhaseState(data, 'in the volume'));
+    const states = manifest.twoPhase.map(({ data }) => parseTwoPhaseState(data, 'in the volume', of));
     this.prepared = new Set(states.flatMap(({ xid, subxacts }) => [xid, ...subxacts]));
   }
 

@@ -176,7 +176,15 @@ async function restoreSpaceMaps(
 ): Promise<void> {
   freedIsEnough(); // PostgreSQL waits for nothing else now
   try {
-    const dir = { dirs, owner: install.runAs, reader, directories, contents, lsn: point.lsn };
+    const dir = {
+      dirs,
+      owner: install.runAs,
+      reader,
+      directories,
+      contents,
+      lsn: point.lsn,
+      postgresMajor: point.state.postgresMajor,
+    };
     for (const { file, blocks: numbers } of await mapFreedSpace(dir, await freed)) blocks.add(file, numbers);
   } catch (err) {
     log.warn({ err: errorMessage(err) }, 'free space maps lack the space that was freed before the crash');

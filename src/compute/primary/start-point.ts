@@ -1,4 +1,5 @@
 /** The shutdown checkpoint that a primary's PostgreSQL starts from, which the daemon writes. */
+import { pageIdentity } from '../../engine/control/append.js';
 import {
   buildControlFile,
   encodeCheckpoint,
@@ -43,11 +44,7 @@ export function makeStartPoint(state: ControlState, recoveryLsn: Lsn, timeSecond
     prevLsn: state.lastRecordLsn,
     mainData: encodeCheckpoint(checkpoint),
   });
-  const placed = placeRecord(raw, recoveryLsn, {
-    segmentSize,
-    systemId: BigInt(state.systemIdentifier),
-    timeline: checkpoint.thisTimeLineId,
-  });
+  const placed = placeRecord(raw, recoveryLsn, pageIdentity(state));
   const controlFile = buildControlFile(state, { checkpointLsn: recordLsn, checkpoint, timeSeconds });
   return { state, checkpoint: placed, lsn: placed.endLsn, controlFile };
 }

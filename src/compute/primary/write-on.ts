@@ -5,7 +5,7 @@
 import { chownSync, closeSync, ftruncateSync, openSync, writeFileSync, writeSync } from 'node:fs';
 import path from 'node:path';
 import { crc32c } from '../../engine/native-crc32c.js';
-import { appendRecord, passRecords, type NewRecord } from '../../engine/control/append.js';
+import { appendRecord, pageIdentity, passRecords, type NewRecord } from '../../engine/control/append.js';
 import { walFileName } from '../../engine/control/names.js';
 import { appendSwitch } from '../../engine/copies/timeline.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
@@ -57,8 +57,8 @@ export function writeBareLog(
   runAs: RunAs | null,
 ): void {
   const { segmentSize } = state;
-  const timeline = state.checkpoint.thisTimeLineId;
-  const identity = { segmentSize, systemId: BigInt(state.systemIdentifier), timeline };
+  const identity = pageIdentity(state);
+  const { timeline } = identity;
   const pieces = new Map<number, Buffer>();
   const firstSegment = at - (at % segmentSize);
   const page = at - (at % XLOG_BLCKSZ);

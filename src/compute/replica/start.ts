@@ -100,7 +100,7 @@ export async function startReplica(
     onFailure(() => restartLease.close());
     await untilStopped(restartLease.setDelay(delayMs), stop);
     await onDisk(context, () => writePosition(dirs, { volumeId, lsn: point.minRecoveryPoint }, delayMs > 0));
-    const { systemIdentifier, segmentSize, checkpoint } = point.state;
+    const { systemIdentifier, segmentSize, checkpoint, postgresMajor } = point.state;
     const limits = limitsWith(context.standbyLimits.with(point.limits), config.settings);
     const socketDir = relaySocketDir(config.socketDir);
     const settings = standbySettings(config, dirs, { socketDir, port: config.port }, limits);
@@ -109,7 +109,14 @@ export async function startReplica(
       systemId: systemIdentifier,
       timeline: checkpoint.thisTimeLineId,
     };
-    const starting = { volume, lsn: point.lsn, isPrimary: false, segmentSize, ...committedWal(reader) };
+    const starting = {
+      volume,
+      lsn: point.lsn,
+      isPrimary: false,
+      segmentSize,
+      postgresMajor,
+      ...committedWal(reader),
+    };
     const warmth = await warmthOfStart(context, local, starting, onFailure, stop);
     const directories = await makeStandbyDir(context, dirs, point, files, lease, warmth, stop);
     await onDisk(context, () => writeFiles(dirs.data, statistics(point.state), install.runAs, true));
@@ -202,7 +209,7 @@ async function makeStandbyDir(
   const directories = await onDisk(context, () =>
     synthesizeDataDir({
       dirs,
-      runAs: install.runAs,
+      install,
       manifest: { ...frame, files: [...singleFiles(settings), signal] },
       relations,
       state,

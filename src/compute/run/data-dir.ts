@@ -10,11 +10,13 @@ import {
   type ControlState,
 } from '../../engine/control/index.js';
 import { isLaterHistory } from '../../engine/copies/timeline.js';
+import { DbError } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
+import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../engine/page/slru.js';
 import { ForkCursor, PACKED_FORK } from '../../engine/pages/rows/packed-forks.js';
 import type { DatabaseEntry, DataDirFrame, PackedManifest, RelationFork } from '../../engine/pages/types.js';
-import { databaseDir, GLOBAL_TABLESPACE, TABLESPACE_VERSION_DIR } from '../../engine/wal/relation-path.js';
+import { databaseDir, GLOBAL_TABLESPACE, tablespaceVersionDir } from '../../engine/wal/relation-path.js';
 import { historyFileName } from '../../engine/wal/segments.js';
 import { RELATIONS_FEATURE } from '../../net/features.js';
 import type { RunDirs } from '../dirs.js';
@@ -26,11 +28,11 @@ import {
 } from '../pagein/database-directories.js';
 import { LocalFiles, RemoteFiles } from '../pagein/files.js';
 import { slruSegmentPath } from '../pagein/page-path.js';
-import type { RunAs } from '../postgres/install.js';
+import type { PgInstall } from '../postgres/install.js';
 import { readUnchanged, type Position } from '../nodes/unchanged.js';
 import type { RunContext } from './context.js';
 
-/** Directories of an empty PostgreSQL 18 data directory (initdb.c subdirs). */
+/** Directories of an empty data directory (initdb.c subdirs). */
 const SUBDIRS = [
   'global', 'base', 'pg_wal', 'pg_wal/archive_status', 'pg_wal/summaries', 'pg_commit_ts', 'pg_dynshmem', 'pg_notify', 'pg_serial',
   'pg_snapshots', 'pg_subtrans', 'pg_twophase', 'pg_multixact', 'pg_multixact/members', 'pg_multixact/offsets', 'pg_replslot',
@@ -55,7 +57,7 @@ export interface FrameInput {
 
 export interface SynthesisInput extends FrameInput {
   dirs: Pick<RunDirs, 'data' | 'maps'>;
-  runAs: RunAs | null;
+  install: PgInstall;
   /** The 8192 bytes of global/pg_control. */
   controlFile: Buffer;
   relations: DatabaseDirectoriesOptions['relations'];
@@ -67,16 +69,28 @@ export interface SynthesisInput extends FrameInput {
  * Writes a PostgreSQL data directory as of the manifest's LSN, as if after a clean shutdown. Databases are
  * only listed: the returned object creates their directories on first use. Likewise the page-in library
  * creates a relation's file on first use, as a sparse file with a map that says its blocks are in storage.
- * Nothing is synced, because it is all a cache.
+ * Nothing is synced, because it is all a cache. Throws CLUSTER_WRONG_POSTGRES.
  */
 export async function synthesizeDataDir(input: SynthesisInput): Promise<DatabaseDirectories> {
-  const { dirs, runAs: owner, manifest, relations, readFork, kept } = input;
+  const { dirs, install, manifest, relations, readFork, kept } = input;
+  const { postgresMajor } = majorOf(input.state);
+  if (Number.parseInt(install.version, 10) !== postgresMajor)
+    throw new DbError(
+      'CLUSTER_WRONG_POSTGRES',
+      `the volume belongs to PostgreSQL ${postgresMajor}, but this compute runs ${install.version}`,
+      {
+        reaction: 'usage',
+        hint: `Restart the compute. If it has a configuration file of its own, set "postgresMajor" there to ${postgresMajor}.`,
+      },
+    );
+  const owner = install.runAs;
   const writer = new DataDirFiles(dirs.data, owner);
   writeFrame(writer, input);
   const remote = new RemoteFiles(dirs.data, dirs.maps, owner);
   for (const { path: file, pages } of slruFiles(input)) remote.create(file, pages);
   const { databases, relmaps } = manifest;
   const directories = new DatabaseDirectories({
+    postgresMajor,
     dataDir: dirs.data,
     mapsDir: dirs.maps,
     owner,
@@ -96,10 +110,10 @@ export function writeFrame(writer: DataDirFiles, input: FrameInput): void {
   const { manifest } = input;
   writer.mkdir('.');
   for (const dir of SUBDIRS) writer.mkdir(dir);
-  writer.write('PG_VERSION', '18\n');
+  writer.write('PG_VERSION', versionFile(input.state));
   for (const oid of manifest.tablespaces) {
     writer.mkdir(`pg_tblspc/${oid}`);
-    writer.mkdir(`pg_tblspc/${oid}/${TABLESPACE_VERSION_DIR}`);
+    writer.mkdir(`pg_tblspc/${oid}/${tablespaceVersionDir(input.state)}`);
   }
   for (const { fullXid, data } of manifest.twoPhase)
     writer.write(`pg_twophase/${twoPhaseFileName(fullXid)}`, encodeTwoPhaseFile(data));
@@ -173,15 +187,20 @@ export function unloggedAmong(inits: readonly RelationFork[]): (fork: RelationFo
 export function writeDatabases(
   writer: DataDirFiles,
   { databases, relmaps }: Pick<DataDirFrame, 'databases' | 'relmaps'>,
+  of: OfMajorVersion,
 ): void {
   for (const { spcOid, dbOid } of databases) {
-    const dir = databaseDir(spcOid, dbOid);
-    if (dir !== SHARED_DIRECTORY) writer.write(`${dir}/PG_VERSION`, '18\n');
+    const dir = databaseDir(spcOid, dbOid, of);
+    if (dir !== SHARED_DIRECTORY) writer.write(`${dir}/PG_VERSION`, versionFile(of));
   }
   for (const map of relmaps) {
-    const file = `${databaseDir(map.spcOid, map.dbOid)}/pg_filenode.map`;
+    const file = `${databaseDir(map.spcOid, map.dbOid, of)}/pg_filenode.map`;
     writer.write(file, sealRelmap(map.data, file));
   }
+}
+
+function versionFile(of: OfMajorVersion): string {
+  return `${majorOf(of).postgresMajor}\n`;
 }
 
 export class DataDirFiles extends LocalFiles {

@@ -3,6 +3,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { unlessAbsent } from '../../engine/absent-files.js';
 import { errorMessage, isAbsent, isDbError } from '../../engine/errors.js';
+import { majorOf } from '../../engine/majors.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import type { RunDirs } from '../dirs.js';
 import { writeFiles } from '../files/file-bundle.js';
@@ -15,7 +16,7 @@ import { withPlaces } from '../settings/trial.js';
 import type { RunContext } from './context.js';
 
 type Settings = Readonly<Record<string, string>>;
-type Context = Pick<RunContext, 'install' | 'log' | 'warnings'>;
+type Context = Pick<RunContext, 'config' | 'install' | 'log' | 'warnings'>;
 
 /**
  * The values at the last successful start, in the compute's directory. Only a hint: the file may be missing.
@@ -105,7 +106,7 @@ async function use(
  * not detect.
  */
 async function raiseTooSmall(
-  { warnings, log }: Context,
+  { config, warnings, log }: Context,
   dirs: RunDirs,
   values: NamedFiles['values'],
   given: Settings,
@@ -113,7 +114,7 @@ async function raiseTooSmall(
   const { size } = await fs.stat(path.join(dirs.data, 'pg_logical/replorigin_checkpoint'));
   const needs: [string, number][] = [
     ...AT_LEAST_ONE.map((name): [string, number] => [name, 1]),
-    ['max_active_replication_origins', Math.floor(size / ORIGIN_BYTES)],
+    [majorOf(config).originsSetting, Math.floor(size / ORIGIN_BYTES)],
   ];
   const raised: Record<string, string> = {};
   const said: string[] = [];

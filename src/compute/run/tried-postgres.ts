@@ -9,10 +9,11 @@ import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import { errorMessage, isAbsent } from '../../engine/errors.js';
+import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import type { ComputeConfig } from '../config.js';
 import { isBuilt, usablePagein } from '../pagein/build.js';
-import { findPostgres, type PgInstall } from '../postgres/install.js';
+import { postgresOf, type PgInstall } from '../postgres/install.js';
 
 interface Tried {
   /** The program that ran the test, and its settings. */
@@ -24,7 +25,7 @@ interface Tried {
   readonly library: string;
 }
 
-type Wishes = Pick<ComputeConfig, 'pgBindir' | 'runAs' | 'socketDir'>;
+type Wishes = Pick<ComputeConfig, 'pgBindir' | 'runAs' | 'socketDir'> & OfMajorVersion;
 
 const NOTE = 'postgres.json';
 
@@ -44,8 +45,7 @@ export async function triedPostgres(
 
   const known = (program: string): string | null =>
     tried?.program === identity(program) ? tried.version : null;
-  const where = { bindir: config.pgBindir ?? undefined, user: config.runAs ?? undefined };
-  const install = await findPostgres({ ...where, known, progress: (line) => log.info(line) });
+  const install = await postgresOf(config, { known, progress: (line) => log.info(line) });
   const program = path.join(install.bindir, 'postgres');
   const isKnown = (library: string): boolean => known(program) !== null && tried?.library === library;
   const pageinLibrary = await usablePagein(install, isKnown);
@@ -75,7 +75,9 @@ export function lastInstall(config: Wishes): PgInstall | null {
 /** Checks `install` again before a start: packages replace programs in place. Throws as findPostgres(). */
 export async function currentInstall(config: Wishes, { bindir, runAs }: PgInstall): Promise<PgInstall> {
   const noted = lastInstall(config);
-  return noted?.bindir === bindir ? noted : findPostgres({ bindir, user: runAs?.name });
+  return noted?.bindir === bindir
+    ? noted
+    : postgresOf({ ...config, pgBindir: bindir, runAs: runAs?.name ?? null });
 }
 
 /** Copies the file to another socket directory, for a compute that is to use the same PostgreSQL. */
@@ -90,9 +92,10 @@ export async function forgetTried({ socketDir }: Pick<Wishes, 'socketDir'>): Pro
 }
 
 /** Lists the inputs that decide which PostgreSQL is chosen. */
-function asked({ pgBindir, runAs }: Wishes): unknown[] {
+function asked(wishes: Wishes): unknown[] {
+  const { pgBindir, runAs } = wishes;
   const { AURORA_PG_BINDIR = null, CC = null } = process.env;
-  return [pgBindir, runAs, AURORA_PG_BINDIR, CC, process.getuid?.() ?? null];
+  return [pgBindir, runAs, AURORA_PG_BINDIR, CC, process.getuid?.() ?? null, majorOf(wishes).postgresMajor];
 }
 
 function installOf({ install, program }: Tried): PgInstall | null {

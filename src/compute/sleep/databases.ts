@@ -4,6 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
+import { majorOf, type Major, type OfMajorVersion } from '../../engine/majors.js';
 import { printable } from '../../engine/printable.js';
 import { databaseDir } from '../../engine/wal/relation-path.js';
 import { untilStopped } from '../../net/time/waiting.js';
@@ -43,10 +44,10 @@ const notLately = (what: 'vacuum' | 'analyze'): string =>
     < now() - ${NAPS_SINCE_VACUUM} * current_setting('autovacuum_naptime')::interval`;
 
 /** The thresholds of "The Autovacuum Daemon" in PostgreSQL's manual. A TOAST table without parameters has its table's. */
-const DUE = `with changed as materialized (
+const due = ({ hasFrozenCount }: Major): string => `with changed as materialized (
     select oid, relkind, reloptions, greatest(reltuples, 0) as tuples, pg_stat_get_dead_tuples(oid) as dead,
       pg_stat_get_ins_since_vacuum(oid) as inserted, pg_stat_get_mod_since_analyze(oid) as modified,
-      1 - least(relallfrozen, relpages)::float8 / greatest(relpages, 1) as unfrozen
+      1 - least(${hasFrozenCount ? 'relallfrozen' : 0}, relpages)::float8 / greatest(relpages, 1) as unfrozen
     from pg_class where relkind in ('r', 'm', 't') and relpersistence <> 't' and current_setting('autovacuum')::bool
   ), tables as (
     select c.*, (select jsonb_object_agg(option_name, option_value)
@@ -57,7 +58,7 @@ const DUE = `with changed as materialized (
   where coalesce((options->>'autovacuum_enabled')::bool, true) and (
     ${notLately('vacuum')} and (
       dead > least(${parameter('vacuum_threshold')} + ${parameter('vacuum_scale_factor')} * tuples,
-        nullif(${parameter('vacuum_max_threshold')}, -1))
+        nullif(${hasFrozenCount ? parameter('vacuum_max_threshold') : -1}, -1))
       or inserted > nullif(${parameter('vacuum_insert_threshold')}, -1)
         + ${parameter('vacuum_insert_scale_factor')} * tuples * unfrozen)
     or ${notLately('analyze')} and relkind <> 't' and oid <> 'pg_statistic'::regclass
@@ -77,6 +78,7 @@ export class DatabaseProbe {
   constructor(
     private readonly sessions: Pick<VolumeSessions, 'run'>,
     private readonly dataDir: string,
+    private readonly of: OfMajorVersion,
   ) {}
 
   /** Describes data that sleep would destroy: temporary objects, and the contents of unlogged relations. */
@@ -106,7 +108,7 @@ export class DatabaseProbe {
     const databases = await this.databases();
     const old = databases.find(({ is_old }) => is_old);
     if (old) return `database "${printable(old.datname)}" needs a vacuum to prevent wraparound`;
-    return this.firstReason(databases, DUE);
+    return this.firstReason(databases, due(majorOf(this.of)));
   }
 
   private databases(): Promise<Database[]> {
@@ -116,7 +118,7 @@ export class DatabaseProbe {
   /** A database gets its directory at its first use: one without has not changed since the start. */
   private async firstReason(databases: readonly Database[], sql: string): Promise<string | null> {
     for (const { oid, dattablespace, datname } of databases) {
-      if (!existsSync(path.join(this.dataDir, databaseDir(dattablespace, oid)))) continue;
+      if (!existsSync(path.join(this.dataDir, databaseDir(dattablespace, oid, this.of)))) continue;
       const [row] = await this.ask<{ reason: string | null }>(sql, datname);
       if (row?.reason) return printable(`${row.reason} in database "${datname}"`);
     }

@@ -93,7 +93,7 @@ export class Sleeper {
       pid,
       sessions,
       probe: new ActivityProbe(sessions, pid, dirs.maps),
-      databases: new DatabaseProbe(sessions, dirs.data),
+      databases: new DatabaseProbe(sessions, dirs.data, this.context.config),
       ended: new AbortController(),
     };
     this.server = server;

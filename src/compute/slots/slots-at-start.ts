@@ -11,6 +11,7 @@ import {
 } from '../../engine/control/slots.js';
 import type { ControlState } from '../../engine/control/index.js';
 import { INVALID_LSN } from '../../engine/lsn.js';
+import { majorOf } from '../../engine/majors.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import { unzipFiles } from '../files/file-bundle.js';
 import type { NamedFile } from '../files/named-files.js';
@@ -47,7 +48,8 @@ export async function slotsAtStart(
     .map((slot) => {
       if (slot.restartLsn === INVALID_LSN) return slot;
       // A release without slot support has run since, and its WAL cannot be decoded.
-      if (slot.isLogical && parameters.walLevel < WAL_LEVEL_LOGICAL) return lostSlot(slot, SlotLoss.walLevel);
+      if (slot.isLogical && parameters.walLevel < WAL_LEVEL_LOGICAL)
+        return lostSlot(slot, majorOf(config).slotLostByWalLevel);
       const isGone = isAllKnown && logs.every(({ logStart }) => logStart > firstNeeded(slot, segmentSize));
       return isGone ? lostSlot(slot, SlotLoss.logRemoved) : slot;
     });

@@ -1,6 +1,7 @@
 /** The blocks of main forks that a span of the WAL changes. Their kept copies must not be used. */
 import { RecordReader } from '../../engine/control/record-reader.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
+import type { OfMajorVersion } from '../../engine/majors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
 import { relationPath, segmentPath } from '../../engine/wal/relation-path.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
@@ -39,11 +40,14 @@ export class Changes {
       if (operation !== SMGR_CREATE && operation !== SMGR_TRUNCATE) return false;
       const reader = new RecordReader(record, 'the relation');
       if (operation === SMGR_TRUNCATE) reader.u32();
-      this.replaced.add(relationPath(reader.relation()));
+      this.replaced.add(relationPath(reader.relation(), ForkNumber.main, record));
     }
     for (const block of record.blocks) {
       if (block.fork !== ForkNumber.main) continue;
-      const file = segmentPath(relationPath(block), Math.floor(block.blkno / RELSEG_SIZE));
+      const file = segmentPath(
+        relationPath(block, ForkNumber.main, record),
+        Math.floor(block.blkno / RELSEG_SIZE),
+      );
       this.blocks.set(file, (this.blocks.get(file) ?? new Set<number>()).add(block.blkno % RELSEG_SIZE));
     }
     return true;
@@ -61,11 +65,11 @@ export class Changes {
  */
 export async function changesIn(
   { begin, end }: { begin: Lsn; end: Lsn },
-  segmentSize: number,
+  { segmentSize, postgresMajor }: OfMajorVersion & { readonly segmentSize: number },
   read: ReadWal,
 ): Promise<Changes | null> {
   const changes = new Changes();
-  const decoder = new WalStreamDecoder({ startLsn: begin, segmentSize });
+  const decoder = new WalStreamDecoder({ startLsn: begin, segmentSize, postgresMajor });
   const limit = end - begin > RECORD_BYTES_MAX ? AMONG_MESSAGES_BYTES_MAX : RECORD_BYTES_MAX;
   let bytes = 0;
   for (let at = begin; at < end; at = lsn(at + PIECE_BYTES)) {

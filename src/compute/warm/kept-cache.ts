@@ -7,6 +7,7 @@ import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { isAbsent } from '../../engine/errors.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
+import type { OfMajorVersion } from '../../engine/majors.js';
 import type { EpochHistory } from '../../engine/quorum/types.js';
 import { replaceFileNow } from '../../engine/replace-file.js';
 import { changesIn, type Changes, type ReadWal } from './changes.js';
@@ -35,7 +36,7 @@ export interface FoundCache {
 }
 
 /** The volume as a start finds it. */
-export interface StartingVolume {
+export interface StartingVolume extends OfMajorVersion {
   readonly volume: VolumeIdentity;
   /** The LSN that the new data directory is created for. */
   readonly lsn: Lsn;
@@ -100,7 +101,7 @@ export async function compareWithVolume(
 ): Promise<Changes | ColdReason> {
   const span = spanToRead(kept, start);
   if (typeof span === 'string') return span;
-  const changes = changesIn(span, start.segmentSize, start.read);
+  const changes = changesIn(span, start, start.read);
   changes.catch(() => undefined); // another history need not have a record there, which is reported below
   const [history, bytes] = await Promise.all([
     start.history(kept.endLsn),

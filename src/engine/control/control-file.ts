@@ -1,18 +1,12 @@
 /**
- * global/pg_control of PostgreSQL 18 (ControlFileData, catalog/pg_control.h): 296 meaningful bytes, zero up
- * to 8192, CRC-32C of bytes 0..291 at 292. Only the fields named below are ever written by us; all others
+ * global/pg_control (ControlFileData, catalog/pg_control.h): 296 meaningful bytes, zero up
+ * to 8192, the last of which are a CRC-32C (see majors.ts). Only the fields named below are ever written by us; all others
  * (alignments, sizes, the authentication nonce, padding) come from the image of the imported cluster.
  */
 import { DbError, type ErrorCode } from '../errors.js';
 import { lsn, readLsn, writeLsn, type Lsn } from '../lsn.js';
-import {
-  BLCKSZ,
-  CATALOG_VERSION_NO,
-  PG_MAJOR,
-  PG_CONTROL_VERSION,
-  RELSEG_SIZE,
-  XLOG_BLCKSZ,
-} from '../page/constants.js';
+import { majorOf, MAJORS_TEXT, majorWith } from '../majors.js';
+import { BLCKSZ, RELSEG_SIZE, XLOG_BLCKSZ } from '../page/constants.js';
 import { crc32c } from '../wal/crc32c.js';
 import { isSegmentSize } from '../wal/format.js';
 import { encodeCheckpoint, parseCheckpoint, readU64, shutdownCheckpoint, writeU64 } from './checkpoint.js';
@@ -20,8 +14,6 @@ import type { CheckPoint, ControlParameters, ControlState } from './state.js';
 
 export const CONTROL_FILE_SIZE = 8192;
 const CHECKSUM_VERSION_AT = 252;
-/** Bytes before the CRC. */
-const CRC_AT = 292;
 const CONTROL_DATA_SIZE = 296;
 
 /** DBState: the cluster's state in pg_control. */
@@ -36,6 +28,7 @@ export const DbState = {
 } as const;
 
 export interface ControlFile {
+  readonly postgresMajor: number;
   /** Decimal u64. */
   readonly systemIdentifier: string;
   readonly controlVersion: number;
@@ -74,15 +67,17 @@ export function parseControlFile(buf: Buffer): ControlFile {
       `pg_control has ${buf.length} bytes, at least ${CONTROL_DATA_SIZE} expected`,
     );
   const version = buf.readUInt32LE(8);
-  if (version !== PG_CONTROL_VERSION)
+  const major = majorWith('controlVersion', version);
+  if (!major)
     throw controlError(
       'CONTROL_VERSION',
-      `pg_control has version ${version}, PostgreSQL 18 writes ${PG_CONTROL_VERSION}`,
+      `pg_control has version ${version}, which is not that of PostgreSQL ${MAJORS_TEXT}`,
     );
-  const crc = crc32c(buf.subarray(0, CRC_AT));
-  if (crc !== buf.readUInt32LE(CRC_AT))
+  const crc = crc32c(buf.subarray(0, major.controlCrcAt));
+  if (crc !== buf.readUInt32LE(major.controlCrcAt))
     throw controlError('CONTROL_BAD_CRC', 'pg_control is damaged: its checksum does not match its contents');
   return {
+    postgresMajor: major.postgresMajor,
     systemIdentifier: buf.readBigUInt64LE(0).toString(),
     controlVersion: version,
     catalogVersion: buf.readUInt32LE(12),
@@ -122,7 +117,7 @@ export function parseControlFile(buf: Buffer): ControlFile {
  */
 export function assertSupportedCluster(cf: ControlFile): void {
   const expected: readonly (readonly [string, unknown, unknown])[] = [
-    ['catalog version', cf.catalogVersion, CATALOG_VERSION_NO],
+    ['catalog version', cf.catalogVersion, majorOf(cf).catalogVersion],
     ['block size', cf.blcksz, BLCKSZ],
     ['relation segment size (blocks)', cf.relsegSize, RELSEG_SIZE],
     ['WAL block size', cf.xlogBlcksz, XLOG_BLCKSZ],
@@ -134,7 +129,7 @@ export function assertSupportedCluster(cf: ControlFile): void {
     if (found !== wanted)
       throw unsupported(
         `the cluster has ${what} ${String(found)}, but this build supports only ${String(wanted)}`,
-        'Only clusters of PostgreSQL 18 in its default build for 64-bit little-endian machines can be imported.',
+        `Only clusters of PostgreSQL ${MAJORS_TEXT} in its default build for 64-bit little-endian machines can be imported.`,
       );
   }
   if (!isSegmentSize(cf.segmentSize))
@@ -172,7 +167,7 @@ function unsupported(message: string, hint: string): DbError {
 function controlError(code: ErrorCode, message: string): DbError {
   return new DbError(code, message, {
     reaction: 'usage',
-    hint: 'Is this the data directory of PostgreSQL 18?',
+    hint: `Is this the data directory of PostgreSQL ${MAJORS_TEXT}?`,
   });
 }
 
@@ -183,7 +178,7 @@ export function initialControlState(
   lastInitializedOffsetsPage = -1,
 ): ControlState {
   return {
-    postgresMajor: PG_MAJOR,
+    postgresMajor: cf.postgresMajor,
     systemIdentifier: cf.systemIdentifier,
     segmentSize: cf.segmentSize,
     checkpoint: { ...cf.checkpoint },
@@ -232,6 +227,7 @@ export function buildControlFile(state: ControlState, options: BuildControlOptio
   buf.writeInt32LE(p.maxPreparedXacts, 192);
   buf.writeInt32LE(p.maxLocksPerXact, 196);
   buf[200] = p.trackCommitTimestamp ? 1 : 0;
-  buf.writeUInt32LE(crc32c(buf.subarray(0, CRC_AT)), CRC_AT);
+  const { controlCrcAt } = majorOf(state);
+  buf.writeUInt32LE(crc32c(buf.subarray(0, controlCrcAt)), controlCrcAt);
   return buf;
 }

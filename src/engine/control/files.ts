@@ -6,6 +6,7 @@
  */
 import { DbError } from '../errors.js';
 import { readForeignLsn, writeForeignLsn, type ForeignLsn } from '../lsn.js';
+import type { OfMajorVersion } from '../majors.js';
 import { crc32c } from '../wal/crc32c.js';
 import { parseTwoPhaseState } from './twophase.js';
 import { epochOf, xidOf } from '../page/xid.js';
@@ -23,14 +24,14 @@ export function encodeTwoPhaseFile(data: Buffer): Buffer {
 }
 
 /** The state in a pg_twophase file. Throws TWOPHASE_BAD; `where` names the file in the message. */
-export function parseTwoPhaseFile(file: Buffer, where: string): Buffer {
+export function parseTwoPhaseFile(file: Buffer, where: string, of: OfMajorVersion): Buffer {
   const data = unsealed(file);
   if (data === null) {
     throw new DbError('TWOPHASE_BAD', `two-phase state file ${where} is damaged: wrong checksum`, {
       reaction: 'corrupt',
     });
   }
-  parseTwoPhaseState(data, where);
+  parseTwoPhaseState(data, where, of);
   return data;
 }
 

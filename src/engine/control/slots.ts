@@ -15,8 +15,8 @@ import { INVALID_LSN, lsn, readForeignLsn, type Lsn } from '../lsn.js';
 export const SLOTS_FILE = 'aurora.slots';
 /** The volume's file with the mappings of rewritten catalogs that logical slots need. */
 export const MAPPINGS_FILE = 'aurora.slot-mappings';
-/** ReplicationSlotInvalidationCause, replication/slot.h */
-export const SlotLoss = { logRemoved: 1, walLevel: 4 } as const;
+/** ReplicationSlotInvalidationCause, replication/slot.h. See also majors.ts. */
+export const SlotLoss = { logRemoved: 1 } as const;
 
 const FORMAT = 1;
 const KEPT_POINTS_MAX = 256;
@@ -64,7 +64,10 @@ export function parseSlotState(bytes: Buffer): SlotState {
     bytes.readUInt32LE(AT.crc) === crc32c(bytes.subarray(AT.version));
   const name = isWhole ? bytes.toString('latin1', AT.name, AT.database).split('\0')[0]! : '';
   if (!/^[a-z0-9_]{1,63}$/.test(name))
-    throw new DbError('SLOT_BAD', 'the state of a replication slot is damaged, or not of PostgreSQL 18');
+    throw new DbError(
+      'SLOT_BAD',
+      'the state of a replication slot is damaged, or of another version of PostgreSQL',
+    );
   const isLost = bytes.readUInt32LE(AT.invalidated) !== 0;
   // A physical slot's position is whatever its consumer reported. One beyond all WAL holds none.
   const position = readForeignLsn(bytes, AT.restartLsn);
@@ -79,7 +82,7 @@ export function parseSlotState(bytes: Buffer): SlotState {
 }
 
 /** Invalidates a slot as PostgreSQL does: it stays in the list, holds nothing, and refuses its consumer. */
-export function lostSlot(slot: SlotState, cause: (typeof SlotLoss)[keyof typeof SlotLoss]): StoredSlot {
+export function lostSlot(slot: SlotState, cause: number): StoredSlot {
   const bytes = Buffer.from(slot.bytes);
   bytes.writeUInt32LE(cause, AT.invalidated);
   if (cause === SlotLoss.logRemoved) bytes.writeBigUInt64LE(0n, AT.restartLsn);

@@ -3,8 +3,8 @@
  * (CheckPoint of PostgreSQL), the parameters last logged, and the identity of the cluster. It is computed
  * from the WAL (advance.ts), versioned by LSN like pages, and stored as plain JSON.
  */
-import type { OfMajorVersion } from './major-version.js';
 import type { Lsn } from '../lsn.js';
+import type { OfMajorVersion } from '../majors.js';
 
 /** PostgreSQL's CheckPoint (88 bytes in WAL and in pg_control; codec in checkpoint.ts). */
 export interface CheckPoint {

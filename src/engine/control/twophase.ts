@@ -5,12 +5,13 @@
  *   header 72    0 magic u32   4 total_len u32 (file size)   8 xid   12 database   16 prepared_at i64   24 owner
  *               28 nsubxacts  32 ncommitrels  36 nabortrels  40 ncommitstats  44 nabortstats  48 ninvalmsgs (i32 each)
  *               52 initfileinval bool  54 gidlen u16 (with NUL)  56 origin_lsn  64 origin_timestamp i64
- *   gid, subxact xids, rels dropped at commit and at abort (12 each), stats (16 each), invalidations
+ *   gid, subxact xids, rels dropped at commit and at abort (12 each), stats (see majors.ts), invalidations
  *   (16 each), then records of resource managers { len u32, rmid u8, pad, info u16 } + data,
  *   up to one with rmid 0.
  */
 import { DbError } from '../errors.js';
 import { maxAlign, readForeignLsn, type ForeignLsn } from '../lsn.js';
+import { majorOf, type OfMajorVersion } from '../majors.js';
 
 const TWOPHASE_MAGIC = 0x57f94534;
 const HEADER_SIZE = 72;
@@ -25,7 +26,7 @@ export interface TwoPhaseState {
 }
 
 /** Parses the state as logged (without CRC). Throws TWOPHASE_BAD. `where` names it in the message. */
-export function parseTwoPhaseState(data: Buffer, where: string): TwoPhaseState {
+export function parseTwoPhaseState(data: Buffer, where: string, of: OfMajorVersion): TwoPhaseState {
   if (data.length < HEADER_SIZE) throw bad(where, `${data.length} bytes are less than a header`);
   if (data.readUInt32LE(0) !== TWOPHASE_MAGIC) throw bad(where, 'wrong magic number');
   const totalLength = data.readUInt32LE(4);
@@ -34,7 +35,8 @@ export function parseTwoPhaseState(data: Buffer, where: string): TwoPhaseState {
   const nsubxacts = data.readInt32LE(28);
   const gidLength = data.readUInt16LE(54);
   const counts = [32, 36, 40, 44, 48].map((at) => data.readInt32LE(at));
-  const sizes = [12, 12, 16, 16, 16];
+  const { droppedStatisticsBytes } = majorOf(of);
+  const sizes = [12, 12, droppedStatisticsBytes, droppedStatisticsBytes, 16];
   if (nsubxacts < 0 || gidLength < 1 || counts.some((n) => n < 0))
     throw bad(where, 'negative counts in its header');
   const subxactsAt = HEADER_SIZE + maxAlign(gidLength);

@@ -4,6 +4,7 @@
  */
 import { DbError } from '../errors.js';
 import { formatLsn, INVALID_LSN, type ForeignLsn } from '../lsn.js';
+import { majorOf } from '../majors.js';
 import { XLR_SPECIAL_REL_UPDATE } from '../wal/format.js';
 import { Rmgr, type RelFileLocator, type WalRecord } from '../wal/types.js';
 import { RecordReader } from './record-reader.js';
@@ -92,7 +93,10 @@ export function parseXactEnd(rec: WalRecord): XactEnd {
   if (xinfo & XINFO.dbInfo) r.skip(8);
   const subxacts = xinfo & XINFO.subxacts ? r.xids(r.count(4)) : NONE;
   const droppedRels = xinfo & XINFO.relFileLocators ? readRelations(r) : NONE;
-  if (xinfo & XINFO.droppedStats) r.skip(r.count(16) * 16);
+  if (xinfo & XINFO.droppedStats) {
+    const size = majorOf(rec).droppedStatisticsBytes;
+    r.skip(r.count(size) * size);
+  }
   if (xinfo & XINFO.invals) {
     if (!committed) throw r.bad('an abort with invalidation messages');
     r.skip(r.count(16) * 16);
@@ -140,7 +144,7 @@ function readRelations(r: RecordReader): RelFileLocator[] {
 export function parsePrepare(rec: WalRecord): TwoPhaseState {
   const where = `record PREPARE at ${formatLsn(rec.startLsn)}`;
   try {
-    return parseTwoPhaseState(rec.mainData, where);
+    return parseTwoPhaseState(rec.mainData, where, rec);
   } catch (err) {
     if (!(err instanceof DbError)) throw err;
     const message = err.message.includes(where) ? err.message : `${where}: ${err.message}`;

@@ -3,8 +3,5 @@ export const BLCKSZ = 8192;
 export const XLOG_BLCKSZ = 8192;
 /** Blocks of one relation segment file (1 GiB). */
 export const RELSEG_SIZE = 131072;
-export const PG_CONTROL_VERSION = 1800;
-export const CATALOG_VERSION_NO = 202506291;
-export const PG_MAJOR = 18;
 /** InvalidBlockNumber. */
 export const INVALID_BLOCK = 0xffff_ffff;

@@ -81,7 +81,6 @@ const IMAGES_PER_BATCH = 16;
 const RECORDS_PER_IMAGE = 16;
 /** XLOG_NOOP: without effect by definition. */
 const NOOP = 0x20;
-const NO_CRC = { crc: false } as const;
 
 export class Ingester {
   /** Called during a read that makes an image due, to signal that coalesce() has work. */
@@ -302,11 +301,14 @@ export class Ingester {
   }
 
   private ingestDecoded(rec: WalRecord): void {
-    const { raw, prevLsn, startLsn, endLsn } = rec;
+    const { raw, prevLsn, startLsn, endLsn, postgresMajor } = rec;
     if (endLsn <= this.endLsn) return;
     this.loadedControl();
     if (mayBeLong(rec)) this.writeBatch();
-    this.ingest({ memory: new Memory(raw), at: 0, length: raw.length, prevLsn, startLsn, endLsn }, rec);
+    this.ingest(
+      { memory: new Memory(raw), at: 0, length: raw.length, prevLsn, startLsn, endLsn, postgresMajor },
+      rec,
+    );
   }
 
   /**
@@ -475,15 +477,19 @@ export class Ingester {
 }
 
 /** Decodes the record `offset` bytes into the sequence. Its buffers are views, which the decoder may reuse. */
-function recordIn({ memory, at, startLsn }: RecordSequence, offset: number, endLsn: Lsn): WalRecord {
+function recordIn(
+  { memory, at, startLsn, postgresMajor }: RecordSequence,
+  offset: number,
+  endLsn: Lsn,
+): WalRecord {
   const begin = at + offset;
   const raw = memory.bytes.subarray(begin, begin + memory.words.getUint32(begin, true));
-  return decodeRecord(raw, (startLsn + offset) as Lsn, endLsn, NO_CRC);
+  return decodeRecord(raw, (startLsn + offset) as Lsn, endLsn, { crc: false, postgresMajor });
 }
 
 /** A copy of the record, which the receiver may keep. */
-function lasting({ raw, startLsn, endLsn }: WalRecord): WalRecord {
-  return decodeRecord(Buffer.from(raw), startLsn, endLsn, NO_CRC);
+function lasting({ raw, startLsn, endLsn, postgresMajor }: WalRecord): WalRecord {
+  return decodeRecord(Buffer.from(raw), startLsn, endLsn, { crc: false, postgresMajor });
 }
 
 /** The sequence's record, if it may be a long one. Such a record comes alone: see mayBeLong(). */

@@ -6,7 +6,7 @@
  * LSN up to the applied one.
  */
 import type { ControlState } from '../control/state.js';
-import { DbError } from '../errors.js';
+import { DbError, isDbError } from '../errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../lsn.js';
 import { BLCKSZ } from '../page/constants.js';
 import type { Share } from '../placement/placement.js';
@@ -29,6 +29,7 @@ import {
   putMarker,
   readHorizon,
   readMarker,
+  storedMajor,
   type Marker,
   type Position,
 } from './rows/header.js';
@@ -71,6 +72,7 @@ const MIB = 1024 * 1024;
 
 // The deprecated overloads serve programs that pass a last argument `branch`. It is always 0, and ignored.
 export class PageStore implements PageReader {
+  private readonly major: { at: Lsn; version?: number | undefined } = { at: INVALID_LSN };
   /** Counts resets and reopenings of the store. */
   replacements = 0;
   /**
@@ -192,6 +194,19 @@ export class PageStore implements PageReader {
   /** Grows when an ancestor's store is reopened: reads that failed there may be tried again. */
   get parentOpenings(): number {
     return this.parts.origin.openings;
+  }
+
+  /** As of the applied LSN; undefined while there are no pages. A store that cannot be read keeps its last answer. */
+  get postgresMajor(): number | undefined {
+    const { major, appliedLsn } = this;
+    if (major.at === appliedLsn || !this.isWritable) return major.version;
+    major.at = appliedLsn;
+    try {
+      major.version = storedMajor(this.parts.db) ?? major.version;
+    } catch (err) {
+      if (!isDbError(err)) throw err; // a fault of the store has been reported
+    }
+    return major.version;
   }
 
   get redoContext(): RedoContext {

@@ -1,4 +1,5 @@
 /** RM_HEAP_ID (access/heap/heapam_xlog.c, PostgreSQL 18): inserts, updates, deletes and row locks. */
+import { majorOf } from '../majors.js';
 import { copyBytes, readU16, readU32, writeU32 } from '../page/bytes.js';
 import { pageInit } from '../page/header.js';
 import {
@@ -263,10 +264,13 @@ function isLockedOnly(infomask: number): boolean {
 
 /**
  * xl_heap_inplace { offnum u16, pad 2, dbId u32, tsId u32, relcacheInitFileInval u8, pad 3, nmsgs i32 }, 16
- * bytes a message.
+ * bytes a message. Before PostgreSQL 18 it is the offset number alone.
  */
 function checkInplace(rec: WalRecord): void {
   checkBlocks(rec, 1);
+  // A record in a page store has no version any more. It was checked at ingest, and both forms change the page alike.
+  const isShort = rec.postgresMajor ? !majorOf(rec).hasInplaceInvalidations : rec.mainData.length === 2;
+  if (isShort) return checkMainData(rec, 2);
   checkMainData(rec, 20, true);
   checkMainData(rec, 20 + 16 * readU32(rec.mainData, 16));
 }

@@ -13,6 +13,7 @@
  */
 import { DbError, type ErrorCode } from '../errors.js';
 import { formatLsn, type Lsn } from '../lsn.js';
+import type { OfMajorVersion } from '../majors.js';
 import { BLCKSZ } from '../page/constants.js';
 import { recordCrc } from './crc32c.js';
 import {
@@ -49,7 +50,7 @@ const MAX_FORK = 3;
 const LAST_BUILTIN_RMID = 21;
 const FIRST_CUSTOM_RMID = 128;
 
-export interface DecodeOptions {
+export interface DecodeOptions extends OfMajorVersion {
   /** false: the caller has checked xl_crc already. */
   crc?: boolean;
 }
@@ -106,6 +107,7 @@ class Decoded implements WalRecord {
     private readonly mainLength: number,
     readonly origin: number,
     readonly toplevelXid: number,
+    readonly postgresMajor: number | undefined,
   ) {
     this.xid = u32(raw, 4);
     this.prevLsn = u64(raw, 8) as Lsn;
@@ -194,7 +196,16 @@ export function decodeRecord(raw: Buffer, startLsn: Lsn, endLsn: Lsn, options?: 
       at += block.dataLength;
     }
   }
-  return new Decoded(startLsn, endLsn, raw, blocks ?? NO_BLOCKS, mainLength, origin, toplevelXid);
+  return new Decoded(
+    startLsn,
+    endLsn,
+    raw,
+    blocks ?? NO_BLOCKS,
+    mainLength,
+    origin,
+    toplevelXid,
+    options?.postgresMajor,
+  );
 }
 
 /**

@@ -1,9 +1,8 @@
 /**
- * Constants of PostgreSQL 18's WAL format (xlogrecord.h, xlog_internal.h), shared by the reader and the
+ * Constants of PostgreSQL's WAL format (xlogrecord.h, xlog_internal.h), shared by the reader and the
  * writer. Everything is little-endian.
  */
 
-export const XLOG_PAGE_MAGIC = 0xd118;
 export const SHORT_PAGE_HEADER = 24;
 /** The first page of each segment: adds system identifier, segment size and page size. */
 export const LONG_PAGE_HEADER = 40;

@@ -1,10 +1,11 @@
 /**
- * WAL page headers (XLogPageHeaderData, XLogLongPageHeaderData), PostgreSQL 18:
+ * WAL page headers (XLogPageHeaderData, XLogLongPageHeaderData):
  *   0 xlp_magic u16, 2 xlp_info u16, 4 xlp_tli u32, 8 xlp_pageaddr u64, 16 xlp_rem_len u32, 20 pad 4       = 24 bytes
  *   first page of a segment: 24 xlp_sysid u64, 32 xlp_seg_size u32, 36 xlp_xlog_blcksz u32                 = 40 bytes
  */
 import { DbError } from '../errors.js';
 import { formatLsn, writeLsn, type Lsn } from '../lsn.js';
+import { majorOf, MAJORS_TEXT, majorWith, type OfMajorVersion } from '../majors.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
 import {
   isSegmentSize,
@@ -13,7 +14,6 @@ import {
   u16,
   u32,
   u64,
-  XLOG_PAGE_MAGIC,
   XLP_ALL_FLAGS,
   XLP_BKP_REMOVABLE,
   XLP_FIRST_IS_CONTRECORD,
@@ -21,6 +21,7 @@ import {
 } from './format.js';
 
 export interface PageHeader {
+  readonly postgresMajor: number;
   readonly info: number;
   readonly timeline: number;
   /** Bytes of a continued record from this page on; 0 without XLP_FIRST_IS_CONTRECORD. */
@@ -29,7 +30,8 @@ export interface PageHeader {
   readonly size: number;
 }
 
-export interface PageHeaderExpectation {
+/** Without a major version, any is accepted. A later one may begin with a segment (control/major-change.ts). */
+export interface PageHeaderExpectation extends OfMajorVersion {
   segmentSize: number;
   /** Checked in long headers when given. */
   systemId?: bigint;
@@ -48,11 +50,14 @@ export function pageHeaderSize(pageLsn: Lsn | number, segmentSize: number): numb
 export function parsePageHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeaderExpectation): PageHeader {
   const size = pageHeaderSize(pageLsn, expected.segmentSize);
   const magic = u16(bytes, 0);
-  if (magic !== XLOG_PAGE_MAGIC) {
-    throw badPage(
-      pageLsn,
-      `has magic 0x${magic.toString(16).toUpperCase().padStart(4, '0')}, expected 0x${XLOG_PAGE_MAGIC.toString(16).toUpperCase()} (PostgreSQL 18)`,
-    );
+  const postgresMajor = majorWith('walMagic', magic)?.postgresMajor;
+  const wanted = expected.postgresMajor ?? postgresMajor;
+  if (
+    !postgresMajor ||
+    !(postgresMajor === wanted || (postgresMajor > wanted! && size === LONG_PAGE_HEADER))
+  ) {
+    const hex = magic.toString(16).toUpperCase().padStart(4, '0');
+    throw badPage(pageLsn, `has magic 0x${hex}, which is not that of PostgreSQL ${wanted ?? MAJORS_TEXT}`);
   }
   const info = u16(bytes, 2);
   if ((info & ~XLP_ALL_FLAGS) !== 0) throw badPage(pageLsn, `has unknown info bits 0x${info.toString(16)}`);
@@ -76,7 +81,7 @@ export function parsePageHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeade
   if (((info & XLP_FIRST_IS_CONTRECORD) !== 0) !== remLen > 0)
     throw badPage(pageLsn, `has a continuation flag that disagrees with xlp_rem_len ${remLen}`);
   if (size === LONG_PAGE_HEADER) checkLongHeader(bytes, pageLsn, expected);
-  return { info, timeline, remLen, size };
+  return { postgresMajor, info, timeline, remLen, size };
 }
 
 function checkLongHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeaderExpectation): void {
@@ -100,12 +105,12 @@ function checkLongHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeaderExpect
 
 /**
  * Reads the WAL's properties from the long header of a segment's first page, before anything is known about
- * it. Null when the bytes are not a PostgreSQL 18 long page header. `bytes` holds 40 bytes or more.
+ * it. Null when the bytes are not a long page header of a version that we serve. `bytes` holds 40 bytes or more.
  */
 export function probeLongHeader(
   bytes: Buffer,
 ): { segmentSize: number; systemId: bigint; timeline: number; pageLsn: number } | null {
-  if (bytes.length < LONG_PAGE_HEADER || u16(bytes, 0) !== XLOG_PAGE_MAGIC) return null;
+  if (bytes.length < LONG_PAGE_HEADER || !majorWith('walMagic', u16(bytes, 0))) return null;
   const segmentSize = u32(bytes, 32);
   if ((u16(bytes, 2) & XLP_LONG_HEADER) === 0 || !isSegmentSize(segmentSize)) return null;
   return {
@@ -116,7 +121,7 @@ export function probeLongHeader(
   };
 }
 
-export interface PageIdentity {
+export interface PageIdentity extends OfMajorVersion {
   segmentSize: number;
   systemId: bigint;
   timeline: number;
@@ -135,7 +140,7 @@ export function writePageHeader(
   if (remLen > 0) info |= XLP_FIRST_IS_CONTRECORD;
   if (size === LONG_PAGE_HEADER) info |= XLP_LONG_HEADER;
   out.fill(0, at, at + size);
-  out.writeUInt16LE(XLOG_PAGE_MAGIC, at);
+  out.writeUInt16LE(majorOf(identity).walMagic, at);
   out.writeUInt16LE(info, at + 2);
   out.writeUInt32LE(identity.timeline, at + 4);
   writeLsn(out, pageLsn, at + 8);

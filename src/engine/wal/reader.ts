@@ -5,13 +5,14 @@
  */
 import { DbError, errorMessage, isDbError } from '../errors.js';
 import { formatLsn, INVALID_LSN, maxAlign, type Lsn } from '../lsn.js';
+import type { OfMajorVersion } from '../majors.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
 import { XLP_FIRST_IS_OVERWRITE_CONTRECORD } from './format.js';
 import { pageHeaderSize, parsePageHeader } from './page-header.js';
 import { WalStreamDecoder } from './stream.js';
 import type { WalRecord } from './types.js';
 
-export interface WalSource {
+export interface WalSource extends OfMajorVersion {
   readonly segmentSize: number;
   /** Checked against the WAL's page headers when known. */
   readonly systemId?: bigint;
@@ -69,6 +70,8 @@ export class WalReader {
   /** Set when the iteration is over. */
   end: WalEnd | null = null;
   private decoder: WalStreamDecoder | null = null;
+  /** That of the page on which reading begins. */
+  private postgresMajor: number | undefined;
   private readonly limit: Lsn;
   private readonly from: Lsn;
 
@@ -169,7 +172,16 @@ export class WalReader {
   private open(startLsn: Lsn, lastRecordLsn: Lsn, timeline: number): WalStreamDecoder {
     const { segmentSize, systemId } = this.source;
     const recycledFiles = this.source.end === null;
-    return new WalStreamDecoder({ startLsn, segmentSize, systemId, lastRecordLsn, timeline, recycledFiles });
+    const postgresMajor = this.decoder?.postgresMajor ?? this.postgresMajor ?? this.source.postgresMajor;
+    return new WalStreamDecoder({
+      startLsn,
+      segmentSize,
+      systemId,
+      lastRecordLsn,
+      timeline,
+      recycledFiles,
+      postgresMajor,
+    });
   }
 
   private resume(decoder: WalStreamDecoder): WalStreamDecoder {
@@ -203,6 +215,7 @@ export class WalReader {
       const bytes = await this.readFully(page as Lsn, size);
       if (bytes === null) return null;
       const header = parsePageHeader(bytes, page as Lsn, { segmentSize, systemId, timeline: 0 });
+      this.postgresMajor = header.postgresMajor;
       if (header.remLen === 0 || (header.info & XLP_FIRST_IS_OVERWRITE_CONTRECORD) !== 0) return page as Lsn;
       const rest = size + maxAlign(header.remLen);
       if (rest < XLOG_BLCKSZ) return (page + rest) as Lsn;

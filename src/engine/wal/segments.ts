@@ -1,11 +1,12 @@
 /**
- * A pg_wal directory of PostgreSQL 18 as a `WalSource`: any segment size, of a running or a stopped server.
+ * A pg_wal directory as a `WalSource`: any segment size, of a running or a stopped server.
  */
 import { watch, type FSWatcher } from 'node:fs';
 import { open, readdir, type FileHandle } from 'node:fs/promises';
 import path from 'node:path';
 import { DbError, isAbsent } from '../errors.js';
 import type { Lsn } from '../lsn.js';
+import { MAJORS_TEXT } from '../majors.js';
 import { LONG_PAGE_HEADER } from './format.js';
 import { probeLongHeader } from './page-header.js';
 import type { WalSource } from './reader.js';
@@ -57,7 +58,7 @@ export interface WalDirectoryOptions {
 
 /**
  * Opens `dir`, a pg_wal directory or a data directory with one in it. Throws USAGE_WAL_DIRECTORY when it
- * holds no segment, WAL_NOT_PG18 when none begins with a PostgreSQL 18 page header.
+ * holds no segment, WAL_NOT_PG18 when none begins with a page header of a version that we serve.
  */
 export async function openWalDirectory(
   dir: string,
@@ -75,7 +76,7 @@ export async function openWalDirectory(
     }
     throw new DbError(
       'WAL_NOT_PG18',
-      `no WAL segment in ${directory} begins with a PostgreSQL 18 page header (${names.length} tried)`,
+      `no WAL segment in ${directory} begins with a page header of PostgreSQL ${MAJORS_TEXT} (${names.length} tried)`,
       { reaction: 'usage', hint: 'WAL of other major versions has a different format.' },
     );
   }

@@ -12,6 +12,7 @@
  */
 import { DbError } from '../errors.js';
 import { formatLsn, INVALID_LSN, maxAlign, type Lsn } from '../lsn.js';
+import type { OfMajorVersion } from '../majors.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
 import { ChunkQueue } from './chunks.js';
 import { recordCrcAt } from './crc32c.js';
@@ -30,7 +31,8 @@ import { Memory, NO_MEMORY } from './memory.js';
 import { pageHeaderSize, parsePageHeader } from './page-header.js';
 import { Rmgr, type WalRecord } from './types.js';
 
-export interface WalStreamOptions {
+/** Without `postgresMajor`, the first page header tells it. Records before that header then count as those of 18. */
+export interface WalStreamOptions extends OfMajorVersion {
   /**
    * A record boundary: a record's start, a record's end as stamped on pages, or a page or segment boundary
    * between records.
@@ -76,7 +78,7 @@ export interface RecordTaker {
  * Consecutive records whose links and checksums are right, each at a multiple of 8 from the first. They have
  * not been decoded, and may be invalid otherwise.
  */
-export interface RecordSequence {
+export interface RecordSequence extends OfMajorVersion {
   readonly memory: Memory;
   readonly at: number;
   readonly length: number;
@@ -104,8 +106,6 @@ interface Partial {
   headerChecked: boolean;
 }
 
-const NO_CRC = { crc: false } as const;
-
 export class WalStreamDecoder {
   private readonly segmentSize: number;
   private readonly systemId: bigint | undefined;
@@ -128,6 +128,7 @@ export class WalStreamDecoder {
   private lastStart: Lsn;
   private lastEnd: Lsn;
   private lastTimeline: number;
+  private major: number | undefined;
   /** The first chunk; see head. */
   private chunk = NO_MEMORY;
   /** The partial record is assembled here, from `joinedAt` on. Records before that are in use. */
@@ -154,6 +155,7 @@ export class WalStreamDecoder {
     this.lastStart = options.lastRecordLsn ?? INVALID_LSN;
     this.lastEnd = startLsn;
     this.lastTimeline = options.timeline ?? 0;
+    this.major = options.postgresMajor;
   }
 
   /** End of the last complete record, as stamped on pages; decoding can resume here. */
@@ -174,6 +176,11 @@ export class WalStreamDecoder {
   /** Timeline of the last page header read; 0 before the first (unless given). */
   get timeline(): number {
     return this.lastTimeline;
+  }
+
+  /** That of the last page header read, or else the one that was given. */
+  get postgresMajor(): number | undefined {
+    return this.major;
   }
 
   /**
@@ -290,7 +297,7 @@ export class WalStreamDecoder {
     this.chunks.skip(length);
     this.lastStart = last as Lsn;
     this.at = this.lastEnd = (startLsn + length) as Lsn;
-    return { memory, at: offset, length, prevLsn, startLsn, endLsn: this.at };
+    return { memory, at: offset, length, prevLsn, startLsn, endLsn: this.at, postgresMajor: this.major };
   }
 
   /** Consumes the bytes of the next record. Null when more are needed first. */
@@ -412,7 +419,15 @@ export class WalStreamDecoder {
     const isSwitch =
       words.getUint8(at + 17) === Rmgr.XLOG && (words.getUint8(at + 16) & 0xf0) === XLOG_SWITCH;
     const endLsn = isSwitch ? ((Math.ceil(this.at / this.segmentSize) * this.segmentSize) as Lsn) : this.at;
-    const found = { memory, at, length, prevLsn: u64At(words, at + 8) as Lsn, startLsn, endLsn };
+    const found = {
+      memory,
+      at,
+      length,
+      prevLsn: u64At(words, at + 8) as Lsn,
+      startLsn,
+      endLsn,
+      postgresMajor: this.major,
+    };
     if (this.overwrite !== null) this.checkOverwrite(decodeOne(found), this.overwrite.lsn);
     if (isSwitch) this.switching = found;
     return found;
@@ -441,6 +456,7 @@ export class WalStreamDecoder {
       segmentSize: this.segmentSize,
       systemId: this.systemId,
       timeline: this.lastTimeline,
+      postgresMajor: this.major,
     });
     if ((header.info & XLP_FIRST_IS_OVERWRITE_CONTRECORD) !== 0) {
       // The writer crashed inside a record and continued here: the partial record is discarded.
@@ -464,6 +480,7 @@ export class WalStreamDecoder {
       );
     }
     this.lastTimeline = header.timeline;
+    this.major = header.postgresMajor;
     this.chunks.skip(size);
     this.at = (pageLsn + size) as Lsn;
     this.pageEnd = (pageLsn + XLOG_BLCKSZ) as Lsn;
@@ -498,8 +515,11 @@ export class WalStreamDecoder {
 }
 
 /** Decodes a sequence of one record without padding. Its buffers are views. */
-function decodeOne({ memory, at, length, startLsn, endLsn }: RecordSequence): WalRecord {
-  return decodeRecord(memory.bytes.subarray(at, at + length), startLsn, endLsn, NO_CRC);
+function decodeOne({ memory, at, length, startLsn, endLsn, postgresMajor }: RecordSequence): WalRecord {
+  return decodeRecord(memory.bytes.subarray(at, at + length), startLsn, endLsn, {
+    crc: false,
+    postgresMajor,
+  });
 }
 
 function hasRightCrc(words: DataView, at: number, length: number): boolean {

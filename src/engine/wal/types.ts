@@ -3,8 +3,9 @@
  * forks.
  */
 import type { Lsn } from '../lsn.js';
+import type { OfMajorVersion } from '../majors.js';
 
-/** Resource managers of PostgreSQL 18 (rmgrlist.h), by id. */
+/** Resource managers (rmgrlist.h), by id. */
 export const Rmgr = {
   XLOG: 0, Transaction: 1, Storage: 2, CLOG: 3, Database: 4, Tablespace: 5, MultiXact: 6, RelMap: 7, Standby: 8,
   Heap2: 9, Heap: 10, Btree: 11, Hash: 12, Gin: 13, Gist: 14, Sequence: 15, SPGist: 16, BRIN: 17, CommitTs: 18,
@@ -44,7 +45,7 @@ export interface BlockRef extends RelFileLocator {
 }
 
 /** One decoded WAL record. Buffers are views into `raw`: copy before keeping them beyond the batch. */
-export interface WalRecord {
+export interface WalRecord extends OfMajorVersion {
   /** LSN of the record's first byte. */
   readonly startLsn: Lsn;
   /**

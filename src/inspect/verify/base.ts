@@ -13,6 +13,7 @@ import {
 } from '../../engine/control/index.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
+import type { OfMajorVersion } from '../../engine/majors.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import type { RedoContext } from '../../engine/redo/index.js';
 import type { BasePages, Database, ForkLocator } from '../../engine/verify/index.js';
@@ -55,7 +56,7 @@ export async function openDataDirBase(dataDir: string): Promise<VerifyBase> {
     throw new DbError('USAGE_VERIFY_BASE', `the server of "${dataDir}" was not shut down cleanly`, {
       hint: 'Its files are not the state at one LSN. Stop the server, copy its data directory, and start it again.',
     });
-  const pages = new DataDirPages(dataDir);
+  const pages = new DataDirPages(dataDir, control);
   return {
     pages,
     from: control.checkpointLsn,
@@ -85,7 +86,10 @@ class DataDirPages implements BasePages {
   /** File descriptors by file, the one used longest ago first. */
   private readonly open = new Map<string, number>();
 
-  constructor(private readonly dataDir: string) {}
+  constructor(
+    private readonly dataDir: string,
+    private readonly of: OfMajorVersion,
+  ) {}
 
   size(rel: RelFileLocator, fork: number): number | null {
     const file = this.file(rel, fork);
@@ -107,7 +111,9 @@ class DataDirPages implements BasePages {
 
   list(database: Database): ForkLocator[] {
     const forks: ForkLocator[] = [];
-    for (const name of namesIn(path.join(this.dataDir, databaseDir(database.spcOid, database.dbOid)))) {
+    for (const name of namesIn(
+      path.join(this.dataDir, databaseDir(database.spcOid, database.dbOid, this.of)),
+    )) {
       const file = parseRelationFileName(name);
       if (file?.segment === 0)
         forks.push({
@@ -126,7 +132,7 @@ class DataDirPages implements BasePages {
   }
 
   private file(rel: RelFileLocator, fork: number): string {
-    return path.join(this.dataDir, relationPath(rel, fork));
+    return path.join(this.dataDir, relationPath(rel, fork, this.of));
   }
 
   /** md.c: a fork ends with its first segment file of less than 1 GiB. */

@@ -5,6 +5,7 @@ import { Manifest } from '../../cluster/directory/manifest.js';
 import { parseControlFile, type CheckPoint, type ControlState } from '../../engine/control/index.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, readLsn, type Lsn } from '../../engine/lsn.js';
+import { majorWith } from '../../engine/majors.js';
 import { segmentFileName } from '../../engine/wal/segments.js';
 import { VolumeTool } from './volume.js';
 
@@ -226,6 +227,9 @@ export function controlDataText({ data, image }: { data: ControlData; image: Buf
 /** The constants that PostgreSQL was built with; see control-file.ts for the layout. */
 function builtIn(image: Buffer): [label: string, value: string | number][] {
   const u32 = (at: number): number => image.readUInt32LE(at);
+  const { hasCharSignedness } = majorWith('controlVersion', u32(8))!;
+  const signedness: [string, string] = ['Default char data signedness', image[256] ? 'signed' : 'unsigned'];
+  const nonceAt = hasCharSignedness ? 257 : 256;
   return [
     ['Maximum data alignment', u32(204)],
     ['Database block size', u32(216)],
@@ -239,8 +243,8 @@ function builtIn(image: Buffer): [label: string, value: string | number][] {
     ['Date/time type storage', '64-bit integers'],
     ['Float8 argument passing', image[248] ? 'by value' : 'by reference'],
     ['Data page checksum version', u32(252)],
-    ['Default char data signedness', image[256] ? 'signed' : 'unsigned'],
-    ['Mock authentication nonce', image.toString('hex', 257, 289)],
+    ...(hasCharSignedness ? [signedness] : []),
+    ['Mock authentication nonce', image.toString('hex', nonceAt, nonceAt + 32)],
   ];
 }
 

@@ -1,5 +1,5 @@
 /**
- * Reads a cleanly stopped PostgreSQL 18 data directory: checks it, and finds its last checkpoint and its
+ * Reads a cleanly stopped PostgreSQL data directory: checks it, and finds its last checkpoint and its
  * files.
  */
 import type { Dirent } from 'node:fs';
@@ -16,7 +16,8 @@ import {
 import { CHECKPOINT_SIZE } from '../../engine/control/checkpoint.js';
 import { DbError, type ErrorCode } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
-import { BLCKSZ, PG_MAJOR, RELSEG_SIZE } from '../../engine/page/constants.js';
+import { MAJORS_TEXT, majorWith, type Major, type OfMajorVersion } from '../../engine/majors.js';
+import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
 import { openWalDirectory } from '../../engine/wal/segments.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { ForkNumber, Rmgr } from '../../engine/wal/types.js';
@@ -24,7 +25,7 @@ import {
   databaseDir,
   DEFAULT_TABLESPACE,
   GLOBAL_TABLESPACE,
-  TABLESPACE_VERSION_DIR,
+  tablespaceVersionDir,
 } from '../../engine/wal/relation-path.js';
 
 /** This much WAL is sure to hold a checkpoint record and the page headers inside it. */
@@ -79,21 +80,30 @@ export async function openSourceCluster(dataDir: string): Promise<SourceCluster>
   const control = withoutChecksums(found);
   const checksums = found.dataChecksumVersion !== 0;
   const { lsn, log } = await readCheckpoint(dataDir, control);
-  const { directories, tablespaces } = await findDirectories(dataDir);
+  const { directories, tablespaces } = await findDirectories(dataDir, control);
   const slots = (await list(path.join(dataDir, 'pg_replslot'))).map((entry) => entry.name);
   return { dataDir, control, checksums, lsn, log, directories, tablespaces, slots };
 }
 
-async function readControl(dataDir: string): Promise<ControlFile> {
+/** Throws IMPORT_NOT_A_CLUSTER unless it is a data directory of a version that we serve. */
+export async function majorOfDirectory(dataDir: string): Promise<Major> {
   const version = (await readOptional(path.join(dataDir, 'PG_VERSION')))?.toString().trim();
-  if (version !== String(PG_MAJOR)) {
-    const what = version === undefined ? 'not a PostgreSQL data directory' : `of PostgreSQL ${version}`;
-    throw refusal(
-      'IMPORT_NOT_A_CLUSTER',
-      `${dataDir} is ${what}`,
-      `Specify a data directory of PostgreSQL ${PG_MAJOR}.`,
-    );
-  }
+  const major = majorWith('postgresMajor', Number(version));
+  if (major) return major;
+  const what = version === undefined ? 'not a PostgreSQL data directory' : `of PostgreSQL ${version}`;
+  const otherwise =
+    version === undefined
+      ? ''
+      : ' Run pg_upgrade first, or move by pg_dump or logical replication (docs/MOVING.md).';
+  throw refusal(
+    'IMPORT_NOT_A_CLUSTER',
+    `${dataDir} is ${what}`,
+    `Specify a data directory of PostgreSQL ${MAJORS_TEXT}.${otherwise}`,
+  );
+}
+
+async function readControl(dataDir: string): Promise<ControlFile> {
+  await majorOfDirectory(dataDir);
   if (await exists(path.join(dataDir, 'postmaster.pid')))
     throw refusal(
       'IMPORT_RUNNING',
@@ -179,27 +189,28 @@ async function readCheckpoint(
 /** Throws IMPORT_TABLESPACE. */
 export async function findDirectories(
   dataDir: string,
+  of: OfMajorVersion,
 ): Promise<Pick<SourceCluster, 'directories' | 'tablespaces'>> {
   const directories: DatabaseDirectory[] = [
-    { dir: databaseDir(GLOBAL_TABLESPACE, 0), spcOid: GLOBAL_TABLESPACE, dbOid: 0 },
+    { dir: databaseDir(GLOBAL_TABLESPACE, 0, of), spcOid: GLOBAL_TABLESPACE, dbOid: 0 },
   ];
   const tablespaces: number[] = [];
   for (const dbOid of await oidsIn(dataDir, 'base'))
-    directories.push({ dir: databaseDir(DEFAULT_TABLESPACE, dbOid), spcOid: DEFAULT_TABLESPACE, dbOid });
+    directories.push({ dir: databaseDir(DEFAULT_TABLESPACE, dbOid, of), spcOid: DEFAULT_TABLESPACE, dbOid });
   for (const entry of await list(path.join(dataDir, 'pg_tblspc'))) {
-    const dir = `pg_tblspc/${entry.name}/${TABLESPACE_VERSION_DIR}`;
+    const dir = `pg_tblspc/${entry.name}/${tablespaceVersionDir(of)}`;
     // A link to a disk that is not mounted must not be mistaken for an empty tablespace.
     if (!isOid(entry.name) || !(entry.isDirectory() || (await exists(path.join(dataDir, dir))))) {
       throw refusal(
         'IMPORT_TABLESPACE',
-        `tablespace ${entry.name} of ${dataDir} lies outside the data directory, in a directory without ${TABLESPACE_VERSION_DIR}`,
+        `tablespace ${entry.name} of ${dataDir} lies outside the data directory, in a directory without ${tablespaceVersionDir(of)}`,
         'Move its relations into pg_default (ALTER DATABASE ... SET TABLESPACE, ALTER TABLE ALL IN TABLESPACE ...) and drop it, or mount its disk.',
       );
     }
     const spcOid = Number(entry.name);
     tablespaces.push(spcOid);
     for (const dbOid of await oidsIn(dataDir, dir))
-      directories.push({ dir: databaseDir(spcOid, dbOid), spcOid, dbOid });
+      directories.push({ dir: databaseDir(spcOid, dbOid, of), spcOid, dbOid });
   }
   return { directories, tablespaces };
 }

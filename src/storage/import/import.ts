@@ -1,5 +1,5 @@
 /**
- * Import of a cleanly stopped PostgreSQL 18 data directory into a storage node: initdb's result, or an
+ * Import of a cleanly stopped PostgreSQL data directory into a storage node: initdb's result, or an
  * existing cluster.
  *
  * All its files are the state at one LSN, the end of the shutdown checkpoint record. They become the initial
@@ -192,7 +192,7 @@ class ImportRun {
       const fullXid = parseTwoPhaseFileName(name);
       if (fullXid === null) continue;
       const file = await fs.readFile(path.join(dataDir, 'pg_twophase', name));
-      this.pages.twoPhase(fullXid, parseTwoPhaseFile(file, `pg_twophase/${name}`));
+      this.pages.twoPhase(fullXid, parseTwoPhaseFile(file, `pg_twophase/${name}`, this.cluster.control));
     }
     const origins = await readOptional(path.join(dataDir, 'pg_logical', 'replorigin_checkpoint'));
     if (origins !== null)

@@ -12,6 +12,7 @@ import { appendSwitch, historyFile, nextTimeline, timelineOf } from '../../engin
 import { DbError, isDbError } from '../../engine/errors.js';
 import { LogClock, newestTime } from '../../engine/log-clock.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
+import { majorOf } from '../../engine/majors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
 import { copiesDatabase } from '../../engine/pages/effects/clusterwide.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
@@ -53,8 +54,15 @@ export class Replay {
     this.secret = isMarked ? randomBytes(32) : Buffer.from(base.fileSecret!, 'hex');
     this.ingesters = stores.map((store) => new Ingester(store, { secret: this.secret }));
     const { segmentSize, systemIdentifier, lastRecordLsn } = base.control;
+    const { postgresMajor } = majorOf(base.control);
     const systemId = BigInt(systemIdentifier);
-    this.decoder = new WalStreamDecoder({ startLsn: base.lsn, segmentSize, systemId, lastRecordLsn });
+    this.decoder = new WalStreamDecoder({
+      startLsn: base.lsn,
+      segmentSize,
+      systemId,
+      lastRecordLsn,
+      postgresMajor,
+    });
   }
 
   get committedAt(): number {

@@ -206,7 +206,7 @@ export class StorageNode implements NodeServices, ReportingNode {
     const configuration =
       this.branches.find(volumeId)?.row.configuration ??
       this.volumes.find(volumeId)?.membership.configuration;
-    return { volumeId, configuration: configuration ?? null, isAgreed: agreed !== null };
+    return { volumeId, ...agreed, configuration: configuration ?? null, isAgreed: agreed !== null };
   }
 
   status(): NodeStatus {

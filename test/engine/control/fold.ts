@@ -24,6 +24,7 @@ import { assertReplayable } from '../../../src/engine/redo/index.js';
 import { WalStreamDecoder } from '../../../src/engine/wal/stream.js';
 import type { WalRecord } from '../../../src/engine/wal/types.js';
 import { SLRU_DIRECTORY, SLRU_PAGES_PER_SEGMENT, type SlruName } from '../../../src/engine/page/slru.js';
+import { TEST_MAJOR } from '../../helpers/major.js';
 
 export type SlruPages = Map<SlruName, Map<number, Buffer>>;
 
@@ -64,7 +65,7 @@ export class Fold {
     for (const name of await fs.readdir(path.join(dataDir, 'pg_twophase')))
       fold.twoPhase.set(
         parseTwoPhaseFileName(name)!,
-        parseTwoPhaseFile(await fs.readFile(path.join(dataDir, 'pg_twophase', name)), name),
+        parseTwoPhaseFile(await fs.readFile(path.join(dataDir, 'pg_twophase', name)), name, TEST_MAJOR),
       );
     return fold;
   }

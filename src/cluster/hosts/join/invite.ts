@@ -34,7 +34,7 @@ export function createToken({ root, parts, name, ttlMs }: InviteOptions): Promis
       throw new DbError('CLUSTER_NO_CA', 'the cluster has no certificate authority of its own', {
         hint: 'Start a storage node on the other host with its certificate: aurora storage start --join',
       });
-    const { volumeId, systemId, superuser, createdAt, redoVerify, leaveOut } = volume;
+    const { volumeId, systemId, superuser, createdAt, redoVerify, leaveOut, postgresMajor } = volume;
     const authority: Record<string, string> = {};
     for (const file of AUTHORITY_FILES)
       authority[file] = await fs.readFile(path.join(layout.tls, file), 'utf8').catch((cause: unknown) => {
@@ -49,11 +49,13 @@ export function createToken({ root, parts, name, ttlMs }: InviteOptions): Promis
       const invitation: Invitation = {
         parts,
         name,
+        mainMajor: manifest.volume.postgresMajor,
         volume: {
           volumeId,
           systemId,
           superuser,
           createdAt,
+          postgresMajor,
           ...(redoVerify && { redoVerify }),
           ...(leaveOut && { leaveOut }),
           ...(isSpread && { isSpread }),

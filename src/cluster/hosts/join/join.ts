@@ -8,6 +8,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { findPostgres } from '../../../compute/postgres/install.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
+import { majorOf } from '../../../engine/majors.js';
 import { parseConfiguration, votersOf } from '../../../engine/quorum/index.js';
 import { addReplica } from '../../computes/computes.js';
 import { startCluster } from '../../daemons/start.js';
@@ -23,6 +24,7 @@ import {
 } from '../../directory/new-directory.js';
 import { followBranches } from '../../branches/hosts.js';
 import { addMember } from '../../change-members.js';
+import { withBindir } from '../../directory/cluster-record.js';
 import { nameOfHost, networkOf, type Network } from '../../network.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../../status/node-clients.js';
 import { withComputes } from '../../status/all-computes.js';
@@ -87,13 +89,14 @@ export async function joinCluster(options: JoinOptions): Promise<Joined> {
  */
 async function makeDirectory(
   layout: ClusterLayout,
-  { volume: shared, configuration: invited, settled, retired, secret, authority }: Invitation,
+  { volume: shared, configuration: invited, settled, retired, secret, authority, mainMajor }: Invitation,
   { network, ownNode }: { network: Network; ownNode: string | undefined },
   { pgBindir, runAs, cacheBytes, progress }: JoinOptions,
   finish: () => Promise<void>,
 ): Promise<void> {
   const configuration = parseConfiguration(invited);
-  const install = await findPostgres({ bindir: pgBindir, user: runAs, progress });
+  const { postgresMajor } = majorOf({ postgresMajor: mainMajor });
+  const install = await findPostgres({ postgresMajor, bindir: pgBindir, user: runAs, progress });
   const directory = NewClusterDirectory.claim(layout.root);
   try {
     await fs.writeFile(layout.secret, secret, { mode: 0o600, flag: 'wx' });
@@ -109,7 +112,7 @@ async function makeDirectory(
       copies: votersOf(configuration).length,
       writeQuorum,
       readQuorum,
-      pgBindir: pgBindir === undefined ? null : path.resolve(pgBindir),
+      ...withBindir({}, { postgresMajor }, pgBindir === undefined ? null : path.resolve(pgBindir)),
       runAs: runAs ?? null,
       socketDir: directories.sockets,
       membership: {

@@ -22,8 +22,17 @@ export interface Invitation {
   readonly name: string | null;
   readonly volume: Pick<
     VolumeInfo,
-    'volumeId' | 'systemId' | 'superuser' | 'createdAt' | 'redoVerify' | 'leaveOut' | 'isSpread'
+    | 'volumeId'
+    | 'systemId'
+    | 'superuser'
+    | 'createdAt'
+    | 'redoVerify'
+    | 'leaveOut'
+    | 'isSpread'
+    | 'postgresMajor'
   >;
+  /** The major version of main, which is not that volume after an upgrade. Absent: 18. */
+  readonly mainMajor?: number | undefined;
   readonly configuration: Configuration;
   readonly settled: number;
   readonly retired: readonly string[];

@@ -2,9 +2,9 @@
  * The rows that describe a store as a whole: its format (of keys.ts and values.ts), its horizon and its
  * marker.
  */
-import { requireOurMajor, type OfMajorVersion } from '../../control/major-version.js';
 import { DbError } from '../../errors.js';
 import { formatLsn, INVALID_LSN, readLsn, writeLsn, type Lsn } from '../../lsn.js';
+import { majorOf, type OfMajorVersion } from '../../majors.js';
 import { ChangeList } from './changes.js';
 import { EMPTY_ID, FactClass, Facts } from './facts.js';
 import { spaceKey, FORMAT_KEY, KeySpace, markerKey } from './keys.js';
@@ -32,7 +32,7 @@ const READ = [FORMAT, FORMAT_SHARED, FORMAT_LENT_FORKS, FORMAT_HOLDINGS];
  */
 export function checkFormat(db: Rocks): void {
   const found = db.get(FORMAT_KEY);
-  if (found && READ.some((format) => format.equals(found))) return checkMajorVersion(db);
+  if (found && READ.some((format) => format.equals(found))) return void storedMajor(db);
   if (found && !found.equals(FORMAT_WITHOUT_RUNS))
     throw new DbError('PAGE_FORMAT', `the page store in ${db.dir} has format "${found.toString()}"`, {
       hint: `This release reads up to "${FORMAT_HOLDINGS.toString()}".`,
@@ -43,15 +43,16 @@ export function checkFormat(db: Rocks): void {
   batch.write(false);
 }
 
-/** Another major version has other WAL records and page layouts. */
-function checkMajorVersion(db: Rocks): void {
+/** The major version in the newest control state; undefined if there is none. Throws VOLUME_OTHER_POSTGRES. */
+export function storedMajor(db: Rocks): number | undefined {
   const control = new Facts(db, new ChangeList()).get(
     FactClass.control,
     EMPTY_ID,
     Number.MAX_SAFE_INTEGER as Lsn,
   );
-  if (control)
-    requireOurMajor(JSON.parse(control.data.toString()) as OfMajorVersion, `the page store in ${db.dir}`);
+  if (!control) return undefined;
+  return majorOf(JSON.parse(control.data.toString()) as OfMajorVersion, `the page store in ${db.dir}`)
+    .postgresMajor;
 }
 
 /** Marks the format, in the first batch in which the store shares pages with another one. */

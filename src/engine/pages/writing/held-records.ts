@@ -25,7 +25,14 @@ export class HeldRecords {
     const at = this.batch.reserve(length);
     this.batch.memory.copy(at, records.memory, records.at + offset, length);
     const startLsn = (records.startLsn + offset) as Lsn;
-    this.sequences.push({ at, length, prevLsn, startLsn, endLsn: records.endLsn });
+    this.sequences.push({
+      at,
+      length,
+      prevLsn,
+      startLsn,
+      endLsn: records.endLsn,
+      postgresMajor: records.postgresMajor,
+    });
     this.bytes += length;
     return at;
   }
@@ -33,14 +40,14 @@ export class HeldRecords {
   /** Copies of the records that end at or before `upTo`. They lack their checksums. */
   copies(upTo: Lsn): WalRecord[] {
     const records: WalRecord[] = [];
-    for (const { at, length, prevLsn, startLsn, endLsn } of this.sequences) {
+    for (const { at, length, prevLsn, startLsn, endLsn, postgresMajor } of this.sequences) {
       for (let done = 0, prev = prevLsn; done < length;) {
         const raw = Buffer.from(this.batch.view(at + done, recordLength(this.batch, at + done)));
         const next = done + maxAlign(raw.length);
         const [start, end] = [lsn(startLsn + done), next < length ? lsn(startLsn + next) : endLsn];
         if (end > upTo) return records;
         writeLsn(raw, prev, PREV_AT);
-        records.push(decodeRecord(raw, start, end, { crc: false }));
+        records.push(decodeRecord(raw, start, end, { crc: false, postgresMajor }));
         [done, prev] = [next, start];
       }
     }

@@ -1,4 +1,5 @@
 /** Heap and Heap2 records (heapdesc.c). */
+import { majorOf } from '../../majors.js';
 import { EMPTY } from '../decode.js';
 import type { WalRecord } from '../types.js';
 import { flag, hex2, invalidations, list, offsetList, relText, type RmgrDesc } from './text.js';
@@ -33,7 +34,9 @@ function truncate({ mainData: d }: WalRecord): string {
   );
 }
 
-function inplace({ mainData: d }: WalRecord): string {
+function inplace(rec: WalRecord): string {
+  const d = rec.mainData;
+  if (!majorOf(rec).hasInplaceInvalidations) return `off: ${d.readUInt16LE(0)}`;
   return (
     `off: ${d.readUInt16LE(0)}` +
     invalidations(d, 20, d.readInt32LE(16), {

@@ -12,11 +12,15 @@ export const smgrDesc: RmgrDesc = {
   name: 'Storage',
   opMask: 0xf0,
   ops: {
-    0x10: { name: 'CREATE', text: ({ mainData: d }) => relationPath(readRel(d, 0), d.readInt32LE(12)) },
+    0x10: {
+      name: 'CREATE',
+      text: ({ mainData: d, postgresMajor }) =>
+        relationPath(readRel(d, 0), d.readInt32LE(12), { postgresMajor }),
+    },
     0x20: {
       name: 'TRUNCATE',
-      text: ({ mainData: d }) =>
-        `${relationPath(readRel(d, 4))} to ${d.readUInt32LE(0)} blocks flags ${d.readInt32LE(16)}`,
+      text: ({ mainData: d, postgresMajor }) =>
+        `${relationPath(readRel(d, 4), 0, { postgresMajor })} to ${d.readUInt32LE(0)} blocks flags ${d.readInt32LE(16)}`,
     },
   },
 };

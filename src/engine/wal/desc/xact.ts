@@ -1,5 +1,6 @@
 /** Transaction records (xactdesc.c). */
 import { maxAlign } from '../../lsn.js';
+import { majorOf } from '../../majors.js';
 import type { WalRecord } from '../types.js';
 import { cstringAt, invalidations, lsnAt, readRel, timestampAt, u32List, type RmgrDesc } from './text.js';
 import { relationPath } from '../relation-path.js';
@@ -63,7 +64,7 @@ function parseCompletion(rec: WalRecord, isCommit: boolean): Completion {
   }
   const subxacts = xinfo & XINFO.subxacts ? items(4) : NONE;
   const relations = xinfo & XINFO.relations ? items(12) : NONE;
-  const stats = xinfo & XINFO.droppedStats ? items(16) : NONE;
+  const stats = xinfo & XINFO.droppedStats ? items(majorOf(rec).droppedStatisticsBytes) : NONE;
   const inval = isCommit && xinfo & XINFO.invalidations ? items(16) : NONE;
   let twoPhaseXid = 0;
   if (xinfo & XINFO.twoPhase) {
@@ -75,10 +76,10 @@ function parseCompletion(rec: WalRecord, isCommit: boolean): Completion {
   return { xinfo, dbOid, tsOid, subxacts, relations, stats, invalidations: inval, twoPhaseXid, origin };
 }
 
-function relations(d: Buffer, label: string, { at, count }: Items): string {
+function relations(rec: WalRecord, label: string, { at, count }: Items): string {
   if (count <= 0) return '';
   let out = `; ${label}:`;
-  for (let i = 0; i < count; i++) out += ` ${relationPath(readRel(d, at + 12 * i))}`;
+  for (let i = 0; i < count; i++) out += ` ${relationPath(readRel(rec.mainData, at + 12 * i), 0, rec)}`;
   return out;
 }
 
@@ -86,12 +87,14 @@ function subxacts(d: Buffer, { at, count }: Items): string {
   return count > 0 ? `; subxacts:${u32List(d, at, count)}` : '';
 }
 
-function droppedStats(d: Buffer, label: string, { at, count }: Items): string {
+function droppedStats(rec: WalRecord, label: string, { at, count }: Items): string {
   if (count <= 0) return '';
+  const [d, size] = [rec.mainData, majorOf(rec).droppedStatisticsBytes];
   let out = `; ${label}dropped stats:`;
   for (let i = 0; i < count; i++) {
-    const item = at + 16 * i;
-    out += ` ${d.readInt32LE(item)}/${d.readUInt32LE(item + 4)}/${d.readBigUInt64LE(item + 8)}`;
+    const item = at + size * i;
+    const object = size > 12 ? d.readBigUInt64LE(item + 8) : d.readUInt32LE(item + 8);
+    out += ` ${d.readInt32LE(item)}/${d.readUInt32LE(item + 4)}/${object}`;
   }
   return out;
 }
@@ -109,9 +112,9 @@ function commit(rec: WalRecord): string {
   return (
     (c.twoPhaseXid !== 0 ? `${c.twoPhaseXid}: ` : '') +
     timestampAt(d, 0) +
-    relations(d, 'rels', c.relations) +
+    relations(rec, 'rels', c.relations) +
     subxacts(d, c.subxacts) +
-    droppedStats(d, '', c.stats) +
+    droppedStats(rec, '', c.stats) +
     invalidations(d, c.invalidations.at, c.invalidations.count, inval) +
     (c.xinfo & XINFO.applyFeedback ? '; apply_feedback' : '') +
     (c.xinfo & XINFO.forceSyncCommit ? '; sync' : '') +
@@ -125,10 +128,10 @@ function abort(rec: WalRecord): string {
   return (
     (c.twoPhaseXid !== 0 ? `${c.twoPhaseXid}: ` : '') +
     timestampAt(d, 0) +
-    relations(d, 'rels', c.relations) +
+    relations(rec, 'rels', c.relations) +
     subxacts(d, c.subxacts) +
     (c.origin >= 0 ? origin(rec, c.origin) : '') +
-    droppedStats(d, '', c.stats)
+    droppedStats(rec, '', c.stats)
   );
 }
 
@@ -144,15 +147,15 @@ function prepare(rec: WalRecord): string {
   const subs = items(28, 4);
   const commitRels = items(32, 12);
   const abortRels = items(36, 12);
-  const commitStats = items(40, 16);
-  const abortStats = items(44, 16);
+  const commitStats = items(40, majorOf(rec).droppedStatisticsBytes);
+  const abortStats = items(44, majorOf(rec).droppedStatisticsBytes);
   const inval = items(48, 16);
   return (
     `gid ${cstringAt(d, 72)}: ${timestampAt(d, 16)}` +
-    relations(d, 'rels(commit)', commitRels) +
-    relations(d, 'rels(abort)', abortRels) +
-    droppedStats(d, 'commit ', commitStats) +
-    droppedStats(d, 'abort ', abortStats) +
+    relations(rec, 'rels(commit)', commitRels) +
+    relations(rec, 'rels(abort)', abortRels) +
+    droppedStats(rec, 'commit ', commitStats) +
+    droppedStats(rec, 'abort ', abortStats) +
     subxacts(d, subs) +
     invalidations(d, inval.at, inval.count, {
       dbOid: d.readUInt32LE(12),

@@ -3,7 +3,6 @@
  * net/node-status.ts and filled in here. If peers are to act on it, volume/members/peer-status.ts must list
  * it too.
  */
-import { PG_MAJOR } from '../../../engine/page/constants.js';
 import { copiedAfter } from '../../../engine/placement/history-start.js';
 import { FEATURES } from '../../../net/features.js';
 import type { MainBranchStatus, NodeStatus } from '../../../net/node-status.js';
@@ -34,7 +33,7 @@ export function nodeStatus(node: ReportingNode, volume: Volume): NodeStatus {
     // The node
     id: volume.config.nodeId,
     features: FEATURES,
-    postgresMajor: PG_MAJOR, // no other volume's page store opens
+    postgresMajor: pages.postgresMajor,
     release: RELEASE,
     clockMs: Date.now(),
     pid: process.pid,

@@ -3,6 +3,7 @@
  * storage node's memory. A restore makes another branch main. Hosts agree on it in the members' document
  * (src/cluster/branches/hosts.ts); with a single host, its nodes get it as a setting when they start.
  */
+import type { OfMajorVersion } from '../../../engine/majors.js';
 import { parseDocument } from '../../../engine/register/index.js';
 import { MAIN } from '../../branch-row.js';
 
@@ -15,34 +16,40 @@ export interface MainBranchParts {
   document(): string | null;
 }
 
+interface AgreedMain extends OfMajorVersion {
+  readonly volumeId: string;
+}
+
 export class MainBranch {
-  private read: { readonly text: string; readonly volumeId: string | null } = { text: '', volumeId: null };
+  private read: { readonly text: string; readonly main: AgreedMain | null } = { text: '', main: null };
 
   constructor(private readonly parts: MainBranchParts) {}
 
   get volumeId(): string {
     const { told, volumeId } = this.parts;
-    return this.agreed ?? (told || volumeId);
+    return this.agreed?.volumeId ?? (told || volumeId);
   }
 
   /**
    * The main volume that the hosts have agreed on, as far as this node knows; null: no host has ever changed
    * it.
    */
-  get agreed(): string | null {
+  get agreed(): AgreedMain | null {
     const text = this.parts.document();
     if (text === null) return null;
-    if (text !== this.read.text) this.read = { text, volumeId: mainIn(text) };
-    return this.read.volumeId;
+    if (text !== this.read.text) this.read = { text, main: mainIn(text) };
+    return this.read.main;
   }
 }
 
 /** The rest of the list is for commands, which check it. */
-function mainIn(text: string): string | null {
+function mainIn(text: string): AgreedMain | null {
   const { branches } = parseDocument(text) as { branches?: unknown };
   if (!Array.isArray(branches)) return null;
   const main = branches.find((branch: { name?: unknown } | null) => branch?.name === MAIN) as
-    | { volumeId?: unknown }
+    | { volumeId?: unknown; postgresMajor?: unknown }
     | undefined;
-  return typeof main?.volumeId === 'string' ? main.volumeId : null;
+  const { volumeId, postgresMajor } = main ?? {};
+  if (typeof volumeId !== 'string') return null;
+  return typeof postgresMajor === 'number' ? { volumeId, postgresMajor } : { volumeId };
 }

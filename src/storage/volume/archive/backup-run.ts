@@ -329,10 +329,11 @@ async function requireVolume(
   { volumeId, pages }: RunParts,
   settings: BackupSettings,
 ): Promise<VolumeFacts> {
-  const systemIdentifier = pages.controlSnapshot(pages.appliedLsn)?.state.systemIdentifier;
+  const { systemIdentifier, postgresMajor } = pages.controlSnapshot(pages.appliedLsn)?.state ?? {};
   const facts = await recoverVolumeFacts(place, {
     volumeId,
     systemIdentifier,
+    postgresMajor,
     key: keyOf(settings),
     timeline: settings.form.timeline,
     copy: settings.volume,

@@ -7,6 +7,7 @@ import type { Logger } from 'pino';
 import { DbError, errorMessage, isDbError } from '../../../engine/errors.js';
 import type { LogStore } from '../../../engine/log/index.js';
 import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
+import { majorOf } from '../../../engine/majors.js';
 import { Ingester, type PutRecords } from '../../../engine/pages/ingest.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageReader } from '../../../engine/pages/types.js';
@@ -406,6 +407,7 @@ export class IngestLoop {
       startLsn: appliedLsn,
       segmentSize: control.state.segmentSize,
       systemId: BigInt(control.state.systemIdentifier),
+      postgresMajor: majorOf(control.state).postgresMajor,
       lastRecordLsn,
     });
   }

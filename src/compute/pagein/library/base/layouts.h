@@ -1,5 +1,5 @@
 /*
- * The constants and struct layouts that are copied from PostgreSQL 18's headers. The library is compiled
+ * The constants and struct layouts that are copied from PostgreSQL's headers. The library is compiled
  * without those headers, which a user's machine may not have. PostgreSQL keeps its ABI stable within a major
  * version, so one copy serves all minor releases. Most structs stop after the last member that is used.
  *
@@ -13,6 +13,23 @@
 #include <stddef.h>
 #include <stdint.h>
 
+// ---- what differs between major versions ----
+
+struct major {
+    int version;
+    /* BackendType, miscadmin.h */
+    int autovacuum_worker, checkpointer, startup;
+    /* The offset of utilityStmt in PlannedStmt, plannodes.h */
+    size_t utility_at;
+    /* A function of logicalworker.h, whose memory context has the same name */
+    const char *apply_messages;
+};
+
+static const struct major majors[] = {
+    {17, 3, 10, 11, 120, "HandleParallelApplyMessages"},
+    {18, 4, 11, 13, 144, "ProcessParallelApplyMessages"},
+};
+
 // ---- constants ----
 
 /* XactEvent, xact.h */
@@ -22,7 +39,7 @@ enum { COMMIT_OFF = 0, COMMIT_LOCAL_FLUSH = 1, COMMIT_REMOTE_FLUSH = 3 };
 /* ObjectAccessType, objectaccess.h */
 enum { ACCESS_FUNCTION_EXECUTE = 4 };
 /* BackendType, miscadmin.h */
-enum { B_INVALID = 0, B_AUTOVAC_WORKER = 4, B_CHECKPOINTER = 11, B_STARTUP = 13 };
+enum { B_INVALID = 0 };
 /* GucContext and GucSource, guc.h */
 enum { CONTEXT_POSTMASTER = 1, CONTEXT_USER = 6, SOURCE_DYNAMIC_DEFAULT = 1, SOURCE_SESSION = 13 };
 /* rmgrlist.h, pg_control.h, xlog.h */
@@ -102,13 +119,6 @@ enum { CANCEL_REQUEST = 80877102, SSL_REQUEST = 80877103, GSS_REQUEST = 80877104
 #define BTREE_MAGIC 0x053162u
 
 // ---- statements ----
-
-/* PlannedStmt, plannodes.h, up to the statement that it wraps */
-struct planned_statement {
-    uint64_t header[5];
-    void *plan[13];
-    void *utility;
-};
 
 /* DefElem, parsenodes.h */
 struct option {

@@ -4,12 +4,14 @@
 #include <dlfcn.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "real.h"
 
 struct server server;
 bool server_joined;
+const struct major *server_major;
 
 static const char *missing;
 
@@ -36,8 +38,8 @@ const char *server_find_symbols(void)
         FIND(my_wait_event_info), FIND(pgstat_get_wait_event);
     FIND(MyReplicationSlot), FIND(XLogSetRecordFlags), FIND(palloc), FIND(hex_decode),
         FIND(PostmasterIsAliveInternal);
-    FIND(ParallelApplyMessagePending), FIND(ProcessParallelApplyMessages), FIND(TopMemoryContext),
-        FIND(QueryCancelHoldoffCount), FIND(WaitEventExtensionNew);
+    FIND(ParallelApplyMessagePending), FIND(TopMemoryContext), FIND(QueryCancelHoldoffCount),
+        FIND(WaitEventExtensionNew);
     FIND(InSecurityRestrictedOperation), FIND(GetXLogInsertRecPtr), FIND(fmgr_builtins), FIND(fmgr_nbuiltins),
         FIND(find_option), FIND(MyWalSnd);
     FIND(ProcDiePending), FIND(TransactionTimeoutPending), FIND(whereToSendOutput), FIND(ActivePortal),
@@ -46,16 +48,23 @@ const char *server_find_symbols(void)
         FIND(get_rolespec_name), FIND(nodeToString);
     FIND(table_open), FIND(table_close), FIND(systable_beginscan), FIND(systable_getnext),
         FIND(systable_endscan);
-    FIND(wal_keep_size_mb);
+    FIND(wal_keep_size_mb), FIND(GetConfigOption);
     FIND(copyObjectImpl), FIND(lappend), FIND(makeDefElem), FIND(makeString);
-    FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint_internal), FIND(errfinish);
+    FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint), FIND(errfinish);
 #undef FIND
+    if (missing) return missing;
+    int version = atoi(server.GetConfigOption("server_version_num", false, false)) / 10000;
+    for (size_t i = 0; i < sizeof majors / sizeof *majors; i++)
+        if (majors[i].version == version) server_major = &majors[i];
+    if (!server_major) return "the interface of a major version that this release knows";
+    *(void **) &server.ProcessParallelApplyMessages = symbol(server_major->apply_messages);
     return missing;
 }
 
 bool server_starts(void)
 {
-    return !server_joined || *server.MyBackendType == B_INVALID || *server.MyBackendType == B_STARTUP;
+    return !server_joined || *server.MyBackendType == B_INVALID ||
+           *server.MyBackendType == server_major->startup;
 }
 
 bool server_is_orphan(void)
@@ -69,7 +78,7 @@ bool server_waits_for(const char *event)
     return info >> 24 == WAIT_CLASS_IO && strcmp(server.pgstat_get_wait_event(info), event) == 0;
 }
 
-void *statement_of(void *planned) { return ((struct planned_statement *) planned)->utility; }
+void *statement_of(void *planned) { return *(void **) ((char *) planned + server_major->utility_at); }
 
 bool statement_is(void *planned, const char *tag)
 {
@@ -92,7 +101,7 @@ void raise_error(int level, const char *sqlstate, const char *message, const cha
     if (server.errstart(level, NULL)) {
         server.errcode(code);
         server.errmsg_internal("%s", message);
-        if (hint) server.errhint_internal("%s", hint);
+        if (hint) server.errhint("%s", hint);
     }
     server.errfinish(__FILE__, __LINE__, __func__);
 }

@@ -41,6 +41,7 @@ struct server {
     utility_hook standard_ProcessUtility;
     void (*ProcessInterrupts)(void);
     void (*ProcessParallelApplyMessages)(void);
+    const char *(*GetConfigOption)(const char *name, bool may_be_missing, bool is_restricted);
     uint32_t (*WaitEventExtensionNew)(const char *name);
     void (*RegisterXactCallback)(void (*callback)(int event, void *arg), void *arg);
     void (*assign_synchronous_commit)(int level, void *extra);
@@ -80,13 +81,15 @@ struct server {
     bool (*errstart)(int level, const char *domain);
     int (*errcode)(int sqlstate);
     int (*errmsg_internal)(const char *format, ...);
-    int (*errhint_internal)(const char *format, ...);
+    int (*errhint)(const char *format, ...);
     void (*errfinish)(const char *file, int line, const char *function);
 };
 
 /* Set in a postmaster and its children once it listens. Unset before that, and in other programs. */
 extern struct server server;
 extern bool server_joined;
+/* Set by server_find_symbols(). */
+extern const struct major *server_major;
 
 /* Fills `server`. Returns the name of a symbol that this PostgreSQL does not export, or NULL. */
 const char *server_find_symbols(void);

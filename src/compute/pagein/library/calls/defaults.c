@@ -33,6 +33,8 @@ void defaults_join(void)
 {
     for (size_t i = 0; i < sizeof defaults / sizeof *defaults; i++) {
         const char *name = defaults[i].name;
+        struct setting *setting = server.find_option(name, false, true, LEVEL_FATAL);
+        if (!setting) continue; /* not in this major version */
         char text[16];
         snprintf(text, sizeof text, "%d", defaults[i].value);
         server.SetConfigOption(name, text, CONTEXT_POSTMASTER, SOURCE_DYNAMIC_DEFAULT);
@@ -40,7 +42,6 @@ void defaults_join(void)
          * A setting that is removed from the files reverts to its boot value. The address of its variable
          * confirms that the struct has the expected layout.
          */
-        struct setting *setting = server.find_option(name, false, false, LEVEL_FATAL);
         if (setting->variable != dlsym(RTLD_DEFAULT, defaults[i].variable ? defaults[i].variable : name))
             complain("%s: a reset will restore PostgreSQL's own default until the next start", name);
         else if (defaults[i].is_boolean) setting->boot.boolean = defaults[i].value;

@@ -34,7 +34,7 @@ void refusals_join(void)
 }
 
 /*
- * CREATE TABLESPACE with a location creates LOCATION/PG_18_<catalog version> before its link and before
+ * CREATE TABLESPACE with a location creates LOCATION/PG_<major>_<catalog version> before its link and before
  * anything is logged (create_tablespace_directories, tablespace.c), so a failure here is an ordinary error.
  * Storage could not replay the record, and a new data directory would not have the link. Other directories
  * that PostgreSQL creates have relative paths.

@@ -186,7 +186,7 @@ static void recheck_in(int us) { set_recheck(recheck_us = us); }
 static bool is_quorum_slow(void)
 {
     return has_timer && walgate_window() != 0 && walgate_window() < SLOW_BYTES &&
-           *server.MyBackendType != B_AUTOVAC_WORKER;
+           *server.MyBackendType != server_major->autovacuum_worker;
 }
 
 /*

@@ -63,7 +63,7 @@ static bool drops_files(void)
  */
 static bool needs_quorum(int level)
 {
-    if (level == COMMIT_LOCAL_FLUSH) return *server.MyBackendType != B_AUTOVAC_WORKER;
+    if (level == COMMIT_LOCAL_FLUSH) return *server.MyBackendType != server_major->autovacuum_worker;
     return level == COMMIT_OFF && (is_forced || *server.MyLogicalRepWorker != NULL || drops_files());
 }
 

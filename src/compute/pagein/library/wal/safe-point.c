@@ -18,7 +18,7 @@ bool safe_point_join(void (*visit)(void *unused))
     server.ProcessParallelApplyMessages();
     context = (*server.TopMemoryContext)->first_child;
     callback.call = visit;
-    return context && strcmp(context->name, "ProcessParallelApplyMessages") == 0;
+    return context && strcmp(context->name, server_major->apply_messages) == 0;
 }
 
 void safe_point_request(void)

@@ -54,7 +54,7 @@ static enum change change_of(const char *from, const char *to, char *name)
      * wal_keep_size advances.
      */
     if (strcmp(name, SHIPPER_NAME) == 0)
-        return is_saved && *server.MyBackendType == B_CHECKPOINTER ? CHECKPOINTED : NO_CHANGE;
+        return is_saved && *server.MyBackendType == server_major->checkpointer ? CHECKPOINTED : NO_CHANGE;
     if (is_saved) return SAVED;
     if (strcmp(source, ".tmp") == 0 && *target == '\0') return MADE;
     return *source == '\0' && strcmp(target, ".tmp") == 0 ? DROPPED : NO_CHANGE;
@@ -80,7 +80,7 @@ static int is_shutdown(void)
 {
     int state = 0;
     if (*server.MyWalSnd) return (*server.MyWalSnd)->state == SENDER_STOPPING;
-    if (*server.MyBackendType != B_CHECKPOINTER) return 0;
+    if (*server.MyBackendType != server_major->checkpointer) return 0;
     return read_part("global/pg_control", &state, sizeof state, CONTROL_STATE_AT) < 0
                ? -1
                : state != IN_PRODUCTION;
