@@ -332,6 +332,11 @@ export class Session {
     variables.set('ENCODING', wire.encoding);
   }
 
+  /** The server's major version, which decides what its catalogs have; 0 without a connection. */
+  get serverMajor(): number {
+    return parseInt(this.wire?.parameters.get('server_version') ?? '', 10) || 0;
+  }
+
   get standardStrings(): boolean {
     return this.wire?.parameters.get('standard_conforming_strings') === 'on';
   }

@@ -231,7 +231,7 @@ const others: Case[] = [
   ),
 ];
 
-const catalog: Case[] = [
+export const CATALOG_CASES: Case[] = [
   ...COMMANDS_18.map((command) => c(command, command)),
   c(
     '\\dA*x+',
@@ -257,4 +257,4 @@ const catalog: Case[] = [
   ),
 ];
 
-export const CASES_18: Case[] = [...pipelines, ...prepared, ...encodings, ...others, ...catalog];
+export const CASES_18: Case[] = [...pipelines, ...prepared, ...encodings, ...others, ...CATALOG_CASES];

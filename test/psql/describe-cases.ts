@@ -92,7 +92,14 @@ create role boss superuser createdb connection limit 3 valid until '2030-01-01';
 grant select on app.customers to reader;
 grant select (name), update (email) on app.customers to reader;
 grant reader to boss;
+create role guest noinherit;
+grant reader to guest with admin option;
 create publication pub for table app.customers;
+create publication part for table app.items (line) where (line > 0) with (publish = 'insert');
+create schema shared;
+create publication whole for tables in schema shared;
+create subscription sub connection 'dbname=unused' publication pub with (connect = false, streaming = on);
+create trigger events_touch after insert on app.events for each row execute function app.touch();
 create foreign data wrapper wrapper options (debug 'true');
 create server remote foreign data wrapper wrapper options (host 'x');
 create user mapping for public server remote options (user 'u');
@@ -154,6 +161,10 @@ export const DESCRIBE_CASES: Case[] = [
   d('\\dd', '\\dd app.*', '\\dd nosuch', '\\ddS *_ops'),
   d('\\dF', '\\dF simple', '\\dFd eng*', '\\dFd+ simple', '\\dFp', '\\dFt', '\\dFt+ simple', '\\dF nosuch'),
   d('\\dX', '\\dX app.*', '\\dRs', '\\dRs nosuch'),
+  d('\\dRsx+ sub', '\\drgS', '\\duS+', '\\dn shared', '\\dO+ ucs_basic', '\\l+ template0'),
+  d('\\dconfig+ work_mem', '\\db+ nosuch', '\\dy+', '\\dl+', '\\dP+ app.*', '\\dPn+ app.*', '\\dti+ app.*'),
+  d('\\d+ app.*'),
+  d('\\sf app.add', '\\sf+ app.touch', '\\sv app.names', '\\sv+ app.names'),
   d('\\dn nosuch extra', '\\dn a.b.c', '\\dx a.b'),
   {
     name: 'listings in other formats',

@@ -12,6 +12,12 @@ export const fdwOptions = (column: string): [string, string] => [
   `CASE WHEN ${column} IS NULL THEN '' ELSE '(' || pg_catalog.array_to_string(ARRAY(SELECT pg_catalog.quote_ident(option_name) || ' ' || pg_catalog.quote_literal(option_value) FROM pg_catalog.pg_options_to_table(${column})), ', ') || ')' END`,
 ];
 
+/** The locale and ICU rules of a database (`dat`) or a collation (`coll`). */
+export const localeColumns = (prefix: 'dat' | 'coll', major: number): Columns => [
+  ['Locale', major >= 17 ? `${prefix}locale` : `${prefix}iculocale`],
+  ['ICU Rules', major >= 16 ? `${prefix}icurules` : 'NULL'],
+];
+
 /** The options after the name of a \d command: + S x, and the pattern. */
 export interface DescribeOptions {
   pattern: string | null;

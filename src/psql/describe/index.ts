@@ -145,5 +145,5 @@ function find(name: string): Describer | null {
 function listing(key: string): Describer {
   const make = (RARE_LISTINGS[key] ?? SIMPLE_LISTINGS[key])!;
   return (session, { pattern, isVerbose, withSystem }) =>
-    printListing(session, make(isVerbose, withSystem || pattern !== null), pattern);
+    printListing(session, make(isVerbose, withSystem || pattern !== null, session.serverMajor), pattern);
 }

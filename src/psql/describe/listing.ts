@@ -16,6 +16,9 @@ export interface Listing {
   footers?: string[];
 }
 
+/** Makes a list for a server of version `major`. `withSystem` is true also when there is a pattern. */
+export type MakeListing = (isVerbose: boolean, withSystem: boolean, major: number) => Listing;
+
 /** Objects of PostgreSQL's own that lists leave out unless asked for with S or a pattern. */
 export const notSystem = (schema: string): string[] => [
   `${schema} <> 'pg_catalog'`,

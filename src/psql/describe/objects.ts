@@ -5,7 +5,7 @@
 import type { Session } from '../session.js';
 import { execute } from '../queries/run.js';
 import { resultTable } from '../print/result.js';
-import { description, owner, when, type DescribeOptions } from './columns.js';
+import { description, localeColumns, owner, when, type DescribeOptions } from './columns.js';
 import { aclColumn, notSystem, printListing, type Listing } from './listing.js';
 import { canonicalType } from './pattern.js';
 import pg from 'pg';
@@ -28,8 +28,7 @@ export async function listDatabases(
         ],
         ['Collate', 'd.datcollate'],
         ['Ctype', 'd.datctype'],
-        ['Locale', 'd.datlocale'],
-        ['ICU Rules', 'd.daticurules'],
+        ...localeColumns('dat', session.serverMajor),
         aclColumn('d.datacl'),
         ...when(
           isVerbose,

@@ -2,26 +2,31 @@
 import { tableOf } from '../print/types.js';
 import { execute } from '../queries/run.js';
 import type { Session } from '../session.js';
+import { owner, when, type Columns } from './columns.js';
 import { patternConditions } from './pattern.js';
 
-const HEADERS = [
-  'Owner',
-  'All tables',
-  'Inserts',
-  'Updates',
-  'Deletes',
-  'Truncates',
-  'Generated columns',
-  'Via root',
+/** The columns that \dRp and \dRp+ share. */
+export const publicationColumns = (major: number): Columns => [
+  owner('pubowner'),
+  ['All tables', 'puballtables'],
+  ['Inserts', 'pubinsert'],
+  ['Updates', 'pubupdate'],
+  ['Deletes', 'pubdelete'],
+  ['Truncates', 'pubtruncate'],
+  ...when(major >= 18, [
+    'Generated columns',
+    "CASE pubgencols WHEN 'n' THEN 'none' WHEN 's' THEN 'stored' END",
+  ]),
+  ['Via root', 'pubviaroot'],
 ];
 
 export async function describePublications(session: Session, pattern: string | null): Promise<boolean> {
   const matched = patternConditions(session, pattern, { name: 'pubname', maxParts: 1 });
   if (!matched) return false;
+  const columns = publicationColumns(session.serverMajor);
   const found = await execute(
     session,
-    `SELECT oid, pubname, pg_catalog.pg_get_userbyid(pubowner), puballtables, pubinsert, pubupdate, pubdelete, pubtruncate,
-  CASE pubgencols WHEN 'n' THEN 'none' WHEN 's' THEN 'stored' END, pubviaroot
+    `SELECT oid, pubname, ${columns.map(([, expression]) => expression).join(', ')}
 FROM pg_catalog.pg_publication${matched.length > 0 ? `\nWHERE ${matched.join(' AND ')}` : ''}\nORDER BY 2;`,
   );
   if (!found) return false;
@@ -36,8 +41,8 @@ FROM pg_catalog.pg_publication${matched.length > 0 ? `\nWHERE ${matched.join(' A
     const footers = lines.length > 0 ? lines : null;
     const cells = values.map((value) => value ?? '');
     const table = tableOf(
-      HEADERS,
-      HEADERS.map(() => 'l'),
+      columns.map(([header]) => header),
+      columns.map(() => 'l'),
       [cells],
     );
     await session.printTable({ ...table, title: `Publication ${name}`, footers });

@@ -1,8 +1,9 @@
 /** Lists that few people ask for: \dAc \dAf \dAo \dAp \dc \dC \dd \dF \dFd \dFp \dFt \dO \dRp \dRs \dX. */
 import type { Session } from '../session.js';
-import { description, owner, when } from './columns.js';
-import { notSystem, printListing, type Listing } from './listing.js';
+import { description, localeColumns, owner, when } from './columns.js';
+import { notSystem, printListing, type Listing, type MakeListing } from './listing.js';
 import { canonicalType, patternConditions, type NameSpec } from './pattern.js';
+import { publicationColumns } from './publications.js';
 
 const yesNo = (condition: string): string => `CASE WHEN ${condition} THEN 'yes' ELSE 'no' END`;
 const schemaJoin = (alias: string, column: string): string =>
@@ -19,7 +20,7 @@ const shownName = (visible: string, name: string, schema: string): string =>
 const typeName = (column: string): string => `pg_catalog.format_type(${column}, NULL)`;
 
 /** Lists with one pattern, as SIMPLE_LISTINGS. */
-export const RARE_LISTINGS: Record<string, (isVerbose: boolean, withSystem: boolean) => Listing> = {
+export const RARE_LISTINGS: Record<string, MakeListing> = {
   dc: (isVerbose, withSystem) => ({
     title: 'List of conversions',
     columns: [
@@ -35,7 +36,7 @@ export const RARE_LISTINGS: Record<string, (isVerbose: boolean, withSystem: bool
     name: named('n.nspname', 'c.conname', 'pg_conversion_is_visible(c.oid)'),
     orderBy: '1, 2',
   }),
-  dO: (isVerbose, withSystem) => ({
+  dO: (isVerbose, withSystem, major) => ({
     title: 'List of collations',
     columns: [
       ['Schema', 'n.nspname'],
@@ -46,8 +47,7 @@ export const RARE_LISTINGS: Record<string, (isVerbose: boolean, withSystem: bool
       ],
       ['Collate', 'c.collcollate'],
       ['Ctype', 'c.collctype'],
-      ['Locale', 'c.colllocale'],
-      ['ICU Rules', 'c.collicurules'],
+      ...localeColumns('coll', major),
       ['Deterministic?', yesNo('c.collisdeterministic')],
       ...when(isVerbose, description('c.oid', 'pg_collation')),
     ],
@@ -108,24 +108,14 @@ export const RARE_LISTINGS: Record<string, (isVerbose: boolean, withSystem: bool
     name: named('n.nspname', 'c.cfgname', 'pg_ts_config_is_visible(c.oid)'),
     orderBy: '1, 2',
   }),
-  dRp: () => ({
+  dRp: (_isVerbose, _withSystem, major) => ({
     title: 'List of publications',
-    columns: [
-      ['Name', 'pubname'],
-      owner('pubowner'),
-      ['All tables', 'puballtables'],
-      ['Inserts', 'pubinsert'],
-      ['Updates', 'pubupdate'],
-      ['Deletes', 'pubdelete'],
-      ['Truncates', 'pubtruncate'],
-      ['Generated columns', "CASE pubgencols WHEN 'n' THEN 'none' WHEN 's' THEN 'stored' END"],
-      ['Via root', 'pubviaroot'],
-    ],
+    columns: [['Name', 'pubname'], ...publicationColumns(major)],
     from: 'pg_catalog.pg_publication',
     name: { name: 'pubname', maxParts: 1 },
     orderBy: '1',
   }),
-  dRs: (isVerbose) => ({
+  dRs: (isVerbose, _withSystem, major) => ({
     title: 'List of subscriptions',
     columns: [
       ['Name', 'subname'],
@@ -135,13 +125,21 @@ export const RARE_LISTINGS: Record<string, (isVerbose: boolean, withSystem: bool
       ...when(
         isVerbose,
         ['Binary', 'subbinary'],
-        ['Streaming', "CASE substream WHEN 'f' THEN 'off' WHEN 't' THEN 'on' WHEN 'p' THEN 'parallel' END"],
+        [
+          'Streaming',
+          major >= 16
+            ? "CASE substream WHEN 'f' THEN 'off' WHEN 't' THEN 'on' WHEN 'p' THEN 'parallel' END"
+            : 'substream',
+        ],
         ['Two-phase commit', 'subtwophasestate'],
         ['Disable on error', 'subdisableonerr'],
-        ['Origin', 'suborigin'],
-        ['Password required', 'subpasswordrequired'],
-        ['Run as owner?', 'subrunasowner'],
-        ['Failover', 'subfailover'],
+        ...when(
+          major >= 16,
+          ['Origin', 'suborigin'],
+          ['Password required', 'subpasswordrequired'],
+          ['Run as owner?', 'subrunasowner'],
+        ),
+        ...when(major >= 17, ['Failover', 'subfailover']),
         ['Synchronous commit', 'subsynccommit'],
         ['Conninfo', 'subconninfo'],
         ['Skip LSN', 'subskiplsn'],

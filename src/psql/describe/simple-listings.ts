@@ -2,10 +2,10 @@
  * Lists that accept a pattern and + and nothing else: \dx \db \dL \dA \dew \des \deu \det \dy \drg \ddp \dl.
  */
 import { description, fdwOptions, owner, when } from './columns.js';
-import { aclColumn, type Listing } from './listing.js';
+import { aclColumn, type MakeListing } from './listing.js';
 
-/** By command name. `withSystem` is true also when there is a pattern. */
-export const SIMPLE_LISTINGS: Record<string, (isVerbose: boolean, withSystem: boolean) => Listing> = {
+/** By command name. */
+export const SIMPLE_LISTINGS: Record<string, MakeListing> = {
   dx: () => ({
     title: 'List of installed extensions',
     columns: [
@@ -154,14 +154,17 @@ export const SIMPLE_LISTINGS: Record<string, (isVerbose: boolean, withSystem: bo
     name: { name: 'evtname', maxParts: 1 },
     orderBy: '1',
   }),
-  drg: (_isVerbose, withSystem) => ({
+  drg: (_isVerbose, withSystem, major) => ({
     title: 'List of role grants',
     columns: [
       ['Role name', 'm.rolname'],
       ['Member of', 'r.rolname'],
       [
         'Options',
-        "pg_catalog.concat_ws(', ', CASE WHEN pam.admin_option THEN 'ADMIN' END, CASE WHEN pam.inherit_option THEN 'INHERIT' END, CASE WHEN pam.set_option THEN 'SET' END)",
+        // Before 16, inheriting is an attribute of the member, and every member may SET ROLE.
+        `pg_catalog.concat_ws(', ', CASE WHEN pam.admin_option THEN 'ADMIN' END,
+    CASE WHEN ${major >= 16 ? 'pam.inherit_option' : 'm.rolinherit'} THEN 'INHERIT' END,
+    CASE WHEN ${major >= 16 ? 'pam.set_option' : 'true'} THEN 'SET' END)`,
       ],
       ['Grantor', 'g.rolname'],
     ],

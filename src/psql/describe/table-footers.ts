@@ -92,9 +92,10 @@ WHERE reltoastrelid = '${this.relation.oid}';`,
   }
 
   private async indexes(): Promise<void> {
+    const period = this.session.serverMajor >= 18 ? 'con.conperiod' : 'false';
     const rows = await this.query(
       `SELECT c.relname, i.indisprimary, i.indisunique, i.indisclustered, i.indisvalid, pg_catalog.pg_get_indexdef(i.indexrelid, 0, true),
-  pg_catalog.pg_get_constraintdef(con.oid, true), con.contype, con.condeferrable, con.condeferred, i.indisreplident, con.conperiod,
+  pg_catalog.pg_get_constraintdef(con.oid, true), con.contype, con.condeferrable, con.condeferred, i.indisreplident, ${period},
   (SELECT spcname FROM pg_catalog.pg_tablespace s WHERE s.oid = c.reltablespace)
 FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class c ON i.indexrelid = c.oid
   LEFT JOIN pg_catalog.pg_constraint con ON con.conrelid = i.indrelid AND con.conindid = i.indexrelid AND con.contype IN ('p', 'u', 'x')

@@ -3,6 +3,11 @@ import { NOT_CONNECTED } from './send.js';
 import type { Session } from '../session.js';
 import type { Field, TextRow } from '../connection/wire-types.js';
 
+/** The oldest major version that our own queries are written for. */
+const OLDEST_SERVER = 15;
+/** SQLSTATEs for syntax, a column, a table, a function and a type that the server does not know. */
+const UNKNOWN_TO_SERVER = new Set(['42601', '42703', '42P01', '42883', '42704']);
+
 export interface RowsResult {
   fields: Field[];
   rows: TextRow[];
@@ -36,7 +41,18 @@ export async function execute(
     else if (event.kind === 'tuples') result = { fields: event.fields, rows: event.rows };
     else if (event.kind === 'command') result = { fields: [], rows: [] };
     else if (event.kind === 'error') {
-      session.serverMessage(event.error, query, true);
+      // Many commands work on older servers too, so the version is blamed only once a query has failed.
+      // A COMMIT is exempt: its error may come from the user's deferred trigger.
+      const major = session.serverMajor;
+      if (
+        major < OLDEST_SERVER &&
+        query.startsWith('SELECT') &&
+        UNKNOWN_TO_SERVER.has(event.error.code ?? '')
+      )
+        session.error(
+          `This command needs PostgreSQL ${OLDEST_SERVER} or later, but the server has version ${major}.`,
+        );
+      else session.serverMessage(event.error, query, true);
       session.lastError = { message: event.error, query };
       failed = true;
     } else if (event.kind === 'lost') {

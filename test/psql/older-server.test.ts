@@ -1,0 +1,96 @@
+/**
+ * The describing cases against a server of another major version, whose catalogs differ. The original is
+ * still psql 18.
+ */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import fs from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { Instance } from '../../lab/servers/postgres-instance.js';
+import { runInitdb } from '../../src/compute/postgres/initdb.js';
+import { findPostgres, giveTo } from '../../src/compute/postgres/install.js';
+import { c } from './cases.js';
+import { CATALOG_CASES } from './cases18.js';
+import { assertSame } from './compare.js';
+import { DESCRIBE_CASES, SETUP } from './describe-cases.js';
+import { baseEnv, runOurs, runReal } from './harness.js';
+
+/** The directory with that server's postgres and initdb. Without it these tests are skipped. */
+const SERVER_PGBIN = process.env['SERVER_PGBIN'];
+
+/** With libc alone, the locale columns that were renamed in 17 would be empty. Some builds lack ICU. */
+const HAS_ICU = "select from pg_collation where collname = 'und-x-icu'";
+const ICU_SETUP = [
+  "create collation app.german (provider = icu, locale = 'de')",
+  "create database german template template0 locale_provider icu icu_locale 'de'",
+];
+
+describe('psql with an older server', function () {
+  this.timeout(120_000);
+  let root: string | undefined;
+  let server: Instance | undefined;
+  let major: number;
+
+  before(async function () {
+    if (!SERVER_PGBIN) this.skip();
+    const said = execFileSync(path.join(SERVER_PGBIN, 'postgres'), ['--version'], { encoding: 'utf8' });
+    const version = /\d[\d.]*/.exec(said)![0];
+    major = parseInt(version, 10);
+    const install = { ...(await findPostgres()), bindir: SERVER_PGBIN, version };
+    root = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-psql-'));
+    await giveTo(install, root);
+    server = new Instance(install, path.join(root, 'data'), root, 5432);
+    await runInitdb(install, server.dir, [
+      '-U',
+      'postgres',
+      '-A',
+      'trust',
+      '-E',
+      'UTF8',
+      '--locale',
+      'C',
+      '-N',
+    ]);
+    await server.start({ fsync: 'off', autovacuum: 'off' }, { isDetached: false });
+  });
+
+  after(async () => {
+    await server?.stop('SIGQUIT');
+    if (root !== undefined) fs.rmSync(root, { recursive: true, force: true });
+  });
+
+  describe('from 15 on', () => {
+    before(async function () {
+      if (major < 15) this.skip();
+      const hasIcu = (await runReal(c('ICU', HAS_ICU), baseEnv(server!))).stdout.includes('(1 row)');
+      for (const sql of [SETUP, ...(hasIcu ? ICU_SETUP : [])]) {
+        const { status, stderr } = await runReal(c('setup', sql), baseEnv(server!));
+        assert.equal(status, 0, stderr);
+      }
+    });
+
+    for (const invocation of [...DESCRIBE_CASES, ...CATALOG_CASES])
+      it(invocation.name, () => assertSame(invocation, baseEnv(server!), { atOnce: true }));
+  });
+
+  describe('before 15', () => {
+    before(function () {
+      if (major >= 15) this.skip();
+    });
+
+    it('names the version that a command needs', async () => {
+      for (const command of ['\\d pg_am', '\\l', '\\dO', '\\dn public', '\\dconfig', '\\dRs+'])
+        assert.deepEqual(await runOurs(c(command, command), baseEnv(server!)), {
+          stdout: '',
+          stderr: `This command needs PostgreSQL 15 or later, but the server has version ${major}.\n`,
+          status: 1,
+        });
+    });
+
+    it("runs the commands that work anyway, and leaves the errors of the user's queries alone", () =>
+      assertSame(c('', '\\dt pg_am', '\\du', '\\dn', '\\dx', 'select nosuch'), baseEnv(server!), {
+        atOnce: true,
+      }));
+  });
+});
