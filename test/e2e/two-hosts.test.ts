@@ -10,9 +10,11 @@ import { readDocument } from '../../src/cluster/hosts/document.js';
 import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { clusterLayout, type ClusterLayout } from '../../src/cluster/directory/layout.js';
 import { placeOf } from '../../src/cluster/directory/place.js';
+import { addStorageNode } from '../../src/cluster/hosts/members/change.js';
 import { stopStorageNodes } from '../../src/cluster/hosts/members/nodes.js';
 import { NodeClients } from '../../src/cluster/status/node-clients.js';
 import { openSqlite } from '../../src/engine/sqlite.js';
+import { StorageClient } from '../../src/net/storage-client.js';
 import { aurora, type CliResult } from '../commands/cli.js';
 import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 
@@ -103,5 +105,26 @@ describe('two hosts that change the members of a cluster', function () {
     assert.equal(ended.status, 0, ended.stdout + ended.stderr);
     assert.equal(await members(cluster.layout), '6: 2 3 4 5; gone: 1');
     await cluster.sql('create table still_there ()');
+  });
+
+  it('start a new node although the other host has completed and announced that change', async () => {
+    const { prototype } = StorageClient;
+    const accept = prototype.acceptDocument;
+    let overtaken: Promise<CliResult> | undefined;
+    let answers = 0;
+    // The nodes accept the change, but seem to refuse it, after the other host has read it.
+    prototype.acceptDocument = async function (request, timeoutMs) {
+      const state = await accept.call(this, request, timeoutMs);
+      if (!request.value.text.includes('"late"') || ++answers > 4) return state;
+      await (overtaken ??= storage(other!, 'add', 'later'));
+      return { ...state, granted: false };
+    };
+    try {
+      await addStorageNode({ root: cluster.layout.root, id: 'late', force: false, timeoutMs: PATIENCE_MS });
+    } finally {
+      prototype.acceptDocument = accept;
+    }
+    assert.match((await overtaken!).stderr, /late is being added/);
+    assert.equal(await members(other!), '8: 2 3 4 5 late; gone: 1');
   });
 });

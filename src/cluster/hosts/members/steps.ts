@@ -25,7 +25,7 @@ import type { StorageClient } from '../../../net/storage-client.js';
 import type { Cluster } from '../../directory/cluster.js';
 import type { ClusterLayout } from '../../directory/layout.js';
 import type { Manifest, StorageNodeInfo } from '../../directory/manifest.js';
-import { nextDocument } from '../../directory/members-document.js';
+import { follow, nextDocument } from '../../directory/members-document.js';
 import type { VolumeRecord } from '../../directory/volume-record.js';
 import { ASK_TIMEOUT_MS, NodeClients } from '../../status/node-clients.js';
 import { changeDocument, readDocument, type DocumentAccess, type Kept } from '../document.js';
@@ -202,8 +202,9 @@ export class Steps implements DocumentAccess {
   private async claim(next: Configuration, extras: StepExtras): Promise<void> {
     const { layout, record, nodes } = this;
     const { amend = (document) => document } = extras;
+    let kept: Kept;
     try {
-      await changeDocument({ layout, record, nodes, isAlone: this.isForced }, (now) =>
+      kept = await changeDocument({ layout, record, nodes, isAlone: this.isForced }, (now) =>
         amend(nextDocument(layout, record, now, next, extras)),
       );
     } catch (err) {
@@ -211,8 +212,9 @@ export class Steps implements DocumentAccess {
       if (dir && readdirSync(dir).length === 0) rmdirSync(dir);
       throw err;
     }
-    // Reading the document again from its new members may already have updated the record.
     if (record.membership.generation < next.generation) record.change(next, extras);
+    // A further attempt has learned the generation from the nodes, but not which host a new node belongs to.
+    else if (kept.document) follow(layout, record, kept.document);
   }
 
   /**
