@@ -149,7 +149,7 @@ describe('the recipes for moving in and out', function () {
     old = await startPlainPostgres({ settings: LOGICAL });
     await execute(old, 'postgres', SERVER);
     await execute(old, 'app', [DATABASE]);
-    cluster = await TestCluster.start({ storageNodes: 1, initdbArgs: ['-U', 'postgres'], settings: LOGICAL });
+    cluster = await TestCluster.start({ storageNodes: 1, hasTemplates: true, settings: LOGICAL });
   });
 
   after(async () => {

@@ -233,7 +233,7 @@ describe('e2e: the scrub', function () {
     const file = await largest(path.join(directory('3'), 'pages'), /\.sst$/);
     flip(file, Math.floor(statSync(file).size / 2));
     await start('3');
-    await rebuilt('3', /are rebuilt from node \d: .*damaged: Corruption/);
+    await rebuilt('3', /are rebuilt from node \d: .*damaged: .*Corruption/);
   });
 
   it("rebuilds the pages of a node whose list of relations differs from the majority's", async () => {
@@ -255,7 +255,7 @@ describe('e2e: the scrub', function () {
     await cluster.killStorage('1', 'SIGKILL');
     flip(await largest(path.join(directory('1'), 'pages'), /^MANIFEST/), 40);
     await start('1');
-    await rebuilt('1', /are rebuilt from its peers: .*damaged: Corruption/);
+    await rebuilt('1', /are rebuilt from its peers: .*damaged: .*Corruption/);
   });
 
   it('repairs the WAL of a node while it keeps running', async () => {

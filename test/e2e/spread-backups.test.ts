@@ -15,7 +15,7 @@ import { PageStore } from '../../src/engine/pages/store.js';
 import { PAGES_DIRECTORY } from '../../src/storage/directories.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, SMALL_STRIPES, TestCluster } from '../helpers/cluster.js';
-import { DROP_TEMPLATES } from '../helpers/small-catalog.js';
+import { DROP_TEMPLATES, DROPS_TEMPLATES } from '../helpers/small-catalog.js';
 import { announce, renamed } from '../helpers/spread.js';
 import { join, PORT } from '../hosts/cluster.js';
 import { Hosts, whyNoHosts } from '../hosts/network.js';
@@ -145,7 +145,10 @@ describe('backups of a spread cluster', function () {
     );
     // It has the copied database, too.
     const { pages } = (await bases()).at(-1)!.base;
-    assert.ok(base.pages > 1.8 * pages, `${base.pages} pages, and ${pages} in main`);
+    assert.ok(
+      base.pages > (DROPS_TEMPLATES ? 1.8 : 1.4) * pages,
+      `${base.pages} pages, and ${pages} in main`,
+    );
   });
 
   it('have the rows of an export, which is imported in shares', async () => {

@@ -40,6 +40,7 @@ describe('e2e: a spread cluster on two hosts', function () {
     await on(
       1,
       'initdb',
+      '--username=postgres',
       ...(await address(1)),
       '--storage-nodes',
       '3',

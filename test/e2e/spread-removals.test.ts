@@ -8,7 +8,7 @@ import { clusterStatus } from '../../src/cluster/status/status.js';
 import type { DbError } from '../../src/engine/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { aurora } from '../commands/cli.js';
-import { PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
+import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { settled } from '../helpers/spread.js';
 
 describe('e2e: in a spread cluster,', function () {
@@ -79,6 +79,10 @@ describe('e2e: in a spread cluster,', function () {
     await createBranch({ ...branch, name: 'half', leaveUnfinished: () => Promise.resolve() });
     const past = (await cluster.sql('select pg_current_wal_flush_lsn()::text as lsn'))[0]!['lsn'] as string;
     await cluster.sql('truncate t');
+    // A copy from a node that has not applied this would still have the earlier state.
+    await eventually('all nodes have applied it', async () =>
+      (await clusterStatus(root)).storage.every(({ applied }) => parseLsn(applied!) > parseLsn(past)),
+    );
     let hasHistory = true;
     for (const { id } of (await clusterStatus(root)).storage) {
       await cluster.sql('insert into t values (1)');

@@ -93,6 +93,7 @@ export class TestCluster extends ClusterDriver {
       cluster.port = await freePort();
       const common = {
         computeName: PRIMARY, // as in clusters of older releases
+        superuser: options.pgdata ? undefined : 'postgres',
         root: cluster.layout.root,
         port: cluster.port,
         storageNodes: options.storageNodes ?? 3,
