@@ -19,7 +19,10 @@ const DIR = path.join(ROOT, 'man');
 /** Variables that commands read beside those named with their flags. */
 const ENVIRONMENT = [
   ['AURORA_HOME', 'Directory of the cluster, as with \\fB\\-D\\fR.'],
-  ['AURORA_PG_BINDIR', 'bin directory of the PostgreSQL 18 to use, in place of the first that is found.'],
+  [
+    'AURORA_PG_BINDIR',
+    'bin directory of the PostgreSQL to use for its major version, in place of the first that is found.',
+  ],
   ['CC', 'C compiler for the page-in library, which is compiled on first use (default: cc).'],
   [
     'PGHOST, PGPORT, PGUSER, PGDATABASE, PGPASSWORD',

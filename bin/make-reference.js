@@ -15,7 +15,7 @@ const ENVIRONMENT = [
   [['AURORA_API_KEY'], 'The key for the [API server](API.md) that `--api` names.'],
   [
     ['AURORA_PG_BINDIR'],
-    'Directory of the programs of the PostgreSQL 18 to use, in place of the first that is found.',
+    'Directory of the programs of the PostgreSQL to use for its major version, in place of the first that is found.',
   ],
   [['AURORA_LOG_LEVEL'], 'How much daemons that are started now log; see `logLevel` above.'],
   [['AURORA_STORAGE_SETTINGS'], 'Settings for storage nodes that are started now, as a JSON object.'],

@@ -32,8 +32,10 @@ const LONG = [
   'e2e/replicas-load', // e2e/replicas
   'e2e/garbage-collection', // storage/gc
   'e2e/two-hosts', // e2e/hosts, cluster/document, sim/register
+  'e2e/upgrade-mishaps', // e2e/upgrade
   'engine/pages/gc-recorded', // engine/pages/gc, storage/gc
   'engine/redo/gin-deep', // engine/redo/gin, engine/redo/gin-pages
+  'psql/older-server', // psql/transcript
   'storage/database-copy', // engine/pages/database-copy, e2e/create-database
 ].map((name) => `test/${name}.test.ts`);
 
@@ -85,6 +87,14 @@ export const SOAKS = {
 /** The third tier. Each day has other seeds for the simulations. */
 export const LONG_TIER = {
   thorough: { env: THOROUGH, tests: ['--tier=all'] },
+  'postgres-17': tests(
+    { PG_MAJOR: '17' },
+    ...`backup/restore commands/export commands/inspect-verify e2e/branches e2e/failover e2e/point-in-time-computes
+     e2e/publishing e2e/replicas e2e/sql-surface e2e/warm-start sleep/sleep states/states`
+      .split(/\s+/)
+      .map((name) => `${name}.test`),
+  ),
+  'redo-17': { env: { PG_MAJOR: '17' }, program: 'test/verify/redo.ts' },
   install: { program: 'test/install/versions.ts' },
   audit: { command: ['npm', 'audit', '--include=dev', '--audit-level=moderate'] },
   sim: {
@@ -103,7 +113,7 @@ export const LONG_TIER = {
 };
 
 export const BENCHMARKS = Object.fromEntries(
-  `bandwidth beside branch cache cold-start far idle migrations pages redo releases replicas scale size sleep startup steady throughput`
+  `bandwidth beside branch cache cold-start far idle migrations pages redo releases replicas scale size sleep startup steady throughput upgrade`
     .split(' ')
     .map((name) => [name, { program: `lab/benchmarks/${name}.ts` }]),
 );

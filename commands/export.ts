@@ -6,7 +6,7 @@ import { Interrupt } from '../src/cluster/daemons/interrupt.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import { DbError } from '../src/engine/errors.js';
 import { parseMoment } from '../src/engine/moment.js';
-import { exportCluster, type Exported } from '../src/export/export.js';
+import { exportCluster, type Exported } from '../src/cluster/export/export.js';
 import { terminalProgress } from '../src/terminal/progress.js';
 
 export default class Export extends AuroraCommand {

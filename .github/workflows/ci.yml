@@ -33,7 +33,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: ${{ matrix.node }}
-      # It fetches PostgreSQL 18, and the Node.js of the installation test.
+      # It fetches PostgreSQL, and the Node.js of the installation test.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: ${{ runner.temp }}/bin/micromamba

@@ -2,7 +2,13 @@ import { Flags } from '@oclif/core';
 import { BranchCommand, placeFlags } from '../../src/cli/branch-command.js';
 import { branchArg, initSqlFlag, lifetimeFlag } from '../../src/cli/branch-flags.js';
 import { initSqlIn, passwordIn } from '../../src/cli/input-files.js';
-import { newPortFlag, silentFlag, suspendAfterFlag, timeoutFlag } from '../../src/cli/flags.js';
+import {
+  newPortFlag,
+  pgVersionFlag,
+  silentFlag,
+  suspendAfterFlag,
+  timeoutFlag,
+} from '../../src/cli/flags.js';
 import type { Access } from '../../src/cluster/branches/access.js';
 import { MAIN } from '../../src/cluster/branches/registry.js';
 import type { ShownBranch } from '../../src/cluster/branches/shown.js';
@@ -29,6 +35,7 @@ export default class BranchCreate extends BranchCommand {
     '<%= config.bin %> branch create pr-42 --expires 7d --suspend-after 5m --psql',
     '<%= config.bin %> branch create "fix/#42" --if-not-exists -d shop --password --role app --init-sql mask.sql --json',
     '<%= config.bin %> branch create before-delete --parent "main@10 minutes ago"',
+    '<%= config.bin %> branch create trial --pg-version 18',
   ];
   static override args = branchArg;
   static override flags = {
@@ -54,6 +61,15 @@ export default class BranchCreate extends BranchCommand {
       helpValue: 'ROLE',
     }),
     'init-sql': initSqlFlag('SQL to run before any client can connect, and again at each reset'),
+    'pg-version': pgVersionFlag(
+      'upgrade the branch to this major version of PostgreSQL, which takes some seconds',
+      ['api'],
+    ),
+    'pg-bindir': Flags.string({
+      description: 'bin directory of that version (default: the first that is found)',
+      helpValue: 'DIR',
+      dependsOn: ['pg-version'],
+    }),
     expires: lifetimeFlag(),
     'suspend-after': suspendAfterFlag(),
     compute: Flags.boolean({
@@ -80,6 +96,9 @@ export default class BranchCreate extends BranchCommand {
       password: flags.pwfile === undefined ? flags.password : passwordIn(flags.pwfile),
       role: flags.role,
       initSql: await initSqlIn(flags['init-sql']),
+      postgresMajor: flags['pg-version'],
+      pgBindir: flags['pg-bindir'],
+      ...(flags['pg-version'] !== undefined && { progress: say }),
       expiresAt: flags.expires,
       port: flags.port,
       suspendAfterMs: flags['suspend-after']?.ms ?? undefined,

@@ -91,6 +91,7 @@ export const BRANCH_COLUMNS: readonly Column<ListedBranch>[] = [
   { title: 'port', align: 'right', cell: ({ port }) => String(port ?? '-') },
   { title: 'own data', rank: 3, align: 'right', cell: ({ bytes }) => shortBytes(bytes) },
   { title: 'expires', rank: 2, cell: ({ expiresAt }) => (expiresAt === null ? NEVER : localTime(expiresAt)) },
+  { title: 'version', rank: 3, align: 'right', cell: ({ postgresMajor }) => String(postgresMajor) },
 ];
 
 function stateOf({ state, pid, isProtected, asleepSince }: ListedBranch): string {

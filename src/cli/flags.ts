@@ -171,7 +171,10 @@ export const expiresFlag = Flags.custom<number>({
 });
 
 /** A major version of PostgreSQL that this release serves. */
-export function pgVersionFlag(description: string): Interfaces.OptionFlag<number | undefined> {
+export function pgVersionFlag(
+  description: string,
+  exclusive: string[] = [],
+): Interfaces.OptionFlag<number | undefined> {
   const parse = async (text: string): Promise<number> => requestedMajor(text).postgresMajor;
-  return Flags.custom<number>({ description, helpValue: 'MAJOR', parse })();
+  return Flags.custom<number>({ description, helpValue: 'MAJOR', exclusive, parse })();
 }

@@ -18,7 +18,7 @@ import type {
 import { bestSuccessor } from '../engine/computes/policy.js';
 import { DbError, errorMessage } from '../engine/errors.js';
 import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
-import { UNRECORDED_MAJOR } from '../engine/majors.js';
+import { requestedMajor, UNRECORDED_MAJOR } from '../engine/majors.js';
 import { RefusalLog } from '../net/refusal-log.js';
 import { addTlsMetrics } from '../net/metrics.js';
 import { IsolationWatch } from './failover/isolation.js';
@@ -42,6 +42,8 @@ import type { StopMode } from './postgres/process.js';
 import type { MainBranchStatus } from '../net/node-status.js';
 import { PrimaryRun } from './primary/run.js';
 import { untilStopped } from '../net/time/waiting.js';
+import { postgresOf } from './postgres/install.js';
+import { inventoryOf } from './postgres/inventory.js';
 import { type RunContext, knownQuorum } from './run/context.js';
 import { makeContext } from './run/make-context.js';
 import type { Activator } from './sleep/activator.js';
@@ -56,6 +58,10 @@ const DONE: Outcome = { type: 'done' };
 
 function answered(yes: boolean): Outcome {
   return { type: 'answered', yes };
+}
+
+function bindirFor({ postgresMajor, pgBindir, pgBindirs }: ComputeConfig, major: number): string | null {
+  return major === postgresMajor ? pgBindir : (pgBindirs[major] ?? null);
 }
 
 /** A compute, as primary or replica: one run after another, until it is stopped, fenced or asleep. */
@@ -138,6 +144,11 @@ export class ComputeDaemon {
           follow: () => daemon.follow(),
           forget: (name) => void removeFromRoster(config.socketDir, name),
           unlogged: async (limit, ms) => ({ found: (await daemon.primary?.unloggedData(limit, ms)) ?? [] }),
+          inventory: async (major, icuLocales) => {
+            const { postgresMajor } = requestedMajor(major);
+            const programs = { ...config, postgresMajor, pgBindir: bindirFor(config, postgresMajor) };
+            return inventoryOf(await postgresOf(programs, { mayFetch: false }), icuLocales);
+          },
           sleep: {
             activity: () => daemon.sleeper.activity(),
             suspend: () => daemon.sleeper.suspend(),
@@ -246,8 +257,7 @@ export class ComputeDaemon {
       ...config,
       volumeId,
       postgresMajor,
-      pgBindir:
-        postgresMajor === config.postgresMajor ? config.pgBindir : (config.pgBindirs[postgresMajor] ?? null),
+      pgBindir: bindirFor(config, postgresMajor),
       role: this.lifecycle.role,
       suspendAfterMs: this.sleeper.suspendAfterMs,
       ...(configuration && heldBy(configuration)),

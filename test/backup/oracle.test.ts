@@ -17,7 +17,7 @@ import { startCluster } from '../../src/cluster/daemons/start.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
-import { exportCluster } from '../../src/export/export.js';
+import { exportCluster } from '../../src/cluster/export/export.js';
 import { createBank, runBank } from '../helpers/bank.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
@@ -110,7 +110,6 @@ describe("restores, compared with PostgreSQL's recovery,", function () {
     for (const time of times) {
       const theirs = await startPlainPostgres({
         copyOf: plain,
-        superuser: cluster.superuser,
         signalFile: 'recovery.signal',
         settings: { restore_command: fetch, recovery_target_time: time, recovery_target_action: 'promote' },
       });

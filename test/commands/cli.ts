@@ -43,7 +43,10 @@ function cleanEnvironment(extra: Record<string, string>): NodeJS.ProcessEnv {
 }
 
 export async function aurora(args: readonly string[], options: CliOptions = {}): Promise<CliResult> {
-  const child = spawn(process.execPath, [options.program ?? PROGRAM, ...args], {
+  const major = process.env['PG_MAJOR'];
+  const version =
+    major && args[0] === 'initdb' && !args.includes('--pg-version') ? ['--pg-version', major] : [];
+  const child = spawn(process.execPath, [options.program ?? PROGRAM, ...args, ...version], {
     env: cleanEnvironment(options.env ?? {}),
     cwd: options.cwd ?? os.tmpdir(),
     ...(options.uid === undefined ? {} : { uid: options.uid, gid: options.uid }),

@@ -15,7 +15,7 @@ const FLOORS = [
   ['src/archive'],
   ['src/storage', 'src/compute', 'src/gateway'],
   ['src/cluster'],
-  ['src/inspect', 'src/export', 'src/experiment.ts', 'src/api'],
+  ['src/inspect', 'src/experiment.ts', 'src/api'],
   ['src/library'],
   ['src/index.ts'],
   ['src/cli'],
@@ -33,7 +33,8 @@ const BESIDE_FACADE = new Set([
   ...['clusterDenied', 'Interrupt', 'INIT_SQL_BYTES_MAX', 'otherHostAddress', 'clusterLayout'],
   // Commands that are clients of PostgreSQL.
   ...['defaultServer', 'findProgram', 'ownSession', 'runSql', 'pointInTimeStarter'],
-  // Reading a plain PostgreSQL before an import.
+  // Reading a plain PostgreSQL before an import, and writing one.
+  'exportCluster',
   ...['surveyDirectory', 'surveyServer', 'surveyLines', 'importNotice'],
 ]);
 /** The gateway is a daemon that runs in the foreground. It reads the cluster's directory as other daemons do. */

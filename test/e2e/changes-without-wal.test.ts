@@ -15,7 +15,7 @@ import { BRIN_EVACUATE_PAGE, brinPageType, BrinPageType, setBrinFlags } from '..
 import { btFlags, BTP_LEAF, BTP_SPLIT_END, setBtCycleId, setBtFlags } from '../../src/engine/page/btree.js';
 import * as header from '../../src/engine/page/header.js';
 import { itemCount, itemFlags, itemOffset, LP_NORMAL } from '../../src/engine/page/itemid.js';
-import { exportCluster } from '../../src/export/export.js';
+import { exportCluster } from '../../src/cluster/export/export.js';
 import { eventually, PATIENCE_MS, TestCluster } from '../helpers/cluster.js';
 import { caughtUp, Computes } from '../helpers/computes.js';
 import { testPostgres } from '../helpers/major.js';

@@ -1,14 +1,15 @@
 /**
  * SQL over disaggregated storage is PostgreSQL's SQL: the same statements, run here and on a
- * plain PostgreSQL 18, leave the same schema and the same data; and everything that was
+ * plain PostgreSQL, leave the same schema and the same data; and everything that was
  * committed is the same to the byte after kill -9 with an erased disk, and after a clean stop.
  */
 import { strict as assert } from 'node:assert';
 import { TestCluster } from '../helpers/cluster.js';
+import { TEST_MAJOR } from '../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { coldSteps, databaseSteps, dataSteps } from '../helpers/sql-data.js';
 import { difference, exactFingerprint, logicalFingerprint } from '../helpers/sql-fingerprint.js';
-import { runStep, schemaSteps, type SqlStep } from '../helpers/sql-schema.js';
+import { runStep, schemaSteps, STEP_SINCE_18, type SqlStep } from '../helpers/sql-schema.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 
 /** Nothing runs on its own, so that one row more or less is our fault. */
@@ -51,7 +52,9 @@ describe('e2e: the SQL surface', function () {
     }
   }
 
-  for (const step of [...schemaSteps, ...dataSteps, ...databaseSteps]) it(step.name, () => runOnBoth(step));
+  const newer = TEST_MAJOR.postgresMajor >= 18 ? [STEP_SINCE_18] : [];
+  for (const step of [...schemaSteps, ...newer, ...dataSteps, ...databaseSteps])
+    it(step.name, () => runOnBoth(step));
 
   it('leaves the schema and the data that a plain PostgreSQL has', async () => {
     const names = await databases(cluster);

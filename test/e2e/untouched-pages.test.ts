@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { Computes } from '../helpers/computes.js';
+import { evicted } from '../helpers/major.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 
 const ENVIRONMENT = {
@@ -62,7 +63,7 @@ describe('e2e: for pages that only storage has changed, the cluster', function (
     await withEnvironment(ENVIRONMENT, () => cluster.start());
     const update = (id: number): Promise<unknown> =>
       cluster.sql(
-        `select pg_buffercache_evict_relation('t'); update t set n = 1 where id = ${id} returning id`,
+        `select ${evicted("'t'")}; update t set n = 1 where id = ${id} returning id`,
         'app',
       );
     await cluster.sql('select count(*) from big', 'app'); // a full cache does not keep the map's page

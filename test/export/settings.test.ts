@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { readTemplate } from '../../src/cluster/create/templates.js';
-import { templateLines, withoutIgnored, withoutTemplate } from '../../src/export/settings.js';
+import { templateLines, withoutIgnored, withoutTemplate } from '../../src/cluster/export/settings.js';
 
 /** Every version of the two templates that a release has had. */
 const VERSIONS = path.join(import.meta.dirname, 'templates');

@@ -9,3 +9,9 @@ export function testPostgres({
 }: Pick<Major, 'postgresMajor'> = TEST_MAJOR): Promise<PgInstall> {
   return findPostgres({ postgresMajor });
 }
+
+/** An SQL expression that evicts a relation from shared buffers. pg_buffercache_evict_relation() is new in 18. */
+export function evicted(relation: string): string {
+  return `(select count(pg_buffercache_evict(bufferid)) from pg_buffercache
+    where relfilenode = pg_relation_filenode(${relation}))`;
+}

@@ -41,12 +41,13 @@ export class MembersRig {
     assert.match(stderr, why);
   }
 
-  /** Kills a command as soon as it prints `line`. */
+  /** Kills a command as soon as what it has printed matches `line`. */
   async killedAt(line: RegExp, ...args: string[]): Promise<void> {
+    let said = '';
     const { status, stdout, stderr } = await this.run(args, {
       started: (child) => {
         for (const stream of [child.stdout, child.stderr])
-          stream?.on('data', (text: unknown) => line.test(String(text)) && child.kill('SIGKILL'));
+          stream?.on('data', (text: unknown) => line.test((said += String(text))) && child.kill('SIGKILL'));
       },
     });
     assert.equal(status, null, `${args.join(' ')}: ${stdout}${stderr}`);

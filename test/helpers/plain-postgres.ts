@@ -37,8 +37,6 @@ export interface PlainPostgres {
 
 export interface PlainOptions {
   postgresMajor?: number;
-  /** With `copyOf`: the role to connect as. Default: postgres. */
-  superuser?: string;
   settings?: Record<string, string>;
   initdbArgs?: string[];
   /** As PostgreSQL's own default is; off unless asked for. */
@@ -59,7 +57,7 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
   const server = new Instance(install, dataDir, root, port);
   const sessions = new Sessions();
   const client = (database?: string): Promise<pg.Client> =>
-    sessions.connect({ host: root, port, user: options.superuser ?? 'postgres' }, database);
+    sessions.connect({ host: root, port, user: 'postgres' }, database);
   // A server that recovers to a target accepts readers on the way there, so its first "ready" does not count.
   const ready =
     options.signalFile === 'standby.signal'

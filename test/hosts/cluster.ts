@@ -16,9 +16,14 @@ export interface Written {
 }
 
 /** Creates a cluster on host 1; the others up to `members` join it, after the statements `first`. */
-export async function clusterOn(hosts: Hosts, members: number, first: readonly string[] = []): Promise<void> {
+export async function clusterOn(
+  hosts: Hosts,
+  members: number,
+  first: readonly string[] = [],
+  initdb: readonly string[] = [],
+): Promise<void> {
   const listen = ['--listen', hosts.address(1), '-p', String(PORT)];
-  await hosts.aurora(1, 'initdb', ...listen, '--no-instructions', '--locale', 'C', '-E', 'UTF8');
+  await hosts.aurora(1, 'initdb', ...listen, ...initdb, '--no-instructions', '--locale', 'C', '-E', 'UTF8');
   await hosts.aurora(1, 'start');
   const setUp = [
     ...first,

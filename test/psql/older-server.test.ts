@@ -10,13 +10,14 @@ import path from 'node:path';
 import { Instance } from '../../lab/servers/postgres-instance.js';
 import { runInitdb } from '../../src/compute/postgres/initdb.js';
 import { findPostgres, giveTo } from '../../src/compute/postgres/install.js';
+import { MAJORS } from '../../src/engine/majors.js';
 import { c } from './cases.js';
 import { CATALOG_CASES } from './cases18.js';
 import { assertSame } from './compare.js';
 import { DESCRIBE_CASES, SETUP } from './describe-cases.js';
 import { baseEnv, runOurs, runReal } from './harness.js';
 
-/** The directory with that server's postgres and initdb. Without it these tests are skipped. */
+/** The directory with that server's postgres and initdb. Default: the oldest version that a cluster can have. */
 const SERVER_PGBIN = process.env['SERVER_PGBIN'];
 
 /** With libc alone, the locale columns that were renamed in 17 would be empty. Some builds lack ICU. */
@@ -32,12 +33,12 @@ describe('psql with an older server', function () {
   let server: Instance | undefined;
   let major: number;
 
-  before(async function () {
-    if (!SERVER_PGBIN) this.skip();
-    const said = execFileSync(path.join(SERVER_PGBIN, 'postgres'), ['--version'], { encoding: 'utf8' });
+  before(async () => {
+    const bindir = SERVER_PGBIN ?? (await findPostgres(MAJORS[0])).bindir;
+    const said = execFileSync(path.join(bindir, 'postgres'), ['--version'], { encoding: 'utf8' });
     const version = /\d[\d.]*/.exec(said)![0];
     major = parseInt(version, 10);
-    const install = { ...(await findPostgres()), bindir: SERVER_PGBIN, version };
+    const install = { ...(await findPostgres()), bindir, version };
     root = fs.mkdtempSync(path.join(os.tmpdir(), 'oa-psql-'));
     await giveTo(install, root);
     server = new Instance(install, path.join(root, 'data'), root, 5432);

@@ -22,7 +22,7 @@ import { freePort, portIsFree } from '../../src/cluster/ports.js';
 import { controlSocketPath, type Activity } from '../../src/compute/control/status.js';
 import { activatorSocketPath } from '../../src/compute/dirs.js';
 import { removeLastPrimary } from '../../src/compute/failover/last-primary.js';
-import { ExportSource } from '../../src/export/source.js';
+import { ExportSource } from '../../src/cluster/export/source.js';
 import { Gateway } from '../../src/gateway/gateway.js';
 import { isAlive } from '../../src/net/daemon/pid-file.js';
 import { aurora, processesWith } from '../commands/cli.js';

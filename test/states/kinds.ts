@@ -28,7 +28,7 @@ export interface Kind {
   readonly isChangedByCommand?: boolean;
   /** All branches have the same value. It exists only in a spread cluster. */
   readonly isOfSpreadCluster?: boolean;
-  /** Takes it away, so that the compute may sleep. */
+  /** Takes it away, so that the compute may sleep, or be upgraded. */
   remove?(place: BranchPlace): Promise<unknown>;
   read(place: Place): Promise<string>;
 }
@@ -124,6 +124,7 @@ const slot: Kind = {
     await commitPrepared(place); // a new slot waits for it
     return sql(server, "select pg_create_logical_replication_slot('consumer', 'test_decoding')");
   },
+  remove: ({ server }) => sql(server, "select pg_drop_replication_slot('consumer')"),
   async read({ server }) {
     const consumer = "select wal_status from pg_replication_slots where slot_name = 'consumer'";
     if ((await valueOf(server, consumer)) === NONE) return NONE;

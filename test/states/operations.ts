@@ -9,6 +9,7 @@ import { clusterStatus } from '../../src/cluster/status/status.js';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { eventually } from '../helpers/cluster.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
+import { UPGRADE } from '../helpers/upgrade.js';
 import { branchFlag, killTrees, primaryOf, sql } from './site.js';
 import { balancing } from './spread-operations.js';
 import type { Operation, Step } from './step.js';
@@ -126,6 +127,13 @@ export const OPERATIONS: Record<string, Operation> = {
     source: 'earlier',
     run: ({ site, lsn }) => site.run(['restore', '--to', lsn]),
   },
+  upgrade: { target: 'main', changesMajor: true, run: ({ site }) => site.run(UPGRADE) },
+  'upgrade --undo': {
+    target: 'main',
+    source: 'not upgraded',
+    changesMajor: true,
+    run: ({ site }) => site.run(['upgrade', '--undo']),
+  },
   'branch reset': {
     target: 'other',
     source: 'main',
@@ -181,6 +189,7 @@ export const OPERATIONS: Record<string, Operation> = {
       const said = await site.run(['export', '-D', dir, '--as-of', lsn, ...branchFlag(target.name)]);
       const port = await freePort();
       const server = await startPlainPostgres({
+        postgresMajor: Number(await fs.readFile(path.join(dir, 'PG_VERSION'), 'utf8')),
         copyOf: dir,
         settings: { listen_addresses: '127.0.0.1', port: String(port) },
       });

@@ -13,7 +13,7 @@ import { onInterrupt } from '../chaos/interrupt.js';
 import { Random } from '../chaos/random.js';
 import { OPERATIONS } from './operations.js';
 import { Site } from './site.js';
-import { ALL_OPERATIONS, Walk } from './walk.js';
+import { ALL_OPERATIONS, drawn, Walk } from './walk.js';
 
 const { values: flags } = parseArgs({
   options: {
@@ -27,7 +27,7 @@ const { values: flags } = parseArgs({
 });
 const [seed, minutes] = [Number(flags.seed), Number(flags.minutes)];
 if (!Number.isInteger(seed) || !(minutes > 0)) throw new Error('--seed and --minutes take numbers');
-const columns = Object.keys(flags.spread ? ALL_OPERATIONS : OPERATIONS);
+const columns = drawn(flags.spread ? ALL_OPERATIONS : OPERATIONS);
 const operations = flags.only ?? columns;
 const unknown = operations.find((name) => !columns.includes(name));
 if (unknown !== undefined) throw new Error(`"${unknown}" is none of these columns: ${columns.join(', ')}`);

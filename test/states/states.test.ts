@@ -4,20 +4,32 @@
  */
 import assert from 'node:assert/strict';
 import { Random } from '../chaos/random.js';
-import { THOROUGH } from '../helpers/thorough.js';
+import { THOROUGH, thorough } from '../helpers/thorough.js';
+import { OLD } from '../helpers/upgrade.js';
 import { KINDS } from './kinds.js';
 import { OPERATIONS } from './operations.js';
 import { Site } from './site.js';
 import { SPREAD_OPERATIONS } from './spread-operations.js';
 import { StateTable, WORDS } from './table.js';
-import { Walk } from './walk.js';
+import { drawn, Walk } from './walk.js';
 
 const SEED = Number(process.env['SEED'] ?? 1);
 /** One restart, rewind or copy of each kind. */
 const FEW = ['promote', 'reboot', 'restore --to', 'branch reset', 'branch create'];
-const TRIED = THOROUGH ? Object.keys(OPERATIONS) : FEW;
+const TRIED = THOROUGH ? drawn(OPERATIONS) : FEW;
+const AROUND_UPGRADES = [
+  'upgrade',
+  'promote',
+  'upgrade --undo',
+  'upgrade',
+  'branch reset',
+  'restore --to',
+  'reboot',
+];
 
-describe('the table of states and operations', () => {
+describe('the table of states and operations', function () {
+  this.timeout(1_800_000);
+
   it('has the rows, columns and words that the test knows, and no others', () => {
     const table = new StateTable();
     assert.deepEqual([...table.kinds].sort(), Object.keys(KINDS).sort());
@@ -28,18 +40,29 @@ describe('the table of states and operations', () => {
       for (const operation of [...table.operations, ...table.spreadOperations]) table.cell(kind, operation);
   });
 
-  it('holds after each of a random sequence of operations', async function () {
-    this.timeout(900_000);
-    const site = await Site.place();
-    const walk = new Walk(site, new Random(SEED), TRIED);
-    try {
+  it('holds after each of a random sequence of operations', () =>
+    onSite(async (walk) => {
       await walk.begin(THOROUGH ? 3 : 1);
       while (walk.steps.length < TRIED.length) await walk.step();
-    } catch (cause) {
-      console.error(await site.logs());
-      throw new Error(`SEED=${SEED} fails at the last of these steps: ${walk.steps.join('; ')}`, { cause });
-    } finally {
-      await site.destroy();
-    }
-  });
+    }));
+
+  thorough('holds through an upgrade, back, and through another', () =>
+    onSite(async (walk) => {
+      await walk.begin(3, ['--pg-version', String(OLD)]);
+      for (const name of AROUND_UPGRADES) await walk.take(name);
+    }),
+  );
 });
+
+async function onSite(steps: (walk: Walk) => Promise<void>): Promise<void> {
+  const site = await Site.place();
+  const walk = new Walk(site, new Random(SEED), TRIED);
+  try {
+    await steps(walk);
+  } catch (cause) {
+    console.error(await site.logs());
+    throw new Error(`SEED=${SEED} fails at the last of these steps: ${walk.steps.join('; ')}`, { cause });
+  } finally {
+    await site.destroy();
+  }
+}

@@ -15,8 +15,11 @@ export interface Step {
 export interface Operation {
   /** Default: any branch. */
   readonly target?: 'main' | 'other';
-  /** What it copies: the target at an earlier moment, the target now, or main now. Absent: it copies nothing. */
-  readonly source?: 'earlier' | 'now' | 'main';
+  /** What it copies: the target at an earlier moment, the target now, main now, or main as it was before its
+   * upgrade. Absent: it copies nothing. */
+  readonly source?: 'earlier' | 'now' | 'main' | 'not upgraded';
+  /** It needs a main of a certain version, so it is not drawn at random. */
+  readonly changesMajor?: boolean;
   /** It leaves the target as it is, and passes a copy to `inspect`. */
   readonly makesCopy?: boolean;
   /** It restarts all branches. */

@@ -43,6 +43,7 @@ const RULES: Record<string, (values: Values) => boolean> = {
   made: ({ before, after }) => (before === NONE ? after !== NONE : after === before),
   // The operation has removed it in order to sleep, and `before` was read after that.
   awake: ({ before, after }) => after === before,
+  refused: is(NONE),
 };
 const WITHOUT_VALUE = ['idle', 'checked', '-'];
 

@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import type { Random } from '../chaos/random.js';
+import { UPGRADE } from '../helpers/upgrade.js';
 import { KINDS, SCHEMA, type BranchPlace, type Place } from './kinds.js';
 import { OPERATIONS } from './operations.js';
 import { branchFlag, primaryOf, sql, type Branch, type Server, type Site } from './site.js';
@@ -19,6 +20,10 @@ const ALL = Object.keys(KINDS);
 /** The columns of both tables. */
 export const ALL_OPERATIONS: Readonly<Record<string, Operation>> = { ...OPERATIONS, ...SPREAD_OPERATIONS };
 
+/** Leaves out the operations that cannot come at any time. */
+export const drawn = (operations: Readonly<Record<string, Operation>>): string[] =>
+  Object.keys(operations).filter((name) => !operations[name]!.changesMajor);
+
 export class Walk {
   /** The steps so far, for the report of a failure. */
   readonly steps: string[] = [];
@@ -27,16 +32,17 @@ export class Walk {
   private readonly known = new Map<Branch, State>();
   private deck: string[] = [];
   private isSpread = false;
+  private notUpgraded: State | null = null;
 
   /** `operations` are drawn like cards: each comes once before any comes again. */
   constructor(
     private readonly site: Site,
     private readonly random: Random,
-    private readonly operations: readonly string[] = Object.keys(OPERATIONS),
+    private readonly operations: readonly string[] = drawn(OPERATIONS),
   ) {}
 
-  async begin(storageNodes: number): Promise<void> {
-    await this.site.create(storageNodes, SCHEMA);
+  async begin(storageNodes: number, initdb: readonly string[] = []): Promise<void> {
+    await this.site.create(storageNodes, SCHEMA, initdb);
     for (const branch of this.site.branches) await this.change(branch, this.changeable());
   }
 
@@ -51,7 +57,7 @@ export class Walk {
     return this.take(this.deck.pop()!);
   }
 
-  private async take(name: string): Promise<void> {
+  async take(name: string): Promise<void> {
     const operation = ALL_OPERATIONS[name]!;
     const index = operation.target ? Number(operation.target === 'other') : this.random.below(2);
     const target = this.site.branches[index]!;
@@ -64,15 +70,17 @@ export class Walk {
     const { site, random, known } = this;
     const origin = operation.source === 'main' ? site.branches[0]! : target;
     let lsn = '';
-    let earlier: State | null = null;
+    let earlier = operation.source === 'not upgraded' ? this.notUpgraded : null;
     if (operation.source === 'earlier' || operation.source === 'main') {
       const { server } = await this.change(origin, this.someKinds());
       earlier = known.get(origin)!;
       [lsn = ''] = await sql(server, 'select pg_current_wal_flush_lsn()');
     }
     const place = await this.change(target, this.someKinds());
+    if (name === 'upgrade') await this.removeObstacles(place);
     if (isAsleep) await this.putToSleep(place);
     const before = known.get(target)!;
+    if (name === 'upgrade') this.notUpgraded = before;
     const source = earlier ?? before;
 
     const connections = site.publisher.connections;
@@ -125,6 +133,17 @@ export class Walk {
     for (const kind of kinds.filter((one) => KINDS[one]!.isOfSpreadCluster))
       for (const [other, was] of this.known) this.known.set(other, { ...was, [kind]: state[kind]! });
     return place;
+  }
+
+  /** Removes the state that an upgrade refuses, once the command has named each kind. */
+  private async removeObstacles(place: BranchPlace): Promise<void> {
+    const { stderr } = await place.site.attempt(UPGRADE);
+    for (const kind of ALL.filter((one) => this.table.cell(one, 'upgrade') === 'refused')) {
+      assert.match(stderr, new RegExp(`- .*${kind.split(' ').at(-1)} "`));
+      await KINDS[kind]!.remove!(place);
+      this.cellsChecked++;
+    }
+    this.known.set(place.branch, await read(place, ALL));
   }
 
   /** Removes the state that keeps a compute awake, in random order; the last of it must still do so. */

@@ -29,7 +29,7 @@ CREATE INDEX built_sorted ON built USING hash (k) WITH (fillfactor = 10);
 RESET maintenance_work_mem;
 CREATE TABLE many (k int);
 INSERT INTO many VALUES (1);
-SELECT pg_restore_relation_stats('schemaname', 'ha', 'relname', 'many', 'relpages', 1, 'reltuples', 60000::real);
+UPDATE pg_class SET relpages = 1, reltuples = 60000 WHERE oid = 'many'::regclass;
 CREATE INDEX many_k ON many USING hash (k) WITH (fillfactor = 10);
 INSERT INTO many SELECT 7 FROM generate_series(1, 420);
 
@@ -41,7 +41,7 @@ INSERT INTO unlogged SELECT n FROM generate_series(1, 100) n;
 -- Chains to squeeze, in an index of 32 buckets that does not split. P is the primary page, O1, O2, ... its overflow pages.
 CREATE TABLE chain (b int, k int, n int);
 INSERT INTO chain VALUES (31, 31, 0);
-SELECT pg_restore_relation_stats('schemaname', 'ha', 'relname', 'chain', 'relpages', 1, 'reltuples', 6000::real);
+UPDATE pg_class SET relpages = 1, reltuples = 6000 WHERE oid = 'chain'::regclass;
 CREATE INDEX chain_k ON chain USING hash (k);
 INSERT INTO chain SELECT b, k, n
   FROM key JOIN (VALUES (1, 507), (2, 427), (3, 914), (4, 834), (5, 1728), (6, 1321), (7, 914)) AS v (bucket, size) ON b = bucket,

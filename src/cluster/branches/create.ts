@@ -211,6 +211,14 @@ async function momentOf(
   };
 }
 
+/** The time of a volume's newest commit, in ISO 8601; null if none is known. */
+export async function newestCommit(nodes: NodeClients): Promise<string | null> {
+  const lease = `newest commit ${randomUUID()}`;
+  const { committedAt } = await momentOf(nodes, null, lease);
+  await nodes.askAllSettled((client) => client.releaseLease(lease, ASK_TIMEOUT_MS));
+  return committedAt;
+}
+
 /**
  * Returns an LSN that covers all commits so far, whatever clocks say. Nodes wait until they know it to be
  * committed.

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
+import { majorOf } from '../../engine/majors.js';
 import { computeStatus } from '../daemons/control-client.js';
 import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { Cluster } from '../directory/cluster.js';
@@ -17,6 +18,7 @@ import { followBranches } from './hosts.js';
 import { assertInitSql, digestOf } from './init-sql/stored-script.js';
 import { assertIdentifier, openPassword, sealPassword } from './own-password.js';
 import { BranchRegistry, MAIN, needsSetUp, type Branch, type Lasting } from './registry.js';
+import type { VolumeUpgrade } from './set-up.js';
 import { shownBranch, type ShownBranch } from './shown.js';
 import { ensureRunning } from './start.js';
 
@@ -39,6 +41,7 @@ export interface WantedBranch {
   readonly role: string | undefined;
   readonly initSql: string | null;
   readonly initSqlSignal: AbortSignal | undefined;
+  readonly upgrade: VolumeUpgrade | undefined;
   readonly timeoutMs: number;
   readonly warn: (line: string) => void;
   readonly cancellation: Cancellation;
@@ -84,8 +87,9 @@ function lastingOf(home: string, { database, password, role, initSql }: WantedBr
 
 async function createAndStart(home: string, wanted: WantedBranch, lasting: Lasting): Promise<NewBranch> {
   const { start, warn, onDirectory } = wanted;
+  const isSetUp = needsSetUp(lasting) || wanted.upgrade !== undefined;
   const options = { ...wanted, lasting, isAwaited: start, progress: warn };
-  const { branch, root, port, clockWarning } = needsSetUp(lasting)
+  const { branch, root, port, clockWarning } = isSetUp
     ? await (await import('./set-up.js')).createAndSetUp(options)
     : await createBranch(options);
   await onDirectory?.(root);
@@ -94,7 +98,7 @@ async function createAndStart(home: string, wanted: WantedBranch, lasting: Lasti
     const access = accessAt(root, addressHere(root)!);
     return { branch: shown(home, branch), root, port, clockWarning, isNew: true, notice, ...access };
   };
-  const isRunning = needsSetUp(lasting) && runsHere(root);
+  const isRunning = isSetUp && runsHere(root);
   // The result is read while the server starts.
   const [started, described] = await Promise.allSettled([
     start && !isRunning && startOrDelete(root, wanted),
@@ -163,9 +167,19 @@ async function useExisting(
   return { branch: shown(home, branch), root, port: here.port, ...access, ...nothingNew };
 }
 
-/** A caller that asks for masking or a password must not get a branch without them. Throws BRANCH_DIFFERS. */
+/** A caller that asks for a version, masking or a password must not get a branch without them. Throws BRANCH_DIFFERS. */
 function assertAsWanted(home: string, branch: Branch, wanted: WantedBranch, lasting: Lasting): void {
   const name = shellWord(branch.name);
+  const { postgresMajor } = majorOf(branch);
+  if (wanted.upgrade && wanted.upgrade.postgresMajor !== postgresMajor)
+    throw new DbError(
+      'BRANCH_DIFFERS',
+      `branch "${branch.name}" exists, but with PostgreSQL ${postgresMajor}`,
+      {
+        reaction: 'usage',
+        hint: `Delete it first: aurora branch delete ${name}`,
+      },
+    );
   if (lasting.initSqlDigest !== undefined && lasting.initSqlDigest !== branch.initSqlDigest)
     throw new DbError('BRANCH_DIFFERS', `branch "${branch.name}" exists, but not with this init SQL`, {
       reaction: 'usage',

@@ -77,7 +77,7 @@ export interface Branch extends Lasting, OfMajorVersion {
   readonly timeline?: number | undefined;
   /** It has no name any more, and is there for the branches alone that share its pages (delete.ts). */
   readonly isGivenUp?: boolean;
-  /** It was given up after its only child's init SQL had run in it (set-up.ts). */
+  /** It was given up after its only child's init SQL or upgrade had run in it (set-up.ts). */
   readonly isInitVolume?: boolean;
 }
 

@@ -1,14 +1,15 @@
 /**
- * Creates a branch that has a password of its own or init SQL. Its entry stays in the state "creating" until
+ * Creates a branch that has a password of its own, init SQL or a later major version. Its entry stays in the state "creating" until
  * that is done, so nothing can name it. The lock of changes is free meanwhile, because a script may take long;
  * a lock of the branch's own shows that the command is alive, and delete.ts removes the branch if it is not.
  *
- * Init SQL runs in a volume of its own, the init volume, which then loses its name. The branch is a child of
- * that volume, so its history begins after the script, for every way of reading history.
+ * Init SQL and an upgrade run in a volume of its own, the init volume, which then loses its name. The branch is a child of
+ * that volume, so its history begins after them, for every way of reading history.
  */
 import { promises as fs } from 'node:fs';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { parseLsn, type Lsn } from '../../engine/lsn.js';
+import { majorOf } from '../../engine/majors.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
 import { inSession } from '../computes/own-session.js';
 import { Interrupt, startOrUndo, type Cancellation } from '../daemons/interrupt.js';
@@ -31,7 +32,16 @@ import { BranchRegistry, type Branch, type OwnPassword } from './registry.js';
 import { removeInheritedPasswords, setOwnPassword } from './set-password.js';
 import { DEFAULT_DATABASE } from './url.js';
 
+/** See upgrade/upgrade-volume.ts. */
+export interface VolumeUpgrade {
+  readonly postgresMajor: number;
+  /** The volume's server is stopped, before and afterwards. */
+  run(init: CreatedBranch, signal: AbortSignal): Promise<void>;
+}
+
 export interface SetUpOptions extends CreateBranchOptions {
+  /** Does nothing if the parent has that version. Absent: the branch has the parent's. */
+  readonly upgrade?: VolumeUpgrade | undefined;
   /** The script to run; null: none. */
   readonly initSql: string | null;
   /** Stops a set-up that has init SQL, which then throws the signal's reason. */
@@ -44,25 +54,24 @@ export interface SetUpOptions extends CreateBranchOptions {
 }
 
 /**
- * Makes the branch completely or not at all. With `isAwaited` and without init SQL, its server runs on return.
- * Throws USAGE_INIT_SQL, USAGE_PASSWORD, and as createBranch.
+ * Makes the branch completely or not at all. With `isAwaited` and without an init volume, its server runs on return.
+ * Throws UPGRADE_*, USAGE_PG_VERSION, USAGE_INIT_SQL, USAGE_PASSWORD, and as createBranch.
  */
 export async function createAndSetUp(options: SetUpOptions): Promise<CreatedBranch> {
   const home = homeOf(options.root);
-  const { initSql } = options;
+  const { initSql, upgrade } = options;
+  const hasInitVolume = initSql !== null || upgrade !== undefined;
   const interrupt = new Interrupt(undefined, options.cancellation);
   const locks: (() => void)[] = [];
   let first: CreatedBranch | null = null;
   try {
     first = await createBranch({
       ...options,
-      ...(initSql !== null && { port: undefined, suspendAfterMs: undefined, expiresAt: null }),
+      ...(hasInitVolume && { port: undefined, suspendAfterMs: undefined, expiresAt: null }),
       stop: interrupt.signal,
       leaveUnfinished: async (root) => void locks.push(await lockSetUp(clusterLayout(root))),
     });
-    return initSql === null
-      ? await withPassword(home, first, options, interrupt)
-      : await withInitSql(home, first, { ...options, initSql }, interrupt);
+    return await (hasInitVolume ? withInitVolume : withPassword)(home, first, options, interrupt);
   } catch (err) {
     const wasThere =
       first &&
@@ -112,21 +121,24 @@ async function withPassword(
   return { ...made, branch: { ...branch, state: 'ready' } };
 }
 
-async function withInitSql(
+async function withInitVolume(
   home: string,
   init: CreatedBranch,
-  options: SetUpOptions & { readonly initSql: string },
+  options: SetUpOptions,
   interrupt: Interrupt,
 ): Promise<CreatedBranch> {
   const { name, initSql, initSqlSignal, timeoutMs, port, progress } = options;
   const { password, database = DEFAULT_DATABASE } = init.branch;
   const signal = AbortSignal.any([interrupt.signal, ...(initSqlSignal ? [initSqlSignal] : [])]);
+  if (options.upgrade) await upgradeIn(home, init, options.upgrade, signal);
   const end = await withPrivateServer(init.root, { timeoutMs, signal }, async (server): Promise<Lsn> => {
     // In this order the script can create the password's role, and give passwords to other roles.
     if (password) await inSession(server, null, (wire) => removeInheritedPasswords(wire, [password]));
-    await runInitSql(server, database, initSql);
-    await renewStatistics(server, progress);
-    await removeSavedStatistics(init.root);
+    if (initSql !== null) {
+      await runInitSql(server, database, initSql);
+      await renewStatistics(server, progress);
+      await removeSavedStatistics(init.root);
+    }
     return inSession(server, null, async (wire) => {
       if (password) await setOwnPassword(wire, home, password);
       await resetStatementTexts(wire);
@@ -134,8 +146,7 @@ async function withInitSql(
     });
   });
   // Its cache has pages from before the script, and its log may quote them.
-  for (const { dir } of Cluster.use(init.root, ({ manifest }) => manifest.computes))
-    await fs.rm(dir, { recursive: true, force: true }).then(() => fs.mkdir(dir, { mode: 0o711 }));
+  await emptyComputes(init.root);
   return whileChanging(clusterLayout(home), async () => {
     signal.throwIfAborted();
     assertUndisturbed(home, init);
@@ -144,16 +155,43 @@ async function withInitSql(
       ...options,
       name: withSuffix(name, `_new_${init.branch.volumeId.slice(0, 8)}`),
       from: { name, moment: null },
-      leaveUnfinished: (root) => storeInitSql(root, initSql),
+      leaveUnfinished: async (root) => (initSql === null ? undefined : storeInitSql(root, initSql)),
     });
     if (parseLsn(made.branch.lsn) < end)
-      throw new DbError('QUORUM_LOST', 'the storage nodes that answer lack the end of the init SQL', {
+      throw new DbError('QUORUM_LOST', 'the storage nodes that answer lack the end of its set-up', {
         hint: 'Check them with "aurora storage status", and run the command again.',
       });
     const branch: Branch = { ...made.branch, name, state: 'ready' };
     await changeBranches(home, (registry) => registry.finishAfterInit(init.branch.volumeId, branch));
     return { ...made, branch, clockWarning: init.clockWarning };
   });
+}
+
+/** Throws USAGE_PG_VERSION for an earlier version, and as the upgrade. */
+async function upgradeIn(
+  home: string,
+  init: CreatedBranch,
+  upgrade: VolumeUpgrade,
+  signal: AbortSignal,
+): Promise<void> {
+  const { postgresMajor } = upgrade;
+  const present = majorOf(init.branch).postgresMajor;
+  if (postgresMajor === present) return;
+  if (postgresMajor < present)
+    throw new DbError(
+      'USAGE_PG_VERSION',
+      `a branch of PostgreSQL ${present} cannot have the earlier version ${postgresMajor}`,
+    );
+  await upgrade.run(init, signal);
+  await emptyComputes(init.root);
+  await changeBranches(home, (registry) =>
+    registry.change([{ volumeId: init.branch.volumeId, postgresMajor }]),
+  );
+}
+
+async function emptyComputes(root: string): Promise<void> {
+  for (const { dir } of Cluster.use(root, ({ manifest }) => manifest.computes))
+    await fs.rm(dir, { recursive: true, force: true }).then(() => fs.mkdir(dir, { mode: 0o711 }));
 }
 
 /**

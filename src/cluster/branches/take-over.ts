@@ -5,6 +5,7 @@
 import { BRIEFLY } from '../../archive/stores/check.js';
 import { openStore, type StorePlace } from '../../archive/stores/open.js';
 import { claimTimeline } from '../../archive/timelines.js';
+import { ALTERED_FILE } from '../../compute/files/volume-files.js';
 import { decodeKept, encodeSlots, SLOTS_FILE } from '../../engine/control/slots.js';
 import { earlierWalFile } from '../../engine/copies/earlier-wal.js';
 import { fileMessageRecord, inheritedNotice, isolatingRecords } from '../../engine/copies/inherited.js';
@@ -20,6 +21,7 @@ import { writeOn } from '../../compute/primary/write-on.js';
 import type { BegunEpoch } from '../../compute/primary/epoch.js';
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { lsn, parseLsn, type Lsn } from '../../engine/lsn.js';
+import { majorOf, type Major } from '../../engine/majors.js';
 import type { DataDirFrame } from '../../engine/pages/types.js';
 import { loadFileSecret } from '../../net/secret.js';
 import { markTimelineFormat } from '../backup/segment-names.js';
@@ -41,6 +43,8 @@ export interface TakeOverOptions {
   /** The branch that is about to take the other's place. No compute of it runs. */
   readonly next: Branch;
   readonly replacedId: string;
+  /** It has all that the replaced volume has committed, so the jobs of that go on in it. */
+  readonly isContinued?: boolean;
   readonly timeoutMs: number;
 }
 
@@ -55,7 +59,8 @@ export interface TakenOver {
  * that has followed the replaced volume would skip changes. To be called before the names change, so that no
  * client sees `next` without all this. Throws QUORUM_LOST, INSPECT_NO_NODE, CLUSTER_*.
  */
-export async function takeOver({ home, next, replacedId, timeoutMs }: TakeOverOptions): Promise<TakenOver> {
+export async function takeOver(options: TakeOverOptions): Promise<TakenOver> {
+  const { home, next, replacedId, isContinued, timeoutMs } = options;
   const { root, volumes } = BranchRegistry.use(home, (registry) => ({
     root: registry.directory(next),
     volumes: registry.volumes,
@@ -90,9 +95,10 @@ export async function takeOver({ home, next, replacedId, timeoutMs }: TakeOverOp
       historyFile(timeline),
       ...(earlier.length > 0 ? [earlierWalFile(next.volumeId, earlier)] : []),
       ...(slotsBefore || kept.length > 0 ? [slots] : []),
+      ...(isContinued ? replaced.files.filter(({ name }) => name === ALTERED_FILE) : []),
     ];
     const records = [
-      ...(await isolatingRecords(copy, secret)),
+      ...(isContinued ? [] : await isolatingRecords(copy, secret)),
       ...files.map((file) => fileMessageRecord(secret, file)),
     ];
     const backups = await nodes.ask(async (node) => (await node.backupSettings(ASK_TIMEOUT_MS)) !== null);
@@ -105,9 +111,11 @@ export async function takeOver({ home, next, replacedId, timeoutMs }: TakeOverOp
       () => true,
     );
     const notice = [
-      timelineNotice(id),
+      majorOf(copy.state) === replaced.major
+        ? timelineNotice(id)
+        : `timeline ${id} begins with another major version: every standby outside the cluster needs a new base backup`,
       ...(warning === null ? [] : [warning]),
-      ...(await inheritedNotice(copy)),
+      ...(isContinued ? [] : await inheritedNotice(copy)),
     ];
     return { timeline: id, notice };
   });
@@ -116,7 +124,9 @@ export async function takeOver({ home, next, replacedId, timeoutMs }: TakeOverOp
 /** A volume as of the newest WAL that a node has applied. */
 interface VolumeState {
   readonly volumeId: string;
+  readonly major: Major;
   readonly timeline: Timeline;
+  readonly files: DataDirFrame['files'];
   /** It keeps WAL for wal_keep_size. */
   readonly keepsWal: boolean;
   /** Where its backups go; null: it has none. */
@@ -128,7 +138,9 @@ function readState(home: string, volumeId: string): Promise<VolumeState> {
     const { state, files } = await readCopy(nodes, await newest(nodes, 'appliedLsn'));
     return {
       volumeId,
+      major: majorOf(state),
       timeline: timelineOf(state, files),
+      files,
       keepsWal: decodeKept(slotsFileOf(files), volumeId).length > 0,
       place: (await readNodeSettings(nodes)).backups?.place ?? null,
     };

@@ -134,7 +134,7 @@ export async function warnOfLoss(
  * In a fast stop the replicas come last: one that has replayed the primary's shutdown checkpoint writes all its
  * buffers, and starts warm. A primary that is asked to stop causes no failover.
  */
-async function stopInOrder(
+export async function stopInOrder(
   layout: ClusterLayout,
   volume: VolumeInfo,
   computes: readonly { readonly name: string; readonly role: string }[],

@@ -110,6 +110,8 @@ export function withBindir(
 ): Pick<VolumeInfo, 'pgBindir' | 'pgBindirs'> {
   const { postgresMajor } = majorOf(of);
   if (postgresMajor === UNRECORDED_MAJOR) return { pgBindir: bindir, pgBindirs };
-  const { [postgresMajor]: _, ...others } = pgBindirs ?? {};
-  return { pgBindir, pgBindirs: bindir === null ? others : { ...others, [postgresMajor]: bindir } };
+  const named = { ...pgBindirs };
+  if (bindir === null) delete named[postgresMajor];
+  else named[postgresMajor] = bindir;
+  return { pgBindir, pgBindirs: named };
 }

@@ -105,6 +105,11 @@ export function whileResetting<T>(layout: ClusterLayout, work: () => Promise<T>)
   );
 }
 
+/** Runs `work` as the only upgrade of this directory. Throws CLUSTER_BUSY. */
+export function whileUpgrading<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
+  return whileAlone(layout, 'upgrade.lock', 'is being upgraded by another command', work, retryFor(0));
+}
+
 /** Runs `work` as the only API server of this directory. Throws CLUSTER_BUSY. */
 export function whileServingApi<T>(layout: ClusterLayout, work: () => Promise<T>): Promise<T> {
   return whileAlone(layout, 'api.lock', 'already has an API server on this host', work, retryFor(0));

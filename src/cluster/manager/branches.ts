@@ -6,6 +6,7 @@ import type { BranchDetails, ListedBranch } from '../branches/list.js';
 import type { NewBranch } from '../branches/new-branch.js';
 import type { RestoreBranchOptions, RestoredBranch } from '../branches/restore.js';
 import type { RestoreTrace } from '../branches/restore-remains.js';
+import type { VolumeUpgrade } from '../branches/set-up.js';
 import type { RestoredInPlace } from '../restore/in-place.js';
 import type { ShownBranch } from '../branches/shown.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
@@ -43,6 +44,10 @@ export interface NewBranchOptions extends BranchOptions {
   readonly role?: string;
   /** The text of a script that runs before any client can connect, and again at each reset. */
   readonly initSql?: string;
+  /** A later major version of PostgreSQL, to which the branch is upgraded. Default: the parent's. */
+  readonly postgresMajor?: number;
+  /** The directory of that version's programs. Default: the first that is found. */
+  readonly pgBindir?: string;
 }
 
 export interface ResetOptions extends BranchOptions {
@@ -67,13 +72,28 @@ export class Branches {
    * MOMENT_AHEAD.
    */
   async create(name: string, options: NewBranchOptions = {}): Promise<NewBranch> {
-    const { root, timeoutMs, warn, cancellation } = begin(this.scope, options);
+    const { root, timeoutMs, progress, warn, cancellation } = begin(this.scope, options);
     const { parseBranchAt } = await import('../branches/branch-at.js');
     const { newBranch } = await import('../branches/new-branch.js');
     const { MAIN } = await import('../branches/registry.js');
     const { parent = MAIN, expiresAt = null, port, suspendAfterMs, start = true, onDirectory } = options;
     const { ifNotExists = false, database, password = false, role, initSql = null } = options;
+    const { postgresMajor, pgBindir } = options;
+    const upgradeTo = async (major: number): Promise<VolumeUpgrade> => {
+      const home = (await import('../branches/branch-directory.js')).homeOf(root);
+      const { volumeUpgrade } = await import('../upgrade/upgrade-volume.js');
+      return volumeUpgrade({
+        home,
+        postgresMajor: major,
+        pgBindir,
+        purpose: 'branch',
+        timeoutMs,
+        progress,
+        warn,
+      });
+    };
     return newBranch({
+      upgrade: postgresMajor === undefined ? undefined : await upgradeTo(postgresMajor),
       root,
       name,
       from: await parseBranchAt(root, parent),

@@ -24,6 +24,7 @@ import type { Started, StartOptions } from '../daemons/start.js';
 import type { VolumeInfo } from '../directory/manifest.js';
 import type { KeptState, RestoredInPlace } from '../restore/in-place.js';
 import type { ClusterReport } from '../status/status.js';
+import type { UndoOptions, Upgraded, UpgradeOptions } from '../upgrade/upgrade.js';
 import { Backups } from './backups.js';
 import { Branches, type BranchOptions } from './branches.js';
 import { Certificates } from './certificates.js';
@@ -250,6 +251,37 @@ export class ClusterManager {
     try {
       const target = isName(root, to) ? to : parseMoment(to, new Date());
       return await restoreInPlace({ root, to: target, timeoutMs, stop: interrupt.signal, progress });
+    } finally {
+      interrupt.release();
+    }
+  }
+
+  /**
+   * Upgrades main to a later major version of PostgreSQL, and keeps the previous state. Cancelling leaves main as it
+   * was, until the names are exchanged. Throws UPGRADE_*, USAGE_PG_VERSION.
+   */
+  async upgrade(
+    postgresMajor: number,
+    options: OperationOptions & Pick<UpgradeOptions, 'onlyChecks' | 'pgBindir' | 'ignoresCollations'> = {},
+  ): Promise<Upgraded> {
+    const { upgradeMain } = await import('../upgrade/upgrade.js');
+    return this.upgrading(options, (common) => upgradeMain({ ...options, ...common, postgresMajor }));
+  }
+
+  /** Returns to the state before the last upgrade, and keeps the upgraded one. Throws UPGRADE_*. */
+  async undoUpgrade(options: OperationOptions = {}): Promise<Upgraded> {
+    return this.upgrading(options, (await import('../upgrade/upgrade.js')).undoUpgrade);
+  }
+
+  private async upgrading(
+    options: OperationOptions,
+    work: (common: UndoOptions) => Promise<Upgraded>,
+  ): Promise<Upgraded> {
+    const { root, timeoutMs, progress, warn, cancellation } = begin(this.scope, options);
+    const home = (await import('../branches/branch-directory.js')).homeOf(root);
+    const interrupt = new (await import('../daemons/interrupt.js')).Interrupt(undefined, cancellation);
+    try {
+      return await work({ home, timeoutMs, progress, warn, stop: interrupt.signal });
     } finally {
       interrupt.release();
     }

@@ -1,5 +1,5 @@
 /**
- * The step of a restore in place that changes main: it stops the computes in the cluster's directory, gives
+ * The step of a restore in place or an upgrade that changes main: it stops the computes in the cluster's directory, gives
  * the name "main" to another branch, and starts them again. They keep their ports, sockets and logs. The
  * former main remains as an ordinary branch.
  */
@@ -18,13 +18,25 @@ import { computePid, storageDaemonName, storagePid } from '../directory/running.
 import { copyNodeSettings } from '../hosts/members/node-settings.js';
 import { OtherHosts } from './other-hosts.js';
 import { putAside, takeOver, type TakenOver } from '../branches/take-over.js';
+import type { ComputeInfo } from '../directory/manifest.js';
 
 const STOP_MS = 30_000;
+
+interface Stopped {
+  /** Those that are to run afterwards. */
+  readonly computes: readonly ComputeInfo[];
+  /** Called just before the names are exchanged. Throws if main has been written to since the stop. */
+  assertIdle(): Promise<void>;
+  /** See TakeOverOptions. */
+  readonly isContinued: boolean;
+}
 
 export interface MainOptions {
   readonly next: Branch;
   /** The new name of the current main. */
   readonly aside: string;
+  /** Set if the caller has stopped the computes. */
+  readonly stopped?: Stopped;
   /** Applies to the stop and to the start separately. */
   readonly timeoutMs: number;
   readonly progress: (line: string) => void;
@@ -37,53 +49,91 @@ export interface MainOptions {
 export async function changeMain(
   cluster: Cluster,
   options: MainOptions,
-): Promise<TakenOver & { running: boolean }> {
-  const { next, aside, timeoutMs, progress } = options;
+): Promise<TakenOver & { running: boolean; startedAtMs: number }> {
+  const { next, aside, stopped, timeoutMs, progress } = options;
   const { layout, manifest } = cluster;
   const { root } = layout;
   const { volume } = manifest;
-  const asideDirectory = await ensureDirectory(root, volume.volumeId);
+  const formerId = volume.volumeId;
+  const asideDirectory = await ensureDirectory(root, formerId);
   const nextDirectory = branchDirectory(layout, next.volumeId);
   await assertUnused(nextDirectory);
   const others = await OtherHosts.find(cluster);
   await stopComputes(nextDirectory);
-  const taken = await takeOver({ home: root, next, replacedId: volume.volumeId, timeoutMs });
+  const isContinued = stopped?.isContinued ?? false;
+  const taken = await takeOver({ home: root, next, replacedId: formerId, isContinued, timeoutMs });
+  const running = stopped?.computes ?? (await stopRunning(cluster, options));
+  // This must happen before anybody can start it as a branch. With several hosts, its primary may still be
+  // running. And an upgrade that fails must leave it as it was.
+  const isPutAside = !others && !stopped;
+  if (isPutAside) await putAside(asideDirectory, timeoutMs, progress);
+  try {
+    await stopped?.assertIdle();
+    await changeBranches(root, (registry) => registry.setMain({ ...next, timeline: taken.timeline }, aside));
+  } catch (err) {
+    await start(cluster, running, options);
+    throw err;
+  }
+  progress(`the previous state is kept as branch "${aside}"`);
+  const startedAtMs = await completeChange(cluster, {
+    formerId,
+    running,
+    others,
+    isPutAside,
+    timeoutMs,
+    progress,
+  });
+  return { ...taken, running: running.length > 0 || others?.isRunning === true, startedAtMs };
+}
+
+interface Exchanged extends Pick<MainOptions, 'timeoutMs' | 'progress'> {
+  readonly formerId: string;
+  /** The computes of this host that are to run. */
+  readonly running: readonly ComputeInfo[];
+  readonly others: OtherHosts | null;
+  readonly isPutAside: boolean;
+}
+
+/** The steps after the names are exchanged, which may be repeated. Returns performance.now() of when the server ran. */
+export async function completeChange(cluster: Cluster, options: Exchanged): Promise<number> {
+  const { formerId, running, others, isPutAside, timeoutMs, progress } = options;
+  const { layout, manifest } = cluster;
+  const asideDirectory = branchDirectory(layout, formerId);
+  // The former volume's epochs are meaningless in this one.
+  if (manifest.computes.every(({ name }) => computePid(layout, name) === null))
+    removeLastPrimary(manifest.volume.socketDir);
+  try {
+    const startHere = (): Promise<void> => start(cluster, running, options);
+    await (others?.resume({ running, start: startHere, asideDirectory, timeoutMs, progress }) ?? startHere());
+    const startedAtMs = performance.now();
+    if (!others) await restartNodes(cluster, timeoutMs);
+    return startedAtMs;
+  } finally {
+    if (!isPutAside) await putAside(asideDirectory, timeoutMs, progress);
+    // Do this even if the start failed: main has changed, and must not run without backups.
+    await copyNodeSettings(layout.root, formerId).catch((err: unknown) =>
+      progress(`warning: the settings of history and backups were not copied: ${errorMessage(err)}`),
+    );
+  }
+}
+
+async function stopRunning(cluster: Cluster, { timeoutMs, progress }: MainOptions): Promise<ComputeInfo[]> {
+  const { layout, manifest } = cluster;
   const running = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
   await warnOfLoss(cluster, { warn: progress, timeoutMs });
   if (running.length > 0) progress('stopping the server');
   const mode = { mode: 'fast', timeoutMs, wait: true } as const;
-  await Promise.all(running.map((compute) => stopCompute(layout, volume, compute, mode)));
-  const start = async (): Promise<void> => {
-    if (running.length > 0) await startCluster({ root, timeoutMs, wait: true, settings: {}, progress });
-  };
+  await Promise.all(running.map((compute) => stopCompute(layout, manifest.volume, compute, mode)));
+  return running;
+}
 
-  // This must happen before anybody can start it as a branch. With several hosts, its primary may still be
-  // running.
-  if (!others) await putAside(asideDirectory, timeoutMs, progress);
-  try {
-    await changeBranches(root, (registry) => registry.setMain({ ...next, timeline: taken.timeline }, aside));
-  } catch (err) {
-    await start();
-    throw err;
-  }
-  // The former volume's epochs are meaningless in this one.
-  removeLastPrimary(volume.socketDir);
-  progress(`the previous state is kept as branch "${aside}"`);
-
-  try {
-    if (others) await others.resume({ running, start, asideDirectory, timeoutMs, progress });
-    else {
-      await start();
-      await restartNodes(cluster, timeoutMs);
-    }
-  } finally {
-    if (others) await putAside(asideDirectory, timeoutMs, progress);
-    // Do this even if the start failed: main has changed, and must not run without backups.
-    await copyNodeSettings(root, volume.volumeId).catch((err: unknown) =>
-      progress(`warning: the settings of history and backups were not copied: ${errorMessage(err)}`),
-    );
-  }
-  return { ...taken, running: running.length > 0 || others?.isRunning === true };
+async function start(
+  { layout }: Cluster,
+  computes: readonly ComputeInfo[],
+  { timeoutMs, progress }: Pick<MainOptions, 'timeoutMs' | 'progress'>,
+): Promise<void> {
+  if (computes.some(({ name }) => computePid(layout, name) === null))
+    await startCluster({ root: layout.root, timeoutMs, wait: true, settings: {}, progress });
 }
 
 /**

@@ -70,10 +70,11 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
         : await branchAt(home, to as Moment, keptAs, options);
       try {
         stop.throwIfAborted();
-        const changed = await withStorage(cluster, timeoutMs, () =>
+        const { timeline, notice, running } = await withStorage(cluster, timeoutMs, () =>
           changeMain(cluster, { next, aside: keptAs, timeoutMs, progress }),
         );
-        return { lsn: found ? null : next.lsn, keptAs, ...changed, ...(clockWarning && { clockWarning }) };
+        const lsn = found ? null : next.lsn;
+        return { lsn, keptAs, timeline, notice, running, ...(clockWarning && { clockWarning }) };
       } catch (err) {
         if (!found && cluster.manifest.cluster.mainId !== next.volumeId) await removeBranch(home, next);
         throw err;
@@ -180,7 +181,7 @@ async function requireAllHere(cluster: Cluster): Promise<void> {
 const PREFIX = 'before-';
 
 /** Returns an unused name with the present time: before-20261221-101503. */
-function freeName(home: string): string {
+export function freeName(home: string): string {
   const [date, time] = new Date()
     .toISOString()
     .replace(/[-:]|\..*/g, '')

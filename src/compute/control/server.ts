@@ -12,6 +12,7 @@ import type { StorageLinks } from '../nodes/links.js';
 import type { MemberFeatures } from '../nodes/member-features.js';
 import type { StopMode } from '../postgres/process.js';
 import { isIdleTime } from '../config.js';
+import type { Inventory } from '../postgres/inventory.js';
 import type { Activity, ComputeStatus, UnloggedReport } from './status.js';
 
 export interface Controlled {
@@ -33,6 +34,8 @@ export interface Controlled {
   forget?(name: string): void;
   /** Names at most `limit` relations within `ms`. Absent from point-in-time computes, whose changes are never kept. */
   unlogged?(limit: number, ms: number): Promise<UnloggedReport>;
+  /** Describes this host's programs of a major version. Absent from point-in-time computes. */
+  inventory?(major: string, icuLocales: readonly string[]): Promise<Inventory>;
   /** Absent from point-in-time computes, which never sleep. */
   readonly sleep?: {
     activity(): Promise<Activity>;
@@ -53,7 +56,7 @@ const CONNECTIONS_MAX = 64;
 
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
- * GET /status, /activity, /unlogged?limit=&ms=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
+ * GET /status, /activity, /unlogged?limit=&ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
  * /promote, /handover?to=, /follow, /forget?name=. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
  */
@@ -187,6 +190,10 @@ export class ControlServer {
     if (control && route === 'GET /unlogged' && this.daemon.unlogged) {
       const [limit, ms] = ['limit', 'ms'].map((name) => Number(new URLSearchParams(query).get(name)));
       return json(200, await this.daemon.unlogged(limit!, ms!));
+    }
+    if (control && route === 'GET /inventory' && this.daemon.inventory) {
+      const asked = new URLSearchParams(query);
+      return json(200, await this.daemon.inventory(asked.get('major') ?? '', asked.getAll('locale')));
     }
     const sleep = control ? this.daemon.sleep : undefined;
     if (sleep && route === 'GET /activity') return json(200, await sleep.activity());

@@ -3,7 +3,7 @@
  * that have left files behind (lost-files.ts).
  */
 import type { NewRecord } from '../../engine/control/append.js';
-import { ABORT_DROPS, encodeAbort, XactOp } from '../../engine/control/xact-record.js';
+import { ABORT_DROPS, encodeAbort, postgresNow, XactOp } from '../../engine/control/xact-record.js';
 import { errorMessage } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { databaseDrop } from '../../engine/pages/effects/clusterwide.js';
@@ -13,9 +13,6 @@ import { findLostFiles, type LostFiles } from './lost-files.js';
 import type { StartPoint } from './start-point.js';
 import { writeOn, type Beginning } from './write-on.js';
 import type { RunContext } from '../run/context.js';
-
-/** Microseconds from 1970 to 2000. */
-const POSTGRES_EPOCH = 946_684_800_000_000n;
 
 /** Where PostgreSQL is to start. */
 export interface EndOfCrash {
@@ -57,7 +54,7 @@ export async function endLostTransactions(
 }
 
 function recordsOf({ relations, databases }: LostFiles): NewRecord[] {
-  const now = BigInt(Date.now()) * 1000n - POSTGRES_EPOCH;
+  const now = postgresNow();
   return [
     ...[...relations].map(([xid, rels]) => ({
       rmid: Rmgr.Transaction,

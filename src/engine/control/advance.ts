@@ -19,6 +19,7 @@ import { RecordReader } from './record-reader.js';
 import type { CheckPoint, ControlState } from './state.js';
 import { parseAssignment, parsePrepare, parseXactEnd, XACT_OPMASK, XactOp } from './xact-record.js';
 import { fullXidNear, multiPrecedes, nextXidPast, xidOf, xidPrecedes } from '../page/xid.js';
+import { applyNoop, XLOG_NOOP } from './major-change.js';
 
 const XlogOp = {
   checkpointShutdown: 0x00,
@@ -70,6 +71,8 @@ function advanceXlog(state: ControlState, rec: WalRecord): void {
     case XlogOp.checkpointShutdown:
     case XlogOp.checkpointOnline:
       return checkpointRecord(state, rec, (rec.info & 0xf0) === XlogOp.checkpointOnline);
+    case XLOG_NOOP:
+      return applyNoop(state, rec);
     case XlogOp.nextOid:
       cp.nextOid = onlyU32(rec, 'NEXTOID');
       return;

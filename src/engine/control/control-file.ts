@@ -14,7 +14,7 @@ import type { CheckPoint, ControlParameters, ControlState } from './state.js';
 
 export const CONTROL_FILE_SIZE = 8192;
 const CHECKSUM_VERSION_AT = 252;
-const CONTROL_DATA_SIZE = 296;
+export const CONTROL_DATA_SIZE = 296;
 
 /** DBState: the cluster's state in pg_control. */
 export const DbState = {

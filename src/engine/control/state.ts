@@ -4,7 +4,6 @@
  * from the WAL (advance.ts), versioned by LSN like pages, and stored as plain JSON.
  */
 import type { Lsn } from '../lsn.js';
-import type { OfMajorVersion } from '../majors.js';
 
 /** PostgreSQL's CheckPoint (88 bytes in WAL and in pg_control; codec in checkpoint.ts). */
 export interface CheckPoint {
@@ -44,7 +43,9 @@ export interface ControlParameters {
   trackCommitTimestamp: boolean;
 }
 
-export interface ControlState extends OfMajorVersion {
+export interface ControlState {
+  /** The major version of PostgreSQL. Absent: 18. */
+  postgresMajor?: number | undefined;
   /** Decimal u64. */
   systemIdentifier: string;
   /** WAL segment size in bytes. */

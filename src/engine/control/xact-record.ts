@@ -119,6 +119,11 @@ export function parseXactEnd(rec: WalRecord): XactEnd {
   return { committed, xid, prepared, subxacts, droppedRels, timestamp, originLsn };
 }
 
+/** The present as a record has it: microseconds since 2000. */
+export function postgresNow(): bigint {
+  return BigInt(Date.now() * 1000 - PG_EPOCH_MICROS);
+}
+
 /**
  * Main data of an ABORT record that drops files; its info is XactOp.abort | ABORT_DROPS. `time`: microseconds
  * since 2000.

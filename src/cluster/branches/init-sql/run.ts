@@ -63,7 +63,7 @@ export async function flushCommits(wire: Wire): Promise<Lsn> {
  * The script cannot see the rows of an inherited prepared transaction, which a client could commit later, and
  * would wait for its locks.
  */
-async function rollBackPrepared(server: DefaultServer): Promise<void> {
+export async function rollBackPrepared(server: DefaultServer): Promise<void> {
   const prepared = await inSession(server, null, (wire) =>
     sql(wire, 'select database, gid from pg_catalog.pg_prepared_xacts'),
   );

@@ -14,10 +14,10 @@ import {
   rmSync,
 } from 'node:fs';
 import path from 'node:path';
-import { makeDirectories, removeEmpty } from '../cluster/directory/new-directory.js';
-import type { RunAs } from '../compute/postgres/install.js';
-import { DbError, errnoWords, isAbsent } from '../engine/errors.js';
-import { isAlive, writePid } from '../net/daemon/pid-file.js';
+import { makeDirectories, removeEmpty } from '../directory/new-directory.js';
+import type { RunAs } from '../../compute/postgres/install.js';
+import { DbError, errnoWords, isAbsent } from '../../engine/errors.js';
+import { isAlive, writePid } from '../../net/daemon/pid-file.js';
 
 const CONTROL = 'global/pg_control';
 const UNFINISHED = 'global/pg_control.unfinished';

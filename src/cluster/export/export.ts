@@ -1,20 +1,21 @@
 /** Exports a volume as of one LSN into the data directory of a plain PostgreSQL. */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { inHistory } from '../cluster/branches/former.js';
-import { postgresOf, reachableBy, type PgInstall } from '../compute/postgres/install.js';
-import { DataDirFiles, writeDatabases, writeFrame } from '../compute/run/data-dir.js';
-import { ALTERED_FILE } from '../compute/files/volume-files.js';
-import { catalogsAt } from '../compute/nodes/catalogs.js';
-import { inheritedNotice, withoutCronJobs } from '../engine/copies/inherited.js';
-import { subscriptionCatalog } from '../engine/copies/subscriptions.js';
-import { DbError, errnoWords } from '../engine/errors.js';
-import { formatLsn, type Lsn } from '../engine/lsn.js';
-import { majorOf } from '../engine/majors.js';
-import type { Moment } from '../engine/moment.js';
-import { BLCKSZ } from '../engine/page/constants.js';
-import { databaseDir } from '../engine/wal/relation-path.js';
-import { shortBytes } from '../terminal/units.js';
+import { inHistory } from '../branches/former.js';
+import { postgresOf, reachableBy, type PgInstall } from '../../compute/postgres/install.js';
+import { DataDirFiles, writeDatabases, writeFrame } from '../../compute/run/data-dir.js';
+import { ALTERED_FILE } from '../../compute/files/volume-files.js';
+import { catalogsAt } from '../../compute/nodes/catalogs.js';
+import { inheritedNotice, withoutCronJobs } from '../../engine/copies/inherited.js';
+import { subscriptionCatalog } from '../../engine/copies/subscriptions.js';
+import { DbError, errnoWords } from '../../engine/errors.js';
+import { formatLsn, type Lsn } from '../../engine/lsn.js';
+import { majorOf } from '../../engine/majors.js';
+import type { Moment } from '../../engine/moment.js';
+import { BLCKSZ } from '../../engine/page/constants.js';
+import type { RelationFork } from '../../engine/pages/types.js';
+import { databaseDir } from '../../engine/wal/relation-path.js';
+import { shortBytes } from '../../terminal/units.js';
 import { ExportDirectory, sync } from './directory.js';
 import { copyPages, pageFiles, runsAtOnce } from './pages.js';
 import { recoveringPoint, stoppedPoint } from './point.js';
@@ -35,6 +36,8 @@ export interface ExportOptions {
   readonly checksums: boolean;
   /** Creates a directory that starts by replaying the cluster's WAL, instead of one that is ready at once. */
   readonly forRecovery: boolean;
+  /** Selects relations that get empty files, for a directory of which only the catalogs are read. */
+  readonly leavesEmpty?: (fork: RelationFork) => boolean;
   /** Cancels the export and removes what it has written. */
   readonly stop: AbortSignal;
   onPages(done: number, total: number): void;
@@ -98,7 +101,13 @@ async function fill(
   const { lsn: at, state } = point;
   const manifest = await source.read('the list of relations', (node) => node.manifest({ lsn: at }));
   const copy = { catalogs: catalogsAt(source, manifest), files: manifest.files, state };
-  const frame = { ...point, manifest: { ...manifest, files: await plainFiles(withoutCronJobs(copy), warn) } };
+  const relations = manifest.relations.map((fork) =>
+    options.leavesEmpty?.(fork) ? { ...fork, nblocks: 0 } : fork,
+  );
+  const frame = {
+    ...point,
+    manifest: { ...manifest, relations, files: await plainFiles(withoutCronJobs(copy), warn) },
+  };
   const notice = await inheritedNotice(copy);
   // The WAL that it replays may enable a subscription again, or bring a new one.
   const mayEnable = point.wanted !== null && (await hasSubscriptions(source, [at, point.wanted]));

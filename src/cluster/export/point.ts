@@ -1,15 +1,15 @@
 /**
  * The start point of an exported PostgreSQL: a synthesized clean shutdown, or a checkpoint to replay from.
  */
-import { makeStartPoint, endsWithStatistics } from '../compute/primary/start-point.js';
-import { highestLimits, limitSettings } from '../compute/postgres/standby-limits.js';
-import { redoRecordEnd } from '../compute/replica/start-point.js';
-import type { FrameInput } from '../compute/run/data-dir.js';
-import { buildControlFile, DbState, withChecksums, type ControlState } from '../engine/control/index.js';
-import { walFileName } from '../engine/control/names.js';
-import { DbError, isDbError } from '../engine/errors.js';
-import { formatLsn, lsn, type Lsn } from '../engine/lsn.js';
-import type { Moment } from '../engine/moment.js';
+import { makeStartPoint, endsWithStatistics } from '../../compute/primary/start-point.js';
+import { highestLimits, limitSettings } from '../../compute/postgres/standby-limits.js';
+import { redoRecordEnd } from '../../compute/replica/start-point.js';
+import type { FrameInput } from '../../compute/run/data-dir.js';
+import { buildControlFile, DbState, withChecksums, type ControlState } from '../../engine/control/index.js';
+import { walFileName } from '../../engine/control/names.js';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
+import type { Moment } from '../../engine/moment.js';
 import type { ExportSource } from './source.js';
 
 /** PostgreSQL refuses to recover from a checkpoint that was made with it. */

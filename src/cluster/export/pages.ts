@@ -4,17 +4,17 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
-import { slruFiles, unloggedAmong, type FrameInput } from '../compute/run/data-dir.js';
-import type { RunAs } from '../compute/postgres/install.js';
-import type { Lsn } from '../engine/lsn.js';
-import { setChecksum } from '../engine/page/checksum.js';
-import { BLCKSZ, RELSEG_SIZE } from '../engine/page/constants.js';
-import type { DataDirManifest, RelationFork } from '../engine/pages/types.js';
-import { splitPages } from '../engine/copies/catalog.js';
-import { disableOnPage, subscriptionCatalog } from '../engine/copies/subscriptions.js';
-import type { OfMajorVersion } from '../engine/majors.js';
-import { relationPath, segmentPath } from '../engine/wal/relation-path.js';
-import { ForkNumber } from '../engine/wal/types.js';
+import { slruFiles, unloggedAmong, type FrameInput } from '../../compute/run/data-dir.js';
+import type { RunAs } from '../../compute/postgres/install.js';
+import type { Lsn } from '../../engine/lsn.js';
+import { setChecksum } from '../../engine/page/checksum.js';
+import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
+import type { DataDirManifest, RelationFork } from '../../engine/pages/types.js';
+import { splitPages } from '../../engine/copies/catalog.js';
+import { disableOnPage, subscriptionCatalog } from '../../engine/copies/subscriptions.js';
+import type { OfMajorVersion } from '../../engine/majors.js';
+import { relationPath, segmentPath } from '../../engine/wal/relation-path.js';
+import { ForkNumber } from '../../engine/wal/types.js';
 import type { ExportSource } from './source.js';
 
 /** Pages of one request: a node builds this many before it serves other clients. */

@@ -1,15 +1,15 @@
 /** Settings files for a plain PostgreSQL: the user's, without the lines that a cluster adds or ignores. */
-import { readTemplate } from '../cluster/create/templates.js';
-import { confEntries, type NamedFile } from '../compute/files/named-files.js';
-import { unpackFiles, writeFiles } from '../compute/files/file-bundle.js';
-import { outlivesCrash } from '../compute/files/kept-files.js';
-import { singleFiles } from '../compute/files/volume-bundles.js';
-import { ALTERED_FILE, KEPT_FILES, NAMED_FILES } from '../compute/files/volume-files.js';
-import type { PgInstall } from '../compute/postgres/install.js';
-import { FIXED_SETTINGS, refusedSetting } from '../compute/postgres/refused-settings.js';
-import { settingAtStart } from '../compute/settings/check.js';
-import { errorMessage } from '../engine/errors.js';
-import type { DataDirManifest } from '../engine/pages/types.js';
+import { readTemplate } from '../create/templates.js';
+import { confEntries, type NamedFile } from '../../compute/files/named-files.js';
+import { unpackFiles, writeFiles } from '../../compute/files/file-bundle.js';
+import { outlivesCrash } from '../../compute/files/kept-files.js';
+import { singleFiles } from '../../compute/files/volume-bundles.js';
+import { ALTERED_FILE, KEPT_FILES, NAMED_FILES } from '../../compute/files/volume-files.js';
+import type { PgInstall } from '../../compute/postgres/install.js';
+import { FIXED_SETTINGS, refusedSetting } from '../../compute/postgres/refused-settings.js';
+import { settingAtStart } from '../../compute/settings/check.js';
+import { errorMessage } from '../../engine/errors.js';
+import type { DataDirManifest } from '../../engine/pages/types.js';
 
 /** The first line of the part that "aurora initdb" appends to PostgreSQL's own files. */
 const OURS = /^# ?OPENAURORA$|^# OpenAurora: client authentication\.$/i;

@@ -1,0 +1,80 @@
+import { Flags } from '@oclif/core';
+import { ClusterCommand } from '../src/cli/cluster-command.js';
+import { directoryFlag } from '../src/cli/command.js';
+import { pgVersionFlag, silentFlag, timeoutFlag } from '../src/cli/flags.js';
+import { shellWord } from '../src/cluster/shell-word.js';
+import type { Upgraded } from '../src/cluster/upgrade/upgrade.js';
+import { DbError } from '../src/engine/errors.js';
+
+export default class Upgrade extends ClusterCommand {
+  static override summary = 'Upgrade main to a later major version of PostgreSQL, in seconds at any size.';
+  static override description = `The command first rehearses the upgrade on a branch while main runs, and names every obstacle. It then stops the server, has PostgreSQL's pg_upgrade convert the catalogs, and starts the server again. No table is copied. Ports, replicas, gateways, settings, backups and planner statistics stay; other branches keep their version.
+
+The previous state is kept as a branch, to which --undo returns. Whatever was written since the upgrade then stays in another branch.
+
+A failed upgrade leaves main as it was. If the command is killed, run it again.`;
+  static override examples = [
+    '<%= config.bin %> upgrade --to 18 --check',
+    '<%= config.bin %> upgrade --to 18',
+    '<%= config.bin %> upgrade --undo',
+  ];
+  static override flags = {
+    ...directoryFlag,
+    to: pgVersionFlag('major version to upgrade to'),
+    check: Flags.boolean({ description: 'only rehearse the upgrade', dependsOn: ['to'] }),
+    undo: Flags.boolean({ description: 'return to the state before the last upgrade', exclusive: ['to'] }),
+    'pg-bindir': Flags.string({
+      description: 'bin directory of the new version (default: the first that is found)',
+      helpValue: 'DIR',
+      dependsOn: ['to'],
+    }),
+    'ignore-collations': Flags.boolean({
+      description: 'upgrade although ICU collations have other versions; REINDEX their indexes afterwards',
+      dependsOn: ['to'],
+    }),
+    ...timeoutFlag('seconds to wait for each stop and start'),
+    ...silentFlag,
+  };
+  static override enableJsonFlag = true;
+
+  async run(): Promise<Upgraded> {
+    const { flags } = await this.parse(Upgrade);
+    const { to, check, undo } = flags;
+    if (to === undefined && !undo) throw new DbError('USAGE_OPTION', 'either --to MAJOR or --undo is needed');
+    const say = this.printer(flags);
+    const cluster = this.cluster(flags.pgdata);
+    const options = { timeoutMs: flags.timeout * 1000, progress: say, warn: this.printWarning };
+    const wishes = {
+      onlyChecks: check,
+      pgBindir: flags['pg-bindir'],
+      ignoresCollations: flags['ignore-collations'],
+    };
+    const done = await (to === undefined
+      ? cluster.undoUpgrade(options)
+      : cluster.upgrade(to, { ...options, ...wishes }));
+    for (const line of done.notice) say(line);
+    if (done.keptAs !== null) say(`\n${outcome(done, done.keptAs, undo)}`);
+    else if (done.postgresMajor === to) say(`main runs PostgreSQL ${to} already`);
+    else say(`\nThe rehearsal has succeeded: main can be upgraded to PostgreSQL ${to}.`);
+    return done;
+  }
+}
+
+function outcome(
+  { postgresMajor, stoppedMs, leftBehind }: Upgraded,
+  keptAs: string,
+  isUndo: boolean,
+): string {
+  const stopped = stoppedMs === null ? '' : ` The server was stopped for ${(stoppedMs / 1000).toFixed(1)} s.`;
+  const first = `Main runs PostgreSQL ${postgresMajor}.${stopped}`;
+  if (!isUndo)
+    return `${first}
+
+Extended statistics need ANALYZE, and extensions may offer ALTER EXTENSION ... UPDATE.
+To go back, without what is written from now on:  aurora upgrade --undo
+To give up that possibility:                      aurora restore --give-up ${shellWord(keptAs)}`;
+  const writes = leftBehind
+    ? `What was committed between ${leftBehind.since} and ${leftBehind.until} is not in main.`
+    : 'What was written since the upgrade, if anything, is not in main.';
+  return `${first}\n\n${writes}\nIt stays in the upgraded state:  aurora psql --branch ${shellWord(keptAs)}`;
+}

@@ -1,0 +1,72 @@
+/** The reasons for which a database cannot be upgraded, each with what to do about it. Pure. */
+import type { Inventory } from '../../compute/postgres/inventory.js';
+import { DbError } from '../../engine/errors.js';
+import type { Survey } from './survey.js';
+
+/** What main would lose. A branch has no slots, disables subscriptions, and rolls prepared transactions back. */
+export function stateObstacles({ prepared, subscriptions }: Survey, slots: readonly string[]): string[] {
+  return [
+    ...prepared.map((gid) => `transaction "${gid}" is prepared: commit it or roll it back`),
+    ...slots.map(
+      (name) => `replication slot "${name}" would be lost: drop it, and create it again afterwards`,
+    ),
+    ...subscriptions.map(
+      (name) => `subscription "${name}" would lose its position: drop it, and create it again afterwards`,
+    ),
+  ];
+}
+
+/** `where` names the host. */
+export function installObstacles(
+  survey: Survey,
+  { version, extensions, libraries }: Inventory,
+  where: string,
+): string[] {
+  const lacks = `PostgreSQL ${version} ${where} lacks`;
+  // Only pg_upgrade can tell whether a module with a path of its own can be loaded.
+  const missing = (names: readonly string[]): string[] =>
+    names.filter((name) => !name.includes('/') && !libraries.includes(name));
+  return [
+    ...missing(survey.preloaded).map((name) => `${lacks} the preloaded library "${name}": install it`),
+    ...survey.databases.flatMap((database) => [
+      ...database.extensions
+        .filter((name) => !extensions.includes(name))
+        .map((name) => `${lacks} extension "${name}" of database "${database.name}": install it, or drop it`),
+      ...missing(database.libraries).map(
+        (name) =>
+          `${lacks} library "${name}" of functions in database "${database.name}": install it, or drop them`,
+      ),
+    ]),
+  ];
+}
+
+/** The C library's collations are those of the host, and do not change with PostgreSQL. */
+export function changedCollations(
+  { databases }: Survey,
+  { version, collations }: Inventory,
+  where: string,
+): string[] {
+  return databases.flatMap((database) =>
+    Object.entries(database.collations)
+      .filter(([locale, old]) => collations[locale] !== old)
+      .map(
+        ([locale, old]) =>
+          `ICU locale "${locale}" of database "${database.name}" has version ${old}, but ${collations[locale] ?? 'does not exist'} in PostgreSQL ${version} ${where}`,
+      ),
+  );
+}
+
+export function icuLocales({ databases }: Survey): string[] {
+  return [...new Set(databases.flatMap(({ collations }) => Object.keys(collations)))];
+}
+
+/** Throws UPGRADE_OBSTACLE unless the list is empty. */
+export function assertNoObstacles(obstacles: readonly string[], major: number): void {
+  if (obstacles.length === 0) return;
+  const lines = obstacles.map((line) => `\n  - ${line}`).join('');
+  throw new DbError('UPGRADE_OBSTACLE', `cannot upgrade to PostgreSQL ${major}:${lines}`, {
+    reaction: 'usage',
+    hint: 'Nothing was changed.',
+    details: { obstacles },
+  });
+}

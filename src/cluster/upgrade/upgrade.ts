@@ -1,0 +1,311 @@
+/**
+ * The upgrade of main, and its undoing. Both give the name "main" to a volume of another major version, and keep the
+ * previous one as a branch (restore/change-main.ts). For an upgrade that volume is a new branch, made while main is
+ * stopped, after a rehearsal that has shown it to work.
+ *
+ * One transaction exchanges the names. A file records what is under way, so that the next command can start main again
+ * if this one is killed before that transaction, and do the remaining steps if it is killed after it.
+ */
+import { randomBytes } from 'node:crypto';
+import { rm } from 'node:fs/promises';
+import path from 'node:path';
+import { postgresOf } from '../../compute/postgres/install.js';
+import { readIfThere } from '../../engine/absent-files.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { majorOf, requestedMajor } from '../../engine/majors.js';
+import { replaceFile } from '../../engine/replace-file.js';
+import { newestCommit } from '../branches/create.js';
+import { deleteBranch, deleteExpired } from '../branches/delete.js';
+import { followBranches } from '../branches/hosts.js';
+import { BranchRegistry, MAIN, type Branch } from '../branches/registry.js';
+import { createAndSetUp } from '../branches/set-up.js';
+import { whileWritten } from '../computes/own-writer.js';
+import { startCluster } from '../daemons/start.js';
+import { stopInOrder, warnOfLoss } from '../daemons/stop.js';
+import { Cluster } from '../directory/cluster.js';
+import { whileChanging, whileUpgrading } from '../directory/lock.js';
+import { computePid } from '../directory/running.js';
+import { changeMain, completeChange, withStorage } from '../restore/change-main.js';
+import { freeName } from '../restore/in-place.js';
+import { OtherHosts } from '../restore/other-hosts.js';
+import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
+import { askOtherHosts } from './hosts.js';
+import { assertNoObstacles } from './obstacles.js';
+import { volumeUpgrade, type VolumeUpgradeOptions } from './upgrade-volume.js';
+
+export interface UndoOptions extends Pick<VolumeUpgradeOptions, 'home' | 'timeoutMs' | 'progress' | 'warn'> {
+  /** Cancels the operation, and leaves main as it was. It is ignored once the names are being exchanged. */
+  readonly stop: AbortSignal;
+}
+
+export interface UpgradeOptions
+  extends UndoOptions, Pick<VolumeUpgradeOptions, 'postgresMajor' | 'pgBindir' | 'ignoresCollations'> {
+  /** Only the rehearsal is run. */
+  readonly onlyChecks?: boolean | undefined;
+}
+
+export interface Upgraded {
+  /** The major version of PostgreSQL that main has now. */
+  readonly postgresMajor: number;
+  /** The branch that keeps the previous state; null if main was not changed. */
+  readonly keptAs: string | null;
+  /** Whether the server runs. It is started again if it ran before. */
+  readonly running: boolean;
+  /** For how long the server was stopped; null if it was not. */
+  readonly stoppedMs: number | null;
+  /** After an undo: the time of the upgrade, and of the last commit since, in ISO 8601. Absent if there was none. */
+  readonly leftBehind?: { readonly since: string; readonly until: string };
+  /** Lines about the timeline, and about jobs that are disabled. */
+  readonly notice: readonly string[];
+}
+
+/** The content of upgrade.json. */
+interface UnderWay {
+  /** The name of the branch that an upgrade makes. */
+  readonly branch: string;
+  /** The computes that are stopped, and are to run afterwards. */
+  readonly running: readonly string[];
+  /** Set before the names are exchanged. */
+  readonly exchange?: { readonly formerId: string; readonly nextId: string };
+}
+
+/** A branch that a killed command has left expires, in case that the command is never repeated. */
+const LIFETIME_MS = 24 * 3_600_000;
+
+/** Throws UPGRADE_*, USAGE_PG_VERSION, CLUSTER_*, RESTORE_HOSTS, and the reason of `stop`. */
+export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
+  const { home, onlyChecks, timeoutMs, stop, progress, warn } = options;
+  const { postgresMajor } = requestedMajor(options.postgresMajor);
+  return withCluster(options, async (cluster, finished) => {
+    const present = majorOf(cluster.manifest.volume).postgresMajor;
+    if (present === postgresMajor) return finished ?? unchanged(cluster);
+    if (present > postgresMajor)
+      throw new DbError(
+        'USAGE_PG_VERSION',
+        `main runs PostgreSQL ${present}, which is later than ${postgresMajor}`,
+        {
+          hint: 'To return to the state before an upgrade: aurora upgrade --undo',
+        },
+      );
+    const name = `upgrading-${randomBytes(4).toString('hex')}`;
+    const makeBranch = async (purpose: 'rehearsal' | 'main'): Promise<Branch> => {
+      const step = (line: string): void => progress(`  ${line}`);
+      const { branch } = await createAndSetUp({
+        root: home,
+        name,
+        from: { name: MAIN, moment: null },
+        expiresAt: new Date(Date.now() + LIFETIME_MS),
+        initSql: null,
+        initSqlSignal: undefined,
+        upgrade: await volumeUpgrade({ ...options, purpose, progress: step }),
+        timeoutMs,
+        cancellation: stop,
+        progress: warn,
+      });
+      return branch;
+    };
+    await record(home, { branch: name, running: [] });
+    progress(`rehearsing the upgrade from PostgreSQL ${present} to ${postgresMajor} on a branch`);
+    await makeBranch('rehearsal');
+    await deleteBranch({ root: home, name, progress: warn });
+    return onlyChecks ? unchanged(cluster) : exchange(cluster, name, options, () => makeBranch('main'));
+  });
+}
+
+/** Makes the newest kept state of an earlier version main again. Throws UPGRADE_NO_UNDO, and like upgradeMain(). */
+export function undoUpgrade(options: UndoOptions): Promise<Upgraded> {
+  const { home, warn } = options;
+  return withCluster(options, async (cluster, finished) => {
+    const present = majorOf(cluster.manifest.volume).postgresMajor;
+    const [former] = BranchRegistry.use(home, ({ all }) => all)
+      .filter(
+        (one) => one.keptAt !== undefined && one.state === 'ready' && majorOf(one).postgresMajor < present,
+      )
+      .sort((a, b) => b.keptAt!.localeCompare(a.keptAt!));
+    if (!former && finished) return finished;
+    if (!former)
+      throw new DbError(
+        'UPGRADE_NO_UNDO',
+        `main runs PostgreSQL ${present}, and no state of an earlier version is kept`,
+        {
+          reaction: 'usage',
+          hint: 'To list the states that are kept: aurora restore',
+        },
+      );
+    const { postgresMajor } = majorOf(former);
+    await postgresOf(cluster.manifest.describe(cluster.manifest.cluster.volume(former.volumeId)), options);
+    assertNoObstacles((await askOtherHosts(home, postgresMajor, [], warn)).obstacles, postgresMajor);
+    let until = null as string | null;
+    const done = await exchange(cluster, '', options, async () => {
+      until = await withNodes(home, 'upgrade', newestCommit);
+      return former;
+    });
+    const since = former.keptAt!;
+    return until !== null && until > since ? { ...done, leftBehind: { since, until } } : done;
+  });
+}
+
+/** Runs `work` as the only upgrade, with running storage nodes. `finished`: a killed command's change, completed just now. */
+function withCluster(
+  options: UndoOptions,
+  work: (cluster: Cluster, finished: Upgraded | null) => Promise<Upgraded>,
+): Promise<Upgraded> {
+  const { home, timeoutMs, warn } = options;
+  return Cluster.use(home, (cluster) =>
+    whileUpgrading(cluster.layout, () =>
+      withStorage(cluster, timeoutMs, async () => {
+        await followBranches(home);
+        const finished = await settle(cluster, options);
+        try {
+          const result = await work(cluster, finished);
+          await rm(fileOf(home), { force: true });
+          return result;
+        } catch (err) {
+          await settle(cluster, options).catch((again: unknown) =>
+            warn(`warning: run the command again to clean up after it: ${errorMessage(again)}`),
+          );
+          throw err;
+        }
+      }),
+    ),
+  );
+}
+
+/** Stops main, and gives its name to the branch that `prepare` returns. `branch` names that if it is a new one. */
+async function exchange(
+  cluster: Cluster,
+  branch: string,
+  options: UndoOptions,
+  prepare: () => Promise<Branch>,
+): Promise<Upgraded> {
+  const { home, timeoutMs, stop, progress, warn } = options;
+  const { layout, manifest } = cluster;
+  const { volume } = manifest;
+  const computes = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
+  const running = computes.map(({ name }) => name);
+  await warnOfLoss(cluster, { warn, timeoutMs });
+  stop.throwIfAborted();
+  await record(home, { branch, running });
+  const begun = performance.now();
+  if (running.length > 0) progress('stopping the server');
+  await stopInOrder(layout, volume, computes, { root: home, mode: 'fast', timeoutMs, wait: true });
+  // The election fences a primary that could not be reached, and decides which of its last commits count.
+  const epoch = await whileWritten(home, timeoutMs, async (own) => own?.core.epoch);
+  const next = await prepare();
+  return whileChanging(layout, async () => {
+    stop.throwIfAborted();
+    const keptAs = freeName(home);
+    await record(home, { branch, running, exchange: { formerId: volume.volumeId, nextId: next.volumeId } });
+    const assertIdle = (): Promise<void> => assertNoWriterSince(cluster, volume.volumeId, epoch);
+    const {
+      notice,
+      running: isRunning,
+      startedAtMs,
+    } = await changeMain(cluster, {
+      next,
+      aside: keptAs,
+      stopped: { computes, assertIdle, isContinued: branch !== '' },
+      timeoutMs,
+      progress,
+    });
+    const stoppedMs = running.length > 0 ? Math.round(startedAtMs - begun) : null;
+    return { postgresMajor: majorOf(next).postgresMajor, keptAs, running: isRunning, stoppedMs, notice };
+  });
+}
+
+/** Any writer that has committed since has a later epoch, which one node of each read quorum knows. Throws UPGRADE_DISTURBED. */
+async function assertNoWriterSince(
+  { layout, manifest }: Cluster,
+  volumeId: string,
+  epoch: number | undefined,
+): Promise<void> {
+  const statuses = await withNodes(layout.root, 'upgrade', (nodes) =>
+    nodes.ask((node) => node.status(ASK_TIMEOUT_MS)),
+  );
+  const { members, readQuorum } = manifest.configuration;
+  const voters = statuses.flatMap(({ id, value }) =>
+    value?.voter && members.some((one) => one.id === id && one.voter) ? value : [],
+  );
+  if (voters.length < readQuorum)
+    throw new DbError(
+      'QUORUM_LOST',
+      `only ${voters.length} storage nodes answer, and ${readQuorum} are needed`,
+      {
+        hint: 'Check them with "aurora storage status", and run the command again.',
+      },
+    );
+  if (
+    manifest.cluster.mainId === volumeId &&
+    voters.every(({ promisedEpoch }) => promisedEpoch <= (epoch ?? -1))
+  )
+    return;
+  throw new DbError(
+    'UPGRADE_DISTURBED',
+    'a server was started on main meanwhile, or another command has changed it',
+    {
+      reaction: 'usage',
+      hint: 'Main keeps its version and all its data. Run the command again.',
+    },
+  );
+}
+
+/** Ends what the file says is under way: main runs again, on whichever volume has the name. Null unless that is the new one. */
+async function settle(
+  cluster: Cluster,
+  { home, timeoutMs, progress, warn }: UndoOptions,
+): Promise<Upgraded | null> {
+  const text = readIfThere(fileOf(home));
+  if (text === null) return null;
+  const { layout, manifest } = cluster;
+  const underWay = JSON.parse(text) as UnderWay;
+  const computes = manifest.computes.filter(({ name }) => underWay.running.includes(name));
+  let finished: Upgraded | null = null;
+  if (manifest.cluster.mainId === underWay.exchange?.nextId) {
+    const { formerId } = underWay.exchange;
+    progress('completing the change of main');
+    await whileChanging(layout, async () => {
+      const others = await OtherHosts.find(cluster);
+      await completeChange(cluster, {
+        formerId,
+        running: computes,
+        others,
+        isPutAside: false,
+        timeoutMs,
+        progress,
+      });
+    });
+    const keptAs = BranchRegistry.use(
+      home,
+      ({ all }) => all.find(({ volumeId }) => volumeId === formerId)?.name ?? null,
+    );
+    finished = { ...unchanged(cluster), keptAs };
+  } else {
+    if (computes.some(({ name }) => computePid(layout, name) === null))
+      await startCluster({ root: home, timeoutMs, wait: true, settings: {}, progress });
+    await deleteExpired(home, warn);
+    await deleteBranch({ root: home, name: underWay.branch, progress: warn }).catch((err: unknown) => {
+      if (!isDbError(err, 'BRANCH_UNKNOWN')) throw err;
+    });
+  }
+  await rm(fileOf(home));
+  return finished;
+}
+
+function unchanged({ layout, manifest }: Cluster): Upgraded {
+  const running = manifest.computes.some(({ name }) => computePid(layout, name) !== null);
+  return {
+    postgresMajor: majorOf(manifest.volume).postgresMajor,
+    keptAs: null,
+    running,
+    stoppedMs: null,
+    notice: [],
+  };
+}
+
+function fileOf(home: string): string {
+  return path.join(home, 'upgrade.json');
+}
+
+function record(home: string, underWay: UnderWay): Promise<void> {
+  return replaceFile(fileOf(home), JSON.stringify(underWay));
+}

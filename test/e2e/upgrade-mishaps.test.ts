@@ -1,0 +1,180 @@
+/** Upgrades that are killed, or that meet a spread cluster, the wraparounds, or other hosts. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import { credentials, giveTo } from '../../src/compute/postgres/install.js';
+import { eventually, PATIENCE_MS, TestCluster, type TestClusterOptions } from '../helpers/cluster.js';
+import { testPostgres } from '../helpers/major.js';
+import { MembersRig } from '../helpers/members-rig.js';
+import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { settled } from '../helpers/spread.js';
+import { dataSteps } from '../helpers/sql-data.js';
+import { schemaSteps } from '../helpers/sql-schema.js';
+import { assertWhole, dumpOf, loadSteps, majorOn, NEW, OLD, UPGRADE, valueOn } from '../helpers/upgrade.js';
+import { clusterOn, missingRows, statusOn, Writer } from '../hosts/cluster.js';
+import { Hosts, whyNoHosts } from '../hosts/network.js';
+
+const WRAP = 2 ** 32;
+
+/** The line at which the command is killed, and the version that main has then. */
+const KILLS: readonly [RegExp, number][] = [
+  [/rehearsing[^]*running pg_upgrade/, OLD],
+  [/stopping the server/, OLD],
+  [/stopping the server[^]*reading the catalogs/, OLD],
+  [/stopping the server[^]*running pg_upgrade/, OLD],
+  [/stopping the server[^]*storing the new catalogs/, OLD],
+  [/is kept as branch/, NEW],
+];
+
+/** Moves the counters of transactions and multixacts, which may advance by less than 2^31 at a time. */
+async function advanceTo(server: PlainPostgres, next: number): Promise<void> {
+  const { install, dataDir } = server;
+  await server.stop();
+  const options = ['-x', next, '-m', `${next},${next}`, '-O', next, '-o', next, dataDir].map(String);
+  execFileSync(path.join(install.bindir, 'pg_resetwal'), options, credentials(install));
+  const entriesPerPage = { pg_xact: 32768, 'pg_multixact/offsets': 2048, 'pg_multixact/members': 1636 };
+  for (const [dir, entries] of Object.entries(entriesPerPage)) {
+    const segment = Math.floor(next / entries / 32);
+    const file = path.join(dataDir, dir, segment.toString(16).toUpperCase().padStart(4, '0'));
+    await fs.writeFile(file, Buffer.alloc(32 * 8192));
+    await giveTo(install, file);
+  }
+  await server.start();
+  await server.sql('alter database template0 allow_connections true');
+  for (const database of ['postgres', 'template0', 'template1']) await server.sql('vacuum freeze', database);
+  await server.sql('alter database template0 allow_connections false');
+}
+
+describe('e2e: an upgrade', function () {
+  this.timeout(PATIENCE_MS * 20);
+  let cluster: TestCluster | undefined;
+  let rig: MembersRig;
+
+  async function begin(options: TestClusterOptions): Promise<TestCluster> {
+    cluster = await TestCluster.start({ postgresMajor: OLD, ...options });
+    rig = await MembersRig.of(cluster);
+    return cluster;
+  }
+
+  afterEach(async function () {
+    if (this.currentTest?.state === 'failed') console.error(await cluster?.logs(20));
+    await cluster?.destroy();
+    cluster = undefined;
+  });
+
+  it('that is killed at any step leaves one main, and is finished by the same command', async () => {
+    const main = await begin({ storageNodes: 1 });
+    await loadSteps(main, []);
+    const dump = await dumpOf(main);
+    const majorOfMain = async (): Promise<number> =>
+      JSON.parse(await rig.aurora('branch', 'get', 'main', '--json')).postgresMajor;
+    for (const [line, major] of KILLS) {
+      await rig.killedAt(line, ...UPGRADE);
+      assert.equal(await majorOfMain(), major, String(line));
+    }
+    await rig.aurora(...UPGRADE);
+    assert.equal(await majorOn(main), NEW);
+    await assertWhole(main, dump);
+    assert.equal(JSON.parse(await rig.aurora('branch', 'list', '--json')).branches.length, 1);
+
+    for (const line of [/stopping the server/, /is kept as branch/])
+      await rig.killedAt(line, 'upgrade', '--undo');
+    await rig.aurora('upgrade', '--undo');
+    assert.equal(await majorOn(main), OLD);
+    await assertWhole(main, dump);
+  });
+
+  it('of a spread cluster is whole, also after a node is replaced', async () => {
+    const main = await begin({ storageNodes: 4, copies: 3 });
+    await loadSteps(main, [...schemaSteps, ...dataSteps]);
+    const dump = await dumpOf(main);
+    await rig.aurora(...UPGRADE);
+    await assertWhole(main, dump);
+    await rig.aurora('storage', 'replace', '2', '--delete-data');
+    await settled(main);
+    await main.stop();
+    main.eraseCompute();
+    await main.start();
+    assert.equal(await majorOn(main), NEW);
+    await assertWhole(main, dump);
+    await rig.aurora('upgrade', '--undo');
+    await assertWhole(main, dump);
+  });
+
+  it('crosses the wraparound of transaction IDs, near those of multixacts and OIDs', async () => {
+    const plain = await startPlainPostgres({ postgresMajor: OLD });
+    let main: TestCluster;
+    try {
+      for (const next of [1.5e9, 3e9, WRAP - 2000]) await advanceTo(plain, next);
+      await plain.stop();
+      main = await begin({ storageNodes: 1, pgdata: plain.dataDir });
+    } finally {
+      await plain.destroy();
+    }
+    await loadSteps(main, []);
+    /** Each transaction leaves a multixact in a row. */
+    const lock = (until: string): Promise<unknown> =>
+      main.sql(`do $$ declare n int := 0; begin while ${until} loop n := n + 1;
+        perform from locked where id = n % 50 for share;
+        begin update locked set times = times + 1 where id = n % 50; exception when others then raise; end;
+        commit; end loop; end $$`);
+    const nextXid = 'pg_snapshot_xmax(pg_current_snapshot())::text::bigint';
+    await main.sql('create table locked as select g as id, 0 as times from generate_series(0, 49) g');
+    await lock(`${nextXid} < ${WRAP - 20}`);
+    const dump = await dumpOf(main);
+    assert.ok(Number(await valueOn(main, `select ${nextXid}`)) < WRAP);
+    await rig.aurora(...UPGRADE);
+    assert.ok(Number(await valueOn(main, `select ${nextXid}`)) > WRAP);
+    await assertWhole(main, dump);
+
+    await lock('n < 2500');
+    await main.sql('select lo_unlink(lo_create(0)) from generate_series(1, 2500)');
+    await main.sql('vacuum');
+    const later = await dumpOf(main);
+    await main.stop();
+    main.eraseCompute();
+    await main.start();
+    const small =
+      'select next_multixact_id::text::bigint < 9999 and next_oid < 99999 from pg_control_checkpoint()';
+    assert.equal(await valueOn(main, small), 't');
+    await assertWhole(main, later);
+  });
+
+  it('on three hosts needs the programs on each, and keeps every commit', async function () {
+    if (whyNoHosts() !== null) this.skip();
+    const hosts = await Hosts.create(3);
+    try {
+      const { bindir } = await testPostgres({ postgresMajor: NEW });
+      const partial = path.join(hosts.root, 'bin');
+      await fs.mkdir(partial);
+      await fs.symlink(path.join(bindir, 'postgres'), path.join(partial, 'postgres'));
+      hosts.export(3, { AURORA_PG_BINDIR: partial });
+      await clusterOn(hosts, 3, [], [`--pg-version=${OLD}`]);
+      await assert.rejects(
+        hosts.aurora(2, ...UPGRADE),
+        /on 10\.66\.0\.3: .*initdb[^]*the primary, .* is on 10\.66\.0\.1/,
+      );
+      await fs.rm(partial, { recursive: true });
+      await fs.symlink(bindir, partial);
+      const writer = await Writer.start(hosts, 3, 3);
+      const written = await hosts.aurora(1, ...UPGRADE).then(() => writer.stop());
+      assert.equal(await missingRows(hosts, 2, written), 0);
+      for (const [args, major] of [
+        [UPGRADE, NEW],
+        [['upgrade', '--undo'], OLD],
+      ] as const) {
+        await hosts.aurora(1, ...args);
+        await eventually('all computes run', async () =>
+          (await statusOn(hosts, 3)).computes.every(({ state }) => state === 'running'),
+        );
+        assert.match(await hosts.aurora(3, 'psql', '-Atc', 'show server_version'), new RegExp(`^${major}`));
+      }
+    } catch (err) {
+      console.error(await hosts.computeLogs([1, 2, 3], 30));
+      throw err;
+    } finally {
+      await hosts.destroy();
+    }
+  });
+});
