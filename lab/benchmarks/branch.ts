@@ -3,9 +3,6 @@
  * sizes. The branch gets a password of its own, and the query reads the last row of the data over TCP.
  *
  *   npm run bench -- branch        (MB=100,5000 BRANCHES=11 FILL=100)
- *
- * Each page gets a single row and there is no index, which is the cheapest way to load a given size. FILL is the
- * percentage of a page that the row takes: 10 makes as many pages from a tenth of the WAL.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -17,7 +14,6 @@ import { ApiKeys } from '../../src/api/store/keys.js';
 import { freePort } from '../../src/cluster/ports.js';
 import type { AuroraCluster } from '../servers/aurora-cluster.js';
 import { DEFAULT_SETTINGS } from '../servers/postgres-instance.js';
-import { sql } from '../servers/sessions.js';
 import { quantile } from '../statistics.js';
 import {
   describeMachine,
@@ -31,13 +27,11 @@ import {
   table,
   timed,
 } from './benchmark.js';
+import { PageFiller } from './filler.js';
 
 const sizes = numbersSetting('MB', '100,5000').sort((a, b) => a - b);
 const branchCount = numberSetting('BRANCHES', 11);
-const rowBytes = 80 * numberSetting('FILL', 100);
 const GOAL_MS = 1500;
-const PAGE_BYTES = 8192;
-const PAGES_A_STATEMENT = 10_000;
 
 /** The laboratory's clusters reject all TCP connections. */
 async function admitPasswords(cluster: AuroraCluster): Promise<void> {
@@ -50,24 +44,13 @@ async function admitPasswords(cluster: AuroraCluster): Promise<void> {
   await cluster.manager.computes.reload();
 }
 
-async function addPages(cluster: AuroraCluster, from: number, to: number): Promise<void> {
-  for (let first = from; first < to; first += PAGES_A_STATEMENT)
-    await sql(
-      cluster,
-      `insert into filler select g, rpad('', ${rowBytes}, md5(g::text))::bytea
-       from generate_series(${first}, ${Math.min(first + PAGES_A_STATEMENT, to) - 1}) g`,
-    );
-  await cluster.settle();
-}
-
-async function firstQueryMs(branches: RemoteBranches, page: number): Promise<number> {
+async function firstQueryMs(branches: RemoteBranches, filler: PageFiller): Promise<number> {
   let client: pg.Client | undefined;
   try {
     return await timed(async () => {
       client = new pg.Client((await branches.create('measured', { password: true })).url);
       await client.connect();
-      const { rows } = await client.query<{ id: number }>(`select id from filler where ctid = '(${page},1)'`);
-      if (rows[0]?.id !== page) throw new Error(`the branch lacks page ${page}`);
+      await filler.assertLastPage(client);
     });
   } finally {
     await client?.end();
@@ -80,10 +63,7 @@ await onBench(async (bench) => {
   const cluster = await bench.cluster({ settings: DEFAULT_SETTINGS });
   const { root } = cluster;
   await admitPasswords(cluster);
-  await sql(
-    cluster,
-    'create table filler (id int, v bytea storage plain) with (fillfactor = 10, autovacuum_enabled = off)',
-  );
+  const filler = await PageFiller.create(cluster, numberSetting('FILL', 100));
   const { key } = ApiKeys.use(root, (keys) => keys.create('benchmark'));
   const listen = { host: '127.0.0.1', port: await freePort() };
   const project = { projectId: 'aurora', branchesMax: 1, gateway: null };
@@ -91,14 +71,12 @@ await onBench(async (bench) => {
   const results = await serveApi({ root, listen, tls: null, rate: 1e6, log, ...project }, async ({ url }) => {
     const branches = new RemoteBranches({ url, key });
     const measured: { mb: number; times: number[] }[] = [];
-    let pages = 0;
     for (const mb of sizes) {
       say(`loading up to ${mb} MB`);
-      const wanted = Math.ceil((mb * 1e6) / PAGE_BYTES);
-      await addPages(cluster, pages, wanted);
-      pages = wanted;
+      await filler.growTo(mb);
+      await cluster.settle();
       const times: number[] = [];
-      while (times.length < branchCount) times.push(await firstQueryMs(branches, pages - 1));
+      while (times.length < branchCount) times.push(await firstQueryMs(branches, filler));
       measured.push({ mb, times });
     }
     return measured;

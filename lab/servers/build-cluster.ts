@@ -32,6 +32,8 @@ type Compute = Pick<ComputeReport, 'name' | 'port'>;
 
 /** How a cluster differs from the usual one with three storage nodes. */
 export interface BuildOptions {
+  /** Default: the build's own. */
+  readonly postgresMajor?: number;
   /** Further arguments of initdb. */
   readonly initdb?: readonly string[];
   /** Settings of all storage nodes. */
@@ -68,11 +70,13 @@ export class BuildCluster {
     say: (text: string) => void,
   ): Promise<BuildCluster> {
     const cluster = new BuildCluster(build, root, options, signal, say);
+    const { postgresMajor } = options;
     try {
       await cluster.aurora(
         'initdb',
         `--port=${await freePort()}`,
-        `--pg-bindir=${(await findPostgres()).bindir}`,
+        ...(postgresMajor ? [`--pg-version=${postgresMajor}`] : []),
+        `--pg-bindir=${(await findPostgres({ postgresMajor })).bindir}`,
         `--username=${cluster.user}`,
         '--auth-local=trust',
         // Only through the socket, which is in a private directory.
