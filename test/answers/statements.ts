@@ -3,6 +3,7 @@
  * changes the ids of its own remainder, so none waits for another, and two servers take the statements in one order.
  */
 import type { Random } from '../chaos/random.js';
+import { TEST_MAJOR } from '../helpers/major.js';
 
 export const SESSIONS = 3;
 /** The advisory lock at which gate() holds a statement in its middle. */
@@ -90,10 +91,10 @@ export function jobSearches(step: number): Search[] {
   }));
 }
 
-/** Checks that each B-tree has an entry for every row, and the structure of the GIN index. */
+/** Checks that each B-tree has an entry for every row, and from PostgreSQL 18 on the structure of the GIN index. */
 export const AMCHECK = `select bt_index_check(indexrelid, true) from pg_index join pg_class c on c.oid = indexrelid
   where relnamespace = 'public'::regnamespace and relam = (select oid from pg_am where amname = 'btree')
-  union all select gin_index_check('item_gin')`;
+  ${TEST_MAJOR.postgresMajor < 18 ? '' : "union all select gin_index_check('item_gin')"}`;
 
 export const pick = <T>(random: Random, items: readonly T[]): T => items[random.below(items.length)]!;
 

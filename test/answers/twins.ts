@@ -4,6 +4,7 @@ import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { eventually, TestCluster } from '../helpers/cluster.js';
+import { evicted } from '../helpers/major.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { withEnvironment } from '../helpers/storage-settings.js';
 
@@ -135,7 +136,7 @@ export class Twins {
   /** Evicts a table and its indexes from the buffers, and from the disk as far as the cache allows. */
   async squeeze(table: string, most = SQUEEZES): Promise<void> {
     const { rows } = await this.stagehand.query<{ file: string; blocks: number }>(
-      `select pg_relation_filepath(r) file, (pg_relation_size(r) / 8192)::int blocks, pg_buffercache_evict_relation(r)
+      `select pg_relation_filepath(r) file, (pg_relation_size(r) / 8192)::int blocks, ${evicted('r')}
        from (select $1::regclass union select indexrelid from pg_index where indrelid = $1::regclass) s (r)`,
       [table],
     );
@@ -184,6 +185,6 @@ export class Twins {
   private async fill(table: string, bytes: number): Promise<void> {
     await this.stagehand.query(`truncate stage.${table};
       insert into stage.${table} select repeat('x', 4100) from generate_series(1, ${Math.floor(bytes / 8192)});
-      select pg_buffercache_evict_relation('stage.${table}')`);
+      select ${evicted(`'stage.${table}'`)}`);
   }
 }
