@@ -12,6 +12,7 @@ import type { StorageClient } from '../../src/net/storage-client.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
 import { runSqlFile } from '../engine/redo/support/workload.js';
+import { TEST_MAJOR } from '../helpers/major.js';
 import { difference, exactFingerprint, logicalFingerprint } from '../helpers/sql-fingerprint.js';
 import { aurora, tempDirectory, type CliResult } from './cli.js';
 
@@ -97,14 +98,14 @@ describe('aurora export', function () {
     const [row] = await plain.sql(`
       create extension amcheck;
       select count(bt_index_check(c.oid, true)) from pg_class c join pg_index i on i.indexrelid = c.oid where c.relam = 403 and c.relkind = 'i' and c.relpersistence = 'p' and i.indisvalid;
-      select current_setting('data_checksums') as sums, current_setting('work_mem') as work_mem, current_setting('io_workers') as workers,
+      select current_setting('data_checksums') as sums, current_setting('work_mem') as work_mem, current_setting('io_workers', true) as workers,
         (select count(*)::int from scratch) as scratch, (select string_agg(gid, ',') from pg_prepared_xacts) as prepared,
         (select count(*)::int from pg_class c, lateral verify_heapam(c.oid) v where c.relkind in ('r', 't', 'm') and c.relpersistence = 'p') as findings,
         (select sum(checksum_failures)::int from pg_stat_database) as failures, (${FED}) as fed`);
     assert.deepEqual(row, {
       sums: 'on',
       work_mem: '7MB',
-      workers: '3',
+      workers: TEST_MAJOR.unknownSettings.includes('io_workers') ? null : '3',
       scratch: 0,
       prepared: 'later',
       findings: 0,

@@ -20,6 +20,7 @@ import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { withStorageSettings } from '../helpers/storage-settings.js';
 import { thorough } from '../helpers/thorough.js';
 import { freeze } from '../helpers/freeze.js';
+import { TEST_MAJOR } from '../helpers/major.js';
 
 const MIB = 1024 * 1024;
 /** Without slots the nodes would keep next to no WAL. */
@@ -279,14 +280,23 @@ describe('publishing', function () {
     await branch.stopPrimary();
   });
 
-  it('keeps wal_level while there are logical slots, and reports a slot that was idle too long as lost', async () => {
+  it('keeps wal_level while there are logical slots', async () => {
     await assert.rejects(cluster.sql('alter system set wal_level = minimal'), /cannot be "minimal" here/);
     await assert.rejects(cluster.sql(`alter system set max_slot_wal_keep_size = '10MB'`), /256MB/);
     assert.equal(await one('show max_slot_wal_keep_size'), '10GB');
     await cluster.sql('alter system set wal_level = replica');
-    await cluster.sql(`alter system set idle_replication_slot_timeout = '1s'`);
     await crash();
     assert.equal(await one('show wal_level'), 'logical');
+  });
+
+  it('reports a slot that was idle too long as lost', async function () {
+    if (TEST_MAJOR.unknownSettings.includes('idle_replication_slot_timeout')) {
+      await drop('kept');
+      await cluster.sql('alter system set wal_level = logical');
+      this.skip();
+    }
+    await cluster.sql(`alter system set idle_replication_slot_timeout = '1s'`);
+    await cluster.sql('select pg_reload_conf()');
     await eventually('the slot times out', async () => {
       await cluster.sql('checkpoint');
       return (await one(`select wal_status from pg_replication_slots where slot_name = 'kept'`)) === 'lost';

@@ -22,15 +22,14 @@ const DATABASES = 'select oid, datname, datallowconn from pg_database where datc
 const TABLES = `select oid, oid::regclass::text as name, pg_relation_filepath(oid) as file
   from pg_class where relpersistence = 'u' and relkind = 'r' order by oid`;
 
-/** The current values may be in shared buffers only. ALTER SEQUENCE rewrites the init fork. */
-const SEQUENCES = `select oid::regclass::text as name, (pg_get_sequence_data(oid)).*,
+/** ALTER SEQUENCE rewrites the init fork. */
+const SEQUENCES = `select oid::regclass::text as name,
     pg_read_binary_file(pg_relation_filepath(oid) || '${INIT}', ${ROW.at}, ${ROW.bytes}, true) as initial
   from pg_class where relpersistence = 'u' and relkind = 'S' order by oid`;
 
 interface Sequence {
   name: string;
-  last_value: string | null;
-  is_called: boolean | null;
+  /** Null if it was dropped meanwhile. */
   initial: Buffer | null;
 }
 
@@ -72,8 +71,7 @@ export class UnloggedRelations {
         if (!one.allowsConnections) found.push({ database, kind: 'unchecked' });
         else {
           add('table', await this.filledTables(one));
-          if (one.hasSequence && found.length < limit)
-            add('sequence', (await this.ask<Sequence>(SEQUENCES, one.name)).filter(hasMoved));
+          if (one.hasSequence && found.length < limit) add('sequence', await this.movedSequences(one));
         }
       } catch (err) {
         if (!this.signal.aborted && sqlstateOf(err) === null) throw err;
@@ -105,6 +103,21 @@ export class UnloggedRelations {
     return tables.filter(({ file }) => grown.has(file));
   }
 
+  /** The current values may be in shared buffers only, so each sequence is read. */
+  private async movedSequences({ name: database }: Database): Promise<Sequence[]> {
+    const all = (await this.ask<Sequence>(SEQUENCES, database)).filter(({ initial }) => initial !== null);
+    if (all.length === 0) return [];
+    const tests = all.map(({ name, initial }) => {
+      const [value, isCalled] = [initial!.readBigInt64LE(0), initial![ROW.isCalledAt] !== 0];
+      return `(select last_value <> '${value}' or is_called <> ${isCalled} from ${name})`;
+    });
+    const rows = await this.ask<{ moved: boolean }>(
+      `select unnest(array[${tests.join()}]) as moved`,
+      database,
+    );
+    return all.filter((_, i) => rows[i]!.moved);
+  }
+
   private async databases(): Promise<Database[]> {
     const suspects = await untilStopped(suspectsIn(this.dataDir, this.signal), this.signal);
     if (suspects.size === 0) return [];
@@ -118,12 +131,6 @@ export class UnloggedRelations {
   private async ask<Row>(sql: string, database?: string): Promise<Row[]> {
     return (await untilStopped(this.sessions.run(sql, database), this.signal)) as Row[];
   }
-}
-
-/** A sequence that was dropped meanwhile has no values. */
-function hasMoved({ last_value: value, is_called: isCalled, initial }: Sequence): boolean {
-  if (value === null || initial === null) return false;
-  return initial.readBigInt64LE(0) !== BigInt(value) || (initial[ROW.isCalledAt] !== 0) !== isCalled;
 }
 
 /** By the database's OID. A database gets its directory at its first use: one without has not changed. */
