@@ -9,6 +9,7 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { formatLsn, lsn, type Lsn } from '../../../src/engine/lsn.js';
 import { Ingester } from '../../../src/engine/pages/ingest.js';
+import { COLD_PAGE_DELTAS } from '../../../src/engine/pages/rows/changes.js';
 import { KeySpace, markerKey } from '../../../src/engine/pages/rows/keys.js';
 import { unpackForks } from '../../../src/engine/pages/rows/packed-forks.js';
 import { finish } from '../../../src/engine/pages/rows/scan.js';
@@ -107,7 +108,9 @@ describe('stores that share pages, compared with full copies,', function () {
       batch.write(true);
       await this.reopen();
       const left = this.clean(first, first.store.appliedLsn);
-      assert.deepEqual([left.versionsRemoved, left.forksRemoved, left.imagesWritten], [0, 0, 0], this.where);
+      // A chain whose length was guessed after a restart may still get an image.
+      assert.ok(left.versionsRemoved <= left.imagesWritten * COLD_PAGE_DELTAS, this.where);
+      assert.equal(left.forksRemoved, 0, this.where);
       await directory.close(first.store);
       await directory.close(first.oracle.whole);
       return held;

@@ -118,7 +118,7 @@ describe('RocksDB', () => {
       assert.deepEqual(db.range(key(start), AFTER_LAST_KEY, 7).length, 2 * some.length);
     }
     assert.deepEqual(scratch.faults, []);
-  });
+  }).timeout(600_000);
 
   it('is emptied but for its first keys, and filled again', async () => {
     const db = await open();

@@ -163,7 +163,8 @@ class HarperStore implements NativeStore {
       const batch = this.batch();
       for (let i = 0; i < kept.length; i += 2) batch.put(kept[i]!, kept[i + 1]!);
       batch.write(true);
-      rm(removed, { recursive: true, force: true }).catch(failed);
+      // Before that ends, the next store may take the place of this one.
+      rm(removed, { recursive: true, force: true, maxRetries: 3 }).catch(failed);
     } catch (err) {
       process.nextTick(failed, err);
     }
