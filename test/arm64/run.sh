@@ -11,7 +11,7 @@ npm run --silent build >/dev/null
 
 rm -rf "$home/openaurora" "$home/new" "$home/2d8c38b4"
 mkdir "$home/openaurora"
-cp -a .mocharc.json ./*.json bin dist src templates test "$home/openaurora"
+cp -a .mocharc.json ./*.json bin dist lab src templates test "$home/openaurora"
 cp -al node_modules "$home/openaurora" 2>/dev/null || cp -a node_modules "$home/openaurora"
 (cd "$home/openaurora" && node bin/add-packages.js \
   @harperfast/rocksdb-js-linux-arm64-glibc @node-rs/crc32-linux-arm64-gnu better-sqlite3-13)
