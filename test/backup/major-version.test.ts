@@ -35,7 +35,7 @@ describe("a backup's major version", () => {
     await assert.rejects(openCatalog(url, null), {
       code: 'VOLUME_OTHER_POSTGRES',
       message:
-        /^the backup in .* belongs to PostgreSQL 19, but this release of OpenAurora runs PostgreSQL 18$/,
+        /^the backup in .* belongs to PostgreSQL 19, but this release of OpenAurora runs PostgreSQL 17 or 18$/,
     });
   });
 });

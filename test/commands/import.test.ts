@@ -244,8 +244,12 @@ describe('aurora import', function () {
     await fs.symlink(directory.dir, link);
     await refused(server.dataDir, /error: tablespace 16999 .* outside/, /hint: Move its relations/);
     await fs.rm(link);
-    await fs.writeFile(path.join(server.dataDir, 'PG_VERSION'), '17\n');
-    await refused(server.dataDir, /is of PostgreSQL 17/, /hint: Specify a data directory of PostgreSQL 18/);
+    await fs.writeFile(path.join(server.dataDir, 'PG_VERSION'), '16\n');
+    await refused(
+      server.dataDir,
+      /is of PostgreSQL 16/,
+      /hint: Specify a data directory of PostgreSQL 17 or 18/,
+    );
     await fs.writeFile(path.join(server.dataDir, 'PG_VERSION'), '18\n');
     const { status, stderr } = await aurora(['import', server.dataDir, '-D', root]);
     assert.equal(status, 1);

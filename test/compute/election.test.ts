@@ -53,7 +53,7 @@ describe('elect', () => {
     up(1, 2, 3);
     await assert.rejects(run(), {
       code: 'VOLUME_OTHER_POSTGRES',
-      message: 'the volume belongs to PostgreSQL 19, but this release of OpenAurora runs PostgreSQL 18',
+      message: 'the volume belongs to PostgreSQL 19, but this release of OpenAurora runs PostgreSQL 17 or 18',
     });
     assert.ok(nodes.every((node) => node.promised === 0));
   });

@@ -32,7 +32,9 @@ describe('branches on a full disk', function () {
       disks.push(await SmallDisk.create(dir, scratch, 400));
     }
     for (const [i, { id }] of cluster.storageNodes.entries())
-      await withStorageSettings(SETTINGS, () => withEnvironment(disks[i]!.environment, () => cluster.startStorage(id)));
+      await withStorageSettings(SETTINGS, () =>
+        withEnvironment(disks[i]!.environment, () => cluster.startStorage(id)),
+      );
     await cluster.start();
     await cluster.sql('create table item (n int primary key)');
     for (let i = 0; i < BUSY; i++) busy.push(await cluster.branch(`busy${i}`));

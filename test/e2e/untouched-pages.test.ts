@@ -62,10 +62,7 @@ describe('e2e: for pages that only storage has changed, the cluster', function (
     await cluster.stop();
     await withEnvironment(ENVIRONMENT, () => cluster.start());
     const update = (id: number): Promise<unknown> =>
-      cluster.sql(
-        `select ${evicted("'t'")}; update t set n = 1 where id = ${id} returning id`,
-        'app',
-      );
+      cluster.sql(`select ${evicted("'t'")}; update t set n = 1 where id = ${id} returning id`, 'app');
     await cluster.sql('select count(*) from big', 'app'); // a full cache does not keep the map's page
     await update(5);
     await historyPasses();

@@ -339,7 +339,7 @@ describe('the import of a data directory', function () {
       );
       await changed(
         'PG_VERSION',
-        (b) => b.write('17'),
+        (b) => b.write('16'),
         () => refused('IMPORT_NOT_A_CLUSTER', /18/),
       );
     });

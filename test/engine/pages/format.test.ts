@@ -161,7 +161,7 @@ describe('the page store, with other formats,', () => {
     for (const name of ['major-19', 'major-19-branch'])
       await assert.rejects(directory.store(name), {
         code: 'VOLUME_OTHER_POSTGRES',
-        message: new RegExp(`${name} belongs to PostgreSQL 19, but .* runs PostgreSQL 18$`),
+        message: new RegExp(`${name} belongs to PostgreSQL 19, but .* runs PostgreSQL 17 or 18$`),
       });
   });
 
