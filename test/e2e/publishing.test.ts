@@ -339,7 +339,10 @@ describe('publishing', function () {
       await eventually(`node ${id} gives the log up`, async () => (await logStart(id)) > restart);
     await cluster.stop();
     await start();
-    await assert.rejects(changes('starved'), /can no longer access replication slot "starved"/);
+    await assert.rejects(
+      changes('starved'),
+      /can no longer (access|get changes from) replication slot "starved"/,
+    );
     await drop('starved');
   });
 

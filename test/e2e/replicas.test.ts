@@ -22,6 +22,7 @@ import { caughtUp, Computes, PATIENCE_MS } from '../helpers/computes.js';
 import { lintMetrics, metric, metricsOfCompute } from '../helpers/prometheus.js';
 import { THOROUGH, thorough } from '../helpers/thorough.js';
 import { freeze } from '../helpers/freeze.js';
+import { TEST_MAJOR } from '../helpers/major.js';
 
 const LOAD_MS = 2000;
 const REPLICAS = Number(process.env['REPLICAS'] ?? (THOROUGH ? 2 : 1));
@@ -390,7 +391,7 @@ describe('read replicas', function () {
     const control = path.join(now, 'global/pg_control');
     const image = await fs.readFile(control);
     image.writeUInt32LE(DbState.inProduction, 16);
-    image.writeUInt32LE(crc32c(image.subarray(0, 292)), 292);
+    image.writeUInt32LE(crc32c(image.subarray(0, TEST_MAJOR.controlCrcAt)), TEST_MAJOR.controlCrcAt);
     assert.equal(parseControlFile(image).dbState, DbState.inProduction);
     await fs.writeFile(control, image, { flag: 'r+' });
     await eventually('another PostgreSQL', async () => {

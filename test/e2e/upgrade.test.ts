@@ -16,7 +16,7 @@ const STATISTICS = `select count(*) || ' ' || md5(string_agg(concat_ws(' ', attn
   order by tablename, attname)) from pg_stats where schemaname = 'public'`;
 
 describe(`e2e: a cluster of PostgreSQL ${OLD}`, function () {
-  this.timeout(PATIENCE_MS * 10);
+  this.timeout(PATIENCE_MS * 20);
   let cluster: TestCluster;
   let rig: MembersRig;
   let computes: Computes;
@@ -84,7 +84,10 @@ describe(`e2e: a cluster of PostgreSQL ${OLD}`, function () {
     await assertWhole(server, before);
     await rig.refuses(/earlier version/, 'branch', 'create', 'back', '--parent=trial', `--pg-version=${OLD}`);
     await rig.aurora('branch', 'reset', 'trial');
-    assert.equal(await majorOn(server), OLD, 'a reset gives it the version of its parent');
+    assert.match(
+      await rig.aurora('psql', '--branch=trial', '-dpostgres', '-Atcshow server_version'),
+      new RegExp(`^${OLD}`),
+    );
     await rig.aurora('branch', 'delete', 'trial');
     await rig.underLoad(async () => assert.match(await rig.aurora(...UPGRADE, '--check'), /can be upgraded/));
     assert.deepEqual([await majorOn(cluster), await branches()], [OLD, []]);

@@ -10,13 +10,13 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { runInitdb } from '../../src/compute/postgres/initdb.js';
 import { giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
+import { parseControlFile } from '../../src/engine/control/index.js';
+import { majorOf } from '../../src/engine/majors.js';
 import { crc32c } from '../../src/engine/wal/crc32c.js';
 import { template, TEMPLATES } from './templates.js';
 
 const run = promisify(execFile);
 
-/** Bytes of pg_control that its checksum covers. */
-const CONTROL_BYTES = 292;
 /** xlp_sysid in the header of a segment's first page (XLogLongPageHeaderData). */
 const SYSTEM_ID_AT = 24;
 
@@ -27,7 +27,7 @@ export async function newDataDir(
   args: readonly string[],
 ): Promise<void> {
   if (TEMPLATES === undefined) return runInitdb(install, dataDir, args);
-  const name = `pg-${createHash('sha256').update(args.join('\0')).digest('hex')}`;
+  const name = `pg-${install.version}-${createHash('sha256').update(args.join('\0')).digest('hex')}`;
   const made = await template(TEMPLATES, name, async (directory) => {
     await giveTo(install, directory);
     await runInitdb(install, path.join(directory, 'data'), args);
@@ -41,8 +41,9 @@ async function identify(dataDir: string): Promise<void> {
   const file = path.join(dataDir, 'global/pg_control');
   const control = await fs.readFile(file);
   const systemId = control.readBigUInt64LE() + BigInt(randomInt(1, 2 ** 32));
+  const { controlCrcAt } = majorOf(parseControlFile(control));
   control.writeBigUInt64LE(systemId);
-  control.writeUInt32LE(crc32c(control.subarray(0, CONTROL_BYTES)), CONTROL_BYTES);
+  control.writeUInt32LE(crc32c(control.subarray(0, controlCrcAt)), controlCrcAt);
   await fs.writeFile(file, control);
   const id = Buffer.alloc(8);
   id.writeBigUInt64LE(systemId);
