@@ -98,7 +98,7 @@ create publication pub for table app.customers;
 create publication part for table app.items (line) where (line > 0) with (publish = 'insert');
 create schema shared;
 create publication whole for tables in schema shared;
-create subscription sub connection 'dbname=unused' publication pub with (connect = false, streaming = on);
+create subscription sub connection 'dbname=unused' publication pub with (connect = false, slot_name = none, streaming = on);
 create trigger events_touch after insert on app.events for each row execute function app.touch();
 create foreign data wrapper wrapper options (debug 'true');
 create server remote foreign data wrapper wrapper options (host 'x');
