@@ -1,12 +1,15 @@
 /**
- * How long clients wait during a major upgrade, and how much a node's page store grows, for databases of several sizes.
+ * How long clients wait during a major upgrade, and how much a node's page stores grow, for databases of several sizes.
  * The wait is the longest time between two commits of a client that connects again at once. Each upgrade is undone.
  *
  *   npm run bench -- upgrade        (MB=100,5000 ROUNDS=3 FILL=100)
  */
+import { readdir } from 'node:fs/promises';
+import path from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { DEFAULT_MAJOR, MAJORS } from '../../src/engine/majors.js';
 import { packageRoot } from '../../src/engine/package-root.js';
+import { PAGES_DIRECTORY } from '../../src/storage/directories.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
 import { DEFAULT_SETTINGS, diskBytes } from '../servers/postgres-instance.js';
 import { sql } from '../servers/sessions.js';
@@ -52,14 +55,18 @@ await onBench(async (bench) => {
   const cluster = await bench.clusterOf(packageRoot(), DEFAULT_SETTINGS, { postgresMajor });
   await sql(cluster, 'create table beat ()');
   const filler = await PageFiller.create(cluster, numberSetting('FILL', 100));
-  /** A stopped node has written all of its store to files. */
+  /** Of all volumes on one node. A stopped node has written everything to files. */
   const storeBytes = async (): Promise<number> => {
     await cluster.stopAll();
-    const bytes = await diskBytes(`${cluster.root}/storage/1/pages`);
+    const node = path.join(cluster.root, 'storage', '1');
+    const stores = (await readdir(node, { recursive: true })).filter(
+      (name) => path.basename(name) === PAGES_DIRECTORY,
+    );
+    const bytes = await Promise.all(stores.map((name) => diskBytes(path.join(node, name))));
     await cluster.startAll();
     await cluster.findProcesses();
     await cluster.rest();
-    return bytes;
+    return bytes.reduce((sum, one) => sum + one);
   };
   const results: { mb: number; waitMs: number; commandMs: number; undoMs: number; growth: number }[] = [];
   for (const mb of sizes) {
@@ -86,7 +93,7 @@ await onBench(async (bench) => {
   print(
     machine,
     table(
-      [`Medians of ${rounds}`, 'clients wait, s', 'command, s', 'undo: clients wait, s', 'store grows, MB'],
+      [`Medians of ${rounds}`, 'clients wait, s', 'command, s', 'undo: clients wait, s', 'stores grow, MB'],
       results.map(({ mb, waitMs, commandMs, undoMs, growth }) => [
         `${mb} MB`,
         ...[waitMs, commandMs, undoMs].map((ms) => secondsText(ms, 1)),
