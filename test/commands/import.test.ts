@@ -81,7 +81,7 @@ describe('aurora import', function () {
     await refused(
       directory.dir,
       /error: .* is not a PostgreSQL data directory/,
-      /hint: Specify a data directory of PostgreSQL 18/,
+      /hint: Specify a data directory of PostgreSQL 17 or 18/,
     );
     await server.stop('immediate');
     await fs.rm(path.join(server.dataDir, 'postmaster.pid'), { force: true });

@@ -214,9 +214,12 @@ describe('restore in place', function () {
     assert.deepEqual(keptStates(root), []);
     await assert.rejects(restore(kept), { code: 'RESTORE_UNKNOWN' });
     const nodes = new NodeClients(directory);
-    const [left] = await nodes.ask(async (node) => node.manifest({ lsn: (await node.status()).appliedLsn }));
-    nodes.close();
-    assert.deepEqual(left!.value?.databases, []);
+    await eventually('a node has applied the drops', async () => {
+      const [left] = await nodes.ask(async (node) =>
+        node.manifest({ lsn: (await node.status()).appliedLsn }),
+      );
+      return left!.value?.databases.length === 0;
+    }).finally(() => nodes.close());
     await cluster.stop();
     cluster.eraseCompute();
     await cluster.start();

@@ -325,7 +325,7 @@ describe('the import of a data directory', function () {
       await changed(
         'global/pg_control',
         (b) => sealControl((b.writeUInt32LE(1, 12), b)),
-        () => refused('CONTROL_UNSUPPORTED', /PostgreSQL 18/),
+        () => refused('CONTROL_UNSUPPORTED', /PostgreSQL 17 or 18/),
       );
       await changed(
         'global/pg_control',
@@ -334,7 +334,7 @@ describe('the import of a data directory', function () {
       );
       await changed(
         'global/pg_control',
-        (b) => b.writeUInt32LE(1700, 8),
+        (b) => b.writeUInt32LE(1300, 8),
         () => refused('CONTROL_VERSION', /./),
       );
       await changed(

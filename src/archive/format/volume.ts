@@ -3,7 +3,7 @@ import { hkdfSync, randomBytes, scrypt, timingSafeEqual, webcrypto } from 'node:
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import type { OfMajorVersion } from '../../engine/majors.js';
+import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { below, noObject, sha256, type ObjectStore, type StoredObject } from '../stores/object-store.js';
 import { VOLUME_OBJECT, type SegmentForm } from './names.js';
 
@@ -220,7 +220,12 @@ export async function prepareVolume(
   const key = encrypt ? await derive(passphrase!, salt) : null;
   const encryption = key && { salt: salt.toString('hex'), check: checkOf(key) };
   return {
-    facts: await writeVolumeFacts(store, { format: FORMAT, ...volume, encryption }),
+    facts: await writeVolumeFacts(store, {
+      format: FORMAT,
+      ...volume,
+      postgresMajor: majorOf(volume).postgresMajor,
+      encryption,
+    }),
     key,
   };
 }

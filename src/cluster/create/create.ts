@@ -156,6 +156,7 @@ export async function createCluster(options: CreateOptions): Promise<CreatedClus
 export async function adoptCluster(options: AdoptOptions): Promise<CreatedCluster> {
   const pgdata = path.resolve(options.pgdata);
   let unlogged: string[] = [];
+  assertEmpty(clusterLayout(options.root).root);
   const major = await majorOfDirectory(pgdata);
   const created = await buildCluster({ ...options, major }, async (install, scratch) => {
     options.progress?.(`checking ${pgdata}`);

@@ -1,5 +1,6 @@
 /** Paths in a data directory, and the relations and SLRUs that they stand for, translated both ways. */
 import { DbError } from '../../engine/errors.js';
+import { MAJORS } from '../../engine/majors.js';
 import { RELSEG_SIZE } from '../../engine/page/constants.js';
 import { ForkNumber, type RelFileLocator } from '../../engine/wal/types.js';
 import {
@@ -19,8 +20,11 @@ export type FileContents = Readonly<
   | { kind: 'slru'; slru: SlruName; firstBlock: number }
 >;
 
+const VERSIONS = MAJORS.map(({ postgresMajor, catalogVersion }) => `${postgresMajor}_${catalogVersion}`).join(
+  '|',
+);
 const RELATION = new RegExp(
-  `^(?:global|base/(?<db>\\d+)|pg_tblspc/(?<spc>\\d+)/PG_\\d+_\\d+/(?<spcDb>\\d+))/(?<rel>\\d+)(?:_(?<fork>fsm|vm|init))?(?:\\.(?<seg>\\d+))?$`,
+  `^(?:global|base/(?<db>\\d+)|pg_tblspc/(?<spc>\\d+)/PG_(?:${VERSIONS})/(?<spcDb>\\d+))/(?<rel>\\d+)(?:_(?<fork>fsm|vm|init))?(?:\\.(?<seg>\\d+))?$`,
 );
 const SLRU =
   /^(?<dir>pg_xact|pg_multixact\/offsets|pg_multixact\/members|pg_commit_ts)\/(?<seg>[0-9A-F]{4,6})$/;
