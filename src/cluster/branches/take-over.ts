@@ -43,7 +43,7 @@ export interface TakeOverOptions {
   /** The branch that is about to take the other's place. No compute of it runs. */
   readonly next: Branch;
   readonly replacedId: string;
-  /** It has all that the replaced volume has committed, so the jobs of that go on in it. */
+  /** It has all that the replaced volume has committed, so its subscriptions and jobs continue. */
   readonly isContinued?: boolean;
   readonly timeoutMs: number;
 }

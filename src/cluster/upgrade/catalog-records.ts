@@ -146,7 +146,7 @@ async function* images(rel: RelFileLocator, { fork, files }: RelationFiles): Asy
   }
 }
 
-/** pg_upgrade numbers replication origins anew. */
+/** pg_upgrade gives replication origins new IDs. */
 async function* origins(dataDir: string, manifest: DataDirManifest): AsyncGenerator<NewRecord> {
   for (const { id } of manifest.origins)
     yield record(Rmgr.ReplicationOrigin, Op.dropOrigin, words(id).subarray(0, 2));
