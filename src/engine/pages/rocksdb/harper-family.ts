@@ -1,5 +1,5 @@
 /** One column family in Harper's add-on: reads, and atomic writes. */
-import type { NativeBatch, ReadMode, ReadResult } from './binding.js';
+import { AFTER_LAST_KEY, FIRST_KEY, type NativeBatch, type ReadMode, type ReadResult } from './binding.js';
 import type { Addon, Database, Slice, Transaction } from './harper-addon.js';
 
 /** Shared by all stores, since every call is synchronous. */
@@ -10,6 +10,9 @@ const LENGTHS = new Uint32Array(2);
 const CACHED = { fillCache: true, asyncIO: false };
 const UNCACHED = { fillCache: false, asyncIO: false };
 const NO_SNAPSHOT = { disableSnapshot: true };
+/** A rewrite is repeated while the blob files have more than this share of garbage. */
+const GARBAGE_LEFT = 1 / 32;
+const REWRITES_MAX = 3;
 
 function copyOf(shared: Buffer, length: number): Buffer {
   const copy = Buffer.allocUnsafe(length);
@@ -74,6 +77,19 @@ export class Family {
 
   compact(gte: Buffer, lt: Buffer, bottommost: boolean): Promise<void> {
     return new Promise((resolve, reject) => this.db.compact(resolve, reject, gte, lt, bottommost));
+  }
+
+  /**
+   * Compacts everything, and writes new blob files without the garbage. RocksDB skips the tables that an automatic
+   * compaction writes meanwhile, and one such table can keep all old blob files. So the result is checked.
+   */
+  async rewrite(isStopped: () => boolean): Promise<void> {
+    for (let attempt = 1; attempt <= REWRITES_MAX; attempt++) {
+      await this.compact(FIRST_KEY, AFTER_LAST_KEY, true);
+      if (isStopped()) return;
+      if (this.count('live-blob-file-garbage-size') <= this.count('live-blob-file-size') * GARBAGE_LEFT)
+        return;
+    }
   }
 
   /** Writes atomically what `fill` puts into the transaction. */

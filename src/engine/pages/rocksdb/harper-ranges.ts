@@ -126,8 +126,7 @@ export class HiddenRanges {
         else if (range.deleted < COMPACT_ROWS) this.forget(range);
         else {
           await this.rows.compact(range.gte, range.lt, false);
-          if (!this.isStopped && this.isMostlyGarbage)
-            await this.rows.compact(FIRST_KEY, AFTER_LAST_KEY, true);
+          if (!this.isStopped && this.isMostlyGarbage) await this.rows.rewrite(() => this.isStopped);
           range.deleted = 0;
         }
       }

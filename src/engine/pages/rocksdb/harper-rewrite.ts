@@ -46,9 +46,10 @@ export class Rewriter {
         const liveBytes = (stored * kept) / (kept + this.deletedRows);
         this.deletedRows = 0;
         const { bavail, bsize } = await statfs(this.dir);
+        if (this.isStopped) return;
+        if (bavail * bsize >= liveBytes * SPACE_NEEDED) await rows.rewrite(() => this.isStopped);
         // Without space for a rewrite, an ordinary compaction still frees the rows that are not in blob files.
-        if (!this.isStopped)
-          await rows.compact(FIRST_KEY, AFTER_LAST_KEY, bavail * bsize >= liveBytes * SPACE_NEEDED);
+        else await rows.compact(FIRST_KEY, AFTER_LAST_KEY, false);
       }
     } finally {
       this.isWorking = false;
