@@ -260,7 +260,8 @@ export class TestCluster extends ClusterDriver {
   /** Ends every process of the cluster and removes it. */
   async destroy(): Promise<void> {
     await this.close();
-    await fs.rm(this.root, { recursive: true, force: true });
+    // A killed daemon's children may still write for a moment.
+    await fs.rm(this.root, { recursive: true, force: true, maxRetries: 5 });
   }
 }
 

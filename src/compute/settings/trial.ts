@@ -9,6 +9,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { errorMessage, isDbError } from '../../engine/errors.js';
+import { clearing } from '../dirs.js';
 import { confEntries, quotedValue, type NamedFile } from '../files/named-files.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { registrations, type CustomRmgr } from '../postgres/custom-rmgr.js';
@@ -50,7 +51,10 @@ const STARTED = /^FATAL: +required WAL directory "pg_wal"/m;
 /** Directories that it wants before that. */
 const DIRECTORIES = ['global', 'pg_notify', 'pg_dynshmem'];
 
-export async function trySettings(server: TriedServer): Promise<Trial> {
+/** The daemon's exit waits for a trial, whose PostgreSQL would otherwise still write in the compute's directory. */
+export const trySettings = (server: TriedServer): Promise<Trial> => clearing(runTrial(server));
+
+async function runTrial(server: TriedServer): Promise<Trial> {
   const { install, dataDir, scratch = path.dirname(dataDir) } = server;
   const directory = await fs.mkdtemp(path.join(scratch, 'trial-'));
   try {
