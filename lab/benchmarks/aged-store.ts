@@ -34,6 +34,8 @@ const SCHEMA = `create table item (id serial primary key, key uuid unique defaul
 
 interface Contender extends System {
   readonly server: BuildCluster | PlainPostgres;
+  /** At the end of its last round. Work that continues during the others' turns counts for its next round. */
+  used?: Awaited<ReturnType<typeof usage>>;
 }
 
 /** The processor time and the written bytes of the node or the standby so far, and the end of the WAL. */
@@ -55,12 +57,12 @@ export async function sizesOf({ root, nodePids }: BuildCluster, when: string): P
 const write = (round: number): Step<Contender> => ({
   async measure(one) {
     const { server } = one;
-    const before = await usage(one);
+    const before = one.used ?? (await usage(one));
     for (let i = 0; i < LOADS; i++) await sql(server, 'insert into item (body) select * from body');
     const scattered = `select random(1, ${round * rows}) from generate_series(1, ${rows / 20})`;
     await sql(server, `update item set n = n + 1 where id in (${scattered})`);
     await one.rest();
-    const after = await usage(one);
+    const after = (one.used = await usage(one));
     const time = { [`round ${round}: processor time, s`]: (after.ms - before.ms) / 1000 };
     if (!(server instanceof BuildCluster)) return time;
     return {
