@@ -35,7 +35,7 @@ for (const walMb of numbersSetting('WAL_MB', '10,1024')) {
     // A kill in the middle of ingest would measure the backlog, not the start.
     await cluster.caughtUp();
     await cluster.killCompute();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     return timed(async () => {
       await cluster.startPrimary();
       await sql(cluster, FIRST_QUERY);

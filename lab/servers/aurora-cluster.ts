@@ -114,7 +114,7 @@ export class AuroraCluster extends ClusterDriver implements AuroraServer {
   async reconfigure(compute: DaemonSettings, { erase = false } = {}): Promise<void> {
     this.options = { ...this.options, compute };
     await this.stopPrimary();
-    if (erase) this.eraseCompute();
+    if (erase) await this.eraseCompute();
     await this.startPrimary();
   }
 

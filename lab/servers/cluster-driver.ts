@@ -11,9 +11,12 @@ import { pointInTimeComputes } from '../../src/cluster/directory/point-in-time-r
 import { computePid, storageDaemonName, storagePid } from '../../src/cluster/directory/running.js';
 import { ClusterManager } from '../../src/cluster/manager/manager.js';
 import type { ClusterReport } from '../../src/cluster/status/status.js';
-import { postmasterOf } from '../../src/compute/postgres/former.js';
+import { dataDirs } from '../../src/compute/dirs.js';
+import { freeSharedMemory, postmasterOf } from '../../src/compute/postgres/former.js';
+import { postgresOf } from '../../src/compute/postgres/install.js';
 import type { StopMode } from '../../src/compute/postgres/process.js';
-import { DbError } from '../../src/engine/errors.js';
+import { unlessAbsent } from '../../src/engine/absent-files.js';
+import { DbError, errorMessage } from '../../src/engine/errors.js';
 import type { Settings } from '../../src/experiment.js';
 import { gone } from '../../src/net/daemon/pid-file.js';
 import { Sessions } from './sessions.js';
@@ -25,6 +28,18 @@ const ENDING_MS = 10_000;
 
 const postmasterIn = (computeDir: string): number | null =>
   postmasterOf(path.join(computeDir, 'pgdata', 'postmaster.pid'));
+
+/** Only its data directory leads to the shared memory of a killed postmaster, so call this before removing that. */
+async function freeMemoryOfKilled(layout: ClusterLayout, computeDir: string): Promise<void> {
+  for (const dir of await unlessAbsent(dataDirs(computeDir), [])) {
+    if (!existsSync(path.join(dir, 'postmaster.pid'))) continue;
+    const install = await postgresOf(Cluster.use(layout.root, ({ manifest }) => manifest.volume));
+    // Tests damage data directories on purpose, and clean up all the same.
+    await freeSharedMemory(install, dir).catch((err: unknown) =>
+      process.emitWarning(`shared memory of ${dir} may remain: ${errorMessage(err)}`),
+    );
+  }
+}
 
 export abstract class ClusterDriver {
   readonly layout: ClusterLayout;
@@ -97,7 +112,8 @@ export abstract class ClusterDriver {
   }
 
   /** Removes all files of the primary, which must not run. */
-  eraseCompute(): void {
+  async eraseCompute(): Promise<void> {
+    await freeMemoryOfKilled(this.layout, this.computeDir);
     for (const name of readdirSync(this.computeDir))
       rmSync(path.join(this.computeDir, name), { recursive: true, force: true });
   }
@@ -135,6 +151,7 @@ export abstract class ClusterDriver {
         await this.end(computePid(layout, name), 'SIGKILL');
         // Only a postmaster that shuts down frees its shared memory.
         await this.end(postmasterIn(dir), 'SIGQUIT');
+        await freeMemoryOfKilled(layout, dir);
       }
     }
     if (existsSync(this.layout.manifest)) for (const { id } of this.storageNodes) await this.killStorage(id);

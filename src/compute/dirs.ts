@@ -127,7 +127,7 @@ export async function removeDirectory(directory: string): Promise<void> {
   }
 }
 
-/** Registers work on old directories, for endRemovals(). */
+/** Registers work that ends by removing a directory, for endRemovals(). */
 export function clearing<T>(work: Promise<T>): Promise<T> {
   const done = work.finally(() => unfinished.delete(done));
   unfinished.add(done);
@@ -149,10 +149,10 @@ export async function endRemovals(): Promise<void> {
   await Promise.all(running.map((child) => child.kill('SIGKILL') && once(child, 'exit')));
 }
 
-/** Lists the data directories of all other runs. */
-export async function otherDataDirs({ root, data }: RunDirs): Promise<string[]> {
+/** Lists the data directories of all runs of the compute in `root`. */
+export async function dataDirs(root: string): Promise<string[]> {
   const runs = (await fs.readdir(root)).filter((name) => name.startsWith(RUN_DIRECTORY_PREFIX));
-  return runs.map((run) => path.join(root, run, path.basename(data))).filter((dir) => dir !== data);
+  return runs.map((run) => path.join(root, run, 'data'));
 }
 
 /**

@@ -143,7 +143,7 @@ describe('e2e: back-pressure', function () {
     await eventually('back-pressure', async () => (await status()).state === 'throttled', 60_000);
     await cluster.killCompute();
     assert.ok((await broken) instanceof Error);
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     const begun = performance.now();
     await withEnvironment(COMPUTE, () => cluster.start());
     const tookMs = performance.now() - begun;

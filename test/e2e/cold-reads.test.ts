@@ -54,7 +54,7 @@ describe('e2e: on a cold compute,', function () {
 
   async function startCold(): Promise<void> {
     await cluster.stop();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     client = await cluster.client();
     // The catalogs that planning reads are not what is counted here.
@@ -163,7 +163,7 @@ describe('e2e: on a cold compute,', function () {
 
   it('writes to cold blocks are in storage after kill -9', async () => {
     await cluster.killCompute();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     client = await cluster.client();
     const { rows } = await client.query(

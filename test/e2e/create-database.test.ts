@@ -69,7 +69,7 @@ describe('e2e: databases are copied', function () {
       await computes.close();
     }
     await cluster.killCompute();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     for (const name of ['copy1', 'copy2', 'copy4'])
       assert.deepEqual(await digest((sql) => cluster.sql(sql, name)), expected);

@@ -170,7 +170,7 @@ describe('e2e: a full disk', function () {
     assert.ok(acknowledged.size > 300);
     await auditBank(watcher, acknowledged, unknown);
     await cluster.stop();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await withStorageSettings(SETTINGS, async () => {
       for (const [id, disk] of disks) await withEnvironment(disk.environment, () => cluster.startStorage(id));
       await cluster.start();

@@ -47,7 +47,7 @@ describe('e2e: a compute whose disk is only a cache', function () {
       for (const id of result.unknown) unknown.add(id);
       assert.ok(result.acknowledged.size > 0, `round ${round}: nothing was committed: ${result.errors[0]}`);
 
-      cluster.eraseCompute();
+      await cluster.eraseCompute();
       await cluster.start();
       const client = await cluster.client();
       const total = await auditBank(client, acknowledged, unknown);

@@ -300,7 +300,7 @@ describe('e2e: under faults,', function () {
     await cluster.killCompute();
     await load.stop();
     for (const pid of nodes) assert.ok(await gone(pid, PATIENCE_MS));
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     await auditBank(await cluster.client(), acknowledged, unknown);
     await cluster.amcheck();

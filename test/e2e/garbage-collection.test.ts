@@ -89,7 +89,7 @@ describe('e2e: garbage collection', function () {
       create table hot (id int primary key, n int not null, filler text not null) with (fillfactor = 50);
       insert into hot select g, 0, repeat('x', 100) from generate_series(1, 3000) g`);
     await cluster.stop();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await withStorageSettings(SETTINGS, () => cluster.start());
     const startLsn = parseLsn((await cluster.status()).computes[0]!.startLsn!);
 
@@ -198,7 +198,7 @@ describe('e2e: garbage collection', function () {
     assert.equal(after.errors, 0);
 
     await cluster.stop();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await withStorageSettings(SETTINGS, () => cluster.start());
     assert.deepEqual(await fingerprint(), seen, 'a new compute reads something else');
     await cluster.sql('create extension if not exists amcheck');

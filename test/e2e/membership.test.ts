@@ -116,7 +116,7 @@ describe('e2e: in changes of membership,', function () {
     );
     await endLoad(20);
     await cluster.stop();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     await audit();
     await cluster.amcheck();

@@ -69,7 +69,7 @@ describe('publishing', function () {
 
   async function crash(): Promise<void> {
     await cluster.killCompute();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await start();
   }
 

@@ -119,7 +119,7 @@ describe('e2e: the rebuild of a storage node', function () {
     assert.ok(acknowledged.size > 500);
     await auditBank(watcher, acknowledged, unknown);
     await cluster.stop();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     await auditBank(await cluster.client(), acknowledged, unknown);
     await cluster.amcheck();

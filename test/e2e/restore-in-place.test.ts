@@ -221,7 +221,7 @@ describe('restore in place', function () {
       return left!.value?.databases.length === 0;
     }).finally(() => nodes.close());
     await cluster.stop();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     assert.deepEqual(await rows(), ['tea', 'milk', 'since']);
   });

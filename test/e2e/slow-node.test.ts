@@ -37,7 +37,7 @@ describe('e2e: a slow storage node', function () {
     ];
     assert.equal(Number(blocks), BLOCKS);
     await cluster.stop();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     client = await cluster.client();
     // Never the next block: nothing is to be read ahead.

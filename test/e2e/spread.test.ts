@@ -111,7 +111,7 @@ describe('e2e: a spread cluster', function () {
     // The dead node starts too, but the pages must come from the new copies.
     await configurePlacement(cluster.layout.root, { isPaused: true });
     await cluster.stop();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     await cluster.killStorage('5');
     assert.equal(await sumIn(cluster), sums.main);

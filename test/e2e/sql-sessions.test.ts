@@ -287,7 +287,7 @@ describe('e2e: across sessions and restarts,', function () {
       );
     await cluster.sql(`alter system set work_mem = '7MB'`);
     await cluster.killCompute();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     // Their catalog rows are still there, their files are
     // not: the next to use those temporary schemas must cope.
@@ -337,7 +337,7 @@ describe('e2e: across sessions and restarts,', function () {
     assert.equal(before[0]!['live'], 3000);
     assert.ok(before[0]!['last_vacuum'] instanceof Date);
     await cluster.stop('fast');
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     assert.deepEqual(await cluster.sql(query), before);
     assert.deepEqual(await cluster.sql('show work_mem'), [{ work_mem: '4MB' }]);

@@ -114,7 +114,7 @@ describe('e2e: the SQL surface', function () {
 
   async function startAgain(): Promise<void> {
     await cluster.killCompute();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
   }
 

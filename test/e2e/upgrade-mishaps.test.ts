@@ -94,7 +94,7 @@ describe('e2e: an upgrade', function () {
     await rig.aurora('storage', 'replace', '2', '--delete-data');
     await settled(main);
     await main.stop();
-    main.eraseCompute();
+    await main.eraseCompute();
     await main.start();
     assert.equal(await majorOn(main), NEW);
     await assertWhole(main, dump);
@@ -133,7 +133,7 @@ describe('e2e: an upgrade', function () {
     await main.sql('vacuum');
     const later = await dumpOf(main);
     await main.stop();
-    main.eraseCompute();
+    await main.eraseCompute();
     await main.start();
     const small =
       'select next_multixact_id::text::bigint < 9999 and next_oid < 99999 from pg_control_checkpoint()';

@@ -118,7 +118,7 @@ describe(`e2e: a cluster of PostgreSQL ${OLD}`, function () {
     await rig.aurora('storage', 'replace', '1', '--delete-data');
     for (const id of ['2', '3']) await rig.aurora('storage', 'remove', id, '--delete-data');
     await cluster.stop();
-    cluster.eraseCompute();
+    await cluster.eraseCompute();
     await cluster.start();
     await assertWhole(cluster, now);
 

@@ -5,14 +5,17 @@
 import { execFile } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Logger } from 'pino';
 import { readIfThere } from '../../engine/absent-files.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError, errorMessage } from '../../engine/errors.js';
 import { serverCommand, type PgInstall } from './install.js';
 
 const TIMEOUT_MS = 10_000;
 const ASK_MS = 20;
+/** How long the sessions of a killed postmaster may take to notice, and to end. */
+const SESSIONS_MS = 2000;
 
 /**
  * Waits for a postmaster that a killed daemon has left behind (it gets SIGQUIT when its parent dies), and
@@ -39,7 +42,7 @@ export async function evictFormerPostgres(
 /**
  * Frees the shared memory of a killed postmaster. Linux keeps it, and has only 4096 ids. PostgreSQL frees it
  * when it starts in the same data directory, which no server here does, so its settings check is run there
- * instead. Throws that program's error, for instance while an old session is still alive.
+ * instead. Throws that program's error, for instance if an old session stays alive.
  */
 export async function freeSharedMemory(install: PgInstall, dataDir: string): Promise<void> {
   const lockFile = path.join(dataDir, 'postmaster.pid');
@@ -47,7 +50,13 @@ export async function freeSharedMemory(install: PgInstall, dataDir: string): Pro
   rmSync(lockFile, { force: true }); // its pid may be another program's by now
   const small = ['--config_file=/dev/null', '--shared_buffers=16', '--huge_pages=off'];
   const { file, args, options } = serverCommand(install, ['--check', '-D', dataDir, ...small], {});
-  await promisify(execFile)(file, args, { ...options, cwd: '/', timeout: TIMEOUT_MS });
+  for (const deadline = performance.now() + SESSIONS_MS; ; await sleep(ASK_MS))
+    try {
+      await promisify(execFile)(file, args, { ...options, cwd: '/', timeout: TIMEOUT_MS });
+      return;
+    } catch (err) {
+      if (performance.now() > deadline || !errorMessage(err).includes('is still in use')) throw err;
+    }
 }
 
 async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void> {
@@ -66,7 +75,7 @@ async function evict(lockFile: string, log: Pick<Logger, 'info'>): Promise<void>
       signal(pid, 'SIGKILL');
       killed = true;
     }
-    await new Promise((resolve) => setTimeout(resolve, ASK_MS)); // not our child: there is no event to wait for
+    await sleep(ASK_MS); // not our child: there is no event to wait for
   }
 }
 

@@ -6,7 +6,7 @@ import { DbError, errnoWords, errorMessage } from '../../engine/errors.js';
 import {
   clearing,
   newRunDirs,
-  otherDataDirs,
+  dataDirs,
   publishRun,
   removeDirectory,
   removeOtherRuns,
@@ -113,7 +113,7 @@ export function useDirectories(
   const warn = (what: string) => (err: unknown) => log.warn({ err: errorMessage(err) }, what);
   const clear = async (): Promise<void> => {
     // They are listed now, because the next run may begin before they are removed.
-    const others = await otherDataDirs(dirs);
+    const others = (await dataDirs(dirs.root)).filter((dir) => dir !== dirs.data);
     for (const dir of others)
       await freeSharedMemory(install, dir).catch(
         warn('could not free the shared memory of a killed PostgreSQL'),
