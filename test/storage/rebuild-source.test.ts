@@ -1,6 +1,9 @@
-// When damaged pages that were set aside are wanted again.
+// What a rebuild asks of damaged peers, and when damaged pages that were set aside are wanted again.
 import assert from 'node:assert/strict';
 import { pino } from 'pino';
+import { DbError } from '../../src/engine/errors.js';
+import { lsn } from '../../src/engine/lsn.js';
+import type { RebuildStep } from '../../src/engine/pages/upkeep/rebuild.js';
 import type { NodeStatus } from '../../src/net/node-status.js';
 import type { Peers } from '../../src/storage/volume/members/peers.js';
 import { RebuildSource } from '../../src/storage/volume/repair/rebuild-source.js';
@@ -9,13 +12,19 @@ interface Said {
   applied?: number;
   /** Its own pages are damaged. */
   damaged?: boolean;
+  /** Its answer to a request for these pages. */
+  pages?: (blknos: number[]) => unknown[];
 }
 
 /** The source of node 2, whose peers say this of themselves. */
 function source(peers: Record<string, Said>, nothingToLose = true): RebuildSource {
-  const all = Object.entries(peers).map(([id, { applied = 1000, damaged = false }]) => ({
+  const all = Object.entries(peers).map(([id, { applied = 1000, damaged = false, pages }]) => ({
     id,
-    client: {},
+    client: {
+      renewLease: async () => ({ ttlMs: 1000 }),
+      basePages: async ({ blkno, count }: { blkno: number; count: number }) =>
+        pages!(Array.from({ length: count }, (_, i) => blkno + i)),
+    },
     lastError: null,
     status: {
       voter: true,
@@ -29,10 +38,33 @@ function source(peers: Record<string, Said>, nothingToLose = true): RebuildSourc
   }));
   return new RebuildSource(
     () => ({ all, connected: all }) as unknown as Peers,
-    { nodeId: '2', nothingToLose: () => nothingToLose, groups: () => [] },
+    { nodeId: '2', nothingToLose: () => nothingToLose, groups: () => [0] },
     pino({ level: 'silent' }),
   );
 }
+
+describe('a run of pages that only damaged peers hold', () => {
+  const fail = (code: 'PAGE_NOT_HERE' | 'PAGE_STORE_DAMAGED' | 'PAGE_GONE_BY_GC'): never => {
+    throw new DbError(code, code);
+  };
+  const holder = (parity: number, otherwise: 'PAGE_NOT_HERE' | 'PAGE_STORE_DAMAGED'): Said => ({
+    damaged: true,
+    pages: (blknos) => (blknos.every((blkno) => blkno % 2 === parity) ? blknos : fail(otherwise)),
+  });
+  const rebuiltLater: Said = { pages: () => fail('PAGE_GONE_BY_GC') };
+  const step = { kind: 'rel', rel: {}, first: 0, count: 5 } as unknown as RebuildStep;
+
+  for (const code of ['PAGE_NOT_HERE', 'PAGE_STORE_DAMAGED'] as const)
+    it(`is put together after ${code}, although a healthy peer has no such history`, async () => {
+      const peers = source({ 1: holder(0, code), 3: holder(1, code), 4: rebuiltLater });
+      assert.deepEqual(await peers.fetch(step, lsn(1000)), [0, 1, 2, 3, 4]);
+    });
+
+  it('is gone if one of its pages is', async () => {
+    const peers = source({ 1: holder(0, 'PAGE_NOT_HERE'), 4: rebuiltLater });
+    assert.equal(await peers.fetch(step, lsn(1000)), null);
+  });
+});
 
 describe('pages that were set aside', () => {
   const wanted = (peers: Record<string, Said>, unreadable = true): boolean =>

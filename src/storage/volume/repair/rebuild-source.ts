@@ -163,8 +163,7 @@ export class RebuildSource {
     try {
       return await this.fetchWhole(step, at, known);
     } catch (err) {
-      const isOfOnePage = isDbError(err, 'PAGE_STORE_DAMAGED') || isDbError(err, 'PAGE_NOT_HERE');
-      if (step.count === 1 || !isOfOnePage) throw err;
+      if (step.count === 1 || !isOfOnePage(err)) throw err;
     }
     // A page that one peer has damaged, or does not hold, may be good on another, so the step is split.
     const half = Math.floor(step.count / 2);
@@ -177,6 +176,7 @@ export class RebuildSource {
   private async fetchWhole(step: RebuildStep, at: Lsn, known: readonly Lsn[]): Promise<BaseImage[] | null> {
     const able = this.candidates().filter(({ status }) => status.appliedLsn >= at);
     let lastError: unknown = null;
+    let pageError: unknown = null;
     let gone = 0;
     let withoutGroup = 0;
     for (const peer of able) {
@@ -185,6 +185,7 @@ export class RebuildSource {
         this.peer = peer.id;
         return images;
       } catch (err) {
+        if (isOfOnePage(err)) pageError ??= err;
         if (isDbError(err, 'PAGE_NOT_HERE')) {
           lastError ??= err;
           withoutGroup += 1;
@@ -195,6 +196,8 @@ export class RebuildSource {
         this.logger.warn({ peer: peer.id, err }, `rebuild: node ${peer.id}: ${errorMessage(err)}`);
       }
     }
+    // That peer may have the other pages, whatever the rest have said.
+    if (step.count > 1 && pageError !== null) throw pageError;
     if (gone > 0 && gone + withoutGroup === able.length) return null;
     throw lastError ?? noPeer(at);
   }
@@ -219,6 +222,10 @@ export class RebuildSource {
     this.leaseTtlMs = Math.min(...held.map(({ ttlMs }) => ttlMs));
     this.leasedAtMs = performance.now();
   }
+}
+
+function isOfOnePage(err: unknown): boolean {
+  return isDbError(err, 'PAGE_STORE_DAMAGED') || isDbError(err, 'PAGE_NOT_HERE');
 }
 
 function fetchFrom(
