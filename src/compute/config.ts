@@ -132,6 +132,11 @@ export interface ComputeConfig {
   resetsFile: string | null;
   /** If this file exists, the next primary disables subscriptions and pg_cron's jobs, and removes it. */
   copiedFile: string | null;
+  /**
+   * The private directory with the connection to the server that the volume follows, and the settings files that
+   * were changed meanwhile; null: there is none.
+   */
+  followDir: string | null;
   /** Port for /metrics and /healthz; null = only on the control socket. */
   metricsPort: number | null;
   /**
@@ -189,6 +194,7 @@ const DEFAULTS = {
   postgresLog: null,
   resetsFile: null,
   copiedFile: null,
+  followDir: null,
   metricsPort: null,
   metricsHost: '127.0.0.1',
   logLevel: 'info',
@@ -282,7 +288,7 @@ export function loadComputeConfig(file: string): ComputeConfig {
   if (new Set(config.storage.map((node) => node.id)).size !== voters)
     throw bad('storage', 'a list of nodes with different ids');
   majorOf(config);
-  for (const field of ['pgBindir', 'runAs', 'postgresLog', 'resetsFile', 'copiedFile'] as const) {
+  for (const field of ['pgBindir', 'runAs', 'postgresLog', 'resetsFile', 'copiedFile', 'followDir'] as const) {
     if (config[field] !== null && typeof config[field] !== 'string') throw bad(field, 'text or null');
   }
   if (!LOG_LEVELS.includes(config.logLevel)) throw bad('logLevel', `one of ${LOG_LEVELS.join(', ')}`);

@@ -16,7 +16,7 @@ import type {
   Step,
 } from '../engine/computes/lifecycle/types.js';
 import { bestSuccessor } from '../engine/computes/policy.js';
-import { DbError, errorMessage } from '../engine/errors.js';
+import { DbError, errorMessage, isDbError } from '../engine/errors.js';
 import { INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { requestedMajor, UNRECORDED_MAJOR } from '../engine/majors.js';
 import { RefusalLog } from '../net/refusal-log.js';
@@ -31,6 +31,9 @@ import { controlSocketPath, type ComputeStatus } from './control/status.js';
 import { answerQuestions, ControlServer } from './control/server.js';
 import { FailoverWatch } from './failover/watch.js';
 import { OtherComputes } from './failover/other-computes.js';
+import { assertDemotable, assertPromotable, changeMode, type PromotionTerms } from './follow/mode-change.js';
+import { FollowingRun } from './follow/run.js';
+import { writeSource } from './replication/source.js';
 import { computeMetrics } from './control/metrics.js';
 import { PrimaryDuties } from './primary/duties.js';
 import { removeLastPrimary, writeLastPrimary } from './failover/last-primary.js';
@@ -60,6 +63,10 @@ function answered(yes: boolean): Outcome {
   return { type: 'answered', yes };
 }
 
+function notServing(what: string): DbError {
+  return new DbError('COMPUTE_NOT_READY', `the compute is not ${what} at this moment`, { reaction: 'retry' });
+}
+
 function bindirFor({ postgresMajor, pgBindir, pgBindirs }: ComputeConfig, major: number): string | null {
   return major === postgresMajor ? pgBindir : (pgBindirs[major] ?? null);
 }
@@ -69,6 +76,8 @@ export class ComputeDaemon {
   private lifecycle: Lifecycle;
   private primary: PrimaryRun | null = null;
   private replica: ReplicaRun | null = null;
+  /** Takes the place of `primary` while the volume follows another server. */
+  private following: FollowingRun | null = null;
   /** The configuration for the new volume, once main has changed. */
   private nextConfig: ComputeConfig | null = null;
   private checkpointAfter: Lsn = INVALID_LSN;
@@ -105,6 +114,7 @@ export class ComputeDaemon {
     this.others = new OtherComputes(context, this.beacon);
     this.sleeper = new Sleeper(context, activator, this.beacon, {
       role: () => this.lifecycle.role,
+      isFollower: () => this.following !== null,
       status: () => this.status(),
       goToSleep: () => this.dispatch({ type: 'sleep', at: new Date().toISOString() }),
     });
@@ -118,7 +128,7 @@ export class ComputeDaemon {
       if (roster?.update(this.beacon.computes()))
         for (const node of links.connected()) void exchangeReleases(context, node);
       this.others.update(this.lifecycle.role);
-      this.replica?.heard(this.beacon.commitLsn);
+      this.present.replica?.heard(this.beacon.commitLsn);
     });
   }
 
@@ -148,6 +158,12 @@ export class ComputeDaemon {
             const { postgresMajor } = requestedMajor(major);
             const programs = { ...config, postgresMajor, pgBindir: bindirFor(config, postgresMajor) };
             return inventoryOf(await postgresOf(programs, { mayFetch: false }), icuLocales);
+          },
+          source: {
+            restart: async () => daemon.following?.follower.restart(),
+            forget: () => daemon.forgetSource(),
+            promote: (terms, keepsSlot) => daemon.promoteVolume(terms, keepsSlot),
+            demote: () => daemon.demoteVolume(),
           },
           sleep: {
             activity: () => daemon.sleeper.activity(),
@@ -216,6 +232,10 @@ export class ComputeDaemon {
       await this.replica.reload(from);
       return from;
     }
+    if (this.following) {
+      await this.following.reload();
+      return INVALID_LSN;
+    }
     if (!this.primary)
       throw new DbError('COMPUTE_NOT_READY', 'PostgreSQL is not running yet', { reaction: 'retry' });
     await this.primary.reload();
@@ -246,7 +266,35 @@ export class ComputeDaemon {
 
   private get present(): Present {
     const { role, phase, problem } = this.lifecycle;
-    return { role, state: phase, primary: this.primary, replica: this.replica, problem };
+    const { primary, following } = this;
+    if (!following) return { role, state: phase, primary, replica: this.replica, problem };
+    const { replica } = following;
+    const state = phase === 'running' && !replica ? 'starting' : phase;
+    return { role, state, primary, replica, following, problem: problem ?? following.problem };
+  }
+
+  private async forgetSource(): Promise<void> {
+    const { followDir } = this.context.config;
+    if (followDir !== null) await writeSource(followDir, null);
+    await this.following?.follower.restart();
+  }
+
+  /** Throws FOLLOW_INCOMPLETE, COMPUTE_NOT_READY. */
+  private async promoteVolume(terms: PromotionTerms, keepsSlot: boolean): Promise<void> {
+    const { context, following } = this;
+    if (following) await assertPromotable(context, following, terms);
+    const source = following?.follower.source;
+    if (source && keepsSlot) await writeSource(context.config.followDir!, { ...source, keepsSlot });
+    if (!following || following !== this.following) throw notServing('following');
+    this.dispatch({ type: 'change-mode', to: 'primary' });
+  }
+
+  /** Throws FOLLOW_INCOMPLETE, COMPUTE_NOT_READY. */
+  private async demoteVolume(): Promise<void> {
+    const { primary } = this;
+    if (primary) await assertDemotable(this.context);
+    if (!primary || primary !== this.primary) throw notServing('the primary');
+    this.dispatch({ type: 'change-mode', to: 'following' });
   }
 
   private mainChanged(main: MainBranchStatus): void {
@@ -313,14 +361,16 @@ export class ComputeDaemon {
         return answered((await this.sleeper.otherPrimarySleeps()) || others.hasPrimary());
       case 'start-primary':
         context.install = await currentInstall(context.config, context.install);
-        this.primary = await PrimaryRun.start(context, signal);
-        return { type: 'started', epoch: this.primary.parts.writer.epoch };
+        return { type: 'started', epoch: await this.startWriter(signal) };
       case 'check-overtaken':
         return answered(await others.overtaken(step.epoch));
       case 'pause-primary':
         return untilStopped(sleep(PRIMARY_RETRY_MS, DONE), signal);
       case 'serve-primary':
-        return this.servePrimary(this.primary!);
+        return this.following ? this.serveFollower(this.following) : this.servePrimary(this.primary!);
+      case 'change-mode':
+        if (!(await others.overtaken(step.epoch))) await changeMode(context, step.to, signal);
+        return DONE;
       case 'save-prefetch-list':
         await this.primary!.parts.source.savePrefetchList();
         return DONE;
@@ -371,12 +421,9 @@ export class ComputeDaemon {
         return this.sleeper.updateActivator();
       case 'refuse-clients':
         return this.activator.refuse(effect.message);
-      case 'admit-clients': {
-        const { postgres, dirs } = (this.primary ?? this.replica)!.parts;
-        void this.sleeper.started(postgres.pid, dirs).then(this.onReady);
-        this.onReady = () => undefined;
-        return;
-      }
+      case 'admit-clients':
+        // A follower's standby comes later, and may come several times.
+        return this.following ? undefined : this.admitClients((this.primary ?? this.replica)!);
       case 'record-primary':
         return this.recordPrimary(effect.epoch);
       case 'start-failover-watch':
@@ -392,7 +439,7 @@ export class ComputeDaemon {
         this.sleeper.ended();
         return this.stopRun(effect.mode, effect.withinMs);
       case 'forget-run':
-        this.primary = this.replica = null;
+        this.primary = this.replica = this.following = null;
         return;
       case 'request-switchover':
         return void this.handOver(effect.successor).catch((err: unknown) =>
@@ -401,9 +448,33 @@ export class ComputeDaemon {
     }
   }
 
+  /** Returns the epoch. The storage nodes refuse a primary while the volume follows, and fence nobody for it. */
+  private async startWriter(stop: AbortSignal): Promise<number> {
+    try {
+      this.primary = await PrimaryRun.start(this.context, stop);
+      return this.primary.parts.writer.epoch;
+    } catch (err) {
+      if (!isDbError(err, 'VOLUME_FOLLOWING')) throw err;
+    }
+    try {
+      this.following = await FollowingRun.start(this.context, stop);
+      return this.following.epoch.writer.epoch;
+    } catch (cause) {
+      if (!isDbError(cause, 'VOLUME_NOT_FOLLOWING')) throw cause;
+      throw new DbError('QUORUM_LOST', 'the mode of the volume has changed during the election', { cause });
+    }
+  }
+
+  private admitClients({ parts: { postgres, dirs } }: PrimaryRun | ReplicaRun): void {
+    void this.sleeper.started(postgres.pid, dirs).then(this.onReady);
+    this.onReady = () => undefined;
+  }
+
   private stopRun(mode: StopMode, withinMs: number | undefined): void {
-    const run = (this.primary ?? this.replica)!;
-    if (this.lifecycle.stopMode === null) run.parts.warmth.expectNextRun();
+    const run = (this.primary ?? this.following ?? this.replica)!;
+    const { stopMode, nextMode } = this.lifecycle;
+    if (stopMode === null) (this.primary ?? this.present.replica)?.parts.warmth.expectNextRun();
+    if (this.primary && nextMode === 'following') this.primary.endsAtCheckpoint = true;
     const stop = (how: StopMode): Promise<void> =>
       run
         .stop(how)
@@ -431,6 +502,16 @@ export class ComputeDaemon {
     isolation.close();
     duties.close();
     return { type: 'ended', reason };
+  }
+
+  private async serveFollower(run: FollowingRun): Promise<Outcome> {
+    const isolation = new IsolationWatch(this.context, this.beacon, (why) => void run.abandon(why));
+    const started = (replica: ReplicaRun): void => {
+      this.beacon.heartbeat();
+      this.admitClients(replica);
+    };
+    const serving = run.serve({ started, ended: () => this.sleeper.ended() });
+    return { type: 'ended', reason: await serving.finally(() => isolation.close()) };
   }
 
   private recordPrimary(epoch: number): void {

@@ -23,6 +23,7 @@ import {
   within,
   type Session,
 } from './session.js';
+import { FOLLOWING_REFUSAL } from '../engine/computes/types.js';
 import { KeyFinder, keyOfCancel, type Refusal } from '../pgwire/startup.js';
 
 /** The options of a gateway that serves all branches. */
@@ -67,6 +68,12 @@ const NO_SERVER: Readonly<Record<Purpose, Refusal>> = {
 };
 
 const MALFORMED: Refusal = { sqlstate: '08P01', message: 'invalid startup packet layout' };
+
+/** With this SQLSTATE, a client that has a list of hosts tries the next. */
+function following(source: string): Refusal {
+  const hint = 'Write to that server, or connect to the port for readers.';
+  return { sqlstate: '57P03', message: `${FOLLOWING_REFUSAL} ${source}`, hint };
+}
 
 function noServerOf({ name, isMain }: KnownBranch, purpose: Purpose): Refusal {
   if (isMain) return NO_SERVER[purpose];
@@ -223,7 +230,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
     if (tooMany) return client.refuse(TOO_MANY, OPENING_MS);
     const { route } = this;
-    const found = await this.findServer(client, null, async () => ({ route, server: route.choose(purpose) }));
+    const found = await this.findServer(client, purpose, null, async () => ({ route, server: route.choose(purpose) }));
     if (found === null || 'sqlstate' in found) return client.refuse(found ?? NO_SERVER[purpose], OPENING_MS);
     await this.converse(client, purpose, found, client.handOn());
   }
@@ -244,7 +251,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     if (startup === null) return client.refuse(MALFORMED, OPENING_MS);
     const named = await routes.find([...namingsInHost(serverName, domain), ...startup.namings]);
     if ('sqlstate' in named) return client.refuse(named, OPENING_MS);
-    const found = await this.findServer(client, certificate, async (isFirst) => {
+    const found = await this.findServer(client, purpose, certificate, async (isFirst) => {
       const branch = isFirst ? named : await routes.follow(named);
       return 'sqlstate' in branch ? branch : routes.pick(branch, purpose);
     });
@@ -260,6 +267,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
    */
   private findServer(
     client: Client,
+    purpose: Purpose,
     certificate: LoadedCertificate | null,
     pick: (isFirst: boolean) => Promise<Picked | Refusal>,
   ): Promise<Connected | Refusal | null> {
@@ -268,6 +276,8 @@ export class Gateway extends EventEmitter<GatewayEvents> {
         const picked = await pick(isFirst);
         if ('sqlstate' in picked) return picked;
         const { route, server } = picked;
+        const { source } = route.routing;
+        if (purpose === 'write' && source !== undefined) return following(source);
         route.waiting++;
         try {
           const socket = server && (await reach(server, certificate, over));

@@ -10,7 +10,7 @@ import {
   type FailoverTimes,
   type NodeReport,
 } from '../engine/computes/policy.js';
-import type { KnownCompute } from '../engine/computes/types.js';
+import { followedBy, type KnownCompute } from '../engine/computes/types.js';
 import { DbError } from '../engine/errors.js';
 
 /** A compute as a server for clients. */
@@ -38,6 +38,8 @@ export interface Routing {
   readonly cutOff: ReadonlySet<string>;
   /** The writer is asleep or waking, and its activator accepts the clients. */
   readonly isAtActivator?: true;
+  /** The server that the volume follows. There is no writer then. */
+  readonly source?: string;
 }
 
 /** The routing to a primary that sleeps. */
@@ -98,8 +100,10 @@ export function routingOf(reports: readonly NodeReport[], rules: RoutingRules, b
   const replicas = living.filter(
     (c) => c.role === 'replica' && takesClients(c) && c.lagMs <= lagMsMax && isHeardAnywhere(c),
   );
+  const source = known ? primary && followedBy(primary) : before.source;
   return {
-    writer,
+    writer: source ? null : writer,
+    ...(source && { source }),
     readers:
       replicas.length > 0
         ? replicas.map((replica) => ({ ...targetOf(replica), lagMs: replica.lagMs }))

@@ -8,6 +8,8 @@ import type { ReadShare } from '../nodes/read-router.js';
 import type { ReplicaRun } from '../replica/run.js';
 import { COMMIT_BUCKETS_SECONDS, type CommitLatency } from '../shipping/commit-latency.js';
 import type { RunContext } from '../run/context.js';
+import type { FollowingRun } from '../follow/run.js';
+import type { VolumeWriter } from '../shipping/volume-writer.js';
 import type { PointInTimeRun } from '../point-in-time/run.js';
 import type { PrimaryRun } from '../primary/run.js';
 
@@ -17,9 +19,12 @@ type Metrics = { [name: string]: { help: string; value(now: CurrentRuns): number
 export interface CurrentRuns {
   primary: PrimaryRun | null;
   replica: ReplicaRun | null;
+  following?: FollowingRun | null;
   past?: PointInTimeRun | null;
 }
 
+const writer = ({ primary, following }: CurrentRuns): VolumeWriter | undefined =>
+  primary?.parts.writer ?? following?.epoch.writer;
 const either = ({ primary, replica, past }: CurrentRuns): PrimaryRun | ReplicaRun | PointInTimeRun | null =>
   primary ?? replica ?? past ?? null;
 const pages = (now: CurrentRuns): Partial<PageAgentCounters> => either(now)?.parts.agent.counters ?? {};
@@ -34,10 +39,26 @@ const GAUGES: Metrics = {
     help: '1 while PostgreSQL runs, or sleeps and is ready to wake',
     value: (now) => (either(now)?.parts.postgres.running ? 1 : 0),
   },
-  primary: { help: '1 while it is the writer', value: ({ primary }) => (primary ? 1 : 0) },
+  primary: { help: '1 while it is the writer', value: (now) => (writer(now) ? 1 : 0) },
+  following: {
+    help: '1 while it is the writer of a volume that follows another server',
+    value: ({ following }) => (following ? 1 : 0),
+  },
+  follow_streaming: {
+    help: "1 while it receives that server's WAL",
+    value: ({ following }) => Number(following?.follower.status.state === 'streaming'),
+  },
+  follow_lag_bytes: {
+    help: 'WAL that the followed server is known to have, and no write quorum has yet',
+    value: ({ following }) => following?.follower.status.lagBytes ?? 0,
+  },
+  follow_lag_seconds: {
+    help: 'Age of the data of the followed server; it grows while that is not reached',
+    value: ({ following }) => (following?.follower.status.lagMs ?? 0) / 1000,
+  },
   epoch: {
     help: "The writer's epoch",
-    value: ({ primary, replica }) => primary?.parts.writer.epoch ?? replica?.parts.relay.epoch ?? 0,
+    value: (now) => writer(now)?.epoch ?? now.replica?.parts.relay.epoch ?? 0,
   },
   cache_bytes: {
     help: 'Disk space used by database files',
@@ -57,19 +78,19 @@ const GAUGES: Metrics = {
   },
   commit_lsn_bytes: {
     help: 'Commit LSN; on a replica, the newest that it has received',
-    value: ({ primary, replica }) => primary?.parts.writer.commitLsn ?? replica?.parts.relay.commitLsn ?? 0,
+    value: (now) => writer(now)?.commitLsn ?? now.replica?.parts.relay.commitLsn ?? 0,
   },
   uncommitted_bytes: {
     help: 'WAL that no write quorum holds yet',
-    value: ({ primary }) => primary?.parts.writer.uncommittedBytes ?? 0,
+    value: (now) => writer(now)?.uncommittedBytes ?? 0,
   },
   commit_stalled_seconds: {
     help: 'How long WAL has waited without any of it being committed; such commits are in no histogram yet',
-    value: ({ primary }) => (primary?.parts.writer.stalledForMs ?? 0) / 1000,
+    value: (now) => (writer(now)?.stalledForMs ?? 0) / 1000,
   },
   apply_lag_bytes: {
     help: 'Committed WAL that a write quorum of storage nodes has not applied to pages',
-    value: ({ primary }) => primary?.parts.writer.progressOfPages?.lag ?? 0,
+    value: (now) => writer(now)?.progressOfPages?.lag ?? 0,
   },
   throttled_seconds: {
     help: 'How long writers were slowed in this run of PostgreSQL because storage nodes were behind',
@@ -108,7 +129,7 @@ const COUNTERS: Metrics = {
   },
   log_sent_bytes_total: {
     help: 'WAL sent, summed over storage nodes',
-    value: ({ primary }) => primary?.parts.writer.sentBytes ?? 0,
+    value: (now) => writer(now)?.sentBytes ?? 0,
   },
   slot_log_fetched_bytes_total: {
     help: 'WAL fetched back from storage for replication slots',

@@ -1,8 +1,9 @@
 /** The reports of a compute daemon: its status for commands, and its heartbeat for storage nodes. */
-import type { ComputeHeartbeat, ComputeRole, Resignation } from '../../engine/computes/types.js';
+import { sourceMark, type ComputeHeartbeat, type ComputeRole, type Resignation } from '../../engine/computes/types.js';
 import { formatLsn, INVALID_LSN } from '../../engine/lsn.js';
 import { ownRelease } from '../../engine/package-root.js';
 import { PLACEMENT_FEATURE } from '../../net/features.js';
+import type { FollowingRun } from '../follow/run.js';
 import type { PointInTimeRun } from '../point-in-time/run.js';
 import type { RunParts } from '../primary/start.js';
 import type { PrimaryRun } from '../primary/run.js';
@@ -19,7 +20,9 @@ export interface Present {
   role: ComputeRole;
   state: ComputeState;
   primary: PrimaryRun | null;
+  /** Also the standby of a follower. */
   replica: ReplicaRun | null;
+  following?: FollowingRun | null;
   problem: string | null;
 }
 
@@ -37,12 +40,13 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
   const { primary, replica } = present;
   const past = present.role === 'past' ? present.past : null;
   const parts = primary?.parts;
+  const writer = parts?.writer ?? present.following?.epoch.writer;
   const shares = new Map(reader.shares().map((share) => [share.nodeId, share]));
-  const progress = new Map(parts?.writer.nodes().map((node) => [node.nodeId, node]) ?? []);
+  const progress = new Map(writer?.nodes().map((node) => [node.nodeId, node]) ?? []);
   const { writeQuorum, voters } = knownQuorum(context);
   const up = links.connected().filter(({ nodeId }) => voters.includes(nodeId)).length;
   const tooFew = present.role === 'primary' && up < writeQuorum;
-  const stalled = present.state === 'running' && (tooFew || (parts?.writer.stalledForMs ?? 0) > STALLED_MS);
+  const stalled = present.state === 'running' && (tooFew || (writer?.stalledForMs ?? 0) > STALLED_MS);
   const pressure = parts ? backPressureOf(parts) : null;
   const { lagBytes: lag = 0, bytesPerSecond: rate = Infinity } = pressure ?? {};
   const throttled = present.state === 'running' && (pressure?.isActive ?? false);
@@ -56,11 +60,11 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
     pid: process.pid,
     postgresPid: postgres?.running ? postgres.pid : null,
     state: stalled ? 'stalled' : throttled ? 'throttled' : present.state,
-    epoch: parts?.writer.epoch ?? (replica ? replica.parts.relay.epoch : null),
+    epoch: writer?.epoch ?? (replica ? replica.parts.relay.epoch : null),
     startLsn: point ? formatLsn(point.lsn) : null,
-    commitLsn: parts ? formatLsn(parts.writer.commitLsn) : null,
-    walBytes: parts?.shipper.walBytes ?? 0,
-    sentBytes: parts?.writer.sentBytes ?? 0,
+    commitLsn: writer ? formatLsn(writer.commitLsn) : null,
+    walBytes: parts?.shipper.walBytes ?? (writer ? writer.endLsn - writer.startLsn : 0),
+    sentBytes: writer?.sentBytes ?? 0,
     pages: {
       requests: agent?.counters.requests ?? 0,
       blocksServed: agent?.counters.blocksServed ?? 0,
@@ -87,6 +91,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
       throttledSeconds: (pressure?.slowedMs ?? 0) / 1000,
     },
     replica: replica ? replicaStatus(context, replica) : null,
+    ...(present.following && { follow: present.following.follower.status }),
     past: pointInTimeStatus(context, past),
     slots: (parts ?? replica)?.slotWatch.slots ?? [],
     unreadable: agent?.unreadable ?? null,
@@ -145,7 +150,8 @@ export function heartbeatOf(
   },
 ): ComputeHeartbeat {
   const { config } = context;
-  const writer = present.primary?.parts.writer;
+  const { following } = present;
+  const writer = present.primary?.parts.writer ?? following?.epoch.writer;
   const progress = present.replica?.progress;
   const resigned: Resignation = more.resigned;
   return {
@@ -164,7 +170,7 @@ export function heartbeatOf(
     catalogXmin: progress?.feedback.catalogXmin ?? 0,
     checkpointAfter: more.checkpointAfter,
     resigned,
-    successor: more.successor,
+    successor: more.successor || (following ? sourceMark(following.follower.status.source) : ''),
   };
 }
 

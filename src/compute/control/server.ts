@@ -12,6 +12,7 @@ import type { StorageLinks } from '../nodes/links.js';
 import type { MemberFeatures } from '../nodes/member-features.js';
 import type { StopMode } from '../postgres/process.js';
 import { isIdleTime } from '../config.js';
+import type { PromotionTerms } from '../follow/mode-change.js';
 import type { Inventory } from '../postgres/inventory.js';
 import type { Activity, ComputeStatus, UnloggedReport } from './status.js';
 
@@ -36,6 +37,17 @@ export interface Controlled {
   unlogged?(limit: number, ms: number): Promise<UnloggedReport>;
   /** Describes this host's programs of a major version. Absent from point-in-time computes. */
   inventory?(major: string, icuLocales: readonly string[]): Promise<Inventory>;
+  /** Orders about the server that the volume follows. Absent from point-in-time computes. */
+  readonly source?: {
+    /** Connects again, with the source that this host has now. */
+    restart(): Promise<void>;
+    /** Removes this host's source, and ends the stream. */
+    forget(): Promise<void>;
+    /** Begins to make the volume writable; does not wait for the primary. */
+    promote(terms: PromotionTerms, keepsSlot: boolean): Promise<void>;
+    /** Begins to stop the primary, after which the volume follows; does not wait. */
+    demote(): Promise<void>;
+  };
   /** Absent from point-in-time computes, which never sleep. */
   readonly sleep?: {
     activity(): Promise<Activity>;
@@ -57,7 +69,8 @@ const CONNECTIONS_MAX = 64;
 /**
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
  * GET /status, /activity, /unlogged?limit=&ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
- * /promote, /handover?to=, /follow, /forget?name=. Both the socket and an optional TCP port serve GET /metrics
+ * /promote, /handover?to=, /follow, /forget?name=, /source/restart, /source/forget,
+ * /source/promote?force&after=LSN&slot, /source/demote. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
  */
 export class ControlServer {
@@ -194,6 +207,18 @@ export class ControlServer {
     if (control && route === 'GET /inventory' && this.daemon.inventory) {
       const asked = new URLSearchParams(query);
       return json(200, await this.daemon.inventory(asked.get('major') ?? '', asked.getAll('locale')));
+    }
+    const source = control ? this.daemon.source : undefined;
+    if (source && route === 'POST /source/promote') {
+      const asked = new URLSearchParams(query);
+      const after = asked.has('after') ? parseLsn(asked.get('after')!) : null;
+      await source.promote({ force: asked.has('force'), after }, asked.has('slot'));
+      return json(200, {});
+    }
+    const order = (['restart', 'forget', 'demote'] as const).find((one) => route === `POST /source/${one}`);
+    if (source && order) {
+      await source[order]();
+      return json(200, {});
     }
     const sleep = control ? this.daemon.sleep : undefined;
     if (sleep && route === 'GET /activity') return json(200, await sleep.activity());

@@ -57,8 +57,10 @@ export interface ComputeStatus {
     /** How long PostgreSQL's WAL was held up in this run. */
     throttledSeconds: number;
   };
-  /** Null unless a replica runs. */
+  /** Null unless a replica runs, or the standby of a follower. */
   replica: ReplicaStatus | null;
+  /** Only for the primary of a volume that follows another server. */
+  follow?: FollowStatus;
   /** Null unless it is a point-in-time compute. LSN and prepared transactions are known once it runs. */
   past?: PointInTimeStatus | null;
   /** The replication slots of a primary or replica, as of a few seconds ago. */
@@ -92,6 +94,26 @@ export interface PointInTimeStatus {
   preparedTransactions: number;
 }
 
+export interface FollowStatus {
+  /** streaming; connecting: it keeps trying; failed: it has given up; stopped: it has no source. */
+  state: 'streaming' | 'connecting' | 'failed' | 'stopped';
+  /** The source's hosts and ports. */
+  source: string | null;
+  /** The replication slot on the source. */
+  slot: string | null;
+  /** The end of the source's WAL that a write quorum has. */
+  receivedLsn: string;
+  /** The end of the source's own WAL, as last heard. */
+  sourceLsn: string | null;
+  lagBytes: number;
+  /** The age of the data: 0 while nothing is missing, and growing while the source is not reached. */
+  lagMs: number;
+  /** The error code, message and hint of the reason why it is not streaming. */
+  code: string | null;
+  problem: string | null;
+  hint: string | null;
+}
+
 export interface ReplicaStatus {
   receivedLsn: string;
   replayLsn: string;
@@ -112,7 +134,7 @@ export interface ReplicaStatus {
  * starting: holding the election and building the data directory; running; throttled: running, with writers
  * slowed because storage nodes are behind in applying WAL; stalled: no write quorum; stopping; fenced:
  * another writer took over; promoting: a replica is becoming the primary; handing-over: a primary has stopped
- * for its successor; asleep: its activator holds the port, and the next client wakes it.
+ * for its successor, or for a change of mode; asleep: its activator holds the port, and the next client wakes it.
  */
 export type ComputeState =
   | 'starting'

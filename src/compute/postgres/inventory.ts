@@ -12,9 +12,12 @@ export interface Inventory {
   readonly extensions: readonly string[];
   /** The loadable modules, without directory and suffix. */
   readonly libraries: readonly string[];
-  /** The version of each ICU locale that was asked for. One that cannot be used is absent. */
+  /** The version of each locale that was asked for; '' if it has none. One that cannot be used is absent. */
   readonly collations: Readonly<Record<string, string>>;
 }
+
+/** Marks a locale of the C library. All others are ICU's. */
+export const LIBC_LOCALE = 'libc:';
 
 const QUERY_MS = 30_000;
 
@@ -25,8 +28,11 @@ begin
   for locale in select json_array_elements_text(pg_read_file('locales.json')::json) loop
     n := n + 1;
     begin
-      execute format('create collation c%s (provider = icu, locale = %L)', n, locale);
-      versions := versions || jsonb_build_object(locale, pg_collation_actual_version(('c' || n)::regcollation));
+      execute format('create collation c%s (provider = %s, locale = %L)', n,
+        case when starts_with(locale, '${LIBC_LOCALE}') then 'libc' else 'icu' end,
+        regexp_replace(locale, '^${LIBC_LOCALE}', ''));
+      versions := versions ||
+        jsonb_build_object(locale, coalesce(pg_collation_actual_version(('c' || n)::regcollation), ''));
     exception when invalid_parameter_value or feature_not_supported then null;
     end;
   end loop;
@@ -38,12 +44,12 @@ begin
 end $$`;
 
 /** Asks a temporary cluster. Throws CLUSTER_INITDB, and if its server fails. */
-export async function inventoryOf(install: PgInstall, icuLocales: readonly string[]): Promise<Inventory> {
+export async function inventoryOf(install: PgInstall, locales: readonly string[]): Promise<Inventory> {
   const dataDir = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-inventory-'));
   try {
     await giveTo(install, dataDir);
     await runInitdb(install, dataDir, ['--no-sync', '--no-locale', '--encoding=UTF8', '--auth=reject']);
-    await fs.writeFile(path.join(dataDir, 'locales.json'), JSON.stringify(icuLocales), { mode: 0o600 });
+    await fs.writeFile(path.join(dataDir, 'locales.json'), JSON.stringify(locales), { mode: 0o600 });
     await giveTo(install, path.join(dataDir, 'locales.json'));
     const args = ['--single', '-j', '-F', '-D', dataDir, '-c', 'exit_on_error=on', 'postgres'];
     const server = serverCommand(install, args, {});

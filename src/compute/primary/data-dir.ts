@@ -9,6 +9,7 @@ import { takeEdits } from '../settings/take-edits.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
 import { applyResets, readResets } from '../settings/pending-resets.js';
 import { postgresSettings, writeManagedFiles } from '../postgres/settings.js';
+import { SECRET_CHECK_SETTING, secretCheck } from '../replication/source.js';
 import { outlivesCrash } from '../files/kept-files.js';
 import { writeBareLog } from './write-on.js';
 import { startSegments } from './start-point.js';
@@ -60,6 +61,7 @@ export async function prepareDataDir(
   const { segmentSize, parameters } = epoch.state;
   const { frame } = beginning.contents;
   const settings = postgresSettings(config, dirs);
+  settings[SECRET_CHECK_SETTING] = secretCheck(secret);
   const files = new ConfigFiles({
     socketDir,
     port,

@@ -10,6 +10,7 @@ import { beginEpoch, type BegunEpoch } from './epoch.js';
 import { disableInherited } from './first-start.js';
 import { freedBeforeCrash, type FreedBlocks } from './freed-space.js';
 import { refuseOldStorage } from '../nodes/member-features.js';
+import { completePromotion } from './promotion.js';
 import { writeOn } from './write-on.js';
 import { EarlyLog, endsWithStatistics, type ReadLog } from './start-point.js';
 import { anyApplied } from '../nodes/waits.js';
@@ -47,7 +48,13 @@ export async function recover(
   stop: AbortSignal | undefined,
 ): Promise<Recovery> {
   const { config, install, links } = context;
-  const epoch = await beginEpoch(context, onFailure, stop);
+  let epoch = await beginEpoch(context, onFailure, stop);
+  if (await untilStopped(completePromotion(context, epoch), stop)) {
+    // The rest of a start expects the timeline that its epoch began on.
+    epoch.writer.close();
+    epoch.lease.close();
+    epoch = await beginEpoch(context, onFailure, stop);
+  }
   await untilStopped(refuseOldStorage(install.version, context.features), stop);
   // After a crash in the middle of a bulk load the nodes may have a large backlog of WAL to apply, so they get
   // the whole start timeout.

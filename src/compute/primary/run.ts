@@ -26,6 +26,8 @@ const UNLOGGED_MS = 2000;
 export class PrimaryRun extends PostgresRun {
   /** Fires with the first immediate stop: from then on nothing waits for storage. */
   private readonly immediate = new AbortController();
+  /** Set for a demotion. No WAL sender delivers what a stop appends, so a follower would lack it. */
+  endsAtCheckpoint = false;
 
   private constructor(
     context: RunContext,
@@ -125,7 +127,7 @@ export class PrimaryRun extends PostgresRun {
         await postgres.stop(mode, () => shipper.senderPid);
       } else await postgres.kill();
       // These records are only useful at the end of a complete WAL.
-      if (!signal.aborted)
+      if (!signal.aborted && !this.endsAtCheckpoint)
         extent = await attempt(
           handOver(this.parts, this.context.secret, log),
           'the files that PostgreSQL wrote at its stop were not stored in the volume',

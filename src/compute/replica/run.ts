@@ -10,9 +10,9 @@ import { writePosition } from '../run/replay-position.js';
 import { LagMeter } from './lag-meter.js';
 import { PostgresRun } from '../run/postgres-run.js';
 import { setEditsAside } from '../settings/take-edits.js';
-import { newestFiles, checkSettingsFiles, replaceSettingsFiles } from './settings-files.js';
+import { newestFiles, checkSettingsFiles, replaceSettingsFiles, type VolumeFiles } from './settings-files.js';
 import type { ReplicaPoint } from './start-point.js';
-import { startReplica, type ReplicaParts } from './start.js';
+import { startReplica, type ReplicaParts, type ReplicaStartOptions } from './start.js';
 import type { HotStandbyFeedback } from '../../pgwire/replication.js';
 import { lacking, readControlFile } from '../postgres/standby-limits.js';
 import type { StopMode } from '../postgres/process.js';
@@ -44,6 +44,8 @@ export interface ReplicaProgress {
  */
 export class ReplicaRun extends PostgresRun {
   readonly slotWatch: SlotWatch;
+  /** The volume's files, as of the start or the last reload. */
+  files: VolumeFiles;
   private reloading: Promise<void> = Promise.resolve();
   private noting: Promise<void> = Promise.resolve();
   private readonly watch: NodeJS.Timeout;
@@ -54,6 +56,7 @@ export class ReplicaRun extends PostgresRun {
     private readonly state: ReplicaState,
   ) {
     super(context, parts.postgres, 'the replica');
+    this.files = parts.files;
     const { config, log } = context;
     const { socketDir, port, superuser } = config;
     this.slotWatch = new SlotWatch({
@@ -76,6 +79,7 @@ export class ReplicaRun extends PostgresRun {
     context: RunContext,
     askCheckpoint: (after: Lsn) => void,
     stop?: AbortSignal,
+    storeFile?: ReplicaStartOptions['storeFile'],
   ): Promise<ReplicaRun> {
     const state = new ReplicaState();
     // PostgreSQL would wait forever for the WAL that it needs before it accepts sessions.
@@ -85,6 +89,7 @@ export class ReplicaRun extends PostgresRun {
       context,
       {
         askCheckpoint,
+        storeFile,
         onGone: (err) => state.lose(err),
         onServer: (server, relay, point, lease) => {
           state.begin(point);
@@ -133,6 +138,7 @@ export class ReplicaRun extends PostgresRun {
     const files = await newestFiles(this.context, lsn(Math.max(from, relay.commitLsn)));
     await setEditsAside(this.context, dirs, settings, 'reload');
     const changed = await replaceSettingsFiles(dirs.data, files, install.runAs);
+    this.files = files;
     await addBundle(this.context, dirs.data, files, NAMED_FILES, { replace: true });
     await checkSettingsFiles(this.context, dirs.data, settings);
     await this.context.warnings.updateFallback(install, dirs.data);

@@ -3,12 +3,14 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { lsn, type Lsn } from '../../engine/lsn.js';
 import type { DataDirManifest } from '../../engine/pages/types.js';
+import { newestMode } from '../../engine/quorum/index.js';
 import { writeFiles } from '../files/file-bundle.js';
 import type { FileOwner } from '../pagein/files.js';
 import { CONFIG_FILES } from '../files/volume-files.js';
 import { askVoters } from '../nodes/voters.js';
 import { namedFiles } from '../files/named-files.js';
 import { knownContents, settingsFilesIn, writeBaseline } from '../settings/edits.js';
+import { readLocalFiles, withLocalFiles } from '../settings/local-files.js';
 import { withoutEffect } from '../settings/without-effect.js';
 import type { RunContext } from '../run/context.js';
 
@@ -22,13 +24,14 @@ export type VolumeFiles = DataDirManifest['files'];
  * NODE_NONE_READABLE.
  */
 export async function newestFiles(
-  { links, reader }: Pick<RunContext, 'links' | 'reader'>,
+  { config, links, reader }: Pick<RunContext, 'config' | 'links' | 'reader'>,
   from: Lsn,
 ): Promise<VolumeFiles> {
   const statuses = await askVoters(links, (node) => node.status(ASK_MS));
   const at = lsn(Math.max(from, ...statuses.map(({ appliedLsn }) => appliedLsn)));
   const { files } = await reader.read('the settings files', (node) => node.packedManifest({ lsn: at }));
-  return files;
+  if (newestMode(statuses) === 'primary') return files;
+  return withLocalFiles(files, await readLocalFiles(config.followDir));
 }
 
 /** Replaces the settings files that differ, each atomically. Returns their names. */

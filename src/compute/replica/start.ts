@@ -10,7 +10,7 @@ import { readUnchanged } from '../nodes/unchanged.js';
 import { LogRelay } from './log-relay.js';
 import type { DiskCache } from '../pagein/disk-cache.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
-import type { PageAgent } from '../pagein/page-agent.js';
+import type { PageAgent, PageSource } from '../pagein/page-agent.js';
 import { standbySettings, writeManagedFiles } from '../postgres/settings.js';
 import { delayOfStart, RestartLease } from './apply-delay.js';
 import { readPosition, writePosition } from '../run/replay-position.js';
@@ -47,6 +47,8 @@ export interface ReplicaParts {
   limits: Limits;
   /** PostgreSQL's command line. */
   settings: Readonly<Record<string, string>>;
+  /** The volume's files that it began with. */
+  files: VolumeFiles;
   relay: LogRelay;
   server: ReplicationServer;
   agent: PageAgent;
@@ -58,6 +60,8 @@ export interface ReplicaParts {
 
 export interface ReplicaStartOptions {
   askCheckpoint(after: Lsn): void;
+  /** Keeps the file that ALTER SYSTEM writes. Default: the statement fails. */
+  storeFile?: PageSource['putFile'] | undefined;
   /**
    * Called when storage no longer has a page that PostgreSQL asks for: this replica was asleep, or cut off, for
    * longer than its lease.
@@ -135,7 +139,7 @@ export async function startReplica(
     options.onServer(server, relay, point, lease);
     await server.start();
     onFailure(() => server.close());
-    const source = new VolumeSource(reader, point.lsn, refuseToStore, lease);
+    const source = new VolumeSource(reader, point.lsn, options.storeFile ?? refuseToStore, lease);
     const cache = await makeDiskCache(context, dirs, source, onFailure);
     const agent = await startAgent(
       context,
@@ -175,6 +179,7 @@ export async function startReplica(
       earlyUntilMs,
       limits,
       settings,
+      files,
       relay,
       server,
       agent,

@@ -1,5 +1,5 @@
 /**
- * A physical replication client over a unix socket, as PostgreSQL's walreceiver is one (protocol 3.0,
+ * A physical replication client, as PostgreSQL's walreceiver is one (protocol 3.0,
  * streaming replication protocol; all integers big-endian). It carries WAL bytes and positions, nothing else.
  *
  *   XLogData   'w': 1 start LSN, 9 end of WAL on the server, 17 send time, 25 WAL bytes
@@ -33,7 +33,7 @@ export interface StreamHandlers {
   /** All messages of one read of the socket have been passed on. */
   onRead?(): void;
   /** The server wants our position now, or is answering a status message that asked for a reply. */
-  onKeepalive(): void;
+  onKeepalive(isReplyWanted: boolean): void;
   /** The stream ended: null after the server's orderly end, otherwise why. */
   onEnd(reason: DbError | null): void;
 }
@@ -89,7 +89,14 @@ export class ReplicationClient {
     );
   }
 
-  /** Connects and authenticates. Throws NET_PG_LOST, NET_PG_REFUSED, NET_PG_PROTOCOL, NET_PG_TIMEOUT. */
+  /** Takes over a socket on which another client has logged in, and whose server is ready for a command. */
+  static over(socket: net.Socket, answerMs: number): ReplicationClient {
+    const client = new ReplicationClient(socket, answerMs);
+    socket.removeAllListeners('data').on('data', (chunk: Buffer) => client.receive(chunk));
+    return client;
+  }
+
+  /** Connects over a unix socket, and authenticates. Throws NET_PG_LOST, NET_PG_REFUSED, NET_PG_PROTOCOL, NET_PG_TIMEOUT. */
   static async connect(options: ReplicationOptions): Promise<ReplicationClient> {
     const path = `${options.socketDir}/.s.PGSQL.${options.port}`;
     // Node.js would allocate 64 KiB for each read. PostgreSQL says nothing before it is spoken to.
@@ -192,7 +199,7 @@ export class ReplicationClient {
   /** Ends the connection at once. Safe to repeat. */
   destroy(): void {
     this.handlers = null;
-    this.failure ??= new DbError('NET_PG_LOST', 'replication connection closed by us');
+    this.fail(new DbError('NET_PG_LOST', 'replication connection closed by us'));
     this.socket.destroy();
   }
 
@@ -269,8 +276,11 @@ export class ReplicationClient {
         this.socket.write(frameOf('c'));
         this.end(null);
         return;
+      case 'C': // CommandComplete. Within a stream: the server shuts down, and all its WAL is confirmed
+        if (!this.waiter) this.end(null);
+        return;
       default:
-        return; // ParameterStatus, NoticeResponse, RowDescription, CommandComplete
+        return; // ParameterStatus, NoticeResponse, RowDescription
     }
   }
 
@@ -285,7 +295,7 @@ export class ReplicationClient {
         return this.garbled('an impossible WAL position');
       if (body.length > WAL_HEADER)
         handlers.onWal(readLsnBE(body, 1), body.subarray(WAL_HEADER), readLsnBE(body, 9));
-    } else if (body[0] === 0x6b) handlers.onKeepalive();
+    } else if (body[0] === 0x6b) handlers.onKeepalive(body[KEEPALIVE_BYTES - 1] !== 0);
   }
 
   /**

@@ -51,13 +51,16 @@ export async function applyResets(
   owner: FileOwner | null,
 ): Promise<Buffer | null> {
   if (names.length === 0) return null;
-  const text = await fs.readFile(path.join(dataDir, ALTERED_FILE), 'utf8');
-  const gone = new Set(confEntries(text).flatMap(({ name, index }) => (names.includes(name) ? [index] : [])));
-  if (gone.size === 0) return null;
-  const lines = text.split('\n').filter((_, index) => !gone.has(index));
-  const content = Buffer.from(lines.join('\n'));
-  await writeFiles(dataDir, [{ name: ALTERED_FILE, content }], owner, true);
+  const content = withoutSettings(await fs.readFile(path.join(dataDir, ALTERED_FILE), 'utf8'), names);
+  if (content) await writeFiles(dataDir, [{ name: ALTERED_FILE, content }], owner, true);
   return content;
+}
+
+/** Removes the lines that set any of `names`; null if there is none. */
+export function withoutSettings(text: string, names: readonly string[]): Buffer | null {
+  const gone = new Set(confEntries(text).flatMap(({ name, index }) => (names.includes(name) ? [index] : [])));
+  const lines = text.split('\n').filter((_, index) => !gone.has(index));
+  return gone.size === 0 ? null : Buffer.from(lines.join('\n'));
 }
 
 function writeResets(file: string, names: readonly string[]): void {

@@ -34,6 +34,8 @@ export interface ConfigFilesOptions extends SessionServer {
   settings: Readonly<Record<string, string>>;
   secret: Buffer;
   warnings: SettingsWarnings;
+  /** Stores a file durably elsewhere than in the WAL. */
+  put?: (name: string, content: Buffer) => Promise<void>;
 }
 
 /** The files as they are on disk. */
@@ -359,9 +361,10 @@ export class ConfigFiles {
         'COMPUTE_STORE_FILE',
         `"${name}" has ${content.length} bytes; a settings file may have ${CONFIG_FILE_BYTES_MAX}`,
       );
-    const message = encodeFileMessage(this.options.secret, name, content);
+    const { put, secret } = this.options;
     try {
-      await this.sessions.logMessage(FILE_MESSAGE_PREFIX, message);
+      if (put) await put(name, content);
+      else await this.sessions.logMessage(FILE_MESSAGE_PREFIX, encodeFileMessage(secret, name, content));
     } catch (cause) {
       throw new DbError(
         'COMPUTE_STORE_FILE',

@@ -13,6 +13,7 @@ import type { Activity, ComputeStatus } from '../control/status.js';
 import type { RunDirs } from '../dirs.js';
 import type { Beacon } from '../failover/beacon.js';
 import { VolumeSessions } from '../postgres/sessions.js';
+import { notWhileFollowing } from '../replication/source.js';
 import type { RunContext } from '../run/context.js';
 import { ActivityProbe, REQUESTED_ARRIVAL_MS } from './activity.js';
 import { DatabaseProbe } from './databases.js';
@@ -34,6 +35,8 @@ const PING_MS = 3000;
 
 export interface SleepingDaemon {
   role(): ComputeRole;
+  /** A follower never sleeps: its source would have to keep the WAL meanwhile. */
+  isFollower(): boolean;
   status(): ComputeStatus;
   /** Begins the stop. */
   goToSleep(): void;
@@ -152,6 +155,7 @@ export class Sleeper {
       throw new DbError('USAGE_ROLE', `compute "${name}" is a replica, which sleeps with its primary`, {
         hint: 'Suspend the primary instead: aurora compute suspend primary',
       });
+    if (this.daemon.isFollower()) throw notWhileFollowing('sleep');
     if (this.daemon.status().state === 'asleep') return;
     const server = this.running();
     const holder = await this.attempt(
@@ -195,6 +199,7 @@ export class Sleeper {
   private schedule(server: Server): void {
     clearTimeout(this.timer);
     if (this.afterMs === null || server !== this.server || this.daemon.role() !== 'primary') return;
+    if (this.daemon.isFollower()) return;
     const pauseMs = Math.min(Math.max(this.afterMs / CHECKS, PAUSE_MS_MIN), PAUSE_MS_MAX);
     this.timer = setTimeout(() => {
       void this.sleepIfIdle(server)

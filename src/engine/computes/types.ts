@@ -45,7 +45,25 @@ export interface ComputeHeartbeat {
    */
   readonly checkpointAfter: Lsn;
   readonly resigned: Resignation;
+  /** The replica that the primary hands over to. At other times a follower names its source here: see followedBy(). */
   readonly successor: string;
+}
+
+/** No compute's name has a colon. */
+const SOURCE_MARK = 'source:';
+const SOURCE_NAME_MAX = 200;
+
+/** Begins the message with which a gateway refuses writers. Other clusters recognize it. */
+export const FOLLOWING_REFUSAL = 'the cluster is read-only while it follows';
+
+/** The `successor` of a follower's heartbeat. Releases that do not know it ignore it, as there is no handover. */
+export function sourceMark(source: string | null): string {
+  return SOURCE_MARK + (source ?? 'another server').slice(0, SOURCE_NAME_MAX);
+}
+
+/** The server that this compute follows; null unless it is a follower. */
+export function followedBy({ successor }: Pick<ComputeHeartbeat, 'successor'>): string | null {
+  return successor.startsWith(SOURCE_MARK) ? successor.slice(SOURCE_MARK.length) : null;
 }
 
 /** A heartbeat as a storage node remembers it. */

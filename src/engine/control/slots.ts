@@ -9,7 +9,7 @@
  */
 import { crc32c } from '../native-crc32c.js';
 import { DbError } from '../errors.js';
-import { INVALID_LSN, lsn, readForeignLsn, type Lsn } from '../lsn.js';
+import { INVALID_LSN, lsn, readForeignLsn, writeLsn, type Lsn } from '../lsn.js';
 
 /** The volume's file with all slots. */
 export const SLOTS_FILE = 'aurora.slots';
@@ -18,12 +18,17 @@ export const MAPPINGS_FILE = 'aurora.slot-mappings';
 /** ReplicationSlotInvalidationCause, replication/slot.h. See also majors.ts. */
 export const SlotLoss = { logRemoved: 1 } as const;
 
+/** The beginning of the name of the slot with which a cluster follows a server. */
+export const FOLLOWER_SLOT_PREFIX = 'aurora_follower_';
+/** The slot that a promotion creates, with which the server that was followed can follow in turn. */
+export const FORMER_SOURCE_SLOT = 'former_source';
+
 const FORMAT = 1;
 const KEPT_POINTS_MAX = 256;
 const STATE_BYTES = 200;
 const STATE_MAGIC = 0x1051ca1;
 const STATE_VERSION = 5;
-const AT = { crc: 4, version: 8, name: 16, database: 80, persistency: 84, restartLsn: 96, invalidated: 104 };
+const AT = { crc: 4, version: 8, length: 12, name: 16, database: 80, persistency: 84, restartLsn: 96, invalidated: 104 };
 
 export interface SlotState {
   readonly name: string;
@@ -46,10 +51,12 @@ interface SlotsJson {
   format: number;
   volumeId: string;
   /**
-   * First LSNs of the WAL segments that slots need. Storage nodes read only this and `volumeId`, in every
+   * First LSNs of the WAL segments that slots need. Storage nodes read only this, `followed` and `volumeId`, in every
    * format.
    */
   held: number[];
+  /** The positions of the clusters that follow this volume. Absent from older releases. */
+  followed?: readonly number[];
   /** The part of `held` that is kept for wal_keep_size. */
   kept?: readonly number[];
   slots: { state: string; snapshot: string | null }[];
@@ -79,6 +86,18 @@ export function parseSlotState(bytes: Buffer): SlotState {
     restartLsn: isLost || typeof position === 'bigint' ? INVALID_LSN : position,
     bytes,
   };
+}
+
+/** A new physical slot that holds the WAL from `restartLsn` on. */
+export function physicalSlot(name: string, restartLsn: Lsn): StoredSlot {
+  const bytes = Buffer.alloc(STATE_BYTES);
+  bytes.writeUInt32LE(STATE_MAGIC);
+  bytes.writeUInt32LE(STATE_VERSION, AT.version);
+  bytes.writeUInt32LE(STATE_BYTES - AT.name, AT.length);
+  bytes.write(name, AT.name, 'latin1');
+  writeLsn(bytes, restartLsn, AT.restartLsn);
+  bytes.writeUInt32LE(crc32c(bytes.subarray(AT.version)), AT.crc);
+  return { ...parseSlotState(bytes), snapshot: null };
 }
 
 /** Invalidates a slot as PostgreSQL does: it stays in the list, holds nothing, and refuses its consumer. */
@@ -125,6 +144,9 @@ export function encodeSlots(
       ...kept,
     ],
     kept,
+    followed: slots
+      .filter(({ name }) => name.startsWith(FOLLOWER_SLOT_PREFIX) || name === FORMER_SOURCE_SLOT)
+      .flatMap(({ restartLsn }) => (restartLsn === INVALID_LSN ? [] : restartLsn)),
     slots: slots.map(({ bytes, snapshot }) => ({
       state: bytes.toString('base64'),
       snapshot: snapshot?.toString('base64') ?? null,
@@ -166,6 +188,14 @@ export function decodeKept(content: Buffer | undefined, volumeId: string): reado
 export function heldBySlots(content: Buffer | undefined, volumeId: string, logStart: Lsn): Lsn | null {
   const held = ownJson(content, volumeId)?.held.filter((at) => at >= logStart) ?? [];
   return held.length === 0 ? null : lsn(Math.min(...held));
+}
+
+/**
+ * The LSN from which page history is kept for the clusters that follow this volume; Infinity: there are none. If one
+ * of them is promoted by force, this volume returns to its position in order to follow it.
+ */
+export function heldByFollowers(content: Buffer | undefined, volumeId: string): number {
+  return Math.min(...(ownJson(content, volumeId)?.followed ?? []));
 }
 
 /** The file is authenticated, so it is as a compute wrote it. */

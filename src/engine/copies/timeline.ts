@@ -37,13 +37,38 @@ export interface Timeline {
 export function timelineOf({ checkpoint }: ControlState, files: VolumeFiles): Timeline {
   const id = checkpoint.thisTimeLineId;
   const text = files.find(({ name }) => name === WAL_DIR + historyFileName(id))?.content.toString() ?? '';
+  return { id, ancestors: parseAncestors(text) };
+}
+
+/** Parses a history file. */
+export function parseAncestors(text: string): Ancestor[] {
   const lines = text.matchAll(/^[ \t]*(\d+)[ \t]+([0-9A-F]+\/[0-9A-F]+)[ \t]*(.*)$/gim);
-  const ancestors = [...lines].map(([, timeline, end, reason]) => ({
+  return [...lines].map(([, timeline, end, reason]) => ({
     timeline: Number(timeline),
     end: parseLsn(end!),
     reason: reason!,
   }));
-  return { id, ancestors };
+}
+
+/** The timeline in this history that has the WAL from `at` on. */
+export function timelineAt({ id, ancestors }: Timeline, at: Lsn): number {
+  return ancestors.find(({ end }) => end > at)?.timeline ?? id;
+}
+
+/**
+ * The LSN at which the first of two histories leaves their last common timeline, as pg_rewind finds it. Null if
+ * neither does. Two timelines with one number are the same only if they begin at the same LSN.
+ */
+export function forkBetween(one: Timeline, other: Timeline): Lsn | null {
+  const [a, b] = [one, other].map(({ id, ancestors }) => [...ancestors, { timeline: id, end: Infinity }]);
+  // An imported volume may lack its history file.
+  let j = b!.findIndex(({ timeline }) => timeline === a![0]!.timeline);
+  if (j < 0) return null;
+  for (let i = 0; ; i++, j++) {
+    const end = Math.min(a![i]!.end, b![j]!.end);
+    if (end === Infinity) return null;
+    if (a![i]!.end !== b![j]!.end || a![i + 1]!.timeline !== b![j + 1]!.timeline) return lsn(end);
+  }
 }
 
 /**
@@ -52,8 +77,8 @@ export function timelineOf({ checkpoint }: ControlState, files: VolumeFiles): Ti
  * follower of the replaced volume, or of one that this has replaced, beyond the WAL that it has in common
  * with the new one.
  */
-export function nextTimeline(own: Timeline, replaced: Timeline, shared: Lsn): Timeline {
-  const all = [...own.ancestors, { timeline: own.id, end: shared, reason: 'restored' }];
+export function nextTimeline(own: Timeline, replaced: Timeline, shared: Lsn, reason = 'restored'): Timeline {
+  const all = [...own.ancestors, { timeline: own.id, end: shared, reason }];
   const ends = all.map(({ timeline, end }) =>
     Math.min(end, replaced.ancestors.find((other) => other.timeline === timeline)?.end ?? end),
   );

@@ -18,6 +18,7 @@
  *   failover    serve-replica > PROMOTE > enter-role > start-primary
  *   fenced      serve-primary > check-main > check-fencer > enter-role > start-replica
  *   switchover  serve-primary > SWITCHOVER > announce-switchover > await-successor > enter-role
+ *   new mode    serve-primary > CHANGE-MODE > change-mode > find-primary > start-primary
  *   stop        serve-primary > STOP > announce-stop > exit
  *   sleep       serve-primary > SLEEP > save-prefetch-list > announce-stop > exit
  *
@@ -29,6 +30,7 @@ import { follow, refusalOf } from './orders.js';
 import {
   becomeReplica,
   beginPrimary,
+  modeChangeFailed,
   overtakenWhileStarting,
   primaryEnded,
   primaryStarted,
@@ -62,6 +64,7 @@ export function initialLifecycle(settings: LifecycleSettings): Lifecycle {
     claimedAbove: 0,
     resigned: 'no',
     successor: '',
+    nextMode: null,
     promotion: null,
     startDeadlineMs: 0,
     crashes: [],
@@ -112,6 +115,8 @@ function stepEnded(draft: StepDraft): void {
     }
     case 'save-prefetch-list':
       return primaryEnded(draft, step.reason);
+    case 'change-mode':
+      return beginPrimary(draft);
     case 'check-main':
       return state.followsMain ? draft.finish() : draft.goTo({ kind: 'check-fencer', error: step.error });
     case 'check-fencer':
@@ -145,6 +150,8 @@ function stepFailed(draft: StepDraft, error: unknown): void {
   switch (draft.state.step.kind) {
     case 'start-primary':
       return primaryStartFailed(draft, error);
+    case 'change-mode':
+      return modeChangeFailed(draft, error);
     case 'start-replica':
       return replicaStartFailed(draft, error);
     case 'announce-failure':

@@ -1,7 +1,7 @@
-/** Orders to a compute: stop, sleep, promote, switch over, leave a full disk, follow a new main. */
+/** Orders to a compute: stop, sleep, promote, switch over, leave a full disk, change the mode, follow a new main. */
 import { DbError } from '../../errors.js';
 import type { Draft } from './draft.js';
-import { endStandby } from './replica.js';
+import { endStandby, SWITCHOVER_STOP_MS } from './replica.js';
 import type { Lifecycle, Order, ShutdownMode } from './types.js';
 
 const STRENGTH: Readonly<Record<ShutdownMode, number>> = { smart: 0, fast: 1, immediate: 2 };
@@ -14,6 +14,7 @@ export function refusalOf(state: Lifecycle, order: Order): DbError | null {
       if (state.role === 'replica') return null;
       return new DbError('USAGE_ROLE', `compute "${name}" is the primary already`);
     case 'switchover':
+    case 'change-mode':
       if (state.role === 'primary') return unlessServing(state);
       return new DbError('USAGE_ROLE', `compute "${name}" is not the primary`);
     case 'successor-checked':
@@ -57,6 +58,16 @@ export function follow(draft: Draft, order: Order): void {
       state.successor = order.successor;
       state.phase = 'handing-over';
       return draft.emit({ type: 'stop-run', mode: 'fast' });
+    case 'change-mode':
+      draft.log('warn', { mode: order.to }, 'changing the mode of the volume');
+      state.nextMode = order.to;
+      state.phase = 'handing-over';
+      // A primary needs its shutdown checkpoint, while a follower's standby has only its cache to lose.
+      return draft.emit({
+        type: 'stop-run',
+        mode: 'fast',
+        ...(order.to === 'primary' && { withinMs: SWITCHOVER_STOP_MS }),
+      });
     case 'disk-full': {
       const { successor } = order;
       if (state.role !== 'primary' || state.phase !== 'running' || successor === null) return;

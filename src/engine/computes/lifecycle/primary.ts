@@ -1,5 +1,5 @@
 /** The lifecycle of a primary: starting, restarting after a crash, being fenced, and handing over. */
-import { DbError } from '../../errors.js';
+import { DbError, errorMessage } from '../../errors.js';
 import { isFence, isRetryable, type StepDraft } from './draft.js';
 
 /** Begins the next run, unless the daemon is stopping or another compute turns out to be the primary. */
@@ -61,11 +61,15 @@ export function retryPrimary(draft: StepDraft, error: DbError): void {
   draft.goTo({ kind: 'pause-primary' });
 }
 
-/** `reason` is null after an orderly shutdown: a stop, sleep, or the first half of a switchover. */
+/** `reason` is null after an orderly shutdown: a stop, sleep, or the first half of a switchover or a change of mode. */
 export function primaryEnded(draft: StepDraft, reason: DbError | null): void {
   const { state } = draft;
+  const { nextMode } = state;
+  state.nextMode = null;
   draft.forgetRun();
   if (reason === null) {
+    if (nextMode !== null && !draft.isStopping)
+      return draft.goTo({ kind: 'change-mode', to: nextMode, epoch: state.lastEpoch });
     if (state.successor === '' || draft.isStopping) return draft.finish();
     state.resigned = 'handover';
     return draft.goTo({ kind: 'announce-switchover' });
@@ -82,6 +86,12 @@ export function primaryEnded(draft: StepDraft, reason: DbError | null): void {
     state.phase = 'starting';
     draft.goTo({ kind: 'reconnect', epoch: state.lastEpoch });
   } else if (draft.survivesCrash(reason)) beginPrimary(draft);
+}
+
+/** The change may have taken effect all the same. The next start runs in whichever mode it finds. */
+export function modeChangeFailed(draft: StepDraft, error: unknown): void {
+  draft.log('warn', { err: errorMessage(error) }, 'could not change the mode of the volume');
+  beginPrimary(draft);
 }
 
 /** The successor did not take over, so this compute becomes the primary again. */

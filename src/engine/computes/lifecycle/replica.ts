@@ -3,7 +3,7 @@ import type { DbError } from '../../errors.js';
 import { isRetryable, type Draft, type StepDraft } from './draft.js';
 
 /** The longest that a switchover waits for the standby's shutdown. */
-const SWITCHOVER_STOP_MS = 2000;
+export const SWITCHOVER_STOP_MS = 2000;
 
 export function enterReplicaRole(draft: StepDraft): void {
   draft.state.promotion = null;

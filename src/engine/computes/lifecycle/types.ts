@@ -1,5 +1,6 @@
 /** The states, events and effects of a compute's lifecycle. next.ts explains how they fit together. */
 import type { DbError } from '../../errors.js';
+import type { VolumeMode } from '../../quorum/index.js';
 import type { ComputeRole, Resignation } from '../types.js';
 
 /** The shutdown modes of pg_ctl. */
@@ -16,7 +17,7 @@ export type Step =
   | { readonly kind: 'enter-role'; readonly role: ComputeRole }
   /** Is another compute the primary, awake or asleep? [answered] */
   | { readonly kind: 'find-primary'; readonly isFirst: boolean }
-  /** Win an election and start PostgreSQL as the primary. [started] */
+  /** Win an election and start PostgreSQL as the primary, or the follower if the volume follows. [started] */
   | { readonly kind: 'start-primary' }
   /** The start failed with `error`. Does another live compute hold an epoch above `epoch`? [answered] */
   | { readonly kind: 'check-overtaken'; readonly epoch: number; readonly error: DbError }
@@ -24,6 +25,8 @@ export type Step =
   | { readonly kind: 'pause-primary' }
   /** Serve clients until the run ends. [ended] */
   | { readonly kind: 'serve-primary' }
+  /** Change the volume's mode, unless another compute holds an epoch above `epoch`. [done] */
+  | { readonly kind: 'change-mode'; readonly to: VolumeMode; readonly epoch: number }
   /** Before sleeping, save the list of files to prefetch at the next wake. [done] */
   | { readonly kind: 'save-prefetch-list'; readonly reason: DbError | null }
   /** The run was fenced, perhaps by a restore: ask which volume is main. [done] */
@@ -85,6 +88,8 @@ export interface Lifecycle {
   readonly resigned: Resignation;
   /** The replica that this primary hands over to; empty unless a switchover is in progress. */
   readonly successor: string;
+  /** The mode that the volume is to get when this run has ended; null unless it is being promoted or demoted. */
+  readonly nextMode: VolumeMode | null;
   /** Why this replica is to become the primary; null if it is not. */
   readonly promotion: string | null;
   /** When a compute that began as a replica stops retrying. */
@@ -127,6 +132,8 @@ export type Order =
   /** Unless this is refused, the daemon checks the successor and sends `successor-checked`. */
   | { readonly type: 'switchover' }
   | { readonly type: 'successor-checked'; readonly successor: string; readonly isRunning: boolean }
+  /** The volume is to stop following another server, or to begin. */
+  | { readonly type: 'change-mode'; readonly to: VolumeMode }
   /** `successor` is the best replica that could take over; null if there is none. */
   | { readonly type: 'disk-full'; readonly successor: string | null };
 
