@@ -84,6 +84,10 @@ export const ERROR_CODES = {
     USAGE_NODE_ELSEWHERE: 'The storage node is on another host.',
     USAGE_OLD_NODE: 'A storage node runs a release that does not support backups.',
     USAGE_ROLE: 'The operation does not apply to a compute in this role.',
+    VOLUME_FOLLOWING: 'The volume follows another server, so nothing else can write to it.',
+    VOLUME_HAS_MODES:
+      'The volume follows another server, or once did, and the writer is of an older release.',
+    VOLUME_NOT_FOLLOWING: 'The volume does not follow another server.',
   },
   /** The request itself is wrong, and repeating it cannot help. */
   invalid: {
@@ -102,6 +106,7 @@ export const ERROR_CODES = {
     COMPUTE_BAD_SETTINGS: "PostgreSQL's configuration is invalid, or is not supported here.",
     IMPORT_BAD_CHECKSUM: 'A page in the data directory has a wrong checksum.',
     IMPORT_BAD_FILE: 'A file in the data directory does not consist of whole pages.',
+    IMPORT_NOT_A_BACKUP: 'The directory is not a complete base backup.',
     IMPORT_NOT_A_CLUSTER: 'The source is not a usable PostgreSQL data directory.',
     IMPORT_NOT_CLEAN: 'The source was not shut down cleanly, or is a backup or a standby.',
     IMPORT_RUNNING: 'A server may be running in the source, or its files have changed.',

@@ -65,6 +65,9 @@ export const TIMELINES_FEATURE = 'timelines';
 /** GetPlacement, AnnouncePlacement and GetGroupSizes: the node can hold a share of the pages (engine/placement). */
 export const PLACEMENT_FEATURE = 'placement';
 
+/** PromiseWithModes and StartEpochWithModes: the volume can follow another server (engine/quorum/mode.ts). */
+export const FOLLOWING_FEATURE = 'following';
+
 /** A name is never changed, and not removed while a release that asks for it may still be in use. */
 export const FEATURES: readonly Feature[] = [
   BLOCKS_FEATURE,
@@ -85,6 +88,7 @@ export const FEATURES: readonly Feature[] = [
   APPEND_CHANNEL_FEATURE,
   TIMELINES_FEATURE,
   PLACEMENT_FEATURE,
+  FOLLOWING_FEATURE,
 ];
 
 /** Any string, because a peer's feature may be newer than this file. */

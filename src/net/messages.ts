@@ -35,8 +35,14 @@ import { CONDITIONS, MESSAGE_KINDS, STATUSES, type GossipView } from '../engine/
 import { COMPUTE_ROLES, RESIGNATIONS } from '../engine/computes/types.js';
 import type { VersionInfo } from '../engine/pages/types.js';
 import { parsePlacement } from '../engine/placement/placement.js';
+import { parseHistory } from '../engine/quorum/history.js';
 import { parseConfiguration } from '../engine/quorum/membership.js';
-import type { DiskGeneration, Configuration } from '../engine/quorum/types.js';
+import {
+  WRITER_KINDS,
+  type DiskGeneration,
+  type Configuration,
+  type EpochHistory,
+} from '../engine/quorum/types.js';
 import { parseAccepted, parseBallot, parseDiskGenerations, parseValue } from '../engine/register/value.js';
 import type { BranchStatus, NodeStatus } from './node-status.js';
 
@@ -116,8 +122,8 @@ export const GetStatus = message(16, 'GetStatus', {});
 export const Status = message(17, 'Status', { status: json<NodeStatus>() });
 
 // WAL, writer to node. Append has no answer of its own: one Ack reports the durable end after each sync.
-export const Promise_ = message(128, 'Promise', { epoch: u64, writerId: str, configuration });
-export const PromiseReply = message(129, 'PromiseReply', {
+const promiseFields = { epoch: u64, writerId: str, configuration };
+const promiseReplyFields = {
   epoch: u64,
   writerId: str,
   granted: bool,
@@ -130,8 +136,8 @@ export const PromiseReply = message(129, 'PromiseReply', {
   lives: json<Record<string, number>>(),
   generation: u64,
   configuration,
-});
-export const StartEpoch = message(130, 'StartEpoch', {
+};
+const startEpochFields = {
   epoch: u64,
   writerId: str,
   handshake: u32,
@@ -139,6 +145,21 @@ export const StartEpoch = message(130, 'StartEpoch', {
   life: u32,
   commitLsn: lsn,
   configuration,
+};
+export const Promise_ = message(128, 'Promise', promiseFields);
+export const PromiseReply = message(129, 'PromiseReply', promiseReplyFields);
+export const StartEpoch = message(130, 'StartEpoch', startEpochFields);
+// The same for a history with modes (engine/quorum/mode.ts). A node that has one answers Promise with VOLUME_HAS_MODES.
+const historyWithModes = json<EpochHistory>(parseHistory);
+export const PromiseWithModes = message(248, 'PromiseWithModes', promiseFields);
+export const PromiseWithModesReply = message(249, 'PromiseWithModesReply', {
+  ...promiseReplyFields,
+  history: historyWithModes,
+});
+export const StartEpochWithModes = message(250, 'StartEpochWithModes', {
+  ...startEpochFields,
+  history: historyWithModes,
+  kind: oneOf(WRITER_KINDS),
 });
 export const StartEpochReply = message(131, 'StartEpochReply', {
   epoch: u64,

@@ -1,5 +1,5 @@
 /** The client of a storage node, with a method for each request of the protocol. */
-import { DbError } from '../engine/errors.js';
+import { DbError, isDbError } from '../engine/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../engine/lsn.js';
 import { formatMicros, type Moment } from '../engine/moment.js';
 import type {
@@ -11,6 +11,7 @@ import type {
   StartEpochAnswer,
   Configuration,
 } from '../engine/quorum/types.js';
+import { hasModes } from '../engine/quorum/mode.js';
 import type { GroupMask } from '../engine/placement/group-mask.js';
 import type { HoldingsAnswer } from '../engine/placement/moves.js';
 import type { Placement } from '../engine/placement/placement.js';
@@ -76,7 +77,11 @@ export class StorageClient extends RequestClient {
 
   async promise(request: PromiseRequest): Promise<PromiseAnswer> {
     const { configuration = null } = request;
-    const reply = await this.request(m.Promise_, { ...request, configuration }, m.PromiseReply);
+    const body = { ...request, configuration };
+    const reply = await this.request(m.Promise_, body, m.PromiseReply).catch((err: unknown) => {
+      if (!isDbError(err, 'VOLUME_HAS_MODES')) throw err;
+      return this.request(m.PromiseWithModes, body, m.PromiseWithModesReply);
+    });
     return { ...reply, learner: learnerOf(reply.learner), ...configurationText(reply) };
   }
 
@@ -85,9 +90,11 @@ export class StorageClient extends RequestClient {
    * WAL now ends.
    */
   async startEpoch(message: StartEpoch): Promise<StartEpochAnswer> {
-    const { life = 0, commitLsn = INVALID_LSN, configuration = null } = message;
+    const { life = 0, commitLsn = INVALID_LSN, configuration = null, kind = 'primary' } = message;
     const body = { ...message, history: [...message.history], life, commitLsn, configuration };
-    const reply = await this.request(m.StartEpoch, body, m.StartEpochReply);
+    const reply = await (hasModes(message.history) || kind === 'follower'
+      ? this.request(m.StartEpochWithModes, { ...body, kind }, m.StartEpochReply)
+      : this.request(m.StartEpoch, body, m.StartEpochReply));
     return { ...reply, learner: learnerOf(reply.learner), ...configurationText(reply) };
   }
 

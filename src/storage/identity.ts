@@ -17,19 +17,21 @@ export const IDENTITY_FILE = 'identity.db';
  * vote, leaving the others without a quorum. 3: the node has branches, which an older release would not
  * serve, and whose pages it would remove. 4: the WAL is in a directory of its own, so an older release would
  * take it for lost. 5: the node knows a placement, so its peers may lack pages that an older release would expect
- * them to have.
+ * them to have. 6: the volume follows another server, or once did; an older release would let any writer in.
  */
 const FORMAT = 1;
 const FORMAT_DOCUMENT = 2;
 const FORMAT_BRANCHES = 3;
 const FORMAT_WAL_DIRECTORY = 4;
 const FORMAT_PLACEMENT = 5;
+const FORMAT_MODES = 6;
 const FORMATS: readonly number[] = [
   FORMAT,
   FORMAT_DOCUMENT,
   FORMAT_BRANCHES,
   FORMAT_WAL_DIRECTORY,
   FORMAT_PLACEMENT,
+  FORMAT_MODES,
 ];
 
 const BRANCH_KEY = 'branch ';
@@ -98,7 +100,7 @@ export class Identity {
    */
   static create(
     dir: string,
-    { placement, ...birth }: NodeBirth & { placement?: Placement | undefined },
+    { placement, hasModes, ...birth }: NodeBirth & { placement?: Placement | undefined; hasModes?: boolean },
     amnesia: boolean,
     isSynced = true,
   ): void {
@@ -118,7 +120,7 @@ export class Identity {
           floor: { epoch: amnesia ? -1 : 0, scl: amnesia ? lsn(0) : birth.importLsn },
         };
         for (const [key, value] of Object.entries({
-          formatVersion: placement ? FORMAT_PLACEMENT : FORMAT,
+          formatVersion: hasModes ? FORMAT_MODES : placement ? FORMAT_PLACEMENT : FORMAT,
           birth,
           generation: 0,
           record,
@@ -251,6 +253,11 @@ export class Identity {
     else this.write('walDirectory', true);
   }
 
+  /** To be called before the WAL gets a history with modes (engine/quorum/mode.ts). Durable on return. */
+  markModes(): void {
+    this.db.transaction(() => this.raiseFormat(FORMAT_MODES))();
+  }
+
   /** This node's part in the members' document. */
   get document(): RegisterMemory {
     return {
@@ -304,8 +311,7 @@ export class Identity {
       load: () => (this.get.get('placement') ? this.read<Placement>('placement') : null),
       save: (placement) =>
         this.db.transaction(() => {
-          if (this.hasWalDirectory) this.write('walDirectory', true); // the format no longer says so
-          this.write('formatVersion', FORMAT_PLACEMENT);
+          this.raiseFormat(FORMAT_PLACEMENT);
           this.write('placement', placement);
         })(),
     };
@@ -327,6 +333,12 @@ export class Identity {
     if (branch && format < FORMAT_BRANCHES) this.write('formatVersion', FORMAT_BRANCHES);
     else if (!branch && format === FORMAT_BRANCHES)
       this.write('formatVersion', this.get.get('document') ? FORMAT_DOCUMENT : FORMAT);
+  }
+
+  private raiseFormat(format: number): void {
+    if (this.read<number>('formatVersion') >= format) return;
+    if (this.hasWalDirectory) this.write('walDirectory', true); // the format no longer says so
+    this.write('formatVersion', format);
   }
 
   private read<T>(key: string): T {

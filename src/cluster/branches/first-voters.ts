@@ -9,7 +9,7 @@ import { DbError } from '../../engine/errors.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { defaultQuorum, quorumOf, votersOf, type Configuration } from '../../engine/quorum/index.js';
 import type { NodeStatus } from '../../net/node-status.js';
-import { whileWritten } from '../computes/own-writer.js';
+import { whileElected } from '../computes/own-writer.js';
 import { Cluster } from '../directory/cluster.js';
 import { Steps, type StepWaiter } from '../hosts/members/steps.js';
 
@@ -68,7 +68,7 @@ export function moveVotes(
   const gaining = to
     .filter((id) => !from.includes(id))
     .sort((a, b) => Number(copying.includes(b)) - Number(copying.includes(a)));
-  return whileWritten(root, STALL_MS, () =>
+  return whileElected(root, STALL_MS, () =>
     Cluster.use(root, async (cluster) => {
       const steps = new Steps(cluster, untilStalled(stop), false);
       try {

@@ -13,7 +13,7 @@ import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import { HistoryLoss } from './history-loss.js';
 import { followBranches } from './hosts.js';
 import { BranchRegistry, MAIN } from './registry.js';
-import { whileWritten } from '../computes/own-writer.js';
+import { whileElected } from '../computes/own-writer.js';
 
 /** Runs a change of the cluster's members, and lets its branches follow. */
 export function withBranches<O extends ChangeOptions, R>(
@@ -64,14 +64,14 @@ async function followClusterMembers(options: ChangeOptions, without?: string): P
   }
 }
 
-/** As whileWritten, but it does not fence a primary on another host. */
+/** As whileElected, but it does not fence a primary on another host. */
 async function withWriter<T>(root: string, timeoutMs: number, work: () => Promise<T>): Promise<T> {
   const runsElsewhere = await Cluster.use(root, (cluster) =>
     withComputes(cluster, async (_, all) =>
       all.some(({ role, isHere, isRunning }) => role === 'primary' && !isHere && isRunning),
     ),
   );
-  return runsElsewhere ? whileAwake(root, work) : whileWritten(root, timeoutMs, work);
+  return runsElsewhere ? whileAwake(root, work) : whileElected(root, timeoutMs, work);
 }
 
 /**

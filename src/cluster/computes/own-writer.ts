@@ -3,12 +3,20 @@
  * in it, and a few commands write WAL of their own.
  */
 import { StorageLinks } from '../../compute/nodes/links.js';
-import { beginEpoch, type BegunEpoch } from '../../compute/primary/epoch.js';
-import { finalStatistics } from '../../compute/primary/start-point.js';
+import type { Election } from '../../compute/primary/election.js';
+import {
+  beginEmptyEpoch,
+  beginEpoch,
+  beginStandInEpoch,
+  type BegunEpoch,
+  type EmptyEpoch,
+  type EpochContext,
+} from '../../compute/primary/epoch.js';
+import { finalStatistics, type StartPoint } from '../../compute/primary/start-point.js';
 import { appendRecord, passRecords } from '../../engine/control/append.js';
 import { isDbError } from '../../engine/errors.js';
 import { Rmgr } from '../../engine/wal/types.js';
-import { votersOf } from '../../engine/quorum/index.js';
+import { votersOf, type WriterKind } from '../../engine/quorum/index.js';
 import { daemonLogger } from '../../net/daemon/daemon-log.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { loadSecret } from '../../net/secret.js';
@@ -22,25 +30,47 @@ import { memberTls } from '../tls/access.js';
 const SILENT = daemonLogger('branch', 'silent', {}, { write: () => undefined });
 const STATISTICS_MS = 3000;
 
-export interface OwnWriter {
-  readonly epoch: BegunEpoch;
+export interface OwnWriter<Epoch extends EmptyEpoch = EmptyEpoch> {
+  readonly epoch: Epoch;
   close(): Promise<void>;
 }
 
+/** A writer connects as the compute `clientId`; the nodes remember `name` as the compute that wrote last. */
+interface WriterNames {
+  readonly clientId: string;
+  readonly name: string;
+}
+
+type Begin<Epoch> = (context: EpochContext, onFailure: (step: () => void) => void) => Promise<Epoch>;
+
 /**
  * Runs `work` while the branch has a writer. Unless this host's compute of it runs, that is a writer of the command's
- * own. `work` gets its epoch, or null when a server writes already. Throws CLUSTER_*, QUORUM_LOST.
+ * own. `work` gets its epoch, or null when a server writes already. Throws CLUSTER_*, QUORUM_LOST, VOLUME_FOLLOWING.
  */
-export async function whileWritten<T>(
+export function whileWritten<T>(
   root: string,
   timeoutMs: number,
   work: (epoch: BegunEpoch | null) => Promise<T>,
+): Promise<T> {
+  return whileBegun(root, timeoutMs, beginEpoch, work);
+}
+
+/** As whileWritten(), for work that needs an epoch but no records. The volume may follow another server. */
+export function whileElected<T>(root: string, timeoutMs: number, work: () => Promise<T>): Promise<T> {
+  return whileBegun(root, timeoutMs, beginStandInEpoch, work);
+}
+
+async function whileBegun<Epoch extends EmptyEpoch, T>(
+  root: string,
+  timeoutMs: number,
+  begin: Begin<Epoch>,
+  work: (epoch: Epoch | null) => Promise<T>,
 ): Promise<T> {
   return Cluster.use(root, async (cluster) => {
     const [compute] = cluster.manifest.computes;
     if (!compute || computePid(cluster.layout, compute.name) !== null)
       return whileAwake(root, () => work(null));
-    const writer = await openWriter(cluster, { clientId: compute.name, name: compute.name }, timeoutMs);
+    const writer = await open(cluster, { clientId: compute.name, name: compute.name }, timeoutMs, begin);
     try {
       return await work(writer.epoch);
     } finally {
@@ -49,15 +79,30 @@ export async function whileWritten<T>(
   });
 }
 
-/**
- * Wins an election, which fences any other writer, and commits a checkpoint. It connects as the compute `clientId`;
- * the nodes remember `name` as the compute that wrote last. Throws CLUSTER_*, QUORUM_LOST.
- */
-export async function openWriter(
-  { layout, manifest }: Cluster,
-  { clientId, name }: { readonly clientId: string; readonly name: string },
+/** Wins an election, which fences any other writer, and keeps the volume's mode. Throws CLUSTER_*, QUORUM_LOST. */
+export function openStandIn(cluster: Cluster, names: WriterNames, timeoutMs: number): Promise<OwnWriter> {
+  return open(cluster, names, timeoutMs, beginStandInEpoch);
+}
+
+/** As openStandIn(), for a writer of any kind that begins without a record. See beginEmptyEpoch(). */
+export function openEmptyWriter(
+  cluster: Cluster,
+  names: WriterNames,
+  kind: WriterKind,
   timeoutMs: number,
+  check?: (election: Election) => void | Promise<void>,
 ): Promise<OwnWriter> {
+  return open(cluster, names, timeoutMs, (context, onFailure) =>
+    beginEmptyEpoch(context, kind, onFailure, undefined, check),
+  );
+}
+
+async function open<Epoch extends EmptyEpoch>(
+  { layout, manifest }: Cluster,
+  { clientId, name }: WriterNames,
+  timeoutMs: number,
+  begin: Begin<Epoch>,
+): Promise<OwnWriter<Epoch>> {
   const { volume, configuration } = manifest;
   const { members, writeQuorum: write, readQuorum: read } = configuration;
   const storage = members.map(({ id, host, port }) => ({ id, host, port }));
@@ -82,7 +127,7 @@ export async function openWriter(
   };
   links.open();
   try {
-    const epoch = await beginEpoch({ config, links, log: SILENT }, (step) => undo.push(step));
+    const epoch = await begin({ config, links, log: SILENT }, (step) => undo.push(step));
     undo.push(
       () => epoch.writer.close(),
       () => epoch.lease.close(),
@@ -98,8 +143,9 @@ export async function openWriter(
  * The statistics of a clean stop are valid only as the WAL's last record, so they are repeated if nothing but this
  * writer's checkpoint follows them. If that fails they are lost, as after a crash, which must not fail the command.
  */
-async function keepStatistics({ writer, state, point, recoveryLsn }: BegunEpoch): Promise<void> {
-  if (writer.endLsn !== point.lsn || writer.fencedBy) return;
+async function keepStatistics(epoch: EmptyEpoch & { point?: StartPoint | null }): Promise<void> {
+  const { writer, state, point, recoveryLsn } = epoch;
+  if (!point || writer.endLsn !== point.lsn || writer.fencedBy) return;
   try {
     const reading = finalStatistics((begin, end) => writer.readLog(begin, end), state, recoveryLsn);
     const mainData = await untilStopped(reading, AbortSignal.timeout(STATISTICS_MS));

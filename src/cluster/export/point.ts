@@ -89,7 +89,7 @@ export async function recoveringPoint(
     checkpoint: last.checkpoint,
     timeSeconds: nowSeconds(),
     dbState: DbState.shutdownedInRecovery,
-    minRecoveryPoint: at,
+    minRecoveryPoint: lsn(Math.max(at, state.consistentFrom ?? 0)),
   });
   const settings = Object.entries(limitSettings(highestLimits(state.parameters, then.parameters)));
   return {

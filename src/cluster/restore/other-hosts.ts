@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ComputeStatus } from '../../compute/control/status.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { whileWritten } from '../computes/own-writer.js';
+import { whileElected } from '../computes/own-writer.js';
 import { promote } from '../computes/promote.js';
 import type { Cluster } from '../directory/cluster.js';
 import type { ComputeInfo } from '../directory/manifest.js';
@@ -92,7 +92,7 @@ export class OtherHosts {
     }
     // A new epoch fences a primary that is cut off. Otherwise it could commit in the former main when it
     // reconnects, before it notices the change.
-    await whileWritten(asideDirectory, timeoutMs, () => Promise.resolve());
+    await whileElected(asideDirectory, timeoutMs, () => Promise.resolve());
     return false;
   }
 }

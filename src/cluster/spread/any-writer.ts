@@ -5,7 +5,7 @@
  */
 import { computeOfWriter } from '../../engine/computes/types.js';
 import { isDbError } from '../../engine/errors.js';
-import { openWriter, type OwnWriter } from '../computes/own-writer.js';
+import { openStandIn, type OwnWriter } from '../computes/own-writer.js';
 import { wakeComputes } from '../computes/sleep.js';
 import { Cluster } from '../directory/cluster.js';
 import { whileStarting } from '../directory/lock.js';
@@ -64,5 +64,5 @@ async function standIn(cluster: Cluster): Promise<OwnWriter> {
   const statuses = [...(await withNodes(layout.root, 'storage', statusesOf)).values()];
   const { promisedWriter } = statuses.reduce((a, b) => (b.promisedEpoch > a.promisedEpoch ? b : a));
   const clientId = manifest.computes[0]?.name ?? nameOfHost(manifest.volume.network!);
-  return openWriter(cluster, { clientId, name: computeOfWriter(promisedWriter) ?? '' }, ELECT_MS);
+  return openStandIn(cluster, { clientId, name: computeOfWriter(promisedWriter) ?? '' }, ELECT_MS);
 }

@@ -6,12 +6,17 @@ import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { QuorumConfig } from '../../engine/quorum/config.js';
 import type { ControlState } from '../../engine/control/index.js';
 import { quorumOf } from '../../engine/quorum/membership.js';
+import { assertAdmits, hasModes, modeOf, newestMode } from '../../engine/quorum/mode.js';
+import type { WriterKind } from '../../engine/quorum/types.js';
 import { WriterCore } from '../../engine/quorum/writer.js';
 import { writerIdOf } from '../../engine/computes/types.js';
 import { majorOf } from '../../engine/majors.js';
+import { FOLLOWING_FEATURE } from '../../net/features.js';
+import type { NodeStatus } from '../../net/node-status.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { enoughAnswers } from '../../net/time/waiting.js';
 import type { StorageLinks } from '../nodes/links.js';
+import { MemberFeatures } from '../nodes/member-features.js';
 
 export interface Election {
   core: WriterCore;
@@ -31,7 +36,8 @@ const GRACE_MS = 200;
  * Claims a new epoch and finds where it starts. After it, no older writer can commit anything. `initial` is the
  * configuration that the compute knows; a newer one that a node reports is followed. Throws QUORUM_LOST when
  * not enough nodes answer in time, EPOCH_CONTENDED when other writers keep taking newer epochs,
- * VOLUME_OTHER_POSTGRES.
+ * VOLUME_OTHER_POSTGRES, and VOLUME_FOLLOWING or VOLUME_NOT_FOLLOWING when the volume's mode does not admit this
+ * kind of writer. A promotion or demotion takes effect only when a VolumeWriter begins the epoch.
  */
 export async function elect(
   links: StorageLinks,
@@ -40,6 +46,7 @@ export async function elect(
   timeoutMs: number,
   /** The compute's name, which the nodes store with the promise. */
   name = '',
+  kind: WriterKind = 'primary',
 ): Promise<Election> {
   const deadline = performance.now() + timeoutMs;
   const writerId = writerIdOf(name, randomUUID());
@@ -60,12 +67,23 @@ export async function elect(
     void Promise.allSettled(seen);
     const ofVoters = links.connected().flatMap(({ nodeId }, i) => (config.isVoter(nodeId) ? [seen[i]!] : []));
     // Checked before asking for a promise, which would fence the volume's own primary.
-    for (const status of await enoughAnswers(ofVoters, config.electQuorum, GRACE_MS))
-      majorOf(status, 'the volume');
-    const core = new WriterCore({ config, writerId, epoch: highestEpoch + 1 });
+    const statuses = await enoughAnswers(ofVoters, config.electQuorum, GRACE_MS);
+    for (const status of statuses) majorOf(status, 'the volume');
+    // Too few voters, or those of an outdated configuration, may have missed a change of the mode.
+    const isCurrent = ({ membership }: NodeStatus): boolean =>
+      (membership.configuration?.generation ?? 0) <= config.generation;
+    const reliable = statuses.filter(({ voter }) => voter);
+    if (reliable.length >= config.electQuorum && reliable.every(isCurrent))
+      assertAdmits(newestMode(reliable), kind);
+    if (kind === 'demotion' && !statuses.some(({ history }) => hasModes(history)))
+      await assertAllHaveModes(links, log, deadline);
+    const core = new WriterCore({ config, writerId, epoch: highestEpoch + 1, kind });
     await gatherPromises(core, links, log);
     const election = await leadFromDonor(core, links, log, deadline, timeoutMs);
-    if (election) return election;
+    if (election) {
+      assertAdmits(modeOf(core.history), kind);
+      return election;
+    }
     highestEpoch = Math.max(highestEpoch, core.highestEpochSeen);
     if (core.newer) {
       log.info({ generation: core.newer.generation }, 'a node knows a newer configuration of the volume');
@@ -148,6 +166,31 @@ async function gatherPromises(core: WriterCore, links: StorageLinks, log: Logger
   await Promise.race([limit, Promise.all(ofVoters)]);
   clearTimeout(late);
   clearTimeout(grace);
+}
+
+/**
+ * A node of an older release would store the history without its modes, and might later be the donor. Throws
+ * COMPUTE_STORAGE_TOO_OLD.
+ */
+async function assertAllHaveModes(links: StorageLinks, log: Logger, deadline: number): Promise<void> {
+  const members = new MemberFeatures(links, log);
+  // The election began with the first nodes that were connected.
+  const until = Math.min(deadline, performance.now() + ATTEMPT_MS);
+  for (;;) {
+    const nodes = await members.lacking(FOLLOWING_FEATURE);
+    if (nodes.length === 0) return;
+    if (performance.now() > until)
+      throw new DbError(
+        'COMPUTE_STORAGE_TOO_OLD',
+        `storage ${nodes.length > 1 ? 'nodes' : 'node'} ${nodes.join(', ')} cannot be reached, or cannot follow another server`,
+        {
+          reaction: 'usage',
+          hint: 'All storage nodes must run this release when a volume first begins to follow. Start or update them, or remove them.',
+          details: { feature: FOLLOWING_FEATURE, nodes },
+        },
+      );
+    await new Promise((resolve) => setTimeout(resolve, PAUSE_MS_MAX));
+  }
 }
 
 function isOutdated(config: QuorumConfig, links: StorageLinks): boolean {

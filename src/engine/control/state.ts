@@ -72,4 +72,9 @@ export interface ControlState {
    * WAL does not carry.
    */
   controlImage: string;
+  /**
+   * The end of the base backup that the volume was made from, if any. Pages as of an earlier LSN are of use only to a
+   * replica, which replays the WAL up to here before it accepts sessions.
+   */
+  consistentFrom?: Lsn;
 }

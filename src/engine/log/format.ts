@@ -34,7 +34,8 @@
  * The logical WAL is what replaying the frames in order produces:
  *   DATA     appends its bytes at beginLsn, the current end (a lower beginLsn overrides what was there: see
  *            LogStore on failed syncs)
- *   HISTORY  { cutAt u64, count u32, count x { epoch u64, startLsn u64 } }:
+ *   HISTORY  { cutAt u64, count u32, count x { epoch u64, startLsn u64 }, modes }:
+ *            modes is absent, or count x u8: 1 + the index in VOLUME_MODES of the mode that an epoch begins, or 0;
  *            the WAL ends at cutAt from now on, and this is its whole epoch history.
  *            Nothing is erased. It is written twice in a row, so that one damaged frame does not lose it,
  *            and also at the start of each file
@@ -49,7 +50,8 @@ import { crc32c } from '../native-crc32c.js';
 import { DbError } from '../errors.js';
 import { readLsn, writeLsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
-import type { EpochEntry, EpochHistory } from '../quorum/types.js';
+import { hasModes } from '../quorum/mode.js';
+import { VOLUME_MODES, type EpochEntry, type EpochHistory } from '../quorum/types.js';
 
 export const FORMAT_VERSION = 1;
 export const HEADER_AREA = 1024;
@@ -222,12 +224,14 @@ export function parseFrameTrailer(buf: Buffer, at: number, salt: number): FrameI
 }
 
 export function encodeHistory(cutAt: Lsn, history: EpochHistory): Buffer {
-  const out = Buffer.alloc(12 + history.length * HISTORY_ENTRY);
+  const modesAt = 12 + history.length * HISTORY_ENTRY;
+  const out = Buffer.alloc(modesAt + (hasModes(history) ? history.length : 0));
   writeLsn(out, cutAt, 0);
   out.writeUInt32LE(history.length, 8);
   history.forEach((entry, i) => {
     writeLsn(out, entry.epoch, 12 + i * HISTORY_ENTRY);
     writeLsn(out, entry.startLsn, 20 + i * HISTORY_ENTRY);
+    if (entry.begins) out[modesAt + i] = 1 + VOLUME_MODES.indexOf(entry.begins);
   });
   return out;
 }
@@ -235,10 +239,17 @@ export function encodeHistory(cutAt: Lsn, history: EpochHistory): Buffer {
 /** Only for payloads whose CRC was checked. Throws LOG_BAD_HISTORY. */
 export function decodeHistory(payload: Buffer): EpochHistory {
   const count = payload.length < 12 ? -1 : payload.readUInt32LE(8);
-  if (payload.length !== 12 + count * HISTORY_ENTRY)
+  const modesAt = 12 + count * HISTORY_ENTRY;
+  if (count < 0 || (payload.length !== modesAt && payload.length !== modesAt + count))
     throw new DbError('LOG_BAD_HISTORY', `epoch history of ${payload.length} bytes for ${count} entries`);
   const entries: EpochEntry[] = [];
-  for (let at = 12; at < payload.length; at += HISTORY_ENTRY)
-    entries.push({ epoch: readLsn(payload, at), startLsn: readLsn(payload, at + 8) });
+  for (let i = 0, at = 12; i < count; i++, at += HISTORY_ENTRY) {
+    const begins = VOLUME_MODES[(payload[modesAt + i] ?? 0) - 1];
+    entries.push({
+      epoch: readLsn(payload, at),
+      startLsn: readLsn(payload, at + 8),
+      ...(begins && { begins }),
+    });
+  }
   return entries;
 }

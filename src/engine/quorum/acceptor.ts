@@ -9,6 +9,7 @@ import { checkHistory, commonPoint, formatHistory, lastLogEpoch } from './histor
 import { KnownConfiguration } from './known-configuration.js';
 import { DiskGenerations } from './disk-generations.js';
 import { quorumOf } from './membership.js';
+import { checkModes } from './mode.js';
 import type {
   AcceptorState,
   AppendStep,
@@ -373,7 +374,7 @@ export class Acceptor {
    * Only an elected writer sends this message, and each epoch has at most one. So it is accepted even if this
    * node missed the election, or promised the epoch to a writer that lost. Throws QUORUM_BAD_HISTORY on a
    * history that does not belong to the epoch, QUORUM_COMMITTED_CUT if it would truncate committed WAL
-   * (reaction bug in both cases).
+   * (reaction bug in both cases), and as checkModes() for a writer of the wrong kind.
    */
   startEpoch(message: StartEpoch): StartEpochStep {
     const { epoch, history } = message;
@@ -382,6 +383,7 @@ export class Acceptor {
       throw new DbError('QUORUM_BAD_HISTORY', `epoch ${epoch} sent the history ${formatHistory(history)}`, {
         reaction: 'bug',
       });
+    checkModes(this.entries, history, message.handshake === 0 ? null : (message.kind ?? 'primary'));
     const isOld =
       message.handshake > 0 && (message.configuration?.generation ?? 0) < this.membership.generation;
     const learnt = this.learn(message.configuration, 0);

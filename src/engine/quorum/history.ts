@@ -2,10 +2,14 @@
 import { DbError } from '../errors.js';
 import { formatLsn, lsn } from '../lsn.js';
 import type { Lsn } from '../lsn.js';
-import type { Epoch, EpochHistory } from './types.js';
+import { VOLUME_MODES, type Epoch, type EpochEntry, type EpochHistory } from './types.js';
 
 export function formatHistory(history: EpochHistory): string {
-  return history.map((e) => `${e.epoch}@${formatLsn(e.startLsn)}`).join(' ') || '(empty)';
+  return history.map(formatEntry).join(' ') || '(empty)';
+}
+
+function formatEntry({ epoch, startLsn, begins }: EpochEntry): string {
+  return `${epoch}@${formatLsn(startLsn)}${begins ? `(${begins})` : ''}`;
 }
 
 /** Throws QUORUM_BAD_HISTORY (reaction bug) unless epochs ascend and start LSNs never descend. */
@@ -17,6 +21,21 @@ export function checkHistory(history: EpochHistory): void {
         reaction: 'bug',
       });
   }
+}
+
+/** Validates the form of a history from a peer. Throws WIRE_BAD_VALUE. */
+export function parseHistory(value: unknown): EpochHistory {
+  const isCount = (v: unknown): v is number => Number.isSafeInteger(v) && (v as number) >= 0;
+  const bad = (): never => {
+    throw new DbError('WIRE_BAD_VALUE', 'invalid epoch history');
+  };
+  if (!Array.isArray(value)) return bad();
+  return value.map((entry: Record<string, unknown> | null) => {
+    const { epoch, startLsn, begins: named } = entry ?? {};
+    const begins = VOLUME_MODES.find((mode) => mode === named);
+    if (!isCount(epoch) || !isCount(startLsn) || begins !== named) return bad();
+    return { epoch, startLsn: lsn(startLsn), ...(begins && { begins }) };
+  });
 }
 
 /**

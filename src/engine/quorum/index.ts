@@ -7,6 +7,7 @@ export { QuorumConfig, defaultQuorum, electQuorumOf, rejoinQuorumOf } from './co
 export type { QuorumOptions } from './config.js';
 export { checkStep, parseConfiguration, quorumOf, sameConfiguration, votersOf } from './membership.js';
 export { checkHistory, commonPoint, formatHistory, historyUpTo, lastLogEpoch } from './history.js';
+export { assertAdmits, hasModes, modeOf, modeSince, newestMode } from './mode.js';
 export { Acceptor } from './acceptor.js';
 export type {
   AcceptorState,

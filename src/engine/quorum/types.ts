@@ -12,10 +12,26 @@ import type { Lsn } from '../lsn.js';
 /** The number under which a writer is elected: 1, 2, 3, ... Epoch 0 is the import that created the volume. */
 export type Epoch = number;
 
+/** Where a volume's WAL comes from: its own primary, or a server that it follows. See mode.ts. */
+export const VOLUME_MODES = ['primary', 'following'] as const;
+export type VolumeMode = (typeof VOLUME_MODES)[number];
+
+/**
+ * primary    writes records of its own; only in the mode `primary`
+ * follower   copies another server's WAL; only in the mode `following`
+ * promotion  leaves the volume in the mode `primary`, whichever it had
+ * demotion   leaves it in the mode `following`
+ * stand-in   keeps the mode, for a change of members; it writes no record into a following volume
+ */
+export const WRITER_KINDS = ['primary', 'follower', 'promotion', 'demotion', 'stand-in'] as const;
+export type WriterKind = (typeof WRITER_KINDS)[number];
+
 export interface EpochEntry {
   readonly epoch: Epoch;
   /** First LSN that this epoch wrote (inclusive). Always a record boundary. */
   readonly startLsn: Lsn;
+  /** The mode from this epoch on, if it changes. A history begins in the mode `primary`. */
+  readonly begins?: VolumeMode;
 }
 
 /**
@@ -99,6 +115,8 @@ export interface StartEpoch {
   readonly handshake: number;
   /** Last entry is { epoch, startLsn: X }. */
   readonly history: EpochHistory;
+  /** Absent means 'primary', except in a message relayed by a peer. */
+  readonly kind?: WriterKind;
   /**
    * The only disk generation of this node whose answers the writer counts. Absent if that is 0, as in the
    * writer's first handshake, and in a message relayed by a peer.

@@ -8,6 +8,7 @@ import type { Lsn } from '../lsn.js';
 import type { QuorumConfig } from './config.js';
 import { historyUpTo, lastLogEpoch } from './history.js';
 import { quorumOf } from './membership.js';
+import { beginsField } from './mode.js';
 import type {
   Append,
   AppendAnswer,
@@ -20,6 +21,7 @@ import type {
   StartEpoch,
   StartEpochAnswer,
   Configuration,
+  WriterKind,
 } from './types.js';
 
 /**
@@ -79,7 +81,8 @@ type Progress = { -readonly [K in keyof Omit<NodeProgress, 'votes'>]: NodeProgre
  *
  *  1. Send promiseRequest() to all nodes, and pass in their answers.
  *  2. When `phase` is 'elected', read the end of the donor's WAL, and call lead(X) with the end of its last
- *     complete record.
+ *     complete record. Give up if the mode of `history` does not admit this kind of writer (mode.ts): the
+ *     nodes would refuse it.
  *  3. Send each node startEpoch() until it is started, and then the bytes from its nextLsn on. commitLsn
  *     advances as the answers are passed in.
  *
@@ -99,6 +102,7 @@ type Progress = { -readonly [K in keyof Omit<NodeProgress, 'votes'>]: NodeProgre
 export class WriterCore {
   readonly writerId: string;
   readonly epoch: Epoch;
+  readonly kind: WriterKind;
   private config: QuorumConfig;
   private newerConfiguration: Configuration | null = null;
   private settledGeneration: number;
@@ -117,7 +121,8 @@ export class WriterCore {
   private held: Lsn = INVALID_LSN;
 
   /** `epoch` must exceed every epoch seen; a refusal reports the one to exceed (`highestEpochSeen`). */
-  constructor(options: { config: QuorumConfig; writerId: string; epoch: Epoch }) {
+  constructor(options: { config: QuorumConfig; writerId: string; epoch: Epoch; kind?: WriterKind }) {
+    this.kind = options.kind ?? 'primary';
     this.config = options.config;
     this.writerId = options.writerId;
     this.epoch = this.newestEpoch = options.epoch;
@@ -272,7 +277,10 @@ export class WriterCore {
         { reaction: 'bug' },
       );
     const kept = historyUpTo(donor.history, recoveryLsn);
-    this.ownHistory = [...kept, { epoch: this.epoch, startLsn: recoveryLsn }];
+    this.ownHistory = [
+      ...kept,
+      { epoch: this.epoch, startLsn: recoveryLsn, ...beginsField(this.kind, kept) },
+    ];
     this.start = this.end = recoveryLsn;
     this.boundaries = [recoveryLsn];
     this.current = 'leading';
@@ -292,6 +300,7 @@ export class WriterCore {
       writerId,
       handshake,
       history,
+      ...(this.kind !== 'primary' && { kind: this.kind }),
       ...(life > 0 && { life, commitLsn }),
       ...configurationField,
     };

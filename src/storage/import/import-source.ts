@@ -58,16 +58,18 @@ export interface SourceCluster {
   readonly control: ControlFile;
   /** The pages of the source have checksums, to be verified. */
   readonly checksums: boolean;
-  /** End of the shutdown checkpoint record: the state of all files is that at this LSN. */
+  /** End of the shutdown checkpoint record, or of a backup's first record: the files are imported as of this LSN. */
   readonly lsn: Lsn;
-  /** The WAL to import: from the start of the segment that holds the checkpoint up to `lsn`. */
+  /** The WAL to import: from the start of the segment that holds the checkpoint up to `lsn`, or the backup's end. */
   readonly log: { readonly begin: Lsn; readonly end: Lsn };
   readonly directories: readonly DatabaseDirectory[];
   /** OIDs of the tablespaces. All are in place in the volume, also those that are links here. */
   readonly tablespaces: readonly number[];
   /** Names of replication slots: they do not become part of the volume. */
   readonly slots: readonly string[];
-  /** Further files for the volume, beside those that the data directory has under their own names. */
+  /** Set for a base backup (base-backup.ts). The volume is created in the mode `following`. */
+  readonly backup?: { readonly fileSecret: Buffer | null };
+  /** Further files for the volume. They replace those that the data directory has under the same names. */
   readonly files?: readonly { readonly name: string; readonly content: Buffer }[];
 }
 
@@ -253,9 +255,9 @@ export async function readLog(
 /**
  * The permanent relations in a directory, without the forks of unlogged ones that start empty from their init
  * fork. Temporary relations, caches and other files are left out. Throws IMPORT_BAD_FILE for sizes that no
- * relation has.
+ * relation has, except in a backup, which may have caught a page while it was appended.
  */
-export async function relationsIn(dataDir: string, dir: string): Promise<RelationFiles[]> {
+export async function relationsIn(dataDir: string, dir: string, isBackup = false): Promise<RelationFiles[]> {
   const forks = new Map<string, { relNumber: number; fork: number; segments: Map<number, string> }>();
   const unlogged = new Set<number>();
   for (const entry of await list(path.join(dataDir, dir))) {
@@ -271,7 +273,7 @@ export async function relationsIn(dataDir: string, dir: string): Promise<Relatio
   const relations: RelationFiles[] = [];
   for (const { relNumber, fork, segments } of forks.values()) {
     if (fork !== ForkNumber.init && unlogged.has(relNumber)) continue;
-    relations.push({ relNumber, fork, ...(await measure(segments)) });
+    relations.push({ relNumber, fork, ...(await measure(segments, isBackup)) });
   }
   return relations.sort((a, b) => a.relNumber - b.relNumber || a.fork - b.fork);
 }
@@ -280,21 +282,24 @@ export async function relationsIn(dataDir: string, dir: string): Promise<Relatio
  * md.c: a fork ends with its first segment file of less than 1 GiB; leftovers behind a gap or a short one are
  * not part of it.
  */
-async function measure(segments: ReadonlyMap<number, string>): Promise<{ nblocks: number; files: string[] }> {
+async function measure(
+  segments: ReadonlyMap<number, string>,
+  isBackup: boolean,
+): Promise<{ nblocks: number; files: string[] }> {
   const files: string[] = [];
   let nblocks = 0;
   for (let segment = 0; ; segment++) {
     const file = segments.get(segment);
     if (file === undefined) break;
     const { size } = await fs.stat(file);
-    if (size % BLCKSZ !== 0 || size > RELSEG_SIZE * BLCKSZ)
+    if ((size % BLCKSZ !== 0 && !isBackup) || size > RELSEG_SIZE * BLCKSZ)
       throw refusal(
         'IMPORT_BAD_FILE',
         `${file} has ${size} bytes, not a number of pages`,
         'The source is damaged.',
       );
     files.push(file);
-    nblocks += size / BLCKSZ;
+    nblocks += Math.floor(size / BLCKSZ);
     if (size < RELSEG_SIZE * BLCKSZ) break;
   }
   return { nblocks, files };

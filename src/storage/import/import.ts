@@ -5,6 +5,8 @@
  * All its files are the state at one LSN, the end of the shutdown checkpoint record. They become the initial
  * contents of the page store; the WAL of the node begins with the bytes of the WAL segment that holds the
  * record, up to that LSN, so that the first compute can continue in the middle of the segment.
+ *
+ * A base backup is imported in the same way, and then brought to its end: see base-backup.ts.
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
@@ -33,6 +35,7 @@ import { parseHistoryFileName } from '../../engine/wal/segments.js';
 import type { RelFileLocator } from '../../engine/wal/types.js';
 import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
 import { Identity } from '../identity.js';
+import { replayBackup } from './base-backup.js';
 import {
   exists,
   list,
@@ -108,9 +111,25 @@ export async function importCluster(
       `a server was started in ${dataDir} during the import`,
       'Stop it and start over.',
     );
-  const control = initialControlState(controlFile, lsn, run.lastOffsetsPage(controlFile));
-  target.pages.finish(control, controlFile.checkpointLsn);
+  const control = cluster.backup
+    ? backupControlState(controlFile, lsn, cluster.log.end)
+    : initialControlState(controlFile, lsn, run.lastOffsetsPage(controlFile));
+  target.pages.finish(control, control.lastRecordLsn);
   return { lsn, control, forks: run.forks, pages: run.pagesDone, slots: cluster.slots };
+}
+
+/**
+ * The state at a backup's first record, which ends at `at`. The counters of its checkpoint are slightly later ones,
+ * as when PostgreSQL recovers the backup.
+ */
+function backupControlState(file: ControlFile, at: Lsn, end: Lsn): ControlState {
+  const state = initialControlState(file, at);
+  return {
+    ...state,
+    lastRecordLsn: file.checkpoint.redo,
+    lastCheckpoint: { ...state.lastCheckpoint!, online: true },
+    consistentFrom: end,
+  };
 }
 
 class ImportRun {
@@ -131,7 +150,7 @@ class ImportRun {
     for (const oid of tablespaces) this.pages.tablespace(oid);
     const found: [DatabaseDirectory, RelationFiles[]][] = [];
     for (const directory of directories) {
-      const relations = await relationsIn(dataDir, directory.dir);
+      const relations = await relationsIn(dataDir, directory.dir, this.cluster.backup !== undefined);
       for (const relation of relations) this.pagesTotal += relation.nblocks;
       found.push([directory, relations]);
     }
@@ -192,6 +211,8 @@ class ImportRun {
       const fullXid = parseTwoPhaseFileName(name);
       if (fullXid === null) continue;
       const file = await fs.readFile(path.join(dataDir, 'pg_twophase', name));
+      // A later checkpoint was creating the file, so the transaction was prepared in the backup's WAL.
+      if (this.cluster.backup && file.length === 0) continue;
       this.pages.twoPhase(fullXid, parseTwoPhaseFile(file, `pg_twophase/${name}`, this.cluster.control));
     }
     const origins = await readOptional(path.join(dataDir, 'pg_logical', 'replorigin_checkpoint'));
@@ -202,11 +223,13 @@ class ImportRun {
     const histories = (await list(path.join(dataDir, 'pg_wal')))
       .filter(({ name }) => (parseHistoryFileName(name) ?? Infinity) <= thisTimeLineId)
       .map(({ name }) => `pg_wal/${name}`);
+    const { files = [] } = this.cluster;
     for (const name of [...VOLUME_FILES, ...histories]) {
+      if (files.some((file) => file.name === name)) continue;
       const content = await readOptional(path.join(dataDir, name));
       if (content !== null) this.pages.file(name, content);
     }
-    for (const { name, content } of this.cluster.files ?? []) this.pages.file(name, content);
+    for (const { name, content } of files) this.pages.file(name, content);
   }
 
   /**
@@ -228,8 +251,9 @@ class ImportRun {
     let blkno = 0;
     try {
       for (;;) {
-        const bytes = await fill(handle, this.buffer, blkno * BLCKSZ);
-        if (bytes % BLCKSZ !== 0)
+        const read = await fill(handle, this.buffer, blkno * BLCKSZ);
+        const bytes = read - (read % BLCKSZ);
+        if (bytes !== read && !this.cluster.backup)
           throw refusal('IMPORT_BAD_FILE', `${file} ends in the middle of a page`, 'The source is damaged.');
         for (let at = 0; at < bytes; at += BLCKSZ) use(this.buffer.subarray(at, at + BLCKSZ), blkno++);
         this.pagesDone += bytes / BLCKSZ;
@@ -293,17 +317,22 @@ export function createNodes(
   onProgress?: (progress: ImportProgress) => void,
 ): Promise<ImportResult> {
   const { volumeId, placement } = wanted;
+  const hasModes = cluster.backup !== undefined;
+  const first = { epoch: 0, startLsn: cluster.log.begin, ...(hasModes && { begins: 'following' as const }) };
   return buildNodes(wanted, (nodes) =>
-    withNewLogs(volumeId, nodes, cluster.log.begin, async (appendLog) => {
+    withNewLogs(volumeId, nodes, first, async (appendLog) => {
       const imports = nodes.map(({ nodeId, store }) =>
         placement
           ? store.beginImportOf(shareOf(placement, nodeId), cluster.lsn)
           : store.beginImport(cluster.lsn),
       );
       const result = await importCluster(cluster, { pages: allOf(imports), appendLog }, onProgress);
+      const stores = nodes.map(({ store }) => store);
+      if (cluster.backup) await replayBackup(cluster, stores);
+      const { end: lsn } = cluster.log;
       for (const { dir, nodeId } of nodes)
-        Identity.create(dir, { nodeId, volumeId, importLsn: result.lsn, placement }, false);
-      return result;
+        Identity.create(dir, { nodeId, volumeId, importLsn: lsn, placement, hasModes }, false);
+      return cluster.backup ? { ...result, lsn, control: stores[0]!.controlSnapshot(lsn)!.state } : result;
     }),
   );
 }

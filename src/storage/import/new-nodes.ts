@@ -5,6 +5,7 @@ import type { Lsn } from '../../engine/lsn.js';
 import { PageStore } from '../../engine/pages/store.js';
 import type { PageStoreOptions } from '../../engine/pages/types.js';
 import type { Placement } from '../../engine/placement/placement.js';
+import type { EpochEntry } from '../../engine/quorum/index.js';
 import { LOG_DIRECTORY, PAGES_DIRECTORY } from '../directories.js';
 import { buildDirectory } from './build-directory.js';
 
@@ -51,20 +52,18 @@ export function buildNodes<T>(
   return openNext([]);
 }
 
-/** Creates each node's WAL from `startLsn` on. `append` adds bytes to all of them, durably. */
+/** Creates each node's WAL with `first` as its history. `append` adds bytes to all of them, durably. */
 export async function withNewLogs<T>(
   volumeId: string,
   nodes: readonly NewNode[],
-  startLsn: Lsn,
+  first: EpochEntry,
   use: (append: (begin: Lsn, bytes: Buffer) => Promise<void>) => Promise<T>,
 ): Promise<T> {
   const logs: LogStore[] = [];
   try {
     for (const { dir, nodeId } of nodes)
       logs.push(
-        await LogStore.create(path.join(dir, LOG_DIRECTORY), { volumeId, nodeId }, startLsn, [
-          { epoch: 0, startLsn },
-        ]),
+        await LogStore.create(path.join(dir, LOG_DIRECTORY), { volumeId, nodeId }, first.startLsn, [first]),
       );
     return await use(async (begin, bytes) => {
       for (const log of logs) log.append(begin, Buffer.from(bytes));

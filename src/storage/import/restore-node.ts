@@ -183,7 +183,7 @@ async function writeLogsAndIdentities(
 ): Promise<void> {
   const last = Math.min(lastRecordLsn || end, end);
   const begin = lsn(last - (last % segmentSize));
-  await withNewLogs(volumeId, nodes, begin, async (append) => {
+  await withNewLogs(volumeId, nodes, { epoch: 0, startLsn: begin }, async (append) => {
     for (let at = begin; at < end;) {
       const bytes = (await archived.read(at)).subarray(0, end - at);
       await append(at, bytes);

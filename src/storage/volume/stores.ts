@@ -11,7 +11,7 @@ import { LogStore, type Damage, type Recovered } from '../../engine/log/index.js
 import { formatLsn, lsn } from '../../engine/lsn.js';
 import { PageStore } from '../../engine/pages/store.js';
 import type { OnStoreFault, ReplayPolicy } from '../../engine/pages/types.js';
-import { Acceptor } from '../../engine/quorum/index.js';
+import { Acceptor, hasModes } from '../../engine/quorum/index.js';
 import type { StorageConfig } from '../config.js';
 import { openFilesLimit } from './disk.js';
 import {
@@ -114,6 +114,7 @@ export async function openStores(
         known,
       );
       if (config.configuration) acceptor.configuredAtStart(config.configuration, config.settled);
+      if (hasModes(log.history)) identity.markModes(); // the identity may be a new one
       identity.save(acceptor.identity, acceptor.readableLsn);
       const { learner, scl } = acceptor.state;
       if (learner)

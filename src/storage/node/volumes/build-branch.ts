@@ -38,7 +38,7 @@ export interface BuiltBranch {
 
 /**
  * Leaves a complete directory or none. From the first step on the parent retains its pages as of `at`.
- * Throws PAGE_GONE_BY_GC, LOG_GONE, USAGE_NOT_RECORD_END.
+ * Throws PAGE_GONE_BY_GC, LOG_GONE, USAGE_NOT_RECORD_END, MOMENT_TOO_OLD.
  */
 export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): Promise<BuiltBranch> {
   const { dir, nodeDir, nodeId, volumeId } = birth;
@@ -46,6 +46,12 @@ export async function buildBranch(birth: BranchBirth, parent: Volume, at: Lsn): 
   const apart = walApart(dir, nodeDir);
   await parent.pages.flush();
   const control = await parent.logReader.controlState(at);
+  if (at < (control.consistentFrom ?? 0))
+    throw new DbError(
+      'MOMENT_TOO_OLD',
+      `there is no history of ${formatLsn(at)}: it begins at ${formatLsn(control.consistentFrom!)}`,
+      { reaction: 'usage' },
+    );
   retainPoint(parent.pages, volumeId, at, control);
   // A compute that starts at `at` continues in the middle of the segment of the last record.
   const last = Math.min(control.lastRecordLsn || at, at);

@@ -109,6 +109,13 @@ export class GcService {
     return this.parts.pages.horizon;
   }
 
+  /** The start of the history that can be read and branched from. */
+  get firstMoment(): Lsn {
+    const { pages } = this.parts;
+    const state = pages.appliedLsn === INVALID_LSN ? null : pages.controlSnapshot(pages.appliedLsn)?.state;
+    return lsn(Math.max(this.starts.lsn, state?.consistentFrom ?? 0));
+  }
+
   get logDroppedBytes(): number {
     return this.logRetention.droppedBytes;
   }
@@ -274,7 +281,7 @@ export class GcService {
   private async updateTimes(): Promise<void> {
     const { times } = this.parts;
     await times.ready();
-    const horizon = this.starts.lsn;
+    const horizon = this.firstMoment;
     if (this.kept?.horizon === horizon) return;
     const { lsn: begin, time } = await times.from(horizon);
     this.kept = { horizon, lsn: begin, since: time };

@@ -78,7 +78,7 @@ export class History {
     this.moments = new Moments({
       pages,
       times: this.times,
-      horizon: () => this.gc.starts.lsn,
+      horizon: () => this.gc.firstMoment,
       newestLog: () => newestLog({ ...this.volumeNodes(), durableEnd: log.durableEnd }),
       committed: () => acceptor.readableLsn,
       waitApplied: (at, timeoutMs) => ingest.waitApplied(at, timeoutMs),

@@ -11,6 +11,7 @@ import { formatLsn, lsn, type Lsn } from '../../../engine/lsn.js';
 import {
   commonPoint,
   formatHistory,
+  hasModes,
   type Acceptor,
   type AppendAnswer,
   type CommitNotice,
@@ -347,6 +348,7 @@ export class LogService {
   private save(record: IdentityRecord): void {
     this.recall();
     try {
+      if (hasModes(this.acceptor.state.history)) this.identity.markModes();
       this.identity.save(record, this.acceptor.readableLsn);
     } catch (err) {
       this.hooks.onFatal(err);
