@@ -18,6 +18,7 @@ import {
   SLOT_COLUMNS,
   statePiece,
 } from './compute-table.js';
+import { followLines } from './follow-text.js';
 
 const WIDTH = 100;
 
@@ -54,6 +55,7 @@ export function statusText(report: ClusterReport): string {
   if (placement) lines.push(placementLine(placement));
   if (volume.commitLsn)
     lines.push(`epoch ${volume.epoch}  commit ${volume.commitLsn}  applied ${volume.appliedLsn}`);
+  for (const { follow } of report.computes) if (follow) lines.push(...followLines(follow));
   if (history?.since) {
     const since = formatMicros(microsOf(new Date(history.since)));
     lines.push(`history since ${since}, ${shortBytes(history.bytes)} of WAL`);
@@ -146,5 +148,5 @@ function headline(report: ClusterReport): string {
     return 'the primary is not running, replicas are; start it with "aurora start", or make another one the primary with "aurora promote NAME"';
   if (cannotCommit !== null) return `cannot commit: ${cannotCommit}`;
   const missing = placement?.groupsUnavailable ? ', but some pages are unavailable' : missingText(report);
-  return `cluster is running (PID: ${orDash(first?.pid)})${missing}${first?.state === 'asleep' ? '; its primary is asleep, ready to wake' : ''}`;
+  return `cluster is running (PID: ${orDash(first?.pid)})${missing}${first?.follow ? '; main is read-only' : ''}${first?.state === 'asleep' ? '; its primary is asleep, ready to wake' : ''}`;
 }

@@ -3,6 +3,7 @@
  * but a little metadata; then it has a directory with a manifest of its own, as any cluster, and a compute.
  */
 import { randomUUID } from 'node:crypto';
+import { copyLocalFiles } from '../../compute/settings/local-files.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import type { Moment } from '../../engine/moment.js';
@@ -11,6 +12,7 @@ import { BRANCH_FEATURE, lacking } from '../../net/features.js';
 import type { NodeStatus } from '../../net/node-status.js';
 import { Cluster } from '../directory/cluster.js';
 import { assertUnassigned } from '../directory/cluster-ports.js';
+import { clusterLayout } from '../directory/layout.js';
 import { whileChanging } from '../directory/lock.js';
 import { assertPortFree } from '../ports.js';
 import { shellWord } from '../shell-word.js';
@@ -135,6 +137,7 @@ export async function makeFrom(
         return client.makeBranch({ volumeId, at: lsn, configuration }, MAKE_MS);
       });
       const { port: taken } = await place;
+      await copyLocalFiles(clusterLayout(parent).follow, clusterLayout(root).follow);
       if (suspendAfterMs !== undefined)
         Cluster.use(root, ({ manifest }) => manifest.setSuspendAfter(found.compute, suspendAfterMs));
       const copying = first?.copying ?? [];
@@ -211,10 +214,10 @@ async function momentOf(
   };
 }
 
-/** The time of a volume's newest commit, in ISO 8601; null if none is known. */
-export async function newestCommit(nodes: NodeClients): Promise<string | null> {
+/** The time of a volume's newest commit up to a moment, in ISO 8601; null if none is known. */
+export async function newestCommit(nodes: NodeClients, upTo: Moment | null = null): Promise<string | null> {
   const lease = `newest commit ${randomUUID()}`;
-  const { committedAt } = await momentOf(nodes, null, lease);
+  const { committedAt } = await momentOf(nodes, upTo, lease);
   await nodes.askAllSettled((client) => client.releaseLease(lease, ASK_TIMEOUT_MS));
   return committedAt;
 }

@@ -8,6 +8,7 @@ import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { isBeingSetUp } from '../directory/lock.js';
+import { dataAgeNotice } from '../status/data-age.js';
 import { shellWord } from '../shell-word.js';
 import { accessAt, addressElsewhere, addressHere, runsHere, type Access } from './access.js';
 import { homeOf, type BranchAt } from './branch-directory.js';
@@ -52,7 +53,7 @@ export interface NewBranch extends Omit<CreatedBranch, 'branch'>, Access {
   readonly branch: ShownBranch;
   /** False: it existed already, and `ifNotExists` was given. */
   readonly isNew: boolean;
-  /** Lines about the subscriptions and jobs that are disabled in the branch. */
+  /** Lines about the age of its data, and the subscriptions and jobs that are disabled in it. */
   readonly notice: readonly string[];
 }
 
@@ -94,7 +95,9 @@ async function createAndStart(home: string, wanted: WantedBranch, lasting: Lasti
     : await createBranch(options);
   await onDirectory?.(root);
   const describe = async (): Promise<NewBranch> => {
-    const notice = await copyNotice(root, parseLsn(branch.lsn));
+    const isOfNow = wanted.from.name === MAIN && wanted.from.moment === null;
+    const notices = [isOfNow ? dataAgeNotice(home) : [], copyNotice(root, parseLsn(branch.lsn))];
+    const notice = (await Promise.all(notices)).flat();
     const access = accessAt(root, addressHere(root)!);
     return { branch: shown(home, branch), root, port, clockWarning, isNew: true, notice, ...access };
   };

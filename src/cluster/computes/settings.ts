@@ -13,6 +13,7 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { Cluster } from '../directory/cluster.js';
 import { computePid } from '../directory/running.js';
 import { withComputes } from '../status/all-computes.js';
+import { withWriter, type Writer } from '../status/writer.js';
 import { runSql } from './run-sql.js';
 
 /**
@@ -143,6 +144,10 @@ export async function assertPrimary(client: pg.Client, root: string | null): Pro
     root === null
       ? []
       : await Cluster.use(root, (cluster) => withComputes(cluster, async (_, found) => found));
+  // A follower's standby keeps its settings in the cluster's directory.
+  const isFollower = (writer: Writer | null): boolean =>
+    writer?.status?.follow !== undefined && writer.compute.isHere && writer.compute.port === client.port;
+  if (root !== null && (await withWriter(root, isFollower))) return;
   const primary = all.find(({ role, isHere }) => role === 'primary' && !isHere);
   throw new DbError('USAGE_ROLE', 'this server is a replica: settings are changed on the primary', {
     hint: `Run the same command ${primary ? `on ${primary.host}` : 'against the primary, which "aurora status" names'}.`,
@@ -192,7 +197,8 @@ export async function changeSettings(
   await runSql(client, 'SELECT pg_catalog.pg_reload_conf()', 'could not reload the settings');
   const restart = known.filter(({ context }) => context === 'postmaster').map(({ name }) => name);
   const { rows } = await client.query<{ lsn: string }>(
-    'select pg_catalog.pg_current_wal_flush_lsn()::text as lsn',
+    `select case when pg_catalog.pg_is_in_recovery() then pg_catalog.pg_last_wal_replay_lsn()
+       else pg_catalog.pg_current_wal_flush_lsn() end::text as lsn`,
   );
   const unchecked = known
     .filter(({ source }, i) => source === PLACEHOLDER && changes[i]!.value !== null)

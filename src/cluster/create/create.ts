@@ -119,6 +119,8 @@ export interface Prepared {
   /** The secret that signs the files in the volume's WAL; null: the new cluster's own. */
   readonly fileSecret: string | null;
   open(secret: Buffer, say: (line: string) => void): Promise<DataSource>;
+  /** The last step, once the manifest is written. */
+  finish?(): Promise<void>;
 }
 
 /** With --listen, clients on other hosts may connect, using their roles' passwords. */
@@ -228,7 +230,7 @@ async function fillCluster(
   const scratch = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-initdb-'));
   try {
     await giveTo(install, scratch);
-    const { superuser, fileSecret, open } = await prepare(install, scratch);
+    const { superuser, fileSecret, open, finish } = await prepare(install, scratch);
     const volumeId = options.laboratory ? labVolumeId(randomUUID()) : randomUUID();
     const computeName = options.computeName ?? firstComputeName(options.tls ?? null);
     const network = options.network ?? undefined;
@@ -290,6 +292,7 @@ async function fillCluster(
       port: options.port,
       dir: computeDir,
     });
+    await finish?.();
     const { slots } = source;
     return { root: layout.root, superuser, port: options.port, pgVersion: install.version, pages, slots };
   } finally {

@@ -428,6 +428,7 @@ export function computeConfig(
     electTimeoutMs: options.timeoutMs,
     resetsFile: layout.resets,
     copiedFile: layout.copied,
+    followDir: layout.follow,
     ...logLevel(),
     ...(options.logFile === undefined ? {} : { postgresLog: options.logFile }),
   };

@@ -14,6 +14,7 @@
  * 7: a branch has its own password or init SQL. An older release would reset it without them.
  * 8: the cluster has a placement. An older release would give page nodes a vote, and remove nodes that have the only
  *    copies of pages.
+ * 9: main follows another server, or has done so. An older release would start a primary in it.
  */
 export const FORMAT = 1;
 export const FORMAT_SECRETS = 2;
@@ -23,6 +24,7 @@ export const FORMAT_MAIN = 5;
 export const FORMAT_TIMELINE = 6;
 export const FORMAT_SET_UP = 7;
 export const FORMAT_SPREAD = 8;
+export const FORMAT_FOLLOW = 9;
 export const FORMATS: readonly (number | undefined)[] = [
   FORMAT,
   FORMAT_SECRETS,
@@ -32,4 +34,5 @@ export const FORMATS: readonly (number | undefined)[] = [
   FORMAT_TIMELINE,
   FORMAT_SET_UP,
   FORMAT_SPREAD,
+  FORMAT_FOLLOW,
 ];

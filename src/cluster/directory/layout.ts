@@ -14,6 +14,8 @@ export interface ClusterLayout {
   readonly resets: string;
   /** Exists in a copied directory until a primary first starts there (copied-marker.ts). */
   readonly copied: string;
+  /** The source that main follows, with its password, and the settings that were changed meanwhile. */
+  readonly follow: string;
   /** Certificates, when the cluster has its own CA (certificates.ts). */
   readonly tls: string;
 }
@@ -27,6 +29,7 @@ export function clusterLayout(root: string): ClusterLayout {
     run: path.join(dir, 'run'),
     resets: path.join(dir, 'resets.json'),
     copied: path.join(dir, 'copied'),
+    follow: path.join(dir, 'follow'),
     tls: path.join(dir, 'tls'),
   };
 }

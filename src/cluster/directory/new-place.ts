@@ -24,6 +24,7 @@ import path from 'node:path';
 import { computeDirs, type ComputeDirs } from '../../compute/dirs.js';
 import { postgresOf, type PgInstall } from '../../compute/postgres/install.js';
 import { markCopied } from '../../compute/primary/copied-marker.js';
+import { writeSource } from '../../compute/replication/source.js';
 import { COPY_NAME } from '../../compute/settings/edit-copies.js';
 import { findEdits } from '../../compute/settings/edits.js';
 import { DbError, isDbError } from '../../engine/errors.js';
@@ -107,6 +108,8 @@ async function settleInPlace(layout: ClusterLayout, say: Say = () => undefined):
     // With other hosts the volume may still be the original's own.
     if (original !== null && !volume.network) {
       await markCopied(layout.copied);
+      // Two followers would take turns with one slot, and each would lose WAL to the other.
+      if (existsSync(layout.follow)) await writeSource(layout.follow, null);
       say(
         'the original is still there, so any subscriptions and pg_cron jobs start disabled here: ALTER SUBSCRIPTION name ENABLE starts one, and the compute logs them all',
       );

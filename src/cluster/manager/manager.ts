@@ -30,6 +30,7 @@ import { Branches, type BranchOptions } from './branches.js';
 import { Certificates } from './certificates.js';
 import { Computes } from './computes.js';
 import { Databases } from './databases.js';
+import { Follow } from './follow.js';
 import { Hosts } from './hosts.js';
 import { Logs } from './logs.js';
 import { begin, type OperationOptions, type Scope } from './operation.js';
@@ -80,6 +81,7 @@ export class ClusterManager {
   readonly databases: Databases;
   readonly roles: Roles;
   readonly settings: Settings;
+  readonly follow: Follow;
   readonly hosts: Hosts;
   readonly certificates: Certificates;
   readonly logs: Logs;
@@ -98,6 +100,7 @@ export class ClusterManager {
     this.databases = new Databases(this.scope);
     this.roles = new Roles(this.scope);
     this.settings = new Settings(root);
+    this.follow = new Follow(this.scope);
     this.hosts = new Hosts(this.scope);
     this.certificates = new Certificates(this.scope);
     this.logs = new Logs(this.scope);

@@ -16,6 +16,7 @@ import type { Cluster } from '../directory/cluster.js';
 import { branchDirectory } from '../directory/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../directory/running.js';
 import { copyNodeSettings } from '../hosts/members/node-settings.js';
+import { assertNotFollowing } from '../status/mode.js';
 import { OtherHosts } from './other-hosts.js';
 import { putAside, takeOver, type TakenOver } from '../branches/take-over.js';
 import type { ComputeInfo } from '../directory/manifest.js';
@@ -37,6 +38,8 @@ export interface MainOptions {
   readonly aside: string;
   /** Set if the caller has stopped the computes. */
   readonly stopped?: Stopped;
+  /** Set if `next` is to follow a server on this timeline. `prepare` then takes the place of takeOver(). */
+  readonly following?: { readonly timeline: number; prepare(): Promise<void> };
   /** Applies to the stop and to the start separately. */
   readonly timeoutMs: number;
   readonly progress: (line: string) => void;
@@ -50,18 +53,22 @@ export async function changeMain(
   cluster: Cluster,
   options: MainOptions,
 ): Promise<TakenOver & { running: boolean; startedAtMs: number }> {
-  const { next, aside, stopped, timeoutMs, progress } = options;
+  const { next, aside, stopped, following, timeoutMs, progress } = options;
   const { layout, manifest } = cluster;
   const { root } = layout;
   const { volume } = manifest;
   const formerId = volume.volumeId;
+  if (!following) await assertNotFollowing(root, 'replace main');
   const asideDirectory = await ensureDirectory(root, formerId);
   const nextDirectory = branchDirectory(layout, next.volumeId);
   await assertUnused(nextDirectory);
   const others = await OtherHosts.find(cluster);
   await stopComputes(nextDirectory);
   const isContinued = stopped?.isContinued ?? false;
-  const taken = await takeOver({ home: root, next, replacedId: formerId, isContinued, timeoutMs });
+  await following?.prepare();
+  const taken = following
+    ? { timeline: following.timeline, notice: [] }
+    : await takeOver({ home: root, next, replacedId: formerId, isContinued, timeoutMs });
   const running = stopped?.computes ?? (await stopRunning(cluster, options));
   // This must happen before anybody can start it as a branch. With several hosts, its primary may still be
   // running. And an upgrade that fails must leave it as it was.

@@ -2,7 +2,7 @@
  * The report of `aurora status`: the state of every storage node and compute, which are all asked, and the
  * connection strings for clients.
  */
-import type { ComputeStatus, PointInTimeStatus, SlotStatus } from '../../compute/control/status.js';
+import type { ComputeStatus, FollowStatus, PointInTimeStatus, SlotStatus } from '../../compute/control/status.js';
 import { readReleases } from '../../compute/failover/releases.js';
 import { pointInTimeLease } from '../../compute/point-in-time/moment.js';
 import { errorMessage } from '../../engine/errors.js';
@@ -145,6 +145,8 @@ export interface ComputeReport {
   cache?: ComputeStatus['cache'];
   /** A running replica's replay position and lag. */
   replica: ComputeStatus['replica'];
+  /** Only for the primary of a cluster that follows another server. */
+  follow?: FollowStatus;
   /** The replication slots of a running primary or replica. */
   slots: readonly SlotStatus[];
   /** History from here on is kept for this compute; null when it holds no lease. */
@@ -515,6 +517,7 @@ async function askCompute(
       pages,
       cache: status.cache ?? null,
       replica,
+      ...(status.follow && { follow: status.follow }),
       past,
       slots: status.slots ?? [],
       unreadable: status.unreadable ?? null,

@@ -7,7 +7,7 @@
  * anything, such as ALTER SUBSCRIPTION ... ENABLE, no start changes a subscription again.
  */
 import { existsSync } from 'node:fs';
-import { inheritedNotice, isolatingRecords } from '../../engine/copies/inherited.js';
+import { inheritedNotice } from '../../engine/copies/inherited.js';
 import { XLOG_FPI } from '../../engine/copies/subscriptions.js';
 import { XLOG_CHECKPOINT_SHUTDOWN } from '../../engine/copies/timeline.js';
 import { lsn, type Lsn } from '../../engine/lsn.js';
@@ -18,6 +18,7 @@ import { Rmgr, type WalRecord } from '../../engine/wal/types.js';
 import { catalogsAt } from '../nodes/catalogs.js';
 import { nodeLogs } from '../slots/old-log.js';
 import type { RunContext } from '../run/context.js';
+import { readLocalFiles, recordsOfOwnUse, removeLocalFiles } from '../settings/local-files.js';
 import { forgetCopied } from './copied-marker.js';
 import type { EndOfCrash } from './end-of-crash.js';
 import type { BegunEpoch } from './epoch.js';
@@ -43,15 +44,19 @@ export async function disableInherited(
   const { core, writer, state, point, recoveryLsn } = epoch;
   const marker = config.copiedFile !== null && existsSync(config.copiedFile) ? config.copiedFile : null;
   let next: EndOfCrash = { point, recoveryLsn };
-  if (marker === null && recoveryLsn - ownWalBegin(core.history) > UNUSED_BYTES_MAX) return next;
+  // A branch of a following volume gets the settings that were changed there, and are not in the WAL.
+  const local = await readLocalFiles(config.followDir);
+  const isDue = marker !== null || local.length > 0;
+  if (!isDue && recoveryLsn - ownWalBegin(core.history) > UNUSED_BYTES_MAX) return next;
   const copy = { catalogs: catalogsAt(reader, frame), files: frame.files, state };
-  const records = await isolatingRecords(copy, secret);
-  if (records.length > 0 && (marker !== null || (await isUnused(context, epoch)))) {
+  const records = await recordsOfOwnUse(copy, local, secret);
+  if (records.length > 0 && (isDue || (await isUnused(context, epoch)))) {
     const notice = await inheritedNotice(copy);
     next = writeOn(epoch, records);
     await writer.committed(next.point.lsn, config.electTimeoutMs);
     for (const line of notice) log.warn(line.trim());
   }
+  if (local.length > 0) await removeLocalFiles(config.followDir!);
   if (marker !== null) await forgetCopied(marker);
   return next;
 }

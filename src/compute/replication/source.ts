@@ -38,6 +38,8 @@ export interface Source {
   readonly keepsSlot: boolean;
 }
 
+type Address = Pick<Source, 'connection'>;
+
 const fileIn = (directory: string): string => path.join(directory, 'source.json');
 
 /** Null if this host has none. Throws USAGE_CONFIG. */
@@ -75,11 +77,11 @@ export function secretCheck(fileSecret: Buffer): string {
 }
 
 /** The hosts and ports, for messages. */
-export function sourceName(source: Source): string {
+export function sourceName(source: Address): string {
   return targetOf(source).servers.map(addressText).join(',');
 }
 
-function targetOf({ connection }: Source): ResolvedConnection {
+function targetOf({ connection }: Address): ResolvedConnection {
   const options = { dbname: connection, sessionOptions: sessionOptions(SETTINGS) };
   const target = resolveConnection(options, {}, null);
   const own = { replication: 'true', application_name: FOLLOWER_NAME, keepAlive: true };
@@ -101,7 +103,7 @@ export interface Reached {
 }
 
 /** Connects to one server after the other. The caller destroys each client. */
-export async function* eachServer(source: Source): AsyncGenerator<Reached> {
+export async function* eachServer(source: Address): AsyncGenerator<Reached> {
   const target = targetOf(source);
   for (const server of target.servers) {
     const name = addressText(server);
@@ -146,7 +148,7 @@ function stateAfter({ cause, message }: DbError): ServerState {
 }
 
 /** Returns a connection to the first server that is a primary, or else what each server is. */
-export async function findPrimary(source: Source): Promise<ReplicationClient | Reached[]> {
+export async function findPrimary(source: Address): Promise<ReplicationClient | Reached[]> {
   const others: Reached[] = [];
   for await (const server of eachServer(source)) {
     if (server.state === 'primary') return server.client!;
@@ -164,7 +166,7 @@ export function noPrimary(servers: readonly Reached[]): DbError {
 }
 
 /** Throws FOLLOW_NO_SOURCE. */
-export async function connectToPrimary(source: Source): Promise<ReplicationClient> {
+export async function connectToPrimary(source: Address): Promise<ReplicationClient> {
   const found = await findPrimary(source);
   if (Array.isArray(found)) throw noPrimary(found);
   return found;

@@ -32,6 +32,10 @@ export async function writeLocalFile(directory: string, name: string, content: B
   await replaceFile(path.join(directory, name), content, { isShared: true });
 }
 
+export async function copyLocalFiles(from: string, to: string): Promise<void> {
+  for (const { name, content } of await readLocalFiles(from)) await writeLocalFile(to, name, content);
+}
+
 export async function removeLocalFiles(directory: string): Promise<void> {
   const files = await readLocalFiles(directory);
   for (const { name } of files) await fs.rm(path.join(directory, name), { force: true });

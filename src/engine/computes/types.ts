@@ -66,6 +66,12 @@ export function followedBy({ successor }: Pick<ComputeHeartbeat, 'successor'>): 
   return successor.startsWith(SOURCE_MARK) ? successor.slice(SOURCE_MARK.length) : null;
 }
 
+/** The age of a follower's data, for people. */
+export function lagText(ms: number): string {
+  if (ms < 120_000) return `${(ms / 1000).toFixed(1)} s`;
+  return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`;
+}
+
 /** A heartbeat as a storage node remembers it. */
 export interface KnownCompute extends ComputeHeartbeat {
   /** Time since it arrived. */

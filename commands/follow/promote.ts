@@ -1,0 +1,47 @@
+import { Flags } from '@oclif/core';
+import { ClusterCommand } from '../../src/cli/cluster-command.js';
+import { directoryFlag } from '../../src/cli/command.js';
+import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
+import type { Promoted } from '../../src/cluster/follow/mode-change.js';
+
+export default class FollowPromote extends ClusterCommand {
+  static override summary = 'End following, and make main writable.';
+  static override description = `First stop the source with "pg_ctl stop -m fast", or with "aurora follow demote" if it is a cluster. The command refuses unless all of the source's WAL has arrived, and the source is known not to be a running primary. A new timeline begins, and subscriptions and pg_cron's jobs are disabled.
+
+--force promotes with the WAL that has arrived. It cannot stop the source, so make sure that clients no longer write there.`;
+  static override examples = [
+    '<%= config.bin %> follow promote -D ./copy --create-slot',
+    '<%= config.bin %> follow promote -D ./west --after 0/5000028',
+  ];
+  static override flags = {
+    ...directoryFlag,
+    after: Flags.string({
+      description: "refuse unless the WAL ends with the source's shutdown checkpoint at this position",
+      helpValue: 'LSN',
+    }),
+    force: Flags.boolean({ description: 'promote although transactions may be lost' }),
+    'create-slot': Flags.boolean({
+      description: 'keep WAL in slot "former_source", so that the old server can become a standby',
+    }),
+    ...timeoutFlag(),
+    ...silentFlag,
+  };
+  static override enableJsonFlag = true;
+
+  async run(): Promise<Promoted> {
+    const { flags } = await this.parse(FollowPromote);
+    const promoted = await this.cluster(flags.pgdata).follow.promote({
+      force: flags.force,
+      after: flags.after,
+      createsSlot: flags['create-slot'],
+      timeoutMs: flags.timeout * 1000,
+    });
+    const { lsn, lastCommitAt, notice } = promoted;
+    const last = lastCommitAt === null ? '' : `, whose last commit is of ${lastCommitAt}`;
+    this.printer(flags)(`main is writable; it has the source's WAL up to ${lsn}${last}`);
+    if (flags.force)
+      this.printNotice('warning: later commits of the source are not here, and it may still accept writes');
+    for (const line of notice) this.printNotice(line);
+    return promoted;
+  }
+}

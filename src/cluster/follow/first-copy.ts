@@ -1,0 +1,101 @@
+/** Creates a cluster that follows a running server: checks the server, takes a slot and a base backup, and imports that. */
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import { bundlesOf } from '../../compute/files/volume-bundles.js';
+import type { PgInstall } from '../../compute/postgres/install.js';
+import { connectToPrimary, sourceName, writeSource, type Source } from '../../compute/replication/source.js';
+import { loadFileSecret } from '../../net/secret.js';
+import { openBaseBackup } from '../../storage/import/base-backup.js';
+import { createNodes } from '../../storage/import/import.js';
+import { buildCluster, type ClusterOptions, type CreatedCluster, type DataSource } from '../create/create.js';
+import { Cluster } from '../directory/cluster.js';
+import { FORMAT_FOLLOW } from '../directory/format.js';
+import { clusterLayout } from '../directory/layout.js';
+import { assertEmpty } from '../directory/new-directory.js';
+import type { Progress } from '../../terminal/progress.js';
+import { adaptSettings } from './backup-settings.js';
+import { takeBaseBackup } from './base-backup.js';
+import { releaseSlot } from './follower.js';
+import { checkSecret, ownSlot, resolveSource, type SourceOptions } from './source-url.js';
+import { surveySource } from './survey.js';
+
+export interface FirstCopyOptions extends ClusterOptions, Omit<SourceOptions, 'warn'> {
+  url: string;
+  /** The source cluster's file "secret". */
+  sourceSecret?: string | undefined;
+  /** As for pg_basebackup. Default: spread. */
+  checkpoint?: 'fast' | 'spread' | undefined;
+  /** As pg_basebackup's --max-rate. */
+  maxRate?: string | undefined;
+  /** Follow although this host's collations have other versions. */
+  ignoresCollations?: boolean | undefined;
+  meter?: Pick<Progress, 'report' | 'end'>;
+}
+
+/** A failure leaves the directory and the source as they were. Throws FOLLOW_*, PSQL_CONNECT, and as buildCluster(). */
+export async function copySource(options: FirstCopyOptions): Promise<CreatedCluster> {
+  const { progress, signal, meter, warn = () => undefined } = options;
+  const layout = clusterLayout(options.root);
+  assertEmpty(layout.root);
+  const fileSecret = options.sourceSecret === undefined ? null : loadFileSecret(options.sourceSecret);
+  const connection = await resolveSource(options.url, options);
+  const name = sourceName({ connection });
+  progress?.(`checking ${name}`);
+  const probe = await connectToPrimary({ connection });
+  const isCluster = await checkSecret(probe, fileSecret).finally(() => probe.destroy());
+  const { major, superuser, tablespaces, warnings } = await surveySource(connection, {
+    bindir: options.pgBindir,
+    user: options.runAs,
+    progress,
+    ignoresCollations: options.ignoresCollations ?? false,
+  });
+  for (const text of warnings) warn(`warning: ${text}`);
+  // The system's temporary directory is often too small.
+  const directory = path.join(layout.root, 'first-copy');
+  let source = null as Source | null;
+
+  const open = async (install: PgInstall, scratch: string, secret: Buffer): Promise<DataSource> => {
+    source = { connection, slot: ownSlot(layout), keepsSlot: isCluster };
+    progress?.(`creating replication slot "${source.slot}" on the source`);
+    const client = await connectToPrimary(source);
+    await client.ensureSlot(source.slot).finally(() => client.destroy());
+    const { checkpoint = 'spread', maxRate } = options;
+    const slow = checkpoint === 'spread' ? ', which can take minutes (--checkpoint fast hurries it)' : '';
+    progress?.(`copying the source after its next checkpoint${slow}`);
+    await fs.mkdir(directory, { mode: 0o700 });
+    const onProgress = (done: number, total: number): void =>
+      meter?.report({ what: 'copying the source', done, total, unit: 'kB' });
+    const wanted = { install, connection, tablespaces, checkpoint, maxRate, signal, onProgress };
+    const dataDir = await takeBaseBackup(directory, wanted).finally(() => meter?.end());
+    await adaptSettings(dataDir, { install, major, scratch, warn });
+    const files = await bundlesOf(secret, dataDir, (file) =>
+      warn(`warning: ${file} is too large to be taken along`),
+    );
+    const backup = { ...(await openBaseBackup(dataDir, { fileSecret: secret })), files };
+    return {
+      systemIdentifier: backup.control.systemIdentifier,
+      slots: [],
+      what: 'importing the copy',
+      fill: (nodes, onImport) => createNodes(nodes, backup, onImport),
+    };
+  };
+  const finish = async (): Promise<void> => {
+    Cluster.use(layout.root, ({ manifest }) => manifest.markFormat(FORMAT_FOLLOW));
+    await writeSource(layout.follow, source);
+    await fs.rm(directory, { recursive: true });
+  };
+  try {
+    return await buildCluster({ ...options, major }, (install, scratch) =>
+      Promise.resolve({
+        superuser,
+        fileSecret: isCluster ? fileSecret!.toString() : null,
+        open: (secret) => open(install, scratch, secret),
+        finish,
+      }),
+    );
+  } catch (err) {
+    const left = source && (await releaseSlot(source));
+    if (left) warn(`warning: ${left.message}. ${left.hint}`);
+    throw err;
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * Makes main follow a server whose history has left its own: a branch at their last common point becomes main, in the
+ * following mode. Nothing is copied, and the former main stays as a branch, with the transactions that the server lacks.
+ */
+import { forkBetween, timelineOf, type Timeline } from '../../engine/copies/timeline.js';
+import { DbError } from '../../engine/errors.js';
+import { formatLsn, lsn, parseLsn } from '../../engine/lsn.js';
+import { readCopy } from '../branches/copy-notice.js';
+import { makeBranch } from '../branches/create.js';
+import { removeBranch } from '../branches/delete.js';
+import { MAIN } from '../branches/registry.js';
+import { openEmptyWriter } from '../computes/own-writer.js';
+import { Cluster } from '../directory/cluster.js';
+import { changeMain } from '../restore/change-main.js';
+import { freeName } from '../restore/in-place.js';
+import { volumeMode } from '../status/mode.js';
+import { withNodes } from '../status/node-clients.js';
+
+export interface Rewound {
+  /** The last point in common. */
+  readonly lsn: string;
+  /** The branch that has the former main. */
+  readonly keptAs: string;
+}
+
+interface RewindOptions {
+  readonly timeoutMs: number;
+  readonly progress: (line: string) => void;
+  /** Stores the source. */
+  readonly store: () => Promise<void>;
+}
+
+/**
+ * Null if main follows already, and has nothing that the source lacks. The caller holds the lock for changes. Throws
+ * FOLLOW_DIVERGED, MOMENT_TOO_OLD, and as changeMain().
+ */
+export async function rewindMain(
+  cluster: Cluster,
+  theirs: Timeline,
+  { timeoutMs, progress, store }: RewindOptions,
+): Promise<Rewound | null> {
+  const { root: home } = cluster.layout;
+  const { mode, commitLsn } = await volumeMode(home);
+  const end = parseLsn(commitLsn);
+  const { state, files } = await withNodes(home, 'rewind', (nodes) => readCopy(nodes, end));
+  const own = timelineOf(state, files);
+  const fork = forkBetween(own, theirs);
+  if (mode === 'following' && (fork === null || fork >= end)) return null;
+  // Otherwise the wrong cluster would give up its transactions.
+  if (fork === null || theirs.id < own.id)
+    throw new DbError(
+      'FOLLOW_DIVERGED',
+      `the source has not taken over from main: it is on timeline ${theirs.id}, and main on ${own.id}`,
+      { reaction: 'usage', hint: 'Rewind the cluster that was replaced, and give the URL of the promoted one.' },
+    );
+  const at = lsn(Math.min(fork, end));
+  const keptAs = freeName(home);
+  const from = { name: MAIN, moment: { kind: 'lsn', lsn: at } } as const;
+  const wanted = { root: home, name: `rewinding-${keptAs}`, from, expiresAt: null, progress };
+  const { branch: next, root } = await makeBranch(home, wanted);
+  const prepare = async (): Promise<void> => {
+    await Cluster.use(root, async (branch) => {
+      const { name } = branch.manifest.computes[0]!;
+      await (await openEmptyWriter(branch, { clientId: name, name }, 'demotion', timeoutMs)).close();
+    });
+    await store();
+  };
+  try {
+    const following = { timeline: theirs.id, prepare };
+    await changeMain(cluster, { next, aside: keptAs, following, timeoutMs, progress });
+  } catch (err) {
+    if (cluster.manifest.cluster.mainId !== next.volumeId) await removeBranch(home, next);
+    throw err;
+  }
+  return { lsn: formatLsn(at), keptAs };
+}

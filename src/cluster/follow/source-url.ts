@@ -1,0 +1,102 @@
+/** Turns the URL that a user gives into a connection string that a daemon can use without the user's environment. */
+import { createHmac } from 'node:crypto';
+import path from 'node:path';
+import { eachServer, SECRET_CHECK_SETTING, secretCheck } from '../../compute/replication/source.js';
+import type { ReplicationClient } from '../../compute/replication/client.js';
+import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { loadSecret } from '../../net/secret.js';
+import { isConnectionString, type ConnectionParameters } from '../../psql/connection/connection-string.js';
+import { resolveConnection } from '../../psql/connection/options.js';
+import { passwordFromFile } from '../../psql/connection/passfile.js';
+import type { ClusterLayout } from '../directory/layout.js';
+
+const UNDEFINED_OBJECT = '42704';
+
+export interface SourceOptions {
+  /** The environment in which to look for PGPASSWORD and libpq's other variables. Default: none. */
+  readonly env?: NodeJS.ProcessEnv;
+  /** Is called if the source wants a password, and none was found. */
+  readonly askPassword?: (user: string) => Promise<string>;
+  readonly warn?: (line: string) => void;
+}
+
+/** Throws USAGE_CONNECTION. */
+export async function resolveSource(url: string, options: SourceOptions): Promise<string> {
+  const { env = {}, askPassword, warn = () => undefined } = options;
+  if (!isConnectionString(url))
+    throw new DbError('USAGE_CONNECTION', 'the source must be given as a URL or a connection string', {
+      hint: 'For example: postgresql://replicator@db.example/postgres',
+    });
+  const target = resolveConnection({ dbname: url }, env, null);
+  const { servers, user, parameters: given } = target;
+  if (given.sslpassword !== undefined)
+    throw new DbError('USAGE_CONNECTION', 'sslpassword is not supported for a source', {
+      hint: 'Use a key without a passphrase, in a file that only this account can read.',
+    });
+  const dbname = given.dbname ?? 'postgres';
+  const absolute = (file: string | undefined): string | undefined => file && path.resolve(file);
+  const stored = servers.flatMap((server) =>
+    [dbname, 'replication'].map((database) => ({ ...server, database, user })),
+  );
+  const parameters = {
+    host: servers.map(({ host }) => host).join(','),
+    port: servers.map(({ port }) => port).join(','),
+    hostaddr: given.hostaddr,
+    user,
+    dbname,
+    connect_timeout: given.connect_timeout,
+    sslmode: target.ssl,
+    sslrootcert: given.sslrootcert === 'system' ? 'system' : absolute(given.sslrootcert),
+    sslcert: absolute(given.sslcert),
+    sslkey: absolute(given.sslkey),
+    password: stored.reduce<string | undefined>(
+      (found, place) => found ?? passwordFromFile(place, given.passfile, env, warn) ?? undefined,
+      target.password,
+    ),
+  };
+  const connection = connectionString(parameters);
+  if (parameters.password !== undefined || !askPassword || !(await wantsPassword(connection)))
+    return connection;
+  return connectionString({ ...parameters, password: await askPassword(user) });
+}
+
+export function connectionString(parameters: {
+  [Name in keyof ConnectionParameters]: string | undefined;
+}): string {
+  return Object.entries(parameters)
+    .flatMap(([name, value]) => (value === undefined ? [] : `${name}='${value.replace(/['\\]/g, '\\$&')}'`))
+    .join(' ');
+}
+
+async function wantsPassword(connection: string): Promise<boolean> {
+  for await (const { client, why } of eachServer({ connection })) {
+    client?.destroy();
+    if (client || why.includes('no password supplied')) return !client;
+  }
+  return false;
+}
+
+/** All hosts of a cluster arrive at the same name, and a copy of its directory at another. */
+export function ownSlot({ secret }: ClusterLayout): string {
+  const digest = createHmac('sha256', loadSecret(secret)).update(FOLLOWER_SLOT_PREFIX).digest('hex');
+  return FOLLOWER_SLOT_PREFIX + digest.slice(0, 12);
+}
+
+/**
+ * Returns whether the source is a cluster's primary. Its settings are signed messages in its WAL, which storage nodes
+ * with another secret would ignore. Throws FOLLOW_OBSTACLE if `fileSecret` is not that cluster's.
+ */
+export async function checkSecret(client: ReplicationClient, fileSecret: Buffer | null): Promise<boolean> {
+  const [[check] = []] = await client.query(`SHOW ${SECRET_CHECK_SETTING}`).catch((err: unknown) => {
+    if (isDbError(err) && err.details?.['sqlstate'] === UNDEFINED_OBJECT) return [];
+    throw err;
+  });
+  if (!check) return false;
+  if (fileSecret !== null && check === secretCheck(fileSecret)) return true;
+  const why = fileSecret === null ? 'its secret is needed' : 'this is not its secret';
+  throw new DbError('FOLLOW_OBSTACLE', `the source is an OpenAurora cluster, and ${why}`, {
+    reaction: 'usage',
+    hint: 'Copy the file "secret" from its directory, and make the first copy with --source-secret FILE.',
+  });
+}

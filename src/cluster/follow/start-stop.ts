@@ -1,0 +1,138 @@
+/** Gives an existing cluster a source to follow, or takes it away. */
+import type { FollowStatus } from '../../compute/control/status.js';
+import { otherSystem } from '../../compute/follow/stream.js';
+import {
+  connectToPrimary,
+  hasSlot,
+  readSource,
+  sourceName,
+  timelineOfServer,
+  writeSource,
+  type Source,
+} from '../../compute/replication/source.js';
+import { FORMER_SOURCE_SLOT } from '../../engine/control/slots.js';
+import type { Timeline } from '../../engine/copies/timeline.js';
+import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
+import { loadFileSecret } from '../../net/secret.js';
+import { startCluster } from '../daemons/start.js';
+import { Cluster } from '../directory/cluster.js';
+import { FORMAT_FOLLOW } from '../directory/format.js';
+import { clusterLayout } from '../directory/layout.js';
+import { whileChanging } from '../directory/lock.js';
+import { withStorage } from '../restore/change-main.js';
+import { withComputes } from '../status/all-computes.js';
+import { volumeMode } from '../status/mode.js';
+import { withWriter } from '../status/writer.js';
+import { awaitWriter, dropAdvice, notFollowing, releaseSlot } from './follower.js';
+import { rewindMain, type Rewound } from './rewind.js';
+import { checkSecret, ownSlot, resolveSource, type SourceOptions } from './source-url.js';
+
+export interface ResumeOptions extends SourceOptions {
+  readonly root: string;
+  readonly url: string;
+  /** Return main to the last point that it has in common with the source. */
+  readonly rewinds: boolean;
+  readonly timeoutMs: number;
+  readonly progress: (line: string) => void;
+  readonly warn: (line: string) => void;
+}
+
+/**
+ * Stores the source on this host, and starts the cluster if it is stopped. Throws FOLLOW_*, VOLUME_NOT_FOLLOWING,
+ * CLUSTER_*.
+ */
+export async function resumeFollowing(options: ResumeOptions): Promise<Rewound | null> {
+  const { root, timeoutMs, progress } = options;
+  const connection = await resolveSource(options.url, options);
+  const rewound = await Cluster.use(root, (cluster) =>
+    whileChanging(cluster.layout, async () => {
+      const { source, timeline } = await meetSource(cluster, connection);
+      const store = async (): Promise<void> => {
+        cluster.manifest.markFormat(FORMAT_FOLLOW);
+        await writeSource(cluster.layout.follow, source);
+      };
+      return withStorage(cluster, timeoutMs, async () => {
+        const result = options.rewinds ? await rewindMain(cluster, timeline, { ...options, store }) : null;
+        if (result) return result;
+        if ((await volumeMode(root)).mode === 'primary')
+          throw new DbError('VOLUME_NOT_FOLLOWING', 'main has a primary of its own', {
+            reaction: 'usage',
+            hint: 'If the source was promoted in its place, add --rewind. For a new copy, give an empty directory.',
+          });
+        await store();
+        return null;
+      });
+    }),
+  );
+  await startCluster({ root, timeoutMs, wait: true, progress }).catch((err: unknown) => {
+    if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
+  });
+  await withWriter(root, async (writer) => {
+    if (writer?.compute.isHere) await writer.order('/source/restart', timeoutMs);
+    else if (writer) options.warn(`note: the follower is on ${writer.compute.host}, and uses that host's source`);
+  });
+  return rewound;
+}
+
+/** Checks that the source is a copy of the same database, and chooses the slot. */
+async function meetSource(
+  { layout, manifest }: Cluster,
+  connection: string,
+): Promise<{ source: Source; timeline: Timeline }> {
+  const client = await connectToPrimary({ connection });
+  try {
+    const { systemId, timeline } = await client.identifySystem();
+    if (systemId.toString() !== manifest.volume.systemId) throw otherSystem(systemId, manifest.volume.systemId);
+    const keepsSlot = await checkSecret(client, loadFileSecret(layout.secret));
+    const before = await readSource(layout.follow);
+    // Only a cluster that was a source itself may take the slot that a promotion has left for it.
+    const mayInherit = before === null && keepsSlot && !(await hasSlot(client, ownSlot(layout)));
+    const inherits = mayInherit && (await hasSlot(client, FORMER_SOURCE_SLOT));
+    const slot = before?.slot ?? (inherits ? FORMER_SOURCE_SLOT : ownSlot(layout));
+    return { source: { connection, slot, keepsSlot }, timeline: await timelineOfServer(client, timeline) };
+  } finally {
+    client.destroy();
+  }
+}
+
+/** Waits until the follower receives WAL, and its PostgreSQL runs. Throws the reason why it has given up. */
+export function awaitStreaming(root: string, timeoutMs: number): Promise<FollowStatus> {
+  return awaitWriter(root, timeoutMs, 'main does not receive WAL yet', ({ follow, state }) => {
+    if (follow?.state === 'streaming' && state !== 'starting') return follow;
+    if (follow?.state !== 'failed' && follow?.state !== 'stopped') return null;
+    throw new DbError(follow.code as ErrorCode, follow.problem!, { hint: follow.hint ?? undefined });
+  });
+}
+
+/**
+ * Ends the stream, forgets the source on all hosts that run a compute, and drops the slot. Main stays read-only.
+ * Throws FOLLOW_NO_SOURCE if the slot may be left, VOLUME_NOT_FOLLOWING.
+ */
+export function stopFollowing(root: string, timeoutMs: number): Promise<{ source: string; slot: string }> {
+  const layout = clusterLayout(root);
+  return whileChanging(layout, async () => {
+    const source = await readSource(layout.follow);
+    if (!source) {
+      if ((await volumeMode(root)).mode === 'primary') throw notFollowing();
+      throw new DbError('FOLLOW_NO_SOURCE', 'this host has no source', {
+        reaction: 'usage',
+        hint: `Following was stopped before, or was started on another host. If the source still has the slot: ${dropAdvice(ownSlot(layout))}`,
+      });
+    }
+    await writeSource(layout.follow, null);
+    await Cluster.use(root, (cluster) =>
+      withComputes(cluster, async (computes, all) => {
+        for (const compute of all.filter(({ isRunning }) => isRunning))
+          await computes.ask(compute, 'POST', '/source/forget', timeoutMs).catch(async (err: unknown) => {
+            // A follower that goes on would create the slot again. With the source, the command can be repeated.
+            if (compute.role !== 'primary' && isDbError(err)) return;
+            await writeSource(layout.follow, source);
+            throw err;
+          });
+      }),
+    );
+    const left = await releaseSlot(source);
+    if (left) throw left;
+    return { source: sourceName(source), slot: source.slot };
+  });
+}

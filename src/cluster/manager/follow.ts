@@ -1,0 +1,100 @@
+/** The operations of a ClusterManager with which main follows another server. */
+import { existsSync } from 'node:fs';
+import type { FollowStatus } from '../../compute/control/status.js';
+import { parseLsn } from '../../engine/lsn.js';
+import type { FirstCopyOptions } from '../follow/first-copy.js';
+import type { Promoted } from '../follow/mode-change.js';
+import type { Rewound } from '../follow/rewind.js';
+import type { SourceOptions } from '../follow/source-url.js';
+import { begin, type Operation, type OperationOptions, type Scope } from './operation.js';
+
+/** Apart from `rewinds` and the source's own, they apply only to a first copy. */
+export interface FollowOptions
+  extends OperationOptions, Partial<Omit<FirstCopyOptions, 'root' | 'url' | keyof OperationOptions>> {
+  /** Return main to the last point that it has in common with the source. */
+  readonly rewinds?: boolean;
+}
+
+export interface Following extends FollowStatus {
+  /** Null unless main was rewound. */
+  readonly rewound: Rewound | null;
+}
+
+export interface FollowPromoteOptions extends OperationOptions {
+  /** Promote without knowing that the source has stopped, or that all its WAL has arrived. */
+  readonly force?: boolean;
+  /** The LSN of the source's shutdown checkpoint. */
+  readonly after?: string | undefined;
+  /** Create the slot "former_source". Default: only if the source is a cluster. */
+  readonly createsSlot?: boolean;
+}
+
+export class Follow {
+  constructor(private readonly scope: Scope) {}
+
+  /**
+   * Copies the source into a new cluster, or gives an existing one its source. Then starts the cluster, and waits until
+   * it receives WAL. Cancelling undoes a copy that is not complete. Throws FOLLOW_*, VOLUME_NOT_FOLLOWING, CLUSTER_*.
+   */
+  async start(url: string, options: FollowOptions = {}): Promise<Following> {
+    const operation = await this.begin(options);
+    const { root, timeoutMs, progress, warn } = operation;
+    const { clusterLayout } = await import('../directory/layout.js');
+    const { awaitStreaming, resumeFollowing } = await import('../follow/start-stop.js');
+    const { rewinds = false } = options;
+    let rewound: Rewound | null = null;
+    if (rewinds || existsSync(clusterLayout(root).manifest))
+      rewound = await resumeFollowing({ ...options, root, url, rewinds, timeoutMs, progress, warn });
+    else await copyAndStart(operation, { port: 5432, storageNodes: 3, ...options, root, url });
+    return { ...(await awaitStreaming(root, timeoutMs)), rewound };
+  }
+
+  /** Throws VOLUME_NOT_FOLLOWING, CLUSTER_NOT_RUNNING. */
+  async status(): Promise<FollowStatus> {
+    const { root } = await this.begin({});
+    return (await import('../follow/follower.js')).followStatus(root);
+  }
+
+  /** Ends the stream, and drops the slot on the source. Main stays read-only. Throws FOLLOW_NO_SOURCE. */
+  async stop(options: OperationOptions = {}): Promise<{ source: string; slot: string }> {
+    const { root, timeoutMs } = await this.begin(options);
+    return (await import('../follow/start-stop.js')).stopFollowing(root, timeoutMs);
+  }
+
+  /** Makes main writable. Throws FOLLOW_INCOMPLETE if that could lose transactions. */
+  async promote(options: FollowPromoteOptions = {}): Promise<Promoted> {
+    const { root, timeoutMs } = await this.begin(options);
+    const { force = false, createsSlot = false } = options;
+    const after = options.after === undefined ? null : parseLsn(options.after);
+    const { promoteMain } = await import('../follow/mode-change.js');
+    return promoteMain({ root, force, after, createsSlot, timeoutMs });
+  }
+
+  /** Stops the primary, and follows the cluster at `url`. Returns the LSN for that cluster's promote(). */
+  async demote(url: string, options: OperationOptions & SourceOptions = {}): Promise<{ lsn: string }> {
+    const { root, timeoutMs } = await this.begin(options);
+    return (await import('../follow/mode-change.js')).demoteMain({ ...options, root, url, timeoutMs });
+  }
+
+  /** Only main follows, so a branch's manager acts on its cluster. */
+  private async begin(options: OperationOptions): Promise<Operation> {
+    const operation = begin(this.scope, options);
+    const { clusterLayout } = await import('../directory/layout.js');
+    const { root, manifest } = clusterLayout(operation.root);
+    const { homeOf } = await import('../branches/branch-directory.js');
+    return { ...operation, root: existsSync(manifest) ? homeOf(root) : root };
+  }
+}
+
+async function copyAndStart(operation: Operation, options: FirstCopyOptions): Promise<void> {
+  const { root, timeoutMs, progress, cancellation } = operation;
+  const { Interrupt } = await import('../daemons/interrupt.js');
+  const interrupt = new Interrupt(undefined, cancellation);
+  try {
+    await (await import('../follow/first-copy.js')).copySource({ ...options, signal: interrupt.signal });
+  } finally {
+    interrupt.release();
+    interrupt.check();
+  }
+  await (await import('../daemons/start.js')).startCluster({ root, timeoutMs, wait: true, progress });
+}

@@ -1,0 +1,18 @@
+/** What a command says about the age of the data when it branches a volume that follows another server. */
+import { errorMessage } from '../../engine/errors.js';
+import { lagText } from '../../engine/computes/types.js';
+import { withWriter } from './writer.js';
+
+/** No lines unless a follower writes the volume of this directory. Never throws: the branch is made by then. */
+export async function dataAgeNotice(root: string): Promise<string[]> {
+  try {
+    const follow = await withWriter(root, (writer) => writer?.status?.follow);
+    if (!follow) return [];
+    const behind = `${lagText(follow.lagMs)} behind ${follow.source ?? 'the source'}`;
+    return follow.state === 'streaming'
+      ? [`note: the data is ${behind}`]
+      : [`warning: the data is ${behind}, which is not being followed: ${follow.problem ?? follow.state}`];
+  } catch (err) {
+    return [`warning: the age of the data is not known: ${errorMessage(err)}`];
+  }
+}

@@ -1,0 +1,28 @@
+/** Finds the compute that writes a volume, on whichever host. */
+import type { ComputeStatus } from '../../compute/control/status.js';
+import { isDbError } from '../../engine/errors.js';
+import { Cluster } from '../directory/cluster.js';
+import { withComputes, type AnyCompute } from './all-computes.js';
+import { ASK_TIMEOUT_MS } from './node-clients.js';
+
+/** The compute that is the primary, or the follower. */
+export interface Writer {
+  readonly compute: AnyCompute;
+  /** Null if it does not answer. */
+  readonly status: ComputeStatus | null;
+  order(path: string, timeoutMs: number): Promise<unknown>;
+}
+
+/** Runs `work` with the running writer; null if there is none. */
+export function withWriter<T>(root: string, work: (writer: Writer | null) => T | Promise<T>): Promise<T> {
+  return Cluster.use(root, (cluster) =>
+    withComputes(cluster, async (computes, all) => {
+      const compute = all.find(({ role, isRunning }) => role === 'primary' && isRunning);
+      if (!compute) return work(null);
+      const status = await computes
+        .ask<ComputeStatus>(compute, 'GET', '/status', ASK_TIMEOUT_MS)
+        .catch((err: unknown) => (isDbError(err) ? null : Promise.reject(err as Error)));
+      return work({ compute, status, order: (path, ms) => computes.ask(compute, 'POST', path, ms) });
+    }),
+  );
+}
