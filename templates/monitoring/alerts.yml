@@ -100,6 +100,20 @@ groups:
         annotations:
           summary: "Replica {{ $labels.instance }} is behind"
           description: "Check its load and long queries"
+      - alert: AuroraFollowLag
+        expr: aurora_compute_follow_lag_seconds > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster is behind the server that it follows"
+          description: "aurora follow status shows the lag"
+      - alert: AuroraFollowStopped
+        expr: aurora_compute_following == 1 and aurora_compute_follow_streaming == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "No WAL arrives from the server that the cluster follows"
+          description: "aurora follow status shows the cause"
       - alert: AuroraBackupBehind
         expr: max(aurora_backup_behind_seconds) > 600
         for: 5m

@@ -37,6 +37,8 @@ export interface PlainPostgres {
 
 export interface PlainOptions {
   postgresMajor?: number;
+  /** For a server that also listens on TCP. Default: 5432. */
+  port?: number;
   settings?: Record<string, string>;
   initdbArgs?: string[];
   /** As PostgreSQL's own default is; off unless asked for. */
@@ -53,7 +55,7 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
   const root = await fs.mkdtemp(path.join(os.tmpdir(), 'oa-pg-'));
   await giveTo(install, root);
   const dataDir = path.join(root, 'data');
-  const port = 5432;
+  const { port = 5432 } = options;
   const server = new Instance(install, dataDir, root, port);
   const sessions = new Sessions();
   const client = (database?: string): Promise<pg.Client> =>

@@ -104,6 +104,7 @@ class DaemonModel {
     return world.pick<Order>([
       { type: 'promote', why: 'the primary is gone', isSwitchover: Math.floor(world.now) % 2 === 1 },
       { type: 'switchover' },
+      { type: 'change-mode', to: world.pick(['primary', 'following'] as const) },
       { type: 'disk-full', successor: world.pick(['r', null]) },
     ]);
   }
@@ -121,12 +122,14 @@ class DaemonModel {
     assert.equal(this.state.step, before.step, 'an order leaves the step alone');
     if (refusal) {
       this.sim.reached.add(`refusal ${refusal.code}`);
-      assert.ok(['promote', 'switchover', 'successor-checked'].includes(order.type), 'may not be refused');
+      assert.ok(['promote', 'switchover', 'successor-checked', 'change-mode'].includes(order.type), 'may not be refused');
       assert.deepEqual(this.state, before, 'a refused order changes nothing');
     } else if (order.type === 'switchover') this.switchovers.push('r');
     else if (order.type === 'promote') this.isPromotionDue ||= this.watchesPrimary;
     else if (order.type === 'successor-checked')
       assert.ok(this.run?.role === 'primary' && this.run.stopMode, 'a switchover stops the primary');
+    else if (order.type === 'change-mode')
+      assert.ok(this.run?.role === 'primary' && this.run.stopMode, 'a change of mode stops the writer');
     else if (order.type === 'stop' && this.run)
       assert.ok(MODES.indexOf(this.run.stopMode!) >= MODES.indexOf(order.mode), 'a stop reaches PostgreSQL');
   }
@@ -161,6 +164,8 @@ class DaemonModel {
         return isInterrupted ? cancelled : { type: 'answered', yes: world.chance(0.25) };
       case 'await-successor':
         return isInterrupted ? cancelled : { type: 'answered', yes: world.chance(0.7) };
+      case 'change-mode':
+        return isInterrupted || world.chance(this.faultRate) ? cancelled : { type: 'done' };
       case 'check-overtaken':
         return { type: 'answered', yes: world.chance(0.15) };
       case 'check-fencer':
@@ -215,6 +220,7 @@ class DaemonModel {
       assert.ok(!this.watchesPrimary, 'a primary has no failover watch');
     }
     if (kind === 'start-replica') assert.ok(this.watchesPrimary, 'a replica has a failover watch');
+    if (kind === 'change-mode') assert.ok(!this.run && !this.ending, 'the mode changes between two runs');
     if (kind === 'find-primary') assert.ok(!this.isPromoted, 'a promoted replica does not yield');
     if (kind === 'announce-switchover')
       assert.equal(this.run, null, 'the successor waits for the last commit');

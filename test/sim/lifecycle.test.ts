@@ -15,6 +15,7 @@ const OUTCOMES: Record<Step['kind'], string[]> = {
   'check-overtaken': ['true', 'false'],
   'pause-primary': ['done', 'failed'],
   'serve-primary': ['ended'],
+  'change-mode': ['done', 'failed'],
   'save-prefetch-list': ['done'],
   'check-main': ['done'],
   'check-fencer': ['true', 'false'],
@@ -50,6 +51,7 @@ const EVENTS: Record<LifecycleEvent['type'], true> = {
   promote: true,
   switchover: true,
   'successor-checked': true,
+  'change-mode': true,
   'disk-full': true,
 };
 const EFFECTS: Record<Effect['type'], true> = {

@@ -28,6 +28,7 @@ import { computePid } from '../directory/running.js';
 import { changeMain, completeChange, withStorage } from '../restore/change-main.js';
 import { freeName } from '../restore/in-place.js';
 import { OtherHosts } from '../restore/other-hosts.js';
+import { assertNotFollowing } from '../status/mode.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import { askOtherHosts } from './hosts.js';
 import { assertNoObstacles } from './obstacles.js';
@@ -155,6 +156,7 @@ function withCluster(
     whileUpgrading(cluster.layout, () =>
       withStorage(cluster, timeoutMs, async () => {
         await followBranches(home);
+        await assertNotFollowing(home, 'change the major version');
         const finished = await settle(cluster, options);
         try {
           const result = await work(cluster, finished);

@@ -89,7 +89,7 @@ export interface TopCompute {
   activeSessions: number | null;
   /**
    * A replica's replay LSN, the committed WAL that it has not replayed yet, and the age of the oldest such
-   * WAL.
+   * WAL. For a follower, the lag is that of the volume behind its source.
    */
   replayLsn: string | null;
   lagBytes: number | null;
@@ -365,10 +365,10 @@ function computeReport(
     sessions: server?.sessions ?? null,
     activeSessions: server?.activeSessions ?? null,
     replayLsn: status?.replica?.replayLsn ?? null,
-    lagBytes: status?.replica?.lagBytes ?? null,
-    lagMs: status?.replica?.lagMs ?? null,
+    lagBytes: (status?.follow ?? status?.replica)?.lagBytes ?? null,
+    lagMs: (status?.follow ?? status?.replica)?.lagMs ?? null,
     leaseLsn,
     leaseBytes: leaseLsn === null || commit === null ? null : Math.max(0, commit - parseLsn(leaseLsn)),
-    problem: status?.problem ?? problem ?? null,
+    problem: status?.problem ?? status?.follow?.problem ?? problem ?? null,
   };
 }

@@ -29,6 +29,8 @@ export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
   isHeld(): boolean;
   /** Whether the disk is nearly full, so that point-in-time leases must end. */
   isShort(): boolean;
+  /** The LSN from which the clusters that follow this volume need its history; Infinity without any. */
+  followersNeed?(): number;
   readonly pace: Pace;
 }
 
@@ -166,7 +168,8 @@ export class GcService {
     const now = this.parts.now();
     const { appliedLsn } = this.parts.pages;
     const point = Math.max(this.time.keptFrom(now), appliedLsn - this.retention.bytes, 0);
-    return lsn(Math.min(point, this.leases.lowest(now, withLog), appliedLsn));
+    const followed = this.parts.followersNeed?.() ?? Infinity;
+    return lsn(Math.min(point, this.leases.lowest(now, withLog), followed, appliedLsn));
   }
 
   private async run(): Promise<void> {

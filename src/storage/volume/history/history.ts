@@ -3,7 +3,7 @@
  * garbage collection.
  */
 import type { Logger } from 'pino';
-import { heldBySlots, SLOTS_FILE } from '../../../engine/control/slots.js';
+import { heldByFollowers, heldBySlots, SLOTS_FILE } from '../../../engine/control/slots.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import type { Pace } from '../../../net/time/pace.js';
 import type { StorageConfig } from '../../config.js';
@@ -66,6 +66,8 @@ export class History {
         groupsNeed: () => parts.groupsNeed(),
         slotsNeed: () =>
           disk.short ? null : heldBySlots(pages.newestFile(SLOTS_FILE), config.volumeId, log.startLsn),
+        followersNeed: () =>
+          disk.short ? Infinity : heldByFollowers(pages.newestFile(SLOTS_FILE), config.volumeId),
         now: () => performance.now(),
         isHeld: () => ingest.isCopying,
         isShort: () => disk.short,
