@@ -24,7 +24,7 @@ const PREPARE = blocksUnder('Prepare the source', 'sql')[0]!.trim().split('\n');
 /** One storage node is enough here, and PostgreSQL's programs must not run as root. */
 const FUNCTIONS = `
 aurora() { if [ "$1 $2" = "follow start" ]; then set -- "$@" --storage-nodes 1 -p "$PORT"; fi; "$NODE" "$PROGRAM" "$@"; }
-pg_ctl() { $AS_POSTGRES "$BINDIR/pg_ctl" "$@"; }`;
+pg_ctl() { HOME="$OLD_DATA" $AS_POSTGRES "$BINDIR/pg_ctl" "$@"; }`;
 
 /** Returns the standard output and then the standard error. */
 async function shell(block: string, cluster: TestCluster, env: Record<string, string>): Promise<string> {
@@ -106,6 +106,8 @@ describe('the recipes for following a PostgreSQL server', function () {
       await shell(wayBack!, cluster, { ...env, NEW });
       await eventually('the old server has the new row', async () => String(await ids(source)) === '1,2,3');
       assert.deepEqual(await slots(), []);
+    } catch (cause) {
+      throw new Error(await fs.readFile(path.join(source.dataDir, 'standby.log'), 'utf8'), { cause });
     } finally {
       await shell('pg_ctl stop -D "$OLD_DATA" -m immediate || true', cluster, env);
     }

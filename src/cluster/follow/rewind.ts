@@ -47,7 +47,7 @@ export async function rewindMain(
   const fork = forkBetween(own, theirs);
   if (mode === 'following' && (fork === null || fork >= end)) return null;
   // Otherwise the wrong cluster would give up its transactions.
-  if (fork === null || theirs.id < own.id)
+  if (fork === null || (mode === 'primary' && theirs.id < own.id))
     throw new DbError(
       'FOLLOW_DIVERGED',
       `the source has not taken over from main: it is on timeline ${theirs.id}, and main on ${own.id}`,

@@ -108,6 +108,6 @@ export class Continuation {
 export function diverged(how: string): DbError {
   return new DbError('FOLLOW_DIVERGED', `the source has another history than main: ${how}`, {
     reaction: 'usage',
-    hint: 'If it was restored, or has failed over to a standby that was behind, return to the last common point: aurora follow start URL --rewind',
+    hint: 'If it was restored, or has failed over to a standby that was behind, return to the last common point: "aurora follow start URL --rewind". If it has not begun a timeline, make a new copy.',
   });
 }
