@@ -151,7 +151,7 @@ export const PromiseReply = message(129, 'PromiseReply', promiseReplyFields);
 export const StartEpoch = message(130, 'StartEpoch', startEpochFields);
 // The same for a history with modes (engine/quorum/mode.ts). A node that has one answers Promise with VOLUME_HAS_MODES.
 const historyWithModes = json<EpochHistory>(parseHistory);
-export const PromiseWithModes = message(248, 'PromiseWithModes', promiseFields);
+export const PromiseWithModes = message(251, 'PromiseWithModes', promiseFields);
 export const PromiseWithModesReply = message(249, 'PromiseWithModesReply', {
   ...promiseReplyFields,
   history: historyWithModes,
