@@ -91,6 +91,7 @@ const ourSlots = (source: Sql): Promise<unknown[]> =>
 
 describe('a cluster that follows PostgreSQL', function () {
   this.timeout(300_000);
+  this.bail(true);
   let source: FollowedServer;
   let cluster: TestCluster;
   let main: Sql;
@@ -283,6 +284,10 @@ describe('a cluster that follows PostgreSQL', function () {
 describe('a cluster whose source goes wrong', function () {
   this.timeout(300_000);
   const cleanUps: (() => Promise<void>)[] = [];
+  let cluster: TestCluster;
+  afterEach(async function () {
+    if (this.currentTest?.isFailed()) console.error(await cluster.logs());
+  });
   after(async () => {
     for (const step of cleanUps.reverse()) await step();
   });
@@ -290,7 +295,7 @@ describe('a cluster whose source goes wrong', function () {
   it('stops at a standby that was promoted behind it, rewinds, and stops again when WAL is gone', async () => {
     const settings = { restore_command: 'false' };
     const first = await startPlainPostgres({ settings });
-    const cluster = await TestCluster.place();
+    cluster = await TestCluster.place();
     cleanUps.push(first.destroy, () => cluster.destroy());
     await first.sql(TABLE);
     // As on Debian.

@@ -30,6 +30,7 @@ const PARTS = [
   'storage',
   'compute',
   'sockets',
+  'follow',
   '.probe',
 ];
 

@@ -51,7 +51,7 @@ export async function copySource(options: FirstCopyOptions): Promise<CreatedClus
   });
   for (const text of warnings) warn(`warning: ${text}`);
   // The system's temporary directory is often too small.
-  const directory = path.join(layout.root, 'first-copy');
+  const directory = path.join(layout.follow, 'first-copy');
   let source = null as Source | null;
 
   const open = async (install: PgInstall, scratch: string, secret: Buffer): Promise<DataSource> => {
@@ -62,7 +62,7 @@ export async function copySource(options: FirstCopyOptions): Promise<CreatedClus
     const { checkpoint = 'spread', maxRate } = options;
     const slow = checkpoint === 'spread' ? ', which can take minutes (--checkpoint fast hurries it)' : '';
     progress?.(`copying the source after its next checkpoint${slow}`);
-    await fs.mkdir(directory, { mode: 0o700 });
+    await fs.mkdir(directory, { recursive: true, mode: 0o700 });
     const onProgress = (done: number, total: number): void =>
       meter?.report({ what: 'copying the source', done, total, unit: 'kB' });
     const wanted = { install, connection, tablespaces, checkpoint, maxRate, signal, onProgress };
