@@ -205,7 +205,7 @@ describe('a cluster that follows PostgreSQL', function () {
       assert.equal(await valueOf(branch, 'show work_mem'), '13MB');
       assert.equal(await valueOf(branch, STATE['subscription']!), DISABLED);
       const [theirs, ours] = [await source.client(), await branch.client()];
-      const isOurs = (line: string): boolean => /^rows: t /.test(line);
+      const isOurs = (line: string): boolean => /^rows: (public\.)?t /.test(line);
       const lines = [(await exactFingerprint(theirs)).filter(isOurs), (await exactFingerprint(ours)).filter(isOurs)];
       assert.equal(lines[0]!.length, 1);
       assert.equal(difference(lines[0]!, lines[1]!, ['source', 'branch']), '');
