@@ -3,6 +3,8 @@
  * the system does. A WAL byte is a number that names the record it belongs to, so two different records at
  * one LSN can be distinguished.
  */
+import type { VolumeMode } from '../../src/engine/quorum/types.js';
+
 export class Violation extends Error {}
 
 export interface StartedWriter {
@@ -20,7 +22,13 @@ export class Checker {
   threadAppends = 0;
   /** The epoch that acknowledged each of them first. */
   private readonly by: number[] = [];
+  /** Writers that the volume's mode has turned away. */
+  refusals = 0;
   private writers: StartedWriter[] = [];
+  /** The mode in which each epoch ran whose start is committed. */
+  private readonly modes = new Map<number, VolumeMode>([[0, 'primary']]);
+  /** The mode that each promotion or demotion wanted, by epoch. One that was not committed may still take effect. */
+  private readonly changes = new Map<number, VolumeMode>();
   /** Per node: the highest epoch whose promise it has sent. */
   private promised = new Map<string, number>();
 
@@ -57,6 +65,38 @@ export class Checker {
         );
       this.compare(log.slice(0, length), newer.log, `epoch ${newer.epoch}`);
     }
+  }
+
+  /** How often the committed mode has changed. */
+  get modeChanges(): number {
+    const modes = [...this.modes].sort(([a], [b]) => a - b).map(([, mode]) => mode);
+    return modes.filter((mode, i) => i > 0 && mode !== modes[i - 1]).length;
+  }
+
+  writerChangesMode(epoch: number, mode: VolumeMode): void {
+    this.changes.set(epoch, mode);
+  }
+
+  /** The start of an epoch is committed, and its writer acts in this mode. An older epoch may get there later. */
+  commitsInMode(epoch: number, mode: VolumeMode): void {
+    if (this.modes.has(epoch)) return;
+    this.modes.set(epoch, mode);
+    for (const [later, its] of this.modes) if (later >= epoch) this.explainMode(later, its);
+  }
+
+  /** An elected writer has found the volume in this mode, which does not admit it. */
+  writerRefused(epoch: number, mode: VolumeMode): void {
+    this.refusals++;
+    this.explainMode(epoch, mode);
+  }
+
+  private explainMode(epoch: number, mode: VolumeMode): void {
+    const before = Math.max(...[...this.modes.keys()].filter((other) => other < epoch));
+    if (this.modes.get(before) === mode) return;
+    if (![...this.changes].some(([at, to]) => at > before && at <= epoch && to === mode))
+      this.fail(
+        `epoch ${epoch} is in the mode ${mode}, although nobody has changed it since epoch ${before}`,
+      );
   }
 
   nodePromises(node: string, epoch: number): void {

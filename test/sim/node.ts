@@ -1,3 +1,4 @@
+import { isDbError } from '../../src/engine/errors.js';
 import { INVALID_LSN, lsn } from '../../src/engine/lsn.js';
 import { Acceptor } from '../../src/engine/quorum/acceptor.js';
 import { commonPoint } from '../../src/engine/quorum/history.js';
@@ -315,7 +316,13 @@ export class SimNode {
   /** `from` null: relayed by a peer, which wants no answer. */
   private start(from: string | null, message: StartEpoch): void {
     this.recall();
-    const step = this.acceptor.startEpoch(message);
+    let step: ReturnType<Acceptor['startEpoch']>;
+    try {
+      step = this.acceptor.startEpoch(message);
+    } catch (err) {
+      if (isDbError(err, 'VOLUME_FOLLOWING') || isDbError(err, 'VOLUME_NOT_FOLLOWING')) return;
+      throw err;
+    }
     if (step.kind === 'answer') {
       const send = (): void => {
         if (from) this.reply(this.id, from, { kind: 'started', body: step.answer });

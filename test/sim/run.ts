@@ -5,7 +5,7 @@ import { SimNode } from './node.js';
 import { SimTool } from './tool.js';
 import { World } from './world.js';
 import { SimWriter } from './writer.js';
-import type { Configuration } from '../../src/engine/quorum/types.js';
+import { WRITER_KINDS, type Configuration, type WriterKind } from '../../src/engine/quorum/types.js';
 
 /** Everything that a seed decides before a run starts; printed when the run fails. */
 export interface SimOptions {
@@ -33,6 +33,8 @@ export interface SimOptions {
   readonly skew: boolean;
   /** As an unused branch: it has a writer only while a change of membership waits for one. */
   readonly idle: boolean;
+  /** Writers are of all kinds, so that the volume follows a server at times. */
+  readonly modes: boolean;
 }
 
 export interface SimResult {
@@ -40,6 +42,8 @@ export interface SimResult {
   readonly threadAppends: number;
   readonly epochs: number;
   readonly changes: number;
+  readonly modeChanges: number;
+  readonly refusals: number;
   readonly faults: Readonly<Record<string, number>>;
 }
 
@@ -63,6 +67,7 @@ export function optionsOf(seed: number): SimOptions {
     tellRate: world.pick([0.05, 0.3, 0.8]),
     skew: world.chance(0.3),
     idle: world.chance(0.25),
+    modes: world.chance(0.4),
   };
 }
 
@@ -165,11 +170,15 @@ class Run {
       threadAppends: this.checker.threadAppends,
       epochs: this.writers.length,
       changes: this.tool.changes,
+      modeChanges: this.checker.modeChanges,
+      refusals: this.checker.refusals,
       faults: this.faults,
     };
   }
 
-  private newWriter(): SimWriter {
+  private newWriter(
+    kind: WriterKind = this.options.modes ? this.world.pick(WRITER_KINDS) : 'primary',
+  ): SimWriter {
     // A real compute asks around for the highest epoch; here some guess low, and two may guess the same.
     const seen = [...this.nodes.values()].map((n) => n.acceptor.state.promisedEpoch);
     const epoch = (this.world.chance(0.8) ? Math.max(...seen) : this.world.pick(seen)) + 1;
@@ -185,6 +194,7 @@ class Run {
       (from, node, message) =>
         this.world.send(from, node, () => this.nodes.get(node)!.receive(from, message)),
       this.options,
+      kind,
     );
     this.writers.push(writer);
     return writer;
@@ -214,7 +224,7 @@ class Run {
       if (tool.isSettled && core.settled >= tool.configuration.generation)
         for (const writer of this.writers) writer.stopped = true;
     const isNeeded = !tool.isSettled && this.writers.every((w) => w.stopped || w.core.phase === 'fenced');
-    if (isNeeded) this.newWriter();
+    if (isNeeded) this.newWriter('stand-in');
     if (this.world.now < this.options.duration)
       this.world.after(this.world.between(20, 200), () => this.scheduleIdleMode());
   }
@@ -367,7 +377,8 @@ class Run {
 
   /** A writer leads, commits well beyond `before`, and `more` holds. */
   private progress(before: number, more: (writer: SimWriter) => boolean): SimWriter {
-    let last = this.newWriter();
+    const kind = this.options.modes ? 'promotion' : 'primary';
+    let last = this.newWriter(kind);
     let timeout = this.world.now + 1_000;
     let checkHostHint = 0;
     const done = (): boolean => {
@@ -376,7 +387,7 @@ class Run {
       const stuck = last.core.phase === 'electing' && this.world.now > timeout;
       if (last.core.phase === 'fenced' || stuck) {
         last.stopped = true;
-        last = this.newWriter();
+        last = this.newWriter(kind);
         timeout = this.world.now + 1_000;
       }
       return last.commitLength > before + 30 && more(last);

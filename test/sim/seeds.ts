@@ -5,6 +5,8 @@ export interface Totals {
   threadAppends: number;
   epochs: number;
   changes: number;
+  modeChanges: number;
+  refusals: number;
   faults: Record<string, number>;
 }
 
@@ -14,7 +16,15 @@ export function run(
   count: number,
   onDone: (seed: number, options: SimOptions, result: SimResult) => void = () => undefined,
 ): Totals {
-  const totals: Totals = { committed: 0, threadAppends: 0, epochs: 0, changes: 0, faults: {} };
+  const totals: Totals = {
+    committed: 0,
+    threadAppends: 0,
+    epochs: 0,
+    changes: 0,
+    modeChanges: 0,
+    refusals: 0,
+    faults: {},
+  };
   for (let seed = first; seed < first + count; seed++) {
     const options = optionsOf(seed);
     let result: SimResult;
@@ -30,6 +40,8 @@ export function run(
     totals.threadAppends += result.threadAppends;
     totals.epochs += result.epochs;
     totals.changes += result.changes;
+    totals.modeChanges += result.modeChanges;
+    totals.refusals += result.refusals;
     for (const [kind, n] of Object.entries(result.faults))
       totals.faults[kind] = (totals.faults[kind] ?? 0) + n;
     onDone(seed, options, result);

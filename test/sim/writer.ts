@@ -1,13 +1,21 @@
 import { lsn } from '../../src/engine/lsn.js';
 import { quorumOf } from '../../src/engine/quorum/membership.js';
+import { modeOf } from '../../src/engine/quorum/mode.js';
 import { WriterCore } from '../../src/engine/quorum/writer.js';
 import type { Checker } from './checker.js';
 import { BASE } from './messages.js';
 import type { ToNode, ToWriter } from './messages.js';
 import type { World } from './world.js';
-import type { Configuration } from '../../src/engine/quorum/types.js';
+import type { Configuration, VolumeMode, WriterKind } from '../../src/engine/quorum/types.js';
 
 const TICK = 40;
+/** The mode in which each kind of writer acts, whatever the history says. A stand-in goes by the history. */
+const MODES: Partial<Record<WriterKind, VolumeMode>> = {
+  primary: 'primary',
+  promotion: 'primary',
+  follower: 'following',
+  demotion: 'following',
+};
 
 /**
  * A compute around the real WriterCore. A record is `id` repeated: its first byte carries the length, so that
@@ -34,13 +42,18 @@ export class SimWriter {
     private readonly checker: Checker,
     private readonly post: (from: string, node: string, message: ToNode) => void,
     private readonly options: { recordRate: number; maxBatch: number },
+    private readonly kind: WriterKind,
   ) {
-    this.core = new WriterCore({ config: quorumOf(configuration), writerId: id, epoch });
+    this.core = new WriterCore({ config: quorumOf(configuration), writerId: id, epoch, kind });
     this.tick();
   }
 
   get commitLength(): number {
     return this.committedLength;
+  }
+
+  private get mode(): VolumeMode {
+    return MODES[this.kind] ?? modeOf(this.core.history);
   }
 
   pause(): void {
@@ -93,7 +106,8 @@ export class SimWriter {
       if (this.world.chance(0.2)) this.core.dropGrant(donor!.nodeId);
       else this.post(this.id, donor!.nodeId, { kind: 'fetch', epoch: this.core.epoch });
     } else if (phase === 'leading') {
-      if (this.world.chance(this.options.recordRate)) this.write();
+      const writes = this.mode === 'primary' || this.kind === 'follower';
+      if (writes && this.world.chance(this.options.recordRate)) this.write();
       this.tellSettled();
       for (const { nodeId, started } of this.core.allProgress()) {
         if (this.world.chance(0.05)) this.core.reconnected(nodeId);
@@ -113,7 +127,12 @@ export class SimWriter {
    */
   private startOver(configuration: Configuration): void {
     const epoch = this.world.chance(0.5) ? this.core.epoch : this.core.highestEpochSeen + 1;
-    this.core = new WriterCore({ config: quorumOf(configuration), writerId: this.id, epoch });
+    this.core = new WriterCore({
+      config: quorumOf(configuration),
+      writerId: this.id,
+      epoch,
+      kind: this.kind,
+    });
   }
 
   private tellSettled(): void {
@@ -135,6 +154,13 @@ export class SimWriter {
     this.log.push(...bytes.slice(0, end));
     this.core.lead(lsn(BASE + end));
     this.checker.writerStarts({ epoch: this.core.epoch, log: this.log, startLength: end });
+    const { epoch, history } = this.core;
+    if (this.kind === 'promotion' || this.kind === 'demotion')
+      this.checker.writerChangesMode(epoch, this.mode);
+    if (modeOf(history) === this.mode) return;
+    this.checker.writerRefused(epoch, modeOf(history));
+    // Some go on all the same, and the nodes must refuse them.
+    this.stopped = this.world.chance(0.5);
   }
 
   /** Appends some records, the last perhaps half: the rest follows with the next write. */
@@ -180,5 +206,6 @@ export class SimWriter {
     if (this.wasRefused) this.fencedAt ??= length;
     if (length > this.committedLength) this.checker.commits(this.core.epoch, this.log, length);
     this.committedLength = length;
+    if (this.core.commitLsn >= BASE) this.checker.commitsInMode(this.core.epoch, this.mode);
   }
 }
