@@ -14,7 +14,7 @@ const BASE = path.join(import.meta.dirname, '../../src/compute/pagein/library/ba
 
 const HEADERS = `postgres access/genam access/htup_details access/nbtree access/table access/xact access/xlog
   access/xlog_internal access/xloginsert catalog/objectaccess catalog/pg_control catalog/pg_database
-  catalog/pg_tablespace catalog/storage executor/instrument libpq/auth libpq/pqcomm miscadmin nodes/makefuncs
+  catalog/pg_tablespace catalog/storage commands/tablespace executor/instrument libpq/auth libpq/pqcomm miscadmin nodes/makefuncs
   nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
   replication/walsender replication/walsender_private replication/worker_internal storage/pmsignal storage/proc
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
@@ -40,6 +40,10 @@ const CONSTANTS: Record<string, string> = {
   SOURCE_SESSION: 'PGC_S_SESSION',
   RM_XLOG: 'RM_XLOG_ID',
   RM_LOGICALMSG: 'RM_LOGICALMSG_ID',
+  RM_TABLESPACE: 'RM_TBLSPC_ID',
+  RM_INFO_MASK: 'XLR_RMGR_INFO_MASK',
+  TABLESPACE_CREATE: 'XLOG_TBLSPC_CREATE',
+  TABLESPACE_PATH_AT: 'offsetof(xl_tblspc_create_rec, ts_path)',
   XLOG_NOOP: 'XLOG_NOOP',
   XLOG_MARK_UNIMPORTANT: 'XLOG_MARK_UNIMPORTANT',
   WAIT_CLASS_IPC: 'PG_WAIT_IPC >> 24',
@@ -115,6 +119,9 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
   ['struct naming', 'DeclareCursorStmt', 'tag:type name:portalname'],
   ['struct wal_usage', 'WalUsage', 'records:wal_records images:wal_fpi bytes:wal_bytes'],
   ['struct slot', 'ReplicationSlot', 'name:data.name database:data.database'],
+  ['struct decoded_record', 'DecodedXLogRecord', 'info:header.xl_info main_data'],
+  ['struct wal_reader', 'XLogReaderState', 'record'],
+  ['struct resource_manager', 'RmgrData', 'name:rm_name redo:rm_redo'],
   ['struct sender', 'WalSnd', 'pid state'],
   ['struct setting', 'struct config_int', 'variable boot.integer:boot_val'],
   ['struct setting', 'struct config_bool', 'variable boot.boolean:boot_val'],
@@ -192,8 +199,9 @@ function layoutChecks(): string[] {
       return [size, `offsetof(${prefixed(struct)}, ${ours}) == offsetof(${type}, ${theirs})`];
     }),
   );
-  // The library steps through arrays of the first two, and writes the third to the WAL.
+  // The library steps through arrays of the first three, and writes the last to the WAL.
   const sizes = [
+    'sizeof(struct our_resource_manager) == sizeof(RmgrData)',
     'sizeof(struct our_builtin) == sizeof(FmgrBuiltin)',
     'sizeof(struct our_option *) == sizeof(ListCell)',
     'sizeof(struct our_message) == SizeOfLogicalMessage',
@@ -211,10 +219,10 @@ function symbolChecks(header: string): string[] {
       const zeros = list.filter((one) => one.trim() !== '...').map(() => '0');
       return [check(`sizeof(server.${name}(${zeros.join()})) == sizeof((${name})(${zeros.join()}))`)];
     }
-    // fmgr_builtins is an array, and the library declares only the beginning of WalUsage.
+    // Two variables are arrays, and the library declares only the beginning of WalUsage.
     return matches(member, /\*(\w+)/g).map((variable) => {
-      if (variable === 'fmgr_builtins')
-        return check('sizeof(*server.fmgr_builtins) == sizeof(*fmgr_builtins)');
+      if (['fmgr_builtins', 'RmgrTable'].includes(variable))
+        return check(`sizeof(*server.${variable}) == sizeof(*${variable})`);
       const relation = variable === 'pgWalUsage' ? '<=' : '==';
       return check(`sizeof(*server.${variable}) ${relation} sizeof(${variable})`);
     });

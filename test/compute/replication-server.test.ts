@@ -20,9 +20,11 @@ import {
   parseStandbyMessage,
 } from '../../src/pgwire/replication.js';
 import { ReplicationServer, type CommittedSource } from '../../src/compute/replication/server.js';
+import { Timelines } from '../../src/compute/replication/timelines.js';
 import { WholeRecords } from '../../src/compute/replication/whole-records.js';
 import { lsn, type Lsn } from '../../src/engine/lsn.js';
 import { isDbError } from '../../src/engine/errors.js';
+import type { RecordToWrite } from '../../src/engine/wal/writer.js';
 import { arbitraryContent, buildLog, IDENTITY, SEGMENT } from '../engine/wal/log-builder.js';
 
 const PAGE = 8192;
@@ -82,6 +84,37 @@ describe('whole records for a standby', () => {
   });
 });
 
+describe('the timelines of a standby', () => {
+  const switchTo = (timeline: number, info: number): Partial<RecordToWrite> => {
+    const mainData = Buffer.alloc(24);
+    mainData.writeUInt32LE(timeline, 8);
+    return { rmid: 0, info, mainData };
+  };
+  const first = { id: 1, ancestors: [] };
+
+  it('end where a record begins another, however the WAL is cut, and also if it is sent twice', () => {
+    for (let back = 8; back <= 120; back += 8) {
+      const begin = lsn(5 * PAGE - back);
+      const { bytes, records } = buildLog(begin, [{}, switchTo(2, 0x90), switchTo(2, 0), switchTo(5, 0)]);
+      for (let cut = 0; cut < bytes.length; cut++) {
+        const timelines = new Timelines({ timeline: first, lsn: begin, minRecoveryPoint: begin }, SEGMENT);
+        timelines.scan(begin, bytes.subarray(0, cut));
+        timelines.scan(begin, bytes);
+        assert.deepEqual(
+          [1, 2, 3, 5].map((timeline) => timelines.endOf(timeline)),
+          [{ end: records[0]!.endLsn, next: 2 }, { end: records[2]!.endLsn, next: 5 }, null, null],
+        );
+      }
+    }
+  });
+
+  it('refuse a switch that the control file should have known', () => {
+    const { bytes, records } = buildLog(BEGIN, [{}, switchTo(2, 0x90)]);
+    const start = { timeline: first, lsn: BEGIN, minRecoveryPoint: records[1]!.endLsn };
+    assert.throws(() => new Timelines(start, SEGMENT).scan(BEGIN, bytes), { code: 'REPLICA_NO_CHECKPOINT' });
+  });
+});
+
 describe('the replication server', () => {
   let dir: string;
   let server: ReplicationServer;
@@ -92,7 +125,10 @@ describe('the replication server', () => {
       socketPath: path.join(dir, 'relay', '.s.PGSQL.5000'),
       owner: null,
       systemId: '7000000000000000001',
-      timeline: 1,
+      timelines: new Timelines(
+        { timeline: { id: 1, ancestors: [] }, lsn: BEGIN, minRecoveryPoint: BEGIN },
+        SEGMENT_SIZE,
+      ),
       serverVersion: '18.4',
       segmentSize: SEGMENT_SIZE,
       log: pino({ level: 'silent' }),

@@ -1,10 +1,12 @@
 /** The search for the checkpoint that a replica starts from, and for the LSN at which it accepts sessions. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { buildControlFile, DbState, type ControlState } from '../../engine/control/index.js';
+import { timelineOf, type Ancestor, type Timeline } from '../../engine/copies/timeline.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_BLCKSZ } from '../../engine/page/constants.js';
 import type { Moment } from '../../engine/moment.js';
+import { newestMode } from '../../engine/quorum/index.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import { LeaseKeeper } from '../nodes/lease.js';
@@ -52,6 +54,8 @@ export interface ReplicaPoint {
   readonly redo: Lsn;
   /** PostgreSQL accepts no session, and delays no commit, until it has replayed this far. */
   readonly minRecoveryPoint: Lsn;
+  /** The volume's newest timeline, which may have begun after the checkpoint. */
+  readonly timeline: Timeline;
   readonly controlFile: Buffer;
   /** The limits that PostgreSQL needs to replay all the WAL that storage has reported so far. */
   readonly limits: Limits;
@@ -77,7 +81,8 @@ export interface FoundPoint {
 /**
  * Finds a checkpoint and takes a lease on the history from its redo LSN on. That is the newest one, unless a
  * delayed replica resumes. If that history is gone already, or too much WAL follows it, the primary is asked
- * for a new checkpoint. Throws NODE_NONE_READABLE, REPLICA_NO_CHECKPOINT.
+ * for a new checkpoint. A server that the volume follows cannot be asked, so storage keeps the history from its
+ * last one on. Throws NODE_NONE_READABLE, REPLICA_NO_CHECKPOINT.
  */
 export async function findReplicaPoint(
   parts: ReplicaPointParts,
@@ -101,7 +106,9 @@ export async function findReplicaPoint(
       if (performance.now() > deadline)
         throw new DbError('REPLICA_NO_CHECKPOINT', `${why}, and no primary made a new checkpoint`, {
           reaction: 'retry',
-          hint: 'Start the primary: a replica begins at one of its checkpoints.',
+          hint: known?.isFollowing
+            ? 'Run CHECKPOINT on the source, or wait for its next one: a replica begins at a checkpoint.'
+            : 'Start the primary: a replica begins at one of its checkpoints.',
         });
       await untilStopped(sleep(POLL_MS), stop);
     }
@@ -115,8 +122,8 @@ interface CheckpointAt {
   lsn: Lsn;
   online: boolean;
   redo: Lsn;
-  /** The limits that PostgreSQL needs as of the newest applied WAL. */
-  limits: Limits;
+  /** As of the newest applied WAL. It has the limits that PostgreSQL needs, and the timeline to follow. */
+  latest: ControlState;
   found: NonNullable<ControlState['lastCheckpoint']>['checkpoint'];
 }
 
@@ -124,6 +131,7 @@ interface Volume<Checkpoint = CheckpointAt> {
   /** The newest checkpoint record that a node has applied, which is therefore committed. */
   readonly checkpoint: Checkpoint;
   readonly commitLsn: Lsn;
+  readonly isFollowing: boolean;
   /** As in ReplicaPointParts, but null if the volume has no such WAL. */
   readonly replayed: Lsn | null;
 }
@@ -144,17 +152,17 @@ async function lookAtVolume({
   return {
     checkpoint: await checkpointAsOf(context, highest('appliedLsn')),
     commitLsn: highest('commitLsn'),
+    isFollowing: newestMode(statuses) === 'following',
     replayed: isLost ? null : replayed,
   };
 }
 
 async function checkpointAsOf({ reader }: RunContext, at: Lsn): Promise<CheckpointAt | null> {
-  const { lastCheckpoint, segmentSize, parameters } = await reader.read('the last checkpoint', (node) =>
-    node.controlState({ lsn: at }, ASK_MS),
-  );
+  const state = await reader.read('the last checkpoint', (node) => node.controlState({ lsn: at }, ASK_MS));
+  const { lastCheckpoint, segmentSize } = state;
   if (!lastCheckpoint) return null;
   const { checkpoint: found, online } = lastCheckpoint;
-  return { segmentSize, lsn: lastCheckpoint.lsn, online, redo: found.redo, limits: parameters, found };
+  return { segmentSize, lsn: lastCheckpoint.lsn, online, redo: found.redo, latest: state, found };
 }
 
 /**
@@ -165,7 +173,7 @@ async function choosePoint(parts: ReplicaPointParts, volume: Volume): Promise<At
   const { checkpoint, commitLsn, replayed } = volume;
   const delayMs = await parts.delayMs();
   if (delayMs > 0 && replayed !== null) return resumeDelayed(parts.context, { ...volume, replayed }, delayMs);
-  if (commitLsn - checkpoint.redo > REPLAY_BYTES_MAX)
+  if (!volume.isFollowing && commitLsn - checkpoint.redo > REPLAY_BYTES_MAX)
     return { why: `there is too much WAL after the last checkpoint, of ${formatLsn(checkpoint.redo)}` };
   const reach = lsn(Math.max(commitLsn, replayed ?? 0));
   return tryPoint(parts.context, checkpoint, reach).catch((err: unknown) => {
@@ -187,7 +195,7 @@ async function resumeDelayed(
   const due = await placeOf(context, { kind: 'time', micros }, commitLsn);
   const target = lsn(Math.max(replayed, due?.lsn ?? 0));
   const tryAt = (checkpoint: CheckpointAt): Promise<Attempt> =>
-    tryPoint(context, { ...checkpoint, limits: newest.limits }, lsn(Math.max(target, checkpoint.lsn)));
+    tryPoint(context, { ...checkpoint, latest: newest.latest }, lsn(Math.max(target, checkpoint.lsn)));
   const own = target > newest.lsn ? newest : await checkpointBefore(context, target);
   let found: Attempt = own ? await tryAt(own) : { why: 'the history of the replica is gone' };
   if ('point' in found) return found;
@@ -255,7 +263,8 @@ async function tryPoint(context: RunContext, checkpoint: CheckpointAt, reach: Ls
       lease.close();
       return { why: 'the database cluster was made with wal_level=minimal, as its last checkpoint says' };
     }
-    const minRecoveryPoint = lsn(Math.max(at, reach));
+    const minRecoveryPoint = lsn(Math.max(at, reach, state.consistentFrom ?? 0));
+    const timeline = await timelineFrom(context, checkpoint, at);
     const controlFile = buildControlFile(state, {
       checkpointLsn: checkpoint.lsn,
       checkpoint: checkpoint.found,
@@ -263,10 +272,15 @@ async function tryPoint(context: RunContext, checkpoint: CheckpointAt, reach: Ls
       // Like a standby after a clean shutdown, whose last restartpoint is this checkpoint.
       dbState: DbState.shutdownedInRecovery,
       minRecoveryPoint,
+      minRecoveryPointTli:
+        timeline.ancestors.find(({ end }) => end >= minRecoveryPoint)?.timeline ?? timeline.id,
     });
-    const limits = highestLimits(state.parameters, checkpoint.limits);
+    const limits = highestLimits(state.parameters, checkpoint.latest.parameters);
     const { lsn: checkpointLsn, redo } = checkpoint;
-    return { point: { state, lsn: at, checkpointLsn, redo, minRecoveryPoint, controlFile, limits }, lease };
+    return {
+      point: { state, lsn: at, checkpointLsn, redo, minRecoveryPoint, timeline, controlFile, limits },
+      lease,
+    };
   } catch (err) {
     lease.close();
     if (!isHistoryGone(err)) throw err;
@@ -276,6 +290,27 @@ async function tryPoint(context: RunContext, checkpoint: CheckpointAt, reach: Ls
     );
     return { why: err.message };
   }
+}
+
+/**
+ * A promotion's history file ends the old timeline a few records before the switch. PostgreSQL refuses a checkpoint
+ * that lies between the two, unless the timeline is said to last that long.
+ */
+async function timelineFrom(
+  { reader }: RunContext,
+  { latest, found }: CheckpointAt,
+  at: Lsn,
+): Promise<Timeline> {
+  if (latest.checkpoint.thisTimeLineId === 1) return { id: 1, ancestors: [] };
+  const { files } = await reader.read('the history of the timeline', (node) =>
+    node.packedManifest({ lsn: latest.lastRecordEnd }),
+  );
+  const { id, ancestors } = timelineOf(latest, files);
+  const lasting = (ancestor: Ancestor): Ancestor =>
+    ancestor.timeline < found.thisTimeLineId
+      ? ancestor
+      : { ...ancestor, end: lsn(Math.max(ancestor.end, at)) };
+  return { id, ancestors: ancestors.map(lasting) };
 }
 
 /**

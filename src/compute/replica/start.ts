@@ -1,5 +1,6 @@
 /** The start of a replica, from the search for a checkpoint to a hot standby that accepts queries. */
 import path from 'node:path';
+import { historyFile } from '../../engine/copies/timeline.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { relaySocketDir, type RunDirs } from '../dirs.js';
@@ -19,6 +20,7 @@ import { lastStatistics } from './statistics.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { findReplicaPoint, type ReplicaPoint } from './start-point.js';
 import { ReplicationServer } from '../replication/server.js';
+import { Timelines } from '../replication/timelines.js';
 import { readControlFile, limitsWith, type Limits } from '../postgres/standby-limits.js';
 import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
 import { beginLocally, warmthOfStart } from '../run/start-warm.js';
@@ -127,7 +129,7 @@ export async function startReplica(
       socketPath: path.join(socketDir, `.s.PGSQL.${config.port}`),
       owner: install.runAs,
       systemId: systemIdentifier,
-      timeline: checkpoint.thisTimeLineId,
+      timelines: new Timelines(point, segmentSize),
       serverVersion: install.version,
       segmentSize,
       log,
@@ -197,7 +199,7 @@ function refuseToStore(name: string): Promise<void> {
 async function makeStandbyDir(
   context: RunContext,
   dirs: RunDirs,
-  { lsn, state, controlFile }: ReplicaPoint,
+  { lsn, state, controlFile, timeline }: ReplicaPoint,
   settings: VolumeFiles,
   lease: LeaseKeeper,
   warmth: CacheWarmer,
@@ -222,6 +224,9 @@ async function makeStandbyDir(
       readFork: (fork) => readUnchanged(lsn, lease, (at) => readWholeFork(reader, fork, at)),
     }),
   );
+  // The timeline may have begun after the checkpoint, or after the volume's files were read.
+  if (timeline.ancestors.length > 0)
+    await onDisk(context, () => writeFiles(dirs.data, [historyFile(timeline)], install.runAs, true));
   await onDisk(context, () => writeManagedFiles(config, dirs, install));
   await onDisk(context, () => addBundle(context, dirs.data, settings, NAMED_FILES));
   log.info(

@@ -16,6 +16,8 @@ import {
   type HotStandbyFeedback,
   type StandbyStatus,
 } from '../../pgwire/replication.js';
+import { historyFileName } from '../../engine/wal/segments.js';
+import type { Timelines } from './timelines.js';
 import { WholeRecords } from './whole-records.js';
 import type { FileOwner } from '../pagein/files.js';
 
@@ -43,7 +45,7 @@ export interface ReplicationServerOptions {
   owner: FileOwner | null;
   /** Decimal. */
   systemId: string;
-  timeline: number;
+  timelines: Pick<Timelines, 'newest' | 'endOf' | 'history' | 'scan'>;
   /** e.g. "18.4". */
   serverVersion: string;
   segmentSize: number;
@@ -113,6 +115,8 @@ class Sender {
   private readonly ended = new AbortController();
   private started = false;
   private streaming = false;
+  /** Set from the end of a timeline's stream until the standby has ended it too. */
+  private switching: { end: Lsn; next: number } | null = null;
   private sentLsn: Lsn = INVALID_LSN;
   private applied: Lsn = INVALID_LSN;
   private lastSentMs = 0;
@@ -176,7 +180,8 @@ class Sender {
   private take({ type, body }: Frame): void {
     if (type === 'X') return this.end();
     if (this.streaming) {
-      if (type === 'c') this.finish();
+      if (type === 'c' && this.switching) this.nameNextTimeline(this.switching);
+      else if (type === 'c') this.finish();
       else if (type === 'd') this.standbyMessage(body);
       else throw garbled(`a message '${type}' while streaming`);
     } else if (type === 'Q') this.command(body);
@@ -184,7 +189,7 @@ class Sender {
   }
 
   private command(body: Buffer): void {
-    const { systemId, timeline, segmentSize } = this.options;
+    const { systemId, timelines, segmentSize } = this.options;
     const command = parseCommand(body);
     switch (command.kind) {
       case 'identify':
@@ -192,7 +197,7 @@ class Sender {
           backend.row(
             [
               { name: 'systemid', value: systemId },
-              { name: 'timeline', value: String(timeline), int8: true },
+              { name: 'timeline', value: String(timelines.newest), int8: true },
               { name: 'xlogpos', value: formatLsn(this.source.commitLsn) },
               { name: 'dbname', value: null },
             ],
@@ -205,10 +210,19 @@ class Sender {
           backend.row([{ name: command.name, value: `${segmentSize / 1024 / 1024}MB` }], 'SHOW'),
         );
       case 'start':
-        if (command.timeline !== timeline) break;
-        return this.stream(command.begin);
+        if (command.timeline !== timelines.newest && !timelines.endOf(command.timeline)) break;
+        return this.stream(command.begin, command.timeline);
       case 'history':
-        break; // the data directory has the file of the only timeline that there is
+        if (command.timeline <= 1 || command.timeline > timelines.newest) break;
+        return this.answer(
+          backend.row(
+            [
+              { name: 'filename', value: historyFileName(command.timeline) },
+              { name: 'content', value: timelines.history(command.timeline) },
+            ],
+            'TIMELINE_HISTORY',
+          ),
+        );
     }
     this.answer(backend.error('0A000', `not served here: ${body.toString('utf8').slice(0, 100)}`));
   }
@@ -217,12 +231,12 @@ class Sender {
     this.socket.write(Buffer.concat([bytes, backend.ready()]));
   }
 
-  private stream(begin: Lsn): void {
+  private stream(begin: Lsn, timeline: number): void {
     this.streaming = true;
     this.sentLsn = begin;
     this.socket.write(backend.copyBoth());
-    this.options.log.info({ lsn: formatLsn(begin) }, 'the standby streams');
-    this.relay(begin).catch((err: unknown) => {
+    this.options.log.info({ lsn: formatLsn(begin), timeline }, 'the standby streams');
+    this.relay(begin, timeline).catch((err: unknown) => {
       if (this.ended.signal.aborted) return;
       this.options.log.error({ err: errorMessage(err) }, 'no WAL for the standby');
       this.end();
@@ -233,11 +247,16 @@ class Sender {
     });
   }
 
-  private async relay(begin: Lsn): Promise<void> {
+  private async relay(begin: Lsn, timeline: number): Promise<void> {
     const { signal } = this.ended;
-    const records = new WholeRecords(begin, this.options.segmentSize);
-    for await (const { bytes: piece, commitLsn } of this.source.read(begin, signal)) {
-      const { begin: at, bytes } = records.take(piece);
+    const { timelines, segmentSize } = this.options;
+    const records = new WholeRecords(begin, segmentSize);
+    for await (const piece of this.source.read(begin, signal)) {
+      const { commitLsn } = piece;
+      timelines.scan(piece.begin, piece.bytes);
+      const last = timelines.endOf(timeline);
+      const { begin: at, bytes: whole } = records.take(piece.bytes);
+      const bytes = last ? whole.subarray(0, Math.max(0, last.end - at)) : whole;
       for (let done = 0; done < bytes.length;) {
         // Only at the end of a WAL page may a message end within a record.
         const size = Math.min(bytes.length - done, WAL_BYTES_MAX - ((at + done) % WAL_BYTES_MAX));
@@ -250,6 +269,11 @@ class Sender {
       }
       this.sentLsn = lsn(at + bytes.length);
       this.lastSentMs = performance.now();
+      if (last && this.sentLsn >= last.end) {
+        this.switching = last;
+        this.socket.write(backend.copyDone());
+        return;
+      }
       if (this.socket.writableNeedDrain) await once(this.socket, 'drain', { signal });
     }
   }
@@ -274,7 +298,20 @@ class Sender {
 
   private ping(replyRequested: boolean): void {
     this.lastSentMs = performance.now();
-    if (!this.socket.writableNeedDrain) this.socket.write(backend.keepalive(this.sentLsn, replyRequested));
+    if (this.socket.writableNeedDrain || this.switching) return;
+    this.socket.write(backend.keepalive(this.sentLsn, replyRequested));
+  }
+
+  private nameNextTimeline({ end, next }: { end: Lsn; next: number }): void {
+    this.streaming = false;
+    this.switching = null;
+    const columns = [
+      { name: 'next_tli', value: String(next), int8: true },
+      { name: 'next_tli_startpos', value: formatLsn(end) },
+    ];
+    this.answer(
+      Buffer.concat([backend.row(columns, 'START_STREAMING'), backend.complete('START_REPLICATION')]),
+    );
   }
 
   /** Ends the stream at the standby's request. */

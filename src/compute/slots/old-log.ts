@@ -6,7 +6,7 @@ import { promises as fs } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import path from 'node:path';
 import type { EarlierWal } from '../../engine/copies/earlier-wal.js';
-import type { Timeline } from '../../engine/copies/timeline.js';
+import { OTHER_HISTORY, type Timeline } from '../../engine/copies/timeline.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import { parseHistoryFileName, parseSegmentFileName } from '../../engine/wal/segments.js';
@@ -24,11 +24,6 @@ const PIECE_BYTES = 1024 * 1024;
  * each other closely.
  */
 const FETCHED_MAX = 4;
-/**
- * A standby asks for the history of every timeline between its own and ours, and gives up if one is missing. It
- * reads only the last, so those of other histories need no entries.
- */
-const OTHER_HISTORY = '# This timeline is not an ancestor of the one that was followed.\n';
 
 interface WalRange {
   readonly begin: Lsn;

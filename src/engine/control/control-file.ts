@@ -202,6 +202,8 @@ export interface BuildControlOptions {
   dbState?: number;
   /** For a replica: it is consistent, and accepts connections, from here on. */
   minRecoveryPoint?: Lsn;
+  /** The timeline of the WAL just before that; by default the checkpoint's. */
+  minRecoveryPointTli?: number;
 }
 
 /** The 8192 bytes of pg_control with which PostgreSQL starts from `checkpointLsn`. */
@@ -216,7 +218,10 @@ export function buildControlFile(state: ControlState, options: BuildControlOptio
   writeLsn(buf, checkpointLsn, 32);
   encodeCheckpoint(checkpoint).copy(buf, 40);
   writeLsn(buf, minRecoveryPoint, 136);
-  buf.writeUInt32LE(minRecoveryPoint === 0 ? 0 : checkpoint.thisTimeLineId, 144);
+  buf.writeUInt32LE(
+    minRecoveryPoint === 0 ? 0 : (options.minRecoveryPointTli ?? checkpoint.thisTimeLineId),
+    144,
+  );
   buf.fill(0, 152, 169); // no backup to end: backupStartPoint, backupEndPoint, backupEndRequired
   const p = state.parameters;
   buf.writeInt32LE(p.walLevel, 172);

@@ -14,6 +14,11 @@ import { recordStartAt, type PlacedRecord } from '../wal/writer.js';
 
 export const XLOG_CHECKPOINT_SHUTDOWN = 0x00;
 const WAL_DIR = 'pg_wal/';
+/**
+ * A standby asks for the history of every timeline between its own and ours, and gives up if one is missing. It
+ * reads only the last, so those of other histories need no entries.
+ */
+export const OTHER_HISTORY = '# This timeline is not an ancestor of the one that was followed.\n';
 
 type VolumeFiles = DataDirFrame['files'];
 

@@ -11,7 +11,9 @@ import {
   RECORD_HEADER,
   SHORT_PAGE_HEADER,
   XLOG_SWITCH,
+  XLP_FIRST_IS_OVERWRITE_CONTRECORD,
 } from './format.js';
+import { mayBeginTimeline, TIMELINE_AT } from './timeline-switch.js';
 import { Rmgr } from './types.js';
 
 /**
@@ -19,6 +21,10 @@ import { Rmgr } from './types.js';
  * and the time (8).
  */
 const COMMIT_PREFIX = RECORD_HEADER + 16;
+/** Bytes of a record that may begin a timeline, up to the end of its number. The length of its data takes two. */
+const TIMELINE_PREFIX = RECORD_HEADER + 2 + TIMELINE_AT + 4;
+/** Offset of the low byte of xlp_info in a page's header. */
+const PAGE_INFO_AT = 2;
 /** XLOG_XACT_COMMIT and XLOG_XACT_COMMIT_PREPARED, in info & XLOG_XACT_OPMASK (access/xact.h). */
 const COMMIT_OPS = [0x00, 0x30];
 const XACT_OPMASK = 0x70;
@@ -26,8 +32,8 @@ const XACT_OPMASK = 0x70;
 const PG_EPOCH_MS = 946_684_800_000;
 
 /**
- * Finds where records end in a stream of WAL without decoding them: it reads only each record's header, and
- * the time of a commit. The writer needs it because the commit LSN may only stop at a record boundary. Bytes
+ * Finds where records end in a stream of WAL without decoding them: it reads only each record's header, the time of a
+ * commit, and the timeline of a checkpoint. The writer needs it because the commit LSN may only stop at a record boundary. Bytes
  * are trusted (they come from PostgreSQL itself); storage checks the records that it replays. Throws
  * WAL_BAD_LENGTH.
  */
@@ -42,10 +48,12 @@ export class RecordBoundaryScanner {
    * Header bytes of the record at nextRecord received so far (a header may be split by a chunk or a page
    * boundary).
    */
-  private readonly header = Buffer.alloc(COMMIT_PREFIX);
+  private readonly header = Buffer.alloc(Math.max(COMMIT_PREFIX, TIMELINE_PREFIX));
   private headerBytes = 0;
   /** End of the record whose header is complete, or 0. */
   private pendingEnd = 0;
+  /** The pages before this one are known to continue their records. */
+  private uncheckedPage = 0;
 
   /** `start` is a record boundary. */
   constructor(
@@ -53,6 +61,8 @@ export class RecordBoundaryScanner {
     private readonly segmentSize: number,
     /** Called with the end of each commit record, and its time in milliseconds since 1970. */
     private readonly onCommit?: (end: Lsn, atMs: number) => void,
+    /** Called for each record that may begin a timeline, with the end of the record before it. */
+    private readonly onTimeline?: (timeline: number, at: Lsn) => void,
   ) {
     this.recordEnd = start;
     this.nextRecord = this.skipPageHeader(start);
@@ -63,6 +73,7 @@ export class RecordBoundaryScanner {
     const end = begin + bytes.length;
     for (;;) {
       if (this.pendingEnd !== 0) {
+        if (this.dropAborted(begin, bytes, this.pendingEnd)) continue;
         if (this.pendingEnd > end) return;
         this.recordStart = this.nextRecord as Lsn;
         this.recordEnd = this.pendingEnd as Lsn;
@@ -70,15 +81,42 @@ export class RecordBoundaryScanner {
         this.pendingEnd = 0;
       }
       if (this.headerBytes === 0) this.skipShortRecords(begin, bytes);
-      if (!this.readHeader(begin, bytes, end, RECORD_HEADER)) return;
+      const wanted = this.wantedBytes();
+      if (this.dropAborted(begin, bytes, this.advance(this.nextRecord, wanted))) continue;
+      if (!this.readHeader(begin, bytes, end, wanted)) return;
       const recordEnd = this.endOfRecord();
-      if (this.onCommit && this.isCommit()) {
-        if (!this.readHeader(begin, bytes, end, Math.min(COMMIT_PREFIX, this.header.readUInt32LE(0)))) return;
-        this.onCommit(recordEnd as Lsn, this.commitTimeMs());
-      }
+      if (this.wantedBytes() > wanted) continue;
+      if (this.isCommit()) this.onCommit?.(recordEnd as Lsn, this.commitTimeMs());
+      if (wanted === TIMELINE_PREFIX)
+        this.onTimeline?.(this.header.readUInt32LE(TIMELINE_PREFIX - 4), this.recordEnd);
       this.pendingEnd = recordEnd;
       this.headerBytes = 0;
     }
+  }
+
+  /** How much of the record at nextRecord is needed, as far as that is known. */
+  private wantedBytes(): number {
+    const { header } = this;
+    if (this.headerBytes < RECORD_HEADER) return RECORD_HEADER;
+    if (this.onCommit && this.isCommit()) return Math.min(COMMIT_PREFIX, header.readUInt32LE(0));
+    const isWanted = this.onTimeline && mayBeginTimeline(header[17]!, header[16]!);
+    return isWanted ? Math.min(TIMELINE_PREFIX, header.readUInt32LE(0)) : RECORD_HEADER;
+  }
+
+  /**
+   * A server that has crashed within a record continues on the first page that it lacks, and marks that page. If one
+   * before `until` is marked, the record at nextRecord is dropped, and the result is true.
+   */
+  private dropAborted(begin: number, bytes: Buffer, until: number): boolean {
+    let page = Math.max(this.uncheckedPage, this.nextRecord - (this.nextRecord % PAGE) + PAGE);
+    for (; page < until && page + PAGE_INFO_AT < begin + bytes.length; page += PAGE) {
+      this.uncheckedPage = page + PAGE;
+      if ((bytes[page + PAGE_INFO_AT - begin]! & XLP_FIRST_IS_OVERWRITE_CONTRECORD) === 0) continue;
+      this.nextRecord = this.skipPageHeader(page);
+      this.pendingEnd = this.headerBytes = 0;
+      return true;
+    }
+    return false;
   }
 
   /**

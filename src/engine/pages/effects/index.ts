@@ -9,6 +9,7 @@ import { parseZeroPage } from '../../control/multixact-record.js';
 import { RecordReader, unknownRecord } from '../../control/record-reader.js';
 import { xidOf } from '../../page/xid.js';
 import { implicitVmClears } from '../../redo/vm-clear.js';
+import { mayBeginTimeline, TIMELINE_AT } from '../../wal/timeline-switch.js';
 import { Rmgr, type WalRecord } from '../../wal/types.js';
 import { databaseEffects, relMapEffects, tablespaceEffects } from './clusterwide.js';
 import { logicalMessageEffects } from './files.js';
@@ -48,6 +49,7 @@ export function effectsOf(rec: WalRecord, ctx: EffectContext): readonly Effect[]
     case Rmgr.Standby:
       return NO_EFFECTS;
     case Rmgr.XLOG:
+      if (mayBeginTimeline(rec.rmid, rec.info)) return timelineEffects(rec, ctx);
       return (rec.info & 0xf0) === XLOG_PARAMETER_CHANGE ? parameterChangeEffects(rec, ctx) : NO_EFFECTS;
     case Rmgr.Transaction:
       return transactionEffects(rec, ctx);
@@ -72,6 +74,13 @@ export function effectsOf(rec: WalRecord, ctx: EffectContext): readonly Effect[]
     default:
       throw unknownRecord(rec, `resource manager ${rec.rmid}`);
   }
+}
+
+function timelineEffects(rec: WalRecord, { control }: EffectContext): readonly Effect[] {
+  const r = new RecordReader(rec, 'CHECKPOINT or END_OF_RECOVERY');
+  r.skip(TIMELINE_AT);
+  const [id, parent] = [r.u32(), control.checkpoint.thisTimeLineId];
+  return id > parent ? [{ kind: 'timeline', id, parent, end: control.lastRecordEnd }] : NO_EFFECTS;
 }
 
 function vmEffects(rec: WalRecord): readonly Effect[] {

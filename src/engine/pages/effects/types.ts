@@ -5,7 +5,7 @@
  * same WAL computes the same list.
  */
 import type { ControlState } from '../../control/state.js';
-import type { ForeignLsn } from '../../lsn.js';
+import type { ForeignLsn, Lsn } from '../../lsn.js';
 import type { RelFileLocator, WalRecord } from '../../wal/types.js';
 import type { SlruName } from '../../page/slru.js';
 
@@ -86,6 +86,11 @@ export type Effect =
   | { readonly kind: 'origin'; readonly id: number; readonly remoteLsn: ForeignLsn; readonly force: boolean }
   | { readonly kind: 'originDrop'; readonly id: number }
   | { readonly kind: 'file'; readonly name: string; readonly content: Buffer }
+  /**
+   * Timeline `id` forks off `parent` at `end`. A server that the volume follows does not log the history file, so it
+   * is created unless the volume has it.
+   */
+  | { readonly kind: 'timeline'; readonly id: number; readonly parent: number; readonly end: Lsn }
   /**
    * A block of a free space map or an init fork as a compute wrote it to its file; ignored if the relation is
    * gone, see PageWriter.unloggedBlock().

@@ -2,7 +2,8 @@
  * Writes effects (see effects/types.ts) into the batch. The forks of whole databases are handled by
  * long-record.ts.
  */
-import { readForeignLsn, type ForeignLsn, type Lsn } from '../../lsn.js';
+import { formatLsn, readForeignLsn, type ForeignLsn, type Lsn } from '../../lsn.js';
+import { historyFileName } from '../../wal/segments.js';
 import { FactClass, nameId, numberId } from '../rows/facts.js';
 import type { Effect } from '../effects/types.js';
 import type { StoreParts } from '../parts.js';
@@ -16,6 +17,8 @@ const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 export class EffectWriter {
   /** Progress of origins that the current batch moved: their facts are not in the store yet. */
   private readonly origins = new Map<number, ForeignLsn>();
+  /** Likewise, the history files that were put, by name. */
+  private readonly histories = new Map<string, Buffer>();
 
   constructor(
     private readonly parts: StoreParts,
@@ -29,6 +32,7 @@ export class EffectWriter {
 
   forget(): void {
     this.origins.clear();
+    this.histories.clear();
   }
 
   private putOne(effect: Effect, at: Lsn): void {
@@ -74,7 +78,9 @@ export class EffectWriter {
         this.origins.set(effect.id, 0 as Lsn);
         return this.fact(FactClass.origin, numberId(effect.id), at, null);
       case 'file':
-        return this.fact(FactClass.file, nameId(effect.name), at, effect.content);
+        return this.file(effect.name, effect.content, at);
+      case 'timeline':
+        return this.timeline(effect, at);
       case 'unloggedBlock':
         return this.pages.unloggedBlock(effect.rel, effect.fork, effect.blkno, effect.page, at);
       default:
@@ -84,6 +90,22 @@ export class EffectWriter {
 
   private fact(factClass: number, id: Buffer, at: Lsn, data: Buffer | null): void {
     this.parts.facts.put(this.batch, factClass, id, at, data);
+  }
+
+  private file(name: string, content: Buffer, at: Lsn): void {
+    if (name.endsWith('.history')) this.histories.set(name, content);
+    this.fact(FactClass.file, nameId(name), at, content);
+  }
+
+  /** Writes the history file as PostgreSQL does after a promotion (writeTimeLineHistory). */
+  private timeline({ id, parent, end }: Extract<Effect, { kind: 'timeline' }>, at: Lsn): void {
+    const nameOf = (timeline: number): string => `pg_wal/${historyFileName(timeline)}`;
+    const read = (name: string): Buffer | undefined =>
+      this.histories.get(name) ?? this.parts.facts.get(FactClass.file, nameId(name), NEWEST)?.data;
+    if (read(nameOf(id))) return;
+    const before = read(nameOf(parent));
+    const line = `${parent}\t${formatLsn(end)}\tno recovery target specified\n`;
+    this.file(nameOf(id), Buffer.from(before ? `${before.toString()}\n${line}` : line), at);
   }
 
   private origin(id: number, remoteLsn: ForeignLsn, force: boolean, at: Lsn): void {

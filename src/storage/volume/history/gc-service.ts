@@ -11,6 +11,7 @@ import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageReader } from '../../../engine/pages/types.js';
 import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
 import { GarbageCollector } from '../../../engine/pages/upkeep/garbage-collector.js';
+import { modeOf } from '../../../engine/quorum/index.js';
 import type { DiskUse, HistoryWindow, GcStatus } from '../../../net/node-status.js';
 import type { Pace } from '../../../net/time/pace.js';
 import type { RetentionConfig, GcConfig } from '../../config.js';
@@ -165,8 +166,16 @@ export class GcService {
   target(withLog = false): Lsn {
     const now = this.parts.now();
     const { appliedLsn } = this.parts.pages;
-    const point = Math.max(this.time.keptFrom(now), appliedLsn - this.retention.bytes, 0);
+    const retained = Math.max(this.time.keptFrom(now), appliedLsn - this.retention.bytes, 0);
+    const point = Math.min(retained, this.replicasNeed());
     return lsn(Math.min(point, this.leases.lowest(now, withLog), appliedLsn));
+  }
+
+  /** A replica starts from a checkpoint, and cannot ask a server that the volume follows for a new one. */
+  private replicasNeed(): number {
+    const { log, pages } = this.parts;
+    if (modeOf(log.history) === 'primary' || pages.appliedLsn === INVALID_LSN) return Infinity;
+    return pages.controlSnapshot(pages.appliedLsn)?.state.lastCheckpoint?.checkpoint.redo ?? Infinity;
   }
 
   private async run(): Promise<void> {

@@ -44,6 +44,8 @@ enum { B_INVALID = 0 };
 enum { CONTEXT_POSTMASTER = 1, CONTEXT_USER = 6, SOURCE_DYNAMIC_DEFAULT = 1, SOURCE_SESSION = 13 };
 /* rmgrlist.h, pg_control.h, xlog.h */
 enum { RM_XLOG = 0, RM_LOGICALMSG = 21, XLOG_NOOP = 0x20, XLOG_MARK_UNIMPORTANT = 0x02 };
+/* rmgrlist.h, xlogrecord.h, tablespace.h: the last is the offset of ts_path in xl_tblspc_create_rec */
+enum { RM_TABLESPACE = 5, RM_INFO_MASK = 0xF0, TABLESPACE_CREATE = 0x00, TABLESPACE_PATH_AT = 4 };
 /* wait_classes.h: the highest byte of a wait event */
 enum { WAIT_CLASS_IPC = 0x08, WAIT_CLASS_IO = 0x0A };
 /* elog.h */
@@ -238,6 +240,25 @@ struct message {
     uint32_t database;
     uint8_t transactional, padding[3];
     uint64_t prefix_size, content_size;
+};
+
+/* DecodedXLogRecord and XLogReaderState, xlogreader.h */
+struct decoded_record {
+    uint64_t generic[7];
+    uint8_t info, padding[15];
+    char *main_data;
+};
+
+struct wal_reader {
+    uint64_t generic[13];
+    struct decoded_record *record;
+};
+
+/* RmgrData, xlog_internal.h */
+struct resource_manager {
+    const char *name;
+    void (*redo)(struct wal_reader *reader);
+    void *generic[6];
 };
 
 /* FunctionCallInfoBaseData, fmgr.h */

@@ -29,6 +29,7 @@ struct server {
     const struct sender **MyWalSnd;
     struct builtin *fmgr_builtins;
     const int *fmgr_nbuiltins;
+    struct resource_manager *RmgrTable;
     struct slot **MyReplicationSlot;
     const uint64_t *XactLastRecEnd;
     uint32_t **my_wait_event_info;

@@ -31,6 +31,7 @@
 #include "logins.h"
 #include "prewarm.h"
 #include "refusals.h"
+#include "tablespaces.h"
 
 /*
  * Asks the kernel to stop this process when the daemon dies. A fork clears this, so backends are left to the
@@ -117,6 +118,7 @@ static void join(void)
     commits_join();
     messages_join();
     refusals_join();
+    tablespaces_join();
     logins_join();
     session_state_join();
     copies_join();
