@@ -30,6 +30,8 @@ export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
   isHeld(): boolean;
   /** Whether the disk is nearly full, so that point-in-time leases must end. */
   isShort(): boolean;
+  /** The LSN from which the clusters that follow this volume need its history; Infinity without any. */
+  followersNeed?(): number;
   readonly pace: Pace;
 }
 
@@ -166,9 +168,9 @@ export class GcService {
   target(withLog = false): Lsn {
     const now = this.parts.now();
     const { appliedLsn } = this.parts.pages;
-    const retained = Math.max(this.time.keptFrom(now), appliedLsn - this.retention.bytes, 0);
-    const point = Math.min(retained, this.replicasNeed());
-    return lsn(Math.min(point, this.leases.lowest(now, withLog), appliedLsn));
+    const point = Math.max(this.time.keptFrom(now), appliedLsn - this.retention.bytes, 0);
+    const followed = this.parts.followersNeed?.() ?? Infinity;
+    return lsn(Math.min(point, this.leases.lowest(now, withLog), followed, this.replicasNeed(), appliedLsn));
   }
 
   /** A replica starts from a checkpoint, and cannot ask a server that the volume follows for a new one. */
