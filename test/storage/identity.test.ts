@@ -102,10 +102,13 @@ describe('Identity', () => {
       assert.deepEqual(branching.branches.load(), [{ ...branch, state: 'dropped', droppedMs: 1 }]);
       branching.branches.remove('b');
       assert.deepEqual(branching.branches.load(), []);
+      branching.markModes();
+      branching.branches.save({ ...branch, state: 'dropped', droppedMs: 1 });
+      assert.equal(rows()['formatVersion'], '6');
       branching.close();
 
       const later = openSqlite(file);
-      later.exec(`UPDATE identity SET value = '6' WHERE key = 'formatVersion'`);
+      later.exec(`UPDATE identity SET value = '7' WHERE key = 'formatVersion'`);
       later.close();
       assert.throws(() => Identity.open(dir, NODE), { code: 'NODE_FORMAT' });
     } finally {
