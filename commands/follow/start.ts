@@ -65,7 +65,8 @@ In a cluster that follows, it replaces the URL or the password, or continues aft
       warn: this.printWarning,
     });
     const { rewound } = following;
-    if (rewound) say(`main was rewound to ${rewound.lsn}; later transactions are in branch "${rewound.keptAs}"`);
+    if (rewound)
+      say(`main was rewound to ${rewound.lsn}; later transactions are in branch "${rewound.keptAs}"`);
     for (const line of followLines(following)) say(line);
     return following;
   }

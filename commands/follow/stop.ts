@@ -10,7 +10,9 @@ export default class FollowStop extends ClusterCommand {
 
   async run(): Promise<void> {
     const { flags } = await this.parse(FollowStop);
-    const { source, slot } = await this.cluster(flags.pgdata).follow.stop({ timeoutMs: flags.timeout * 1000 });
+    const { source, slot } = await this.cluster(flags.pgdata).follow.stop({
+      timeoutMs: flags.timeout * 1000,
+    });
     this.printer(flags)(`stopped following ${source}, and dropped slot "${slot}"; main stays read-only`);
   }
 }

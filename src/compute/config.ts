@@ -288,7 +288,14 @@ export function loadComputeConfig(file: string): ComputeConfig {
   if (new Set(config.storage.map((node) => node.id)).size !== voters)
     throw bad('storage', 'a list of nodes with different ids');
   majorOf(config);
-  for (const field of ['pgBindir', 'runAs', 'postgresLog', 'resetsFile', 'copiedFile', 'followDir'] as const) {
+  for (const field of [
+    'pgBindir',
+    'runAs',
+    'postgresLog',
+    'resetsFile',
+    'copiedFile',
+    'followDir',
+  ] as const) {
     if (config[field] !== null && typeof config[field] !== 'string') throw bad(field, 'text or null');
   }
   if (!LOG_LEVELS.includes(config.logLevel)) throw bad('logLevel', `one of ${LOG_LEVELS.join(', ')}`);

@@ -230,7 +230,10 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
     if (tooMany) return client.refuse(TOO_MANY, OPENING_MS);
     const { route } = this;
-    const found = await this.findServer(client, purpose, null, async () => ({ route, server: route.choose(purpose) }));
+    const found = await this.findServer(client, purpose, null, async () => ({
+      route,
+      server: route.choose(purpose),
+    }));
     if (found === null || 'sqlstate' in found) return client.refuse(found ?? NO_SERVER[purpose], OPENING_MS);
     await this.converse(client, purpose, found, client.handOn());
   }

@@ -17,7 +17,9 @@ const PAGE = readFileSync(new URL('../../docs/FOLLOWING.md', import.meta.url), '
 function blocksUnder(heading: string, language = 'sh'): string[] {
   const section = PAGE.split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`));
   assert.ok(section, `the page has no heading "${heading}"`);
-  return [...section.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, 'gms'))].map(([, block]) => block!);
+  return [...section.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, 'gms'))].map(
+    ([, block]) => block!,
+  );
 }
 
 const PREPARE = blocksUnder('Prepare the source', 'sql')[0]!.trim().split('\n');
@@ -129,7 +131,10 @@ describe('the recipes for a second region', function () {
     env[name.toUpperCase()] = `postgresql://replicator@127.0.0.1:${gateways.at(-1)!.ports.write}`;
   };
   const arrives = (name: 'east' | 'west', expected: string): Promise<unknown> =>
-    eventually(`the ${name} has ${expected}`, async () => String(await ids(regions[name]).catch(() => '')) === expected);
+    eventually(
+      `the ${name} has ${expected}`,
+      async () => String(await ids(regions[name]).catch(() => '')) === expected,
+    );
 
   before(async () => {
     const east = (regions.east = await TestCluster.start({ storageNodes: 1 }));

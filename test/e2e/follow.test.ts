@@ -130,7 +130,8 @@ describe('a cluster that follows PostgreSQL', function () {
     main = serverAt(cluster, async () => (await cluster.status()).computes[0]!.port);
   });
   afterEach(async function () {
-    if (this.currentTest?.isFailed() && existsSync(cluster.layout.manifest)) console.error(await cluster.logs());
+    if (this.currentTest?.isFailed() && existsSync(cluster.layout.manifest))
+      console.error(await cluster.logs());
   });
   after(async () => {
     await cluster.destroy();
@@ -142,12 +143,18 @@ describe('a cluster that follows PostgreSQL', function () {
     const withPassword = source.url.replace('@', ':x@');
     const { stderr } = await aurora(['follow', 'start', withPassword, '-D', cluster.layout.root]);
     assert.match(stderr, /visible in the list of processes/);
-    await assert.rejects(follow(cluster, source.url, { env: { PGPASSWORD: 'x' } }), /password authentication failed/);
+    await assert.rejects(
+      follow(cluster, source.url, { env: { PGPASSWORD: 'x' } }),
+      /password authentication failed/,
+    );
     await assert.rejects(follow(cluster, source.url, { maxRate: '1' }), { code: 'FOLLOW_COPY_FAILED' });
     const standbys = async (change: string, value: string): Promise<void> => {
       await source.sql(`alter system ${change}`);
       await source.sql('select pg_reload_conf()');
-      await eventually('the reload', async () => (await valueOf(source, 'show synchronous_standby_names')) === value);
+      await eventually(
+        'the reload',
+        async () => (await valueOf(source, 'show synchronous_standby_names')) === value,
+      );
     };
     await standbys("set synchronous_standby_names = 'ANY 1 (*)'", 'ANY 1 (*)');
     await assert.rejects(follow(cluster, source.url), /its commits could wait for us/);
@@ -168,9 +175,14 @@ describe('a cluster that follows PostgreSQL', function () {
     const end = (): void => isDone.abort();
     copying.then(end, end);
     while (!isDone.signal.aborted)
-      await source.sql('update t set s = md5(s) where n = (select (random() * 4000)::int); select pg_sleep(0.05)');
+      await source.sql(
+        'update t set s = md5(s) where n = (select (random() * 4000)::int); select pg_sleep(0.05)',
+      );
     await copying;
-    assert.match(warnings.join('\n'), /can fill the source's disk[^]*are empty here: postgres.public.scratch/);
+    assert.match(
+      warnings.join('\n'),
+      /can fill the source's disk[^]*are empty here: postgres.public.scratch/,
+    );
     await assertFollows(source, main);
     assertColumn('follow start', await stateOf(source), await stateOf(main));
     const grep = ['-rlF', '-D', 'skip', '-e', 'secret:7', '-e', 'of-a-former-standby', cluster.layout.root];
@@ -206,7 +218,10 @@ describe('a cluster that follows PostgreSQL', function () {
       assert.equal(await valueOf(branch, STATE['subscription']!), DISABLED);
       const [theirs, ours] = [await source.client(), await branch.client()];
       const isOurs = (line: string): boolean => /^rows: (public\.)?t /.test(line);
-      const lines = [(await exactFingerprint(theirs)).filter(isOurs), (await exactFingerprint(ours)).filter(isOurs)];
+      const lines = [
+        (await exactFingerprint(theirs)).filter(isOurs),
+        (await exactFingerprint(ours)).filter(isOurs),
+      ];
       assert.equal(lines[0]!.length, 1);
       assert.equal(difference(lines[0]!, lines[1]!, ['source', 'branch']), '');
       await branch.amcheck();
@@ -217,7 +232,13 @@ describe('a cluster that follows PostgreSQL', function () {
       const rows = await valueOf(source, STATE['committed rows']!);
       await source.sql('delete from t where n < 10');
       const { port } = await cluster.manager.computes.startAsOf('then', receivedLsn);
-      assert.equal(await valueOf(serverAt(cluster, () => port), STATE['committed rows']!), rows);
+      assert.equal(
+        await valueOf(
+          serverAt(cluster, () => port),
+          STATE['committed rows']!,
+        ),
+        rows,
+      );
       await cluster.manager.computes.stop('then');
     },
     sleep: () => cluster.manager.computes.suspend('primary'),
@@ -275,7 +296,10 @@ describe('a cluster that follows PostgreSQL', function () {
     assert.equal(await valueOf(main, 'show work_mem'), '13MB');
     assert.equal((await cluster.manager.follow.promote()).lsn, lsn);
     await assert.rejects(cluster.manager.follow.status(), { code: 'VOLUME_NOT_FOLLOWING' });
-    await assertFollows(main, serverAt(cluster, () => port));
+    await assertFollows(
+      main,
+      serverAt(cluster, () => port),
+    );
     assert.ok(!existsSync(`${cluster.layout.follow}/source.json`));
     assert.equal(subscribers, 0);
   });
@@ -306,7 +330,11 @@ describe('a cluster whose source goes wrong', function () {
     await first.start();
     await follow(cluster, `host=${first.socketDir} user=postgres`);
     await first.stop();
-    const second = await startPlainPostgres({ settings, copyOf: first.dataDir, signalFile: 'recovery.signal' });
+    const second = await startPlainPostgres({
+      settings,
+      copyOf: first.dataDir,
+      signalFile: 'recovery.signal',
+    });
     cleanUps.push(second.destroy);
     await first.start();
     await first.sql("insert into t (s) values ('lost')");
@@ -322,7 +350,8 @@ describe('a cluster whose source goes wrong', function () {
     assert.deepEqual(await cluster.sql("select from t where s = 'lost'"), []);
 
     await assert.rejects(cluster.manager.follow.stop(), /may be left on the source/);
-    for (let i = 0; i < 2; i++) await second.sql('insert into t default values; select pg_switch_wal(); checkpoint');
+    for (let i = 0; i < 2; i++)
+      await second.sql('insert into t default values; select pg_switch_wal(); checkpoint');
     await assert.rejects(follow(cluster, url), { code: 'FOLLOW_WAL_GONE' });
     assert.deepEqual(await ourSlots(second), []);
     await assert.rejects(cluster.manager.follow.promote(), { code: 'FOLLOW_INCOMPLETE' });

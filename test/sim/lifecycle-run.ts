@@ -122,7 +122,10 @@ class DaemonModel {
     assert.equal(this.state.step, before.step, 'an order leaves the step alone');
     if (refusal) {
       this.sim.reached.add(`refusal ${refusal.code}`);
-      assert.ok(['promote', 'switchover', 'successor-checked', 'change-mode'].includes(order.type), 'may not be refused');
+      assert.ok(
+        ['promote', 'switchover', 'successor-checked', 'change-mode'].includes(order.type),
+        'may not be refused',
+      );
       assert.deepEqual(this.state, before, 'a refused order changes nothing');
     } else if (order.type === 'switchover') this.switchovers.push('r');
     else if (order.type === 'promote') this.isPromotionDue ||= this.watchesPrimary;

@@ -35,7 +35,8 @@ export interface SettingsOptions {
 export async function adaptSettings(dataDir: string, options: SettingsOptions): Promise<void> {
   const { install, major, scratch, warn } = options;
   const file = (name: string): string => path.join(dataDir, name);
-  const write = (name: string, text: string): Promise<void> => fs.writeFile(file(name), text, { mode: 0o600 });
+  const write = (name: string, text: string): Promise<void> =>
+    fs.writeFile(file(name), text, { mode: 0o600 });
   const absent = ['postgresql.conf', 'pg_hba.conf'].filter((name) => !existsSync(file(name)));
   if (absent.length > 0)
     warn(`warning: not in the source's data directory, so the defaults apply here: ${absent.join(', ')}`);
@@ -43,7 +44,9 @@ export async function adaptSettings(dataDir: string, options: SettingsOptions): 
     await write('pg_hba.conf', `${ACCESS_RULES}\n${await templateFor(major, 'pg_hba.conf')}`);
   if (!existsSync(file('pg_ident.conf'))) await write('pg_ident.conf', '');
   // Without the source's limits, a branch might have no room for its prepared transactions.
-  const limits = absent.includes('postgresql.conf') ? limitSettings(readControlFile(dataDir)!.parameters) : {};
+  const limits = absent.includes('postgresql.conf')
+    ? limitSettings(readControlFile(dataDir)!.parameters)
+    : {};
   const values = new Map(Object.entries(limits).map(([name, value]) => [name, { value, where: '' }]));
   for (const [name, placed] of await settingValues(dataDir)) {
     const isFixed = FIXED_SETTINGS.has(name) || name in STANDBY_VALUES || OF_THE_SOURCE.test(name);
@@ -67,7 +70,10 @@ export async function adaptSettings(dataDir: string, options: SettingsOptions): 
   const template = await templateFor(major, 'postgresql.conf');
   // Each round removes a setting, or is the last.
   for (;;) {
-    await write('postgresql.conf', `${template}\n# The source's settings at the first copy.\n${lines(false)}`);
+    await write(
+      'postgresql.conf',
+      `${template}\n# The source's settings at the first copy.\n${lines(false)}`,
+    );
     await write(ALTERED_FILE, lines(true));
     try {
       return await checkAdoptedSettings(install, dataDir, scratch);
@@ -78,11 +84,15 @@ export async function adaptSettings(dataDir: string, options: SettingsOptions): 
       if (/certificate|private key/.test(why)) named.push('ssl');
       const culprits = [...new Set(named)].filter((name) => values.has(name));
       if (culprits.length === 0)
-        throw new DbError('IMPORT_SETTINGS', `PostgreSQL could not start with the source's settings: ${why}`, {
-          reaction: 'usage',
-          hint: 'Install the libraries and files that they name on this host.',
-          cause,
-        });
+        throw new DbError(
+          'IMPORT_SETTINGS',
+          `PostgreSQL could not start with the source's settings: ${why}`,
+          {
+            reaction: 'usage',
+            hint: 'Install the libraries and files that they name on this host.',
+            cause,
+          },
+        );
       leaveOut(culprits, why);
     }
   }

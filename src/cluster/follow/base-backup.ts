@@ -39,7 +39,11 @@ export async function takeBaseBackup(directory: string, options: BackupOptions):
   ];
   signal?.throwIfAborted();
   // Other accounts can read a process's arguments, but not its environment.
-  const env = { ...serverEnvironment(), LC_ALL: 'C', ...(password !== undefined && { PGPASSWORD: password }) };
+  const env = {
+    ...serverEnvironment(),
+    LC_ALL: 'C',
+    ...(password !== undefined && { PGPASSWORD: password }),
+  };
   const child = spawn(path.join(install.bindir, 'pg_basebackup'), args, {
     env,
     stdio: ['ignore', 'ignore', 'pipe'],
@@ -64,7 +68,11 @@ export async function takeBaseBackup(directory: string, options: BackupOptions):
   ];
   signal?.throwIfAborted();
   if (code === 0) return dataDir;
-  throw new DbError('FOLLOW_COPY_FAILED', `could not copy the source: ${said.join('\n') || 'no reason given'}`, {
-    hint: 'The copy needs two free WAL senders and two free replication slots there, and disk space here.',
-  });
+  throw new DbError(
+    'FOLLOW_COPY_FAILED',
+    `could not copy the source: ${said.join('\n') || 'no reason given'}`,
+    {
+      hint: 'The copy needs two free WAL senders and two free replication slots there, and disk space here.',
+    },
+  );
 }

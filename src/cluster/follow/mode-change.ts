@@ -35,7 +35,13 @@ export interface Promoted {
 }
 
 /** May be repeated. Throws FOLLOW_INCOMPLETE, VOLUME_NOT_FOLLOWING, CLUSTER_*. */
-export function promoteMain({ root, force, after, createsSlot, timeoutMs }: PromoteOptions): Promise<Promoted> {
+export function promoteMain({
+  root,
+  force,
+  after,
+  createsSlot,
+  timeoutMs,
+}: PromoteOptions): Promise<Promoted> {
   const layout = clusterLayout(root);
   return whileChanging(layout, async () => {
     const { mode, hasFollowed } = await volumeMode(root);

@@ -51,7 +51,10 @@ export async function rewindMain(
     throw new DbError(
       'FOLLOW_DIVERGED',
       `the source has not taken over from main: it is on timeline ${theirs.id}, and main on ${own.id}`,
-      { reaction: 'usage', hint: 'Rewind the cluster that was replaced, and give the URL of the promoted one.' },
+      {
+        reaction: 'usage',
+        hint: 'Rewind the cluster that was replaced, and give the URL of the promoted one.',
+      },
     );
   const at = lsn(Math.min(fork, end));
   const keptAs = freeName(home);

@@ -69,7 +69,8 @@ export async function resumeFollowing(options: ResumeOptions): Promise<Rewound |
   });
   await withWriter(root, async (writer) => {
     if (writer?.compute.isHere) await writer.order('/source/restart', timeoutMs);
-    else if (writer) options.warn(`note: the follower is on ${writer.compute.host}, and uses that host's source`);
+    else if (writer)
+      options.warn(`note: the follower is on ${writer.compute.host}, and uses that host's source`);
   });
   return rewound;
 }
@@ -82,7 +83,8 @@ async function meetSource(
   const client = await connectToPrimary({ connection });
   try {
     const { systemId, timeline } = await client.identifySystem();
-    if (systemId.toString() !== manifest.volume.systemId) throw otherSystem(systemId, manifest.volume.systemId);
+    if (systemId.toString() !== manifest.volume.systemId)
+      throw otherSystem(systemId, manifest.volume.systemId);
     const keepsSlot = await checkSecret(client, loadFileSecret(layout.secret));
     const before = await readSource(layout.follow);
     // Only a cluster that was a source itself may take the slot that a promotion has left for it.

@@ -67,7 +67,8 @@ export async function surveySource(connection: string, options: SurveyOptions): 
     const client = await open(database);
     if (database === undefined) return client;
     try {
-      for (const { locale, version } of (await client.query<{ locale: string; version: string }>(LOCALES)).rows)
+      for (const { locale, version } of (await client.query<{ locale: string; version: string }>(LOCALES))
+        .rows)
         locales.set(locale, version);
       foreign.push(...(await client.query<{ name: string }>(FOREIGN_SERVERS)).rows.map(({ name }) => name));
       return client;
@@ -82,7 +83,9 @@ export async function surveySource(connection: string, options: SurveyOptions): 
     ...found.obstacles,
     ...server.managers.map((name) => `storage nodes cannot replay the WAL of its resource manager "${name}"`),
     ...(maySynchronize(server.standbyNames)
-      ? [`with synchronous_standby_names = '${server.standbyNames}' its commits could wait for us: list its standbys by name`]
+      ? [
+          `with synchronous_standby_names = '${server.standbyNames}' its commits could wait for us: list its standbys by name`,
+        ]
       : []),
     ...(options.ignoresCollations
       ? []
@@ -93,10 +96,14 @@ export async function surveySource(connection: string, options: SurveyOptions): 
   const minor = server.version % 10_000;
   const warnings = [
     ...(server.slotLimit === '-1'
-      ? ["while this cluster is stopped or behind, its slot can fill the source's disk: set max_slot_wal_keep_size there"]
+      ? [
+          "while this cluster is stopped or behind, its slot can fill the source's disk: set max_slot_wal_keep_size there",
+        ]
       : []),
     ...(minor > Number(install.version.split('.')[1])
-      ? [`the source has PostgreSQL ${major.postgresMajor}.${minor}, which is newer than ${install.version} here`]
+      ? [
+          `the source has PostgreSQL ${major.postgresMajor}.${minor}, which is newer than ${install.version} here`,
+        ]
       : []),
     ...collations.map((text) => `${text}: REINDEX in each branch, and after a promotion`),
     ...named('unlogged tables and sequences are not in the WAL, and are empty here', found.unlogged),

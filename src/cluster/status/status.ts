@@ -2,7 +2,12 @@
  * The report of `aurora status`: the state of every storage node and compute, which are all asked, and the
  * connection strings for clients.
  */
-import type { ComputeStatus, FollowStatus, PointInTimeStatus, SlotStatus } from '../../compute/control/status.js';
+import type {
+  ComputeStatus,
+  FollowStatus,
+  PointInTimeStatus,
+  SlotStatus,
+} from '../../compute/control/status.js';
 import { readReleases } from '../../compute/failover/releases.js';
 import { pointInTimeLease } from '../../compute/point-in-time/moment.js';
 import { errorMessage } from '../../engine/errors.js';

@@ -1,5 +1,10 @@
 /** The reports of a compute daemon: its status for commands, and its heartbeat for storage nodes. */
-import { sourceMark, type ComputeHeartbeat, type ComputeRole, type Resignation } from '../../engine/computes/types.js';
+import {
+  sourceMark,
+  type ComputeHeartbeat,
+  type ComputeRole,
+  type Resignation,
+} from '../../engine/computes/types.js';
 import { formatLsn, INVALID_LSN } from '../../engine/lsn.js';
 import { ownRelease } from '../../engine/package-root.js';
 import { PLACEMENT_FEATURE } from '../../net/features.js';

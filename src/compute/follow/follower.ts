@@ -122,7 +122,8 @@ export class Follower {
         if (err.code === 'FOLLOW_DIVERGED' || err.code === 'FOLLOW_WAL_GONE')
           return this.giveUp(source, err, stop);
         if (err.code === 'NET_PG_REFUSED' && this.problem?.code === err.code) pauseMs = REFUSED_RETRY_MS;
-        if (err.message !== this.problem?.message) log.warn({ code: err.code }, `not following: ${err.message}`);
+        if (err.message !== this.problem?.message)
+          log.warn({ code: err.code }, `not following: ${err.message}`);
         this.problem = err;
       }
       await sleep(pauseMs, undefined, { signal: stop }).catch(() => undefined); // the loop ends
@@ -193,9 +194,13 @@ const NO_SOURCE = new DbError('FOLLOW_NO_SOURCE', 'this host has no source to co
 function explained(cause: unknown): DbError {
   if (!isDbError(cause)) return new DbError('FOLLOW_NO_SOURCE', errorMessage(cause), { cause });
   if (!WAL_GONE.includes(cause.details?.['sqlstate'] as string)) return cause;
-  return new DbError('FOLLOW_WAL_GONE', `the source no longer has the WAL that is needed (${cause.message})`, {
-    reaction: 'usage',
-    hint: 'Its slot was dropped or invalidated, or a server without the slot has taken over. Make a new copy: aurora follow start URL -D NEW_DIR',
-    cause,
-  });
+  return new DbError(
+    'FOLLOW_WAL_GONE',
+    `the source no longer has the WAL that is needed (${cause.message})`,
+    {
+      reaction: 'usage',
+      hint: 'Its slot was dropped or invalidated, or a server without the slot has taken over. Make a new copy: aurora follow start URL -D NEW_DIR',
+      cause,
+    },
+  );
 }

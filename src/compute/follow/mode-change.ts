@@ -25,7 +25,9 @@ export interface PromotionTerms {
 
 /** The position of the shutdown checkpoint with which the WAL ends; null if it ends with another record. */
 export function finalCheckpoint({ lastCheckpoint, lastRecordLsn }: ControlState): Lsn | null {
-  return lastCheckpoint && !lastCheckpoint.online && lastCheckpoint.lsn === lastRecordLsn ? lastRecordLsn : null;
+  return lastCheckpoint && !lastCheckpoint.online && lastCheckpoint.lsn === lastRecordLsn
+    ? lastRecordLsn
+    : null;
 }
 
 /** Throws FOLLOW_INCOMPLETE unless the terms are met; QUORUM_LOST, NODE_*. */
@@ -42,7 +44,8 @@ export async function assertPromotable(
     });
   const stopIt = 'Stop the source with "pg_ctl stop -m fast", or "aurora follow demote" if it is a cluster.';
   if (!force) {
-    if (!follower.source) throw refusal('there is no source to ask', 'Give it again: aurora follow start URL.');
+    if (!follower.source)
+      throw refusal('there is no source to ask', 'Give it again: aurora follow start URL.');
     for await (const { name, state, client, why } of eachServer(follower.source)) {
       client?.destroy();
       if (state === 'primary') throw refusal(`the source at ${name} is running`, stopIt);

@@ -76,7 +76,10 @@ export class FollowingRun {
         const why = await this.runStandby(hooks).catch((err: unknown) => err);
         if (why === null || signal.aborted) break;
         this.problem = errorMessage(why);
-        this.context.log.warn({ err: this.problem }, 'the standby is not running; restarting it from storage');
+        this.context.log.warn(
+          { err: this.problem },
+          'the standby is not running; restarting it from storage',
+        );
         if (performance.now() - begunMs > RESTART_MS_MAX) pauseMs = RESTART_MS_MIN;
         await sleep(pauseMs, undefined, { signal }).catch(() => undefined); // the loop ends
       }

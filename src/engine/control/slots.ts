@@ -28,7 +28,16 @@ const KEPT_POINTS_MAX = 256;
 const STATE_BYTES = 200;
 const STATE_MAGIC = 0x1051ca1;
 const STATE_VERSION = 5;
-const AT = { crc: 4, version: 8, length: 12, name: 16, database: 80, persistency: 84, restartLsn: 96, invalidated: 104 };
+const AT = {
+  crc: 4,
+  version: 8,
+  length: 12,
+  name: 16,
+  database: 80,
+  persistency: 84,
+  restartLsn: 96,
+  invalidated: 104,
+};
 
 export interface SlotState {
   readonly name: string;
