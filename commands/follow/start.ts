@@ -1,8 +1,9 @@
 import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
+import { followLines } from '../../src/cli/compute-table.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
-import { followLines, sourceArg, sourceOptions } from '../../src/cli/follow-text.js';
+import { sourceArg, sourceOptions } from '../../src/cli/follow-flags.js';
 import { clusterOptions, newClusterFlags } from '../../src/cli/new-cluster-flags.js';
 import type { Following } from '../../src/cluster/manager/follow.js';
 import { MAJORS_TEXT } from '../../src/engine/majors.js';

@@ -1,6 +1,8 @@
 /** The table of computes, for status and the commands that list them. */
+import chalk from 'chalk';
 import type { ComputeReport } from '../cluster/status/status.js';
-import type { SlotStatus } from '../compute/control/status.js';
+import type { FollowStatus, SlotStatus } from '../compute/control/status.js';
+import { lagText } from '../engine/computes/types.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import { printable } from '../engine/printable.js';
 import { shortBytes } from '../terminal/units.js';
@@ -20,6 +22,17 @@ export function asleepText(since: string): string {
 /** Formats a value; "-" when it is unknown. */
 export function orDash(value: string | number | null | undefined): string {
   return String(value ?? '-');
+}
+
+export function followLines(follow: FollowStatus): string[] {
+  const { state, source, lagBytes, lagMs, problem, hint } = follow;
+  const lag = `${shortBytes(lagBytes)} and ${lagText(lagMs)} behind`;
+  const paint = state === 'connecting' ? chalk.yellow : chalk.red;
+  return [
+    `following ${printable(source ?? 'no server')}: ${state}, ${lag}`,
+    ...(problem === null ? [] : [paint(`  ${printable(problem)}`)]),
+    ...(hint === null ? [] : [`  hint: ${printable(hint)}`]),
+  ];
 }
 
 const COLUMNS: readonly Column<ComputeReport>[] = [

@@ -12,13 +12,13 @@ import { backupLine } from './backup-line.js';
 import { cacheLines } from './cache-lines.js';
 import {
   computeSummaryColumns,
+  followLines,
   orDash,
   POINT_IN_TIME_COLUMNS,
   RELEASE_COLUMN,
   SLOT_COLUMNS,
   statePiece,
 } from './compute-table.js';
-import { followLines } from './follow-text.js';
 
 const WIDTH = 100;
 

@@ -7,6 +7,7 @@ import path from 'node:path';
 import type { ComputeRole } from '../../engine/computes/types.js';
 import type { SlotStatus } from '../slots/slot-watch.js';
 import type { CacheStatus } from '../warm/warmth.js';
+import type { FollowStatus } from '../follow/status.js';
 
 export type { CacheStatus, SlotStatus };
 
@@ -94,25 +95,7 @@ export interface PointInTimeStatus {
   preparedTransactions: number;
 }
 
-export interface FollowStatus {
-  /** streaming; connecting: it keeps trying; failed: it has given up; stopped: it has no source. */
-  state: 'streaming' | 'connecting' | 'failed' | 'stopped';
-  /** The source's hosts and ports. */
-  source: string | null;
-  /** The replication slot on the source. */
-  slot: string | null;
-  /** The end of the source's WAL that a write quorum has. */
-  receivedLsn: string;
-  /** The end of the source's own WAL, as last heard. */
-  sourceLsn: string | null;
-  lagBytes: number;
-  /** The age of the data: 0 while nothing is missing, and growing while the source is not reached. */
-  lagMs: number;
-  /** The error code, message and hint of the reason why it is not streaming. */
-  code: string | null;
-  problem: string | null;
-  hint: string | null;
-}
+export type { FollowStatus };
 
 export interface ReplicaStatus {
   receivedLsn: string;

@@ -7,13 +7,13 @@ import type { ControlState } from '../../engine/control/index.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { untilStopped } from '../../net/time/waiting.js';
-import type { FollowStatus } from '../control/status.js';
 import type { ReplicationClient } from '../replication/client.js';
 import { dropSlot, findPrimary, noPrimary, readSource, sourceName } from '../replication/source.js';
 import type { Reached, Source } from '../replication/source.js';
 import type { RunContext } from '../run/context.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
 import { DataAge } from './data-age.js';
+import type { FollowStatus } from './status.js';
 import { Stream } from './stream.js';
 
 const RETRY_MS = 500;
