@@ -62,6 +62,7 @@ export const SOAKS = {
     'soak/subscription',
     'soak/publication',
   ),
+  follow: { program: 'test/follow/soak.ts' },
   fuzz: tests(
     { SEED: 'random', FUZZ_SECONDS: '300', FUZZ_RUNS: '20000' },
     'engine/wal/fuzz.test',
@@ -90,7 +91,7 @@ export const LONG_TIER = {
   'postgres-17': tests(
     { PG_MAJOR: '17' },
     ...`backup/restore commands/export commands/inspect-verify e2e/branches e2e/failover e2e/point-in-time-computes
-     e2e/publishing e2e/replicas e2e/sql-surface e2e/warm-start sleep/sleep states/states`
+     e2e/publishing e2e/replicas e2e/sql-surface e2e/warm-start follow/faults follow/foreign-wal storage/base-backup sleep/sleep states/states`
       .split(/\s+/)
       .map((name) => `${name}.test`),
   ),
@@ -106,6 +107,7 @@ export const LONG_TIER = {
   chaos: { program: 'test/chaos/run.ts' },
   'chaos-spread': { program: 'test/chaos/run.ts', args: ['--spread'] },
   hosts: { program: 'test/hosts/run.ts' },
+  regions: { program: 'test/hosts/regions.ts' },
   neon: { program: 'test/api/neon.ts' },
   jobs: { program: 'test/api/jobs.ts' },
   arm64: { command: ['test/arm64/run.sh'] },
@@ -113,7 +115,7 @@ export const LONG_TIER = {
 };
 
 export const BENCHMARKS = Object.fromEntries(
-  `bandwidth beside branch cache cold-start far idle migrations pages redo releases replicas scale size sleep startup steady throughput upgrade`
+  `bandwidth beside branch cache cold-start far follow idle migrations pages redo releases replicas scale size sleep startup steady throughput upgrade`
     .split(' ')
     .map((name) => [name, { program: `lab/benchmarks/${name}.ts` }]),
 );

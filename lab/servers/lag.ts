@@ -10,12 +10,16 @@ const TIMEOUT_MS = 300_000;
 /** The table that `measureLags` needs. Ids are never used twice, so an earlier probe cannot pass for a new one. */
 export const PROBE_TABLE = 'create table probe (id bigint generated always as identity primary key)';
 
-/** Probes while `load` runs, at most `probesMax` times. Returns the lags in milliseconds once the load has ended. */
+/**
+ * Probes while `load` runs, at most `probesMax` times, with `pauseMs` between them. Returns the lags in milliseconds once
+ * the load has ended.
+ */
 export async function measureLags(
   primary: Session,
   reader: Session,
   load: Promise<unknown>,
   probesMax = Infinity,
+  pauseMs = 0,
 ): Promise<number[]> {
   const lags: number[] = [];
   let isOver = false;
@@ -30,6 +34,7 @@ export async function measureLags(
       await sleep(POLL_MS);
     }
     lags.push(performance.now() - committed);
+    if (pauseMs > 0) await sleep(pauseMs);
   }
   await end;
   await primary.query('truncate probe');

@@ -2,6 +2,7 @@
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import type pg from 'pg';
+import { PRIMARY } from '../../lab/servers/cluster-driver.js';
 import { Instance } from '../../lab/servers/postgres-instance.js';
 import { Sessions } from '../../lab/servers/sessions.js';
 import { freePort } from '../../src/cluster/ports.js';
@@ -113,6 +114,7 @@ export class Source {
     try {
       await cluster.manager.follow.start(this.url, {
         port: await freePort(),
+        computeName: PRIMARY,
         storageNodes,
         checkpoint: 'fast',
       });

@@ -15,6 +15,7 @@ import { DROPS_TEMPLATES } from './small-catalog.js';
 import { createBranch } from '../../src/cluster/branches/create.js';
 import { MAIN } from '../../src/cluster/branches/registry.js';
 import { freePort } from '../../src/cluster/ports.js';
+import type { Moment } from '../../src/engine/moment.js';
 import { defaultQuorum } from '../../src/engine/quorum/config.js';
 import { loadSecret } from '../../src/net/secret.js';
 import { StorageClient } from '../../src/net/storage-client.js';
@@ -145,8 +146,8 @@ export class TestCluster extends ClusterDriver {
   }
 
   /** Makes and starts a branch, which can be used like a cluster. It is destroyed with this cluster. */
-  async branch(name: string): Promise<TestCluster> {
-    const from = { name: MAIN, moment: null };
+  async branch(name: string, moment: Moment | null = null): Promise<TestCluster> {
+    const from = { name: MAIN, moment };
     const home = this.layout.root;
     const made = await createBranch({ root: home, name, from, expiresAt: null, progress: () => undefined });
     const branch = new TestCluster(this.root, this.options, made.root);

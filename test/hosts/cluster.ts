@@ -7,7 +7,7 @@ import type { Hosts } from './network.js';
 
 export const PORT = 6900;
 export const PASSWORD = 'between-hosts';
-const LOADER = fileURLToPath(import.meta.resolve('tsx'));
+export const LOADER = fileURLToPath(import.meta.resolve('tsx'));
 const WRITER = fileURLToPath(new URL('./writer.ts', import.meta.url));
 
 export interface Written {

@@ -1,0 +1,37 @@
+/**
+ * npm run soak -- follow [--minutes 60] [--seed 1] [--seconds 8]: the rounds of trial.ts, with one fault each. --seconds
+ * is the time of the statements before and after a fault. Exits with 1 at the first difference. SIGTERM ends it after the
+ * current round.
+ */
+import { parseArgs } from 'node:util';
+import { Trial } from './trial.js';
+
+const { values } = parseArgs({
+  options: {
+    minutes: { type: 'string', default: '60' },
+    seed: { type: 'string', default: '1' },
+    seconds: { type: 'string', default: '8' },
+  },
+});
+const begun = Date.now();
+let until = begun + Number(values.minutes) * 60_000;
+process.once('SIGTERM', () => (until = Date.now()));
+
+const trial = await Trial.start(Number(values.seed));
+try {
+  for (let rounds = 0; Date.now() < until;)
+    for (const fault of trial.shuffledFaults()) {
+      if (Date.now() >= until) break;
+      process.stdout.write(`${fault}: `);
+      await trial.round([fault], Number(values.seconds) * 1000);
+      const minutes = ((Date.now() - begun) / 60_000).toFixed(1);
+      console.log(
+        `no difference after ${++rounds} faults and ${trial.statements} statements, in ${minutes} min`,
+      );
+    }
+} catch (err) {
+  console.error(await trial.cluster.logs(30));
+  throw err;
+} finally {
+  await trial.destroy();
+}
