@@ -8,6 +8,7 @@ import { execFile } from 'node:child_process';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
+import type { Reader } from '../../src/experiment.js';
 import { ClusterDriver, PRIMARY } from '../servers/cluster-driver.js';
 import type { LabBench } from '../servers/bench.js';
 import { measureLags, PROBE_TABLE } from '../servers/lag.js';
@@ -45,7 +46,7 @@ const found = {
 };
 
 async function round(bench: LabBench, source: PlainPostgres): Promise<void> {
-  const lagsOf = async (reader: Pick<Follower, 'client'>): Promise<number[]> => {
+  const lagsOf = async (reader: Pick<Reader, 'client'>): Promise<number[]> => {
     const sessions = [await source.client(), await reader.client()] as const;
     const load = bench.load(source, { clients, seconds, rate });
     const lags = await measureLags(...sessions, load, Infinity, PROBE_PAUSE_MS);

@@ -218,7 +218,9 @@ export class Trial {
     const expected = await fingerprint(source);
     const lsn = await source.mark();
     await replayed(cluster, lsn);
-    assert.equal(difference(expected, await fingerprint(cluster), ['source', 'standby']), '', `at ${lsn}`);
+    // PostgreSQL does not list prepared transactions during recovery.
+    const visible = expected.filter((line) => !line.startsWith('prepared '));
+    assert.equal(difference(visible, await fingerprint(cluster), ['source', 'standby']), '', `at ${lsn}`);
     await source.value('update item set n = n + 1 where id < 100');
     await replayed(cluster, await source.mark());
     const name = `round-${++this.rounds}`;
