@@ -90,8 +90,8 @@ export const LONG_TIER = {
   thorough: { env: THOROUGH, tests: ['--tier=all'] },
   'postgres-17': tests(
     { PG_MAJOR: '17' },
-    ...`backup/restore commands/export commands/inspect-verify e2e/branches e2e/failover e2e/point-in-time-computes
-     e2e/publishing e2e/replicas e2e/sql-surface e2e/warm-start follow/faults follow/foreign-wal storage/base-backup sleep/sleep states/states`
+    ...`backup/restore commands/export commands/inspect-verify e2e/branches e2e/failover e2e/follow
+     e2e/point-in-time-computes e2e/publishing e2e/replicas e2e/sql-surface e2e/warm-start follow/faults follow/foreign-wal storage/base-backup sleep/sleep states/states`
       .split(/\s+/)
       .map((name) => `${name}.test`),
   ),

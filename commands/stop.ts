@@ -29,6 +29,11 @@ export default class Stop extends ClusterCommand {
       progress: say,
       warn: this.printWarning,
     });
+    const source = await cluster.follow.source();
+    if (source !== null)
+      this.printWarning(
+        `warning: ${source} keeps WAL for this cluster until it is started, or "aurora follow stop" is run`,
+      );
     if (wait) return say('server stopped');
     // The storage nodes must outlive the compute, so a detached process waits for it and then stops them.
     const args = [

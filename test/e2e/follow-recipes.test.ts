@@ -170,6 +170,7 @@ describe('the recipes for a second region', function () {
     const LSN = /--after (\S+)/.exec(await inRegion(demote!))![1]!;
     assert.deepEqual(await east.manager.follow.demote(env['WEST']!), { lsn: LSN });
     await assert.rejects(west.manager.follow.promote({ after: '0/1' }), { code: 'FOLLOW_INCOMPLETE' });
+    await assert.rejects(west.manager.follow.promote(), { code: 'FOLLOW_INCOMPLETE' });
     await inRegion(promote!, { LSN });
     await west.sql('insert into customer values (4)');
     assert.deepEqual(await west.sql('show work_mem'), [{ work_mem: '11MB' }]);

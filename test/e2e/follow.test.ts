@@ -10,11 +10,13 @@ import type { FollowOptions } from '../../src/cluster/manager/follow.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { giveTo } from '../../src/compute/postgres/install.js';
 import { errorMessage } from '../../src/engine/errors.js';
+import { parseLsn } from '../../src/engine/lsn.js';
 import { aurora } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
 import { PASSWORD, startFollowedServer, type FollowedServer } from '../helpers/followed-server.js';
 import { startPlainPostgres } from '../helpers/plain-postgres.js';
 import { difference, exactFingerprint } from '../helpers/sql-fingerprint.js';
+import { thorough } from '../helpers/thorough.js';
 import { DISABLED, EMPTY, hasValue, holds, NONE, PAGE, tableOf, UNREADABLE } from '../states/table.js';
 
 const env = { PGPASSWORD: PASSWORD };
@@ -192,6 +194,27 @@ describe('a cluster that follows PostgreSQL', function () {
     assert.match(stdout, /main is read-only[^]*following localhost:\d+: streaming/);
   });
 
+  /** Restores the backups, once they have all WAL, into a cluster that is writable. */
+  async function assertRestores(rows: string): Promise<void> {
+    const end = parseLsn((await cluster.status()).volume.commitLsn!);
+    await eventually('the WAL is archived', async () => {
+      const { archivedLsn } = (await cluster.status()).backup!;
+      return archivedLsn && parseLsn(archivedLsn) >= end;
+    });
+    const restored = await TestCluster.place();
+    try {
+      const args = ['-D', restored.layout.root, '--storage-nodes', '1', '-p', String(await freePort())];
+      const { stderr } = await aurora(['restore', `file://${cluster.root}/backups`, ...args]);
+      assert.ok(existsSync(restored.layout.manifest), stderr);
+      restored.poll();
+      await restored.start();
+      assert.equal(await valueOf(restored, STATE['committed rows']!), rows);
+      await restored.sql('insert into t default values');
+    } finally {
+      await restored.destroy();
+    }
+  }
+
   const OPERATIONS: Record<string, () => Promise<unknown>> = {
     restart: () => cluster.manager.restart(),
     async promote() {
@@ -240,6 +263,13 @@ describe('a cluster that follows PostgreSQL', function () {
         rows,
       );
       await cluster.manager.computes.stop('then');
+    },
+    async 'restore URL'() {
+      await fs.mkdir(path.join(cluster.root, 'backups'));
+      await cluster.manager.backups.configure({ to: `file://${cluster.root}/backups` });
+      await cluster.manager.backups.startAndWait();
+      await assertFollows(source, main);
+      await assertRestores(await valueOf(source, STATE['committed rows']!));
     },
     sleep: () => cluster.manager.computes.suspend('primary'),
     'restore --to': () => cluster.manager.restore('copy'),
@@ -303,6 +333,10 @@ describe('a cluster that follows PostgreSQL', function () {
     assert.ok(!existsSync(`${cluster.layout.follow}/source.json`));
     assert.equal(subscribers, 0);
   });
+
+  thorough('restores backups that began before its promotion', async () =>
+    assertRestores(await valueOf(main, STATE['committed rows']!)),
+  );
 });
 
 describe('a cluster whose source goes wrong', function () {

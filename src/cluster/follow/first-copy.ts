@@ -7,12 +7,13 @@ import { connectToPrimary, sourceName, writeSource, type Source } from '../../co
 import { loadFileSecret } from '../../net/secret.js';
 import { openBaseBackup } from '../../storage/import/base-backup.js';
 import { createNodes } from '../../storage/import/import.js';
+import type { Progress } from '../../terminal/progress.js';
 import { buildCluster, type ClusterOptions, type CreatedCluster, type DataSource } from '../create/create.js';
 import { Cluster } from '../directory/cluster.js';
 import { FORMAT_FOLLOW } from '../directory/format.js';
 import { clusterLayout } from '../directory/layout.js';
 import { assertEmpty } from '../directory/new-directory.js';
-import type { Progress } from '../../terminal/progress.js';
+import { assertPortFree } from '../ports.js';
 import { adaptSettings } from './backup-settings.js';
 import { takeBaseBackup } from './base-backup.js';
 import { releaseSlot } from './follower.js';
@@ -37,6 +38,7 @@ export async function copySource(options: FirstCopyOptions): Promise<CreatedClus
   const { progress, signal, meter, warn = () => undefined } = options;
   const layout = clusterLayout(options.root);
   assertEmpty(layout.root);
+  await assertPortFree(options.port, 'Choose another one with -p.');
   const fileSecret = options.sourceSecret === undefined ? null : loadFileSecret(options.sourceSecret);
   const connection = await resolveSource(options.url, options);
   const name = sourceName({ connection });
@@ -55,7 +57,7 @@ export async function copySource(options: FirstCopyOptions): Promise<CreatedClus
   let source = null as Source | null;
 
   const open = async (install: PgInstall, scratch: string, secret: Buffer): Promise<DataSource> => {
-    source = { connection, slot: ownSlot(layout), keepsSlot: isCluster };
+    source = { connection, slot: ownSlot(layout), isCluster };
     progress?.(`creating replication slot "${source.slot}" on the source`);
     const client = await connectToPrimary(source);
     await client.ensureSlot(source.slot).finally(() => client.destroy());

@@ -58,18 +58,20 @@ export function promoteMain({
       if (status.follow && status.epoch! > epoch) throw unchanged('promotion', 'still follows');
       return !status.follow && ['running', 'throttled', 'asleep'].includes(status.state) ? true : null;
     });
+    // The daemon has removed it, unless it is on another host or was killed.
+    if (source) await writeSource(layout.follow, null);
     const { since, commitLsn } = await volumeMode(root);
     const lastCommitAt = isDue
       ? await withNodes(root, 'promote', (nodes) => newestCommit(nodes, { kind: 'lsn', lsn: since }))
       : null;
     const notice = await copyNotice(root, parseLsn(commitLsn));
     // A cluster drops the slot when it follows this one, and until then needs the history that it holds.
-    if (source && !source.keepsSlot) {
+    if (source && !source.isCluster) {
       if (!force || (await releaseSlot(source)))
         notice.push(`note: the old server still has slot "${source.slot}". ${dropAdvice(source.slot)}`);
       notice.push('note: free space maps are not in the WAL; rebuild them with: aurora vacuumdb --all');
     }
-    if (source && (source.keepsSlot || createsSlot))
+    if (source && (source.isCluster || createsSlot))
       notice.push(
         `note: slot "${FORMER_SOURCE_SLOT}" keeps WAL here for ${sourceName(source)}; drop it if that will not follow this cluster`,
       );
@@ -108,7 +110,7 @@ async function stopWriting(cluster: Cluster, connection: string, timeoutMs: numb
     await wakeComputes(cluster, computes, [primary]);
   });
   cluster.manifest.markFormat(FORMAT_FOLLOW);
-  await writeSource(follow, { connection, slot: FORMER_SOURCE_SLOT, keepsSlot: true });
+  await writeSource(follow, { connection, slot: FORMER_SOURCE_SLOT, isCluster: true });
   const epoch = await orderWriter(root, '/source/demote', timeoutMs).catch(async (err: unknown) => {
     // After any other error the order may have arrived.
     if ((err as DbError).code === 'FOLLOW_INCOMPLETE') await writeSource(follow, null);

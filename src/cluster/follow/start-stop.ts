@@ -26,6 +26,7 @@ import { withWriter } from '../status/writer.js';
 import { awaitWriter, dropAdvice, notFollowing, releaseSlot } from './follower.js';
 import { rewindMain, type Rewound } from './rewind.js';
 import { checkSecret, ownSlot, resolveSource, type SourceOptions } from './source-url.js';
+import { assertNoObstacles, synchronousObstacles } from './survey.js';
 
 export interface ResumeOptions extends SourceOptions {
   readonly root: string;
@@ -46,7 +47,7 @@ export async function resumeFollowing(options: ResumeOptions): Promise<Rewound |
   const connection = await resolveSource(options.url, options);
   const rewound = await Cluster.use(root, (cluster) =>
     whileChanging(cluster.layout, async () => {
-      const { source, timeline } = await meetSource(cluster, connection);
+      const { source, timeline } = await meetSource(cluster, connection, options.rewinds);
       const store = async (): Promise<void> => {
         cluster.manifest.markFormat(FORMAT_FOLLOW);
         await writeSource(cluster.layout.follow, source);
@@ -75,23 +76,25 @@ export async function resumeFollowing(options: ResumeOptions): Promise<Rewound |
   return rewound;
 }
 
-/** Checks that the source is a copy of the same database, and chooses the slot. */
+/** Checks that the source is a copy of the same database, and chooses the slot: the one in use, if there is one. */
 async function meetSource(
   { layout, manifest }: Cluster,
   connection: string,
+  rewinds: boolean,
 ): Promise<{ source: Source; timeline: Timeline }> {
   const client = await connectToPrimary({ connection });
   try {
     const { systemId, timeline } = await client.identifySystem();
     if (systemId.toString() !== manifest.volume.systemId)
       throw otherSystem(systemId, manifest.volume.systemId);
-    const keepsSlot = await checkSecret(client, loadFileSecret(layout.secret));
-    const before = await readSource(layout.follow);
-    // Only a cluster that was a source itself may take the slot that a promotion has left for it.
-    const mayInherit = before === null && keepsSlot && !(await hasSlot(client, ownSlot(layout)));
-    const inherits = mayInherit && (await hasSlot(client, FORMER_SOURCE_SLOT));
-    const slot = before?.slot ?? (inherits ? FORMER_SOURCE_SLOT : ownSlot(layout));
-    return { source: { connection, slot, keepsSlot }, timeline: await timelineOfServer(client, timeline) };
+    const isCluster = await checkSecret(client, loadFileSecret(layout.secret));
+    const [[standbyNames] = []] = await client.query('SHOW synchronous_standby_names');
+    assertNoObstacles(synchronousObstacles(standbyNames ?? ''));
+    const slot =
+      (await withWriter(layout.root, (writer) => writer?.status?.follow?.slot)) ??
+      (await readSource(layout.follow))?.slot ??
+      (rewinds && (await hasSlot(client, FORMER_SOURCE_SLOT)) ? FORMER_SOURCE_SLOT : ownSlot(layout));
+    return { source: { connection, slot, isCluster }, timeline: await timelineOfServer(client, timeline) };
   } finally {
     client.destroy();
   }

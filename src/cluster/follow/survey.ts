@@ -82,11 +82,7 @@ export async function surveySource(connection: string, options: SurveyOptions): 
   assertNoObstacles([
     ...found.obstacles,
     ...server.managers.map((name) => `storage nodes cannot replay the WAL of its resource manager "${name}"`),
-    ...(maySynchronize(server.standbyNames)
-      ? [
-          `with synchronous_standby_names = '${server.standbyNames}' its commits could wait for us: list its standbys by name`,
-        ]
-      : []),
+    ...synchronousObstacles(server.standbyNames),
     ...(options.ignoresCollations
       ? []
       : collations.map((text) => `${text}: use a host like the source's, or --ignore-collations`)),
@@ -122,10 +118,13 @@ async function describe(client: pg.Client): Promise<{ server: Server; major: Maj
   return { server: (await client.query<Server>(SERVER)).rows[0]!, major: major! };
 }
 
-/** Whether PostgreSQL could choose the follower as a synchronous standby. */
-export function maySynchronize(standbyNames: string): boolean {
+/** PostgreSQL must not be able to choose the follower as a synchronous standby. */
+export function synchronousObstacles(standbyNames: string): string[] {
   const names = standbyNames.toLowerCase().split(/[\s,()"]+/);
-  return names.includes('*') || names.includes(FOLLOWER_NAME);
+  if (!names.includes('*') && !names.includes(FOLLOWER_NAME)) return [];
+  return [
+    `with synchronous_standby_names = '${standbyNames}' its commits could wait for us: list its standbys by name`,
+  ];
 }
 
 /** A text index is ordered by the source's library, and another version may not find its rows. */
@@ -140,7 +139,8 @@ async function otherCollations(install: PgInstall, locales: ReadonlyMap<string, 
     });
 }
 
-function assertNoObstacles(obstacles: readonly string[]): void {
+/** Throws FOLLOW_OBSTACLE unless the list is empty. */
+export function assertNoObstacles(obstacles: readonly string[]): void {
   if (obstacles.length === 0) return;
   const lines = obstacles.map((line) => `\n  - ${line}`).join('');
   throw new DbError('FOLLOW_OBSTACLE', `cannot follow the source:${lines}`, {

@@ -76,6 +76,15 @@ export class Follow {
     return (await import('../follow/mode-change.js')).demoteMain({ ...options, root, url, timeoutMs });
   }
 
+  /** The hosts and ports of the source that keeps WAL for this directory's cluster; null if there is none. */
+  async source(): Promise<string | null> {
+    const { follow } = (await import('../directory/layout.js')).clusterLayout(this.scope.root);
+    if (!existsSync(follow)) return null;
+    const { readSource, sourceName } = await import('../../compute/replication/source.js');
+    const source = await readSource(follow);
+    return source && sourceName(source);
+  }
+
   /** Only main follows, so a branch's manager acts on its cluster. */
   private async begin(options: OperationOptions): Promise<Operation> {
     const operation = begin(this.scope, options);

@@ -172,10 +172,11 @@ export class Follower {
     }
   }
 
-  /** The slot is of no use any more, and would fill the source's disk. */
+  /** The slot would fill the source's disk. A cluster limits its slots, and a rewind needs the WAL that this one holds. */
   private async giveUp(source: Source, err: DbError, stop: AbortSignal): Promise<void> {
     this.context.log.error({ code: err.code, hint: err.hint }, `following has stopped: ${err.message}`);
-    await untilStopped(this.dropSlot(source, 'primary'), stop).catch(() => undefined); // only the stop
+    if (!source.isCluster || err.code !== 'FOLLOW_DIVERGED')
+      await untilStopped(this.dropSlot(source, 'primary'), stop).catch(() => undefined); // only the stop
     this.problem = err;
     this.hasFailed = true;
   }

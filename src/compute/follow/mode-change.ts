@@ -65,6 +65,12 @@ export async function assertPromotable(
       again,
     );
   if (checkpoint === null) throw refusal('the WAL does not end with a shutdown checkpoint', again);
+  // A gateway that is down says nothing about the primary behind it.
+  if (after === null && follower.source?.isCluster)
+    throw refusal(
+      'the source is a cluster, which may have a primary again',
+      'Give --after with the position that "aurora follow demote" prints there.',
+    );
   if (after === null && !follower.hasSeenShutdown)
     throw refusal(
       `the source may have run again since its shutdown checkpoint at ${formatLsn(checkpoint)}`,

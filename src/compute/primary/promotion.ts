@@ -29,7 +29,8 @@ export async function completePromotion(context: RunContext, epoch: BegunEpoch):
   const isDue = (followed.ancestors.at(-1)?.end ?? 0) < fork;
   if (isDue) {
     const timeline = nextTimeline(followed, followed, fork, 'promoted');
-    const slots = (await readSource(followDir))?.keepsSlot ? [physicalSlot(FORMER_SOURCE_SLOT, fork)] : [];
+    const source = await readSource(followDir);
+    const slots = source?.isCluster || source?.keepsSlot ? [physicalSlot(FORMER_SOURCE_SLOT, fork)] : [];
     const copy = { catalogs: catalogsAt(reader, frame), files: frame.files, state };
     const files = [
       historyFile(timeline),

@@ -34,8 +34,9 @@ export interface Source {
   /** A connection string, with the password. */
   readonly connection: string;
   readonly slot: string;
-  /** Whether a promotion creates a slot with which this server can follow in turn. */
-  readonly keepsSlot: boolean;
+  readonly isCluster: boolean;
+  /** A promotion creates a slot with which this server can follow in turn. For a cluster it always does. */
+  readonly keepsSlot?: boolean;
 }
 
 type Address = Pick<Source, 'connection'>;
