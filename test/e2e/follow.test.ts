@@ -285,7 +285,8 @@ describe('a cluster that follows PostgreSQL', function () {
   // One record of its own would end following for good, so each next row shows that there is none.
   const [[, ...operations] = [], [, ...words] = []] = tableOf(PAGE, 'While main follows');
   operations.forEach((name, i) =>
-    it(`goes on after ${name}`, async () => {
+    // WAL is archived only every ten seconds.
+    (name === 'restore URL' ? thorough : it)(`goes on after ${name}`, async () => {
       if (words[i] === 'refused') await assert.rejects(OPERATIONS[name]!(), { code: 'VOLUME_FOLLOWING' });
       else await OPERATIONS[name]!();
       await assertFollows(source, main);
