@@ -1,6 +1,7 @@
 /** Turns the URL that a user gives into a connection string that a daemon can use without the user's environment. */
 import { createHmac } from 'node:crypto';
 import path from 'node:path';
+import { SHIPPER_NAME } from '../../compute/postgres/settings.js';
 import { eachServer, SECRET_CHECK_SETTING, secretCheck } from '../../compute/replication/source.js';
 import type { ReplicationClient } from '../../compute/replication/client.js';
 import { FOLLOWER_SLOT_PREFIX } from '../../engine/control/slots.js';
@@ -88,6 +89,8 @@ export function ownSlot({ secret }: ClusterLayout): string {
  * with another secret would ignore. Throws FOLLOW_OBSTACLE if `fileSecret` is not that cluster's.
  */
 export async function checkSecret(client: ReplicationClient, fileSecret: Buffer | null): Promise<boolean> {
+  // Asking a plain PostgreSQL for the other setting would put an error into its log.
+  if ((await client.query('SHOW synchronous_standby_names'))[0]?.[0] !== SHIPPER_NAME) return false;
   const [[check] = []] = await client.query(`SHOW ${SECRET_CHECK_SETTING}`).catch((err: unknown) => {
     if (isDbError(err) && err.details?.['sqlstate'] === UNDEFINED_OBJECT) return [];
     throw err;
