@@ -63,6 +63,10 @@ export const ERROR_CODES = {
     EPOCH_FENCED: 'Another compute has become the primary, so this one must stop writing.',
     EPOCH_ORPHANED: 'No connected storage node has the WAL from which the new epoch begins.',
     EPOCH_STALE: "The storage node's WAL cannot be the source for the requested epoch.",
+    FOLLOW_DIVERGED: "The source's WAL does not continue that of main.",
+    FOLLOW_INCOMPLETE: 'A promotion or demotion could lose transactions, or has not taken place.',
+    FOLLOW_OBSTACLE: 'Something on the source or on this host prevents following it.',
+    FOLLOW_WAL_GONE: 'The source has removed WAL that main still needs.',
     MEMBER_BRANCHES: 'The storage node has copies of branches that this host does not know.',
     MEMBER_CHANGING: 'Another change of the storage nodes has not finished.',
     MEMBER_LAST: 'The storage node has the only available copy of some data.',
@@ -84,6 +88,10 @@ export const ERROR_CODES = {
     USAGE_NODE_ELSEWHERE: 'The storage node is on another host.',
     USAGE_OLD_NODE: 'A storage node runs a release that does not support backups.',
     USAGE_ROLE: 'The operation does not apply to a compute in this role.',
+    VOLUME_FOLLOWING: 'The volume follows another server, so nothing else can write to it.',
+    VOLUME_HAS_MODES:
+      'The volume follows another server, or once did, and the writer is of an older release.',
+    VOLUME_NOT_FOLLOWING: 'The volume does not follow another server.',
   },
   /** The request itself is wrong, and repeating it cannot help. */
   invalid: {
@@ -102,6 +110,7 @@ export const ERROR_CODES = {
     COMPUTE_BAD_SETTINGS: "PostgreSQL's configuration is invalid, or is not supported here.",
     IMPORT_BAD_CHECKSUM: 'A page in the data directory has a wrong checksum.',
     IMPORT_BAD_FILE: 'A file in the data directory does not consist of whole pages.',
+    IMPORT_NOT_A_BACKUP: 'The directory is not a complete base backup.',
     IMPORT_NOT_A_CLUSTER: 'The source is not a usable PostgreSQL data directory.',
     IMPORT_NOT_CLEAN: 'The source was not shut down cleanly, or is a backup or a standby.',
     IMPORT_RUNNING: 'A server may be running in the source, or its files have changed.',
@@ -199,6 +208,8 @@ export const ERROR_CODES = {
     COMPUTE_WAKE: 'A sleeping compute could not be woken.',
     DOCUMENT_BUSY: "Others are changing the cluster's shared metadata at the same time.",
     DOCUMENT_TOO_FEW: "Too few voters take part in a change of the cluster's shared metadata.",
+    FOLLOW_COPY_FAILED: 'The base backup of the source has failed.',
+    FOLLOW_NO_SOURCE: 'No server of the source is a primary that accepts the connection.',
     INSPECT_NO_NODE: 'No storage node that has the requested information can be reached.',
     MEMBER_TOO_FEW: 'Too few storage nodes are available, or would remain, for the change.',
     NET_API_ANSWER: 'The response is not that of an API server.',

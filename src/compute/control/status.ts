@@ -7,6 +7,7 @@ import path from 'node:path';
 import type { ComputeRole } from '../../engine/computes/types.js';
 import type { SlotStatus } from '../slots/slot-watch.js';
 import type { CacheStatus } from '../warm/warmth.js';
+import type { FollowStatus } from '../follow/status.js';
 
 export type { CacheStatus, SlotStatus };
 
@@ -57,8 +58,10 @@ export interface ComputeStatus {
     /** How long PostgreSQL's WAL was held up in this run. */
     throttledSeconds: number;
   };
-  /** Null unless a replica runs. */
+  /** Null unless a replica runs, or the standby of a follower. */
   replica: ReplicaStatus | null;
+  /** Only for the primary of a volume that follows another server. */
+  follow?: FollowStatus;
   /** Null unless it is a point-in-time compute. LSN and prepared transactions are known once it runs. */
   past?: PointInTimeStatus | null;
   /** The replication slots of a primary or replica, as of a few seconds ago. */
@@ -92,6 +95,8 @@ export interface PointInTimeStatus {
   preparedTransactions: number;
 }
 
+export type { FollowStatus };
+
 export interface ReplicaStatus {
   receivedLsn: string;
   replayLsn: string;
@@ -112,7 +117,7 @@ export interface ReplicaStatus {
  * starting: holding the election and building the data directory; running; throttled: running, with writers
  * slowed because storage nodes are behind in applying WAL; stalled: no write quorum; stopping; fenced:
  * another writer took over; promoting: a replica is becoming the primary; handing-over: a primary has stopped
- * for its successor; asleep: its activator holds the port, and the next client wakes it.
+ * for its successor, or for a change of mode; asleep: its activator holds the port, and the next client wakes it.
  */
 export type ComputeState =
   | 'starting'

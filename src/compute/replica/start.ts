@@ -1,5 +1,6 @@
 /** The start of a replica, from the search for a checkpoint to a hot standby that accepts queries. */
 import path from 'node:path';
+import { historyFile } from '../../engine/copies/timeline.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { relaySocketDir, type RunDirs } from '../dirs.js';
@@ -10,7 +11,7 @@ import { readUnchanged } from '../nodes/unchanged.js';
 import { LogRelay } from './log-relay.js';
 import type { DiskCache } from '../pagein/disk-cache.js';
 import type { DatabaseDirectories } from '../pagein/database-directories.js';
-import type { PageAgent } from '../pagein/page-agent.js';
+import type { PageAgent, PageSource } from '../pagein/page-agent.js';
 import { standbySettings, writeManagedFiles } from '../postgres/settings.js';
 import { delayOfStart, RestartLease } from './apply-delay.js';
 import { readPosition, writePosition } from '../run/replay-position.js';
@@ -19,6 +20,7 @@ import { lastStatistics } from './statistics.js';
 import { writeFiles } from '../files/file-bundle.js';
 import { findReplicaPoint, type ReplicaPoint } from './start-point.js';
 import { ReplicationServer } from '../replication/server.js';
+import { Timelines } from '../replication/timelines.js';
 import { readControlFile, limitsWith, type Limits } from '../postgres/standby-limits.js';
 import { onDisk, undoing, useDirectories } from '../run/start-steps.js';
 import { beginLocally, warmthOfStart } from '../run/start-warm.js';
@@ -47,6 +49,8 @@ export interface ReplicaParts {
   limits: Limits;
   /** PostgreSQL's command line. */
   settings: Readonly<Record<string, string>>;
+  /** The volume's files that it began with. */
+  files: VolumeFiles;
   relay: LogRelay;
   server: ReplicationServer;
   agent: PageAgent;
@@ -58,6 +62,8 @@ export interface ReplicaParts {
 
 export interface ReplicaStartOptions {
   askCheckpoint(after: Lsn): void;
+  /** Keeps the file that ALTER SYSTEM writes. Default: the statement fails. */
+  storeFile?: PageSource['putFile'] | undefined;
   /**
    * Called when storage no longer has a page that PostgreSQL asks for: this replica was asleep, or cut off, for
    * longer than its lease.
@@ -127,7 +133,7 @@ export async function startReplica(
       socketPath: path.join(socketDir, `.s.PGSQL.${config.port}`),
       owner: install.runAs,
       systemId: systemIdentifier,
-      timeline: checkpoint.thisTimeLineId,
+      timelines: new Timelines(point, segmentSize),
       serverVersion: install.version,
       segmentSize,
       log,
@@ -135,7 +141,7 @@ export async function startReplica(
     options.onServer(server, relay, point, lease);
     await server.start();
     onFailure(() => server.close());
-    const source = new VolumeSource(reader, point.lsn, refuseToStore, lease);
+    const source = new VolumeSource(reader, point.lsn, options.storeFile ?? refuseToStore, lease);
     const cache = await makeDiskCache(context, dirs, source, onFailure);
     const agent = await startAgent(
       context,
@@ -175,6 +181,7 @@ export async function startReplica(
       earlyUntilMs,
       limits,
       settings,
+      files,
       relay,
       server,
       agent,
@@ -197,7 +204,7 @@ function refuseToStore(name: string): Promise<void> {
 async function makeStandbyDir(
   context: RunContext,
   dirs: RunDirs,
-  { lsn, state, controlFile }: ReplicaPoint,
+  { lsn, state, controlFile, timeline }: ReplicaPoint,
   settings: VolumeFiles,
   lease: LeaseKeeper,
   warmth: CacheWarmer,
@@ -222,6 +229,9 @@ async function makeStandbyDir(
       readFork: (fork) => readUnchanged(lsn, lease, (at) => readWholeFork(reader, fork, at)),
     }),
   );
+  // The timeline may have begun after the checkpoint, or after the volume's files were read.
+  if (timeline.ancestors.length > 0)
+    await onDisk(context, () => writeFiles(dirs.data, [historyFile(timeline)], install.runAs, true));
   await onDisk(context, () => writeManagedFiles(config, dirs, install));
   await onDisk(context, () => addBundle(context, dirs.data, settings, NAMED_FILES));
   log.info(

@@ -11,6 +11,7 @@ import type { PageStore } from '../../../engine/pages/store.js';
 import type { PageReader } from '../../../engine/pages/types.js';
 import { RunningTime } from '../../../engine/pages/upkeep/retention.js';
 import { GarbageCollector } from '../../../engine/pages/upkeep/garbage-collector.js';
+import { modeOf } from '../../../engine/quorum/index.js';
 import type { DiskUse, HistoryWindow, GcStatus } from '../../../net/node-status.js';
 import type { Pace } from '../../../net/time/pace.js';
 import type { RetentionConfig, GcConfig } from '../../config.js';
@@ -29,6 +30,8 @@ export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
   isHeld(): boolean;
   /** Whether the disk is nearly full, so that point-in-time leases must end. */
   isShort(): boolean;
+  /** The LSN from which the clusters that follow this volume need its history; Infinity without any. */
+  followersNeed?(): number;
   readonly pace: Pace;
 }
 
@@ -109,6 +112,13 @@ export class GcService {
     return this.parts.pages.horizon;
   }
 
+  /** The start of the history that can be read and branched from. */
+  get firstMoment(): Lsn {
+    const { pages } = this.parts;
+    const state = pages.appliedLsn === INVALID_LSN ? null : pages.controlSnapshot(pages.appliedLsn)?.state;
+    return lsn(Math.max(this.starts.lsn, state?.consistentFrom ?? 0));
+  }
+
   get logDroppedBytes(): number {
     return this.logRetention.droppedBytes;
   }
@@ -159,7 +169,15 @@ export class GcService {
     const now = this.parts.now();
     const { appliedLsn } = this.parts.pages;
     const point = Math.max(this.time.keptFrom(now), appliedLsn - this.retention.bytes, 0);
-    return lsn(Math.min(point, this.leases.lowest(now, withLog), appliedLsn));
+    const followed = this.parts.followersNeed?.() ?? Infinity;
+    return lsn(Math.min(point, this.leases.lowest(now, withLog), followed, this.replicasNeed(), appliedLsn));
+  }
+
+  /** A replica starts from a checkpoint, and cannot ask a server that the volume follows for a new one. */
+  private replicasNeed(): number {
+    const { log, pages } = this.parts;
+    if (modeOf(log.history) === 'primary' || pages.appliedLsn === INVALID_LSN) return Infinity;
+    return pages.controlSnapshot(pages.appliedLsn)?.state.lastCheckpoint?.checkpoint.redo ?? Infinity;
   }
 
   private async run(): Promise<void> {
@@ -274,7 +292,7 @@ export class GcService {
   private async updateTimes(): Promise<void> {
     const { times } = this.parts;
     await times.ready();
-    const horizon = this.starts.lsn;
+    const horizon = this.firstMoment;
     if (this.kept?.horizon === horizon) return;
     const { lsn: begin, time } = await times.from(horizon);
     this.kept = { horizon, lsn: begin, since: time };
