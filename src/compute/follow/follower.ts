@@ -7,13 +7,13 @@ import type { ControlState } from '../../engine/control/index.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import { untilStopped } from '../../net/time/waiting.js';
-import type { FollowStatus } from '../control/status.js';
 import type { ReplicationClient } from '../replication/client.js';
 import { dropSlot, findPrimary, noPrimary, readSource, sourceName } from '../replication/source.js';
 import type { Reached, Source } from '../replication/source.js';
 import type { RunContext } from '../run/context.js';
 import type { VolumeWriter } from '../shipping/volume-writer.js';
 import { DataAge } from './data-age.js';
+import type { FollowStatus } from './status.js';
 import { Stream } from './stream.js';
 
 const RETRY_MS = 500;
@@ -172,10 +172,11 @@ export class Follower {
     }
   }
 
-  /** The slot is of no use any more, and would fill the source's disk. */
+  /** The slot would fill the source's disk. A cluster limits its slots, and a rewind needs the WAL that this one holds. */
   private async giveUp(source: Source, err: DbError, stop: AbortSignal): Promise<void> {
     this.context.log.error({ code: err.code, hint: err.hint }, `following has stopped: ${err.message}`);
-    await untilStopped(this.dropSlot(source, 'primary'), stop).catch(() => undefined); // only the stop
+    if (!source.isCluster || err.code !== 'FOLLOW_DIVERGED')
+      await untilStopped(this.dropSlot(source, 'primary'), stop).catch(() => undefined); // only the stop
     this.problem = err;
     this.hasFailed = true;
   }
