@@ -50,7 +50,7 @@ const charts = {
     onResolve({ filter: /\/draw\.js$/ }, () => ({ path: './charts.cjs', external: true }));
   },
 };
-/** So have the packages of the HTTP server, which only "aurora api" needs. */
+/** So have the packages of the HTTP server, which only "aurora api" and a gateway's SQL port need. */
 const framework = {
   name: 'framework',
   setup({ onResolve }) {
@@ -112,7 +112,7 @@ const chartsMade = await build({
 });
 const frameworkMade = await build({
   ...COMMON,
-  entryPoints: [path.join(ROOT, 'src/api/framework.ts')],
+  entryPoints: [path.join(ROOT, 'src/net/framework.ts')],
   outfile: path.join(OUT, 'framework.cjs'),
   external: [],
   sourcemap: false,

@@ -34,10 +34,13 @@ export default class Gateway extends AuroraCommand {
 
 It asks the storage nodes where the computes are: the nodes of a cluster's directory, or those named with --join. It has no state, so any number of gateways may run. Bytes are passed on as they are, TLS included.
 
-With --branches it serves all branches on the same two ports. Each client must name its branch, main too: by options=branch=NAME, by options=endpoint=LABEL, or over TLS by a host name below --domain. TLS then ends at the gateway.`;
+With --branches it serves all branches on the same two ports. Each client must name its branch, main too: by options=branch=NAME, by options=endpoint=LABEL, or over TLS by a host name below --domain. TLS then ends at the gateway.
+
+With --sql-port it also serves Neon's serverless driver: SQL over HTTP, and PostgreSQL's protocol over WebSocket. That port needs --ssl-cert unless --listen is a loopback address.`;
   static override examples = [
     '<%= config.bin %> gateway -D ./aurora-data',
     '<%= config.bin %> gateway -D ./aurora-data --branches --domain db.example.org --ssl-cert server.crt --ssl-key server.key',
+    '<%= config.bin %> gateway -D ./aurora-data --branches --sql-port 4444',
     '<%= config.bin %> gateway --listen 0.0.0.0 --join 10.0.0.1:5431,10.0.0.2:5431 --secret-file ./secret --volume 0d5f... --tls-ca ca.crt --tls-cert tool.pem --tls-key tool.pem',
   ];
   static override flags = {
@@ -80,6 +83,31 @@ With --branches it serves all branches on the same two ports. Each client must n
       description: 'the host name dev.DOMAIN names the branch "dev"',
       helpValue: 'DOMAIN',
       dependsOn: ['ssl-cert'],
+    }),
+    'sql-port': Flags.integer({
+      description: 'with --branches: port for SQL over HTTP and WebSocket (default: none)',
+      dependsOn: ['branches'],
+      ...PORT,
+    }),
+    'sql-origin': Flags.string({
+      description: 'origin of web pages that may use --sql-port; may be repeated (default: none)',
+      helpValue: 'URL',
+      multiple: true,
+      dependsOn: ['sql-port'],
+    }),
+    'sql-pool-size': Flags.integer({
+      description: 'maximum number of sessions on each branch for SQL over HTTP',
+      default: 20,
+      min: 1,
+      max: 10_000,
+      helpValue: 'N',
+    }),
+    'sql-max-size': Flags.integer({
+      description: 'maximum size of a request or result on --sql-port, in MiB',
+      default: 16,
+      min: 1,
+      max: 64,
+      helpValue: 'MIB',
     }),
     'wait-primary': secondsFlag({
       description: 'time that clients wait while there is no server for them',
@@ -153,7 +181,7 @@ With --branches it serves all branches on the same two ports. Each client must n
     const say = (line: string): void => {
       if (!flags.silent) this.log(timed(line));
     };
-    const { 'ssl-cert': certFile, 'ssl-key': keyFile } = flags;
+    const { 'ssl-cert': certFile, 'ssl-key': keyFile, 'sql-port': sqlPort } = flags;
     await runGateway({
       access,
       branches: flags.branches
@@ -161,6 +189,15 @@ With --branches it serves all branches on the same two ports. Each client must n
             source: branchesByDirectory(this.requireCluster(flags.pgdata), say),
             certificate: certFile === undefined ? null : new GatewayCertificate(certFile, keyFile!, say),
             domain: flags.domain?.replace(/^\*?\./, '') ?? null,
+            sql:
+              sqlPort === undefined
+                ? undefined
+                : {
+                    port: sqlPort,
+                    origins: flags['sql-origin'] ?? [],
+                    poolSize: flags['sql-pool-size'],
+                    bytesMax: flags['sql-max-size'] * 2 ** 20,
+                  },
           }
         : undefined,
       host: flags.listen,

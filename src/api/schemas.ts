@@ -7,7 +7,7 @@ import type { Access } from '../cluster/branches/access.js';
 import type { ListedBranch } from '../cluster/branches/list.js';
 import type { ShownBranch } from '../cluster/branches/shown.js';
 import type { DiffedDatabase } from '../cluster/schema/schema-diff.js';
-import { Type } from './framework.js';
+import { Type } from '../net/framework.js';
 
 /** An object of a request, in which an unknown field is an error. */
 export const Closed = <P extends TProperties>(properties: P): TObject<P> =>

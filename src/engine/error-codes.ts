@@ -138,7 +138,7 @@ export const ERROR_CODES = {
     USAGE_DIR: "A storage node's directory is not empty when new, or has lost its data.",
     USAGE_ENCODING: 'An argument or environment variable has bytes that cannot be decoded.',
     USAGE_FOLLOW: "The WAL in a storage node's directory cannot be followed.",
-    USAGE_GATEWAY: 'The gateway needs a cluster directory to serve branches.',
+    USAGE_GATEWAY: 'The gateway needs a cluster directory to serve branches, or an origin is invalid.',
     USAGE_HISTORY_WINDOW: 'The duration or size of the history to keep is invalid.',
     USAGE_IDLE_TIME: 'The idle time is invalid.',
     USAGE_INIT_SQL: 'The init SQL cannot be read, is not allowed here, or has failed.',

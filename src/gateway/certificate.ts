@@ -1,11 +1,13 @@
 /** The certificate that a gateway shows its clients. It is read again when its files change. */
 import { constants, X509Certificate } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
-import { createSecureContext, type SecureContext } from 'node:tls';
+import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
 import { DbError, errorMessage } from '../engine/errors.js';
 
 export interface LoadedCertificate {
   readonly context: SecureContext;
+  /** What the context was made of. */
+  readonly options: SecureContextOptions;
   /** The certificate itself, without its chain. */
   readonly der: Buffer;
 }
@@ -48,10 +50,8 @@ export class GatewayCertificate {
       const [cert, key] = [readFileSync(this.certFile), readFileSync(this.keyFile)];
       // As in PostgreSQL. A resumed session would also keep the server name of the first one.
       const secureOptions = constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION;
-      return {
-        context: createSecureContext({ cert, key, secureOptions }),
-        der: new X509Certificate(cert).raw,
-      };
+      const options = { cert, key, secureOptions };
+      return { context: createSecureContext(options), options, der: new X509Certificate(cert).raw };
     } catch (cause) {
       throw new DbError(
         'USAGE_TLS',

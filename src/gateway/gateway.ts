@@ -23,6 +23,7 @@ import {
   within,
   type Session,
 } from './session.js';
+import type { SqlOptions, SqlServer } from './sql/server.js';
 import { KeyFinder, keyOfCancel, type Refusal } from '../pgwire/startup.js';
 
 /** The options of a gateway that serves all branches. */
@@ -32,6 +33,8 @@ export interface AllBranches {
   readonly certificate: GatewayCertificate | null;
   /** Host names below this one name branches; null: none do. */
   readonly domain: string | null;
+  /** Absent: there is no port for SQL over HTTP and WebSocket. */
+  readonly sql?: SqlOptions | undefined;
 }
 
 export interface GatewayOptions extends RouteOptions {
@@ -98,6 +101,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   private readonly route: Route;
   private readonly branchRoutes: BranchRoutes | null;
   private readonly servers: net.Server[] = [];
+  private sqlServer: SqlServer | null = null;
   private readonly clients = new Set<Socket>();
   private readonly sessions = new Set<Session>();
   /** Servers of the sessions whose keys were seen. */
@@ -116,7 +120,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
 
   /**
    * Returns when it listens; the storage nodes may still be unknown. Throws CLUSTER_PORT_IN_USE,
-   * GATEWAY_LISTEN.
+   * GATEWAY_LISTEN, USAGE_TLS_REQUIRED.
    */
   static async start(options: GatewayOptions): Promise<Gateway> {
     const gateway = new Gateway(options);
@@ -129,6 +133,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
         await listen(server, options.host, port, flag);
         gateway.servers.push(server);
       }
+      if (options.branches?.sql) await gateway.serveSql(options.branches, options.branches.sql);
     } catch (err) {
       for (const server of gateway.servers) server.close();
       await gateway.closeRoutes();
@@ -173,6 +178,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   async close(drainMs: number, hurry?: AbortSignal): Promise<void> {
     this.stopping.abort();
     for (const server of this.servers) server.close();
+    const sqlClosed = this.sqlServer?.close(drainMs, hurry);
     if (this.sessions.size > 0)
       this.options.say(`${sessionsOf(this.sessions.size)} may continue for ${drainMs / 1000} s`);
     await within(drainMs, hurry ? [hurry] : [], (enough) => this.untilEmpty(this.sessions, enough));
@@ -180,7 +186,27 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     // Waiting clients are getting their error message.
     await within(GOODBYE_MS, [], (enough) => this.untilEmpty(this.clients, enough));
     for (const client of this.clients) client.destroy();
+    await sqlClosed;
     await this.closeRoutes();
+  }
+
+  private async serveSql({ certificate, domain }: AllBranches, sql: SqlOptions): Promise<void> {
+    const { SqlServer } = await import('./sql/server.js'); // it loads the HTTP framework
+    const { host, waitMs, connectionsMax, say } = this.options;
+    const routes = this.branchRoutes!;
+    const server = await SqlServer.create(
+      { ...sql, host, waitMs, connectionsMax, say, certificate, domain },
+      {
+        routes,
+        connect: async (branch, shown, left) =>
+          (await this.findServer(left, shown, async () => {
+            const now = await routes.follow(branch);
+            return 'sqlstate' in now ? now : routes.pick(now, 'write');
+          })) ?? noServerOf(branch, 'write'),
+      },
+    );
+    await listen(server.listener, host, sql.port, '--sql-port');
+    this.sqlServer = server;
   }
 
   private async closeRoutes(): Promise<void> {
@@ -223,7 +249,10 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
     if (tooMany) return client.refuse(TOO_MANY, OPENING_MS);
     const { route } = this;
-    const found = await this.findServer(client, null, async () => ({ route, server: route.choose(purpose) }));
+    const found = await this.findServer(client.left, null, async () => ({
+      route,
+      server: route.choose(purpose),
+    }));
     if (found === null || 'sqlstate' in found) return client.refuse(found ?? NO_SERVER[purpose], OPENING_MS);
     await this.converse(client, purpose, found, client.handOn());
   }
@@ -244,7 +273,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     if (startup === null) return client.refuse(MALFORMED, OPENING_MS);
     const named = await routes.find([...namingsInHost(serverName, domain), ...startup.namings]);
     if ('sqlstate' in named) return client.refuse(named, OPENING_MS);
-    const found = await this.findServer(client, certificate, async (isFirst) => {
+    const found = await this.findServer(client.left, certificate, async (isFirst) => {
       const branch = isFirst ? named : await routes.follow(named);
       return 'sqlstate' in branch ? branch : routes.pick(branch, purpose);
     });
@@ -259,11 +288,11 @@ export class Gateway extends EventEmitter<GatewayEvents> {
    * which the gateway has ended the client's TLS. Null: no server was available in time, or the client has gone.
    */
   private findServer(
-    client: Client,
+    left: AbortSignal,
     certificate: LoadedCertificate | null,
     pick: (isFirst: boolean) => Promise<Picked | Refusal>,
   ): Promise<Connected | Refusal | null> {
-    return within(this.options.waitMs, [client.left, this.stopping.signal], async (over) => {
+    return within(this.options.waitMs, [left, this.stopping.signal], async (over) => {
       for (let isFirst = true; !over.aborted; isFirst = false) {
         const picked = await pick(isFirst);
         if ('sqlstate' in picked) return picked;

@@ -40,6 +40,8 @@ export async function runGateway(options: RunOptions): Promise<void> {
       if (httpPort !== null) health = await serveHealth(gateway, host, httpPort);
       await notifySupervisor('listening');
       say(`listening on ${host}, port ${port} for writers and ${readPort} for readers`);
+      const sql = options.branches?.sql;
+      if (sql) say(`SQL over HTTP and WebSocket is on port ${sql.port}`);
       await gateway.untilStopped(stop.signal);
       await gateway.close(drainMs, hurry.signal);
     } catch (err) {

@@ -14,8 +14,8 @@ const BASE = path.join(import.meta.dirname, '../../src/compute/pagein/library/ba
 
 const HEADERS = `postgres access/genam access/htup_details access/nbtree access/table access/xact access/xlog
   access/xlog_internal access/xloginsert catalog/objectaccess catalog/pg_control catalog/pg_database
-  catalog/pg_tablespace catalog/storage executor/instrument libpq/auth libpq/pqcomm miscadmin nodes/makefuncs
-  nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
+  catalog/pg_tablespace catalog/storage executor/instrument libpq/auth libpq/crypt libpq/pqcomm miscadmin
+  nodes/makefuncs nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
   replication/walsender replication/walsender_private replication/worker_internal storage/pmsignal storage/proc
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
   utils/guc_tables utils/memutils utils/wait_event`.split(/\s+/);
@@ -113,6 +113,7 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
   ['struct naming', 'ListenStmt', 'tag:type name:conditionname'],
   ['struct naming', 'UnlistenStmt', 'tag:type name:conditionname'],
   ['struct naming', 'DeclareCursorStmt', 'tag:type name:portalname'],
+  ['struct naming', 'VariableShowStmt', 'tag:type name'],
   ['struct wal_usage', 'WalUsage', 'records:wal_records images:wal_fpi bytes:wal_bytes'],
   ['struct slot', 'ReplicationSlot', 'name:data.name database:data.database'],
   ['struct sender', 'WalSnd', 'pid state'],

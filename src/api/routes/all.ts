@@ -1,7 +1,7 @@
 /** All routes, and those about the project as a whole. */
 import { MAIN } from '../../cluster/branches/registry.js';
 import { DbError, isDbError } from '../../engine/errors.js';
-import { Type } from '../framework.js';
+import { Type } from '../../net/framework.js';
 import { MAIN_ID, operationObject, projectObject } from '../project/objects.js';
 import type { Project } from '../project/project.js';
 import { notFound } from '../project/refusals.js';

@@ -4,7 +4,7 @@ import { INIT_SQL_BYTES_MAX } from '../../cluster/branches/init-sql/stored-scrip
 import type { ListedBranch } from '../../cluster/branches/list.js';
 import { MAIN } from '../../cluster/branches/registry.js';
 import { DbError } from '../../engine/errors.js';
-import { Type } from '../framework.js';
+import { Type } from '../../net/framework.js';
 import { deleteBranch, restoreBranch, updateBranch } from '../project/change-branch.js';
 import { createBranch } from '../project/create-branch.js';
 import { branchAt, branchObject, idOf, momentText } from '../project/objects.js';

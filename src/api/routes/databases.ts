@@ -1,5 +1,5 @@
 /** The routes for a branch's databases. */
-import { Type } from '../framework.js';
+import { Type } from '../../net/framework.js';
 import { databaseObject } from '../project/objects.js';
 import type { Project } from '../project/project.js';
 import { BranchPath, Closed, DatabaseObject, OperationList, Text } from '../schemas.js';

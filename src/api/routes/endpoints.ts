@@ -2,7 +2,7 @@
 import type { BranchEntry } from '../../cluster/branches/entries.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
 import { isDbError } from '../../engine/errors.js';
-import { Type } from '../framework.js';
+import { Type } from '../../net/framework.js';
 import { accessFor } from '../project/credentials.js';
 import { endpointObject, idOf, MAIN_ID } from '../project/objects.js';
 import type { Project } from '../project/project.js';

@@ -1,6 +1,6 @@
 /** The routes for a branch's roles and their passwords. */
 import { DbError } from '../../engine/errors.js';
-import { Type } from '../framework.js';
+import { Type } from '../../net/framework.js';
 import { roleOptions } from '../project/credentials.js';
 import { roleObject } from '../project/objects.js';
 import type { Project } from '../project/project.js';

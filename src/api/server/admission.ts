@@ -4,7 +4,7 @@
  */
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { DbError } from '../../engine/errors.js';
-import { rateLimit } from '../framework.js';
+import { rateLimit } from '../../net/framework.js';
 import type { ApiKey, ApiKeys } from '../store/keys.js';
 
 /** For each address. They are counted apart, so that they cannot use up the rate of a valid key. */

@@ -4,7 +4,7 @@ import type { ServerOptions } from 'node:https';
 import type { FastifyInstance } from 'fastify';
 import type { Logger } from 'pino';
 import { ownRelease } from '../../engine/package-root.js';
-import { fastify, swagger } from '../framework.js';
+import { fastify, swagger } from '../../net/framework.js';
 import type { Project } from '../project/project.js';
 import { notSupported } from '../project/refusals.js';
 import { addRoutes } from '../routes/all.js';

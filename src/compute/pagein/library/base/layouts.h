@@ -161,7 +161,7 @@ struct flag {
     } *value;
 };
 
-/* ListenStmt, UnlistenStmt and DeclareCursorStmt (parsenodes.h) all begin like this. */
+/* ListenStmt, UnlistenStmt, DeclareCursorStmt and VariableShowStmt (parsenodes.h) all begin like this. */
 struct naming {
     int tag;
     const char *name;

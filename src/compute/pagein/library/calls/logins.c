@@ -7,6 +7,8 @@
 
 #include "../base/server.h"
 
+#define SALT_SETTING "aurora.password_salt"
+
 static authentication_hook next_authentication;
 static utility_hook next_utility;
 static bool forks_for_client;
@@ -78,9 +80,33 @@ static const struct alter_role *as_alter_role(void *statement)
     return strncmp(server.nodeToString(node), type, sizeof type - 1) == 0 ? node : NULL;
 }
 
+/*
+ * Sets aurora.password_salt to the start of the SCRAM secret of the role that has logged in: its iteration
+ * count and salt, which the server tells anybody who tries to log in. It is empty if the role has no such
+ * password, if that has expired, or if it has changed since this session first asked. An ordinary role has no
+ * other way to notice that the password of its session is no longer valid.
+ */
+static void name_salt(void)
+{
+    static const char method[] = "SCRAM-SHA-256$";
+    static char *first;
+    const char *detail;
+    const char *role = server.GetUserNameFromId(server.GetAuthenticatedUserId(), true);
+    char *secret = role ? server.get_role_password(role, &detail) : NULL;
+    if (secret && !first) first = strdup(secret);
+    bool is_valid =
+        secret && first && strcmp(secret, first) == 0 && strncmp(secret, method, sizeof method - 1) == 0;
+    char *keys = is_valid ? strchr(secret + sizeof method - 1, '$') : NULL;
+    if (keys) *keys = '\0';
+    server.SetConfigOption(SALT_SETTING, keys ? secret + sizeof method - 1 : "", CONTEXT_USER,
+                           SOURCE_SESSION);
+}
+
 static void utility(void *statement, const char *query, bool read_only, int context, void *params, void *env,
                     void *dest, void *completion)
 {
+    const struct naming *show = statement_is(statement, "SHOW") ? statement_of(statement) : NULL;
+    if (show && strcmp(show->name, SALT_SETTING) == 0) name_salt();
     const struct alter_role *alter = as_alter_role(statement);
     if (alter && locks_out(alter))
         raise_error(

@@ -1,0 +1,39 @@
+/**
+ * The errors of the SQL port: PostgreSQL's own, and the gateway's refusals in the same form. None quotes a
+ * connection string or a request's body, which may contain passwords.
+ */
+import pg from 'pg';
+import { cstring, message, ZERO } from '../../pgwire/frames.js';
+import type { Refusal } from '../../pgwire/startup.js';
+
+/** The fields that the driver copies into its error, besides the message. */
+const FIELDS = [
+  ...['severity', 'code', 'detail', 'hint', 'position', 'internalPosition', 'internalQuery', 'where'],
+  ...['schema', 'table', 'column', 'dataType', 'constraint', 'file', 'line', 'routine'],
+] as readonly (keyof pg.DatabaseError)[];
+
+export function refused({ sqlstate, message: text, hint }: Refusal): pg.DatabaseError {
+  return Object.assign(new pg.DatabaseError(text, 0, 'error'), { severity: 'FATAL', code: sqlstate, hint });
+}
+
+export function malformed(text: string, hint?: string): pg.DatabaseError {
+  return refused({ sqlstate: '08P01', message: text, hint });
+}
+
+export const CLIENT_GONE: Refusal = { sqlstate: '57014', message: 'the client has disconnected' };
+
+/** An unexpected error is for the operator, and the client learns only that there was one. */
+export function forClient(err: unknown, report: (err: unknown) => void): pg.DatabaseError {
+  if (err instanceof pg.DatabaseError) return err;
+  report(err);
+  return refused({ sqlstate: 'XX000', message: 'the gateway has failed', hint: "See the gateway's output." });
+}
+
+export function errorAsJson(err: pg.DatabaseError): string {
+  return JSON.stringify({ message: err.message, ...Object.fromEntries(FIELDS.map((f) => [f, err[f]])) });
+}
+
+export function errorAsMessage({ severity, code, message: text, detail, hint }: pg.DatabaseError): Buffer {
+  const fields = Object.entries({ S: severity, V: 'FATAL', C: code, M: text, D: detail, H: hint });
+  return message('E', ...fields.flatMap(([letter, value]) => (value ? cstring(letter + value) : [])), ZERO);
+}
