@@ -78,6 +78,7 @@ export const SOAKS = {
     'e2e/replicas.test',
     'soak/replica-limits',
   ),
+  serverless: tests(THOROUGH, 'e2e/serverless-load.test', 'e2e/serverless-limits.test'),
   sleep: { program: 'test/sleep/soak.ts' },
   states: { program: 'test/states/soak.ts' },
   times: tests(THOROUGH, 'e2e/point-in-time-times.test'),
@@ -90,7 +91,7 @@ export const LONG_TIER = {
   'postgres-17': tests(
     { PG_MAJOR: '17' },
     ...`backup/restore commands/export commands/inspect-verify e2e/branches e2e/failover e2e/point-in-time-computes
-     e2e/publishing e2e/replicas e2e/sql-surface e2e/warm-start sleep/sleep states/states`
+     e2e/publishing e2e/replicas e2e/serverless e2e/sql-surface e2e/warm-start sleep/sleep states/states`
       .split(/\s+/)
       .map((name) => `${name}.test`),
   ),
@@ -113,7 +114,7 @@ export const LONG_TIER = {
 };
 
 export const BENCHMARKS = Object.fromEntries(
-  `bandwidth beside branch cache cold-start far idle migrations pages redo releases replicas scale size sleep startup steady throughput upgrade`
+  `bandwidth beside branch cache cold-start far idle migrations pages redo releases replicas scale serverless size sleep startup steady throughput upgrade`
     .split(' ')
     .map((name) => [name, { program: `lab/benchmarks/${name}.ts` }]),
 );

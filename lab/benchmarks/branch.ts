@@ -4,15 +4,12 @@
  *
  *   npm run bench -- branch        (MB=100,5000 BRANCHES=11 FILL=100)
  */
-import { promises as fs } from 'node:fs';
-import path from 'node:path';
 import pg from 'pg';
 import pino from 'pino';
 import { RemoteBranches } from '../../src/api/client/branches.js';
 import { serveApi } from '../../src/api/server/serve.js';
 import { ApiKeys } from '../../src/api/store/keys.js';
 import { freePort } from '../../src/cluster/ports.js';
-import type { AuroraCluster } from '../servers/aurora-cluster.js';
 import { DEFAULT_SETTINGS } from '../servers/postgres-instance.js';
 import { quantile } from '../statistics.js';
 import {
@@ -28,21 +25,11 @@ import {
   timed,
 } from './benchmark.js';
 import { PageFiller } from './filler.js';
+import { admitPasswords } from './passwords.js';
 
 const sizes = numbersSetting('MB', '100,5000').sort((a, b) => a - b);
 const branchCount = numberSetting('BRANCHES', 11);
 const GOAL_MS = 1500;
-
-/** The laboratory's clusters reject all TCP connections. */
-async function admitPasswords(cluster: AuroraCluster): Promise<void> {
-  const client = await cluster.client();
-  const { rows } = await client
-    .query<{ data_directory: string }>('show data_directory')
-    .finally(() => client.end());
-  const file = path.join(rows[0]!.data_directory, 'pg_hba.conf');
-  await fs.writeFile(file, `host all all 127.0.0.1/32 scram-sha-256\n${await fs.readFile(file, 'utf8')}`);
-  await cluster.manager.computes.reload();
-}
 
 async function firstQueryMs(branches: RemoteBranches, filler: PageFiller): Promise<number> {
   let client: pg.Client | undefined;

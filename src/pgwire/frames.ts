@@ -35,6 +35,8 @@ export function message(type: string, ...parts: Buffer[]): Buffer {
   return Buffer.concat([Buffer.from(type, 'latin1'), int32(length), ...parts]);
 }
 
+export const TERMINATE = message('X');
+
 export function startupMessage(parameters: Readonly<Record<string, string | Buffer>>): Buffer {
   return message('', int32(PROTOCOL_3_0), ...Object.entries(parameters).flat().map(cstring), ZERO);
 }

@@ -18,7 +18,7 @@ const HEADERS = `postgres access/genam access/htup_details access/nbtree access/
   nodes/makefuncs nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
   replication/walsender replication/walsender_private replication/worker_internal storage/pmsignal storage/proc
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
-  utils/guc_tables utils/memutils utils/wait_event`.split(/\s+/);
+  utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid`.split(/\s+/);
 
 const BTREE_AT = 'BLCKSZ - sizeof(BTPageOpaqueData)';
 
@@ -61,6 +61,7 @@ const CONSTANTS: Record<string, string> = {
   PG_BACKUP_START: 'F_PG_BACKUP_START',
   DEFAULT_TABLESPACE: 'DEFAULTTABLESPACE_OID',
   GLOBAL_TABLESPACE: 'GLOBALTABLESPACE_OID',
+  ROLES_BY_OID: 'AUTHOID',
   ACCESS_SHARE_LOCK: 'AccessShareLock',
   INVALID_DATABASE: 'DATCONNLIMIT_INVALID_DB',
   CANCEL_REQUEST: 'CANCEL_REQUEST_CODE',
@@ -132,6 +133,12 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
     'FormData_pg_database',
     `oid name:datname owner:datdba encoding locale_provider:datlocprovider is_template:datistemplate
      allows_connections:datallowconn has_login_trigger:dathasloginevt connection_limit:datconnlimit`,
+  ],
+  [
+    'struct role',
+    'FormData_pg_authid',
+    `oid name:rolname is_superuser:rolsuper inherits:rolinherit creates_roles:rolcreaterole
+     creates_databases:rolcreatedb can_log_in:rolcanlogin`,
   ],
   [
     'struct message',

@@ -1,11 +1,13 @@
 /** Neon's published driver against a gateway's SQL port. The expected values are those that pg gets directly. */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chownSync, copyFileSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import https from 'node:https';
 import type { LookupFunction } from 'node:net';
 import path from 'node:path';
 import { text as textOf } from 'node:stream/consumers';
+import { promisify } from 'node:util';
 import { Client, neon, neonConfig, Pool } from '@neondatabase/serverless';
 import { sql as drizzleSql } from 'drizzle-orm';
 import { drizzle as overHttp } from 'drizzle-orm/neon-http';
@@ -19,9 +21,16 @@ import { NeonDialect } from 'kysely-neon';
 import type pg from 'pg';
 import { WebSocket } from 'ws';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
-import { aurora } from '../commands/cli.js';
+import { aurora, PROGRAM } from '../commands/cli.js';
 import { eventually, PATIENCE_MS, type TestCluster } from '../helpers/cluster.js';
-import { directClient, PASSWORD, SqlGateway, startWithApp, urlOf } from '../helpers/serverless.js';
+import {
+  directClient,
+  PASSWORD,
+  SqlGateway,
+  startWithApp,
+  threePorts,
+  urlOf,
+} from '../helpers/serverless.js';
 
 const ORIGIN = 'https://app.example.org';
 const WRONG_PASSWORD = { code: '28P01' };
@@ -463,11 +472,21 @@ describe("Neon's serverless driver", function () {
         super(here(address), options);
       }
     }
+    const isEncrypted = 'select ssl from pg_stat_ssl where pid = pg_backend_pid()';
     const defaults = { fetchEndpoint: undefined, wsProxy: undefined, useSecureWebSocket: undefined };
     Object.assign(neonConfig, defaults, { fetchFunction, webSocketConstructor: Socket });
     const url = `postgresql://app:${encodeURIComponent(PASSWORD)}@ep-main.db.test:6432/postgres?sslmode=require`;
     try {
-      for (const valueOf of BOTH_WAYS) assert.equal(await valueOf(url, 'select 1'), 1);
+      for (const valueOf of BOTH_WAYS) assert.equal(await valueOf(url, isEncrypted), false);
+      const file = path.join(cluster.root, 'server.pem');
+      const { uid, gid } = statSync(cluster.socketDir);
+      copyFileSync(first.certFile, file);
+      chownSync(file, uid, gid);
+      for (const setting of [`ssl_cert_file = '${file}'`, `ssl_key_file = '${file}'`, 'ssl = on'])
+        await cluster.sql(`alter system set ${setting}`);
+      await cluster.sql('select pg_reload_conf()');
+      for (const valueOf of BOTH_WAYS)
+        await eventually('the server has TLS', () => valueOf(url, isEncrypted));
       assert.deepEqual([...asked], ['https://api.db.test/sql', 'wss://ep-main.db.test/v2']);
       await assert.rejects(secure.post('{"query":"select 1"}'), /fetch failed/);
       for (const file of ['certFile', 'keyFile'] as const) copyFileSync(renewed[file], first[file]);
@@ -494,6 +513,13 @@ describe("Neon's serverless driver", function () {
       neonConfig.fetchFunction = undefined;
       await secure.stop();
     }
+  });
+
+  it('gives each test file its own branch, as the example shows', async () => {
+    const ports = await threePorts();
+    const env = { ...process.env, SQL_PORT: `${ports.pop()}`, GATEWAY_PORTS: ports.join() };
+    const example = path.join(PROGRAM, '../../examples/serverless/run.mjs');
+    assert.match((await promisify(execFile)(process.execPath, [example], { env })).stdout, /^. pass 2$/m);
   });
 
   it('has no port without TLS beyond loopback, or with an invalid origin', async () => {

@@ -11,8 +11,8 @@ import { eventually, TestCluster } from './cluster.js';
 export const PASSWORD = 'secret of app';
 
 /** Main has the ordinary role "app", which may create tables. */
-export async function startWithApp(): Promise<TestCluster> {
-  const cluster = await TestCluster.start({ storageNodes: 1, password: 'secret of postgres' });
+export async function startWithApp(storageNodes = 1): Promise<TestCluster> {
+  const cluster = await TestCluster.start({ storageNodes, password: 'secret of postgres' });
   await cluster.sql(`create role app login password '${PASSWORD}';
     grant create on schema public to app; grant create on database postgres to app`);
   return cluster;
@@ -36,6 +36,12 @@ export async function directClient({ port }: TestCluster): Promise<pg.Client> {
   return client;
 }
 
+export async function threePorts(): Promise<number[]> {
+  const ports: number[] = [];
+  while (ports.length < 3) ports.push(await freePort('127.0.0.1', ports));
+  return ports;
+}
+
 export class SqlGateway {
   output = '';
   private child!: ChildProcess;
@@ -44,8 +50,7 @@ export class SqlGateway {
   private constructor(readonly port: number) {}
 
   static async start(cluster: TestCluster, flags: string[] = [], env = {}): Promise<SqlGateway> {
-    const ports: number[] = [];
-    while (ports.length < 3) ports.push(await freePort('127.0.0.1', ports));
+    const ports = await threePorts();
     const gateway = new SqlGateway(ports[2]!);
     const portFlags = ['--port', '--read-port', '--sql-port'].flatMap((flag, i) => [flag, `${ports[i]}`]);
     gateway.ended = aurora(['gateway', '-D', cluster.layout.root, '--branches', ...portFlags, ...flags], {

@@ -21,6 +21,14 @@ export function hostOf(gateway: Gateway | null, label: string, server: Address):
   return hostText(gateway?.domain ? { host: `${label}.${gateway.domain}`, port: gateway.port } : server);
 }
 
+/**
+ * Returns the gateway's host for a branch's URL. Neon's serverless driver replaces the first label of that host,
+ * so the domain itself would lead it out of the domain.
+ */
+export function urlHostOf({ host, domain }: Gateway, label: string): string {
+  return host === domain ? `${label}.${domain}` : host;
+}
+
 /** Returns what follows the label in hostOf(), or else all of it. */
 export function proxyHostOf(gateway: Gateway | null, server: Address): string {
   return hostText(gateway?.domain ? { host: gateway.domain, port: gateway.port } : server);

@@ -5,6 +5,7 @@ import { DEFAULT_DATABASE, urlsOf } from '../../cluster/branches/url.js';
 import type { ClusterManager } from '../../cluster/manager/manager.js';
 import type { RoleOptions } from '../../cluster/manager/roles.js';
 import { DbError } from '../../engine/errors.js';
+import { urlHostOf } from './addresses.js';
 import type { Project } from './project.js';
 import type { Caller } from './rights.js';
 
@@ -45,7 +46,7 @@ export function withPassword({ connection }: Access, password: string | null): A
 
 /** With a gateway the URLs lead there. `connection` has no field for the label, so it stays the server's own. */
 export function routed({ options: { gateway } }: Project, { label }: BranchEntry, access: Access): Access {
-  return gateway
-    ? { ...access, ...urlsOf({ ...access.connection, host: gateway.host, port: gateway.port }, label) }
-    : access;
+  if (!gateway) return access;
+  const address = { host: urlHostOf(gateway, label), port: gateway.port };
+  return { ...access, ...urlsOf({ ...access.connection, ...address }, label) };
 }

@@ -1,13 +1,17 @@
 /** The branches of a cluster as a long-running process sees them, with what other hosts have changed. */
+import { statSync } from 'node:fs';
 import { errorMessage } from '../../engine/errors.js';
 import type { KnownBranch } from '../../gateway/branch-choice.js';
 import type { Freshness } from '../../gateway/branch-routes.js';
 import { within } from '../../gateway/session.js';
 import { Cluster } from '../directory/cluster.js';
+import { clusterLayout } from '../directory/layout.js';
 import { followBranches } from './hosts.js';
 import { BranchRegistry, labelOf, MAIN } from './registry.js';
 
 const RECENT_MS = 250;
+/** File times are coarse: two changes within this time may have the same one. */
+const SETTLED_MS = 2000;
 /** The changes of other hosts are fetched when the last time is longer ago than this. */
 const HOSTS_MS = 1000;
 /** How long a client waits for them, which matters while a storage node is silent. */
@@ -15,7 +19,11 @@ const WAIT_MS: Readonly<Record<Freshness, number>> = { recent: 0, here: 1000, ev
 
 export class KnownBranches {
   private readonly hasOtherHosts: boolean;
-  private last: { readonly branches: KnownBranch[]; readonly atMs: number } | null = null;
+  private last: {
+    readonly branches: KnownBranch[];
+    readonly atMs: number;
+    readonly version: string | null;
+  } | null = null;
   private fetching: Promise<void> | null = null;
   /** When the last finished fetch began. */
   private fetchedMs = -Infinity;
@@ -35,6 +43,8 @@ export class KnownBranches {
     if (this.hasOtherHosts)
       await this.catchUp(freshness === 'everywhere' ? nowMs : nowMs - HOSTS_MS, freshness);
     if (freshness === 'recent' && this.last && nowMs - this.last.atMs < RECENT_MS) return this.last.branches;
+    const version = this.versionOnDisk();
+    if (version !== null && version === this.last?.version) return this.last.branches;
     const branches = BranchRegistry.use(this.home, ({ main, all }) =>
       [main, ...all.filter(({ state }) => state === 'ready')].map((branch) => ({
         name: branch.name,
@@ -44,8 +54,14 @@ export class KnownBranches {
         isPutAside: branch.name !== MAIN && (branch.keptAt !== undefined || branch.isPutAside === true),
       })),
     );
-    this.last = { branches, atMs: performance.now() };
+    this.last = { branches, atMs: performance.now(), version };
     return branches;
+  }
+
+  /** Each commit writes to the file itself, because it has no WAL. Null: the next change might not show. */
+  private versionOnDisk(): string | null {
+    const stats = statSync(clusterLayout(this.home).manifest, { throwIfNoEntry: false });
+    return stats && Date.now() - stats.ctimeMs > SETTLED_MS ? `${stats.ino} ${stats.ctimeMs}` : null;
   }
 
   /** Waits for a fetch that began at `sinceMs` or later. All callers share one fetch at a time. */

@@ -4,6 +4,7 @@
  * is answered. A request's statements are sent once, after all that may be repeated has succeeded.
  */
 import type pg from 'pg';
+import { TERMINATE } from '../../pgwire/frames.js';
 import { within } from '../session.js';
 import { CLIENT_GONE, refused } from './errors.js';
 import type { Caller, Logins } from './logins.js';
@@ -20,10 +21,9 @@ const AGE_MS = 60_000;
  */
 const check = (): string => `select pg_catalog.set_config('aurora.password_salt', '', true),
     pg_catalog.setseed(${Math.random()}),
-    (select rolcanlogin from pg_catalog.pg_roles where rolname = session_user)
-      and pg_catalog.has_database_privilege(session_user, pg_catalog.current_database(), 'connect') as may,
-    pg_catalog.concat(pg_catalog.pg_conf_load_time(), session_user,
-      array(select s from pg_catalog.pg_db_role_setting s)) as settings;
+    pg_catalog.has_database_privilege(session_user, pg_catalog.current_database(), 'connect') as may,
+    pg_catalog.concat(pg_catalog.pg_conf_load_time(), session_user, array(select s from pg_catalog.pg_db_role_setting s
+      where setrole = 0 or setrole = pg_catalog.to_regrole(pg_catalog.quote_ident(session_user)))) as settings;
   show aurora.password_salt`;
 
 interface Pooled {
@@ -139,7 +139,7 @@ export class SessionPool {
       const isUsable =
         performance.now() - openedMs < AGE_MS && (await this.logins.isCurrent(session, branch));
       if (isUsable && (await stateOf(session)) === state) return pooled;
-      void session.leave();
+      quit(session);
     }
     this.logins.assertMayTry(caller);
     if (group.busy + group.idle.length > this.size) drop(group, group.idle[0]!);
@@ -168,7 +168,13 @@ function take(group: Group, pooled: Pooled): void {
 
 function drop(group: Group, pooled: Pooled): void {
   take(group, pooled);
-  void pooled.session.leave();
+  quit(pooled.session);
+}
+
+/** Without the message, PostgreSQL would count the session as abandoned. */
+function quit(session: ServerSession): void {
+  session.write(TERMINATE);
+  void session.leave();
 }
 
 /** Null: the session's login is not known to be still valid. */

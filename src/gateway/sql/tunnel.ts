@@ -6,7 +6,7 @@
 import type { Duplex } from 'node:stream';
 import type pg from 'pg';
 import type { WebSocket } from 'ws';
-import { frameAt, int32, message } from '../../pgwire/frames.js';
+import { frameAt, int32, message, TERMINATE } from '../../pgwire/frames.js';
 import { keyOfCancel, PACKET_BYTES_MAX, parseOpening } from '../../pgwire/startup.js';
 import { errorAsMessage, malformed, refused } from './errors.js';
 import { SMALL_BYTES, type Share } from './limits.js';
@@ -19,7 +19,6 @@ const OPENINGS_MAX = 3;
 /** The time that a refused client gets to end its session. The driver takes it for a second error if the server does. */
 const LINGER_MS = 5000;
 const ASK_FOR_PASSWORD = message('R', int32(3));
-const TERMINATE = message('X');
 const READY_FOR_QUERY = message('Z', Buffer.alloc(1)).subarray(0, -1);
 
 export interface TunnelHost {

@@ -48,7 +48,7 @@ const char *server_find_symbols(void)
         FIND(get_rolespec_name), FIND(nodeToString);
     FIND(table_open), FIND(table_close), FIND(systable_beginscan), FIND(systable_getnext),
         FIND(systable_endscan);
-    FIND(GetAuthenticatedUserId), FIND(GetUserNameFromId), FIND(get_role_password);
+    FIND(GetAuthenticatedUserId), FIND(SearchSysCache1), FIND(ReleaseSysCache), FIND(get_role_password);
     FIND(wal_keep_size_mb), FIND(GetConfigOption);
     FIND(copyObjectImpl), FIND(lappend), FIND(makeDefElem), FIND(makeString);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint), FIND(errfinish);

@@ -72,7 +72,8 @@ struct server {
     void *(*GetPortalByName)(const char *name);
     char *(*get_rolespec_name)(const void *role);
     uint32_t (*GetAuthenticatedUserId)(void);
-    char *(*GetUserNameFromId)(uint32_t role, bool may_be_missing);
+    void *(*SearchSysCache1)(int cache, uintptr_t key);
+    void (*ReleaseSysCache)(void *tuple);
     char *(*get_role_password)(const char *role, const char **detail);
     char *(*nodeToString)(const void *node);
     void *(*table_open)(uint32_t oid, int lock);

@@ -80,19 +80,29 @@ static const struct alter_role *as_alter_role(void *statement)
     return strncmp(server.nodeToString(node), type, sizeof type - 1) == 0 ? node : NULL;
 }
 
+/* Returns the stored password with which this session's role could log in now, or NULL. */
+static char *secret_for_login(void)
+{
+    struct tuple *tuple = server.SearchSysCache1(ROLES_BY_OID, server.GetAuthenticatedUserId());
+    if (!tuple) return NULL;
+    const struct role *role = (const void *) (tuple->header + tuple->header[T_HOFF]);
+    const char *detail;
+    char *secret = role->can_log_in ? server.get_role_password(role->name, &detail) : NULL;
+    server.ReleaseSysCache(tuple);
+    return secret;
+}
+
 /*
  * Sets aurora.password_salt to the start of the SCRAM secret of the role that has logged in: its iteration
- * count and salt, which the server tells anybody who tries to log in. It is empty if the role has no such
- * password, if that has expired, or if it has changed since this session first asked. An ordinary role has no
- * other way to notice that the password of its session is no longer valid.
+ * count and salt, which the server tells anybody who tries to log in. It is empty if the role cannot log in
+ * with such a password, or if that has changed since this session first asked. An ordinary role has no other
+ * way to notice that the password of its session is no longer valid.
  */
 static void name_salt(void)
 {
     static const char method[] = "SCRAM-SHA-256$";
     static char *first;
-    const char *detail;
-    const char *role = server.GetUserNameFromId(server.GetAuthenticatedUserId(), true);
-    char *secret = role ? server.get_role_password(role, &detail) : NULL;
+    char *secret = secret_for_login();
     if (secret && !first) first = strdup(secret);
     bool is_valid =
         secret && first && strcmp(secret, first) == 0 && strncmp(secret, method, sizeof method - 1) == 0;
