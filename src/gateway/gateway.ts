@@ -23,6 +23,7 @@ import {
   within,
   type Session,
 } from './session.js';
+import type { SqlOptions, SqlServer } from './sql/server.js';
 import { FOLLOWING_REFUSAL } from '../engine/computes/types.js';
 import { KeyFinder, keyOfCancel, type Refusal } from '../pgwire/startup.js';
 
@@ -33,6 +34,8 @@ export interface AllBranches {
   readonly certificate: GatewayCertificate | null;
   /** Host names below this one name branches; null: none do. */
   readonly domain: string | null;
+  /** Absent: there is no port for SQL over HTTP and WebSocket. */
+  readonly sql?: SqlOptions | undefined;
 }
 
 export interface GatewayOptions extends RouteOptions {
@@ -105,6 +108,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   private readonly route: Route;
   private readonly branchRoutes: BranchRoutes | null;
   private readonly servers: net.Server[] = [];
+  private sqlServer: SqlServer | null = null;
   private readonly clients = new Set<Socket>();
   private readonly sessions = new Set<Session>();
   /** Servers of the sessions whose keys were seen. */
@@ -123,7 +127,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
 
   /**
    * Returns when it listens; the storage nodes may still be unknown. Throws CLUSTER_PORT_IN_USE,
-   * GATEWAY_LISTEN.
+   * GATEWAY_LISTEN, USAGE_TLS_REQUIRED.
    */
   static async start(options: GatewayOptions): Promise<Gateway> {
     const gateway = new Gateway(options);
@@ -136,6 +140,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
         await listen(server, options.host, port, flag);
         gateway.servers.push(server);
       }
+      if (options.branches?.sql) await gateway.serveSql(options.branches, options.branches.sql);
     } catch (err) {
       for (const server of gateway.servers) server.close();
       await gateway.closeRoutes();
@@ -180,6 +185,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
   async close(drainMs: number, hurry?: AbortSignal): Promise<void> {
     this.stopping.abort();
     for (const server of this.servers) server.close();
+    const sqlClosed = this.sqlServer?.close(drainMs, hurry);
     if (this.sessions.size > 0)
       this.options.say(`${sessionsOf(this.sessions.size)} may continue for ${drainMs / 1000} s`);
     await within(drainMs, hurry ? [hurry] : [], (enough) => this.untilEmpty(this.sessions, enough));
@@ -187,7 +193,27 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     // Waiting clients are getting their error message.
     await within(GOODBYE_MS, [], (enough) => this.untilEmpty(this.clients, enough));
     for (const client of this.clients) client.destroy();
+    await sqlClosed;
     await this.closeRoutes();
+  }
+
+  private async serveSql({ certificate, domain }: AllBranches, sql: SqlOptions): Promise<void> {
+    const { SqlServer } = await import('./sql/server.js'); // it loads the HTTP framework
+    const { host, waitMs, connectionsMax, say } = this.options;
+    const routes = this.branchRoutes!;
+    const server = await SqlServer.create(
+      { ...sql, host, waitMs, connectionsMax, say, certificate, domain },
+      {
+        routes,
+        connect: async (branch, shown, left) =>
+          (await this.findServer(left, 'write', shown, async () => {
+            const now = await routes.follow(branch);
+            return 'sqlstate' in now ? now : routes.pick(now, 'write');
+          })) ?? noServerOf(branch, 'write'),
+      },
+    );
+    await listen(server.listener, host, sql.port, '--sql-port');
+    this.sqlServer = server;
   }
 
   private async closeRoutes(): Promise<void> {
@@ -230,7 +256,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     if (opening.kind === 'cancel') return this.cancel(client, purpose, opening.packet);
     if (tooMany) return client.refuse(TOO_MANY, OPENING_MS);
     const { route } = this;
-    const found = await this.findServer(client, purpose, null, async () => ({
+    const found = await this.findServer(client.left, purpose, null, async () => ({
       route,
       server: route.choose(purpose),
     }));
@@ -254,7 +280,7 @@ export class Gateway extends EventEmitter<GatewayEvents> {
     if (startup === null) return client.refuse(MALFORMED, OPENING_MS);
     const named = await routes.find([...namingsInHost(serverName, domain), ...startup.namings]);
     if ('sqlstate' in named) return client.refuse(named, OPENING_MS);
-    const found = await this.findServer(client, purpose, certificate, async (isFirst) => {
+    const found = await this.findServer(client.left, purpose, certificate, async (isFirst) => {
       const branch = isFirst ? named : await routes.follow(named);
       return 'sqlstate' in branch ? branch : routes.pick(branch, purpose);
     });
@@ -269,12 +295,12 @@ export class Gateway extends EventEmitter<GatewayEvents> {
    * which the gateway has ended the client's TLS. Null: no server was available in time, or the client has gone.
    */
   private findServer(
-    client: Client,
+    left: AbortSignal,
     purpose: Purpose,
     certificate: LoadedCertificate | null,
     pick: (isFirst: boolean) => Promise<Picked | Refusal>,
   ): Promise<Connected | Refusal | null> {
-    return within(this.options.waitMs, [client.left, this.stopping.signal], async (over) => {
+    return within(this.options.waitMs, [left, this.stopping.signal], async (over) => {
       for (let isFirst = true; !over.aborted; isFirst = false) {
         const picked = await pick(isFirst);
         if ('sqlstate' in picked) return picked;

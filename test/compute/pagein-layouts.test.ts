@@ -14,11 +14,11 @@ const BASE = path.join(import.meta.dirname, '../../src/compute/pagein/library/ba
 
 const HEADERS = `postgres access/genam access/htup_details access/nbtree access/table access/xact access/xlog
   access/xlog_internal access/xloginsert catalog/objectaccess catalog/pg_control catalog/pg_database
-  catalog/pg_tablespace catalog/storage commands/tablespace executor/instrument libpq/auth libpq/pqcomm miscadmin nodes/makefuncs
-  nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
+  catalog/pg_tablespace catalog/storage commands/tablespace executor/instrument libpq/auth libpq/crypt libpq/pqcomm
+  miscadmin nodes/makefuncs nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
   replication/walsender replication/walsender_private replication/worker_internal storage/pmsignal storage/proc
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
-  utils/guc_tables utils/memutils utils/wait_event`.split(/\s+/);
+  utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid`.split(/\s+/);
 
 const BTREE_AT = 'BLCKSZ - sizeof(BTPageOpaqueData)';
 
@@ -65,6 +65,7 @@ const CONSTANTS: Record<string, string> = {
   PG_BACKUP_START: 'F_PG_BACKUP_START',
   DEFAULT_TABLESPACE: 'DEFAULTTABLESPACE_OID',
   GLOBAL_TABLESPACE: 'GLOBALTABLESPACE_OID',
+  ROLES_BY_OID: 'AUTHOID',
   ACCESS_SHARE_LOCK: 'AccessShareLock',
   INVALID_DATABASE: 'DATCONNLIMIT_INVALID_DB',
   CANCEL_REQUEST: 'CANCEL_REQUEST_CODE',
@@ -117,6 +118,7 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
   ['struct naming', 'ListenStmt', 'tag:type name:conditionname'],
   ['struct naming', 'UnlistenStmt', 'tag:type name:conditionname'],
   ['struct naming', 'DeclareCursorStmt', 'tag:type name:portalname'],
+  ['struct naming', 'VariableShowStmt', 'tag:type name'],
   ['struct wal_usage', 'WalUsage', 'records:wal_records images:wal_fpi bytes:wal_bytes'],
   ['struct slot', 'ReplicationSlot', 'name:data.name database:data.database'],
   ['struct decoded_record', 'DecodedXLogRecord', 'info:header.xl_info main_data'],
@@ -138,6 +140,12 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
     'FormData_pg_database',
     `oid name:datname owner:datdba encoding locale_provider:datlocprovider is_template:datistemplate
      allows_connections:datallowconn has_login_trigger:dathasloginevt connection_limit:datconnlimit`,
+  ],
+  [
+    'struct role',
+    'FormData_pg_authid',
+    `oid name:rolname is_superuser:rolsuper inherits:rolinherit creates_roles:rolcreaterole
+     creates_databases:rolcreatedb can_log_in:rolcanlogin`,
   ],
   [
     'struct message',
