@@ -7,7 +7,8 @@ import { elect } from '../../src/compute/primary/election.js';
 import { DbError, isDbError } from '../../src/engine/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
 import { QuorumConfig } from '../../src/engine/quorum/config.js';
-import type { Configuration } from '../../src/engine/quorum/types.js';
+import type { Configuration, WriterKind } from '../../src/engine/quorum/types.js';
+import { FOLLOWING_FEATURE } from '../../src/net/features.js';
 import { FakeLinks, FakeNode, settle, silent } from './fake-storage.js';
 
 const BASE = lsn(1024 * 1024);
@@ -24,8 +25,8 @@ describe('elect', () => {
   });
 
   const up = (...ids: number[]): void => ids.forEach((id) => links.up(nodes[id - 1]!));
-  const run = (timeoutMs = 5000): ReturnType<typeof elect> =>
-    elect(links.asLinks(), config, silent, timeoutMs);
+  const run = (timeoutMs = 5000, kind: WriterKind = 'primary'): ReturnType<typeof elect> =>
+    elect(links.asLinks(), config, silent, timeoutMs, '', kind);
 
   it('chooses the longest WAL of the newest epoch, and its end and state from that node', async () => {
     up(1, 2, 3);
@@ -56,6 +57,24 @@ describe('elect', () => {
       message: 'the volume belongs to PostgreSQL 19, but this release of OpenAurora runs PostgreSQL 17 or 18',
     });
     assert.ok(nodes.every((node) => node.promised === 0));
+  });
+
+  it('refuses a writer that the mode does not admit, and does not fence the one that it does', async () => {
+    up(1, 2, 3);
+    await assert.rejects(run(5000, 'follower'), { code: 'VOLUME_NOT_FOLLOWING' });
+    for (const node of nodes.slice(1))
+      node.history = [...node.history, { epoch: 1, startLsn: lsn(BASE + 50), begins: 'following' }];
+    await assert.rejects(run(), { code: 'VOLUME_FOLLOWING' });
+    assert.ok(nodes.every((node) => node.promised === 0));
+  });
+
+  it('refuses the first demotion while a node is of a release without modes', async () => {
+    for (const node of nodes.slice(1)) node.features = [FOLLOWING_FEATURE];
+    up(1, 2, 3);
+    await assert.rejects(run(SOON_MS, 'demotion'), { code: 'COMPUTE_STORAGE_TOO_OLD', message: /node 1 / });
+    assert.ok(nodes.every((node) => node.promised === 0));
+    nodes[0]!.features = [FOLLOWING_FEATURE];
+    assert.equal((await run(5000, 'demotion')).core.history.at(-1)!.begins, 'following');
   });
 
   it('chooses an epoch above every one that a node has promised', async () => {

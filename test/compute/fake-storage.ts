@@ -29,6 +29,7 @@ export class FakeNode {
   promisedWriter = '';
   /** Undefined: an earlier release. */
   postgresMajor: number | undefined;
+  features: string[] = [];
   history: EpochHistory;
   learner: LearnerReason | null = null;
   /** Answers appends on its own, as after a sync. */
@@ -114,8 +115,9 @@ export class FakeClient extends EventEmitter {
     return this.node.id;
   }
 
-  async status(): Promise<{ promisedEpoch: number; postgresMajor: number | undefined }> {
-    return { promisedEpoch: this.node.promised, postgresMajor: this.node.postgresMajor };
+  async status(): Promise<object> {
+    const { promised: promisedEpoch, postgresMajor, features, history, scl, learner } = this.node;
+    return { promisedEpoch, postgresMajor, features, history, scl, voter: learner === null, membership: {} };
   }
 
   async promise(request: PromiseRequest): Promise<PromiseAnswer> {
@@ -205,6 +207,10 @@ export class FakeLinks extends EventEmitter {
   readonly holders = new Holders();
   readonly unusable = new Map<string, DbError>();
   private readonly clients = new Map<string, FakeClient>();
+
+  get endpoints(): { id: string }[] {
+    return [...this.clients.keys()].map((id) => ({ id }));
+  }
 
   connected(): FakeClient[] {
     return [...this.clients.values()];

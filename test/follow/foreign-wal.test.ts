@@ -24,7 +24,7 @@ describe("a cluster that replays another server's WAL", function () {
   before(async () => {
     source = await Source.start();
     await source.value('create table t (n serial primary key)');
-    cluster = await source.follower(1);
+    cluster = await source.follower({ storageNodes: 1 });
   });
   afterEach(async function () {
     if (this.currentTest?.isFailed()) console.error(await cluster.logs(30));

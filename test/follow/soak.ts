@@ -1,5 +1,5 @@
 /**
- * npm run soak -- follow [--minutes 60] [--seed 1] [--seconds 8]: the rounds of trial.ts, with one fault each. --seconds
+ * npm run soak -- follow [--minutes 60] [--seed 1] [--seconds 8] [--spread]: the rounds of trial.ts, with one fault each. --seconds
  * is the time of the statements before and after a fault. Exits with 1 at the first difference. SIGTERM ends it after the
  * current round.
  */
@@ -11,13 +11,14 @@ const { values } = parseArgs({
     minutes: { type: 'string', default: '60' },
     seed: { type: 'string', default: '1' },
     seconds: { type: 'string', default: '8' },
+    spread: { type: 'boolean', default: false },
   },
 });
 const begun = Date.now();
 let until = begun + Number(values.minutes) * 60_000;
 process.once('SIGTERM', () => (until = Date.now()));
 
-const trial = await Trial.start(Number(values.seed));
+const trial = await Trial.start(Number(values.seed), values.spread);
 try {
   for (let rounds = 0; Date.now() < until;)
     for (const fault of trial.shuffledFaults()) {

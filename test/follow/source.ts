@@ -5,6 +5,7 @@ import type pg from 'pg';
 import { PRIMARY } from '../../lab/servers/cluster-driver.js';
 import { Instance } from '../../lab/servers/postgres-instance.js';
 import { Sessions } from '../../lab/servers/sessions.js';
+import type { FollowOptions } from '../../src/cluster/manager/follow.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { giveTo } from '../../src/compute/postgres/install.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
@@ -109,13 +110,13 @@ export class Source {
   }
 
   /** Creates and starts a cluster that follows this server. */
-  async follower(storageNodes: number): Promise<TestCluster> {
+  async follower(shape: Pick<FollowOptions, 'storageNodes' | 'copies' | 'striping'>): Promise<TestCluster> {
     const cluster = await TestCluster.place();
     try {
       await cluster.manager.follow.start(this.url, {
         port: await freePort(),
         computeName: PRIMARY,
-        storageNodes,
+        ...shape,
         checkpoint: 'fast',
       });
       cluster.poll();

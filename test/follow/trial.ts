@@ -11,7 +11,7 @@ import pg from 'pg';
 import { parseLsn } from '../../src/engine/lsn.js';
 import { schema } from '../answers/statements.js';
 import { Random } from '../chaos/random.js';
-import type { TestCluster } from '../helpers/cluster.js';
+import { SMALL_STRIPES, type TestCluster } from '../helpers/cluster.js';
 import { difference, exactFingerprint } from '../helpers/sql-fingerprint.js';
 import { replayed, Source } from './source.js';
 
@@ -48,7 +48,7 @@ export class Trial {
     this.random = new Random(seed);
   }
 
-  static async start(seed: number): Promise<Trial> {
+  static async start(seed: number, isSpread = false): Promise<Trial> {
     const source = await Source.start();
     try {
       const session = await source.client();
@@ -56,7 +56,8 @@ export class Trial {
         `${schema(ROWS)}; create table ledger (n bigint); create table big (id int primary key, v text)`,
       );
       await session.end();
-      return new Trial(source, await source.follower(3), seed);
+      const shape = isSpread ? { storageNodes: 5, copies: 3, striping: SMALL_STRIPES } : { storageNodes: 3 };
+      return new Trial(source, await source.follower(shape), seed);
     } catch (err) {
       await source.destroy();
       throw err;
@@ -108,7 +109,7 @@ export class Trial {
         await replayed(cluster, await source.mark());
         return void process.kill(cluster.postgresPid()!, 'SIGKILL');
       case 'node killed': {
-        const id = String(this.random.between(1, 3));
+        const id = String(this.random.between(1, cluster.storageNodes.length));
         await cluster.killStorage(id);
         await replayed(cluster, await source.mark());
         return cluster.startStorage(id);
