@@ -188,6 +188,7 @@ describe('the recipes for a second region', function () {
     await east.start();
     assert.match(await inRegion(force!), /may still accept writes/);
     await east.sql('insert into customer values (6)');
+    await eventually('its gateway admits writers', async () => (await gateways[0]!.health()).status === 200);
     await assert.rejects(west.manager.follow.start(env['EAST']!), /main has a primary of its own/);
     const kept = /in branch "(.*)"/.exec(await inRegion(rewind!))![1]!;
     await east.sql('insert into customer values (7)');

@@ -1,4 +1,5 @@
 /** The checks before a promotion or a demotion, and the epoch without records that changes the volume's mode. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ControlState } from '../../engine/control/index.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
@@ -7,12 +8,14 @@ import { anyApplied } from '../nodes/waits.js';
 import { VolumeSessions } from '../postgres/sessions.js';
 import type { Election } from '../primary/election.js';
 import { beginEmptyEpoch } from '../primary/epoch.js';
-import { eachServer, FOLLOWER_NAME } from '../replication/source.js';
+import { eachServer, FOLLOWER_NAME, type Reached, type Source } from '../replication/source.js';
 import type { RunContext } from '../run/context.js';
 import { undoing } from '../run/start-steps.js';
 import type { FollowingRun } from './run.js';
 
 const WAIT_MS = 20_000;
+const BUSY_MS = 10_000;
+const BUSY_RETRY_MS = 200;
 /** A follower gets this much within the seconds for which a shutdown waits for it. */
 const BEHIND_BYTES_MAX = 16 * 1024 * 1024;
 
@@ -46,12 +49,13 @@ export async function assertPromotable(
   if (!force) {
     if (!follower.source)
       throw refusal('there is no source to ask', 'Give it again: aurora follow start URL.');
-    for await (const { name, state, client, why } of eachServer(follower.source)) {
-      client?.destroy();
-      if (state === 'primary') throw refusal(`the source at ${name} is running`, stopIt);
-      if (state !== 'down' && state !== 'standby')
-        throw refusal(`the source may be running (${why})`, 'Try again when it is known to be stopped.');
-    }
+    const doubtful = await mayBeWriting(follower.source);
+    if (doubtful?.state === 'primary') throw refusal(`the source at ${doubtful.name} is running`, stopIt);
+    if (doubtful)
+      throw refusal(
+        `the source may be running (${doubtful.why})`,
+        'Try again when it is known to be stopped.',
+      );
   }
   const end = writer.endLsn;
   await writer.committed(end, WAIT_MS);
@@ -76,6 +80,18 @@ export async function assertPromotable(
       `the source may have run again since its shutdown checkpoint at ${formatLsn(checkpoint)}`,
       'Give --after with the latest checkpoint location that pg_controldata shows there.',
     );
+}
+
+/** The first server that is neither down nor a standby. One that is starting or stopping gets time to finish. */
+async function mayBeWriting(source: Source): Promise<Reached | null> {
+  for (const deadline = performance.now() + BUSY_MS; ; await sleep(BUSY_RETRY_MS)) {
+    let found: Reached | null = null;
+    for await (const server of eachServer(source)) {
+      server.client?.destroy();
+      if (server.state !== 'down' && server.state !== 'standby') found ??= server;
+    }
+    if (found?.state !== 'busy' || performance.now() > deadline) return found;
+  }
 }
 
 /** Throws FOLLOW_INCOMPLETE unless a follower is about to have all of this primary's WAL. */

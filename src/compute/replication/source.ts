@@ -145,7 +145,8 @@ function stateAfter({ cause, message }: DbError): ServerState {
   )[];
   if (failures.some((one) => one?.code === 'ECONNREFUSED' || one?.code === 'ENOENT')) return 'down';
   // A server that exits drops the connections which it has not accepted yet.
-  return /ECONNRESET|EPIPE|terminated unexpectedly/.test(errorMessage(cause)) ? 'busy' : 'unreachable';
+  const isDropped = failures.some((one) => one?.code === 'ECONNRESET' || one?.code === 'EPIPE');
+  return isDropped || errorMessage(cause).includes('terminated unexpectedly') ? 'busy' : 'unreachable';
 }
 
 /** Returns a connection to the first server that is a primary, or else what each server is. */
