@@ -150,7 +150,8 @@ describe('the recipes for a second region', function () {
 
   it('make a standby, which gets rows and settings, and refuses writers', async () => {
     const { east, west } = regions;
-    await assert.rejects(west.manager.follow.start(env['EAST']!), /its secret is needed/);
+    const port = await freePort();
+    await assert.rejects(west.manager.follow.start(env['EAST']!, { port }), /its secret is needed/);
     await assert.rejects(east.manager.follow.demote(env['EAST']!), /names no cluster that follows/);
     await inRegion(blocksUnder('A second region')[0]!);
     west.poll();
