@@ -150,7 +150,8 @@ describe('the recipes for a second region', function () {
 
   it('make a standby, which gets rows and settings, and refuses writers', async () => {
     const { east, west } = regions;
-    await assert.rejects(west.manager.follow.start(env['EAST']!), /its secret is needed/);
+    const port = await freePort();
+    await assert.rejects(west.manager.follow.start(env['EAST']!, { port }), /its secret is needed/);
     await assert.rejects(east.manager.follow.demote(env['EAST']!), /names no cluster that follows/);
     await inRegion(blocksUnder('A second region')[0]!);
     west.poll();
@@ -188,6 +189,7 @@ describe('the recipes for a second region', function () {
     await east.start();
     assert.match(await inRegion(force!), /may still accept writes/);
     await east.sql('insert into customer values (6)');
+    await eventually('its gateway admits writers', async () => (await gateways[0]!.health()).status === 200);
     await assert.rejects(west.manager.follow.start(env['EAST']!), /main has a primary of its own/);
     const kept = /in branch "(.*)"/.exec(await inRegion(rewind!))![1]!;
     await east.sql('insert into customer values (7)');
