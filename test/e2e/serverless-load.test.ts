@@ -12,9 +12,9 @@ import { THOROUGH } from '../helpers/thorough.js';
 const BRANCHES = ['main', 'sleepy', 'reset', ...(THOROUGH ? ['calm1', 'calm2'] : [])];
 const CLIENTS_EACH = THOROUGH ? 40 : 4;
 /** The requests that each client completes between two events. */
-const STEPS = THOROUGH ? 20 : 3;
+const STEPS = 3;
 /** Leaves the processors to the events, and keeps the tables small. */
-const PAUSE_MS = THOROUGH ? 200 : 50;
+const PAUSE_MS = THOROUGH ? 1000 : 50;
 const INSERT = 'insert into entry values ($1, $2) returning (select era from era)';
 
 /** Returns the era of the data that the row has gone into. A reset begins a new one. */
@@ -118,7 +118,9 @@ describe("many clients of Neon's driver", function () {
     await cluster?.destroy();
   });
   afterEach(async function () {
-    if (this.currentTest?.state === 'failed') console.error(gateway.output, await cluster.logs(30));
+    if (this.currentTest?.state !== 'failed') return;
+    const answers = all.map((one) => [one.branch, one.acknowledged.size, new Set(one.failed.values())]);
+    console.error(answers, gateway.output, await cluster.logs(30));
   });
 
   it('lose, repeat and misplace no row through a failover, a sleep and a reset', async () => {

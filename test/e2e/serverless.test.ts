@@ -51,6 +51,7 @@ const STATEMENTS: [string, unknown[]?][] = [
   [VALUES],
   [PARAMETERS, parameters],
   ['select i, repeat(chr(9) || i, 40) from generate_series(1, 3000) i'],
+  [`select '"' || repeat('😀', 50000) as large, null as nothing, '' as empty from generate_series(1, 2)`],
   ['select 1 where false'],
   ['select'],
   [''],

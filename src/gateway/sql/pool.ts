@@ -138,7 +138,7 @@ export class SessionPool {
       trying(session);
       const isUsable =
         performance.now() - openedMs < AGE_MS && (await this.logins.isCurrent(session, branch));
-      if (isUsable && (await stateOf(session)) === state) return pooled;
+      if (isUsable && (await stateOf(session)) === state && session.isOpen) return pooled;
       quit(session);
     }
     this.logins.assertMayTry(caller);

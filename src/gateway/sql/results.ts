@@ -81,6 +81,20 @@ export async function runWork(session: ServerSession, work: Work, share: Share):
   }
 }
 
+/** A large row as JSON, which may be six times as long. A surrogate pair that is cut becomes two valid escapes. */
+function* piecesOf(values: readonly (string | null)[], separator: string): Generator<string> {
+  yield `${separator}[`;
+  for (const [i, value] of values.entries()) {
+    if (i > 0) yield ',';
+    yield value === null ? 'null' : '"';
+    if (value === null) continue;
+    for (let at = 0; at < value.length; at += SMALL_BYTES)
+      yield JSON.stringify(value.slice(at, at + SMALL_BYTES)).slice(1, -1);
+    yield '"';
+  }
+  yield ']';
+}
+
 /** Uses the extended protocol, which allows only one statement. pg calls the handlers. */
 function run(
   session: ServerSession,
@@ -103,8 +117,13 @@ function run(
         connection.stream.uncork();
       },
       handleRowDescription: (description: { fields: object[] }) => ({ fields } = description),
-      handleDataRow: (row: { fields: (string | null)[] }): void => {
-        add(separator + JSON.stringify(row.fields));
+      handleDataRow: (row: { length: number; fields: (string | null)[] }): void => {
+        if (row.length <= SMALL_BYTES) add(separator + JSON.stringify(row.fields));
+        else
+          for (const piece of piecesOf(row.fields, separator)) {
+            if (!session.isOpen) break;
+            add(piece);
+          }
         separator = ',';
       },
       handleCommandComplete: ({ text }: { text: string }) => (tag = text),

@@ -82,7 +82,8 @@ export class ServerSession implements Session {
       .on('authenticationSASLContinue', ({ data }: { data: string }) => {
         this.salt = `${/,i=(\d+)/.exec(data)?.[1]}:${/,s=([^,]+)/.exec(data)?.[1]}`;
       });
-    this.client.on('error', () => void this.leave()); // a running statement gets the error too
+    // A server's last error may arrive between two statements. The next one then gets it.
+    this.client.on('error', (err) => void this.leave(err instanceof pg.DatabaseError ? err : null));
 
     route.sessions.add(this);
     socket.on('data', (chunk: Buffer) => this.receive(chunk)).on('end', () => this.end());
@@ -134,7 +135,7 @@ export class ServerSession implements Session {
   explain(err: unknown): pg.DatabaseError {
     if (this.failure) return this.failure;
     if (err instanceof pg.DatabaseError) return err;
-    if (this.socket.destroyed)
+    if (!this.isOpen)
       return refused({ sqlstate: CONNECTION_LOST, message: 'the connection to the server was lost' });
     return refused({ sqlstate: '08004', message: `the session has failed: ${errorMessage(err)}` });
   }
