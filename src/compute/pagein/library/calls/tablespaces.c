@@ -1,7 +1,8 @@
 /*
- * The WAL of a server that the volume follows may create a tablespace with a location. Replay would link to that
- * directory: on another host it does not exist, and on the same host it holds the other server's own files. So the
- * location is removed from the decoded record, and PostgreSQL creates an in-place tablespace, as storage does.
+ * The WAL of a server that the volume follows may create a tablespace with a location. Replay would link to
+ * that directory: on another host it does not exist, and on the same host it holds the other server's own
+ * files. So the location is removed from the decoded record, and PostgreSQL creates an in-place tablespace,
+ * as storage does.
  */
 #include "tablespaces.h"
 
