@@ -188,6 +188,9 @@ describe('storage: the rebuild', function () {
   it('of a wiped node under writes makes it a learner first, then a voter that really counts', async () => {
     await lose('n3');
     await write(0.55);
+    // The rebuild is as of a peer's applied LSN, which must be later than the one that samePast() asks for.
+    for (const id of ['n1', 'n2'])
+      await (await volume.client(id)).waitApplied({ lsn: at(0.55), timeoutMs: 60_000 });
     await volume.spawn('n3', { rebuild: { bytesPerSecond: 10_000_000, batchPages: 16 } });
     const early = await volume.client('n3', 'compute');
     const status = await early.status();
