@@ -71,7 +71,7 @@ describe('e2e: after an upgrade from a release without placements,', function ()
     const db = openSqlite(path.join(root, 'cluster.db'));
     db.exec('update volume set format = 1');
     db.close();
-    assert.match(await refusal(older, 'storage', 'start', '1'), /has format "aurora pages 5"/);
+    assert.match(await refusal(older, 'storage', 'start', '1'), /needs-a-later-release-of-openaurora/);
     await fs.rm(path.join(root, 'storage', '1', 'pages'), { recursive: true });
     assert.match(await refusal(older, 'storage', 'start', '1'), /identity\.db has format 5/);
   });
