@@ -5,6 +5,7 @@
  * (3; each makes a new copy).
  */
 import { execFile } from 'node:child_process';
+import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePort } from '../../src/cluster/ports.js';
@@ -74,7 +75,9 @@ async function round(bench: LabBench, source: PlainPostgres): Promise<void> {
   await measure('plain', await standby.client());
   await standby.remove();
 
-  const cluster = new Follower(path.join(await bench.folder(), 'c'), TIMEOUT_MS);
+  const folder = await bench.folder();
+  await fs.chmod(folder, 0o711); // or the compute's files would be put elsewhere, and stay
+  const cluster = new Follower(path.join(folder, 'c'), TIMEOUT_MS);
   try {
     const url = `host=${source.host} port=${source.port} user=${source.user}`;
     const options = {

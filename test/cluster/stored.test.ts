@@ -4,7 +4,7 @@
  * before a format changes.
  */
 import assert from 'node:assert/strict';
-import { cpSync, readdirSync, readFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import pg from 'pg';
 import { ensureRunning } from '../../src/cluster/branches/start.js';
@@ -54,6 +54,13 @@ for (const name of storedClusters)
     after(async () => {
       for (const each of readdirSync(dir))
         await stop(path.join(dir, each), 'immediate').catch(() => undefined); // it may not run
+      // A branch whose path is too long for sockets has them in a temporary directory.
+      for (const branches of [root, copy].map((each) => path.join(each, 'branches')).filter(existsSync))
+        for (const branch of readdirSync(branches).map((id) => path.join(branches, id))) {
+          if (!existsSync(clusterLayout(branch).manifest)) continue;
+          const outside = path.dirname(withManifest(branch, ({ volume }) => volume.socketDir));
+          if (path.basename(outside).startsWith('aurora-')) rmSync(outside, { recursive: true, force: true });
+        }
       await remove();
     });
 

@@ -15,6 +15,7 @@ import { relationPath } from '../../src/engine/wal/relation-path.js';
 import { contentsOf } from '../../src/compute/run/data-dir.js';
 import { PageAgent, type PageAgentOptions } from '../../src/compute/pagein/page-agent.js';
 import { pageinEnvironment, usablePagein } from '../../src/compute/pagein/build.js';
+import { freeSharedMemory } from '../../src/compute/postgres/former.js';
 import { credentials, findPostgres, giveTo, type PgInstall } from '../../src/compute/postgres/install.js';
 import { DatabaseDirectories } from '../../src/compute/pagein/database-directories.js';
 import { parseDataPath } from '../../src/compute/pagein/page-path.js';
@@ -171,6 +172,7 @@ export class ColdPostgres {
   async destroy(): Promise<void> {
     await this.stop();
     await this.agent.close();
+    await freeSharedMemory(this.install, this.dataDir);
     await fs.rm(this.root, { recursive: true, force: true });
   }
 }
