@@ -119,6 +119,9 @@ describe("a cluster that replays another server's WAL", function () {
   });
 
   it('keeps the history from the last checkpoint on, beyond its retention', async () => {
+    // The source must not begin a checkpoint by itself.
+    await source.value("alter system set max_wal_size = '2GB'");
+    await source.value('select pg_reload_conf()');
     await cluster.stop();
     const settings = { retention: { timeMs: 1, leaseMs: 3000 }, vacuum: { intervalMs: 100 } };
     await withStorageSettings(settings, () => cluster.start());
