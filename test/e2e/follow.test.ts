@@ -291,7 +291,7 @@ describe('a cluster that follows PostgreSQL', function () {
   const [[, ...operations] = [], [, ...words] = []] = tableOf(PAGE, 'While main follows');
   operations.forEach((name, i) =>
     // WAL is archived only every ten seconds.
-    (name === 'restore URL' ? thorough : it)(`goes on after ${name}`, async () => {
+    (name === 'restore URL' ? thorough : it)(`continues after ${name}`, async () => {
       if (words[i] === 'refused') await assert.rejects(OPERATIONS[name]!(), { code: 'VOLUME_FOLLOWING' });
       else await OPERATIONS[name]!();
       await assertFollows(source, main);
@@ -330,7 +330,7 @@ describe('a cluster that follows PostgreSQL', function () {
     await assertFollows(source, main);
   });
 
-  it('is promoted with all that the source had, and its replica goes on', async () => {
+  it('is promoted with all that the source had, and its replica continues', async () => {
     const { port } = await cluster.manager.computes.addReplica('reader');
     const before = await stateOf(source);
     await source.stop();

@@ -64,7 +64,7 @@ describe("a cluster that replays another server's WAL", function () {
     await assertFollows();
   });
 
-  it('goes on after a record that a crash has cut off', async () => {
+  it('continues after a record that a crash has cut off', async () => {
     await cluster.stop();
     await source.crashWithinRecord();
     await source.start();

@@ -159,7 +159,7 @@ export class SimWriter {
       this.checker.writerChangesMode(epoch, this.mode);
     if (modeOf(history) === this.mode) return;
     this.checker.writerRefused(epoch, modeOf(history));
-    // Some go on all the same, and the nodes must refuse them.
+    // Some continue all the same, and the nodes must refuse them.
     this.stopped = this.world.chance(0.5);
   }
 

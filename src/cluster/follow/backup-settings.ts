@@ -43,7 +43,7 @@ export async function adaptSettings(dataDir: string, options: SettingsOptions): 
   if (absent.includes('pg_hba.conf'))
     await write('pg_hba.conf', `${ACCESS_RULES}\n${await templateFor(major, 'pg_hba.conf')}`);
   if (!existsSync(file('pg_ident.conf'))) await write('pg_ident.conf', '');
-  // Without the source's limits, a branch might have no room for its prepared transactions.
+  // Without the source's limits, a branch might have no space for its prepared transactions.
   const limits = absent.includes('postgresql.conf')
     ? limitSettings(readControlFile(dataDir)!.parameters)
     : {};

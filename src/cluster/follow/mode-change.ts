@@ -1,4 +1,4 @@
-/** Promotes a following cluster, or demotes a primary one. The compute's daemon does the work, and goes on if this process ends. */
+/** Promotes a following cluster, or demotes a primary one. The compute's daemon does the work, and continues if this process ends. */
 import { finalCheckpoint } from '../../compute/follow/mode-change.js';
 import { eachServer, readSource, sourceName, writeSource } from '../../compute/replication/source.js';
 import { FORMER_SOURCE_SLOT } from '../../engine/control/slots.js';

@@ -129,7 +129,7 @@ export function stopFollowing(root: string, timeoutMs: number): Promise<{ source
       withComputes(cluster, async (computes, all) => {
         for (const compute of all.filter(({ isRunning }) => isRunning))
           await computes.ask(compute, 'POST', '/source/forget', timeoutMs).catch(async (err: unknown) => {
-            // A follower that goes on would create the slot again. With the source, the command can be repeated.
+            // A follower that continues would create the slot again. With the source, the command can be repeated.
             if (compute.role !== 'primary' && isDbError(err)) return;
             await writeSource(layout.follow, source);
             throw err;

@@ -1,6 +1,6 @@
 /**
  * What the elected compute runs in place of a primary while the volume follows another server: the follower, and
- * a hot standby for clients. The two are independent, so the stream goes on while the standby is restarted.
+ * a hot standby for clients. The two are independent, so the stream continues while the standby is restarted.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
@@ -99,7 +99,7 @@ export class FollowingRun {
   async stop(mode: StopMode): Promise<void> {
     this.mode = mode;
     this.stopping.abort();
-    // After a smart shutdown has begun, sessions may go on for long, and see new data meanwhile.
+    // After a smart shutdown has begun, sessions may continue for long, and see new data meanwhile.
     if (mode !== 'smart') await this.follower.close();
     await this.replica?.stop(mode);
   }
