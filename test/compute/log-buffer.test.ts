@@ -8,6 +8,7 @@ import { encodeAppend } from '../../src/net/storage-client.js';
 import { LogBuffer } from '../../src/compute/shipping/log-source.js';
 import { isDbError } from '../../src/engine/errors.js';
 import { lsn } from '../../src/engine/lsn.js';
+import { countCollected } from '../helpers/collected.js';
 
 type Step = { kind: 'push'; size: number } | { kind: 'trim' | 'slice'; from: number; to: number };
 
@@ -78,24 +79,14 @@ describe('LogBuffer', () => {
 
   it('releases trimmed bytes at once', async () => {
     const buffer = new LogBuffer(lsn(0));
-    const freed = { count: 0 };
-    const registry = new FinalizationRegistry(() => freed.count++);
     const size = 1024;
-    for (let i = 0; i < 200; i++) {
+    const pushed = Array.from({ length: 200 }, () => {
       const bytes = Buffer.from(new ArrayBuffer(size));
-      registry.register(bytes, i);
       buffer.push(bytes);
-    }
+      return new WeakRef(bytes);
+    });
     buffer.trim(lsn(100 * size));
-    const { default: v8 } = await import('node:v8');
-    const { default: vm } = await import('node:vm');
-    v8.setFlagsFromString('--expose-gc');
-    const collect = vm.runInNewContext('gc') as () => void;
-    for (let i = 0; i < 20 && freed.count < 90; i++) {
-      collect();
-      await new Promise((resolve) => setTimeout(resolve, 5)); // finalizers run on their own turn
-    }
-    assert.ok(freed.count >= 90 && freed.count <= 100, `${freed.count} of 100 trimmed chunks were freed`);
+    assert.equal(await countCollected(pushed), 100);
     assert.equal(buffer.slice(lsn(100 * size), lsn(200 * size)).length, 100 * size);
   });
 

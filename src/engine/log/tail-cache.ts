@@ -8,6 +8,7 @@ import type { Lsn } from '../lsn.js';
  */
 const COPY_BELOW = 4096;
 const CHUNK = 256 * 1024;
+const NO_BYTES = Buffer.alloc(0);
 
 interface Piece {
   readonly begin: Lsn;
@@ -91,6 +92,7 @@ export class TailCache {
       const end = piece.begin + piece.bytes.length;
       if (end > indexedEnd) break;
       this.held -= piece.bytes.length;
+      piece.bytes = NO_BYTES; // its entry stays until the array is compacted
       this.start = lsn(end);
       this.first++;
     }
