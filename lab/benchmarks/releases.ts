@@ -2,7 +2,7 @@
  * npm run bench -- releases: a short check that this code is no worse than an earlier one at commits, replication,
  * failover, starts and memory. Both run, and take turns. EARLIER (a directory with a build, or a commit; without
  * it this code is measured alone), SCALE (10), SECONDS_EACH (4), CLIENTS ("1,8"), BULK_ROWS (700000), ROUNDS (3;
- * the median counts), STEPS ("tpcb,beside,memory,lag,failover,start,wake"). Prints Markdown.
+ * the median counts), STEPS ("tpcb,beside,memory,lag,failover,start,crash,wake,branch"). Prints Markdown.
  */
 import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
@@ -24,7 +24,17 @@ import { buildsToCompare } from './builds.js';
 import { besideBulkLoad } from './bulk-load.js';
 import { runSteps, type Step } from './runner.js';
 
-const chosen = namesSetting('STEPS', ['tpcb', 'beside', 'memory', 'lag', 'failover', 'start', 'wake']);
+const chosen = namesSetting('STEPS', [
+  'tpcb',
+  'beside',
+  'memory',
+  'lag',
+  'failover',
+  'start',
+  'crash',
+  'wake',
+  'branch',
+]);
 const scale = numberSetting('SCALE', 10);
 const seconds = numberSetting('SECONDS_EACH', 4);
 const clients = numbersSetting('CLIENTS', '1,8');
@@ -117,12 +127,30 @@ const stepsOn = (bench: LabBench): Record<(typeof chosen)[number], Step<BuildClu
       };
     },
   },
+  crash: {
+    prepare: (cluster) => cluster.removeReplica(),
+    async measure(cluster) {
+      await bench.load(cluster, { clients: 8, seconds });
+      await cluster.stopAll('immediate');
+      const ms = await untilAnswer(cluster, () => cluster.startAll());
+      await cluster.findProcesses();
+      return { 'start of the cluster after a crash to an answer, ms': ms };
+    },
+  },
   wake: {
     rounds: 2 * rounds,
     prepare: (cluster) => cluster.removeReplica(),
     async measure(cluster) {
       await cluster.suspend();
       return { 'wake to an answer, ms': await untilAnswer(cluster) };
+    },
+  },
+  branch: {
+    async measure(cluster) {
+      await bench.load(cluster, { clients: 8, seconds: 1 });
+      const ms = await timed(() => cluster.aurora('branch', 'create', 'measured'));
+      await cluster.aurora('branch', 'delete', 'measured');
+      return { 'aurora branch create, ms': ms };
     },
   },
 });

@@ -148,9 +148,10 @@ export class BuildCluster {
     await this.aurora('start', ...WAIT);
   }
 
-  async stopAll(): Promise<void> {
+  /** An immediate stop kills the nodes. */
+  async stopAll(mode: 'fast' | 'immediate' = 'fast'): Promise<void> {
     await this.sessions.end();
-    await this.aurora('stop', ...WAIT);
+    await this.aurora('stop', `--mode=${mode}`, ...WAIT);
   }
 
   /** Learns the pids of the nodes and the primary's address. Call it after `startAll`. */
