@@ -69,6 +69,8 @@ import {
 import type { SlruName } from '../page/slru.js';
 
 const MIB = 1024 * 1024;
+/** The pages of this much WAL are flushed, which bounds the replay after a crash, however few of them a store holds. */
+const UNFLUSHED_BYTES_MIN = 32 * MIB;
 
 // The deprecated overloads serve programs that pass a last argument `branch`. It is always 0, and ignored.
 export class PageStore implements PageReader {
@@ -86,6 +88,7 @@ export class PageStore implements PageReader {
   private kept: Lsn;
   /** The last reopening: they run one after the other. */
   private reopening: Promise<unknown> = Promise.resolve();
+  private flushing: Promise<void> | null = null;
   private readonly pageKey = new PageVersionKey();
   private readonly slruKey = new SlruVersionKey();
 
@@ -97,6 +100,7 @@ export class PageStore implements PageReader {
     this.flushed = this.marker = readMarker(parts.db);
     this.kept = this.storedHorizon();
     parts.relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
+    parts.db.onFull = () => this.flushSoon();
   }
 
   /**
@@ -536,6 +540,18 @@ export class PageStore implements PageReader {
   /** Like sync(), in the background. Throws NODE_STORE_BUSY if the store is replaced meanwhile. */
   async flush(): Promise<void> {
     if (this.marker.hasRelations !== this.parts.relations.isWhole) this.writeMarker(false);
+    await this.flushWritten();
+  }
+
+  /** Starts a flush once the caller has finished its write, unless one is in progress. */
+  private flushSoon(): void {
+    this.flushing ??= Promise.resolve()
+      .then(() => this.flushWritten())
+      .catch(() => undefined) // `onFault` has got the error, or the store was closed
+      .finally(() => (this.flushing = null));
+  }
+
+  private async flushWritten(): Promise<void> {
     const { replacements, marker } = this;
     await this.parts.db.flush();
     if (replacements !== this.replacements)
@@ -554,7 +570,7 @@ export class PageStore implements PageReader {
 
   /** Writes a batch with its marker, and with its list of changes. For ingest only. @internal */
   commit(batch: RocksBatch, { appliedLsn, lastRecordLsn }: Position, isSynced = false): void {
-    const { changes, relations } = this.parts;
+    const { db, changes, relations } = this.parts;
     const { isWhole: hasRelations } = relations;
     const marker = { appliedLsn, lastRecordLsn, unlistedLsn: this.unlistedLsn, hasRelations };
     changes.put(batch, appliedLsn);
@@ -564,6 +580,8 @@ export class PageStore implements PageReader {
     changes.clear();
     this.marker = marker;
     if (isSynced) this.flushed = marker;
+    if (appliedLsn - this.flushed.appliedLsn >= Math.max(UNFLUSHED_BYTES_MIN, db.flushBytes))
+      this.flushSoon();
     this.parts.forks.unwritten = false;
     this.parts.forks.trim();
   }
@@ -580,6 +598,7 @@ export class PageStore implements PageReader {
 
   async close(): Promise<void> {
     await this.reopening;
+    await this.flushing;
     await this.parts.db.close();
   }
 

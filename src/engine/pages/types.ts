@@ -86,7 +86,8 @@ export interface PageStoreOptions {
   /** Bytes of RocksDB's cache of uncompressed blocks. Default 64 MiB. */
   readonly blockCacheBytes?: number;
   /**
-   * Bytes of memtables. Default 128 MiB; up to four times that where there would otherwise be too many files.
+   * The size at which a large store flushes its memtable; a small one does so at a quarter of it. Default 128 MiB; up
+   * to four times that where there would otherwise be too many files.
    */
   readonly memtableBytes?: number;
   /** The process's limit on open files. RocksDB keeps all of its files open. Default: no limit. */

@@ -29,8 +29,12 @@ export interface OpenNode extends NewNode {
 
 /** Each open store has memtables of its own, so more nodes are filled in several passes. */
 export const NODES_PER_PASS = 9;
-/** For stores that are filled together: they are written much more than they are read. */
-const SMALL_CACHES: PageStoreOptions = { blockCacheBytes: 16 * 1024 * 1024, pageCachePages: 1024 };
+/** For stores that are filled together: they share the memory, and are written much more than they are read. */
+const SMALL_CACHES: PageStoreOptions = {
+  blockCacheBytes: 16 * 1024 * 1024,
+  memtableBytes: 64 * 1024 * 1024,
+  pageCachePages: 1024,
+};
 
 /** Creates the nodes' directories, each with an empty page store for `fill`. Throws as buildDirectory(). */
 export function buildNodes<T>(

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { memtableBudget } from '../../../src/engine/pages/rows/rocks.js';
+import { memtableBudget } from '../../../src/engine/pages/rows/memtables.js';
 
 const MIB = 1024 ** 2;
 

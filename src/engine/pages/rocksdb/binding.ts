@@ -1,8 +1,9 @@
 /** What the page store needs from the binding of RocksDB. Its methods throw RocksDB's errors as they are. */
+import type { RowMemory } from './row-memory.js';
 
 export interface StoreOptions {
   readonly blockCacheBytes: number;
-  /** The memory for all memtables of the store. */
+  /** The caller flushes a memtable when it has reached this size at the latest. */
   readonly memtableBytes: number;
   /** Receives errors from background work that outlives the call that started it. */
   onError(err: unknown): void;
@@ -34,7 +35,7 @@ export interface NativeBatch {
 export interface NativeStore {
   batch(): NativeBatch;
   get(key: Buffer): Buffer | null;
-  read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult;
+  read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode, memory?: RowMemory): ReadResult;
   flush(): Promise<void>;
   deleteRange(gte: Buffer, lt: Buffer): void;
   purgeInSteps(gte: Buffer, lt: Buffer): Generator<void, number>;

@@ -1,6 +1,8 @@
 /** One column family in Harper's add-on: reads, and atomic writes. */
+import { copyBytes } from '../../page/bytes.js';
 import { AFTER_LAST_KEY, FIRST_KEY, type NativeBatch, type ReadMode, type ReadResult } from './binding.js';
 import type { Addon, Database, Slice, Transaction } from './harper-addon.js';
+import type { RowMemory } from './row-memory.js';
 
 /** Shared by all stores, since every call is synchronous. */
 const KEY = Buffer.allocUnsafeSlow(64 * 1024);
@@ -14,9 +16,10 @@ const NO_SNAPSHOT = { disableSnapshot: true };
 const GARBAGE_LEFT = 1 / 32;
 const REWRITES_MAX = 3;
 
-function copyOf(shared: Buffer, length: number): Buffer {
+function copyOf(shared: Buffer, length: number, memory: RowMemory | undefined): Buffer {
+  if (memory) return memory.copy(shared, length);
   const copy = Buffer.allocUnsafe(length);
-  shared.copy(copy, 0, 0, length);
+  copyBytes(shared, copy, 0, 0, length);
   return copy;
 }
 
@@ -39,7 +42,14 @@ export class Family {
     return this.db.getSync(key, this.addon.constants.ALWAYS_CREATE_NEW_BUFFER_FLAG) ?? null;
   }
 
-  read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult {
+  read(
+    gte: Buffer,
+    lt: Buffer,
+    limit: number,
+    bytes: number,
+    mode: ReadMode,
+    memory?: RowMemory,
+  ): ReadResult {
     const rows: Buffer[] = [];
     if (gte.compare(lt) >= 0) return { rows, finished: true };
     const { Iterator, constants } = this.addon;
@@ -58,8 +68,8 @@ export class Family {
       for (let count = 0, seen = 0; count < limit && seen <= bytes; count++) {
         const row = iterator.next();
         if (row === constants.ITERATOR_RESULT_FAST) {
-          rows.push(copyOf(KEY, LENGTHS[0]!));
-          if (hasValues) rows.push(copyOf(VALUE, LENGTHS[1]!));
+          rows.push(copyOf(KEY, LENGTHS[0]!, memory));
+          if (hasValues) rows.push(copyOf(VALUE, LENGTHS[1]!, memory));
         } else if (typeof row === 'number') return { rows, finished: true };
         else rows.push(...(hasValues ? [row.key, row.value!] : [row.key]));
         seen += rows.at(-1)!.length + (hasValues ? rows.at(-2)!.length : 0);

@@ -8,6 +8,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { AFTER_LAST_KEY, FIRST_KEY, UNLIMITED, type ReadMode, type ReadResult } from './binding.js';
 import type { Family } from './harper-family.js';
+import type { RowMemory } from './row-memory.js';
 
 /** Reading a key reads its page image too, so a slice takes a few milliseconds. */
 const SLICE_ROWS = 128;
@@ -52,12 +53,19 @@ export class HiddenRanges {
   }
 
   /** Reads the rows that are not hidden. */
-  read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult {
+  read(
+    gte: Buffer,
+    lt: Buffer,
+    limit: number,
+    bytes: number,
+    mode: ReadMode,
+    memory?: RowMemory,
+  ): ReadResult {
     const rows: Buffer[] = [];
     for (let i = this.firstEndingAfter(gte), from = gte; ; from = this.ranges[i++]!.lt) {
       const range = this.ranges[i];
       const isLast = !range || range.gte.compare(lt) >= 0;
-      const part = this.rows.read(from, isLast ? lt : range.gte, limit, bytes, mode);
+      const part = this.rows.read(from, isLast ? lt : range.gte, limit, bytes, mode, memory);
       for (const row of part.rows) {
         rows.push(row);
         bytes -= row.length;

@@ -24,6 +24,7 @@ import { loadAddon, type Addon, type Database } from './harper-addon.js';
 import { CollectedBatch, Family } from './harper-family.js';
 import { HiddenRanges } from './harper-ranges.js';
 import { Rewriter } from './harper-rewrite.js';
+import type { RowMemory } from './row-memory.js';
 import { syncPathNow } from '../../sync-path.js';
 
 const MARK_FILE = 'ROCKSDB-11';
@@ -43,6 +44,8 @@ const openStores = new Map<string, number>();
 /** Handles whose RocksDB has refused to close, by directory. */
 const stuck = new Map<string, Database>();
 
+/** A memtable grows in blocks, and an idle store keeps one. */
+const ARENA_BLOCK_MAX = 1024 * 1024;
 const AT_ONCE = { allowWriteStall: true };
 
 /** An object, so that tests can make its calls fail. */
@@ -84,7 +87,9 @@ function familyOptions(name: string, { memtableBytes }: StoreOptions): Record<st
     disableWAL: true,
     // The add-on refuses a second handle whose compression differs from the stored one.
     ...(name === SECOND_FAMILY ? { compression: 'zstd', compressionLevel: 1 } : { compression: 'lz4' }),
-    writeBufferSize: Math.floor(memtableBytes / 4),
+    // A flush of RocksDB's own just before the caller's would leave that one almost nothing to write.
+    writeBufferSize: Math.floor(memtableBytes * 1.25),
+    arenaBlockSize: Math.min(Math.floor(memtableBytes / 32), ARENA_BLOCK_MAX),
     maxWriteBufferNumber: 6,
     // The minimum history for conflict checks; 0 would mean the maximum.
     maxWriteBufferSizeToMaintain: 1,
@@ -129,9 +134,16 @@ class HarperStore implements NativeStore {
     return hidden.hides(key) ? null : rows.get(key);
   }
 
-  read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult {
+  read(
+    gte: Buffer,
+    lt: Buffer,
+    limit: number,
+    bytes: number,
+    mode: ReadMode,
+    memory?: RowMemory,
+  ): ReadResult {
     const { rows, hidden } = this.parts;
-    return (hidden.isEmpty ? rows : hidden).read(gte, lt, limit, bytes, mode);
+    return (hidden.isEmpty ? rows : hidden).read(gte, lt, limit, bytes, mode, memory);
   }
 
   flush(): Promise<void> {

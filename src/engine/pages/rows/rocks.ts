@@ -7,8 +7,6 @@
  * refused until resume() or openAgain(), after which the caller must read its state from the store again.
  */
 import { existsSync, promises as fs } from 'node:fs';
-import path from 'node:path';
-import { unlessAbsent } from '../../absent-files.js';
 import { DbError, errorMessage, isDbError } from '../../errors.js';
 import {
   AFTER_LAST_KEY,
@@ -21,7 +19,9 @@ import {
   type ReadResult,
 } from '../rocksdb/binding.js';
 import { binding } from '../rocksdb/harper.js';
+import type { RowMemory } from '../rocksdb/row-memory.js';
 import type { OnStoreFault, StoreFault } from '../types.js';
+import { flushSize, freeBytes, memtableBudget } from './memtables.js';
 
 /**
  * Keys and values of a range read: rows[0] key, rows[1] value, rows[2] key, ... Each buffer is the caller's
@@ -42,6 +42,7 @@ export class RocksBatch {
       readonly openings: number;
       nativeBatch(): NativeBatch;
       write(work: () => void): void;
+      written(): void;
     },
   ) {}
 
@@ -72,6 +73,7 @@ export class RocksBatch {
     const { batch } = this;
     this.rocks.write(() => batch.write(sync));
     batch.clear();
+    this.rocks.written();
   }
 
   /** A batch belongs to one opening of the store: its content is lost when the store is reopened. */
@@ -104,6 +106,11 @@ const CLEAR_CHUNK = 1000;
 export class Rocks {
   /** Counts openings, and calls of resume() that have succeeded. */
   openings = 0;
+  /** Called after each batch while the memtable is due for flush(). RocksDB itself flushes only a much larger one. */
+  onFull: (() => void) | null = null;
+  /** The size at which the memtable is due. */
+  flushBytes = Infinity;
+  private memtableBytes = 0;
   private native: NativeStore | null = null;
   /** The reason why writes are refused. */
   private failure: DbError | null = null;
@@ -183,10 +190,14 @@ export class Rocks {
   private async openNative(): Promise<NativeStore> {
     const { sizes, dir } = this;
     const memtableBytes = await memtableBudget(dir, sizes.memtableBytes, sizes.maxFiles ?? Infinity);
+    this.memtableBytes = memtableBytes;
     const onError = (err: unknown): void => void this.writeFailed(err);
     try {
       await fs.rm(dir + REMOVED, { recursive: true, force: true });
-      return binding.open(dir, { blockCacheBytes: sizes.blockCacheBytes, memtableBytes, onError });
+      const free = await freeBytes(dir);
+      const native = binding.open(dir, { blockCacheBytes: sizes.blockCacheBytes, memtableBytes, onError });
+      this.sizeFlushes(native, free);
+      return native;
     } catch (cause) {
       if (isDbError(cause, 'INSTALL_NATIVE')) throw cause;
       const fault = faultOf(cause, dir);
@@ -217,16 +228,28 @@ export class Rocks {
     }
   }
 
+  /** For RocksBatch only. */
+  written(): void {
+    if (Number(this.property('rocksdb.cur-size-active-mem-table')) >= this.flushBytes) this.onFull?.();
+  }
+
   /** Makes all earlier writes durable, in another thread. Throws like a write, also if the store is reopened meanwhile. */
   async flush(): Promise<void> {
     const db = this.write(() => this.db);
+    let free: number;
     try {
-      await db.flush();
+      [free] = await Promise.all([freeBytes(this.dir), db.flush()]);
     } catch (err) {
       throw this.native === db ? this.writeFailed(err) : this.busy();
     }
     if (this.native !== db) throw this.busy();
+    this.sizeFlushes(db, free);
     this.assertWritable();
+  }
+
+  private sizeFlushes(db: NativeStore, free: number): void {
+    const bytesOf = (files: string): number => Number(db.property(`rocksdb.live-${files}-size`));
+    this.flushBytes = flushSize(this.memtableBytes, bytesOf('sst-files') + bytesOf('blob-file'), free);
   }
 
   private writeFailed(err: unknown): DbError {
@@ -279,9 +302,9 @@ export class Rocks {
     return this.read(gte, lt, limit, bytes, 'rows').rows;
   }
 
-  /** Like range() with `bytes`, and also says whether the rows reach to `lt`. */
-  rangePart(gte: Buffer, lt: Buffer, bytes: number, fillsCache: boolean): ReadResult {
-    return this.read(gte, lt, UNLIMITED, bytes, fillsCache ? 'rows' : 'check');
+  /** Like range() with `bytes`, but the rows lie in `memory`. Also says whether they reach to `lt`. */
+  rangePart(gte: Buffer, lt: Buffer, bytes: number, fillsCache: boolean, memory: RowMemory): ReadResult {
+    return this.read(gte, lt, UNLIMITED, bytes, fillsCache ? 'rows' : 'check', memory);
   }
 
   /**
@@ -301,10 +324,17 @@ export class Rocks {
     return this.read(gte, lt, limit, UNLIMITED, 'keys').rows;
   }
 
-  private read(gte: Buffer, lt: Buffer, limit: number, bytes: number, mode: ReadMode): ReadResult {
+  private read(
+    gte: Buffer,
+    lt: Buffer,
+    limit: number,
+    bytes: number,
+    mode: ReadMode,
+    memory?: RowMemory,
+  ): ReadResult {
     const { db } = this;
     try {
-      return db.read(gte, lt, limit, bytes, mode);
+      return db.read(gte, lt, limit, bytes, mode, memory);
     } catch (err) {
       this.failed(err);
     }
@@ -422,31 +452,4 @@ function refusal(err: unknown, dir: string): Fault {
       },
     ),
   };
-}
-
-/** A memtable has a quarter of the budget, and its file is compressed to about half. */
-const FILES_PER_BUDGET = 8;
-/** The limit of the factor, because memory use grows with it. */
-const BUDGET_FACTOR_MAX = 4;
-/** The share of the limit of open files that the store may take when it is opened: it will grow. */
-const SHARE_AT_OPENING = 0.25;
-
-/**
- * The memtables' budget for the store in `dir`: `least`, or more when its files would be too many for a
- * process that may open `maxFiles`. RocksDB keeps all its files open, so a large store needs larger ones.
- */
-export async function memtableBudget(dir: string, least: number, maxFiles: number): Promise<number> {
-  const bytes = Number.isFinite(maxFiles) ? await storedBytes(dir) : 0;
-  let factor = 1;
-  const files = (): number => bytes / ((least * factor) / FILES_PER_BUDGET);
-  while (factor < BUDGET_FACTOR_MAX && files() > maxFiles * SHARE_AT_OPENING) factor *= 2;
-  return least * factor;
-}
-
-async function storedBytes(dir: string): Promise<number> {
-  let bytes = 0;
-  const names = await unlessAbsent(fs.readdir(dir), []);
-  for (const name of names)
-    if (/\.(sst|blob)$/.test(name)) bytes += (await fs.stat(path.join(dir, name))).size;
-  return bytes;
 }

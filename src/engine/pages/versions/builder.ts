@@ -13,6 +13,7 @@ import type { PageCache } from './cache.js';
 import { ChainReader } from './chain-reader.js';
 import { versionsInRow, type BuiltPage, type BulkRead, type Origin, type PageSource } from './origin.js';
 import { RowReplay } from './row-replay.js';
+import { RowMemory } from '../rocksdb/row-memory.js';
 import { goneError } from '../rows/header.js';
 import type { Holdings } from '../rows/holdings.js';
 import {
@@ -45,6 +46,7 @@ export class PageBuilder implements PageSource {
   /** The value of Origin.repairs when the cache was last cleared. */
   private repairs = 0;
   private readonly replay: RowReplay;
+  private readonly rowMemory = new RowMemory();
 
   constructor(
     private readonly db: Rocks,
@@ -95,7 +97,7 @@ export class PageBuilder implements PageSource {
   }
 
   chainReader(end: Buffer, pages: number): ChainReader {
-    return new ChainReader(this.db, end, pages);
+    return new ChainReader(this.db, this.rowMemory, end, pages);
   }
 
   private assertHeld({ bytes }: VersionedKey, at: Lsn): void {

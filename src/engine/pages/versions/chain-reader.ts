@@ -3,6 +3,7 @@
  * than building a page, so one read fetches the rows of many pages, with unneeded versions in between.
  */
 import type { Lsn } from '../../lsn.js';
+import type { RowMemory } from '../rocksdb/row-memory.js';
 import { FIRST_DELTA_KIND, versionKind, versionLsn, versionPageno, type VersionedKey } from '../rows/keys.js';
 import type { Rocks, Rows } from '../rows/rocks.js';
 
@@ -29,9 +30,10 @@ export class ChainReader {
   /** Chains that were taken from the last read. */
   private taken = 0;
 
-  /** `end`: the first key after the `pages` pages that are going to be read. */
+  /** `end`: the first key after the `pages` pages that are going to be read. Other readers may share `memory`. */
   constructor(
     private readonly db: Rocks,
+    private readonly memory: RowMemory,
     readonly end: Buffer,
     readonly pages: number,
   ) {
@@ -40,13 +42,18 @@ export class ChainReader {
 
   /**
    * Keys and values, newest first, from `at` back to a base version or, if there is none, to `oldest`. The
-   * first may be a delta run that continues after `at`. Pages must be asked for in their order.
+   * first may be a delta run that continues after `at`. Pages must be asked for in their order. The rows are valid
+   * until the next call of any reader with the same memory.
    */
   take(key: VersionedKey, at: Lsn, oldest: Lsn): Rows {
     const pageno = versionPageno(key.bytes);
-    this.skipTo(pageno, at);
-    let end = this.chainEnd(pageno, oldest);
+    let end = -1;
+    if (this.memory.isOf(this)) {
+      this.skipTo(pageno, at);
+      end = this.chainEnd(pageno, oldest);
+    }
     if (end < 0) {
+      this.memory.claim(this);
       // The rows that were read for an earlier page are not continued: garbage collection may have run since.
       this.rows = this.read(key.newest(at), this.nextReadBytes());
       this.next = this.taken = 0;
@@ -63,6 +70,7 @@ export class ChainReader {
   holds(pageno: number): boolean {
     if (this.parent) return this.parent.holds(pageno);
     const { rows } = this;
+    if (!this.memory.isOf(this)) return false;
     return this.next < rows.length && (this.isFinished || versionPageno(rows[rows.length - 2]!) > pageno);
   }
 
@@ -94,7 +102,7 @@ export class ChainReader {
   }
 
   private read(from: Buffer, bytes: number): Rows {
-    const { rows, finished } = this.db.rangePart(from, this.end, bytes, this.pages < SCAN_PAGES);
+    const { rows, finished } = this.db.rangePart(from, this.end, bytes, this.pages < SCAN_PAGES, this.memory);
     this.isFinished = finished || rows.length === 0;
     return rows;
   }

@@ -38,8 +38,6 @@ export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
 type Work = 'round' | 'pass' | 'times';
 
 const DISK_USE_MS = 5000;
-/** The pages of this much WAL are flushed, which bounds the replay after a crash, however few of them a node stores. */
-const UNFLUSHED_BYTES = 32 * 1024 * 1024;
 /** In idle mode the directories are measured this many times less often. */
 const IDLE_MEASURES = 12;
 /**
@@ -216,9 +214,6 @@ export class GcService {
     );
     await this.measure();
     if (this.config.enabled) await this.collect();
-    // After the removal of WAL, which may free the space for it.
-    if (pages.appliedLsn - pages.flushed.appliedLsn >= UNFLUSHED_BYTES && pages.isWritable)
-      await pages.flush();
   }
 
   private async collect(): Promise<void> {

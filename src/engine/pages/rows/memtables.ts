@@ -1,0 +1,47 @@
+/** The sizes of a store's memtables. */
+import { promises as fs } from 'node:fs';
+import path from 'node:path';
+import { unlessAbsent } from '../../absent-files.js';
+
+/** A flushed memtable is compressed to about half. While the store was small, its memtables were small too. */
+const FILES_PER_BUDGET = 8;
+/** The limit of the factor, because memory use grows with it. */
+const BUDGET_FACTOR_MAX = 4;
+/** The share of the limit of open files that the store may take when it is opened: it will grow. */
+const SHARE_AT_OPENING = 0.25;
+/** RocksDB starts a compaction after this many flushes. */
+const FLUSHES_PER_COMPACTION = 4;
+
+/**
+ * The memtables' budget for the store in `dir`: `least`, or more when its files would be too many for a
+ * process that may open `maxFiles`. RocksDB keeps all its files open, so a large store needs larger ones.
+ */
+export async function memtableBudget(dir: string, least: number, maxFiles: number): Promise<number> {
+  const bytes = Number.isFinite(maxFiles) ? await storedBytes(dir) : 0;
+  let factor = 1;
+  const files = (): number => bytes / ((least * factor) / FILES_PER_BUDGET);
+  while (factor < BUDGET_FACTOR_MAX && files() > maxFiles * SHARE_AT_OPENING) factor *= 2;
+  return least * factor;
+}
+
+/**
+ * The size at which a memtable is flushed. A compaction rewrites up to a quarter of the blob files, however little was
+ * flushed, so the flushes grow with the store, as far as the budget allows. They shrink again when the disk has little
+ * `free` space: WAL can be deleted only after a flush, which must then fit into the node's reserve.
+ */
+export function flushSize(budget: number, stored: number, free: number): number {
+  return Math.min(budget, Math.max(budget, Math.min(stored, free / 2)) / FLUSHES_PER_COMPACTION);
+}
+
+export async function freeBytes(dir: string): Promise<number> {
+  const disk = await unlessAbsent(fs.statfs(dir), null);
+  return disk ? disk.bavail * disk.bsize : 0;
+}
+
+async function storedBytes(dir: string): Promise<number> {
+  let bytes = 0;
+  const names = await unlessAbsent(fs.readdir(dir), []);
+  for (const name of names)
+    if (/\.(sst|blob)$/.test(name)) bytes += (await fs.stat(path.join(dir, name))).size;
+  return bytes;
+}
