@@ -23,8 +23,8 @@ const seconds = Math.ceil((minutes * 60) / PERIODS);
 const SCHEMA = `create table item (id int primary key, key uuid unique default gen_random_uuid(), body text);
   insert into item (id, body) select g, repeat(md5(g::text), 4) from generate_series(1, ${keys}) g`;
 const PICK = `\\set id random(1, ${keys})\n`;
-const WRITE = `${PICK}update item set key = gen_random_uuid() where id = :id`;
-const READ = `${PICK}select body from item where id = :id`;
+const WRITE = `${PICK}update item set key = gen_random_uuid() where id = :id;\n`;
+const READ = `${PICK}select body from item where id = :id;\n`;
 
 /** The duration of all passes that have ended. */
 function passesMs({ root }: BuildCluster): number {
