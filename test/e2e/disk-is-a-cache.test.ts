@@ -1,7 +1,8 @@
 /**
  * The disk is a cache: kill -9 of the whole compute under load, its disk erased, started again from
  * storage. Every acknowledged commit is there, nothing half done is, prepared transactions wait for
- * their end, and amcheck finds nothing. ROUNDS=n runs more rounds (npm run soak -- crash runs 20).
+ * their end, and amcheck finds nothing. Every second round kills all storage nodes at the same moment.
+ * ROUNDS=n runs more rounds (npm run soak -- crash runs 20).
  */
 import { strict as assert } from 'node:assert';
 import { createBank, runBank, auditBank } from '../helpers/bank.js';
@@ -40,7 +41,8 @@ describe('e2e: a compute whose disk is only a cache', function () {
       );
       prepared++;
       await new Promise((resolve) => setTimeout(resolve, LOAD_MS)); // lets load build up; nothing depends on how much
-      await cluster.killCompute();
+      const nodes = round % 2 === 0 ? cluster.storageNodes : [];
+      await Promise.all([cluster.killCompute(), ...nodes.map(({ id }) => cluster.killStorage(id))]);
       stop.abort();
       const result = await load;
       for (const id of result.acknowledged) acknowledged.add(id);
