@@ -17,7 +17,8 @@ import { LogTimes } from '../../src/storage/volume/history/moments.js';
 import { CommittedLogReader } from '../../src/storage/volume/log/log-reader.js';
 import type { Peer } from '../../src/storage/volume/members/peers.js';
 import { StoreDirectory } from '../engine/pages/recorded-log.js';
-import { controlAt, START, WrittenLog } from '../engine/pages/written-log.js';
+import { controlAt, rel, START, WrittenLog } from '../engine/pages/written-log.js';
+import { eventually } from '../helpers/cluster.js';
 
 const MIB = 1024 * 1024;
 const SEGMENT = MIB;
@@ -169,6 +170,47 @@ describe('old WAL of a storage node', function () {
     await service.stop();
     about((log.startLsn - START) / MIB, (log.endLsn - RETAINED - START) / MIB);
     assert.equal(service.counters.keysVisited, 0);
+  });
+
+  it('is followed by its page versions, although the next pass is due after every step', async () => {
+    const blocks = 500;
+    const written = new WrittenLog(new Ingester(pages, { secret: null }), {
+      startLsn: pages.lastRecordLsn,
+      endLsn: pages.appliedLsn,
+    });
+    written.create(rel);
+    for (let version = 0; version < 2; version++) {
+      for (let blkno = 0; blkno < blocks; blkno++) written.insert(rel, blkno, 1, `version ${version}`);
+      written.flush();
+    }
+    const beforeStep = (): boolean => {
+      written.message('filler', Buffer.alloc(8));
+      written.flush();
+      pages.raiseHorizon(pages.appliedLsn);
+      return false;
+    };
+    const service = new GcService(
+      {
+        ...parts(),
+        dir: directory.root,
+        logDir: directory.root,
+        isHeld: beforeStep,
+        isShort: () => false,
+        pace: new Pace(),
+        window: { current: { version: 0, timeMs: 1, bytes: 1 } },
+      },
+      { timeMs: 1, bytes: 1, leaseMs: 1, peerMs: PEER_MS },
+      { ...STORAGE_DEFAULTS.vacuum, intervalMs: 5, sliceMs: 0, passBytes: 1, dutyPercent: 100 },
+      pino({ level: 'silent' }),
+    );
+    now = 2;
+    service.start();
+    try {
+      await eventually('a whole pass', () => service.counters.passes > 0, 20_000);
+    } finally {
+      await service.stop();
+    }
+    assert.ok(service.counters.versionsRemoved >= blocks, `${service.counters.versionsRemoved} removed`);
   });
 
   it('is kept for longer as soon as a command extends the window', () => {

@@ -105,6 +105,29 @@ describe('garbage collection, with its list of changes,', function () {
     await directory.close(store);
   });
 
+  it('writes no images for a relation that has been dropped since the horizon', async () => {
+    const store = await directory.store('staging');
+    importNothing(store);
+    const log = new WrittenLog(new Ingester(store, { secret: null }));
+    const [dropped, reused] = [1, 2].map((i) => ({ ...rel, relNumber: rel.relNumber + i }));
+    for (const each of [rel, dropped!, reused!]) {
+      log.create(each);
+      for (let offset = 1; offset <= 1 + COLD_PAGE_DELTAS; offset++) log.insert(each, 0, offset, 'a row');
+    }
+    log.flush();
+    const horizon = store.appliedLsn;
+    const pagesAtHorizon = (): Buffer[] =>
+      [rel, dropped!, reused!].map((each) => store.getPage({ ...each, fork: 0, blkno: 0 }, horizon));
+    const before = pagesAtHorizon();
+    log.drop(dropped!, reused!);
+    log.create(reused!);
+    log.flush();
+    assert.equal(pass(store, horizon).imagesWritten, 1);
+    store.parts.cache.clear();
+    assert.deepEqual(pagesAtHorizon(), before);
+    await directory.close(store);
+  });
+
   it('has nothing to do for pages that were written once', async () => {
     const store = await directory.store('loaded');
     importNothing(store);

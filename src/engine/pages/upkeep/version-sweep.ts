@@ -63,7 +63,7 @@ const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 interface PageAtHorizon {
   /** Versions before this are hidden; NEWEST when the page does not exist, so that all of them are. */
   readonly oldest: Lsn;
-  /** Whether reads can see it, so that replacing its chain by an image is useful. */
+  /** Whether reads can see it, and not only until a later drop, so that replacing its chain by an image is useful. */
   readonly visible: boolean;
   /** The points at which the page exists, newest first. */
   readonly points: readonly PageAtPoint[];
@@ -225,6 +225,8 @@ interface ForkInSweep {
   /** The points at which it exists. */
   readonly points: readonly { readonly at: Lsn; readonly version: ForkVersion }[];
   readonly isDropped: boolean;
+  /** It has not been dropped since the horizon. */
+  readonly lasts: boolean;
 }
 
 export class PageSweep extends VersionSweep {
@@ -247,14 +249,18 @@ export class PageSweep extends VersionSweep {
         const version = existing(at);
         return version ? [{ at, version }] : [];
       });
-      this.fork = { name, version: existing(this.pass.horizon), points, isDropped: dropped !== null };
+      const version = existing(this.pass.horizon);
+      const lasts = existing(NEWEST)?.since === version?.since;
+      this.fork = { name, version, points, isDropped: dropped !== null, lasts };
     }
-    const { version, points: all, isDropped } = this.fork!;
+    const { version, points: all, isDropped, lasts } = this.fork!;
     const blkno = key.readUInt32BE(REL_PREFIX);
     const points = all.map((point) => ({ at: point.at, oldest: oldestVisible(point.version, blkno) }));
     if (!version) return { oldest: NEWEST, visible: false, points, isDropped };
     const visible =
-      blkno < version.nblocks && this.pass.parts.holdings.holds(relOf(key).relNumber, key[17]!, blkno);
+      lasts &&
+      blkno < version.nblocks &&
+      this.pass.parts.holdings.holds(relOf(key).relNumber, key[17]!, blkno);
     return { oldest: oldestVisible(version, blkno), visible, points };
   }
 

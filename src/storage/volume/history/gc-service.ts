@@ -245,8 +245,8 @@ export class GcService {
   }
 
   /**
-   * Runs a pass to its end. If the next one is due earlier it takes over: both work off the same list, the
-   * oldest changes first.
+   * Runs a pass to its end, even if the next one is due. That one would begin the current piece of the list again, and
+   * with a backlog no pass might ever get through it.
    */
   private async pass(): Promise<void> {
     const { signal } = this.stopping;
@@ -258,7 +258,7 @@ export class GcService {
         await sleep(HELD_MS, undefined, { signal }).catch(() => undefined);
         continue;
       }
-      if (!this.vacuum.running || this.isDue()) {
+      if (!this.vacuum.running) {
         this.vacuum.begin(pages.horizon);
         this.begun = { atMs: now(), horizon: pages.horizon };
       }
