@@ -1,4 +1,4 @@
-/** The disk space of a dropped table, or of dropped groups, comes back even if nothing more is written. */
+/** The disk space of a dropped table, of dropped groups and of replaced pages comes back. */
 import assert from 'node:assert/strict';
 import { createCipheriv } from 'node:crypto';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
@@ -9,8 +9,9 @@ import { deleteDroppedInSteps, dropGroups } from '../../../src/engine/pages/upke
 import { GarbageCollector } from '../../../src/engine/pages/upkeep/garbage-collector.js';
 import { groupOf } from '../../../src/engine/placement/striping.js';
 import { DirectoryUse } from '../../../src/storage/volume/disk.js';
+import { eventually } from '../../helpers/cluster.js';
 import { StoreDirectory } from './recorded-log.js';
-import { controlAt, rel, START, WrittenLog } from './written-log.js';
+import { controlAt, importNothing, rel, START, WrittenLog } from './written-log.js';
 
 /** Enough rows for their range to be compacted. */
 const BLOCKS = 8200;
@@ -91,6 +92,43 @@ describe('a page store without writes', function () {
       const read = (): Buffer => store.getPage({ ...rel, fork: 0, blkno }, START).subarray(HEADER_BYTES);
       if (groupOf(striping, rel.relNumber, blkno) === 0) assert.throws(read, { code: 'PAGE_NOT_HERE' });
       else assert.ok(pageOf(blkno).subarray(HEADER_BYTES).equals(read()), `block ${blkno}`);
+    }
+  });
+});
+
+describe('a small page store whose pages keep changing', function () {
+  this.timeout(120_000);
+  let directory: StoreDirectory;
+
+  before(async () => {
+    directory = await StoreDirectory.create();
+  });
+  after(() => directory.destroy());
+
+  it('does not keep the garbage of many flushes', async () => {
+    const pages = 1536;
+    const store = await directory.store('changing', { memtableBytes: 128 * 1024 * 1024 });
+    importNothing(store);
+    const log = new WrittenLog(new Ingester(store, { secret: null }));
+    log.create(rel);
+    const collector = new GarbageCollector(store);
+    const count = (property: string): number => Number(store.parts.db.property(`rocksdb.${property}`));
+    // One page of each round stays, so no blob file becomes empty by itself.
+    for (let round = 0; round < 5; round++) {
+      for (let blkno = round; blkno < pages; blkno++) log.image(rel, 0, blkno, pageOf(round * pages + blkno));
+      log.flush();
+      collector.begin(store.appliedLsn);
+      while (!collector.slice(() => true)) await nextTurn();
+      await store.flush();
+    }
+    await eventually('the rewrite', async () => {
+      await store.flush();
+      return count('live-blob-file-size') < 2.5 * pages * BLCKSZ;
+    });
+    for (let blkno = 0; blkno < pages; blkno++) {
+      const page = store.getPage({ ...rel, fork: 0, blkno }, store.appliedLsn);
+      const written = pageOf(Math.min(blkno, 4) * pages + blkno);
+      assert.ok(written.subarray(HEADER_BYTES).equals(page.subarray(HEADER_BYTES)), `block ${blkno}`);
     }
   });
 });

@@ -85,6 +85,12 @@ export class Family {
     return Number(this.db.getDBProperty(`rocksdb.${name}`));
   }
 
+  /** The size of the files. Garbage: the deleted values in blob files that compactions have found so far. */
+  get bytes(): { live: number; garbage: number } {
+    const garbage = this.count('live-blob-file-garbage-size');
+    return { live: this.count('live-blob-file-size') - garbage + this.count('live-sst-files-size'), garbage };
+  }
+
   compact(gte: Buffer, lt: Buffer, bottommost: boolean): Promise<void> {
     return new Promise((resolve, reject) => this.db.compact(resolve, reject, gte, lt, bottommost));
   }

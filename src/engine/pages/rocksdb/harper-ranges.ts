@@ -148,9 +148,8 @@ export class HiddenRanges {
    * That is worth it when it frees more than it writes.
    */
   private get isMostlyGarbage(): boolean {
-    const bytes = (name: string): number => this.rows.count(name);
-    const garbage = bytes('live-blob-file-garbage-size');
-    return garbage > bytes('live-blob-file-size') - garbage + bytes('live-sst-files-size');
+    const { live, garbage } = this.rows.bytes;
+    return garbage > live;
   }
 
   private deleteSlice(range: Range, from: Buffer): void {

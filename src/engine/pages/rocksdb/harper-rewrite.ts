@@ -1,7 +1,7 @@
 /**
- * Frees the space of many short ranges. Page images lie in blob files, and such a file stays
- * as long as one of its pages does. So the ranges free nothing until the pages between them are rewritten, which
- * only a compaction of the whole store does.
+ * Frees space that RocksDB would keep. Page images lie in blob files, and such a file stays as long as one of its
+ * pages does, or until it is among the oldest quarter. Only a compaction of the whole store rewrites them all. That is
+ * done after the deletion of many short ranges, and when a small store has much garbage.
  */
 import { statfs } from 'node:fs/promises';
 import { AFTER_LAST_KEY, FIRST_KEY } from './binding.js';
@@ -11,6 +11,17 @@ import type { Family } from './harper-family.js';
 const ROWS_PER_DELETED = 32;
 /** The old files stay until the rewrite ends. The free disk space that it needs, in sizes of the live rows. */
 const SPACE_NEEDED = 1.25;
+/**
+ * RocksDB keeps the garbage of about 16 flushes. That matters only for a store with fewer live bytes than this, whose
+ * rewrite also ends before new tables pile up behind it.
+ */
+const SMALL_BYTES = 1024 * 1024 * 1024;
+/** Such a store is rewritten when it has this share of its live bytes in garbage, and at least this many bytes. */
+const GARBAGE_SHARE = 1 / 2;
+const GARBAGE_BYTES_MIN = 16 * 1024 * 1024;
+
+/** A rewrite occupies a thread of libuv's pool, which the WAL needs too. So the small stores of a process take turns. */
+let isShrinking = false;
 
 export class Rewriter {
   private deletedRows = 0;
@@ -28,13 +39,34 @@ export class Rewriter {
     this.deletedRows += rows;
     if (this.isWorking) return;
     this.isWorking = true;
-    this.work().catch((err: unknown) => {
-      if (!this.isStopped) this.onError(err); // closing cancels a compaction
-    });
+    this.work().catch(this.failed);
+  }
+
+  /** Rewrites a small store with much garbage. If that is not possible now, the next flush tries again. */
+  flushed(): void {
+    if (this.isStopped || this.isWorking || isShrinking) return;
+    const { live, garbage } = this.rows.bytes;
+    if (live > SMALL_BYTES || garbage < Math.max(live * GARBAGE_SHARE, GARBAGE_BYTES_MIN)) return;
+    isShrinking = true;
+    this.rewrite(live)
+      .catch(this.failed)
+      .finally(() => (isShrinking = false));
   }
 
   stop(): void {
     this.isStopped = true;
+  }
+
+  private readonly failed = (err: unknown): void => {
+    if (!this.isStopped) this.onError(err); // closing cancels a compaction
+  };
+
+  /** Returns false if the disk lacks the space. */
+  private async rewrite(liveBytes: number): Promise<boolean> {
+    const { bavail, bsize } = await statfs(this.dir);
+    if (bavail * bsize < liveBytes * SPACE_NEEDED) return false;
+    if (!this.isStopped) await this.rows.rewrite(() => this.isStopped);
+    return true;
   }
 
   private async work(): Promise<void> {
@@ -42,14 +74,12 @@ export class Rewriter {
     try {
       while (!this.isStopped && this.deletedRows * ROWS_PER_DELETED > rows.count('estimate-num-keys')) {
         const kept = rows.count('estimate-num-keys');
-        const stored = rows.count('live-blob-file-size') + rows.count('live-sst-files-size');
-        const liveBytes = (stored * kept) / (kept + this.deletedRows);
+        const { live, garbage } = rows.bytes;
+        const liveBytes = ((live + garbage) * kept) / (kept + this.deletedRows);
         this.deletedRows = 0;
-        const { bavail, bsize } = await statfs(this.dir);
-        if (this.isStopped) return;
-        if (bavail * bsize >= liveBytes * SPACE_NEEDED) await rows.rewrite(() => this.isStopped);
+        if ((await this.rewrite(liveBytes)) || this.isStopped) continue;
         // Without space for a rewrite, an ordinary compaction still frees the rows that are not in blob files.
-        else await rows.compact(FIRST_KEY, AFTER_LAST_KEY, false);
+        await rows.compact(FIRST_KEY, AFTER_LAST_KEY, false);
       }
     } finally {
       this.isWorking = false;

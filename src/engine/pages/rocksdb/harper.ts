@@ -146,8 +146,10 @@ class HarperStore implements NativeStore {
     return (hidden.isEmpty ? rows : hidden).read(gte, lt, limit, bytes, mode, memory);
   }
 
-  flush(): Promise<void> {
-    return new Promise((resolve, reject) => this.parts.rows.db.flush(resolve, reject, AT_ONCE));
+  async flush(): Promise<void> {
+    const { rows, rewriter } = this.parts;
+    await new Promise<void>((resolve, reject) => rows.db.flush(resolve, reject, AT_ONCE));
+    rewriter.flushed();
   }
 
   deleteRange(gte: Buffer, lt: Buffer): void {
