@@ -20,7 +20,7 @@ import { RelationList } from './versions/relation-list.js';
 import { DEFAULT_POLICY } from './writing/image-queue.js';
 import { EMPTY_ID, FactClass, Facts, nameId, rangesHave } from './rows/facts.js';
 import { ForkRows } from './versions/fork-rows.js';
-import { ForkTable, oldestVisible, type ForkVersion } from './versions/forks.js';
+import { Fork, ForkTable, oldestVisible, type ForkVersion } from './versions/forks.js';
 import {
   checkFormat,
   EMPTY_MARKER,
@@ -665,7 +665,9 @@ export class PageStore implements PageReader {
     }
     const pageKey = this.pageKey.setBlock(key.blkno);
     const bulk = rows && { rows, page: out.subarray(at, at + BLCKSZ) };
-    const built = this.parts.builder.build(pageKey, key, lsn, oldestVisible(fork, key.blkno), bulk);
+    const oldest = oldestVisible(fork, key.blkno);
+    const lastChange = fork instanceof Fork ? fork.lastChange(this.appliedLsn) : lsn;
+    const built = this.parts.builder.build(pageKey, key, lsn, oldest, bulk, lastChange);
     if (built.page !== bulk?.page) built.page.copy(out, at);
     if (built.version > Math.max(this.kept, this.sharedFrom?.lsn ?? 0)) this.onBuilt?.(key, built.deltas);
     return built.version;

@@ -513,6 +513,40 @@ describe('the page store, on hand-written histories,', () => {
     assert.ok(store.stats.pageCacheHits > 0);
   });
 
+  it('serves a cached page without searching while its fork is unchanged, and sees each change', async () => {
+    await open({ relationCacheEntries: 4 });
+    const others = Array.from({ length: 8 }, (_, i) => ({ ...rel, relNumber: rel.relNumber + 1 + i }));
+    for (const each of [rel, ...others]) log.create(each);
+    log.insert(rel, 0, 1, 'row 1.');
+    log.visible(rel, 0);
+    log.flush();
+    const { db } = store.parts;
+    const rangePart = db.rangePart.bind(db);
+    let searches = 0;
+    db.rangePart = (...args) => (searches++, rangePart(...args));
+    const isVisible = (): boolean =>
+      vmBitsOf(store.getPage({ ...rel, fork: ForkNumber.vm, blkno: 0 }, store.appliedLsn), 0) === 1;
+    assert.ok(holds(0, store.appliedLsn, 'row 1.') && isVisible());
+    assert.equal(searches, 2);
+
+    log.commit(1000);
+    log.flush();
+    assert.ok(holds(0, store.appliedLsn, 'row 1.') && isVisible());
+    assert.equal(searches, 2);
+
+    log.insert(rel, 0, 2, 'row 2.', true);
+    log.flush();
+    assert.ok(holds(0, store.appliedLsn, 'row 2.') && !isVisible());
+
+    // The fork leaves the memory between its change and the read.
+    log.insert(rel, 0, 3, 'row 3.');
+    for (const other of others) {
+      log.insert(other, 0, 1, 'elsewhere');
+      log.flush();
+    }
+    assert.ok(holds(0, store.appliedLsn, 'row 3.'));
+  });
+
   it('forgets an import that was not finished', async () => {
     const broken = await directory.store('broken');
     const image = Buffer.alloc(BLCKSZ, 7);

@@ -63,7 +63,8 @@ export class PageBuilder implements PageSource {
 
   /**
    * The page that `key` names, as of `at`; versions before `oldest` do not count. `target` is the relation
-   * page, null for an SLRU page. Throws REDO_*, WAL_* or PAGE_* on damage, PAGE_PARENT_GONE,
+   * page, null for an SLRU page. `lastChange`: the page is known to have no later version, so a cached one needs no
+   * search for any. Throws REDO_*, WAL_* or PAGE_* on damage, PAGE_PARENT_GONE,
    * PAGE_NOT_HERE, and PAGE_GONE_BY_GC for an LSN before the page's group was copied.
    */
   build(
@@ -72,9 +73,10 @@ export class PageBuilder implements PageSource {
     at: Lsn,
     oldest: Lsn,
     bulk: BulkRead | null = null,
+    lastChange = at,
   ): BuiltPage {
     this.assertHeld(key, at);
-    return this.assemble(key, target, at, oldest, bulk);
+    return this.assemble(key, target, at, oldest, bulk, lastChange);
   }
 
   /** LSN of the page's newest version from `oldest` to `at`; 0 if there is none. Throws like build(). */
@@ -113,6 +115,7 @@ export class PageBuilder implements PageSource {
     at: Lsn,
     oldest: Lsn,
     bulk: BulkRead | null,
+    lastChange = at,
   ): BuiltPage {
     if (this.origin.repairs !== this.repairs) {
       this.cache.clear();
@@ -121,7 +124,7 @@ export class PageBuilder implements PageSource {
     const name = key.name();
     const cached = this.cache.get(name);
     const usable = cached !== undefined && cached.version <= at && cached.version >= oldest ? cached : null;
-    if (usable && at <= usable.known) {
+    if (usable && Math.min(at, lastChange) <= usable.known) {
       this.counters.pageCacheHits++;
       return { page: usable.page, version: usable.version, deltas: -1 };
     }

@@ -66,6 +66,8 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
   floors: readonly Floor[] = NO_FLOORS;
   /** LSN of this version: from it on, reads may use this object. */
   changedAt: Lsn = INVALID_LSN;
+  /** None of its pages has changed after this LSN, stored here or not. Unknown while it is NEWEST. */
+  pagesChangedAt = NEWEST;
   /** Changed, but not yet put into the batch. */
   dirty = false;
   /** Ingest's state of its pages. */
@@ -110,6 +112,12 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
 
   versionKey(blkno: number): PageVersionKey {
     return this.pageKey.setBlock(blkno);
+  }
+
+  /** An LSN after which neither the fork nor any of its pages has changed. */
+  lastChange(applied: Lsn): Lsn {
+    if (this.pagesChangedAt === NEWEST) this.pagesChangedAt = applied;
+    return Math.max(this.changedAt, this.pagesChangedAt) as Lsn;
   }
 
   /** Made on first use, because most cached forks are only read. */

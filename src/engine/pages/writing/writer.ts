@@ -215,9 +215,13 @@ export class PageWriter {
     return this.parts.holdings.stores(fork.relNumber, fork.fork, blkno);
   }
 
-  /** Returns the fork, first creating or extending it to include `blkno`, as PostgreSQL's recovery does. */
+  /**
+   * Returns the fork of a block that changes, first creating or extending it to include the block, as PostgreSQL's
+   * recovery does.
+   */
   private grown(rel: RelFileLocator, forkNumber: number, blkno: number, at: Lsn): Fork {
     const fork = this.parts.forks.current(rel, forkNumber);
+    fork.pagesChangedAt = at;
     if (fork.exists && blkno < fork.nblocks) return fork;
     if (!fork.exists) fork.create(at);
     else if (blkno > fork.nblocks) this.markGap(fork, blkno, at);
@@ -272,6 +276,7 @@ export class PageWriter {
   }
 
   private mapChange(fork: Fork, blkno: number, at: Lsn, kind: number, value: Buffer): void {
+    fork.pagesChangedAt = at;
     const page = this.queue.page(fork, blkno);
     this.put(fork, page, at, kind, this.bytes.put(value), value.length);
     this.queue.mapDelta(fork, page, at, kind, value);
