@@ -62,10 +62,18 @@ const KILLED_MS = 5000;
  * A daemon's heap is small, and buffers count towards its limit, so load would trigger a full collection
  * every few megabytes. To prevent that, the limit has a minimum, and a node's may always grow fourfold, which
  * is the largest factor that V8 itself uses.
+ *
+ * A daemon that has just started compiles a lot of code. With V8's default of four threads for that, the daemons of one
+ * machine would take most of its processors from their own main threads, for instance while they replay after a crash.
  */
 export const NODE_FLAGS: Readonly<Record<DaemonKind, readonly string[]>> = {
-  storage: ['--max-semi-space-size=32', '--initial-old-space-size=64', '--heap-growing-percent=300'],
-  compute: ['--initial-old-space-size=64'],
+  storage: [
+    '--max-semi-space-size=32',
+    '--initial-old-space-size=64',
+    '--heap-growing-percent=300',
+    '--v8-pool-size=1',
+  ],
+  compute: ['--initial-old-space-size=64', '--v8-pool-size=1'],
 };
 
 /**
