@@ -71,6 +71,8 @@ import type { SlruName } from '../page/slru.js';
 const MIB = 1024 * 1024;
 /** The pages of this much WAL are flushed, which bounds the replay after a crash, however few of them a store holds. */
 const UNFLUSHED_BYTES_MIN = 32 * MIB;
+/** A shorter replay is not worth a flush of its own. */
+const REPLAY_BYTES_MIN = MIB / 4;
 
 // The deprecated overloads serve programs that pass a last argument `branch`. It is always 0, and ignored.
 export class PageStore implements PageReader {
@@ -89,6 +91,8 @@ export class PageStore implements PageReader {
   /** The last reopening: they run one after the other. */
   private reopening: Promise<unknown> = Promise.resolve();
   private flushing: Promise<void> | null = null;
+  /** See flushAfterReplay(). */
+  private replayEnd = Infinity;
   private readonly pageKey = new PageVersionKey();
   private readonly slruKey = new SlruVersionKey();
 
@@ -543,12 +547,24 @@ export class PageStore implements PageReader {
     await this.flushWritten();
   }
 
+  /** Plans a flush for when the WAL up to `end` is applied, so that a second crash does not repeat that replay. */
+  flushAfterReplay(end: Lsn): void {
+    if (end - this.appliedLsn >= REPLAY_BYTES_MIN) this.replayEnd = end;
+  }
+
   /** Starts a flush once the caller has finished its write, unless one is in progress. */
   private flushSoon(): void {
     this.flushing ??= Promise.resolve()
       .then(() => this.flushWritten())
       .catch(() => undefined) // `onFault` has got the error, or the store was closed
       .finally(() => (this.flushing = null));
+  }
+
+  private get isFlushDue(): boolean {
+    const { appliedLsn, replayEnd } = this;
+    const flushedLsn = this.flushed.appliedLsn;
+    if (flushedLsn < replayEnd && replayEnd <= appliedLsn) return true;
+    return appliedLsn - flushedLsn >= Math.max(UNFLUSHED_BYTES_MIN, this.parts.db.flushBytes);
   }
 
   private async flushWritten(): Promise<void> {
@@ -570,7 +586,7 @@ export class PageStore implements PageReader {
 
   /** Writes a batch with its marker, and with its list of changes. For ingest only. @internal */
   commit(batch: RocksBatch, { appliedLsn, lastRecordLsn }: Position, isSynced = false): void {
-    const { db, changes, relations } = this.parts;
+    const { changes, relations } = this.parts;
     const { isWhole: hasRelations } = relations;
     const marker = { appliedLsn, lastRecordLsn, unlistedLsn: this.unlistedLsn, hasRelations };
     changes.put(batch, appliedLsn);
@@ -580,8 +596,7 @@ export class PageStore implements PageReader {
     changes.clear();
     this.marker = marker;
     if (isSynced) this.flushed = marker;
-    if (appliedLsn - this.flushed.appliedLsn >= Math.max(UNFLUSHED_BYTES_MIN, db.flushBytes))
-      this.flushSoon();
+    if (this.isFlushDue) this.flushSoon();
     this.parts.forks.unwritten = false;
     this.parts.forks.trim();
   }

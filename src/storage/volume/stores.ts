@@ -117,6 +117,7 @@ export async function openStores(
       if (hasModes(log.history)) identity.markModes(); // the identity may be a new one
       identity.save(acceptor.identity, acceptor.readableLsn);
       const { learner, scl } = acceptor.state;
+      pages.flushAfterReplay(scl);
       if (learner)
         logger.error(
           {

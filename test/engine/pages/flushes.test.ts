@@ -48,6 +48,22 @@ describe('the flushes of a page store', () => {
     assert.equal((await directory.crashed(store, 'crashed')).appliedLsn, store.appliedLsn);
   });
 
+  it('come at the end of a replay, unless it was short', async () => {
+    const store = await directory.store('replaying');
+    importNothing(store);
+    const log = new WrittenLog(new Ingester(store, { secret: null }));
+    store.flushAfterReplay(log.message('other', Buffer.alloc(1024)));
+    log.flush();
+    assert.equal((await directory.crashed(store, 'short')).appliedLsn, START);
+    store.flushAfterReplay(log.message('other', Buffer.alloc(MIB)));
+    log.flush();
+    const end = store.appliedLsn;
+    await eventually('the flush', () => store.flushed.appliedLsn === end);
+    log.message('other', Buffer.alloc(MIB));
+    log.flush();
+    assert.equal((await directory.crashed(store, 'long')).appliedLsn, end);
+  });
+
   it('come after 32 MiB of WAL that leaves no pages here', async () => {
     const store = await directory.store('idle');
     importNothing(store);
