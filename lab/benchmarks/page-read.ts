@@ -3,6 +3,7 @@
  * storage node with a new store. PAGE_READS (2000) in each pass; the table has 256 kB for each.
  */
 import type { Figures } from '../../src/experiment.js';
+import { metricsAt, valueOf } from '../experiments/metrics.js';
 import type { LabBench } from '../servers/bench.js';
 import type { BuildCluster } from '../servers/build-cluster.js';
 import { useOf } from '../servers/processor-time.js';
@@ -19,6 +20,8 @@ const STRIDE = 32;
 /** Each pass has its own block within the stride. During the first, the daemons still compile their code. */
 const PASSES = { 'first reads': 0, 'later reads': 11 };
 const ROWS_PER_BLOCK = 61;
+/** The node's cache must hold both passes and the catalogs. A slightly smaller one would evict each page before its turn. */
+const NODE = { initdb: ['--storage-nodes=1'], storage: { pages: { pageCachePages: 2 * reads + 4096 } } };
 
 const SCHEMA = `create table account (id int, branch int, balance int, filler char(84)) with (autovacuum_enabled = off);
   insert into account select g, 1, 0, '' from generate_series(1, ${reads * STRIDE * ROWS_PER_BLOCK}) g;
@@ -30,6 +33,10 @@ const SCHEMA = `create table account (id int, branch int, balance int, filler ch
       loop perform from account where ctid = at; end loop;
       return extract(epoch from clock_timestamp() - begun) * 1e6 / ${reads};
     end $$`;
+
+async function cacheHits({ nodePorts }: BuildCluster): Promise<number> {
+  return valueOf(await metricsAt(nodePorts[0]!), 'aurora_storage_page_cache_hits_total');
+}
 
 /** Starts the stopped primary on an empty disk, and measures the passes. `source`: where the node finds the pages. */
 async function coldPasses(cluster: BuildCluster, source: string): Promise<Figures> {
@@ -63,14 +70,18 @@ const READS: Step<BuildCluster> = {
     await cluster.stopPrimary();
     const fromStore = await coldPasses(cluster, 'from the store');
     await cluster.stopPrimary();
-    return { ...fromStore, ...(await coldPasses(cluster, "from the node's cache")) };
+    const before = await cacheHits(cluster);
+    const fromCache = await coldPasses(cluster, "from the node's cache");
+    const hits = (await cacheHits(cluster)) - before;
+    if (!(hits >= 2 * reads))
+      throw new Error(`only ${hits} of ${2 * reads} pages came from the node's cache`);
+    return { ...fromStore, ...fromCache };
   },
 };
 
 /** Compares the elapsed time, and the processor time of both daemons, in microseconds for one page. */
 export async function pageReads(bench: LabBench, builds: readonly Build[]): Promise<Comparison> {
   const clusters: Record<string, BuildCluster> = {};
-  for (const { name, directory } of builds)
-    clusters[name] = await bench.clusterOf(directory, {}, { initdb: ['--storage-nodes=1'] });
+  for (const { name, directory } of builds) clusters[name] = await bench.clusterOf(directory, {}, NODE);
   return runSteps(clusters, [READS], ROUNDS);
 }

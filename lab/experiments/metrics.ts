@@ -4,7 +4,12 @@ export async function metricsAt(port: number): Promise<string> {
   return (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
 }
 
+/** Reads the first sample of a metric; NaN if there is none. */
+export function valueOf(metrics: string, name: string): number {
+  return Number(new RegExp(`^${name}(?:\\{[^}]*\\})? (\\S+)$`, 'm').exec(metrics)?.[1] ?? NaN);
+}
+
 /** Reads a metric, which is in seconds, as microseconds. */
 export function microseconds(metrics: string, name: string): number {
-  return Number(new RegExp(`^${name}(?:\\{[^}]*\\})? (\\S+)$`, 'm').exec(metrics)?.[1] ?? NaN) * 1e6;
+  return valueOf(metrics, name) * 1e6;
 }

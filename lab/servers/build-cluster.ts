@@ -47,6 +47,7 @@ export class BuildCluster {
   /** The socket's directory. */
   host = '';
   nodePids: number[] = [];
+  nodePorts: number[] = [];
   private primary: Compute = { name: '', port: 0 };
   private replica: Compute | null = null;
   private made = 0;
@@ -154,7 +155,7 @@ export class BuildCluster {
     await this.aurora('stop', `--mode=${mode}`, ...WAIT);
   }
 
-  /** Learns the pids of the nodes and the primary's address. Call it after `startAll`. */
+  /** Learns the pids and ports of the nodes, and the primary's address. Call it after `startAll`. */
   async findProcesses(): Promise<void> {
     const { socketDir, storage, computes } = await this.status();
     this.host = socketDir;
@@ -162,6 +163,7 @@ export class BuildCluster {
       if (pid === null) throw new DbError('LAB_NODE', `storage node ${id} does not run`);
       return pid;
     });
+    this.nodePorts = storage.map(({ port }) => port);
     this.primary = computes[0]!;
   }
 
