@@ -4,7 +4,7 @@ import path from 'node:path';
 import { Command, Errors, Flags, type Interfaces } from '@oclif/core';
 import { clusterDenied } from '../cluster/directory/layout.js';
 import type { ClusterManager } from '../cluster/manager/manager.js';
-import { DbError, ERRNO_WORDS, errnoWords, errorMessage } from '../engine/errors.js';
+import { DbError, errnoWords, errorMessage, failureMessage } from '../engine/errors.js';
 import { jsonText, printable } from '../engine/printable.js';
 import { withBranch, withHintFields, type HintedBranch } from './branch-hints.js';
 import { directoryHint } from './directory-hint.js';
@@ -250,13 +250,6 @@ export function logFilePath(file: string | undefined): string | undefined {
     throw new DbError('USAGE_LOG_FILE', `could not open log file "${file}": ${errnoWords(cause)}`, { cause });
   }
   return resolved;
-}
-
-/** Formats a system error as `cannot mkdir "/x": Permission denied`; other errors keep their message. */
-function failureMessage(err: Error): string {
-  const { code, syscall, path: file } = err as NodeJS.ErrnoException;
-  if (err instanceof DbError || !code || !ERRNO_WORDS[code] || !syscall || !file) return errorMessage(err);
-  return `cannot ${syscall} "${file}": ${ERRNO_WORDS[code]}`;
 }
 
 /**

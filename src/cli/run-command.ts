@@ -3,7 +3,7 @@
  * write errors on output, and hints for unknown commands.
  */
 import type { Hook, Interfaces } from '@oclif/core';
-import { errnoWords } from '../engine/errors.js';
+import { errnoWords, failureMessage } from '../engine/errors.js';
 import { ownRelease } from '../engine/package-root.js';
 import { printable } from '../engine/printable.js';
 import { proposal } from './proposal.js';
@@ -22,7 +22,15 @@ export async function runCommand({ loadOptions }: { loadOptions: Interfaces.Opti
   delete process.env['OCLIF_DISABLE_ENGINE_WARNING'];
   // psql writes its results itself and reports its own write errors.
   if (argv[0] !== 'psql') guardOutput();
+  process.on('uncaughtException', exitOn);
   await oclif.execute({ loadOptions: { ...loadOptions, version: ownRelease() }, args: asOclif(argv) });
+}
+
+/** For an error in a callback, which no command can catch. Node.js would print a line of the bundle, which may be very long. */
+function exitOn(err: unknown): never {
+  const text = process.env['DEBUG'] && err instanceof Error ? String(err.stack) : failureMessage(err);
+  process.stderr.write(`aurora: error: ${printable(text, '\n\t')}\n`);
+  process.exit(1);
 }
 
 /** pg_ctl also accepts options before these words. */

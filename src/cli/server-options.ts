@@ -99,7 +99,8 @@ function letters(found: ServerOptions, cluster: string, words: string[]): void {
 /** -d N (set_debug_options of postgres.c). */
 function debug(found: ServerOptions, level: number): void {
   set(found, 'log_min_messages', level > 0 ? `debug${level}` : 'notice');
-  if (level >= 1) Object.assign(found.settings, { log_connections: 'all', log_disconnections: 'on' });
+  // PostgreSQL 17 does not know "all".
+  if (level >= 1) Object.assign(found.settings, { log_connections: 'on', log_disconnections: 'on' });
   if (level >= 2) set(found, 'log_statement', 'all');
   if (level >= 3) set(found, 'debug_print_parse', 'on');
   if (level >= 4) set(found, 'debug_print_plan', 'on');

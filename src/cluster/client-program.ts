@@ -7,11 +7,17 @@ import { DbError } from '../engine/errors.js';
 import { Cluster } from './directory/cluster.js';
 
 /**
- * Finds the program in the cluster's PostgreSQL installation, or else in one of the default version. Throws
- * CLUSTER_NO_PROGRAM, and what findPostgres throws.
+ * Finds the program in the cluster's PostgreSQL installation, or else in one of the default version. `postgresMajor`
+ * chooses another of the cluster's installations. Throws CLUSTER_NO_PROGRAM, and what findPostgres throws.
  */
-export async function findProgram(name: string, home: string | undefined): Promise<string> {
-  const volume = home === undefined ? null : Cluster.use(home, ({ manifest }) => manifest.volume);
+export async function findProgram(
+  name: string,
+  home: string | undefined,
+  postgresMajor?: number,
+): Promise<string> {
+  let volume = home === undefined ? null : Cluster.use(home, ({ manifest }) => manifest.volume);
+  if (volume && postgresMajor !== undefined)
+    volume = { ...volume, postgresMajor, pgBindir: volume.pgBindirs?.[postgresMajor] ?? null };
   const progress = (line: string): void => void process.stderr.write(`${line}\n`);
   const { bindir } = volume
     ? (lastInstall(volume) ?? (await postgresOf(volume, { progress })))

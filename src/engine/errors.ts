@@ -79,6 +79,13 @@ export function errnoWords(err: unknown): string {
   return ERRNO_WORDS[(err as NodeJS.ErrnoException).code ?? ''] ?? errorMessage(err);
 }
 
+/** Formats a system error as `cannot mkdir "/x": Permission denied`; other errors keep their message. */
+export function failureMessage(err: unknown): string {
+  const { code, syscall, path: file } = (err ?? {}) as NodeJS.ErrnoException;
+  if (err instanceof DbError || !code || !ERRNO_WORDS[code] || !syscall) return errorMessage(err);
+  return `cannot ${syscall}${file ? ` "${file}"` : ''}: ${ERRNO_WORDS[code]}`;
+}
+
 /** Message of anything thrown, for logs and user output. */
 export function errorMessage(err: unknown): string {
   return err instanceof Error ? err.message : String(err);

@@ -31,6 +31,10 @@ export interface Major {
   readonly relpersistenceAt: number;
   /** Whether autovacuum has pg_class.relallfrozen and autovacuum_vacuum_max_threshold. */
   readonly hasFrozenCount: boolean;
+  /** Whether NOT NULL constraints have names, and rows in pg_constraint. */
+  readonly hasNamedNotNull: boolean;
+  /** Whether ANALYZE has the key word ONLY. */
+  readonly hasAnalyzeOnly: boolean;
   /** The options that keep initdb from enabling data checksums. */
   readonly withoutChecksums: readonly string[];
   /** The setting that limits the number of replication origins. */
@@ -53,6 +57,8 @@ export const MAJORS: readonly Major[] = [
     slotLostByWalLevel: 3,
     relpersistenceAt: 114,
     hasFrozenCount: false,
+    hasNamedNotNull: false,
+    hasAnalyzeOnly: false,
     withoutChecksums: [],
     originsSetting: 'max_replication_slots',
     unknownSettings: ['io_workers', 'idle_replication_slot_timeout'],
@@ -69,6 +75,8 @@ export const MAJORS: readonly Major[] = [
     slotLostByWalLevel: 4,
     relpersistenceAt: 118,
     hasFrozenCount: true,
+    hasNamedNotNull: true,
+    hasAnalyzeOnly: true,
     withoutChecksums: ['--no-data-checksums'],
     originsSetting: 'max_active_replication_origins',
     unknownSettings: [],

@@ -51,7 +51,7 @@ describe('the parser of server options', () => {
       log_statement_stats: 'on',
       log_statement: 'all',
       log_min_messages: 'debug2',
-      log_connections: 'all',
+      log_connections: 'on',
       log_disconnections: 'on',
     });
     assert.deepEqual(settings('-fs -f mergejoin -tpl -t executor'), {

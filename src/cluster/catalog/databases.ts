@@ -5,7 +5,7 @@ import type { DefaultServer } from '../../psql/connection/options.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import { assertIdentifier } from '../branches/own-password.js';
 import { inSession } from '../computes/own-session.js';
-import { sql } from '../computes/wire-sql.js';
+import { sql, stopConverting } from '../computes/wire-sql.js';
 import { defaultServer } from '../default-server.js';
 import { roleNamed } from './roles.js';
 import { inCatalog } from './session.js';
@@ -56,7 +56,10 @@ async function databaseNamed(wire: Wire, name: string): Promise<Database> {
 
 /** Unlike getDatabase(), it accepts a template. Throws DATABASE_UNKNOWN. */
 export async function assertDatabase(server: DefaultServer, name: string): Promise<void> {
-  const rows = await inSession(server, null, (wire) => sql(wire, 'select datname from pg_database'));
+  const rows = await inSession(server, null, async (wire) => {
+    await stopConverting(wire);
+    return sql(wire, 'select datname from pg_database');
+  });
   if (!rows.some(([one]) => one === name)) throw unknown(name);
 }
 

@@ -1,5 +1,6 @@
 /** Runs statements, and pipes COPY from one server to another. */
 import { DbError } from '../../engine/errors.js';
+import { majorOf, type Major } from '../../engine/majors.js';
 import type { ServerMessage } from '../../psql/connection/server-message.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import type { TextRow } from '../../psql/connection/wire-types.js';
@@ -19,6 +20,20 @@ export async function sql(wire: Wire, text: string): Promise<TextRow[]> {
   }
   if (error) throw error;
   return rows;
+}
+
+/** The server's own version: after an upgrade or its undoing, an earlier moment has another one than its branch. */
+export async function serverMajor(wire: Wire): Promise<Major> {
+  const [row] = await sql(wire, 'show server_version_num');
+  return majorOf({ postgresMajor: Math.floor(Number(row![0]) / 10_000) });
+}
+
+/**
+ * Makes the session exchange text as it is stored. A name in a shared catalog has the encoding of the database in which it
+ * was made, and a login needs those very bytes.
+ */
+export async function stopConverting(wire: Wire): Promise<void> {
+  await sql(wire, `set client_encoding = 'SQL_ASCII'`);
 }
 
 /**

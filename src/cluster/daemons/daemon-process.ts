@@ -158,8 +158,12 @@ export async function startDaemon(
       child.once('spawn', () => {
         // A tied daemon removes its files if this process is killed, so a file that is being written here at
         // that moment would be left behind.
-        if (!spec.isTied) writePid(pidFile(spec.runDir, spec.name), child.pid!);
-        spec.onSpawned?.();
+        try {
+          if (!spec.isTied) writePid(pidFile(spec.runDir, spec.name), child.pid!);
+          spec.onSpawned?.();
+        } catch (err) {
+          return reject(err);
+        }
         if (until === 'spawned') resolve({ pid: child.pid! });
         else if (enough?.aborted) onEnough();
       });

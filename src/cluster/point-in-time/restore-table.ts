@@ -9,7 +9,7 @@ import type { Wire } from '../../psql/connection/wire.js';
 import { defaultServer } from '../default-server.js';
 import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from './start.js';
 import { ownSession } from '../computes/own-session.js';
-import { copyBetween, sql } from '../computes/wire-sql.js';
+import { copyBetween, serverMajor, sql } from '../computes/wire-sql.js';
 
 const SUFFIX = '_restored';
 
@@ -69,7 +69,8 @@ export async function restoreTable(options: RestoreTableOptions): Promise<Restor
       done: done.signal,
     });
     const from = await open(server);
-    const table = await readTable(from, options.table);
+    const old = await readTable(from, options.table);
+    const table = (await serverMajor(to)).hasNamedNotNull ? old : withUnnamedNotNull(old);
     const as = await newName(to, table, options.as);
     progress?.(`copying ${table.schema}.${table.name} to ${as}`);
     await sql(to, `set search_path to ''; begin`);
@@ -186,6 +187,8 @@ interface Column {
   /** The state of the column's own sequence, with options for ALTER SEQUENCE; null: it has none. */
   readonly sequence: { readonly options: string; readonly value: string; readonly isCalled: boolean } | null;
   readonly comment: string | null;
+  /** Whether it is NOT NULL for the rows of the table itself, and for those of all its children too. */
+  readonly notNull: 'own rows' | 'all rows' | null;
 }
 
 interface Constraint {
@@ -195,6 +198,8 @@ interface Constraint {
   readonly definition: string;
   readonly isValid: boolean;
   readonly isInheritable: boolean;
+  /** The column of a NOT NULL constraint. PostgreSQL 17 has only Column.notNull. */
+  readonly column: string | null;
 }
 
 interface TableDefinition {
@@ -283,12 +288,24 @@ function forAllChildren(table: TableDefinition): TableDefinition {
     type === 'c' || type === 'n' ? isInheritable : !isKey(type),
   );
   const indexes = table.indexes.filter(({ isUnique }) => !isUnique);
+  const unnamed = table.columns.filter((one) => one.notNull === 'own rows' && !hasConstraint(table, one));
   const others = {
     'parent-only constraint':
-      table.constraints.length - constraints.length + table.indexes.length - indexes.length,
+      table.constraints.length - constraints.length + table.indexes.length - indexes.length + unnamed.length,
     ...table.others,
   };
   return { ...table, constraints, indexes, others };
+}
+
+/** For a server on which NOT NULL is only a property of the column, which holds for every row. */
+function withUnnamedNotNull(table: TableDefinition): TableDefinition {
+  const constraints = table.constraints.filter(({ type }) => type !== 'n');
+  const unchecked = table.constraints.filter(({ type, isValid }) => type === 'n' && !isValid).length;
+  return { ...table, constraints, others: { ...table.others, 'unvalidated NOT NULL constraint': unchecked } };
+}
+
+function hasConstraint({ constraints }: TableDefinition, { name }: Column): boolean {
+  return constraints.some(({ column }) => column === name);
 }
 
 function isKey(type: string): boolean {
@@ -308,6 +325,10 @@ async function readSequence(wire: Wire, name: string): Promise<NonNullable<Colum
 function definitionOf(oid: string): string {
   const count = (from: string): string => `(select count(*) from pg_catalog.${from})`;
   return `
+with recursive tree(oid) as (select ${oid}::oid union select inhrelid from pg_inherits join tree on inhparent = tree.oid),
+  not_null as (
+    select attrelid, attname from tree join pg_attribute on attrelid = tree.oid where attnotnull and not exists (
+      select from pg_constraint where conrelid = attrelid and contype = 'n' and conkey[1] = attnum and not convalidated))
 select json_build_object(
   'schema', quote_ident(n.nspname), 'name', quote_ident(c.relname), 'kind', c.relkind, 'persistence', c.relpersistence,
   'owner', quote_ident(pg_get_userbyid(c.relowner)), 'options', array_to_string(c.reloptions, ', '),
@@ -315,7 +336,6 @@ select json_build_object(
   'parents', (select string_agg(inhparent::regclass::text, ' and ' order by inhseqno) from pg_inherits where inhrelid = c.oid),
   'children', ${count('pg_inherits where inhparent = c.oid')},
   'withoutHistory', (
-    with recursive tree(oid) as (select c.oid union select inhrelid from pg_inherits join tree on inhparent = tree.oid)
     select string_agg(part.oid::regclass::text, ', ' order by part.relname) from tree join pg_class part using (oid)
     where part.relkind = 'f' or part.relpersistence = 'u'),
   'columns', coalesce((
@@ -325,12 +345,15 @@ select json_build_object(
       'default', pg_get_expr(d.adbin, d.adrelid), 'generated', a.attgenerated, 'identity', a.attidentity,
       'ownSequence', pg_get_serial_sequence(
         (case when c.relispartition and a.attidentity <> '' then pg_partition_root(c.oid) else c.oid::regclass end)::text, a.attname),
+      'notNull', (select case when count(*) = (select count(*) from tree) then 'all rows'
+        when bool_or(attrelid = c.oid) then 'own rows' end from not_null where attname = a.attname),
       'comment', col_description(c.oid, a.attnum)) order by a.attnum)
     from pg_attribute a join pg_type t on t.oid = a.atttypid left join pg_attrdef d on d.adrelid = a.attrelid and d.adnum = a.attnum
     where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped), '[]'),
   'constraints', coalesce((
     select json_agg(json_build_object('name', quote_ident(conname), 'type', contype, 'definition', pg_get_constraintdef(oid), 'isValid', convalidated,
-      'isInheritable', not connoinherit)
+      'isInheritable', not connoinherit,
+      'column', (select quote_ident(attname) from pg_attribute where contype = 'n' and attrelid = conrelid and attnum = conkey[1]))
       order by contype <> 'p', conname)
     from pg_constraint where conrelid = c.oid), '[]'),
   'indexes', coalesce((
@@ -349,8 +372,12 @@ from pg_class c join pg_namespace n on n.oid = c.relnamespace where c.oid = ${oi
 }
 
 /** Returns the statement that runs before the copy: the table, with its constraints on single rows. */
-function createTable({ columns, constraints, options }: TableDefinition, as: string): string {
-  const parts = columns.map((column) => `${column.name} ${columnText(column)}`);
+function createTable(table: TableDefinition, as: string): string {
+  const { columns, constraints, options } = table;
+  const parts = columns.map((column) => {
+    const isNotNull = column.notNull === 'all rows' && !hasConstraint(table, column);
+    return `${column.name} ${columnText(column)}${isNotNull ? ' not null' : ''}`;
+  });
   for (const { name, type, definition, isValid } of constraints)
     if ((type === 'c' || type === 'n') && isValid) parts.push(`constraint ${name} ${definition}`);
   return `create table ${as} (${parts.join(', ')})${options ? ` with (${options})` : ''}`;

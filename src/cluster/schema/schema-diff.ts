@@ -15,8 +15,8 @@ import type { Cancellation } from '../daemons/interrupt.js';
 import { defaultServer } from '../default-server.js';
 import { DEFAULT_EXPIRES_MS, startSessionPointInTime } from '../point-in-time/start.js';
 import { inSession } from '../computes/own-session.js';
-import { sql } from '../computes/wire-sql.js';
-import { dumpSchema } from './schema-dump.js';
+import { serverMajor, sql, stopConverting } from '../computes/wire-sql.js';
+import { dumpSchema, withoutVersion } from './schema-dump.js';
 
 export interface DiffedDatabase {
   readonly database: string;
@@ -61,10 +61,14 @@ export async function schemaDiff(options: DiffOptions): Promise<DiffedDatabase[]
 export async function schemaOf(branch: string, database: string, options: DumpOptions): Promise<string> {
   const done = new AbortController();
   try {
-    const pgDump = await findProgram('pg_dump', options.root);
     const server = await serverOf(await splitBranchAt(options.root, branch), options, done.signal);
     await assertDatabase(server, database);
-    return await dumpSchema(pgDump, server, database, options.withoutSecrets);
+    return await dumpSchema(
+      await pgDumpFor([server], options.root),
+      server,
+      database,
+      options.withoutSecrets,
+    );
   } finally {
     done.abort();
   }
@@ -73,8 +77,8 @@ export async function schemaOf(branch: string, database: string, options: DumpOp
 async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedDatabase[]> {
   const { root, from, to, database } = options;
   const sides = [await splitBranchAt(root, from), await splitBranchAt(root, to)];
-  const pgDump = await findProgram('pg_dump', root);
   const servers = await Promise.all(sides.map((side) => serverOf(side, options, done)));
+  const pgDump = await pgDumpFor(servers, root);
   const lists = await Promise.all(servers.map((server) => inSession(server, null, databasesOf)));
   const names = database === null ? [...new Set(lists.flat())].sort() : [database];
   // It may be a template, which the lists leave out.
@@ -86,7 +90,7 @@ async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedD
       servers.map((server, i) =>
         // A database that only one side has is all difference.
         lists[i]!.includes(name) || !lists.flat().includes(name)
-          ? dumpSchema(pgDump, server, name, options.withoutSecrets)
+          ? dumpSchema(pgDump, server, name, options.withoutSecrets).then(withoutVersion)
           : '',
       ),
     );
@@ -97,6 +101,12 @@ async function compare(options: DiffOptions, done: AbortSignal): Promise<DiffedD
     diffs.push({ database: name, patch });
   }
   return diffs;
+}
+
+/** That of the latest version among them, which reads them all, and prints the same schema in the same way. */
+async function pgDumpFor(servers: readonly DefaultServer[], root: string): Promise<string> {
+  const majors = await Promise.all(servers.map((server) => inSession(server, null, serverMajor)));
+  return findProgram('pg_dump', root, Math.max(...majors.map(({ postgresMajor }) => postgresMajor)));
 }
 
 /** Returns a running server for one side. If that is a point-in-time compute, it stops when `done` fires. */
@@ -121,6 +131,7 @@ async function serverOf(
 
 /** Databases that take connections, without templates. */
 async function databasesOf(wire: Wire): Promise<string[]> {
+  await stopConverting(wire);
   const rows = await sql(
     wire,
     'select datname from pg_catalog.pg_database where datallowconn and not datistemplate order by datname',

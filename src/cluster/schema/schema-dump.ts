@@ -6,6 +6,7 @@ import { sessionOptions, SUPERUSER_SESSION_SETTINGS } from '../../compute/postgr
 import { DbError, errorMessage } from '../../engine/errors.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
+import { bytesOf } from '../../psql/text/text.js';
 
 const OPTIONS = [
   '--schema-only',
@@ -31,6 +32,11 @@ function dropSecrets(dump: string): string {
   return entries.filter((entry) => !/^--\n.*; Type: (?:USER MAPPING|SUBSCRIPTION); /.test(entry)).join('');
 }
 
+/** Removes the comment that names the server's version, which is no part of the schema. */
+export function withoutVersion(dump: string): string {
+  return dump.replace(/^-- Dumped from database version .*\n/m, '');
+}
+
 /** Throws SQL_FAILED in pg_dump's words. */
 export async function dumpSchema(
   pgDump: string,
@@ -38,17 +44,17 @@ export async function dumpSchema(
   database: string,
   withoutSecrets: boolean,
 ): Promise<string> {
-  // As an argument, a name with "=" in it would be taken for a connection string.
+  // Only a URI can have a name that is not UTF-8.
+  const uri = `postgresql:///${bytesOf(database).toString('hex').replace(/../g, '%$&')}`;
   const env = {
     ...serverEnvironment(),
     PGHOST: host,
     PGPORT: String(port),
     PGUSER: user,
-    PGDATABASE: database,
     PGOPTIONS: sessionOptions(SUPERUSER_SESSION_SETTINGS),
   };
   try {
-    const { stdout } = await promisify(execFile)(pgDump, OPTIONS, {
+    const { stdout } = await promisify(execFile)(pgDump, [...OPTIONS, uri], {
       env,
       maxBuffer: constants.MAX_STRING_LENGTH,
     });

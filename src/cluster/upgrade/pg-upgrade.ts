@@ -18,6 +18,7 @@ import { relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import { serverEnvironment } from '../../net/daemon/environment.js';
 import { isAlive } from '../../net/daemon/pid-file.js';
+import { signalTo } from '../daemons/daemon-process.js';
 import { exportCluster } from '../export/export.js';
 import type { Survey } from './survey.js';
 
@@ -111,7 +112,7 @@ export async function runPgUpgrade(space: Workspace): Promise<string[]> {
       stdio: ['ignore', file.fd, file.fd],
       detached: true,
     });
-    const interrupt = (): void => void process.kill(-child.pid!, 'SIGTERM');
+    const interrupt = (): void => signalTo(-child.pid!, 'SIGTERM');
     signal.addEventListener('abort', interrupt);
     const [status] = await once(child, 'exit').finally(() => signal.removeEventListener('abort', interrupt));
     signal.throwIfAborted();
@@ -174,5 +175,5 @@ async function failure(space: Workspace, said: string): Promise<DbError> {
 /** A pg_upgrade that was interrupted leaves its server running. */
 function endServer(dataDir: string): void {
   const pid = Number.parseInt(readIfThere(path.join(dataDir, 'postmaster.pid')) ?? '', 10);
-  if (pid > 0 && isAlive(pid)) process.kill(pid, 'SIGQUIT');
+  if (pid > 0 && isAlive(pid)) signalTo(pid, 'SIGQUIT');
 }

@@ -7,7 +7,7 @@ import { parseLsn, type Lsn } from '../../../engine/lsn.js';
 import type { DefaultServer } from '../../../psql/connection/options.js';
 import type { ServerMessage } from '../../../psql/connection/server-message.js';
 import type { Wire } from '../../../psql/connection/wire.js';
-import { sql } from '../../computes/wire-sql.js';
+import { sql, stopConverting } from '../../computes/wire-sql.js';
 import { inSession, ownSession } from '../../computes/own-session.js';
 import { scriptError, serverError } from './errors.js';
 import { stepsOf } from './statements.js';
@@ -64,11 +64,15 @@ export async function flushCommits(wire: Wire): Promise<Lsn> {
  * would wait for its locks.
  */
 export async function rollBackPrepared(server: DefaultServer): Promise<void> {
-  const prepared = await inSession(server, null, (wire) =>
-    sql(wire, 'select database, gid from pg_catalog.pg_prepared_xacts'),
-  );
+  const prepared = await inSession(server, null, async (wire) => {
+    await stopConverting(wire);
+    return sql(wire, 'select database, gid from pg_catalog.pg_prepared_xacts');
+  });
   for (const [database, gid] of prepared)
-    await inSession(server, database!, (wire) => sql(wire, `rollback prepared ${pg.escapeLiteral(gid!)}`));
+    await inSession(server, database!, async (wire) => {
+      await stopConverting(wire);
+      await sql(wire, `rollback prepared ${pg.escapeLiteral(gid!)}`);
+    });
 }
 
 async function connectAt(line: number, server: DefaultServer, database: string): Promise<Wire> {

@@ -11,7 +11,7 @@ import { isDbError } from '../../../engine/errors.js';
 import type { DefaultServer } from '../../../psql/connection/options.js';
 import type { Wire } from '../../../psql/connection/wire.js';
 import { inSession } from '../../computes/own-session.js';
-import { sql } from '../../computes/wire-sql.js';
+import { serverMajor, sql, stopConverting } from '../../computes/wire-sql.js';
 import { Cluster } from '../../directory/cluster.js';
 
 /** A sample of 3,000 rows, as in the second stage of `vacuumdb --analyze-in-stages`. Storage must send its pages. */
@@ -23,17 +23,20 @@ const DATABASES = `select datname, datallowconn from pg_database
 
 /**
  * The tables that have statistics, and whether the script has analyzed them. A foreign table and its ancestors
- * are left out, because their sample would come from another server.
+ * are left out, because their sample would come from another server. Partitions follow their parents, whose ANALYZE
+ * may include them.
  */
 const TABLES = `with recursive remote(oid) as (
     select ftrelid from pg_foreign_table union select inhparent from pg_inherits join remote on inhrelid = oid)
   select oid::regclass, pg_stat_get_last_analyze_time(oid) >= pg_postmaster_start_time() from pg_class
   where relkind in ('r', 'm', 'p') and relpersistence <> 't'
-    and oid in (select starelid from pg_statistic) and oid not in (select oid from remote)`;
+    and oid in (select starelid from pg_statistic) and oid not in (select oid from remote)
+  order by (select count(*) from pg_partition_ancestors(oid))`;
 
 /** For all databases, since a script can reach any through dblink. Autovacuum must be off. Throws SQL_FAILED. */
 export function renewStatistics(server: DefaultServer, warn: (line: string) => void): Promise<void> {
   return inSession(server, null, async (wire) => {
+    await stopConverting(wire);
     for (const [database, isOpen] of await sql(wire, DATABASES)) {
       const allow = `alter database ${pg.escapeIdentifier(database!)} allow_connections`;
       // Its owner can open it again.
@@ -54,10 +57,11 @@ async function renewInDatabase(wire: Wire): Promise<string[]> {
     wire,
     'set synchronous_commit = off; delete from pg_statistic; delete from pg_statistic_ext_data',
   );
+  const analyze = (await serverMajor(wire)).hasAnalyzeOnly ? 'analyze only' : 'analyze';
   const failed: string[] = [];
   for (const [table, isAnalyzed] of tables) {
     const target = isAnalyzed === 't' ? usual : Math.min(usual, QUICK_TARGET);
-    await sql(wire, `set default_statistics_target = ${target}; analyze only ${table}`).catch(
+    await sql(wire, `set default_statistics_target = ${target}; ${analyze} ${table}`).catch(
       (err: unknown) => {
         if (wire.isLost || !isDbError(err, 'SQL_FAILED')) throw err;
         failed.push(table!);
