@@ -345,7 +345,6 @@ describe('connection parameters of docs/CLIENTS.md', function () {
       'krbsrvname',
       'gsslib',
       'require_auth',
-      'sslcrl',
       'sslcertmode',
       'sslnegotiation',
       'ssl_min_protocol_version',

@@ -1,9 +1,11 @@
 /** sslmode: we encrypt, check and refuse the same connections as libpq. */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { createPrivateKey } from 'node:crypto';
 import { promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { promisify } from 'node:util';
 import { CertificateAuthority } from '../../src/cluster/tls/certificates.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { findPostgres, giveTo } from '../../src/compute/postgres/install.js';
@@ -131,6 +133,43 @@ describe('sslmode', function () {
     await certified(`sslcert=${cert} sslkey=${locked} sslpassword='pass word'`, {}, { stdout: 't\n' });
     await certified('', home, { stdout: 't\n' });
     await certified('sslmode=verify-full', home, { stdout: 't\n' });
+  });
+
+  it('root.crl, sslcrl, sslcrldir: a revoked certificate is refused', async () => {
+    const at = (name: string): string => path.join(directory, name);
+    const openssl = (words: string): Promise<unknown> =>
+      promisify(execFile)('openssl', words.split(' '), { cwd: directory });
+    const ca = (of: string, words: string): Promise<unknown> =>
+      openssl(`ca -config ca.conf -cert ${of}/ca.crt -keyfile ${of}/ca.key ${words}`);
+    await fs.writeFile(at('ca.conf'), '[ca]\ndefault_ca=d\n[d]\ndatabase=index\ndefault_md=sha256\n');
+    await fs.writeFile(at('index'), '');
+    for (const name of ['good', 'bad', 'empty', 'revoked/.postgresql'])
+      await fs.mkdir(at(name), { recursive: true });
+    await ca('other', '-gencrl -crldays 1 -out other.crl');
+    await ca('.', '-gencrl -crldays 1 -out good/list.crl');
+    await ca('.', '-revoke node-1.pem');
+    await ca('.', '-gencrl -crldays 1 -out bad/list.crl');
+    await openssl('rehash good bad');
+    await fs.copyFile(at('bad/list.crl'), at('revoked/.postgresql/root.crl'));
+    const both = await Promise.all(['other.crl', 'good/list.crl'].map((name) => fs.readFile(at(name))));
+    await fs.writeFile(at('both.crl'), Buffer.concat(both));
+    const HOME = at('revoked');
+    for (const [more, status] of [
+      [{ HOME }, 2],
+      [{ HOME, PGSSLMODE: 'require' }, 2],
+      [{ HOME, PGSSLCRLDIR: at('good') }, 0],
+      [{ PGSSLCRL: at('both.crl') }, 0],
+      [{ PGSSLCRL: at('bad/list.crl') }, 2],
+      [{ PGSSLCRL: at('other.crl') }, 2],
+      [{ PGSSLCRL: at('absent.crl') }, 0],
+      [{ PGSSLCRLDIR: at('bad') }, 2],
+      [{ PGSSLCRLDIR: at('empty') }, 2],
+    ] as const) {
+      const own = { PGSSLMODE: 'verify-full', PGSSLROOTCERT: root, ...more };
+      const invocation = { args: ['-X', '-c', QUERY], env: own };
+      const [real, ours] = await Promise.all([runReal(invocation, env), runOurs(invocation, env)]);
+      assert.deepEqual([real.status, ours.status], [status, status], JSON.stringify(more) + ours.stderr);
+    }
   });
 
   it('sslrootcert=system: the CAs that Node.js has, for verify-full only', async () => {

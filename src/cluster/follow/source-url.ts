@@ -1,5 +1,6 @@
 /** Turns the URL that a user gives into a connection string that a daemon can use without the user's environment. */
 import { createHmac } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { SHIPPER_NAME } from '../../compute/postgres/settings.js';
 import { eachServer, SECRET_CHECK_SETTING, secretCheck } from '../../compute/replication/source.js';
@@ -10,6 +11,7 @@ import { loadSecret } from '../../net/secret.js';
 import { isConnectionString, type ConnectionParameters } from '../../psql/connection/connection-string.js';
 import { resolveConnection } from '../../psql/connection/options.js';
 import { passwordFromFile } from '../../psql/connection/passfile.js';
+import { revocationFile } from '../../psql/connection/tls-options.js';
 import type { ClusterLayout } from '../directory/layout.js';
 
 const UNDEFINED_OBJECT = '42704';
@@ -40,6 +42,7 @@ export async function resolveSource(url: string, options: SourceOptions): Promis
   const stored = servers.flatMap((server) =>
     [dbname, 'replication'].map((database) => ({ ...server, database, user })),
   );
+  const revoked = revocationFile(given, env);
   const parameters = {
     host: servers.map(({ host }) => host).join(','),
     port: servers.map(({ port }) => port).join(','),
@@ -49,6 +52,8 @@ export async function resolveSource(url: string, options: SourceOptions): Promis
     connect_timeout: given.connect_timeout,
     sslmode: target.ssl,
     sslrootcert: given.sslrootcert === 'system' ? 'system' : absolute(given.sslrootcert),
+    sslcrl: absolute(given.sslcrl ?? (revoked && existsSync(revoked) ? revoked : undefined)),
+    sslcrldir: absolute(given.sslcrldir),
     sslcert: absolute(given.sslcert),
     sslkey: absolute(given.sslkey),
     password: stored.reduce<string | undefined>(

@@ -21,6 +21,8 @@ const ENVIRONMENT = {
   load_balance_hosts: 'PGLOADBALANCEHOSTS',
   sslmode: 'PGSSLMODE',
   sslrootcert: 'PGSSLROOTCERT',
+  sslcrl: 'PGSSLCRL',
+  sslcrldir: 'PGSSLCRLDIR',
   sslcert: 'PGSSLCERT',
   sslkey: 'PGSSLKEY',
   sslpassword: '',

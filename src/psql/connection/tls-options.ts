@@ -8,6 +8,10 @@ import type { ConnectionParameters } from './connection-string.js';
 const MODES = ['disable', 'allow', 'prefer', 'require', 'verify-ca', 'verify-full'] as const;
 export type SslMode = (typeof MODES)[number];
 
+const LIST = /-----BEGIN X509 CRL-----[^]*?-----END X509 CRL-----/g;
+/** The names that "openssl rehash" gives. */
+const HASHED_LIST = /^[0-9a-f]{8}\.r\d+$/;
+
 /** Parses sslmode. Throws USAGE_CONNECTION for an unknown mode, and for a weak one with sslrootcert=system. */
 export function sslMode({ sslmode, sslrootcert }: ConnectionParameters): SslMode {
   const isSystem = sslrootcert === 'system';
@@ -35,7 +39,7 @@ export function tlsOptions(
   given: ConnectionParameters,
   env: NodeJS.ProcessEnv,
 ): TlsOptions {
-  const directory = `${env['HOME'] ?? os.homedir()}/.postgresql`;
+  const directory = usersDirectory(env);
   const certificate = read(given.sslcert, `${directory}/postgresql.crt`);
   const own: TlsOptions = certificate
     ? {
@@ -57,7 +61,34 @@ export function tlsOptions(
   // As libpq: "require" verifies too where a root certificate is at hand.
   if (!verifies && (root === null || mode !== 'require')) return { ...own, rejectUnauthorized: false };
   const checksName = mode === 'verify-full' ? {} : { checkServerIdentity: () => undefined };
-  return { ...own, ca: root!, rejectUnauthorized: true, ...checksName };
+  const crl = revocationLists(given, env, root!);
+  return { ...own, ca: root!, ...(crl && { crl }), rejectUnauthorized: true, ...checksName };
+}
+
+function usersDirectory(env: NodeJS.ProcessEnv): string {
+  return `${env['HOME'] ?? os.homedir()}/.postgresql`;
+}
+
+/** The file of revoked certificates that applies, whether or not it exists. */
+export function revocationFile(given: ConnectionParameters, env: NodeJS.ProcessEnv): string | undefined {
+  return given.sslcrl ?? (given.sslcrldir === undefined ? `${usersDirectory(env)}/root.crl` : undefined);
+}
+
+/**
+ * Returns null if revocations are not checked. As in libpq, that is so if the file cannot be loaded; otherwise each
+ * authority of the chain needs a list. Throws USAGE_CONNECTION if there is none at all.
+ */
+function revocationLists(given: ConnectionParameters, env: NodeJS.ProcessEnv, root: Buffer): string[] | null {
+  const [file, directory] = [revocationFile(given, env), given.sslcrldir];
+  const textOf = (name: string): string => read(undefined, name)?.toString() ?? '';
+  const text = file === undefined ? '' : textOf(file);
+  if (file !== undefined && !/-----BEGIN (X509 CRL|CERTIFICATE)-----/.test(text)) return null;
+  const names = directory !== undefined && fs.existsSync(directory) ? fs.readdirSync(directory) : [];
+  const hashed = names.filter((name) => HASHED_LIST.test(name)).map((name) => textOf(`${directory}/${name}`));
+  // Node.js reads only the first list of each text.
+  const lists = [root.toString(), text, ...hashed].join('\n').match(LIST);
+  if (lists) return lists;
+  throw new DbError('USAGE_CONNECTION', `there is no certificate revocation list in "${directory ?? file}"`);
 }
 
 /** A file that was named must exist; one at its default location may be missing. */
