@@ -10,10 +10,17 @@ import { connectionString } from './source-url.js';
 
 const PROGRESS = /^ *(\d+)\/(\d+) kB /;
 const SAID_LINES_MAX = 10;
+/**
+ * Becomes the program, and ends its process group when the standard input closes, as it does however we die.
+ * pg_basebackup streams WAL in a second process, which would otherwise continue for good.
+ */
+const WHILE_WE_LIVE = 'exec 3<&0; (read -r _ <&3; kill 0) >/dev/null 2>&1 & exec "$@" </dev/null 3<&-';
 
 export interface BackupOptions {
   readonly install: PgInstall;
   readonly connection: string;
+  /** The application_name of its sessions. */
+  readonly name: string;
   /** The directories of the source's tablespaces. */
   readonly tablespaces: readonly string[];
   readonly checkpoint: 'fast' | 'spread';
@@ -31,7 +38,7 @@ export async function takeBaseBackup(directory: string, options: BackupOptions):
   const escaped = (file: string): string => file.replaceAll('=', '\\=');
   const args = [
     `--pgdata=${dataDir}`,
-    `--dbname=${connectionString({ ...parameters, target_session_attrs: 'primary' })}`,
+    `--dbname=${connectionString({ ...parameters, application_name: options.name, target_session_attrs: 'primary' })}`,
     `--checkpoint=${checkpoint}`,
     ...(maxRate === undefined ? [] : [`--max-rate=${maxRate}`]),
     ...tablespaces.map((from, i) => `--tablespace-mapping=${escaped(from)}=${escaped(`${directory}/${i}`)}`),
@@ -44,13 +51,14 @@ export async function takeBaseBackup(directory: string, options: BackupOptions):
     LC_ALL: 'C',
     ...(password !== undefined && { PGPASSWORD: password }),
   };
-  const child = spawn(path.join(install.bindir, 'pg_basebackup'), args, {
+  const program = path.join(install.bindir, 'pg_basebackup');
+  const child = spawn('/bin/sh', ['-c', WHILE_WE_LIVE, 'sh', program, ...args], {
     env,
-    stdio: ['ignore', 'ignore', 'pipe'],
-    // Its own process group, so that the process which streams its WAL can be ended with it.
-    detached: true,
+    stdio: ['pipe', 'ignore', 'pipe'],
+    detached: true, // for a process group of its own
   });
-  const end = (): void => void (child.exitCode === null && child.pid && process.kill(-child.pid, 'SIGTERM'));
+  const end = (): void => void child.stdin.destroy();
+  child.once('exit', end);
   signal?.addEventListener('abort', end);
   const said: string[] = [];
   let rest = '';
@@ -60,7 +68,7 @@ export async function takeBaseBackup(directory: string, options: BackupOptions):
     for (const line of lines) {
       const [, done, total] = PROGRESS.exec(line) ?? [];
       if (done !== undefined) options.onProgress(Number(done), Number(total));
-      else if (/error|warning|detail/i.test(line) && said.length < SAID_LINES_MAX) said.push(line);
+      else if (/error|warning|detail|^sh: /i.test(line) && said.length < SAID_LINES_MAX) said.push(line);
     }
   });
   const [code] = (await once(child, 'close').finally(() => signal?.removeEventListener('abort', end))) as [

@@ -16,6 +16,7 @@ import { assertEmpty } from '../directory/new-directory.js';
 import { assertPortFree } from '../ports.js';
 import { adaptSettings } from './backup-settings.js';
 import { takeBaseBackup } from './base-backup.js';
+import { advancingSlot } from './copy-slot.js';
 import { releaseSlot } from './follower.js';
 import { checkSecret, ownSlot, resolveSource, type SourceOptions } from './source-url.js';
 import { surveySource } from './survey.js';
@@ -67,8 +68,11 @@ export async function copySource(options: FirstCopyOptions): Promise<CreatedClus
     await fs.mkdir(directory, { recursive: true, mode: 0o700 });
     const onProgress = (done: number, total: number): void =>
       meter?.report({ what: 'copying the source', done, total, unit: 'kB' });
-    const wanted = { install, connection, tablespaces, checkpoint, maxRate, signal, onProgress };
-    const dataDir = await takeBaseBackup(directory, wanted).finally(() => meter?.end());
+    const { slot } = source;
+    const wanted = { install, connection, name: slot, tablespaces, checkpoint, maxRate, signal, onProgress };
+    const dataDir = await advancingSlot(source, warn, () =>
+      takeBaseBackup(directory, wanted).finally(() => meter?.end()),
+    );
     await adaptSettings(dataDir, { install, major, scratch, warn });
     const files = await bundlesOf(secret, dataDir, (file) =>
       warn(`warning: ${file} is too large to be taken along`),

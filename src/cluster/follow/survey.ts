@@ -2,15 +2,11 @@
 import type pg from 'pg';
 import { findPostgres, type FindOptions, type PgInstall } from '../../compute/postgres/install.js';
 import { inventoryOf, LIBC_LOCALE } from '../../compute/postgres/inventory.js';
-import { sessionOptions } from '../../compute/postgres/session-settings.js';
+import { openSession } from '../../compute/settings/source-session.js';
 import { FOLLOWER_NAME } from '../../compute/replication/source.js';
 import { DbError } from '../../engine/errors.js';
 import { MAJORS_TEXT, majorWith, type Major } from '../../engine/majors.js';
-import { connect } from '../../psql/connection/connect.js';
-import { resolveConnection } from '../../psql/connection/options.js';
 import { surveyServer } from '../create/import-survey.js';
-
-const SESSION = ['search_path=pg_catalog', 'default_transaction_read_only=on'];
 
 const SERVER = `select current_setting('server_version_num')::int as version,
   current_setting('max_slot_wal_keep_size') as "slotLimit",
@@ -51,13 +47,7 @@ export interface SurveyOptions extends Pick<FindOptions, 'bindir' | 'user' | 'pr
 
 /** Throws FOLLOW_OBSTACLE, PSQL_CONNECT, and as findPostgres(). */
 export async function surveySource(connection: string, options: SurveyOptions): Promise<SourceSurvey> {
-  const common = { applicationName: 'aurora follow', sessionOptions: sessionOptions(SESSION) };
-  const target = resolveConnection({ ...common, dbname: connection }, {}, null);
-  const open = async (database = target.database): Promise<pg.Client> => {
-    const client = await connect({ ...target, database, wish: 'primary' }, { neverPassword: true });
-    client.on('error', () => undefined); // the query in progress throws the same error
-    return client;
-  };
+  const open = (database?: string): Promise<pg.Client> => openSession({ connection }, database);
   const first = await open();
   const { server, major } = await describe(first).finally(() => first.end());
   const install = await findPostgres({ ...options, postgresMajor: major.postgresMajor });
