@@ -66,7 +66,8 @@ function coalescePage(
   const built = kept
     ? { ...kept, deltas: -1 }
     : builder.build(key, due.key, store.appliedLsn, oldestVisible(fork, blkno), bulk);
-  if (built.deltas !== 0) putImage(store, batch, key, built);
+  const stored = built.deltas === 0 ? 0 : putImage(store, batch, key, built);
+  if (stored > 0) fork.sizes.set(blkno, stored);
   if (due.isCold && !kept) queue.base(queue.page(fork, blkno));
   else queue.coalesced(fork, blkno, built.page, built.version);
   if (built.deltas === 0) return 0;
@@ -96,15 +97,17 @@ function coalesceSlru(
 
 /**
  * Skips a page that has not changed since the horizon. That part of the history is left to garbage collection,
- * which may be at work on it.
+ * which may be at work on it. Returns the size of the row; 0: none was put.
  */
 function putImage(
   store: PageStore,
   batch: RocksBatch,
   key: VersionedKey,
   built: Pick<BuiltPage, 'page' | 'version'>,
-): void {
-  if (built.version <= store.horizon) return;
-  batch.put(key.set(built.version, Kind.coalesced), encodeImage(built.page, encoded));
+): number {
+  if (built.version <= store.horizon) return 0;
+  const image = encodeImage(built.page, encoded);
+  batch.put(key.set(built.version, Kind.coalesced), image);
   store.parts.counters.imagesCoalesced++;
+  return key.bytes.length + image.length;
 }

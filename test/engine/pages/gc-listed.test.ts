@@ -182,7 +182,9 @@ describe('garbage collection, with its list of changes,', function () {
         assert.ok(Math.max(...lengths) <= 2 * HEAVY + 1, `${Math.max(...lengths)} rows`);
       else assert.ok(lengths.reduce((sum, rows) => sum + rows) / lengths.length < 1.25 * HEAVY);
       assert.ok(total.versionsRemoved > (blocks * batches) / 2, JSON.stringify(total));
-      assert.ok(total.keysVisited < 1.2 * total.versionsRemoved, JSON.stringify(total));
+      // After each restart a page that changes is visited once, to find its size. Its chain is half grown on average.
+      const measured = ((batches / restartEvery) * blocks * HEAVY) / 2;
+      assert.ok(total.keysVisited < 1.2 * total.versionsRemoved + measured, JSON.stringify(total));
       await directory.close(store);
     });
 

@@ -1,7 +1,8 @@
 /**
  * The change list: one row for each batch of ingest, written with it, under the LSN where it ends. It lists
- * the forks and facts that have new versions, and the pages with a new base version or many deltas, so that garbage
- * collection visits only what it can shrink. Images that are written between batches get rows too. A row is removed when all its
+ * the forks and facts that have new versions, and the pages with a new base version, many deltas or a chain that
+ * may be too large (versions/chain-sizes.ts), so that garbage collection visits only what it can shrink. Images that are
+ * written between batches get rows too, as do pages that a pass has to visit again. A row is removed when all its
  * entries have been collected as of a horizon at or after its LSN.
  *
  *   head      05 zero:4               rows at or before this LSN are gone: u64
@@ -36,7 +37,7 @@ const SPACE_KEY = 5;
 export class ChangeList {
   /** Counts rows, so that a caller can check whether it has listed an object in the current one. */
   row = 1;
-  private bytes = Buffer.allocUnsafeSlow(BYTES);
+  private bytes: Buffer;
   private end = 0;
   /** Offset of the entry that is being written. */
   private entry = 0;
@@ -44,6 +45,11 @@ export class ChangeList {
   private first = 0;
   private last = -1;
   private before = 0;
+
+  /** `bytes`: the expected length of a row. */
+  constructor(bytes = BYTES) {
+    this.bytes = Buffer.allocUnsafeSlow(bytes);
+  }
 
   /** Lists a fork or a fact: `name` precedes the LSN in its keys. */
   thing(name: Buffer): void {

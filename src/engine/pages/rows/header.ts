@@ -101,12 +101,12 @@ export function goneError(what: string, at: Lsn, horizon: Lsn): DbError {
 }
 
 // The marker: how far the WAL is ingested. Written in the same batch as the versions that it covers. Value:
-// applied LSN u64, start of the last record u64, LSN up to which changes may not be listed u64, and a byte
-// that says whether the list of relations is complete.
+// applied LSN u64, start of the last record u64, LSN up to which changes may not be listed u64, a byte
+// that says whether the list of relations is complete, and a byte of 0.
 //
 // Releases without a list of changes write only the first two fields, even into a store that has such a list.
-// Releases without a list of relations write the first three. So the marker's length shows which list is
-// missing.
+// Releases without a list of relations write the first three, and those that do not list large chains
+// (versions/chain-sizes.ts) the first four. So the marker's length shows what is missing.
 
 /** The position of ingest. */
 export interface Position {
@@ -131,19 +131,19 @@ export const EMPTY_MARKER: Marker = {
 
 const UNLISTED_AT = 16;
 const RELATIONS_AT = 24;
-const LENGTH = 25;
+const LENGTH = 26;
 
 export function readMarker(db: Rocks): Marker {
   const value = db.get(markerKey());
   if (!value) return EMPTY_MARKER;
   const appliedLsn = readLsn(value, 0);
-  const unlistedLsn = value.length < RELATIONS_AT ? appliedLsn : readLsn(value, UNLISTED_AT);
+  const unlistedLsn = value.length < LENGTH ? appliedLsn : readLsn(value, UNLISTED_AT);
   const hasRelations = value[RELATIONS_AT] === 1;
   return { appliedLsn, lastRecordLsn: readLsn(value, 8), unlistedLsn, hasRelations };
 }
 
 export function putMarker(batch: RocksBatch, marker: Marker): void {
-  const value = Buffer.allocUnsafe(LENGTH);
+  const value = Buffer.alloc(LENGTH);
   writeLsn(value, marker.appliedLsn, 0);
   writeLsn(value, marker.lastRecordLsn, 8);
   writeLsn(value, marker.unlistedLsn, UNLISTED_AT);

@@ -6,8 +6,8 @@
  *   - versions that a drop, a new incarnation or a floor has hidden at H, and therefore permanently, since
  *     these only ever hide more,
  *   - objects that had ceased to exist by H.
- * Versions that a read as of a point before H sees (points.ts) stay, too. A listed page with a long chain
- * of deltas gets an image first, and the chain is removed.
+ * Versions that a read as of a point before H sees (points.ts) stay, too. A listed page with a long or
+ * large chain gets an image first, and the chain is removed.
  *
  * A pass visits the objects that ingest has listed as changed, in slices; ingest, reads or a crash may come
  * in between. Reads return the same results at every such moment, because a drop marker is removed after all

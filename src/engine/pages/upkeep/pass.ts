@@ -69,7 +69,7 @@ export abstract class KeySweep implements Sweep {
   ) {}
 
   step(): boolean {
-    const { parts, batch, stepKeys } = this.pass;
+    const { parts, stepKeys } = this.pass;
     let more = true;
     this.images = 0;
     for (let spent = 0; spent < stepKeys && this.images < IMAGES_PER_STEP;) {
@@ -81,8 +81,13 @@ export abstract class KeySweep implements Sweep {
       spent += SEARCH_KEYS + keys.length;
     }
     if (!more) this.finish();
-    if (batch.length > 0) batch.write(false);
+    this.write();
     return more;
+  }
+
+  /** Writes the changes of a step. */
+  protected write(): void {
+    if (this.pass.batch.length > 0) this.pass.batch.write(false);
   }
 
   /** The key at which a resumed sweep must begin: that of the current object. */

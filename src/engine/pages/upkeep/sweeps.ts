@@ -226,8 +226,8 @@ function pageKey(name: Buffer, pageno: number): Buffer {
 const KEYS_PER_SAVE = 1024;
 
 /**
- * Sweeps the whole store for versions ingested by a release that lists no changes: once, when the horizon has
- * passed all of them. Its position is stored, so that it continues there after a crash.
+ * Sweeps the whole store for versions ingested by a release that lists fewer changes, or none: once, when the
+ * horizon has passed all of them. Its position is stored, so that it continues there after a crash.
  *
  *   sweep     06 zero:4     LSN up to which changes are not listed u64 (big-endian), the key to continue at
  */

@@ -4,7 +4,7 @@
  */
 import { isDbError } from '../../errors.js';
 import type { Lsn } from '../../lsn.js';
-import { COLD_PAGE_DELTAS } from '../rows/changes.js';
+import { ChangeList, COLD_PAGE_DELTAS } from '../rows/changes.js';
 import { rangesHave, type PageRange } from '../rows/facts.js';
 import {
   FIRST_DELTA_KIND,
@@ -21,8 +21,9 @@ import {
   versionLsn,
   type VersionedKey,
 } from '../rows/keys.js';
-import { encodeImage, runEnd, runLength } from '../rows/values.js';
+import { encodeImage, newestInRow, runEnd, runLength } from '../rows/values.js';
 import type { PageKey } from '../types.js';
+import { CHAIN_BYTES_MAX, MISSING_BASE_BYTES } from '../versions/chain-sizes.js';
 import { oldestVisible, type ForkVersion } from '../versions/forks.js';
 import { keyAfter, KeySweep, type Pass } from './pass.js';
 
@@ -51,12 +52,14 @@ const VERSION_SUFFIX = LSN_BYTES + 1;
 /** Rows of a chain that are removed one by one; a longer chain is removed by a range deletion. */
 const CHAIN_MAX = 1024;
 /**
- * A dropped fork with fewer versions needs no range deletion. RocksDB sorts all of those again for the first
- * read after each new one, which takes seconds when a database of many small tables is dropped.
+ * A dropped fork with fewer versions is removed in the batch of the step. A range deletion is a write of its own,
+ * and a dropped database may have many small tables.
  */
 const FEW_VERSIONS = 64;
 /** A page that is still changing gets an image in place of this many deltas before the horizon. */
 const LONG_CHAIN_DELTAS = 64;
+/** Enough for the entry of one page in the change list. */
+const AGAIN_BYTES = 32;
 const NEWEST = Number.MAX_SAFE_INTEGER as Lsn;
 
 /** A page as of the horizon. */
@@ -88,6 +91,8 @@ interface PageInSweep extends PageAtHorizon {
   imageAt: Lsn;
   /** Deltas up to there that stay. */
   deltas: number;
+  /** The rows that stay are more than one image. */
+  hasRecords: boolean;
   /**
    * For a page that does not exist: its newest version at or before the horizon, which hides the older ones
    * and is removed last.
@@ -127,13 +132,14 @@ abstract class VersionSweep extends KeySweep {
         changed: false,
         imageAt: horizon,
         deltas: 0,
+        hasRecords: false,
         last: null,
       };
     }
     const page = this.page!;
     const version = versionLsn(key);
     if (version > horizon) {
-      page.changed = true;
+      page.changed = page.hasRecords = true;
       return this.passNewer(key, nameLength);
     }
     const point = page.needs.of(key);
@@ -147,6 +153,7 @@ abstract class VersionSweep extends KeySweep {
       else this.holdPage(page, point);
     } else if (versionKind(key) < FIRST_DELTA_KIND) {
       page.based = true;
+      page.hasRecords ||= versionKind(key) === Kind.init;
     } else {
       this.stays(page, key);
     }
@@ -159,6 +166,7 @@ abstract class VersionSweep extends KeySweep {
    */
   private stays(page: PageInSweep, key: Buffer): void {
     const run = versionKind(key) === Kind.run ? this.pass.parts.db.get(key) : null;
+    page.hasRecords = true;
     if (run === null) page.deltas++;
     else if (runEnd(key, run) > this.pass.horizon) page.imageAt = (versionLsn(key) - 1) as Lsn;
     else page.deltas += runLength(key, run);
@@ -173,12 +181,16 @@ abstract class VersionSweep extends KeySweep {
     const { page } = this;
     this.page = null;
     if (page?.last && !page.held && !this.hidesMore) this.remove(page.last);
-    if (!page?.visible) return;
-    if (page.deltas >= (page.changed ? LONG_CHAIN_DELTAS : COLD_PAGE_DELTAS)) this.replaceChainByImage(page);
+    if (page?.visible) this.shorten(page);
   }
 
-  /** Replaces the page's chain up to `imageAt` by an image. */
-  private replaceChainByImage(page: PageInSweep): void {
+  /** Gives the page an image if its chain needs one. */
+  protected shorten(page: PageInSweep): void {
+    if (isLong(page)) this.replaceChainByImage(page);
+  }
+
+  /** Replaces the page's chain up to `imageAt` by an image. Returns null if that cannot be built. */
+  protected replaceChainByImage(page: PageInSweep): NewImage | null {
     const { parts, batch, counters } = this.pass;
     const { key, target } = this.keyOf(page.name);
     this.images++;
@@ -192,9 +204,10 @@ abstract class VersionSweep extends KeySweep {
     } catch (err) {
       // The page's group may have been dropped, and even filled again, since the sweep reached the page.
       if (!isDbError(err, 'PAGE_NOT_HERE') && !isDbError(err, 'PAGE_GONE_BY_GC')) counters.failures++;
-      return;
+      return null;
     }
     batch.put(key.set(version, Kind.coalesced), image);
+    const written = { version, bytes: key.bytes.length + image.length };
     const needs = new PointNeeds(page.points);
     needs.of(key.bytes);
     counters.imagesWritten++;
@@ -206,15 +219,34 @@ abstract class VersionSweep extends KeySweep {
         if (point === null) this.remove(old);
         else this.holdPage(page, point);
       }
-      if (chain.length < CHAIN_MAX) return;
+      if (chain.length < CHAIN_MAX) return written;
       behind = keyAfter(chain.at(-1)!);
       // The image must be written before the rest of the chain is removed.
       batch.write(false);
       if (page.points.length > 0) continue;
       parts.db.deleteRange(behind, end);
-      return;
+      return written;
     }
   }
+}
+
+function isLong({ deltas, changed }: PageInSweep): boolean {
+  return deltas >= (changed ? LONG_CHAIN_DELTAS : COLD_PAGE_DELTAS);
+}
+
+/** A row that has replaced a chain. */
+interface NewImage {
+  readonly version: Lsn;
+  readonly bytes: number;
+}
+
+/** The newest chain of a page. */
+interface MeasuredChain {
+  readonly bytes: number;
+  /** Those that an image could replace now. */
+  readonly oldBytes: number;
+  /** The LSN of its last change. */
+  readonly newest: Lsn;
 }
 
 /** The fork whose pages are being visited. */
@@ -231,6 +263,56 @@ interface ForkInSweep {
 
 export class PageSweep extends VersionSweep {
   private fork: ForkInSweep | null = null;
+  /** The pages of this step that are to be visited again, by the LSN of their row in the change list. */
+  private readonly again = new Map<number, ChangeList>();
+
+  /**
+   * Also keeps the invariant of chain-sizes.ts. A page that is still changing is visited again when the horizon has
+   * reached its last change, so its size costs it about one image in each history window.
+   */
+  protected override shorten(page: PageInSweep): void {
+    if (!page.hasRecords) return;
+    const { key, target } = this.keyOf(page.name);
+    const { sizes } = this.pass.parts.forks.current(target, target.fork);
+    if (!isLong(page) && sizes.fits(target.blkno)) return;
+    let chain = isLong(page) ? null : this.measure(key, page, null);
+    if (chain === null || chain.oldBytes > CHAIN_BYTES_MAX) {
+      const image = this.replaceChainByImage(page);
+      if (image === null) return sizes.forget(target.blkno);
+      chain = this.measure(key, page, image);
+    }
+    if (sizes.set(target.blkno, chain.bytes)) this.listAgain(page.name, target.blkno, chain.newest);
+  }
+
+  /** Reads the rows again, because ingest may have added some since the sweep reached the page. */
+  private measure(key: VersionedKey, page: PageInSweep, image: NewImage | null): MeasuredChain {
+    const oldest = image ? ((image.version + 1) as Lsn) : page.oldest;
+    const reader = this.pass.parts.uncached.chainReader(Buffer.from(key.endOf(oldest)), 1);
+    const rows = reader.take(key, NEWEST, oldest);
+    const isBased = rows.length > 0 && versionKind(rows.at(-2)!) < FIRST_DELTA_KIND;
+    let bytes = isBased ? 0 : (image?.bytes ?? MISSING_BASE_BYTES);
+    let oldBytes = bytes;
+    for (let i = 0; i < rows.length; i += 2) {
+      const rowBytes = rows[i]!.length + rows[i + 1]!.length;
+      bytes += rowBytes;
+      if (versionLsn(rows[i]!) <= page.imageAt) oldBytes += rowBytes;
+    }
+    return { bytes, oldBytes, newest: rows.length > 0 ? newestInRow(rows[0]!, rows[1]!, NEWEST) : oldest };
+  }
+
+  private listAgain(name: Buffer, blkno: number, newest: Lsn): void {
+    // The row must lie after the horizon. Records end at even LSNs, so it is mostly not the long row of a batch.
+    const at = Math.max(newest - 1, this.pass.horizon + 1);
+    const changes = this.again.get(at) ?? new ChangeList(AGAIN_BYTES);
+    changes.pages(name, REL_PREFIX, blkno, blkno);
+    this.again.set(at, changes);
+  }
+
+  protected override write(): void {
+    for (const [at, changes] of this.again) changes.append(this.pass.parts.db, this.pass.batch, at);
+    this.again.clear();
+    super.write();
+  }
 
   protected override pageAt(key: Buffer): PageAtHorizon | { readonly next: Buffer } {
     if (this.fork?.name.compare(key, 0, REL_PREFIX) !== 0) {

@@ -27,6 +27,7 @@ import {
 import type { ForkNow } from '../rows/packed-forks.js';
 import type { RocksBatch } from '../rows/rocks.js';
 import type { DatabaseEntry, RelationFork } from '../types.js';
+import { ChainSizes } from './chain-sizes.js';
 import { ChainWeights } from './chain-weights.js';
 import { ForkGaps, forkOrder, type ForkRows } from './fork-rows.js';
 import type { PageState, PageStates } from './pending-versions.js';
@@ -74,6 +75,7 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
   pages: PageStates | null = null;
   readonly touched: PageState[] = [];
   private chainWeights: ChainWeights | null = null;
+  private chainSizes: ChainSizes | null = null;
   /** Another fork with the same slot in the table. */
   next: Fork | null = null;
   readonly spcOid: number;
@@ -125,6 +127,18 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
     return (this.chainWeights ??= new ChainWeights());
   }
 
+  get sizes(): ChainSizes {
+    return (this.chainSizes ??= new ChainSizes());
+  }
+
+  countChain(blkno: number, bytes: number, hasBase: boolean): boolean {
+    const { sizes } = this;
+    if (blkno < this.nblocks) return hasBase ? sizes.set(blkno, bytes) : sizes.add(blkno, bytes);
+    // Garbage collection measures only pages that exist.
+    sizes.forget(blkno);
+    return false;
+  }
+
   get newFrom(): number {
     return this.isNew ? this.flushedBlocks : Infinity;
   }
@@ -146,6 +160,7 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
     this.nblocks = 0;
     this.since = at;
     this.floors = NO_FLOORS;
+    this.chainSizes = null;
     this.pages = null;
     this.change(at);
   }
@@ -179,6 +194,7 @@ export class Fork implements ForkVersion, ChangingFork, PageOwner {
   addFloor(fromBlock: number, at: Lsn): void {
     this.floors = [...this.floors.filter((floor) => floor.fromBlock < fromBlock), { fromBlock, lsn: at }];
     this.hiddenFrom = Math.min(this.hiddenFrom, fromBlock);
+    this.chainSizes = null;
     this.change(at);
   }
 

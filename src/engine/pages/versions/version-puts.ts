@@ -50,6 +50,11 @@ export interface PageOwner {
   readonly newFrom: number;
   /** Key of one page's versions, valid until the next call. */
   versionKey(pageno: number): VersionedKey;
+  /**
+   * Counts rows that are added to a page's chain, or that begin a new one. Returns true if the page must be listed for
+   * its size (chain-sizes.ts).
+   */
+  countChain(pageno: number, bytes: number, hasBase: boolean): boolean;
   /** Called when all pending versions are in the batch. */
   flushed(): void;
 }
@@ -72,6 +77,10 @@ class SlruOwner implements PageOwner {
 
   versionKey(pageno: number): SlruVersionKey {
     return this.key.setPage(this.slru, pageno);
+  }
+
+  countChain(): boolean {
+    return true;
   }
 
   flushed(): void {}
@@ -161,19 +170,22 @@ export class VersionPuts {
 
   /**
    * Puts a page's pending versions. Returns true if garbage collection is to visit the page: a new base version
-   * may have made older rows obsolete, or there are so many deltas that an image is worth its space.
+   * may have made older rows obsolete, there are so many deltas that an image is worth its space, or the chain may
+   * be too large.
    */
   private putPage(batch: RocksBatch, owner: PageOwner, state: PageState): boolean {
     const { versions, bytes, span } = this;
     const { pageno, pending } = state;
     const key = owner.versionKey(pageno);
-    // These two count from the newest base version on.
+    // These three count from the newest base version on.
+    let chainBytes = 0;
     let deltas = 0;
     let weight = 0;
     let hasBase = false;
     let hasGarbage = false;
     for (let from = pending; from !== NONE;) {
       const { oldest, count, valueBytes } = span.from(from);
+      if (!hasBase) chainBytes += key.bytes.length + (count === 1 ? 0 : runHeadLength(count)) + valueBytes;
       if (versions.kind(from) < FIRST_DELTA_KIND) {
         hasGarbage ||= pageno < owner.newFrom || versions.older(from) !== NONE;
         hasBase = true;
@@ -191,8 +203,10 @@ export class VersionPuts {
     }
     const { weights } = owner;
     if (weights === null) return true;
+    const isLarge = owner.countChain(pageno, chainBytes, hasBase);
     weight = hasBase ? weights.set(pageno, weight) : weights.add(pageno, weight, versions.at(pending));
-    if (weight < HEAVY || this.onHeavy(owner, state, weight)) return hasGarbage || deltas >= COLD_PAGE_DELTAS;
+    if (weight < HEAVY || this.onHeavy(owner, state, weight))
+      return isLarge || hasGarbage || deltas >= COLD_PAGE_DELTAS;
     weights.set(pageno, 0);
     return true;
   }
