@@ -5,6 +5,7 @@
  */
 import { DbError, reworded } from '../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../engine/lsn.js';
+import { assertComplete } from './base/completeness.js';
 import { LogListing } from './log/log-listing.js';
 import {
   idsAmong,
@@ -56,8 +57,8 @@ export interface SurveyOptions {
 const BASES_AT_ONCE = 8;
 
 /**
- * Costs a listing of the volume's objects, and two small reads for each base backup. Throws the same errors
- * as ObjectStore, BACKUP_FORMAT.
+ * Costs a listing of the volume's objects, and two small reads for each base backup. Of one that does not count
+ * its blocks, the rows and the index are read too. Throws the same errors as ObjectStore, BACKUP_FORMAT.
  */
 export async function surveyBackups(
   store: VolumeStore,
@@ -86,6 +87,7 @@ export async function surveyBackups(
       if (damaged.has(manifestName(id))) throw damaged.get(manifestName(id))!;
       await requireAll([base.rows, ...base.index, base.packs], ofBases);
       await requireAll(await readPacks(store, base), ofPacks);
+      if (base.blocks === undefined) await assertComplete(store, form, base);
       const { end } = log.from(logBegin(base));
       if (end < base.lsn)
         throw noObject(store.objects.url, `WAL from ${formatLsn(end)} to ${formatLsn(base.lsn)}`);

@@ -5,6 +5,8 @@
 import assert from 'node:assert/strict';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { BaseReader } from '../../src/archive/base/base-reader.js';
+import { manifestName, readManifest } from '../../src/archive/base/page-index.js';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
 import { checkBackups } from '../../src/cluster/backup/check.js';
 import { configureBackup, startBase } from '../../src/cluster/backup/configure.js';
@@ -16,8 +18,11 @@ import {
 import type { BackupReport } from '../../src/cluster/status/backup.js';
 import type { DbError } from '../../src/engine/errors.js';
 import { parseLsn } from '../../src/engine/lsn.js';
+import { finish } from '../../src/engine/pages/rows/scan.js';
+import { contentsInSteps } from '../../src/engine/pages/upkeep/base-contents.js';
 import { aurora, tempDirectory } from '../commands/cli.js';
 import { eventually, TestCluster } from '../helpers/cluster.js';
+import { writeOldBase } from './old-base.js';
 
 const passphrase = 'correct horse';
 
@@ -116,6 +121,44 @@ describe('when the backup destination loses objects,', function () {
     });
     assert.equal((await restore({ target: { kind: 'lsn', lsn: parseLsn(hinted) } })).base, second);
     await flipBit(segment);
+  });
+
+  it('a base backup that lacks blocks fails verify, a restore uses the one before, and it is replaced', async () => {
+    const sound = await baseSince((await startBase(root)).baseAfterMs);
+    await cluster.sql('insert into item select generate_series(1, 1000)');
+    const end = await writeSegment();
+    await archived(end);
+    const { store } = await openCatalog(`file://${place}`, passphrase);
+    const newest = await readManifest(store, await baseSince((await startBase(root)).baseAfterMs));
+    const reader = await BaseReader.open(store, newest);
+    const rows = await reader.rows();
+    const [{ file }] = (await cluster.sql("select pg_relation_filenode('item') as file")) as [
+      { file: number },
+    ];
+    const parts = finish(contentsInSteps(rows)).parts.map((part) =>
+      part.kind === 'pages' && part.rel.relNumber === file ? { ...part, count: 1 } : part,
+    );
+    const short = await writeOldBase(store, {
+      ...newest,
+      rows: async () => rows,
+      parts: async () => parts,
+      images: (step) => reader.pages(step),
+      archived: async () => undefined,
+    });
+    if (short.id !== newest.id) await store.delete(manifestName(newest.id));
+
+    const { status, stderr } = await aurora(['backup', 'verify', '-D', root]);
+    assert.equal(status, 1);
+    assert.match(stderr, new RegExp(`incomplete: relation \\S+/${file} fork 0 has 5 blocks`));
+    const made = await restore();
+    assert.deepEqual([made.base, made.broken.map(({ id }) => id)], [sound, [short.id]]);
+    assert.ok(parseLsn(made.lsn) >= end);
+    await assert.rejects(restore({ base: short.id }), { code: 'BACKUP_DAMAGED' });
+    const since = Date.now();
+    await checkBackups(root);
+    await baseSince(since);
+    assert.equal((await aurora(['backup', 'verify', '-D', root])).status, 0);
+    await store.delete(manifestName(short.id));
   });
 
   it('check fails after old objects are removed, and the next base backup is complete', async () => {

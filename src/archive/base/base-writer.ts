@@ -31,7 +31,7 @@ export interface BaseSource {
   /** See BaseManifest. */
   readonly copies?: number | undefined;
   rows(): Promise<readonly BaseRow[]>;
-  /** Lists all relation forks and all ranges of SLRU pages. */
+  /** Lists all relation forks and all ranges of SLRU pages that those rows name. */
   parts(): Promise<readonly RebuildStep[]>;
   /**
    * Reads the step's pages as basePages() does: without those that are still at their `known` version, or have none
@@ -105,6 +105,7 @@ export class BaseWriter {
       index: this.index.objects,
       packs: list,
       pages: this.pages,
+      blocks: this.pagesDone,
       newPages: this.packs.newPages,
       newBytes: [...own, ...this.index.objects, rows, list].reduce((sum, { bytes }) => sum + bytes, 0),
       fileSecret: source.fileSecret,

@@ -157,16 +157,21 @@ export class PageEntries {
     };
   }
 
-  /** Entries of `count` blocks from `first` on. */
-  range(first: number, count: number): PageEntry[] {
+  /** The number of entries of lower blocks. */
+  countBefore(blkno: number): number {
     let low = 0;
     for (let high = this.length; low < high;) {
       const middle = (low + high) >> 1;
-      if (this.encoded.readUInt32LE(ENTRY * middle) < first) low = middle + 1;
+      if (this.encoded.readUInt32LE(ENTRY * middle) < blkno) low = middle + 1;
       else high = middle;
     }
+    return low;
+  }
+
+  /** Entries of `count` blocks from `first` on. */
+  range(first: number, count: number): PageEntry[] {
     const found: PageEntry[] = [];
-    for (let i = low; i < this.length && this.encoded.readUInt32LE(ENTRY * i) < first + count; i++)
+    for (let i = this.countBefore(first), end = this.countBefore(first + count); i < end; i++)
       found.push(this.at(i));
     return found;
   }
@@ -302,7 +307,10 @@ export interface BaseManifest {
   readonly index: readonly (Written & { readonly first: string })[];
   /** The list of packs, Written[]. Index entries refer to positions in it. */
   readonly packs: Written;
+  /** The entries of the index. */
   readonly pages: number;
+  /** The blocks that the writer has read: those pages, and the ones that were never written. See completeness.ts. */
+  readonly blocks?: number | undefined;
   /** Pages that were read and written for this base backup, and the bytes that it added to the store. */
   readonly newPages: number;
   readonly newBytes: number;

@@ -7,6 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import type pg from 'pg';
 import { ArchivedLog } from '../../archive/log/log-archive.js';
+import { assertComplete } from '../../archive/base/completeness.js';
 import { logBegin, readPacks } from '../../archive/base/page-index.js';
 import type { Catalog } from '../../archive/catalog.js';
 import type { Restorable } from '../../archive/survey.js';
@@ -28,7 +29,7 @@ export interface Verified {
 
 /**
  * Reads all objects of a base backup, and the WAL after it. Throws BACKUP_DAMAGED or BACKUP_NO_OBJECT at the
- * first bad one.
+ * first bad one, or if blocks are missing.
  */
 export async function verifyBase(
   { store, volume }: Catalog,
@@ -49,6 +50,7 @@ export async function verifyBase(
     await store.read(object.name, object);
     note(object.bytes);
   }
+  await assertComplete(store, volume, base);
   const log = await ArchivedLog.open(store, volume, logBegin(base));
   for (let at = logBegin(base); at < end;) {
     const { length } = await log.read(at);

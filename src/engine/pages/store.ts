@@ -3,7 +3,7 @@
  * file opens, reads and imports; ingest is in ingest.ts. README.md in this directory introduces the design.
  *
  * All calls are synchronous and must be made on one thread. Reads see exactly the committed batches, at any
- * LSN up to the applied one.
+ * LSN up to the applied one, which goes back after a crash or a reopening: see partsAsOf().
  */
 import type { ControlState } from '../control/state.js';
 import { DbError, isDbError } from '../errors.js';
@@ -73,6 +73,9 @@ const MIB = 1024 * 1024;
 const UNFLUSHED_BYTES_MIN = 32 * MIB;
 /** A shorter replay is not worth a flush of its own. */
 const REPLAY_BYTES_MIN = MIB / 4;
+/** A crash may lose the flush that is in progress, and the writes for the next one. */
+const FLUSHES_LOST_MAX = 2;
+const RELATIONS = 'the list of relations';
 
 // The deprecated overloads serve programs that pass a last argument `branch`. It is always 0, and ignored.
 export class PageStore implements PageReader {
@@ -86,6 +89,8 @@ export class PageStore implements PageReader {
   onBuilt: ((key: PageKey, deltas: number) => void) | null = null;
   /** The store is known to reach this far after a crash. The rest would be built from the WAL again. */
   flushed: Position;
+  /** While it returns true, the store starts no flush by itself. */
+  isDiskFull: () => boolean = () => false;
   private marker: Marker;
   private kept: Lsn;
   /** The last reopening: they run one after the other. */
@@ -93,6 +98,7 @@ export class PageStore implements PageReader {
   private flushing: Promise<void> | null = null;
   /** See flushAfterReplay(). */
   private replayEnd = Infinity;
+  private former = INVALID_LSN;
   private readonly pageKey = new PageVersionKey();
   private readonly slruKey = new SlruVersionKey();
 
@@ -104,6 +110,7 @@ export class PageStore implements PageReader {
     this.flushed = this.marker = readMarker(parts.db);
     this.kept = this.storedHorizon();
     parts.relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
+    parts.points.applied(this.appliedLsn);
     parts.db.onFull = () => this.flushSoon();
   }
 
@@ -162,6 +169,15 @@ export class PageStore implements PageReader {
 
   get appliedLsn(): Lsn {
     return this.marker.appliedLsn;
+  }
+
+  /**
+   * How far the WAL may have been applied, and read, before the applied LSN went back. The pages up to there fit into
+   * the memtables, as they did then.
+   */
+  get formerLsn(): Lsn {
+    const unflushedMax = FLUSHES_LOST_MAX * Math.max(UNFLUSHED_BYTES_MIN, this.parts.db.memtableBytes);
+    return Math.max(this.appliedLsn, Math.min(this.former, this.flushed.appliedLsn + unflushedMax)) as Lsn;
   }
 
   get lastRecordLsn(): Lsn {
@@ -272,6 +288,7 @@ export class PageStore implements PageReader {
     out: Buffer,
     isTimeUp: ((wastesRows: boolean) => boolean) | null,
   ): number {
+    this.assertApplied(lsn);
     // A group that was copied from another node is like a store whose horizon is the LSN of that copy.
     const since = this.holdings.heldSince(rel.relNumber, fork, first, count);
     const kept = since > this.kept ? since : this.kept;
@@ -355,9 +372,7 @@ export class PageStore implements PageReader {
   /** @deprecated Leave `branch` out. */
   controlSnapshot(lsn: Lsn, branch: number | undefined): ControlSnapshot | null;
   controlSnapshot(lsn: Lsn): ControlSnapshot | null {
-    this.assertApplied(lsn);
-    this.assertKept('the control state', lsn);
-    const fact = this.parts.facts.get(FactClass.control, EMPTY_ID, lsn);
+    const fact = this.partsAsOf(lsn, 'the control state').facts.get(FactClass.control, EMPTY_ID, lsn);
     return fact && { lsn: fact.since, state: JSON.parse(fact.data.toString()) as ControlState };
   }
 
@@ -373,37 +388,77 @@ export class PageStore implements PageReader {
     return { ...manifest, relations: unpackForks(manifest.relations) };
   }
 
-  *manifestInSteps(lsn: Lsn, hasRelations = true): Generator<void, PackedManifest> {
-    const assertReadable = (): void => {
-      this.assertApplied(lsn);
-      this.assertKept('the list of relations', lsn);
-    };
-    assertReadable();
-    const manifest = yield* readManifest(this.parts, lsn, hasRelations ? () => this.appliedLsn : null);
-    assertReadable(); // the store may have been emptied, or the horizon raised, between the steps
-    return manifest;
+  manifestInSteps(lsn: Lsn, hasRelations = true): Generator<void, PackedManifest> {
+    return this.readInSteps(lsn, RELATIONS, (parts) =>
+      readManifest(parts, lsn, hasRelations ? () => this.appliedLsn : null),
+    );
   }
 
   *relationsInSteps(lsn: Lsn, spcOid: number, dbOid: number): Generator<void, Buffer> {
-    this.assertApplied(lsn);
-    if (this.isPast(lsn))
-      return yield* packForksInSteps(
-        yield* forksBeforeHorizonInSteps(this.parts, spcOid, dbOid, lsn, this.kept),
+    const { kept } = this;
+    if (!this.isPast(lsn))
+      return yield* this.readInSteps(lsn, RELATIONS, ({ relations }) =>
+        relations.listInSteps(lsn, () => this.appliedLsn, spcOid, dbOid),
       );
-    const relations = yield* this.parts.relations.listInSteps(lsn, () => this.appliedLsn, spcOid, dbOid);
+    const forks = yield* this.readInSteps(kept, RELATIONS, (parts) =>
+      forksBeforeHorizonInSteps(parts, spcOid, dbOid, lsn, kept),
+    );
+    return yield* packForksInSteps(forks);
+  }
+
+  /**
+   * The parts, for a read as of `lsn` that does not yield. Every reader gets them here or from readInSteps(): they
+   * answer for any LSN with what they have, and the applied LSN goes back when the store is reopened, so an earlier
+   * wait for `lsn` proves nothing. `what` names the subject if it needs complete history at `lsn`. Throws
+   * PAGE_NOT_APPLIED, PAGE_GONE_BY_GC. @internal
+   */
+  partsAsOf(lsn: Lsn, what: string | null): StoreParts {
     this.assertApplied(lsn);
-    this.assertKept('the list of relations', lsn);
-    return relations;
+    if (what !== null) this.assertKept(what, lsn);
+    return this.parts;
+  }
+
+  /**
+   * Like partsAsOf(), for a read in steps. It checks before each step, and also throws NODE_STORE_BUSY if the store
+   * has been reopened since the first. @internal
+   */
+  *readInSteps<T>(
+    lsn: Lsn,
+    what: string | null,
+    read: (parts: StoreParts) => Generator<void, T>,
+  ): Generator<void, T> {
+    const assertSame = this.watchReopening();
+    const steps = read(this.partsAsOf(lsn, what));
+    try {
+      for (;;) {
+        const step = steps.next();
+        if (step.done) return step.value;
+        yield;
+        this.partsAsOf(lsn, what);
+        assertSame();
+      }
+    } finally {
+      steps.return(undefined as T); // a read that is refused releases what it holds
+    }
+  }
+
+  /** Returns a check that throws NODE_STORE_BUSY once this store or an ancestor's has been reopened or emptied. */
+  watchReopening(): () => void {
+    const { replacements, parentOpenings } = this;
+    return () => {
+      if (replacements !== this.replacements || parentOpenings !== this.parentOpenings)
+        throw new DbError('NODE_STORE_BUSY', `the page store in ${this.dir} was reopened during a read`);
+    };
   }
 
   versions(key: PageKey, lsn: Lsn): VersionInfo[];
   /** @deprecated Leave `branch` out. */
   versions(key: PageKey, lsn: Lsn, branch: number | undefined): VersionInfo[];
   versions(key: PageKey, lsn: Lsn): VersionInfo[] {
-    this.assertKept('a version chain', lsn);
+    const { builder } = this.partsAsOf(lsn, 'a version chain');
     const fork = this.forkAt(key, key.fork, lsn);
     const pageKey = this.pageKey.setPage(key, key.fork, key.blkno);
-    return this.parts.builder.versions(pageKey, lsn, oldestVisible(fork, key.blkno));
+    return builder.versions(pageKey, lsn, oldestVisible(fork, key.blkno));
   }
 
   /**
@@ -505,7 +560,9 @@ export class PageStore implements PageReader {
   /** Makes the store look empty at once, because replaced() may fail. */
   private emptied(): void {
     this.replacements++;
+    this.former = this.formerLsn;
     this.flushed = this.marker = EMPTY_MARKER;
+    this.parts.points.applied(INVALID_LSN);
     this.kept = INVALID_LSN;
   }
 
@@ -518,10 +575,12 @@ export class PageStore implements PageReader {
     times.forget();
     cache.clear();
     checkFormat(db);
+    this.former = this.formerLsn;
     this.flushed = this.marker = readMarker(db);
     this.kept = this.storedHorizon();
     relations.restart(this.marker.hasRelations, this.marker.appliedLsn);
     points.load();
+    points.applied(this.appliedLsn);
     origin.load();
     this.holdings.load();
   }
@@ -549,11 +608,13 @@ export class PageStore implements PageReader {
 
   /** Plans a flush for when the WAL up to `end` is applied, so that a second crash does not repeat that replay. */
   flushAfterReplay(end: Lsn): void {
+    this.former = end;
     if (end - this.appliedLsn >= REPLAY_BYTES_MIN) this.replayEnd = end;
   }
 
   /** Starts a flush once the caller has finished its write, unless one is in progress. */
   private flushSoon(): void {
+    if (this.isDiskFull()) return;
     this.flushing ??= Promise.resolve()
       .then(() => this.flushWritten())
       .catch(() => undefined) // `onFault` has got the error, or the store was closed
@@ -654,7 +715,6 @@ export class PageStore implements PageReader {
   }
 
   private forkAt(rel: RelFileLocator, fork: number, lsn: Lsn): ForkVersion {
-    this.assertApplied(lsn);
     const version = this.parts.forks.asOf(rel, fork, lsn);
     if (version) return version;
     throw new DbError(

@@ -7,12 +7,14 @@ import { promises as fs } from 'node:fs';
 import path from 'node:path';
 import { ArchivedLog, FileMarkers } from '../../archive/log/log-archive.js';
 import { BaseReader } from '../../archive/base/base-reader.js';
+import { assertComplete } from '../../archive/base/completeness.js';
 import { logBegin, type BaseManifest } from '../../archive/base/page-index.js';
 import type { Catalog, RestoreTarget } from '../../archive/catalog.js';
 import { DbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import { finish } from '../../engine/pages/rows/scan.js';
-import { PageRebuild, partsInSteps, type RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
+import { contentsInSteps } from '../../engine/pages/upkeep/base-contents.js';
+import { PageRebuild, type RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
 import { shareOf, type Placement } from '../../engine/placement/placement.js';
 import { isStriped, stripesOf, type Striping } from '../../engine/placement/striping.js';
 import { syncPath } from '../../engine/sync-path.js';
@@ -138,12 +140,13 @@ async function copyPages(
   { catalog, base }: RestoreSource,
   onProgress: (progress: ImportProgress) => void,
 ): Promise<number> {
+  await assertComplete(catalog.store, catalog.volume, base);
   const reader = await BaseReader.open(catalog.store, base);
   const rows = await reader.rows();
   const rebuilds = nodes.map(({ nodeId, store }) =>
     PageRebuild.begin(store, base.lsn, rows, base.control, null, placement && shareOf(placement, nodeId)),
   );
-  const parts = finish(partsInSteps(nodes[0]!.store, base.lsn));
+  const { parts } = finish(contentsInSteps(rows));
   const pagesTotal = parts.reduce((pages, { count }) => pages + count, 0);
   let pagesDone = 0;
   for (const step of stepsOf(parts, placement?.striping)) {

@@ -40,6 +40,15 @@ export class Points {
     this.sort();
   }
 
+  /**
+   * Forgets the points beyond the applied LSN, so that no other store reads there. Only a store whose emptying was
+   * interrupted has such points.
+   */
+  applied(upTo: Lsn): void {
+    for (const [name, at] of this.byName) if (at > upTo) this.byName.delete(name);
+    this.sort();
+  }
+
   get all(): Point[] {
     return [...this.byName].map(([name, at]) => ({ name, lsn: at }));
   }

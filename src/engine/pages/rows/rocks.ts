@@ -110,7 +110,8 @@ export class Rocks {
   onFull: (() => void) | null = null;
   /** The size at which the memtable is due. */
   flushBytes = Infinity;
-  private memtableBytes = 0;
+  /** The upper limit of `flushBytes`. */
+  memtableBytes = 0;
   private native: NativeStore | null = null;
   /** The reason why writes are refused. */
   private failure: DbError | null = null;

@@ -9,7 +9,7 @@ import { BLCKSZ } from '../../page/constants.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { FactClass } from '../rows/facts.js';
 import { oldestVisible } from '../versions/forks.js';
-import { goneError } from '../rows/header.js';
+import type { PageBuilder } from '../versions/builder.js';
 import {
   spaceKey,
   FORK_KEY,
@@ -43,11 +43,12 @@ export interface BaseImage {
   readonly image: Buffer;
 }
 
-const FACT_CLASS_AT = 5;
+export const FACT_CLASS_AT = 5;
+const BASE = 'a base';
 
 /**
  * All forks and facts as of `at`, and the rows of those dropped after the horizon; not the control state.
- * Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, PAGE_PARENT_GONE.
+ * Throws PAGE_NOT_APPLIED, PAGE_GONE_BY_GC, PAGE_PARENT_GONE, NODE_STORE_BUSY.
  */
 export function* baseRowsInSteps(store: PageStore, at: Lsn): Generator<void, BaseRow[]> {
   const rows: BaseRow[] = [];
@@ -61,17 +62,16 @@ export function* eachBaseRowInSteps(
   at: Lsn,
   use: (row: BaseRow) => void,
 ): Generator<void, void> {
-  assertReadable(store, at);
-  const { db, forks } = store.parts;
   const { horizon } = store;
   const take = (key: Buffer, value: Buffer): void => {
     // A drop at or before the horizon (not yet collected, or hiding a parent's row) means the same as no row.
     const isOver = value[0] === 0 && readInvertedLsn(key, key.length - LSN_BYTES) <= horizon;
     if (!isOver && !isControl(key)) use({ key, value });
   };
-  yield* forks.rows.newestInSteps(spaceKey(KeySpace.fork), at, take);
-  yield* newestInSteps(db, spaceKey(KeySpace.fact), at, take);
-  assertReadable(store, at); // the horizon may have been raised between the steps
+  yield* store.readInSteps(at, BASE, function* ({ db, forks }) {
+    yield* forks.rows.newestInSteps(spaceKey(KeySpace.fork), at, take);
+    yield* newestInSteps(db, spaceKey(KeySpace.fact), at, take);
+  });
 }
 
 /** Throws PAGE_BAD_IMPORT unless it is a row that baseRowsInSteps() at `at` could return. */
@@ -109,8 +109,8 @@ export function basePages(
   at: Lsn,
   known: readonly Lsn[] = [],
 ): BaseImage[] {
-  assertReadable(store, at);
-  const version = store.parts.forks.asOf(rel, fork, at);
+  const { forks, builder } = store.partsAsOf(at, BASE);
+  const version = forks.asOf(rel, fork, at);
   if (!version)
     throw new DbError(
       'PAGE_NO_RELATION',
@@ -123,7 +123,7 @@ export function basePages(
   for (let blkno = first; blkno < Math.min(first + count, version.nblocks); blkno++) {
     const page = { spcOid, dbOid, relNumber, fork, blkno };
     const oldest = oldestVisible(version, blkno);
-    putImage(images, store, key.setBlock(blkno), page, blkno, at, oldest, known[blkno - first]);
+    putImage(images, builder, key.setBlock(blkno), page, blkno, at, oldest, known[blkno - first]);
   }
   return images;
 }
@@ -136,19 +136,19 @@ export function baseSlruPages(
   at: Lsn,
   known: readonly Lsn[] = [],
 ): BaseImage[] {
-  assertReadable(store, at);
+  const { builder } = store.partsAsOf(at, BASE);
   const key = new SlruVersionKey();
   const images: BaseImage[] = [];
   for (let pageno = first; pageno < first + count; pageno++) {
     key.setPage(slru, pageno);
-    putImage(images, store, key, null, pageno, at, OLDEST, known[pageno - first]);
+    putImage(images, builder, key, null, pageno, at, OLDEST, known[pageno - first]);
   }
   return images;
 }
 
 function putImage(
   images: BaseImage[],
-  { parts: { builder } }: PageStore,
+  builder: PageBuilder,
   key: VersionedKey,
   target: PageKey | null,
   blkno: number,
@@ -170,11 +170,4 @@ function imageOf(page: Readonly<Buffer>): Buffer {
 
 export function isControl(key: Buffer): boolean {
   return key[0] === KeySpace.fact && key[FACT_CLASS_AT] === FactClass.control;
-}
-
-function assertReadable(store: PageStore, at: Lsn): void {
-  if (at > store.appliedLsn)
-    throw new DbError('PAGE_NOT_APPLIED', `${formatLsn(at)} is not applied yet`, { reaction: 'retry' });
-  if (store.isPast(at)) throw goneError('a base', at, store.horizon);
-  store.parts.forks.trim();
 }

@@ -89,12 +89,14 @@ export class GroupFill {
 
   /** Lists the pages that are to be fetched next; null if none are left. Throws PAGE_PARENT_GONE. */
   *roundInSteps(): Generator<void, FillRound | null> {
-    const { db, forks } = this.store.parts;
+    const { db } = this.store.parts;
     for (let cursor = readFillCursor(db); ; cursor = { round: cursor.round + 1, fork: 0, blkno: 0 }) {
       const copied = cursor.round === 0 ? null : copiedDatabases(db)[cursor.round - 1];
       if (copied === undefined) return null;
       const at = copied?.lsn ?? this.lsn;
-      const all = yield* copied ? forks.listInSteps(at, copied.spcOid, copied.dbOid) : forks.listInSteps(at);
+      const all = yield* this.store.readInSteps(at, null, ({ forks }) =>
+        copied ? forks.listInSteps(at, copied.spcOid, copied.dbOid) : forks.listInSteps(at),
+      );
       const listed = all.filter(({ fork }) => isStriped(fork));
       const from = cursor;
       let pages = 0;

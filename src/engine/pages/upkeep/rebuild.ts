@@ -23,6 +23,7 @@ import { putHorizon, putSharedFormat } from '../rows/header.js';
 import { spaceKey, KeySpace, Kind, PageVersionKey, SlruVersionKey } from '../rows/keys.js';
 import type { RocksBatch } from '../rows/rocks.js';
 import { finish } from '../rows/scan.js';
+import type { StoreParts } from '../parts.js';
 import type { PageStore } from '../store.js';
 import type { RelationFork, SlruPages, VersionInfo } from '../types.js';
 import { oldestVisible } from '../versions/forks.js';
@@ -64,12 +65,14 @@ const CURSOR_KEY = subKey(1);
 const ROWS_PER_WRITE = 1000;
 
 /**
- * Lists the parts to copy: each range of SLRU pages and each fork that has pages, whole. See newestInSteps().
+ * Lists the parts to copy: each range of SLRU pages and each fork that has pages, whole. Throws like
+ * PageStore.readInSteps().
  */
-export function* partsInSteps(
-  { parts: { forks, facts } }: PageStore,
-  at: Lsn,
-): Generator<void, RebuildStep[]> {
+export function partsInSteps(store: PageStore, at: Lsn): Generator<void, RebuildStep[]> {
+  return store.readInSteps(at, 'the list of relations', (parts) => listInSteps(parts, at));
+}
+
+function* listInSteps({ forks, facts }: StoreParts, at: Lsn): Generator<void, RebuildStep[]> {
   const parts = facts
     .allSlruPages(at)
     .flatMap(({ slru, ranges }) =>
@@ -84,10 +87,13 @@ export function* partsInSteps(
   return parts;
 }
 
-/** Like partsInSteps(), without the stripes that the store leaves out. A cursor indexes this list. */
+/**
+ * Like partsInSteps(), for a store that is being filled, and without the stripes that it leaves out. A cursor indexes
+ * this list.
+ */
 function* heldPartsInSteps(store: PageStore, at: Lsn): Generator<void, RebuildStep[]> {
   const parts: RebuildStep[] = [];
-  for (const [i, part] of (yield* partsInSteps(store, at)).entries()) {
+  for (const [i, part] of (yield* listInSteps(store.parts, at)).entries()) {
     if (part.kind === 'slru') parts.push(part);
     else
       for (const [first, count] of store.holdings.storedRanges(part.rel.relNumber, part.rel.fork, part.count))

@@ -21,6 +21,7 @@ import {
 } from '../rows/keys.js';
 import { putHeld } from '../rows/points.js';
 import { decodeImage, EMPTY_VALUE, restOfRun } from '../rows/values.js';
+import type { StoreParts } from '../parts.js';
 import type { PageStore } from '../store.js';
 import type { PageKey } from '../types.js';
 import { PointNeeds, type PageAtPoint } from './version-sweep.js';
@@ -72,8 +73,12 @@ export class PageScrub {
   constructor(private readonly store: PageStore) {}
 
   /** All ranges of pages that exist as of `at`, of at most `pagesMax` pages each. */
-  *runsInSteps(at: Lsn, pagesMax: number): Generator<void, ScrubRun[]> {
-    const { forks, facts } = this.store.parts;
+  runsInSteps(at: Lsn, pagesMax: number): Generator<void, ScrubRun[]> {
+    // A relation that the list misses because the horizon has moved is compared by the next pass.
+    return this.store.readInSteps(at, null, (parts) => this.listInSteps(parts, at, pagesMax));
+  }
+
+  private *listInSteps({ forks, facts }: StoreParts, at: Lsn, pagesMax: number): Generator<void, ScrubRun[]> {
     const out: ScrubRun[] = [];
     for (const { slru, ranges } of facts.allSlruPages(at))
       for (const [begin, last] of ranges)
@@ -97,7 +102,7 @@ export class PageScrub {
   /** The part of a range that still exists as of `at`; null if none does. */
   clip(run: ScrubRun, at: Lsn): ScrubRun | null {
     if (run.kind === 'slru') return run;
-    const version = this.store.parts.forks.asOf(run.rel, run.fork, at);
+    const version = this.store.partsAsOf(at, null).forks.asOf(run.rel, run.fork, at);
     const count = Math.min(run.count, (version?.nblocks ?? 0) - run.first);
     return count > 0 ? { ...run, count } : null;
   }
@@ -107,18 +112,17 @@ export class PageScrub {
    * that do not exist count as zeros.
    */
   digest(run: ScrubRun, at: Lsn): RunDigest {
+    const { forks, uncached } = this.store.partsAsOf(at, null);
     if (at < this.store.horizon) throw goneError('a range of pages', at, this.store.horizon);
     const crcs = new Uint32Array(run.count);
     const unreadable = new Set<number>();
-    const fork = run.kind === 'pages' ? this.store.parts.forks.asOf(run.rel, run.fork, at) : null;
+    const fork = run.kind === 'pages' ? forks.asOf(run.rel, run.fork, at) : null;
     for (let i = 0; i < run.count; i++) {
       const { key, target } = this.place(run, run.first + i);
       const hidden = target !== null && (!fork || target.blkno >= fork.nblocks);
       const oldest = fork && target ? oldestVisible(fork, target.blkno) : OLDEST;
       try {
-        const page = hidden
-          ? Buffer.alloc(BLCKSZ)
-          : this.store.parts.uncached.build(key, target, at, oldest).page;
+        const page = hidden ? Buffer.alloc(BLCKSZ) : uncached.build(key, target, at, oldest).page;
         crcs[i] = crc32c(page as Buffer);
       } catch (err) {
         if (isDbError(err) && OF_THE_STORE.has(err.code)) throw err;
@@ -148,10 +152,10 @@ export class PageScrub {
    * from the wrong page. Versions that a point sees, from before the image's version, stay too: if they are
    * wrong, the stores that read them find out in their own scrub. Durable on return. Never call it in the
    * middle of an ingest batch; a caller that keeps pages in memory must forget this one. Throws NODE_STORE_BUSY
-   * during a fill, which keeps the horizon from rising, and PAGE_NOT_HERE.
+   * during a fill, which keeps the horizon from rising, PAGE_NOT_APPLIED and PAGE_NOT_HERE.
    */
   replace(run: ScrubRun, image: BaseImage, at: Lsn): void {
-    const { db, cache, origin, holdings } = this.store.parts;
+    const { db, cache, origin, holdings } = this.store.partsAsOf(at, null);
     if (at > (holdings.fillLsn ?? at))
       throw new DbError('NODE_STORE_BUSY', `the page store in ${this.store.dir} is being filled with groups`);
     if (run.kind === 'pages' && at < holdings.heldSince(run.rel.relNumber, run.fork, image.blkno, 1))

@@ -14,7 +14,7 @@ import type { SlruName } from '../../page/slru.js';
 import type { RelFileLocator } from '../../wal/types.js';
 import { AFTER_LAST_KEY, FIRST_KEY } from '../rocksdb/binding.js';
 import { EMPTY_ID, FactClass, rangesHave } from '../rows/facts.js';
-import { goneError, putLentForksFormat, putSharedFormat } from '../rows/header.js';
+import { putLentForksFormat, putSharedFormat } from '../rows/header.js';
 import {
   spaceKey,
   KeySpace,
@@ -43,7 +43,7 @@ export type { Point } from '../rows/points.js';
  * PAGE_BAD_IMPORT.
  */
 export function retainPoint(store: PageStore, name: string, at: Lsn, control: ControlState): void {
-  const { db, facts, points } = store.parts;
+  const { points } = store.parts;
   store.assertWritable(); // or the points in memory may not be those that are stored
   const known = points.find(name);
   if (known === at) return;
@@ -53,9 +53,7 @@ export function retainPoint(store: PageStore, name: string, at: Lsn, control: Co
       `the point "${name}" already exists at ${formatLsn(known)}, and cannot be moved to ${formatLsn(at)}`,
       { reaction: 'usage' },
     );
-  if (at > store.appliedLsn)
-    throw new DbError('PAGE_NOT_APPLIED', `${formatLsn(at)} is not applied yet`, { reaction: 'retry' });
-  if (store.isPast(at)) throw goneError('a point', at, store.horizon);
+  const { db, facts } = store.partsAsOf(at, 'a point');
   if (control.lastRecordEnd !== at)
     throw new DbError(
       'PAGE_BAD_IMPORT',
@@ -100,6 +98,7 @@ export function* shareFrom(
       throw parentGone(point, child.dir);
   };
   assertThere();
+  const lender = parent.partsAsOf(at, null);
   // Leftovers of an interrupted attempt are removed by one range deletion; if that fails, beginImport()
   // removes them row by row.
   if (child.appliedLsn === 0 && child.parts.db.keys(FIRST_KEY, AFTER_LAST_KEY, 2).length > 1)
@@ -108,7 +107,7 @@ export function* shareFrom(
   const { db, facts, origin, holdings } = child.parts;
   const batch = db.batch();
   putLentForksFormat(batch);
-  const steps = newestInSteps(parent.parts.db, spaceKey(KeySpace.fact), at, (key, value) => {
+  const steps = newestInSteps(lender.db, spaceKey(KeySpace.fact), at, (key, value) => {
     // Rows of dropped objects are not kept, as after garbage collection.
     if (value[0] !== 0 && !isControl(key)) batch.put(key, value);
   });
@@ -117,12 +116,12 @@ export function* shareFrom(
     yield;
     assertThere();
   }
-  const control = parent.parts.facts.get(FactClass.control, EMPTY_ID, at);
+  const control = lender.facts.get(FactClass.control, EMPTY_ID, at);
   if (control?.since !== at) throw parentGone(point, child.dir);
   facts.put(batch, FactClass.control, EMPTY_ID, at, control.data);
   origin.put(batch, { ...point, upTo: at });
   origin.putForks(batch);
-  origin.lentBy(parent.parts);
+  origin.lentBy(lender);
   holdings.putShared(batch, parent.holdings, at);
   const { lastRecordLsn } = JSON.parse(control.data.toString()) as ControlState;
   child.commitFirst(batch, { appliedLsn: at, lastRecordLsn }, at);

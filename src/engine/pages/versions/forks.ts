@@ -380,7 +380,7 @@ export function databasePrefix(space: number, { spcOid, dbOid }: DatabaseEntry):
   return forkPrefix([spcOid, dbOid]).fill(space, 0, 1);
 }
 
-function forkOf<N>(key: Buffer, nblocks: N): Omit<RelationFork, 'nblocks'> & { nblocks: N } {
+export function forkOf<N>(key: Buffer, nblocks: N): Omit<RelationFork, 'nblocks'> & { nblocks: N } {
   return {
     spcOid: key.readUInt32BE(5),
     dbOid: key.readUInt32BE(9),
@@ -402,7 +402,7 @@ function encodeFork(fork: ForkVersion): Buffer {
   return value;
 }
 
-function decodeFork(value: Buffer): ForkVersion {
+export function decodeFork(value: Buffer): ForkVersion {
   const floors: Floor[] = [];
   for (let at = HEAD; at < value.length; at += FLOOR_BYTES)
     floors.push({ fromBlock: value.readUInt32LE(at), lsn: lsn(readLsn(value, at + 4)) });

@@ -7,7 +7,8 @@ import type { BaseSource } from '../../../archive/base/base-writer.js';
 import { DbError, isDbError } from '../../../engine/errors.js';
 import type { Lsn } from '../../../engine/lsn.js';
 import { baseRowsInSteps, type BaseImage, type BaseRow } from '../../../engine/pages/upkeep/base.js';
-import { partsInSteps, type RebuildStep } from '../../../engine/pages/upkeep/rebuild.js';
+import { contentsInSteps } from '../../../engine/pages/upkeep/base-contents.js';
+import type { RebuildStep } from '../../../engine/pages/upkeep/rebuild.js';
 import type { PageStore } from '../../../engine/pages/store.js';
 import { isStriped, stripesOf } from '../../../engine/placement/striping.js';
 import type { PageRun } from '../../../net/storage-client.js';
@@ -36,6 +37,7 @@ export class NodeState implements BaseSource {
   readonly copies: number | undefined;
   readonly archived: () => Promise<void>;
   private owedMs = 0;
+  private listed: readonly RebuildStep[] | null = null;
 
   /** `lsn` must be applied, leased, and the last of its batch. Throws NODE_NO_PAGES. */
   constructor(
@@ -53,12 +55,16 @@ export class NodeState implements BaseSource {
     this.archived = options.archived;
   }
 
-  rows(): Promise<readonly BaseRow[]> {
-    return this.inSteps(baseRowsInSteps(this.pages, this.lsn));
+  async rows(): Promise<readonly BaseRow[]> {
+    const rows = await this.inSteps(baseRowsInSteps(this.pages, this.lsn));
+    this.listed = (await this.inSteps(contentsInSteps(rows))).parts;
+    return rows;
   }
 
-  parts(): Promise<readonly RebuildStep[]> {
-    return this.inSteps(partsInSteps(this.pages, this.lsn));
+  /** They come from the rows, so the pages that are copied are those that a restore expects. */
+  async parts(): Promise<readonly RebuildStep[]> {
+    if (this.listed === null) await this.rows();
+    return this.listed!;
   }
 
   images(step: RebuildStep, known: readonly Lsn[]): Promise<readonly BaseImage[]> {

@@ -26,7 +26,7 @@ import type { WalRecord } from '../../../engine/wal/types.js';
 import type { CommittedLogReader } from '../log/log-reader.js';
 
 export interface MomentParts {
-  readonly pages: PageReader;
+  readonly pages: PageReader & Pick<PageStore, 'watchReopening'>;
   readonly times: LogTimes;
   /** The start of the history that computes can start in. */
   horizon(): Lsn;
@@ -67,8 +67,11 @@ export class Moments {
   async find(moment: Moment, lease: string): Promise<FoundMoment> {
     if (this.parts.pages.appliedLsn === INVALID_LSN)
       throw new DbError('NODE_NO_PAGES', 'this node has no pages yet');
+    // After a reopening, an earlier commit would pass for the newest.
+    const assertSame = this.parts.pages.watchReopening();
     await this.ready();
     const place = moment.kind === 'lsn' ? await this.placeOf(moment.lsn) : await this.placeAt(moment.micros);
+    assertSame();
     // No await from here until the lease is taken.
     if (!place || place.lsn < this.parts.horizon()) throw await this.tooOld(moment);
     const { ttlMs } = lease === '' ? { ttlMs: 0 } : this.parts.lease({ name: lease, lsn: place.lsn });

@@ -1,0 +1,159 @@
+/**
+ * Checks that a base backup has every block of every relation. The sizes are those in its rows. Its index omits the
+ * blocks that were never written, which a restore reads as zeros, so an absent block alone proves nothing.
+ *
+ * A manifest's `blocks` says how many blocks the writer has read. Releases up to 0.5.2 did not record that. They
+ * listed the sizes a second time, and could get those of an earlier LSN: the ends of forks, or whole forks, are then
+ * absent from the index. That shows in the blocks that must have been written:
+ *
+ * - every page of an SLRU;
+ * - the last block of a fork that got its size after its creation, since a fork grows by a record for that block, and
+ *   VACUUM truncates it after a block with rows (but see mayEndInHole());
+ * - some block of a fork that was copied with its database, unless the original is all zeros too.
+ *
+ * Imported forks are in every listing. The two maps are not checked: they are valid with any page zeroed.
+ */
+import { setImmediate as turn } from 'node:timers/promises';
+import { DbError, isDbError } from '../../engine/errors.js';
+import { lsn, type Lsn } from '../../engine/lsn.js';
+import { XLOG_BLCKSZ } from '../../engine/page/constants.js';
+import {
+  contentsInSteps,
+  type BaseContents,
+  type DatedFork,
+} from '../../engine/pages/upkeep/base-contents.js';
+import type { RebuildStep } from '../../engine/pages/upkeep/rebuild.js';
+import { pageHeaderSize } from '../../engine/wal/page-header.js';
+import { WalStreamDecoder } from '../../engine/wal/stream.js';
+import { ForkNumber, Rmgr } from '../../engine/wal/types.js';
+import { decodeBaseRows } from '../../net/codecs.js';
+import type { SegmentForm } from '../format/names.js';
+import type { VolumeStore } from '../format/volume.js';
+import { ArchivedLog } from '../log/log-archive.js';
+import { CHUNK_PAGES, chunkName, IndexReader, manifestName, type BaseManifest } from './page-index.js';
+
+/** VACUUM looks for waiting lockers at multiples of this block number, and then truncates there (vacuumlazy.c). */
+const LOCK_CHECK_BLOCKS = 32;
+/** PostgreSQL extends a file by at most this many blocks at once (hio.c). */
+const EXTENSION_BLOCKS_MAX = 64;
+/** The aligned length of a truncation's record. */
+const TRUNCATION_BYTES = 48;
+const PARTS_PER_TURN = 1000;
+
+/** What each base backup lacks, or null. The key is its id and its time: it never changes afterwards. */
+const verdicts = new WeakMap<VolumeStore, Map<string, string | null>>();
+
+/** Reads the rows and the index, once for each store. Throws BACKUP_DAMAGED, and the errors of VolumeStore. */
+export async function assertComplete(
+  store: VolumeStore,
+  form: SegmentForm,
+  base: BaseManifest,
+): Promise<void> {
+  const known = verdicts.get(store) ?? new Map<string, string | null>();
+  verdicts.set(store, known);
+  const key = `${base.id} ${base.finishedAt}`;
+  if (!known.has(key)) known.set(key, await findLack(store, form, base));
+  const lack = known.get(key);
+  if (!lack) return;
+  throw new DbError('BACKUP_DAMAGED', `the backup is incomplete: ${lack}`, {
+    reaction: 'corrupt',
+    details: { object: manifestName(base.id) },
+    hint: 'If the cluster is still running, "aurora backup start" takes a complete one. A restore uses an earlier one, if there is any.',
+  });
+}
+
+async function findLack(store: VolumeStore, form: SegmentForm, base: BaseManifest): Promise<string | null> {
+  const { parts, forks } = await readContents(store, base);
+  const index = new IndexReader(store, base.index);
+  /** For each fork, the block after its last one in the index. */
+  const ends: number[] = [];
+  let [blocks, pages] = [0, 0];
+  for (const [i, part] of parts.entries()) {
+    const { count, end } = await indexed(index, part);
+    if (part.kind === 'pages') ends.push(end);
+    else if (count < part.count && base.blocks === undefined)
+      return `it has ${count} of ${part.count} pages of ${part.slru}`;
+    blocks += part.count;
+    pages += count;
+    if ((i + 1) % PARTS_PER_TURN === 0) await turn();
+  }
+  if (pages !== base.pages) return `it has ${base.pages} pages, but its relations account for ${pages}`;
+  if (base.blocks === undefined) return findShortFork(store, form, forks, ends);
+  return base.blocks === blocks ? null : `it has ${base.blocks} of the ${blocks} blocks of its relations`;
+}
+
+async function readContents(store: VolumeStore, { rows }: BaseManifest): Promise<BaseContents> {
+  const steps = contentsInSteps(await decodeBaseRows(await store.read(rows.name, rows)));
+  for (; ; await turn()) {
+    const step = steps.next();
+    if (step.done) return step.value;
+  }
+}
+
+/** The number of a part's pages in the index, and the block after the last of them; 0 without any. */
+async function indexed(index: IndexReader, part: RebuildStep): Promise<{ count: number; end: number }> {
+  const found = { count: 0, end: 0 };
+  const partEnd = part.first + part.count;
+  for (let first = part.first; first < partEnd; first += CHUNK_PAGES - (first % CHUNK_PAGES)) {
+    const entries = await index.chunk(chunkName(part, first));
+    const [from, to] = [entries.countBefore(first), entries.countBefore(partEnd)];
+    found.count += to - from;
+    if (to > from) found.end = entries.at(to - 1).blkno + 1;
+  }
+  return found;
+}
+
+async function findShortFork(
+  store: VolumeStore,
+  form: SegmentForm,
+  forks: readonly DatedFork[],
+  ends: readonly number[],
+): Promise<string | null> {
+  const importLsn = forks.reduce((oldest, { since }) => Math.min(oldest, since), Infinity);
+  const nameOf = ({ rel }: DatedFork): string => `${rel.relNumber}/${rel.fork}`;
+  const importedZeros = new Set(
+    forks.filter(({ since }, i) => since === importLsn && ends[i] === 0).map(nameOf),
+  );
+  for (const [i, fork] of forks.entries()) {
+    const { rel, since, sizedAt } = fork;
+    const end = ends[i]!;
+    if (end === rel.nblocks || rel.fork === ForkNumber.fsm || rel.fork === ForkNumber.vm) continue;
+    const isSound =
+      sizedAt === since
+        ? end > 0 || importedZeros.has(nameOf(fork))
+        : await mayEndInHole(store, form, fork, end);
+    if (!isSound)
+      return `relation ${rel.spcOid}/${rel.dbOid}/${rel.relNumber} fork ${rel.fork} has ${rel.nblocks} blocks, but those from ${end} on are missing`;
+  }
+  return null;
+}
+
+/** Whether an interrupted VACUUM may have truncated the fork amid blocks that were added in bulk and never used. */
+async function mayEndInHole(
+  store: VolumeStore,
+  form: SegmentForm,
+  { rel: { nblocks }, sizedAt }: DatedFork,
+  end: number,
+): Promise<boolean> {
+  if (nblocks % LOCK_CHECK_BLOCKS !== 0 || nblocks - end >= EXTENSION_BLOCKS_MAX) return false;
+  return mayBeTruncation(store, form, sizedAt);
+}
+
+/** False if the archive has the record that ends there, and that is no truncation. */
+async function mayBeTruncation(store: VolumeStore, form: SegmentForm, end: Lsn): Promise<boolean> {
+  const { segmentSize } = form;
+  const page = end - 1 - ((end - 1) % XLOG_BLCKSZ);
+  const header = pageHeaderSize(page, segmentSize);
+  const startLsn = lsn(end - TRUNCATION_BYTES - (end - TRUNCATION_BYTES < page + header ? header : 0));
+  const log = await ArchivedLog.open(store, form, startLsn);
+  if (log.end < end) return true;
+  try {
+    const decoder = new WalStreamDecoder({ startLsn, segmentSize });
+    while (decoder.pushedLsn < end) decoder.push(await log.read(decoder.pushedLsn));
+    const rec = decoder.next();
+    return rec?.endLsn === end && rec.rmid === Rmgr.Storage;
+  } catch (err) {
+    if (isDbError(err) && err.code.startsWith('WAL_')) return false; // no record begins there
+    throw err;
+  }
+}
