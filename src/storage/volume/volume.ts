@@ -6,7 +6,7 @@ import path from 'node:path';
 import type { Logger } from 'pino';
 import { ComputeRegistry } from '../../engine/computes/registry.js';
 import { describeDamage, type Damage, type LogStore } from '../../engine/log/index.js';
-import { INVALID_LSN, type Lsn } from '../../engine/lsn.js';
+import { INVALID_LSN, lsn, type Lsn } from '../../engine/lsn.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import type { SharedParent } from '../../engine/pages/upkeep/share.js';
 import type { Placement } from '../../engine/placement/placement.js';
@@ -181,6 +181,7 @@ export class Volume {
     // Pages
     const { ingester, verifier } = makeIngester(config, pages, logger);
     this.verifier = verifier;
+    pages.isDiskFull = isFull;
     this.ingest = new IngestLoop(
       log,
       pages,
@@ -473,8 +474,10 @@ export class Volume {
 
   private ingestTarget(): Lsn {
     if (!this.rebuild.pagesReady) return INVALID_LSN;
-    // A full disk should not spend its last space on pages, which can be rebuilt from the WAL at any time.
-    return this.node.disk.full ? this.pages.appliedLsn : this.stores.acceptor.readableLsn;
+    const { readableLsn } = this.stores.acceptor;
+    // A full disk should not spend its last space on pages, which can be rebuilt from the WAL at any time. Those that
+    // a crash or a reopening has lost are built again, in memory, because computes go on reading them.
+    return this.node.disk.full ? lsn(Math.min(readableLsn, this.pages.formerLsn)) : readableLsn;
   }
 
   private resumeWrites(): void {

@@ -234,9 +234,10 @@ export class LogService {
       this.recall();
       this.candidate = channel && { borrower: channel, epoch };
     }
-    // No answer: the next append reveals the gap, and the writer sends these bytes again.
-    if (this.hooks.isFull()) return;
-    if (this.writeError !== null && this.log.unsyncedBytes > UNSYNCED_BYTES_MAX) return;
+    // No answer: the next append reveals the gap, and the writer sends these bytes again. The commit LSN counts all
+    // the same, since a crash may have set it back behind pages that computes read.
+    if (this.hooks.isFull() || (this.writeError !== null && this.log.unsyncedBytes > UNSYNCED_BYTES_MAX))
+      return this.commitNotice({ epoch, commitLsn });
     const readable = this.acceptor.readableLsn;
     const step = this.acceptor.append({ epoch, begin, end: lsn(begin + bytes.length), commitLsn });
     if (this.acceptor.readableLsn > readable) this.hooks.onReadable();

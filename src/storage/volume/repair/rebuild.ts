@@ -1,6 +1,6 @@
 /**
  * Rebuilds a node from its peers, after it has lost all or part of its disk, or needs WAL that they no longer
- * keep:
+ * keep, because it is behind or its own copy is damaged (lost-log.ts):
  *
  * 1. It registers a new disk generation with enough voters (engine/quorum/disk-generations.ts), and remains a
  *    learner until it may vote.
@@ -15,7 +15,8 @@
  *
  * Damaged pages (a RocksDB checksum failure, a missing file) are rebuilt by step 2 alone. The node stays a
  * voter, because its WAL and its promises are intact. The damaged store serves what it can until there is a
- * peer to copy from, and is then kept aside until the new one is complete.
+ * peer to copy from, and is then kept aside until the new one is complete. The same goes for pages that the WAL does
+ * not continue.
  *
  * In a spread cluster, step 2 copies only the common part; the node then fills its groups like any other
  * (storage/node/placement), except those that only damaged peers hold (rescued-groups.ts). It gives up its pages only
@@ -50,6 +51,7 @@ import type { Holders } from '../members/holders.js';
 import type { ConnectedPeer, Peers } from '../members/peers.js';
 import { Registration } from './catch-up.js';
 import { DamagedStore } from './damaged-store.js';
+import { isLogLost, whyCutOff } from './lost-log.js';
 import { copyPages, type PageCopyOptions } from './page-copy.js';
 import { takeSteps } from '../take-steps.js';
 import { noPeer, RebuildSource } from './rebuild-source.js';
@@ -185,11 +187,12 @@ export class Rebuild {
 
   /**
    * Called once in each round of gossip. Discards this node's state if it stays behind the WAL that its peers
-   * keep.
+   * keep, and its pages if they are cut off from its own WAL.
    */
   checkLag(): void {
-    const isStuck = (): boolean =>
-      !this.stopping.signal.aborted && this.parts.acceptor.learner === null && this.staysBehind();
+    const cutOff = this.damage === null && !this.hasWork ? this.whyCutOff() : null;
+    if (cutOff !== null) this.pagesDamaged(cutOff);
+    const isStuck = (): boolean => !this.stopping.signal.aborted && !this.hasLostMemory && this.staysBehind();
     if (this.confirming || !isStuck()) return;
     // Discarding the state costs the volume a voter, so gossip alone does not decide it.
     this.confirming = this.parts
@@ -263,30 +266,52 @@ export class Rebuild {
   /** Whether the WAL, as it is or with what peers keep, continues from `at`. */
   private logServes(at: Lsn): boolean {
     const { log } = this.parts;
-    return log.history.length > 0 && log.startLsn <= at && !this.isLeftBehind();
+    if (log.history.length === 0 || log.startLsn > at) return false;
+    // Only a node that has given up its state may replace its WAL.
+    return !this.isLeftBehind() && !(this.hasLostMemory && this.lostDamage() !== null);
   }
 
   /** Whether some peer has more WAL, and none of those still keeps the bytes that come next here. */
   private isLeftBehind(): boolean {
-    const { log, acceptor, holders } = this.parts;
     const { connected } = this.parts.peers();
-    const ahead = connected.filter(({ status }) => status.scl > log.endLsn);
-    if (ahead.length === 0 || ahead.some(({ status }) => status.logStart <= log.endLsn)) return false;
+    return isLogLost(this.parts.log.endLsn, connected) && this.areEnough(connected);
+  }
+
+  /** The beginning of damaged WAL that no peer can replace; null if there is none. */
+  private lostDamage(): Lsn | null {
+    const { connected } = this.parts.peers();
+    const lost = this.parts.log.damages.find(({ begin }) => isLogLost(begin, connected));
+    return lost && this.areEnough(connected) ? lost.begin : null;
+  }
+
+  private whyCutOff(): string | null {
+    const { log, pages, ingest, peers } = this.parts;
+    const own = { appliedLsn: pages.appliedLsn, logStart: log.startLsn, ingestError: ingest().error };
+    return whyCutOff(own, peers().connected);
+  }
+
+  /** Whether these peers are enough for a node that has given up its state to vote again. */
+  private areEnough(peers: readonly ConnectedPeer[]): boolean {
+    const { acceptor, holders } = this.parts;
     // Page nodes may be many and new, so their lack of old WAL says nothing about the voters'.
     const members = holders.striping && acceptor.membership.current?.members;
     const counts = (id: string): boolean =>
       members?.some((member) => member.id === id && member.voter) ?? true;
-    return connected.filter(({ id }) => counts(id)).length >= this.options.rejoinQuorum();
+    return peers.filter(({ id }) => counts(id)).length >= this.options.rejoinQuorum();
   }
 
   /**
-   * Counts a round. True after several in which this node was left behind and no writer sent the missing WAL
+   * Counts a round. True after several in which this node lacked the same WAL: no peer has it, and no writer sent it
    * either.
    */
   private staysBehind(): boolean {
-    const { endLsn } = this.parts.log;
-    const still = this.isLeftBehind() && endLsn === this.behindAt;
-    this.behindAt = endLsn;
+    const { log, acceptor, peers } = this.parts;
+    const missing = this.lostDamage() ?? (this.isLeftBehind() ? log.endLsn : INVALID_LSN);
+    // Damaged WAL leaves the promises intact, so several such nodes must not give them up at once.
+    const mayGiveUp =
+      acceptor.learner === null || this.areEnough(peers().connected.filter(({ status }) => status.voter));
+    const still = missing !== INVALID_LSN && missing === this.behindAt && mayGiveUp;
+    this.behindAt = missing;
     this.behindRounds = still ? this.behindRounds + 1 : 0;
     return this.behindRounds >= BEHIND_ROUNDS;
   }
@@ -294,7 +319,7 @@ export class Rebuild {
   private giveUp(): void {
     const { log, logService } = this.parts;
     this.logger.error(
-      { logEnd: formatLsn(log.endLsn) },
+      { logEnd: formatLsn(log.endLsn), missing: formatLsn(this.behindAt) },
       'this node needs WAL that its peers no longer keep: it discards its own state and is rebuilt',
     );
     logService.giveUp();

@@ -1,0 +1,141 @@
+/** A node whose pages have gone back replays its WAL, also on a full disk. If that WAL is lost, it is rebuilt. */
+import assert from 'node:assert/strict';
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import type { Lsn } from '../../src/engine/lsn.js';
+import type { StorageConfigInput } from '../../src/storage/config.js';
+import type { StorageNode } from '../../src/storage/node/node.js';
+import { compareWithFiles } from '../engine/redo/support/files.js';
+import { eventually } from '../helpers/cluster.js';
+import { MiniWriter, TestVolume } from './volume.js';
+
+const IDS = ['n1', 'n2', 'n3'];
+const WORKLOAD = [
+  'CREATE TABLE account AS SELECT i AS id, md5(i::text) AS name FROM generate_series(1, 3000) i',
+  'SELECT pg_switch_wal()',
+  `UPDATE account SET name = 'x' WHERE id < 1000`,
+];
+const FILES = { logFileBytes: 50_000 };
+/** Removes old WAL as fast as it can. */
+const FORGETFUL: Partial<StorageConfigInput> = {
+  ...FILES,
+  retention: { timeMs: 1, bytes: 1, leaseMs: 5000, peerMs: 1 },
+  vacuum: { enabled: true, intervalMs: 50 },
+};
+
+describe('storage: a node whose pages have gone back', function () {
+  this.timeout(300_000);
+  let volume: TestVolume;
+  let writer: MiniWriter;
+  let end: Lsn;
+  /** Copies of the third node's directory: before any WAL, and with all of it. */
+  const saved = (name: 'early' | 'late'): string => path.join(volume.root, name);
+  const third = (...names: string[]): string => path.join(volume.node('n3').dir, ...names);
+
+  before(async () => {
+    volume = await TestVolume.create(IDS, WORKLOAD);
+    ({ end } = volume.recording);
+    cpSync(third(), saved('early'), { recursive: true });
+    for (const id of IDS) await volume.start(id, id === 'n3' ? FILES : FORGETFUL);
+    writer = new MiniWriter(volume, 1, 'first');
+    for (const id of IDS) await writer.join(id);
+    await writer.lead();
+    const steps = volume.recording.recordEnds.filter((_, i) => i % 500 === 499);
+    for (const at of [...steps, end]) {
+      writer.write(at);
+      await writer.committed(at);
+      await eventually('all nodes have applied it', () => {
+        writer.heartbeat();
+        return IDS.every((id) => volume.node(id).daemon!.status().appliedLsn >= at);
+      });
+    }
+    await volume.stop('n3');
+    cpSync(third(), saved('late'), { recursive: true });
+    await eventually('the peers have removed the first segment', () =>
+      ['n1', 'n2'].every((id) => volume.node(id).daemon!.status().logStart > steps[3]!),
+    );
+  });
+  after(async () => {
+    writer?.close();
+    await volume?.destroy();
+  });
+  beforeEach(async () => {
+    await volume.stop('n3');
+    rmSync(third(), { recursive: true });
+    cpSync(saved('late'), third(), { recursive: true });
+  });
+
+  function setPagesBack(): void {
+    rmSync(third('pages'), { recursive: true });
+    cpSync(path.join(saved('early'), 'pages'), third('pages'), { recursive: true });
+  }
+
+  /** Damages a file with records of the first segment. */
+  function damageLog(): void {
+    const names = readdirSync(third('log')).filter((name) => name.endsWith('.log'));
+    const file = third('log', names.sort()[2]!);
+    const bytes = readFileSync(file);
+    writeFileSync(file, bytes.fill('x', bytes.length >> 1, (bytes.length >> 1) + 4));
+  }
+
+  async function assertRightPages(): Promise<void> {
+    const client = await volume.client('n3');
+    await client.waitApplied({ lsn: end, timeoutMs: 60_000 });
+    const { files, relations } = volume.recording;
+    const { differences } = compareWithFiles(
+      await volume.pagesOf(client, end),
+      files,
+      relations,
+      new Map(),
+      [],
+    );
+    assert.deepEqual(differences, []);
+  }
+
+  async function votesAgain(node: StorageNode): Promise<void> {
+    await eventually('it has a new WAL', () => node.status().logStart > volume.recording.importLsn);
+    await eventually('it votes', async () => {
+      if (!writer.clients.has('n3') || !writer.core.progress('n3').started) await writer.join('n3');
+      writer.heartbeat();
+      const { voter, rebuild, damaged } = node.status();
+      return voter && rebuild === null && damaged.length === 0;
+    });
+  }
+
+  it('builds them again on a full disk, without a flush', async () => {
+    setPagesBack();
+    const node = await volume.start('n3', { ...FILES, disk: { reserveBytes: 2 ** 52 } });
+    await assertRightPages();
+    assert.equal(node.status().state, 'disk-full');
+    assert.equal(node.home.pages.flushed.appliedLsn, volume.recording.importLsn);
+  });
+
+  it('gets the pages of a peer, and keeps its vote, if its WAL begins after them', async () => {
+    const before = await volume.start('n3', FORGETFUL);
+    await eventually('it has removed old WAL', () => before.status().logStart > volume.recording.importLsn);
+    await volume.stop('n3');
+    setPagesBack();
+    const node = await volume.start('n3', FILES);
+    await eventually('the rebuild', () => {
+      const { voter, rebuild, appliedLsn } = node.status();
+      assert.ok(voter);
+      return rebuild === null && appliedLsn === end;
+    });
+    await assertRightPages();
+  });
+
+  it('is rebuilt if that WAL is damaged, and its peers have removed it', async () => {
+    setPagesBack();
+    damageLog();
+    await votesAgain(await volume.start('n3', FILES));
+    await assertRightPages();
+  });
+
+  it('keeps its pages if they no longer need the damaged WAL', async () => {
+    damageLog();
+    const node = await volume.start('n3', FILES);
+    await votesAgain(node);
+    assert.equal(node.status().metrics['rebuildBytes'], 0);
+    await assertRightPages();
+  });
+});
