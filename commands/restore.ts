@@ -4,8 +4,9 @@ import { clusterFlag } from '../src/cli/command.js';
 import { passphrase } from '../src/cli/backup-flags.js';
 import { timeoutFlag } from '../src/cli/flags.js';
 import { MAIN } from '../src/cluster/branches/registry.js';
-import type { KeptState, RestoredInPlace } from '../src/cluster/restore/in-place.js';
+import type { KeptState, RestoredInPlace, ShownPeriod } from '../src/cluster/restore/in-place.js';
 import { basesJson, basesText, type BasesJson } from '../src/cli/bases-text.js';
+import { backedUpHistoryText, historyText } from '../src/cli/history-text.js';
 import { clusterOptions, newClusterFlags, otherHostsOf } from '../src/cli/new-cluster-flags.js';
 import type { RestoreTarget } from '../src/archive/catalog.js';
 import type { RestoredCluster, RestoreOptions } from '../src/cluster/create/restore.js';
@@ -13,15 +14,31 @@ import { shellWord } from '../src/cluster/shell-word.js';
 import { timelineNotice } from '../src/engine/copies/timeline.js';
 import { DbError } from '../src/engine/errors.js';
 import { parseLsn } from '../src/engine/lsn.js';
+import { periodAt, type MainPeriod } from '../src/engine/main-periods.js';
+import { majorOf } from '../src/engine/majors.js';
 import { microsOf, parseMoment } from '../src/engine/moment.js';
 import { BackupArchive } from '../src/cluster/manager/backups.js';
 import type { ClusterManager } from '../src/cluster/manager/manager.js';
 
+interface KeptJson {
+  kept: KeptState[];
+  /** Main's history, the earliest period first. */
+  history: ShownPeriod[];
+}
+
+interface BackupsJson extends BasesJson {
+  /** The volume whose base backups these are. */
+  volumeId: string;
+  postgresMajor: number;
+  /** Main's history; empty if the destination has none. */
+  history: readonly MainPeriod[];
+}
+
 export default class Restore extends ClusterCommand {
   static override summary = 'Restore a cluster to a point in time, or create one from backups.';
-  static override description = `With --to, the cluster returns to its state at that time, which takes seconds at any size. The previous state is kept as a branch, so a wrong restore can be undone with --to NAME. Any other branch can replace the main branch in the same way. --give-up NAME deletes a state that an earlier restore has kept. Without --to or a backup URL, the command lists these states.
+  static override description = `With --to, the cluster returns to its state at that time, which takes seconds at any size. The previous state is kept as a branch, so a wrong restore can be undone with --to NAME. Any other branch can replace the main branch in the same way. --give-up NAME deletes a state that an earlier restore has kept. Without --to or a backup URL, the command lists these states, and main's history.
 
-With a backup URL, a new cluster is created from nothing but the backups and PostgreSQL. It has its own volume: it overwrites nothing of its source, and its backups must be configured again. With -D and no target, the latest state is restored. With neither, the command shows the points in time that can be restored.
+With a backup URL, a new cluster is created from nothing but the backups and PostgreSQL. It has its own volume: it overwrites nothing of its source, and its backups must be configured again. With -D and no target, the latest state is restored. If main has changed, the backups are those of the volume that was main at the target; URL/VOLUME chooses another. With neither, the command shows the points in time that can be restored.
 
 With --copies, each storage node gets only its share of the pages. If no host has room for all nodes, name the others with --other-host: each restores its own share when it runs "aurora join".
 
@@ -84,7 +101,7 @@ Unencrypted backups do not contain the files that settings refer to, such as key
   };
   static override enableJsonFlag = true;
 
-  async run(): Promise<RestoredCluster | RestoredInPlace | { kept: KeptState[] } | BasesJson> {
+  async run(): Promise<RestoredCluster | RestoredInPlace | KeptJson | BackupsJson> {
     const { args, flags, raw } = await this.parse(Restore);
     if (
       flags.branch !== undefined &&
@@ -117,16 +134,26 @@ Unencrypted backups do not contain the files that settings refer to, such as key
       );
     const isNew = raw.some((token) => token.type === 'flag' && token.flag === 'pgdata');
     const target = targetOf(flags) ?? (isNew ? ({ kind: 'latest' } as const) : null);
-    const archive = await BackupArchive.open(args.url, passphrase());
+    const archive = await BackupArchive.open(args.url, passphrase(), target ?? undefined);
+    const { volume } = archive.catalog;
+    const history = await archive.mainHistory();
     if (!target) {
       const survey = await archive.list();
+      const { volumeId } = volume;
+      const { postgresMajor } = majorOf(volume);
+      if (history.length > 0) this.log(`${backedUpHistoryText(history)}\n`);
+      this.log(`Backups of volume ${volumeId}, PostgreSQL ${postgresMajor}:`);
       this.log(basesText(survey));
       if (survey.whole.length > 0)
         this.log(
           '\nGive a new directory with -D, and a moment with --target-time or --target-lsn if it is not to be the latest.',
         );
-      return basesJson(survey);
+      return { ...basesJson(survey), volumeId, postgresMajor, history };
     }
+    const then =
+      target.kind === 'time' && history.length > 0 ? periodAt(history, target.micros).volumeId : null;
+    if (then !== null && then !== volume.volumeId)
+      this.printNotice(`warning: main was another volume at that time: ${then}`);
     const root = this.requireCluster(flags.pgdata);
     const otherHosts = otherHostsOf(flags['other-host']);
     // A host can join only with a certificate of the cluster's own CA.
@@ -153,15 +180,14 @@ Unencrypted backups do not contain the files that settings refer to, such as key
   }
 
   /** Lists the states that restores have kept, after deleting the one that --give-up names. */
-  private async keptStates(
-    cluster: ClusterManager,
-    giveUp: string | undefined,
-  ): Promise<{ kept: KeptState[] }> {
-    if (giveUp !== undefined) await cluster.deleteKeptState(giveUp);
+  private async keptStates(cluster: ClusterManager, giveUp: string | undefined): Promise<KeptJson> {
+    if (giveUp !== undefined) await cluster.deleteKeptState(giveUp, { warn: this.printWarning });
     const kept = await cluster.keptStates();
     if (kept.length === 0) this.log('No restore has kept a previous state.');
     for (const { name, keptAt } of kept) this.log(`${name}  the state of the cluster until ${keptAt}`);
-    return { kept };
+    const history = await cluster.mainHistory();
+    if (history.length > 1) this.log(`\n${historyText(history)}`);
+    return { kept, history };
   }
 }
 

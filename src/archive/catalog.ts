@@ -3,13 +3,15 @@
  */
 import { DbError } from '../engine/errors.js';
 import { formatLsn, type Lsn } from '../engine/lsn.js';
+import { periodAt, type MainPeriod } from '../engine/main-periods.js';
 import { majorOf } from '../engine/majors.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import type { BaseManifest } from './base/page-index.js';
 import { readVolumeFacts, volumeKey, VolumeStore, type VolumeFacts } from './format/volume.js';
+import type { ObjectStore } from './stores/object-store.js';
 import { openStore, storePlace } from './stores/open.js';
 import { surveyBackups, type Restorable } from './survey.js';
-import { describeVolumes, volumesIn } from './volumes.js';
+import { describeVolumes, historyIn, volumesIn } from './volumes.js';
 
 export interface Catalog {
   readonly volume: VolumeFacts;
@@ -24,23 +26,20 @@ export type RestoreTarget =
 const VOLUME_ID = /^(.*)\/([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\/?$/;
 
 /**
- * Opens a volume's backups. `url`: the destination, or one volume's directory in it. Throws USAGE_BACKUP_URL,
+ * Opens a volume's backups. `url`: the destination, or one volume's directory in it. Of several volumes that were
+ * main of one cluster, it opens the one that was main at `target`. Throws USAGE_BACKUP_URL,
  * BACKUP_NONE, BACKUP_SEVERAL, BACKUP_KEY, VOLUME_OTHER_POSTGRES, and the errors of ObjectStore.
  */
 export async function openCatalog(
   url: string,
   passphrase: string | null,
   env: NodeJS.ProcessEnv = process.env,
+  target: RestoreTarget = { kind: 'latest' },
 ): Promise<Catalog> {
   const [, parent, named] = VOLUME_ID.exec(url) ?? [];
   const store = openStore(storePlace(parent ?? url, env), { env });
-  const ids = named === undefined ? await volumesIn(store) : [named];
-  if (ids.length > 1)
-    throw new DbError('BACKUP_SEVERAL', `there are backups of ${ids.length} volumes in ${url}`, {
-      reaction: 'usage',
-      hint: `Specify one of them:${(await describeVolumes(store, ids)).map((line) => `\n  ${line}`).join('')}`,
-    });
-  const [id] = ids;
+  const ids = named === undefined ? await volumesIn(store) : [];
+  const id = named ?? (ids.length > 0 ? await chooseVolume(store, ids, target) : undefined);
   const volume = id === undefined ? null : await readVolumeFacts(store, id);
   if (!volume)
     throw new DbError('BACKUP_NONE', `there are no backups in ${url}`, {
@@ -50,6 +49,39 @@ export async function openCatalog(
   majorOf(volume, `the backup in ${url}`);
   const key = await volumeKey(volume, passphrase);
   return { volume, store: new VolumeStore(store, volume.volumeId, key) };
+}
+
+/** Throws BACKUP_SEVERAL, BACKUP_NONE. */
+async function chooseVolume(
+  store: ObjectStore,
+  ids: readonly string[],
+  target: RestoreTarget,
+): Promise<string> {
+  const history = await historyIn(store, ids, ids[0]!);
+  const isOneMain = ids.every((id) => history.some(({ volumeId }) => volumeId === id));
+  // After a restore, one LSN names different WAL in each volume.
+  const period = !isOneMain || target.kind === 'lsn' ? undefined : periodOf(history, target);
+  const id = period?.volumeId ?? (ids.length === 1 ? ids[0]! : null);
+  if (id !== null && ids.includes(id)) return id;
+  const list = (await describeVolumes(store, ids)).map((line) => `\n  ${line}`).join('');
+  throw id === null
+    ? new DbError('BACKUP_SEVERAL', `there are backups of ${ids.length} volumes in ${store.url}`, {
+        reaction: 'usage',
+        hint: `Specify one of them:${list}`,
+      })
+    : new DbError('BACKUP_NONE', `volume ${id} was main at that time, and has no backups in ${store.url}`, {
+        reaction: 'usage',
+        hint: `These volumes have:${list}`,
+      });
+}
+
+function periodOf(history: readonly MainPeriod[], target: RestoreTarget): MainPeriod | undefined {
+  return target.kind === 'time' ? periodAt(history, target.micros) : history.at(-1);
+}
+
+/** The history of the main that this volume has been; empty if the destination has none. */
+export async function historyOf({ store: { destination }, volume }: Catalog): Promise<readonly MainPeriod[]> {
+  return historyIn(destination, await volumesIn(destination), volume.volumeId);
 }
 
 /**

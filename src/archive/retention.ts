@@ -2,7 +2,7 @@
  * Removes expired backups. Manifests are removed first, then the objects that no base backup needs. So after
  * an interruption, every base backup that has a manifest is still complete.
  */
-import { logBegin, manifestName, readPacks, type BaseManifest } from './base/page-index.js';
+import { idsAmong, logBegin, manifestName, readPacks, type BaseManifest } from './base/page-index.js';
 import {
   BASES,
   FILES,
@@ -15,8 +15,9 @@ import {
   walStart,
   type SegmentForm,
 } from './format/names.js';
-import { isLoss, type VolumeStore } from './format/volume.js';
+import { isLoss, VolumeStore } from './format/volume.js';
 import { surveyBackups } from './survey.js';
+import { readableFacts } from './volumes.js';
 
 /**
  * An object that no manifest refers to is kept this long, because it may belong to a base backup in progress.
@@ -34,7 +35,7 @@ export interface Removed {
  */
 export async function applyRetention(
   store: VolumeStore,
-  form: SegmentForm,
+  form: SegmentForm & { readonly volumeId?: string },
   { retentionMs, now }: { retentionMs: number; now: Date },
 ): Promise<Removed> {
   const removed: Removed = { bases: 0, objects: 0 };
@@ -69,7 +70,36 @@ export async function applyRetention(
   if (named) await remove(PACKS, (name, age) => !named.has(name) && age > UNNAMED_MS);
   const needed = Math.min(...kept.map(logBegin));
   await removeLog(store, form, needed - (needed % form.segmentSize), removed);
+  if (form.volumeId !== undefined)
+    await removeFormer(store, form.volumeId, now.getTime() - retentionMs, removed);
   return removed;
+}
+
+/**
+ * Removes the backups of former mains that were closed before the window, since no node looks after them any more.
+ * Their volume.json stays, with the timelines that were taken.
+ */
+async function removeFormer(
+  { destination, key }: VolumeStore,
+  mainId: string,
+  windowBeginMs: number,
+  removed: Removed,
+): Promise<void> {
+  const history = (await readableFacts(destination, mainId))?.mainHistory ?? [];
+  for (const id of new Set(history.flatMap(({ volumeId }) => volumeId ?? []))) {
+    const closedAt = id === mainId ? undefined : (await readableFacts(destination, id))?.closedAt;
+    if (closedAt === undefined || !(Date.parse(closedAt) < windowBeginMs)) continue;
+    const store = new VolumeStore(destination, id, key);
+    for (const base of idsAmong(await store.names(BASES))) {
+      await store.delete(manifestName(base));
+      removed.bases += 1;
+    }
+    for (const prefix of [BASES, PACKS, WALS, TAIL, GAPS, FILES])
+      for await (const page of store.list(prefix)) {
+        for (const { name } of page) await store.delete(name);
+        removed.objects += page.length;
+      }
+  }
 }
 
 /** Collects the names of the packs of these base backups; null when the list of one is lost. */

@@ -1,5 +1,6 @@
 /** The backup settings of a volume. Storage nodes store them and pass them on to each other. */
 import { DbError } from '../engine/errors.js';
+import type { MainPeriod } from '../engine/main-periods.js';
 import type { SegmentForm } from './format/names.js';
 import type { VolumeFacts } from './format/volume.js';
 import { openStore, type StorePlace } from './stores/open.js';
@@ -74,6 +75,17 @@ export function parseBackupSettings(value: unknown): BackupSettings {
     baseAfterMs,
     ...(volume && { volume }),
   };
+}
+
+/** Sets main's history in the copy of volume.json, from where the nodes take it to the destination. */
+export function withHistory(
+  settings: BackupSettings,
+  history: readonly MainPeriod[] | undefined,
+): BackupSettings {
+  const { volume } = settings;
+  // A main that has never changed needs none.
+  const mainHistory = history && history.length > 1 ? history : undefined;
+  return volume ? { ...settings, volume: { ...volume, mainHistory, closedAt: undefined } } : settings;
 }
 
 export function keyOf({ key }: BackupSettings): Buffer | null {

@@ -2,8 +2,9 @@
  * The volumes in a backup destination. Each is identified by its volume.json, which also shows that the
  * destination is the right one.
  */
-import { DbError } from '../engine/errors.js';
-import type { OfMajorVersion } from '../engine/majors.js';
+import { DbError, isDbError } from '../engine/errors.js';
+import { newestHistory, type MainPeriod } from '../engine/main-periods.js';
+import { UNRECORDED_MAJOR, type OfMajorVersion } from '../engine/majors.js';
 import { formatMicros, microsOf } from '../engine/moment.js';
 import { BASES, TAIL, VOLUME_OBJECT, WALS } from './format/names.js';
 import { isKeyOf, isLoss, readVolumeFacts, writeVolumeFacts, type VolumeFacts } from './format/volume.js';
@@ -40,9 +41,32 @@ export async function describeVolumes(store: ObjectStore, ids: readonly string[]
         }
     const base = baseMs === Infinity ? 'no base backup' : `oldest base backup from ${text(baseMs)}`;
     const log = logMs === 0 ? 'no WAL' : `newest WAL from ${text(logMs)}`;
-    lines.push({ logMs, line: `${store.url}/${id}  ${base}, ${log}` });
+    const facts = await knownFacts(store, id);
+    const major = facts ? `PostgreSQL ${facts.postgresMajor ?? UNRECORDED_MAJOR}, ` : '';
+    lines.push({ logMs, line: `${store.url}/${id}  ${major}${base}, ${log}` });
   }
   return lines.sort((a, b) => a.logMs - b.logMs).map(({ line }) => line);
+}
+
+/** The newest history of main that names the volume `ofId`; empty if none of these volumes has one. */
+export async function historyIn(
+  store: ObjectStore,
+  ids: readonly string[],
+  ofId: string,
+): Promise<readonly MainPeriod[]> {
+  const copies: (readonly MainPeriod[])[] = [];
+  for (const id of ids) copies.push(newestHistory([(await knownFacts(store, id))?.mainHistory]));
+  return newestHistory(copies.filter((copy) => copy.some(({ volumeId }) => volumeId === ofId)));
+}
+
+/** Changes a volume's volume.json, if it has one. Throws the errors of ObjectStore. */
+export async function amendVolumeFacts(
+  store: ObjectStore,
+  volumeId: string,
+  change: Pick<VolumeFacts, 'mainHistory' | 'closedAt'>,
+): Promise<void> {
+  const there = await readableFacts(store, volumeId);
+  if (there) await writeVolumeFacts(store, { ...there, ...change });
 }
 
 export interface OwnVolume extends OfMajorVersion {
@@ -58,15 +82,23 @@ export interface OwnVolume extends OfMajorVersion {
 /**
  * Finds the volume's volume.json. If it is missing, writes it again, provided that other objects prove this
  * to be the configured destination: the volume's own, or those of the volume that it replaced in an in-place
- * restore. Returns null without such proof, as in the empty mount point of an unmounted disk. Throws the
+ * restore. It also gets the newest history of main. Returns null without such proof, as in the empty mount point of an unmounted disk. Throws the
  * errors of ObjectStore.
  */
 export async function recoverVolumeFacts(store: ObjectStore, own: OwnVolume): Promise<VolumeFacts | null> {
   const { volumeId, timeline, copy, postgresMajor } = own;
   const there = await readableFacts(store, volumeId);
-  if (there) return there;
+  const mainHistory = copy?.mainHistory;
+  if (there) {
+    const isNewer = (mainHistory?.length ?? 0) > (there.mainHistory?.length ?? 0);
+    if (!isNewer && there.closedAt === undefined) return there;
+    return writeVolumeFacts(store, { ...there, ...(isNewer && { mainHistory }), closedAt: undefined });
+  }
   const model = copy && (await firstObject(store, `${volumeId}/`)) ? copy : await relativeOf(store, own);
-  return model && writeVolumeFacts(store, { ...model, volumeId, timeline, postgresMajor });
+  return (
+    model &&
+    writeVolumeFacts(store, { ...model, volumeId, timeline, postgresMajor, mainHistory, closedAt: undefined })
+  );
 }
 
 /** Builds the error for a configured destination that lacks the volume. */
@@ -92,7 +124,15 @@ async function relativeOf(
   return null;
 }
 
-async function readableFacts(store: ObjectStore, volumeId: string): Promise<VolumeFacts | null> {
+/** As readableFacts(), for a volume that may be a later release's. */
+function knownFacts(store: ObjectStore, volumeId: string): Promise<VolumeFacts | null> {
+  return readableFacts(store, volumeId).catch((err: unknown) => {
+    if (isDbError(err, 'BACKUP_FORMAT')) return null;
+    throw err;
+  });
+}
+
+export async function readableFacts(store: ObjectStore, volumeId: string): Promise<VolumeFacts | null> {
   try {
     return await readVolumeFacts(store, volumeId);
   } catch (err) {

@@ -42,6 +42,11 @@ type Values = Interfaces.OutputFlags<Interfaces.FlagInput>;
  */
 const PRINTS_DATA = /^(inspect:|logs$|top$|config:(get|list)$|createdb$|dropdb$)/;
 
+/** Commands that finish an interrupted change of main in their own way, or must work without that. */
+const LEAVES_CHANGE = /^(start|restart|stop|upgrade|storage:(start|stop))$/;
+/** Commands that only look, often at a cluster that is too ill to finish it. */
+const REPORTS_CHANGE = /^(status|top|logs|inspect:.*|storage:(status|list))$/;
+
 const PARSING = /^Parsing (--[\w-]+)\s+/;
 
 /**
@@ -84,6 +89,7 @@ export abstract class AuroraCommand extends Command {
     // Where -D names something else, such as the result of an export, --cluster names the cluster.
     const where = 'cluster' in (this.ctor.flags ?? {}) ? 'cluster' : 'pgdata';
     const dir = flags[where] ?? process.env['AURORA_HOME'];
+    if (dir && flags[where] !== undefined) await this.finishChangeOfMain(dir);
     if (flags.branch !== undefined) {
       const { assertNoServer } = await import('../psql/as-of.js');
       assertNoServer('--branch', { host: flags.host, dbname: flags['maintenance-db'] });
@@ -91,6 +97,21 @@ export abstract class AuroraCommand extends Command {
     } else if (dir !== undefined && (await (await managerOf(dir)).isBranch())) await this.hintAt(dir);
     else if (flags.pgdata !== undefined) await (await managerOf(flags.pgdata)).followMain();
     return parsed;
+  }
+
+  /** A failure is a warning: this command may be the one that repairs its cause. */
+  protected async finishChangeOfMain(dir: string): Promise<void> {
+    if (LEAVES_CHANGE.test(this.id ?? '')) return;
+    const cluster = await managerOf(dir);
+    const print = (line: string): void => this.printNotice(line);
+    if (!REPORTS_CHANGE.test(this.id ?? ''))
+      await cluster
+        .finishChangeOfMain({ progress: print, warn: print })
+        .catch((err: unknown) =>
+          print(`warning: an interrupted change of main is not finished: ${errorMessage(err)}`),
+        );
+    else if (await cluster.isChangingMain())
+      print('note: main is being changed. If that command has ended, finish its work with: aurora start');
   }
 
   /**

@@ -63,7 +63,7 @@ describe('the manifest of a cluster that was restored in place', function () {
   it('follows main while it is open', () => {
     const dev = BranchRegistry.use(cluster.layout.root, (registry) => {
       const next = registry.get('dev');
-      registry.setMain(next, 'aside');
+      registry.setMain(next, 'aside', 'restore');
       assert.equal(registry.get('aside').volumeId, mainId);
       return next;
     });

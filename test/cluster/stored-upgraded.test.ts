@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { freePort } from '../../src/cluster/ports.js';
+import type { ShownPeriod } from '../../src/cluster/restore/in-place.js';
 import { aurora, tempDirectory } from '../commands/cli.js';
-import { PATIENCE_MS } from '../helpers/cluster.js';
+import { eventually, PATIENCE_MS } from '../helpers/cluster.js';
 import { unpackCluster } from '../helpers/stored-cluster.js';
 
 /** The volumes that were main, and the rows that each had added to the source's 500 when its time was noted. */
@@ -64,13 +65,33 @@ describe('a cluster that e4d11911 has followed, promoted, restored, upgraded and
     for (const stage of Object.keys(ADDED) as Stage[]) await run('backup', 'verify', '--all', backups(stage));
   });
 
-  for (const stage of ['restored', 'upgraded'] as const)
+  // That release has archived the drop of all databases in the first volume, when it was given up.
+  for (const stage of ['first', 'restored'] as const)
     it(`is restored from the backups of the ${stage} volume`, async () => {
       assert.equal(await restored(backups(stage)), stateOf(stage));
     });
 
-  it('undoes its upgrade', async () => {
+  it('gets a history of main, and gives it to its backups', async () => {
+    const { history } = JSON.parse(await run('restore', '--json')) as { history: ShownPeriod[] };
+    assert.deepEqual(
+      history.map(({ volumeId, reason, postgresMajor }) => [volumeId, reason, postgresMajor]),
+      [
+        [expected('first.id'), 'creation', 17],
+        [expected('restored.id'), null, 17],
+        [expected('upgraded.id'), 'upgrade', 18],
+      ],
+    );
+    assert.equal(await state('--as-of', expected('restored.time')), stateOf('restored'));
+    const url = `file://${root}/backups`;
+    assert.match((await aurora(['restore', url])).stderr, /PostgreSQL 17, [^]*PostgreSQL 18, /);
+    await run('backup', 'configure', '--to', url);
+    await eventually('a node has written it', async () => (await aurora(['restore', url])).status === 0);
+    assert.equal(await restored(url, '--target-time', expected('upgraded.time')), stateOf('upgraded'));
+  });
+
+  it('undoes its upgrade, and still knows what main had meanwhile', async () => {
     await run('upgrade', '--undo');
     assert.equal(await state(), stateOf('restored'));
+    assert.equal(await state('--as-of', expected('upgraded.time')), stateOf('upgraded'));
   });
 });

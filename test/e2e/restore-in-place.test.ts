@@ -9,8 +9,10 @@ import { endBackups } from '../../src/cluster/backup/configure.js';
 import { createBranch } from '../../src/cluster/branches/create.js';
 import { deleteBranch } from '../../src/cluster/branches/delete.js';
 import { BranchRegistry } from '../../src/cluster/branches/registry.js';
+import { Cluster } from '../../src/cluster/directory/cluster.js';
 import { freePort } from '../../src/cluster/ports.js';
 import { NodeClients } from '../../src/cluster/status/node-clients.js';
+import { parseLsn } from '../../src/engine/lsn.js';
 import { parseMoment } from '../../src/engine/moment.js';
 import { Gateway } from '../../src/gateway/gateway.js';
 import {
@@ -118,8 +120,10 @@ describe('restore in place', function () {
       'the new volume can be restored',
       async () => (await checkBackups(cluster.layout.root)).backup?.problem === null,
     );
-    await assert.rejects(openCatalog(backups, null), {
-      hint: /oldest base backup from \d{4}-.*, newest WAL from \d{4}-/,
+    const mainId = Cluster.use(cluster.layout.root, ({ manifest }) => manifest.cluster.mainId);
+    assert.equal((await openCatalog(backups, null)).volume.volumeId, mainId);
+    await assert.rejects(openCatalog(backups, null, process.env, { kind: 'lsn', lsn: parseLsn(moment) }), {
+      hint: /PostgreSQL \d+, oldest base backup from \d{4}-.*, newest WAL from \d{4}-/,
     });
     // Each further restore would begin with a full base backup.
     if (!THOROUGH) await endBackups(cluster.layout.root);

@@ -3,6 +3,7 @@ import { hkdfSync, randomBytes, scrypt, timingSafeEqual, webcrypto } from 'node:
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import type { MainPeriod } from '../../engine/main-periods.js';
 import { majorOf, type OfMajorVersion } from '../../engine/majors.js';
 import { below, noObject, sha256, type ObjectStore, type StoredObject } from '../stores/object-store.js';
 import { VOLUME_OBJECT, type SegmentForm } from './names.js';
@@ -24,6 +25,10 @@ export interface VolumeFacts extends SegmentForm, OfMajorVersion {
   readonly superuser: string;
   /** Null: not encrypted. `check` detects a wrong passphrase. */
   readonly encryption: { readonly salt: string; readonly check: string } | null;
+  /** The history of its cluster's main, if this volume has been main. Another volume may have a newer one. */
+  readonly mainHistory?: readonly MainPeriod[] | undefined;
+  /** When its backups were closed, because another volume had replaced it. ISO 8601. */
+  readonly closedAt?: string | undefined;
 }
 
 /** Size and checksum of a stored object, as manifests and lists of packs record them. */

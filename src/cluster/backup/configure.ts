@@ -4,11 +4,12 @@
  */
 import { prepareVolume, readVolumeFacts, VolumeStore } from '../../archive/format/volume.js';
 import type { Catalog } from '../../archive/catalog.js';
-import { keyOf, parseBackupSettings, type BackupSettings } from '../../archive/settings.js';
+import { keyOf, parseBackupSettings, withHistory, type BackupSettings } from '../../archive/settings.js';
 import { BRIEFLY, checkStore, type StoreCheck } from '../../archive/stores/check.js';
 import { openStore, storePlace } from '../../archive/stores/open.js';
 import { recoverVolumeFacts, volumeGone } from '../../archive/volumes.js';
 import { DbError } from '../../engine/errors.js';
+import type { MainPeriod } from '../../engine/main-periods.js';
 import { BACKUP_FEATURE, lacking } from '../../net/features.js';
 import type { StorageClient } from '../../net/storage-client.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
@@ -28,10 +29,11 @@ export interface BackupChoice {
 const SCHEDULE = '0 3 * * *';
 const RETENTION_MS = 30 * 86_400_000;
 
-/** Checks the store, and starts backups on the nodes. Throws BACKUP_*, USAGE_*, INSPECT_NO_NODE. */
+/** Checks the store, and starts backups on the nodes. `history`: main's, if `root` is main. Throws BACKUP_*, USAGE_*, INSPECT_NO_NODE. */
 export async function configureBackup(
   root: string,
   choice: BackupChoice,
+  history?: readonly MainPeriod[],
 ): Promise<StoreCheck & { settings: BackupSettings }> {
   return withNodes(root, 'backup', async (nodes) => {
     const before = await newestSettings(nodes);
@@ -68,7 +70,7 @@ export async function configureBackup(
       { volumeId, systemIdentifier, superuser, postgresMajor, ...form },
       { encrypt, passphrase },
     );
-    const settings = await sendSettings(nodes, {
+    const wanted: BackupSettings = {
       version: before?.version ?? 0,
       place,
       key: key && key.toString('hex'),
@@ -79,8 +81,8 @@ export async function configureBackup(
       retentionMs: choice.retentionMs ?? before?.retentionMs ?? RETENTION_MS,
       maxLagBytes: choice.maxLagBytes ?? before?.maxLagBytes ?? null,
       baseAfterMs: before?.baseAfterMs ?? 0,
-    });
-    return { ...checked, settings };
+    };
+    return { ...checked, settings: await sendSettings(nodes, withHistory(wanted, history)) };
   });
 }
 

@@ -4,10 +4,11 @@
  */
 import { existsSync, promises as fs } from 'node:fs';
 import { writeOn } from '../../compute/primary/write-on.js';
-import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { DbError, errorMessage, isDbError, reworded } from '../../engine/errors.js';
 import { databaseDrop } from '../../engine/pages/effects/clusterwide.js';
 import type { DataDirManifest } from '../../engine/pages/types.js';
 import { Rmgr } from '../../engine/wal/types.js';
+import { closeBackups } from './close-backups.js';
 import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { isBeingSetUp, whileChanging, whileNaming } from '../directory/lock.js';
@@ -50,12 +51,41 @@ export async function deleteBranch({ root, name, progress }: DeleteBranchOptions
         return { branch: kept ? assertUnprotected(found) : assertGivenUp(registry, found), isShared: kept };
       });
       await assertUnused(BranchRegistry.use(home, (registry) => registry.directory(branch)));
+      if (branch.keptAt !== undefined) await closeFormerMain(home, branch, isShared, progress);
       const shown = BranchRegistry.use(home, ({ volumes }) => shownBranch(volumes, branch));
       await (isShared ? emptyBranch(home, branch) : removeBranch(home, branch));
       await removeExpired(home, progress);
       return shown;
     }),
   );
+}
+
+/**
+ * Whatever the removal of a former main writes into it must not reach its backups, and must not come before main has
+ * its settings. Throws CLUSTER_BUSY, BACKUP_FAILED, QUORUM_LOST.
+ */
+async function closeFormerMain(
+  home: string,
+  branch: Branch,
+  isShared: boolean,
+  warn: (line: string) => void,
+): Promise<void> {
+  const { root, settingsSource } = BranchRegistry.use(home, (registry) => ({
+    root: registry.directory(branch),
+    settingsSource: registry.settingsSource,
+  }));
+  if (settingsSource === branch.volumeId)
+    throw new DbError('CLUSTER_BUSY', `main has not got its settings from "${branch.name}" yet`, {
+      hint: 'Finish that change of main with: aurora start',
+    });
+  // The nodes may have dropped the volume already.
+  if (branch.state === 'deleting' && !isShared) return;
+  await stopComputes(root);
+  await closeBackups(root, { timeoutMs: GIVE_UP_MS, warn }).catch((err: unknown) => {
+    if (!isDbError(err, 'BACKUP_FAILED')) throw err;
+    const hint = `Run the command again later, or do without the rest: aurora backup configure --off --branch ${shellWord(branch.name)}`;
+    throw reworded(err, err.message, { reaction: 'usage', hint });
+  });
 }
 
 /** Deletes the branches that have expired, and returns their names. A failure is a warning. */

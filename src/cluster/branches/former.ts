@@ -1,17 +1,18 @@
 /**
  * The history of a branch from before it was set back: that stays with the branch that the restore has put
- * aside.
+ * aside. For main, its history says which one that is.
  */
-import { isDbError, reworded, type DbError } from '../../engine/errors.js';
+import { DbError, isDbError, reworded } from '../../engine/errors.js';
 import { parseLsn } from '../../engine/lsn.js';
+import { periodAt, type MainPeriod } from '../../engine/main-periods.js';
 import { microsOf, type Moment } from '../../engine/moment.js';
 import { shellWord } from '../shell-word.js';
 import { homeOf, nameOfRoot, rootOfBranch } from './branch-directory.js';
 import { BranchRegistry, isOfLine, MAIN, type Branch } from './registry.js';
 
 /**
- * Runs `work` with the directory `root` and, while the moment is too old there, with those of its former
- * states.
+ * Runs `work` with the directory of the volume that was main at that time, if `root` is main. Otherwise it runs it
+ * with `root` and, while the moment is too old there, with its former states. Throws MOMENT_TOO_OLD.
  */
 export async function inHistory<T>(
   root: string,
@@ -19,6 +20,14 @@ export async function inHistory<T>(
   work: (root: string) => Promise<T>,
   printNotice?: (line: string) => void,
 ): Promise<T> {
+  const then = mainAt(root, moment);
+  if (then === MAIN) return work(root);
+  if (then) {
+    const result = await work(rootOfBranch(root, then));
+    printNotice?.(`main has changed since that moment, so it is taken from branch "${then}"`);
+    return result;
+  }
+  if (then === null) printNotice?.(UNRECORDED);
   try {
     return await work(root);
   } catch (err) {
@@ -35,6 +44,44 @@ export async function inHistory<T>(
       }
     throw oldest ?? err;
   }
+}
+
+const UNRECORDED =
+  'warning: an earlier release has not recorded which volume was main at that moment, so this may be another; "aurora restore" lists the kept states';
+
+/** Main's history; undefined if `root` is the directory of another branch. */
+export function historyIfMain(root: string): MainPeriod[] | undefined {
+  return nameOfRoot(root) === MAIN ? BranchRegistry.use(homeOf(root), ({ history }) => history) : undefined;
+}
+
+/**
+ * The present name of the volume that was main at a moment. Null: that is not known. Undefined: `root` is not main, or
+ * the moment is an LSN. Throws MOMENT_TOO_OLD if the volume is gone.
+ */
+function mainAt(root: string, moment: Moment): string | null | undefined {
+  if (moment.kind !== 'time' || nameOfRoot(root) !== MAIN) return undefined;
+  return BranchRegistry.use(homeOf(root), ({ history, main, all }) => {
+    const period = periodAt(history, moment.micros);
+    if (period.volumeId === null) return null;
+    const holder = [main, ...all].find(({ volumeId }) => volumeId === period.volumeId);
+    if (holder?.state === 'ready') return holder.name;
+    const until = history[history.indexOf(period) + 1]!.since;
+    throw new DbError('MOMENT_TOO_OLD', `the state that was main until ${until} has been given up`, {
+      reaction: 'usage',
+      hint: 'Choose a later moment, or use backups: aurora restore URL -D DIRECTORY --target-time TIME',
+    });
+  });
+}
+
+/** For work that cannot move to another branch. Throws MOMENT_TOO_OLD if another volume was main at that moment. */
+export function assertNoFormer(root: string, moment: Moment, warn?: (line: string) => void): void {
+  const then = mainAt(root, moment);
+  if (then === null) warn?.(UNRECORDED);
+  if (then && then !== MAIN)
+    throw new DbError('MOMENT_TOO_OLD', `main has changed since that moment, which is in branch "${then}"`, {
+      reaction: 'usage',
+      hint: `Try with: --branch ${shellWord(then)}`,
+    });
 }
 
 /**

@@ -109,8 +109,11 @@ async function takeOver(home: string, access: DocumentAccess, announced: readonl
   const here = BranchRegistry.use(home, (registry) => registry.volumes);
   const isAnnounced = ({ volumeId }: Branch): boolean =>
     announced.some((other) => other.volumeId === volumeId);
+  // A command that is killed before it announces the first change of main leaves the first volume as a kept state.
+  const isUndone = ({ parentId }: Branch): boolean =>
+    parentId === '' && here.some((branch) => branch.name === MAIN && isAnnounced(branch));
   const own = here
-    .filter((branch) => !branch.isTold && !isAnnounced(branch))
+    .filter((branch) => !branch.isTold && !isAnnounced(branch) && !isUndone(branch))
     // Another host may have made one of the same name, before either knew of the other's.
     .map((branch) =>
       announced.some(({ name }) => name === branch.name)

@@ -4,13 +4,15 @@
  */
 import type Database from 'better-sqlite3';
 import { DbError } from '../../engine/errors.js';
-import type { OfMajorVersion } from '../../engine/majors.js';
+import type { MainPeriod, MainReason } from '../../engine/main-periods.js';
+import { UNRECORDED_MAJOR, type OfMajorVersion } from '../../engine/majors.js';
 import { openSqlite } from '../../engine/sqlite.js';
 import { MAIN } from '../../storage/branch-row.js';
 import type { VolumeInfo } from '../directory/cluster-info.js';
 import { FORMAT_MAIN, FORMAT_SET_UP } from '../directory/format.js';
 import { branchDirectory, clusterLayout, type ClusterLayout } from '../directory/layout.js';
 import { shellWord } from '../shell-word.js';
+import { mainHistory } from './main-history.js';
 import { assertBranchName } from './names.js';
 
 export { MAIN };
@@ -79,6 +81,10 @@ export interface Branch extends Lasting, OfMajorVersion {
   readonly isGivenUp?: boolean;
   /** It was given up after its only child's init SQL or upgrade had run in it (set-up.ts). */
   readonly isInitVolume?: boolean;
+  /** In main's entry, so that it changes with main and reaches all hosts with it. Read it with mainHistory(). */
+  readonly history?: readonly MainPeriod[] | undefined;
+  /** Main has yet to get the settings of history and backups from the volume that it has replaced. */
+  readonly awaitsSettings?: true | undefined;
 }
 
 export interface Difference {
@@ -175,18 +181,42 @@ export class BranchRegistry {
     return { name: MAIN, volumeId, ...origin, expiresAt: null, isProtected: false, state: 'ready' };
   }
 
+  get history(): MainPeriod[] {
+    return mainHistory(this.volumes, this.main);
+  }
+
+  /** The volume whose settings of history and backups main has yet to get; null: it has them. */
+  get settingsSource(): string | null {
+    const { awaitsSettings, history, updatedAt } = this.main;
+    // An earlier release keeps the mark in an entry that it replaces and brings back.
+    return awaitsSettings && history?.at(-1)?.since === updatedAt ? history!.at(-2)!.volumeId : null;
+  }
+
   /**
-   * Points main at `next`, and renames the present main to `aside`, in one transaction. The computes in the
-   * cluster's directory serve `next` from their next start on. Throws USAGE_BRANCH_NAME, BRANCH_EXISTS.
+   * Points main at `next`, renames the present main to `aside`, and records that in main's history, in one
+   * transaction. The computes in the cluster's directory serve `next` from their next start on. Throws
+   * USAGE_BRANCH_NAME, BRANCH_EXISTS.
    */
-  setMain(next: Branch, aside: string): void {
+  setMain(next: Branch, aside: string, reason: MainReason): void {
     this.atOnce(() => {
       this.assertFree(aside);
-      const { main } = this;
-      const now = new Date().toISOString();
-      const times = { existsSince: main.existsSince ?? main.createdAt, updatedAt: now };
-      this.put({ ...main, name: aside, keptAt: now, existsSince: now });
-      this.put({ ...next, ...NOTHING_LASTING, ...times, name: MAIN, expiresAt: null, keptAt: undefined });
+      const { main, history } = this;
+      // The periods stay in order when another host's clock was ahead.
+      const now = new Date(Math.max(Date.now(), Date.parse(history.at(-1)!.since) + 1)).toISOString();
+      const { volumeId, postgresMajor = UNRECORDED_MAJOR } = next;
+      const former = { history: undefined, awaitsSettings: undefined };
+      this.put({ ...main, ...former, name: aside, keptAt: now, existsSince: now });
+      this.put({
+        ...next,
+        ...NOTHING_LASTING,
+        name: MAIN,
+        existsSince: main.existsSince ?? main.createdAt,
+        updatedAt: now,
+        expiresAt: null,
+        keptAt: undefined,
+        history: [...history, { volumeId, since: now, reason, postgresMajor }],
+        awaitsSettings: true,
+      });
       this.serveMain();
     });
   }

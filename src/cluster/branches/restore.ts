@@ -5,12 +5,13 @@
  */
 import { randomUUID } from 'node:crypto';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { closeBackups } from './close-backups.js';
 import { startOrUndo, type Cancellation } from '../daemons/interrupt.js';
 import { Cluster } from '../directory/cluster.js';
 import { clusterLayout } from '../directory/layout.js';
 import { whileChanging, whileResetting } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
-import { copyNodeSettings } from '../hosts/members/node-settings.js';
+import { adoptNodeSettings, nodeSettingsOf } from '../hosts/members/node-settings.js';
 import { shellWord } from '../shell-word.js';
 import { putAside, takeOver, type TakenOver } from './take-over.js';
 import { makeBranch, type CreateBranchOptions, type CreatedBranch } from './create.js';
@@ -265,7 +266,7 @@ async function exchange(
     if (script !== null) await storeInitSql(made.root, script);
     await copyComputes(oldRoot, made.root);
     await applySettings(made.root, old.settings, options);
-    await copyNodeSettings(made.root, old.volumeId);
+    await adoptNodeSettings(made.root, await nodeSettingsOf(made.root, old.volumeId));
     await stopComputes(oldRoot);
     isStopped = true;
     if (keptAs !== null) await putAside(oldRoot, timeoutMs, progress);
@@ -299,6 +300,10 @@ async function exchange(
   try {
     await start(made.root);
   } finally {
+    // Before its volume is deleted, or gets another password.
+    await closeBackups(oldRoot, { timeoutMs, warn: progress, isForced: true }).catch((err: unknown) =>
+      progress(`warning: the backups of the previous state were not closed: ${errorMessage(err)}`),
+    );
     if (keptAs === null) await removeBranch(home, { ...old, name: oldName });
     else await keep(home, { ...old, name: oldName }, options);
   }

@@ -2,7 +2,10 @@
 import { UNRECORDED_MAJOR } from '../../engine/majors.js';
 import { labelOf, withoutInitVolume, type Branch } from './registry.js';
 
-export interface ShownBranch extends Omit<Branch, 'password' | 'isInitVolume' | 'timeline' | 'formerly'> {
+export interface ShownBranch extends Omit<
+  Branch,
+  'password' | 'isInitVolume' | 'timeline' | 'formerly' | 'history' | 'awaitsSettings'
+> {
   /** Its major version of PostgreSQL. */
   readonly postgresMajor: number;
   /** A DNS label that names it to a gateway. It stays the same over renames, resets and restores. */
@@ -15,6 +18,8 @@ export function shownBranch(volumes: readonly Branch[], branch: Branch): ShownBr
   const { password, ...rest } = withoutInitVolume(volumes, branch);
   delete rest.timeline;
   delete rest.formerly;
+  delete rest.history;
+  delete rest.awaitsSettings;
   return {
     ...rest,
     postgresMajor: branch.postgresMajor ?? UNRECORDED_MAJOR,

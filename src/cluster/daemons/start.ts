@@ -96,11 +96,18 @@ export async function startCluster(options: StartOptions): Promise<Started> {
         !(await startBranches(options.wait))
       )
         throw err;
-      const [primary] = manifest.computes;
-      return { port: primary?.port ?? null, computePid: primary ? computePid(layout, primary.name) : null };
+      return alreadyStarted(options.root);
     }
     await startBranches(options.wait);
     return started;
+  });
+}
+
+/** The result of a start that has found the primary running. */
+export function alreadyStarted(root: string): Started {
+  return Cluster.use(root, ({ layout, manifest }) => {
+    const [primary] = manifest.computes;
+    return { port: primary?.port ?? null, computePid: primary ? computePid(layout, primary.name) : null };
   });
 }
 

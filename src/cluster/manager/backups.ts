@@ -2,11 +2,12 @@
  * The operations of a ClusterManager on backups, and BackupArchive, which reads backups without a cluster.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Catalog } from '../../archive/catalog.js';
+import type { Catalog, RestoreTarget } from '../../archive/catalog.js';
 import type { BackupSettings } from '../../archive/settings.js';
 import type { StoreCheck } from '../../archive/stores/check.js';
 import type { Restorable, Survey } from '../../archive/survey.js';
 import { DbError } from '../../engine/errors.js';
+import type { MainPeriod } from '../../engine/main-periods.js';
 import type { BackupCheck } from '../backup/check.js';
 import type { BackupChoice } from '../backup/configure.js';
 import type { TriedRestore, Verified } from '../backup/verify.js';
@@ -20,7 +21,9 @@ export class Backups {
 
   /** Enables backups of a running cluster, or changes their settings. */
   async configure(choice: BackupChoice): Promise<StoreCheck & { settings: BackupSettings }> {
-    return (await import('../backup/configure.js')).configureBackup(this.scope.root, choice);
+    const { root } = this.scope;
+    const history = (await import('../branches/former.js')).historyIfMain(root);
+    return (await import('../backup/configure.js')).configureBackup(root, choice, history);
   }
 
   /** Stops making backups. Existing ones are kept. */
@@ -84,9 +87,22 @@ export class BackupArchive {
   /** `catalog` is what ClusterManager.createFromBackup() takes. */
   constructor(readonly catalog: Catalog) {}
 
-  /** Opens the backups at s3://BUCKET/PREFIX or file:///PATH. Throws BACKUP_NONE, BACKUP_KEY. */
-  static async open(url: string, passphrase: string | null = null): Promise<BackupArchive> {
-    return new BackupArchive(await (await import('../../archive/catalog.js')).openCatalog(url, passphrase));
+  /**
+   * Opens the backups at s3://BUCKET/PREFIX or file:///PATH. If main has changed, they are those of the volume that was
+   * main at `target`, or last. Throws BACKUP_NONE, BACKUP_SEVERAL, BACKUP_KEY.
+   */
+  static async open(
+    url: string,
+    passphrase: string | null = null,
+    target?: RestoreTarget,
+  ): Promise<BackupArchive> {
+    const { openCatalog } = await import('../../archive/catalog.js');
+    return new BackupArchive(await openCatalog(url, passphrase, process.env, target));
+  }
+
+  /** Main's history as the destination has it; empty if main has never changed, or these are a branch's backups. */
+  async mainHistory(): Promise<readonly MainPeriod[]> {
+    return (await import('../../archive/catalog.js')).historyOf(this.catalog);
   }
 
   /** Lists the base backups, and how far each can be restored. */

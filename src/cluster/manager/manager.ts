@@ -22,7 +22,7 @@ import type { AdoptOptions, ClusterOptions, CreatedCluster, CreateOptions } from
 import type { RestoredCluster, RestoreOptions } from '../create/restore.js';
 import type { Started, StartOptions } from '../daemons/start.js';
 import type { VolumeInfo } from '../directory/manifest.js';
-import type { KeptState, RestoredInPlace } from '../restore/in-place.js';
+import type { KeptState, RestoredInPlace, ShownPeriod } from '../restore/in-place.js';
 import type { ClusterReport } from '../status/status.js';
 import type { UndoOptions, Upgraded, UpgradeOptions } from '../upgrade/upgrade.js';
 import { Backups } from './backups.js';
@@ -151,6 +151,27 @@ export class ClusterManager {
     if ((await this.volume())?.network) await (await import('../branches/hosts.js')).followMain(this.root);
   }
 
+  /**
+   * Whether a restore in place, an upgrade or a rewind is under way, or was interrupted. False for a directory that is
+   * not a cluster's.
+   */
+  async isChangingMain(): Promise<boolean> {
+    const volume = await this.volume();
+    if (!volume || volume.isBranch) return false;
+    return (await import('../restore/journal.js')).isUnfinished(this.root);
+  }
+
+  /**
+   * Finishes a change of main that was interrupted, or undoes it if main is still the former volume. Returns whether
+   * there was one. In a cluster that is stopped, this is left to start(), which calls it.
+   */
+  async finishChangeOfMain(options: OperationOptions = {}): Promise<boolean> {
+    if (!(await this.isChangingMain())) return false;
+    const { root, timeoutMs, progress, warn } = begin(this.scope, options);
+    const { finishInterrupted } = await import('../upgrade/interrupted.js');
+    return finishInterrupted({ home: path.resolve(root), timeoutMs, progress, warn });
+  }
+
   /** Creates an empty cluster, without starting it. Cancelling removes all of it. */
   async create(options: Omit<CreateOptions, 'root'>): Promise<CreatedCluster> {
     const { createCluster } = await import('../create/create.js');
@@ -180,7 +201,13 @@ export class ClusterManager {
     const { startOrUndo } = await import('../daemons/interrupt.js');
     const { watchingStart, warnAfterStart } = await import('./start-progress.js');
     const wanted = { ...options, root, timeoutMs, wait, progress };
-    const started = await watchingStart(operation, () => startOrUndo(wanted, cancellation));
+    const started = await watchingStart(operation, () => startOrUndo(wanted, cancellation)).catch(
+      async (err: unknown) => {
+        if (!isDbError(err, 'CLUSTER_RUNNING') || !(await this.finishChangeOfMain(options))) throw err;
+        return (await import('../daemons/start.js')).alreadyStarted(root);
+      },
+    );
+    await this.finishChangeOfMain(options);
     if (wait) await warnAfterStart(root, options);
     return started;
   }
@@ -221,6 +248,7 @@ export class ClusterManager {
       const wanted = { root, port, timeoutMs, wait, enough: interrupt.signal, logFile, settings, progress };
       const started = await watchingStart(operation, () => startCluster(wanted));
       interrupt.check(`The server is up on port ${started.port}.`);
+      await this.finishChangeOfMain(options);
       if (wait) await warnAfterStart(root, options);
       return started;
     } catch (err) {
@@ -296,8 +324,13 @@ export class ClusterManager {
   }
 
   /** Throws RESTORE_UNKNOWN. */
-  async deleteKeptState(name: string): Promise<void> {
-    await (await import('../restore/in-place.js')).giveUpKept(this.root, name);
+  async deleteKeptState(name: string, { warn }: Pick<OperationOptions, 'warn'> = {}): Promise<void> {
+    await (await import('../restore/in-place.js')).giveUpKept(this.root, name, warn);
+  }
+
+  /** Lists which volume was main from when to when, and why. */
+  async mainHistory(): Promise<ShownPeriod[]> {
+    return (await import('../restore/in-place.js')).shownHistory(this.root);
   }
 
   private async createOrUndo<Options extends ClusterOptions, Created>(

@@ -12,12 +12,12 @@ import { DbError, isDbError } from '../../engine/errors.js';
 import { formatMicros, parseMoment, type Moment } from '../../engine/moment.js';
 import type { PointInTimeServer, StartPointInTime } from '../../psql/as-of.js';
 import { parseCommandLine } from '../../psql/options.js';
-import { inHistory, withFormerHint } from '../branches/former.js';
+import { assertNoFormer, inHistory, withFormerHint } from '../branches/former.js';
 import { endDaemon, startDaemon } from '../daemons/daemon-process.js';
 import { computeConfig } from '../daemons/start.js';
 import { Cluster } from '../directory/cluster.js';
 import { computesDirectory } from '../directory/compute-directories.js';
-import { daemonLogFile } from '../directory/layout.js';
+import { clusterLayout, daemonLogFile } from '../directory/layout.js';
 import type { StartHooks } from '../directory/lock.js';
 import { whileStartingHere } from '../directory/new-place.js';
 import {
@@ -70,7 +70,7 @@ export interface StartedPointInTime {
  * Starts a compute that stays until it is stopped or expires. Throws USAGE_MOMENT, USAGE_COMPUTE_NAME,
  * CLUSTER_COMPUTE_EXISTS, CLUSTER_PORT_IN_USE, and what startSessionPointInTime throws.
  */
-export function startNamedPointInTime(
+export async function startNamedPointInTime(
   options: PointInTimeOptions & {
     name: string;
     port?: number | undefined;
@@ -80,6 +80,7 @@ export function startNamedPointInTime(
 ): Promise<StartedPointInTime> {
   const { name, scratch } = options;
   const moment = parseMoment(options.asOf, new Date());
+  assertNoFormer(options.root, moment, options.warn ?? options.progress);
   return Cluster.use(options.root, (cluster) =>
     whileStartingHere(cluster.layout, options, async () => {
       const former = pointInTimeComputes(cluster.layout).find((one) => one.name === name && one.pid === null);
@@ -110,7 +111,13 @@ export function startNamedPointInTime(
  */
 export function startSessionPointInTime(options: PointInTimeOptions): Promise<StartedPointInTime> {
   const moment = parseMoment(options.asOf, new Date());
-  return inHistory(options.root, moment, (root) => startSession(root, moment, options), options.warn);
+  const startIn = async (root: string): Promise<StartedPointInTime> => {
+    // A kept state may not have been started since the cluster was moved, and then has no directory for sockets.
+    if (root !== options.root)
+      await whileStartingHere(clusterLayout(root), { timeoutMs: options.timeoutMs }, () => Promise.resolve());
+    return startSession(root, moment, options);
+  };
+  return inHistory(options.root, moment, startIn, options.warn);
 }
 
 function startSession(

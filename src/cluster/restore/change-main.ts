@@ -1,42 +1,51 @@
 /**
  * The step of a restore in place or an upgrade that changes main: it stops the computes in the cluster's directory, gives
  * the name "main" to another branch, and starts them again. They keep their ports, sockets and logs. The
- * former main remains as an ordinary branch.
+ * former main remains as an ordinary branch. A journal lets the next command finish the change, or undo it if the
+ * names were not exchanged yet.
  */
 import { removeLastPrimary } from '../../compute/failover/last-primary.js';
-import { DbError, errorMessage } from '../../engine/errors.js';
+import { BRIEFLY } from '../../archive/stores/check.js';
+import { openStore } from '../../archive/stores/open.js';
+import { amendVolumeFacts } from '../../archive/volumes.js';
+import { DbError, errorMessage, isDbError, reworded } from '../../engine/errors.js';
+import { closeBackups } from '../branches/close-backups.js';
 import { ensureDirectory, stopComputes } from '../branches/branch-directory.js';
-import { assertUnused } from '../branches/delete.js';
-import { changeBranches } from '../branches/hosts.js';
-import type { Branch } from '../branches/registry.js';
+import { assertUnused, removeBranch } from '../branches/delete.js';
+import { changeBranches, followBranches } from '../branches/hosts.js';
+import { BranchRegistry, type Branch } from '../branches/registry.js';
 import { endDaemon } from '../daemons/daemon-process.js';
 import { startCluster, startStorageNode } from '../daemons/start.js';
 import { stopCompute, warnOfLoss } from '../daemons/stop.js';
 import type { Cluster } from '../directory/cluster.js';
 import { branchDirectory } from '../directory/layout.js';
 import { computePid, storageDaemonName, storagePid } from '../directory/running.js';
-import { copyNodeSettings } from '../hosts/members/node-settings.js';
+import { adoptNodeSettings, nodeSettingsOf, untilAnswered } from '../hosts/members/node-settings.js';
 import { assertNotFollowing } from '../status/mode.js';
+import { readJournal, writeJournal } from './journal.js';
 import { OtherHosts } from './other-hosts.js';
 import { putAside, takeOver, type TakenOver } from '../branches/take-over.js';
 import type { ComputeInfo } from '../directory/manifest.js';
 
 const STOP_MS = 30_000;
+/** The server runs meanwhile. Backups that take longer continue until the previous state is given up. */
+const ARCHIVE_MS = 20_000;
 
 interface Stopped {
   /** Those that are to run afterwards. */
   readonly computes: readonly ComputeInfo[];
   /** Called just before the names are exchanged. Throws if main has been written to since the stop. */
   assertIdle(): Promise<void>;
-  /** See TakeOverOptions. */
-  readonly isContinued: boolean;
+  readonly reason: 'upgrade' | 'undo-upgrade';
 }
 
 export interface MainOptions {
   readonly next: Branch;
   /** The new name of the current main. */
   readonly aside: string;
-  /** Set if the caller has stopped the computes. */
+  /** `next` was made for this change, and is deleted if that is interrupted. Default: only for `following`. */
+  readonly isTemporary?: boolean;
+  /** Set for an upgrade or its undoing, which has stopped the computes. */
   readonly stopped?: Stopped;
   /** Set if `next` is to follow a server on this timeline. `prepare` then takes the place of takeOver(). */
   readonly following?: { readonly timeline: number; prepare(): Promise<void> };
@@ -58,86 +67,211 @@ export async function changeMain(
   const { root } = layout;
   const { volume } = manifest;
   const formerId = volume.volumeId;
+  // The caller's own journal names only the branch that it has made.
+  const left = readJournal(root);
+  if (!left || left.exchange || left.temporary !== next.name) await finishChange(cluster, options);
   if (!following) await assertNotFollowing(root, 'replace main');
   const asideDirectory = await ensureDirectory(root, formerId);
   const nextDirectory = branchDirectory(layout, next.volumeId);
   await assertUnused(nextDirectory);
   const others = await OtherHosts.find(cluster);
   await stopComputes(nextDirectory);
-  const isContinued = stopped?.isContinued ?? false;
+  const { isTemporary = following !== undefined } = options;
+  const temporary = isTemporary ? next.name : undefined;
+  const reason =
+    stopped?.reason ?? (following ? 'rewind' : next.keptAt === undefined ? 'restore' : 'undo-restore');
   await following?.prepare();
   const taken = following
     ? { timeline: following.timeline, notice: [] }
-    : await takeOver({ home: root, next, replacedId: formerId, isContinued, timeoutMs });
-  const running = stopped?.computes ?? (await stopRunning(cluster, options));
-  // This must happen before anybody can start it as a branch. With several hosts, its primary may still be
-  // running. And an upgrade that fails must leave it as it was.
-  const isPutAside = !others && !stopped;
-  if (isPutAside) await putAside(asideDirectory, timeoutMs, progress);
+    : await takeOver({
+        home: root,
+        next,
+        replacedId: formerId,
+        isContinued: reason === 'upgrade',
+        timeoutMs,
+      });
+  const running =
+    stopped?.computes ?? manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
+  const nodes = runningNodes(cluster);
+  const exchange = { formerId, nextId: next.volumeId };
+  await writeJournal(root, { temporary, running: running.map(({ name }) => name), nodes, exchange });
   try {
+    if (!stopped) await stop(cluster, running, options);
     await stopped?.assertIdle();
-    await changeBranches(root, (registry) => registry.setMain({ ...next, timeline: taken.timeline }, aside));
+    // The former volume's epochs are meaningless in the next.
+    removeLastPrimary(volume.socketDir);
+    const entry = { ...next, timeline: taken.timeline };
+    await changeBranches(root, (registry) => registry.setMain(entry, aside, reason));
   } catch (err) {
     await start(cluster, running, options);
+    await writeJournal(root, null);
     throw err;
   }
+  // This must happen before anybody starts it as a branch. With several hosts, its primary may still be
+  // running. And the clients of an upgrade have waited long enough.
+  const isPutAside = !others && !stopped;
+  if (isPutAside) await putAside(asideDirectory, timeoutMs, progress);
   progress(`the previous state is kept as branch "${aside}"`);
-  const startedAtMs = await completeChange(cluster, {
-    formerId,
-    running,
-    others,
-    isPutAside,
-    timeoutMs,
-    progress,
-  });
+  const exchanged = { formerId, running, nodes, others, isPutAside, timeoutMs, progress };
+  const startedAtMs = await completeChange(cluster, exchanged);
   return { ...taken, running: running.length > 0 || others?.isRunning === true, startedAtMs };
 }
 
-interface Exchanged extends Pick<MainOptions, 'timeoutMs' | 'progress'> {
+type Patience = Pick<MainOptions, 'timeoutMs' | 'progress'>;
+
+/**
+ * Ends the change that a killed or failed command has left, on this host or another: main runs again, on whichever
+ * volume has the name. Returns the former main's id if the names were exchanged. The caller holds the lock for changes,
+ * and storage nodes run. Throws as changeMain().
+ */
+export async function finishChange(cluster: Cluster, options: Patience): Promise<string | null> {
+  const { layout, manifest } = cluster;
+  const { root } = layout;
+  const { timeoutMs, progress } = options;
+  const journal = readJournal(root);
+  const running = manifest.computes.filter(({ name }) => journal?.running.includes(name));
+  const formerId =
+    journal?.exchange?.nextId === manifest.cluster.mainId
+      ? journal.exchange.formerId
+      : BranchRegistry.use(root, ({ settingsSource }) => settingsSource);
+  if (formerId === null && journal === null) return null;
+  progress(`${formerId === null ? 'undoing' : 'completing'} an interrupted change of main`);
+  for (const node of manifest.storageNodes)
+    if (journal?.nodes?.includes(node.id) && storagePid(layout, node.id) === null)
+      await startStorageNode(layout, manifest, manifest.volume, node, timeoutMs).catch((err: unknown) =>
+        progress(`warning: ${errorMessage(err)}`),
+      );
+  if (formerId !== null) {
+    // An earlier release removes it only after the exchange.
+    if (manifest.computes.every(({ name }) => computePid(layout, name) === null))
+      removeLastPrimary(manifest.volume.socketDir);
+    const [others, nodes] = [await OtherHosts.find(cluster), runningNodes(cluster)];
+    await completeChange(cluster, {
+      formerId,
+      running,
+      nodes,
+      others,
+      isPutAside: false,
+      timeoutMs,
+      progress,
+    });
+    return formerId;
+  }
+  const left = BranchRegistry.use(root, ({ all }) => all.find(({ name }) => name === journal?.temporary));
+  try {
+    await start(cluster, running, options);
+    if (left) await removeBranch(root, left);
+  } finally {
+    await writeJournal(root, null);
+  }
+  return null;
+}
+
+interface Exchanged extends Patience {
   readonly formerId: string;
   /** The computes of this host that are to run. */
   readonly running: readonly ComputeInfo[];
+  /** The storage nodes of this host that are to run. */
+  readonly nodes: readonly string[];
   readonly others: OtherHosts | null;
   readonly isPutAside: boolean;
 }
 
-/** The steps after the names are exchanged, which may be repeated. Returns performance.now() of when the server ran. */
-export async function completeChange(cluster: Cluster, options: Exchanged): Promise<number> {
-  const { formerId, running, others, isPutAside, timeoutMs, progress } = options;
-  const { layout, manifest } = cluster;
-  const asideDirectory = branchDirectory(layout, formerId);
-  // The former volume's epochs are meaningless in this one.
-  if (manifest.computes.every(({ name }) => computePid(layout, name) === null))
-    removeLastPrimary(manifest.volume.socketDir);
-  try {
+/**
+ * The steps after the names are exchanged, which may be repeated. Returns performance.now() of when the server ran.
+ * A failure does not keep the later steps from running. It also ends the journal, because a server that cannot start
+ * must not hold up the change that leads away from it; missing settings stay marked in the registry.
+ */
+async function completeChange(cluster: Cluster, options: Exchanged): Promise<number> {
+  const { formerId, running, nodes, others, isPutAside, timeoutMs, progress } = options;
+  const { root } = cluster.layout;
+  const asideDirectory = branchDirectory(cluster.layout, formerId);
+  const resume = async (): Promise<number> => {
     const startHere = (): Promise<void> => start(cluster, running, options);
     await (others?.resume({ running, start: startHere, asideDirectory, timeoutMs, progress }) ?? startHere());
     const startedAtMs = performance.now();
-    if (!others) await restartNodes(cluster, timeoutMs);
+    if (!others) await restartNodes(cluster, nodes, timeoutMs);
     return startedAtMs;
-  } finally {
-    if (!isPutAside) await putAside(asideDirectory, timeoutMs, progress);
-    // Do this even if the start failed: main has changed, and must not run without backups.
-    await copyNodeSettings(layout.root, formerId).catch((err: unknown) =>
-      progress(`warning: the settings of history and backups were not copied: ${errorMessage(err)}`),
+  };
+  // First, so that main commits nothing without backups.
+  const [settings] = await Promise.allSettled([takeSettings(root, timeoutMs)]);
+  const [resumed] = await Promise.allSettled([resume()]);
+  if (!isPutAside) await putAside(asideDirectory, timeoutMs, progress);
+  if (settings.status === 'fulfilled') {
+    const closing = { timeoutMs: Math.min(timeoutMs, ARCHIVE_MS), warn: progress };
+    await closeBackups(asideDirectory, closing).catch((err: unknown) =>
+      progress(`warning: ${errorMessage(err)}; the storage nodes continue with them`),
+    );
+    await publishHistory(root).catch((err: unknown) =>
+      progress(
+        `warning: main's history is not with the backups until a storage node writes it: ${errorMessage(err)}`,
+      ),
     );
   }
+  await writeJournal(root, null);
+  if (settings.status === 'rejected') throw withoutSettings(settings.reason);
+  if (resumed.status === 'rejected') throw resumed.reason;
+  return resumed.value;
 }
 
-async function stopRunning(cluster: Cluster, { timeoutMs, progress }: MainOptions): Promise<ComputeInfo[]> {
+/** Gives main the settings of history and backups that the volume before it had, unless it has them. */
+function takeSettings(home: string, timeoutMs: number): Promise<void> {
+  return untilAnswered(timeoutMs, async () => {
+    const sourceNow = (): string | null => BranchRegistry.use(home, ({ settingsSource }) => settingsSource);
+    const source = sourceNow();
+    if (source === null) return;
+    const settings = await nodeSettingsOf(home, source);
+    // Another host may have done this meanwhile, and closed the backups that were just read.
+    await followBranches(home);
+    if (sourceNow() !== source) return;
+    const { history, main } = BranchRegistry.use(home, ({ history, main }) => ({ history, main }));
+    await adoptNodeSettings(home, settings, history);
+    await changeBranches(home, (registry) =>
+      registry.change([{ volumeId: main.volumeId, awaitsSettings: undefined }]),
+    );
+  });
+}
+
+function withoutSettings(err: unknown): unknown {
+  if (!isDbError(err)) return err;
+  return reworded(err, `main has changed, but has no backups or history window yet: ${err.message}`, {
+    hint: 'When the storage nodes answer, finish the change with: aurora start',
+  });
+}
+
+/** The nodes do this too, but not before the command returns, and not those of an earlier release. */
+async function publishHistory(home: string): Promise<void> {
+  const { history, main } = BranchRegistry.use(home, ({ history, main }) => ({ history, main }));
+  const place = (await nodeSettingsOf(home, main.volumeId)).backups?.place;
+  if (!place) return;
+  const store = openStore(place, BRIEFLY);
+  await amendVolumeFacts(store, main.volumeId, { mainHistory: history, closedAt: undefined });
+  // A new volume may have no volume.json yet, and the former one must not pass for the latest.
+  await amendVolumeFacts(store, history.at(-2)!.volumeId ?? main.volumeId, { mainHistory: history });
+}
+
+function runningNodes({ layout, manifest }: Cluster): string[] {
+  return manifest.storageNodes.flatMap(({ id, dir }) =>
+    dir !== '' && storagePid(layout, id) !== null ? id : [],
+  );
+}
+
+async function stop(
+  cluster: Cluster,
+  running: readonly ComputeInfo[],
+  { timeoutMs, progress }: Patience,
+): Promise<void> {
   const { layout, manifest } = cluster;
-  const running = manifest.computes.filter(({ name }) => computePid(layout, name) !== null);
   await warnOfLoss(cluster, { warn: progress, timeoutMs });
   if (running.length > 0) progress('stopping the server');
   const mode = { mode: 'fast', timeoutMs, wait: true } as const;
   await Promise.all(running.map((compute) => stopCompute(layout, manifest.volume, compute, mode)));
-  return running;
 }
 
 async function start(
   { layout }: Cluster,
   computes: readonly ComputeInfo[],
-  { timeoutMs, progress }: Pick<MainOptions, 'timeoutMs' | 'progress'>,
+  { timeoutMs, progress }: Patience,
 ): Promise<void> {
   if (computes.some(({ name }) => computePid(layout, name) === null))
     await startCluster({ root: layout.root, timeoutMs, wait: true, settings: {}, progress });
@@ -167,9 +301,13 @@ export async function withStorage<T>(
  * main, and give it most of their memory. They restart one at a time, so clients notice nothing as long as
  * there is a node to spare.
  */
-async function restartNodes({ layout, manifest }: Cluster, timeoutMs: number): Promise<void> {
+async function restartNodes(
+  { layout, manifest }: Cluster,
+  ids: readonly string[],
+  timeoutMs: number,
+): Promise<void> {
   for (const node of manifest.storageNodes) {
-    if (node.dir === '' || storagePid(layout, node.id) === null) continue;
+    if (!ids.includes(node.id)) continue;
     if (!(await endDaemon(layout.run, storageDaemonName(node.id), 'SIGTERM', STOP_MS)))
       throw new DbError('CLUSTER_TIMEOUT', `storage node ${node.id} does not shut down`);
     await startStorageNode(layout, manifest, manifest.volume, node, timeoutMs);

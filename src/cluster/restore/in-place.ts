@@ -5,7 +5,9 @@
  */
 import { makeBranch, type CreatedBranch } from '../branches/create.js';
 import { deleteBranch, removeBranch } from '../branches/delete.js';
-import { changeMain, withStorage } from './change-main.js';
+import { followBranches } from '../branches/hosts.js';
+import { changeMain, finishChange, withStorage } from './change-main.js';
+import { isUnfinished, readJournal, writeJournal } from './journal.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry.js';
 import { Cluster } from '../directory/cluster.js';
 import { KeptVolumes } from '../directory/kept-volumes.js';
@@ -14,6 +16,7 @@ import { localTime } from '../point-in-time/start.js';
 import { shellWord } from '../shell-word.js';
 import { withComputes } from '../status/all-computes.js';
 import { DbError } from '../../engine/errors.js';
+import type { MainPeriod } from '../../engine/main-periods.js';
 import type { Moment } from '../../engine/moment.js';
 import { bringBack, removeKept } from './kept-nodes.js';
 
@@ -57,6 +60,8 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
   return Cluster.use(home, async (cluster) => {
     return whileChanging(cluster.layout, async () => {
       stop.throwIfAborted();
+      await followBranches(home);
+      if (isUnfinished(home)) await withStorage(cluster, timeoutMs, () => finishChange(cluster, options));
       const keptAs = freeName(home);
       const old = KeptVolumes.use(home, (kept) => kept.all.find(({ name }) => name === to));
       if (old) {
@@ -71,12 +76,13 @@ export async function restoreInPlace(options: RestoreOptions): Promise<RestoredI
       try {
         stop.throwIfAborted();
         const { timeline, notice, running } = await withStorage(cluster, timeoutMs, () =>
-          changeMain(cluster, { next, aside: keptAs, timeoutMs, progress }),
+          changeMain(cluster, { next, aside: keptAs, isTemporary: !found, timeoutMs, progress }),
         );
         const lsn = found ? null : next.lsn;
         return { lsn, keptAs, timeline, notice, running, ...(clockWarning && { clockWarning }) };
       } catch (err) {
         if (!found && cluster.manifest.cluster.mainId !== next.volumeId) await removeBranch(home, next);
+        if (!readJournal(home)?.exchange) await writeJournal(home, null);
         throw err;
       }
     });
@@ -92,6 +98,24 @@ export function keptStates(root: string): KeptState[] {
   return [...former, ...branches].sort((a, b) => (a.keptAt < b.keptAt ? -1 : 1));
 }
 
+export interface ShownPeriod extends MainPeriod {
+  /** ISO 8601; null: it has not ended. */
+  readonly until: string | null;
+  /** The branch that has the volume now; null: it was given up, or is not known. */
+  readonly branch: string | null;
+}
+
+/** Main's history, the earliest period first. */
+export function shownHistory(root: string): ShownPeriod[] {
+  return BranchRegistry.use(root, ({ history, main, all }) =>
+    history.map((period, i) => ({
+      ...period,
+      until: history[i + 1]?.since ?? null,
+      branch: [main, ...all].find(({ volumeId }) => volumeId === period.volumeId)?.name ?? null,
+    })),
+  );
+}
+
 /** Whether restoreInPlace treats this text as a name rather than as a time or an LSN. */
 export function isName(root: string, text: string): boolean {
   return [...keptStates(root), ...BranchRegistry.use(root, ({ all }) => all)].some(
@@ -103,14 +127,18 @@ export function isName(root: string, text: string): boolean {
  * Permanently deletes the state that is kept under this name. Throws RESTORE_UNKNOWN, and what deleteBranch
  * throws.
  */
-export async function giveUpKept(root: string, name: string): Promise<void> {
+export async function giveUpKept(
+  root: string,
+  name: string,
+  warn: (line: string) => void = () => undefined,
+): Promise<void> {
   const former = KeptVolumes.use(root, ({ all }) => all.find((other) => other.name === name));
   if (former) {
     await Cluster.use(root, ({ layout }) => whileChanging(layout, () => removeKept(layout, former)));
     return;
   }
   if (!keptStates(root).some((other) => other.name === name)) throw unknown(root, name);
-  await deleteBranch({ root, name, progress: () => undefined });
+  await deleteBranch({ root, name, progress: warn });
 }
 
 /** Makes a branch of main at a moment, under a temporary name. */
@@ -121,6 +149,7 @@ async function branchAt(
   { stop, progress }: RestoreOptions,
 ): Promise<CreatedBranch> {
   const name = keptAs.replace(PREFIX, 'restoring-');
+  await writeJournal(home, { temporary: name, running: [] });
   const made = await makeBranch(home, {
     root: home,
     name,
@@ -128,6 +157,9 @@ async function branchAt(
     expiresAt: null,
     stop,
     progress,
+  }).catch(async (err: unknown) => {
+    await writeJournal(home, null);
+    throw err;
   });
   const { lsn, committedAt } = made.branch;
   const newest = committedAt === null ? '' : `; its newest commit is of ${localTime(committedAt)}`;

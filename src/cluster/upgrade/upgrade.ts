@@ -3,12 +3,11 @@
  * previous one as a branch (restore/change-main.ts). For an upgrade that volume is a new branch, made while main is
  * stopped, after a rehearsal that has shown it to work.
  *
- * One transaction exchanges the names. A file records what is under way, so that the next command can start main again
- * if this one is killed before that transaction, and do the remaining steps if it is killed after it.
+ * A journal records what is under way, so that the next command can start main again if this one is killed before the
+ * names are exchanged.
  */
 import { randomBytes } from 'node:crypto';
 import { rm } from 'node:fs/promises';
-import path from 'node:path';
 import { postgresOf } from '../../compute/postgres/install.js';
 import { readIfThere } from '../../engine/absent-files.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
@@ -16,7 +15,8 @@ import { majorOf, requestedMajor } from '../../engine/majors.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import { newestCommit } from '../branches/create.js';
 import { deleteBranch, deleteExpired } from '../branches/delete.js';
-import { followBranches } from '../branches/hosts.js';
+import { changeBranches, followBranches } from '../branches/hosts.js';
+import { beforeUpgrade } from '../branches/main-history.js';
 import { BranchRegistry, MAIN, type Branch } from '../branches/registry.js';
 import { createAndSetUp } from '../branches/set-up.js';
 import { whileWritten } from '../computes/own-writer.js';
@@ -25,16 +25,18 @@ import { stopInOrder, warnOfLoss } from '../daemons/stop.js';
 import { Cluster } from '../directory/cluster.js';
 import { whileChanging, whileUpgrading } from '../directory/lock.js';
 import { computePid } from '../directory/running.js';
-import { changeMain, completeChange, withStorage } from '../restore/change-main.js';
+import { changeMain, finishChange, withStorage } from '../restore/change-main.js';
 import { freeName } from '../restore/in-place.js';
-import { OtherHosts } from '../restore/other-hosts.js';
+import { upgradeJournalFile, writeJournal } from '../restore/journal.js';
 import { assertNotFollowing } from '../status/mode.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import { askOtherHosts } from './hosts.js';
 import { assertNoObstacles } from './obstacles.js';
 import { volumeUpgrade, type VolumeUpgradeOptions } from './upgrade-volume.js';
 
-export interface UndoOptions extends Pick<VolumeUpgradeOptions, 'home' | 'timeoutMs' | 'progress' | 'warn'> {
+export type RecoverOptions = Pick<VolumeUpgradeOptions, 'home' | 'timeoutMs' | 'progress' | 'warn'>;
+
+export interface UndoOptions extends RecoverOptions {
   /** Cancels the operation, and leaves main as it was. It is ignored once the names are being exchanged. */
   readonly stop: AbortSignal;
 }
@@ -61,12 +63,14 @@ export interface Upgraded {
 }
 
 /** The content of upgrade.json. */
-interface UnderWay {
-  /** The name of the branch that an upgrade makes. */
-  readonly branch: string;
+interface UpgradeJournal {
+  /** The name of the branch that an upgrade makes; absent for an undo. */
+  readonly branch?: string | undefined;
   /** The computes that are stopped, and are to run afterwards. */
   readonly running: readonly string[];
-  /** Set before the names are exchanged. */
+  /** The volume that they were stopped on. */
+  readonly mainId?: string;
+  /** Only from release 0.5, which had no other journal for the exchange. */
   readonly exchange?: { readonly formerId: string; readonly nextId: string };
 }
 
@@ -109,25 +113,29 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
     progress(`rehearsing the upgrade from PostgreSQL ${present} to ${postgresMajor} on a branch`);
     await makeBranch('rehearsal');
     await deleteBranch({ root: home, name, progress: warn });
-    return onlyChecks ? unchanged(cluster) : exchange(cluster, name, options, () => makeBranch('main'));
+    return onlyChecks
+      ? unchanged(cluster)
+      : exchange(cluster, { reason: 'upgrade', branch: name }, options, () => makeBranch('main'));
   });
 }
 
-/** Makes the newest kept state of an earlier version main again. Throws UPGRADE_NO_UNDO, and like upgradeMain(). */
+/** Makes the volume main again that was so before the last upgrade. Throws UPGRADE_NO_UNDO, and like upgradeMain(). */
 export function undoUpgrade(options: UndoOptions): Promise<Upgraded> {
   const { home, warn } = options;
   return withCluster(options, async (cluster, finished) => {
     const present = majorOf(cluster.manifest.volume).postgresMajor;
-    const [former] = BranchRegistry.use(home, ({ all }) => all)
-      .filter(
-        (one) => one.keptAt !== undefined && one.state === 'ready' && majorOf(one).postgresMajor < present,
-      )
-      .sort((a, b) => b.keptAt!.localeCompare(a.keptAt!));
+    const { before, former } = BranchRegistry.use(home, ({ volumes, main, all }) => {
+      const before = beforeUpgrade(volumes, main);
+      return {
+        before,
+        former: all.find((one) => one.volumeId === before?.volumeId && one.state === 'ready'),
+      };
+    });
     if (!former && finished) return finished;
     if (!former)
       throw new DbError(
         'UPGRADE_NO_UNDO',
-        `main runs PostgreSQL ${present}, and no state of an earlier version is kept`,
+        `main runs PostgreSQL ${present}, and ${before ? `the state that it had until the upgrade of ${before.until} was given up` : 'no state of an earlier version is kept'}`,
         {
           reaction: 'usage',
           hint: 'To list the states that are kept: aurora restore',
@@ -136,12 +144,15 @@ export function undoUpgrade(options: UndoOptions): Promise<Upgraded> {
     const { postgresMajor } = majorOf(former);
     await postgresOf(cluster.manifest.describe(cluster.manifest.cluster.volume(former.volumeId)), options);
     assertNoObstacles((await askOtherHosts(home, postgresMajor, [], warn)).obstacles, postgresMajor);
+    const written = await withNodes(home, { clientId: 'upgrade', volumeId: former.volumeId }, newestCommit);
+    if (written !== null && written > before!.until)
+      warn(`warning: branch "${former.name}" was written to after the upgrade, and main gets those changes`);
     let until = null as string | null;
-    const done = await exchange(cluster, '', options, async () => {
+    const done = await exchange(cluster, { reason: 'undo-upgrade' }, options, async () => {
       until = await withNodes(home, 'upgrade', newestCommit);
       return former;
     });
-    const since = former.keptAt!;
+    const since = before!.until;
     return until !== null && until > since ? { ...done, leftBehind: { since, until } } : done;
   });
 }
@@ -157,13 +168,13 @@ function withCluster(
       withStorage(cluster, timeoutMs, async () => {
         await followBranches(home);
         await assertNotFollowing(home, 'change the major version');
-        const finished = await settle(cluster, options);
+        const finished = await recover(cluster, options);
         try {
           const result = await work(cluster, finished);
-          await rm(fileOf(home), { force: true });
+          await rm(upgradeJournalFile(home), { force: true });
           return result;
         } catch (err) {
-          await settle(cluster, options).catch((again: unknown) =>
+          await recover(cluster, options).catch((again: unknown) =>
             warn(`warning: run the command again to clean up after it: ${errorMessage(again)}`),
           );
           throw err;
@@ -176,7 +187,7 @@ function withCluster(
 /** Stops main, and gives its name to the branch that `prepare` returns. `branch` names that if it is a new one. */
 async function exchange(
   cluster: Cluster,
-  branch: string,
+  { reason, branch }: { reason: 'upgrade' | 'undo-upgrade'; branch?: string },
   options: UndoOptions,
   prepare: () => Promise<Branch>,
 ): Promise<Upgraded> {
@@ -187,7 +198,7 @@ async function exchange(
   const running = computes.map(({ name }) => name);
   await warnOfLoss(cluster, { warn, timeoutMs });
   stop.throwIfAborted();
-  await record(home, { branch, running });
+  await record(home, { branch, running, mainId: volume.volumeId });
   const begun = performance.now();
   if (running.length > 0) progress('stopping the server');
   await stopInOrder(layout, volume, computes, { root: home, mode: 'fast', timeoutMs, wait: true });
@@ -197,7 +208,6 @@ async function exchange(
   return whileChanging(layout, async () => {
     stop.throwIfAborted();
     const keptAs = freeName(home);
-    await record(home, { branch, running, exchange: { formerId: volume.volumeId, nextId: next.volumeId } });
     const assertIdle = (): Promise<void> => assertNoWriterSince(cluster, volume.volumeId, epoch);
     const {
       notice,
@@ -206,7 +216,7 @@ async function exchange(
     } = await changeMain(cluster, {
       next,
       aside: keptAs,
-      stopped: { computes, assertIdle, isContinued: branch !== '' },
+      stopped: { computes, assertIdle, reason },
       timeoutMs,
       progress,
     });
@@ -251,46 +261,47 @@ async function assertNoWriterSince(
   );
 }
 
-/** Ends what the file says is under way: main runs again, on whichever volume has the name. Null unless that is the new one. */
-async function settle(
-  cluster: Cluster,
-  { home, timeoutMs, progress, warn }: UndoOptions,
-): Promise<Upgraded | null> {
-  const text = readIfThere(fileOf(home));
-  if (text === null) return null;
+/**
+ * Ends what the journals say is under way: main runs again, on whichever volume has the name. Null unless that is the
+ * new one. The caller holds the lock for upgrades.
+ */
+export async function recover(cluster: Cluster, options: RecoverOptions): Promise<Upgraded | null> {
+  const { home, timeoutMs, progress, warn } = options;
   const { layout, manifest } = cluster;
-  const underWay = JSON.parse(text) as UnderWay;
-  const computes = manifest.computes.filter(({ name }) => underWay.running.includes(name));
-  let finished: Upgraded | null = null;
-  if (manifest.cluster.mainId === underWay.exchange?.nextId) {
-    const { formerId } = underWay.exchange;
-    progress('completing the change of main');
-    await whileChanging(layout, async () => {
-      const others = await OtherHosts.find(cluster);
-      await completeChange(cluster, {
-        formerId,
-        running: computes,
-        others,
-        isPutAside: false,
-        timeoutMs,
-        progress,
-      });
-    });
-    const keptAs = BranchRegistry.use(
-      home,
-      ({ all }) => all.find(({ volumeId }) => volumeId === formerId)?.name ?? null,
+  const journal = JSON.parse(readIfThere(upgradeJournalFile(home)) ?? 'null') as UpgradeJournal | null;
+  const formerId = await whileChanging(layout, async () => {
+    if (journal?.exchange?.nextId === manifest.cluster.mainId) await adoptJournal(home, journal);
+    return finishChange(cluster, options);
+  });
+  if (journal === null) return null;
+  const { mainId } = manifest.cluster;
+  const isChanged = (journal.mainId ?? journal.exchange?.formerId ?? mainId) !== mainId;
+  if (!isChanged && journal.running.some((name) => computePid(layout, name) === null))
+    await startCluster({ root: home, timeoutMs, wait: true, settings: {}, progress }).catch(
+      (err: unknown) => {
+        // One of them may have been removed since.
+        if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
+      },
     );
-    finished = { ...unchanged(cluster), keptAs };
-  } else {
-    if (computes.some(({ name }) => computePid(layout, name) === null))
-      await startCluster({ root: home, timeoutMs, wait: true, settings: {}, progress });
-    await deleteExpired(home, warn);
-    await deleteBranch({ root: home, name: underWay.branch, progress: warn }).catch((err: unknown) => {
+  await deleteExpired(home, warn);
+  if (journal.branch)
+    await deleteBranch({ root: home, name: journal.branch, progress: warn }).catch((err: unknown) => {
       if (!isDbError(err, 'BRANCH_UNKNOWN')) throw err;
     });
-  }
-  await rm(fileOf(home));
-  return finished;
+  await rm(upgradeJournalFile(home));
+  if (formerId === null) return null;
+  const kept = BranchRegistry.use(home, ({ all }) => all.find(({ volumeId }) => volumeId === formerId));
+  return { ...unchanged(cluster), keptAs: kept?.name ?? null };
+}
+
+/** Records an exchange that release 0.5 has left unfinished as this release would have. */
+async function adoptJournal(home: string, { running, exchange }: UpgradeJournal): Promise<void> {
+  await changeBranches(home, (registry) => {
+    const { main, history } = registry;
+    registry.change([{ volumeId: main.volumeId, history, awaitsSettings: true }]);
+  });
+  await writeJournal(home, { running, exchange: exchange! });
+  await record(home, { running, mainId: exchange!.formerId });
 }
 
 function unchanged({ layout, manifest }: Cluster): Upgraded {
@@ -304,10 +315,6 @@ function unchanged({ layout, manifest }: Cluster): Upgraded {
   };
 }
 
-function fileOf(home: string): string {
-  return path.join(home, 'upgrade.json');
-}
-
-function record(home: string, underWay: UnderWay): Promise<void> {
-  return replaceFile(fileOf(home), JSON.stringify(underWay));
+function record(home: string, journal: UpgradeJournal): Promise<void> {
+  return replaceFile(upgradeJournalFile(home), JSON.stringify(journal));
 }

@@ -14,13 +14,14 @@ import { LogClock, newestTime } from '../../engine/log-clock.js';
 import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { majorOf } from '../../engine/majors.js';
 import { BLCKSZ } from '../../engine/page/constants.js';
-import { copiesDatabase } from '../../engine/pages/effects/clusterwide.js';
+import { copiesDatabase, isBareDatabaseDrop } from '../../engine/pages/effects/clusterwide.js';
 import { encodeFileMessage, FILE_MESSAGE_PREFIX } from '../../engine/pages/effects/files.js';
 import { Ingester } from '../../engine/pages/ingest.js';
 import type { PageStore } from '../../engine/pages/store.js';
 import { WalStreamDecoder } from '../../engine/wal/stream.js';
 import { ForkNumber, Rmgr, type WalRecord } from '../../engine/wal/types.js';
 
+const XLOG_CHECKPOINT_SHUTDOWN = 0x00;
 const RECORDS_AT_ONCE = 500;
 const COPY_SLICE_MS = 20;
 const COPY_WAIT_MS = 20;
@@ -32,6 +33,9 @@ export class Replay {
   reached = false;
   /** The end of the last record that `isMarked` has accepted. */
   lastMarkedLsn = INVALID_LSN;
+  /** The replay has ended where the volume was given up. */
+  private isGivenUp = false;
+  private isAfterShutdown: boolean;
   /** Stands for all stores where only the common part matters. */
   private readonly store: PageStore;
   private readonly ingesters: readonly Ingester[];
@@ -50,6 +54,18 @@ export class Replay {
     private readonly isMarked: FileMarkers['has'] | null,
   ) {
     this.store = stores[0]!;
+    if (this.store.manifest(base.lsn).databases.length === 0)
+      throw new DbError(
+        'BACKUP_DAMAGED',
+        `base backup ${base.id} has no databases: it was taken after its volume was given up`,
+        {
+          reaction: 'corrupt',
+          hint: 'Restore from an earlier one.',
+        },
+      );
+    const { lastCheckpoint } = base.control;
+    this.isAfterShutdown =
+      lastCheckpoint?.online === false && lastCheckpoint.lsn === base.control.lastRecordLsn;
     this.clock = new LogClock(base.committedAt);
     this.secret = isMarked ? randomBytes(32) : Buffer.from(base.fileSecret!, 'hex');
     this.ingesters = stores.map((store) => new Ingester(store, { secret: this.secret }));
@@ -74,7 +90,7 @@ export class Replay {
     if (target.kind === 'lsn' && target.lsn <= this.store.appliedLsn) this.reached = true;
     // WAL beyond the target is not read: it may be damaged.
     const end = target.kind === 'lsn' ? Math.min(target.lsn, log.end) : log.end;
-    while (!this.reached && decoder.pushedLsn < end) {
+    while (!this.reached && !this.isGivenUp && decoder.pushedLsn < end) {
       decoder.push(await log.read(decoder.pushedLsn));
       await this.records();
     }
@@ -82,7 +98,7 @@ export class Replay {
       throw new DbError('BACKUP_TOO_NEW', `the archived WAL ends at ${formatLsn(log.end)}`, {
         reaction: 'usage',
       });
-    if (target.kind !== 'time') this.reached = true;
+    if (target.kind === 'latest' || (target.kind === 'lsn' && !this.isGivenUp)) this.reached = true;
   }
 
   /** Makes the WAL that begins a timeline after the last record, as at the end of PostgreSQL's recovery. */
@@ -138,6 +154,11 @@ export class Replay {
         this.reached = true;
         break;
       }
+      // Up to release 0.5, a kept state was emptied while its WAL was still archived. PostgreSQL writes such a record
+      // too, when it moves a database, but only after a commit.
+      this.isGivenUp = this.isAfterShutdown && isBareDatabaseDrop(rec);
+      if (this.isGivenUp) break;
+      this.isAfterShutdown = rec.rmid === Rmgr.XLOG && (rec.info & 0xf0) === XLOG_CHECKPOINT_SHUTDOWN;
       if (copiesDatabase(rec)) {
         this.ingest(batch);
         batch = [];

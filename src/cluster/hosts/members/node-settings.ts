@@ -2,10 +2,16 @@
  * The history and backup settings, which storage nodes keep for each volume. A restore copies them to the new
  * volume.
  */
-import { parseBackupSettings, type BackupSettings } from '../../../archive/settings.js';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseBackupSettings, withHistory, type BackupSettings } from '../../../archive/settings.js';
+import { DbError, isDbError } from '../../../engine/errors.js';
+import type { MainPeriod } from '../../../engine/main-periods.js';
 import type { HistoryWindow } from '../../../net/node-status.js';
 import { newArchiveForm } from '../../backup/segment-names.js';
-import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../../status/node-clients.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeAnswer, type NodeClients } from '../../status/node-clients.js';
+
+const CLIENT = 'restore';
+const AGAIN_MS = 250;
 
 export interface NodeSettings {
   /** Null: each node uses its own configuration. */
@@ -13,42 +19,82 @@ export interface NodeSettings {
   readonly backups: BackupSettings | null;
 }
 
+/** Reads them from the volume `volumeId` of the cluster. Throws QUORUM_LOST, INSPECT_NO_NODE. */
+export function nodeSettingsOf(root: string, volumeId: string): Promise<NodeSettings> {
+  return withNodes(root, { clientId: CLIENT, volumeId }, (nodes) => readNodeSettings(nodes, 'quorum'));
+}
+
 /**
- * Copies them from the volume `fromId` to the one that `root` serves, on the nodes that answer; these pass
- * them on. Throws INSPECT_NO_NODE.
+ * Gives another volume's settings to the one that `root` serves. `history`: main's, if it is main. Throws
+ * QUORUM_LOST, INSPECT_NO_NODE.
  */
-export async function copyNodeSettings(root: string, fromId: string): Promise<void> {
-  const clientId = 'restore';
-  const { window, backups } = await withNodes(root, { clientId, volumeId: fromId }, readNodeSettings);
+export async function adoptNodeSettings(
+  root: string,
+  { window, backups }: NodeSettings,
+  history?: readonly MainPeriod[],
+): Promise<void> {
   if (window === null && backups === null) return;
-  await withNodes(root, clientId, async (nodes) => {
-    const before = await readNodeSettings(nodes);
+  await withNodes(root, CLIENT, async (nodes) => {
+    const before = await readNodeSettings(nodes, 'quorum');
     const after = (version: number, other = 0): number => Math.max(version, other + 1);
     const now = Date.now();
-    const form = backups && (before.backups?.form ?? (await newArchiveForm(nodes, backups.form)));
-    await nodes.ask(async (client) => {
-      if (window)
-        await client.configureHistory(
-          { ...window, version: after(window.version, before.window?.version) },
-          ASK_TIMEOUT_MS,
-        );
+    await writeNodeSettings(nodes, {
+      window: window && { ...window, version: after(window.version, before.window?.version) },
       // Each volume has backups of its own, which begin with a base backup.
-      if (backups && form)
-        await client.configureBackup(
-          { ...backups, form, version: after(now, before.backups?.version), baseAfterMs: now },
-          ASK_TIMEOUT_MS,
-        );
-      return true;
+      backups: backups && {
+        ...withHistory(backups, history),
+        form: before.backups?.form ?? (await newArchiveForm(nodes, backups.form)),
+        version: after(now, before.backups?.version),
+        baseAfterMs: now,
+      },
     });
   });
 }
 
-/** Returns the newest settings that any node has. Throws INSPECT_NO_NODE. */
-export async function readNodeSettings(nodes: NodeClients): Promise<NodeSettings> {
+/** Stores those that are not null on a write quorum, which passes them on. Throws QUORUM_LOST, INSPECT_NO_NODE. */
+export async function writeNodeSettings(
+  nodes: NodeClients,
+  { window, backups }: NodeSettings,
+): Promise<void> {
+  const answers = await nodes.ask(async (client) => {
+    if (window) await client.configureHistory(window, ASK_TIMEOUT_MS);
+    if (backups) await client.configureBackup({ ...backups }, ASK_TIMEOUT_MS);
+    return true;
+  });
+  assertQuorum(answers, nodes.members().volume.writeQuorum);
+}
+
+/** Repeats `work` while too few storage nodes answer it in time. */
+export async function untilAnswered<T>(timeoutMs: number, work: () => Promise<T>): Promise<T> {
+  for (const deadline = performance.now() + timeoutMs; ; await sleep(AGAIN_MS))
+    try {
+      return await work();
+    } catch (err) {
+      const isUnanswered = isDbError(err) && /^(QUORUM_LOST$|INSPECT_NO_NODE$|NET_)/.test(err.code);
+      if (!isUnanswered || performance.now() > deadline) throw err;
+    }
+}
+
+function assertQuorum(answers: readonly NodeAnswer<unknown>[], needed: number): void {
+  const failed = answers.filter(({ value }) => value === null);
+  if (answers.length - failed.length >= needed) return;
+  throw new DbError(
+    'QUORUM_LOST',
+    `the settings of history and backups need ${needed} storage nodes: ${failed.map(({ id, problem }) => `node ${id}: ${problem}`).join('; ')}`,
+    { hint: 'Check them with: aurora storage status' },
+  );
+}
+
+/** Returns the newest settings that any node has. Throws INSPECT_NO_NODE, and QUORUM_LOST if one is asked for. */
+export async function readNodeSettings(
+  nodes: NodeClients,
+  from: 'any' | 'quorum' = 'any',
+): Promise<NodeSettings> {
   const answers = await nodes.ask(async (client) => ({
     window: (await client.status(ASK_TIMEOUT_MS)).vacuum.window,
     backups: await client.backupSettings(ASK_TIMEOUT_MS),
   }));
+  if (from === 'quorum') assertQuorum(answers, nodes.members().volume.readQuorum);
   const all = answers.flatMap(({ value }) => value ?? []);
   const windows = all.flatMap(({ window }) => (window && window.version > 0 ? [window] : []));
   const backups = all.flatMap((one) => (one.backups ? [parseBackupSettings(one.backups)] : []));

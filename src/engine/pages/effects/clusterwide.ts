@@ -20,6 +20,11 @@ export function databaseDrop(dbOid: number, spcOids: readonly number[]): { info:
   return { info: DbOp.drop | XLR_SPECIAL_REL_UPDATE, mainData };
 }
 
+/** Whether the record drops a database outside a transaction, as those of databaseDrop() do. */
+export function isBareDatabaseDrop(rec: WalRecord): boolean {
+  return rec.rmid === Rmgr.Database && (rec.info & 0xf0) === DbOp.drop && rec.xid === 0;
+}
+
 /** Whether the record copies a database's files, which takes time in proportion to its size. */
 export function copiesDatabase(rec: WalRecord): boolean {
   return rec.rmid === Rmgr.Database && (rec.info & 0xf0) === DbOp.createFileCopy;

@@ -1,0 +1,63 @@
+/**
+ * Closes the backups of a volume that another has replaced. They then have all of its commits, and nothing that is
+ * written into the volume later can change what they restore.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { BRIEFLY } from '../../archive/stores/check.js';
+import { openStore } from '../../archive/stores/open.js';
+import { amendVolumeFacts } from '../../archive/volumes.js';
+import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import type { NodeStatus } from '../../net/node-status.js';
+import { whileElected } from '../computes/own-writer.js';
+import { readNodeSettings, untilAnswered, writeNodeSettings } from '../hosts/members/node-settings.js';
+import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
+
+const POLL_MS = 100;
+
+export interface CloseOptions {
+  readonly timeoutMs: number;
+  readonly warn: (line: string) => void;
+  /** They are closed even if they lack the last commits, which is a warning then. */
+  readonly isForced?: boolean;
+}
+
+/** `root`: the volume's directory. Does nothing if it has no backups. Throws BACKUP_FAILED, QUORUM_LOST. */
+export function closeBackups(root: string, { timeoutMs, warn, isForced }: CloseOptions): Promise<void> {
+  return withNodes(root, 'backup', async (nodes) => {
+    const { backups } = await untilAnswered(timeoutMs, () => readNodeSettings(nodes, 'quorum'));
+    if (!backups?.place) return;
+    const lack = await awaitArchive(root, nodes, timeoutMs);
+    if (lack !== null && !isForced)
+      throw new DbError('BACKUP_FAILED', `the backups of the previous state are not complete: ${lack}`);
+    if (lack !== null) warn(`warning: the backups of the previous state end early: ${lack}`);
+    const closed = { ...backups, place: null, key: null, version: Math.max(backups.version + 1, Date.now()) };
+    await untilAnswered(timeoutMs, () => writeNodeSettings(nodes, { window: null, backups: closed }));
+    const closedAt = new Date().toISOString();
+    await amendVolumeFacts(openStore(backups.place, BRIEFLY), nodes.members().volume.volumeId, {
+      closedAt,
+    }).catch((err: unknown) => {
+      if (!isDbError(err)) throw err;
+      warn(`warning: the backups of the previous state will not expire: ${errorMessage(err)}`);
+    });
+  });
+}
+
+/** Waits until the volume's last commit can be restored. Returns null, or why it cannot. */
+async function awaitArchive(root: string, nodes: NodeClients, timeoutMs: number): Promise<string | null> {
+  const statuses = async (): Promise<NodeStatus[]> =>
+    (await nodes.askAllSettled((node) => node.status(ASK_TIMEOUT_MS))).flatMap(({ value }) => value ?? []);
+  const committed = async (): Promise<number> =>
+    Math.max(0, ...(await statuses()).map(({ commitLsn }) => commitLsn));
+  const tails = await untilAnswered(timeoutMs, () => nodes.ask((node) => node.logTail(ASK_TIMEOUT_MS)));
+  let end = Math.max(...tails.map(({ value }) => value?.recordEnd ?? 0));
+  // Only committed WAL is archived, and after a primary's crash it takes an election to know how much that is.
+  if (end > (await committed())) end = await whileElected(root, timeoutMs, committed);
+  for (const deadline = performance.now() + timeoutMs; ; await sleep(POLL_MS)) {
+    const all = (await statuses()).flatMap(({ backup }) => backup ?? []);
+    if (all.some(({ base, lost, archivedLsn }) => base && lost === null && (archivedLsn ?? 0) >= end))
+      return null;
+    if (performance.now() < deadline) continue;
+    const [problem] = all.flatMap((one) => one.problem ?? one.lost ?? []);
+    return problem ?? `${all.some(({ base }) => base) ? 'WAL' : 'their base backup'} is still being written`;
+  }
+}

@@ -1,0 +1,33 @@
+/** Main's history: which volume was main from when, and why. A cluster keeps it, and so do its backups. Pure. */
+
+export type MainReason = 'creation' | 'restore' | 'undo-restore' | 'upgrade' | 'undo-upgrade' | 'rewind';
+
+/** It lasts until the next one begins. */
+export interface MainPeriod {
+  /** Null: not known, because an earlier release has kept no record. */
+  readonly volumeId: string | null;
+  /** ISO 8601. */
+  readonly since: string;
+  /** Why the volume became main; null: not known. */
+  readonly reason: MainReason | null;
+  /** Its major version of PostgreSQL; null: not known. */
+  readonly postgresMajor: number | null;
+}
+
+/** The period of a time, in microseconds since 1970. An imported or restored volume also has times before the first. */
+export function periodAt(history: readonly MainPeriod[], micros: bigint): MainPeriod {
+  return history.findLast(({ since }) => BigInt(Date.parse(since)) * 1000n <= micros) ?? history[0]!;
+}
+
+/** Of several copies of one history, the longest is the newest. Copies that are malformed are ignored. */
+export function newestHistory(copies: readonly unknown[]): readonly MainPeriod[] {
+  return copies.filter(isHistory).reduce((a, b) => (b.length > a.length ? b : a), []);
+}
+
+function isHistory(value: unknown): value is readonly MainPeriod[] {
+  const isPeriod = (one: Partial<MainPeriod> | null): boolean =>
+    typeof one?.since === 'string' &&
+    !Number.isNaN(Date.parse(one.since)) &&
+    (one.volumeId === null || typeof one.volumeId === 'string');
+  return Array.isArray(value) && value.every(isPeriod);
+}

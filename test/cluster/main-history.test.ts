@@ -1,0 +1,77 @@
+/** Main's history from the entries of the registry, also where an earlier release has recorded none. */
+import assert from 'node:assert/strict';
+import { beforeUpgrade, mainHistory, type HistoryEntry } from '../../src/cluster/branches/main-history.js';
+import type { MainPeriod } from '../../src/engine/main-periods.js';
+
+const day = (n: number): string => `2026-01-0${n}T00:00:00.000Z`;
+const entry = (
+  volumeId: string,
+  parentId: string,
+  made: number,
+  more: Partial<HistoryEntry> = {},
+): HistoryEntry => ({
+  volumeId,
+  parentId,
+  createdAt: day(made),
+  postgresMajor: 17,
+  ...more,
+});
+const wasMain = (since: number, until?: number): Partial<HistoryEntry> => ({
+  updatedAt: day(since),
+  keptAt: until === undefined ? undefined : day(until),
+});
+/** Main's entry is the last. */
+const told = (...volumes: HistoryEntry[]): string[] =>
+  mainHistory(volumes, volumes.at(-1)!).map(
+    ({ volumeId, since, reason }) => `${since[9]} ${volumeId} ${reason}`,
+  );
+
+describe("main's history", () => {
+  const first = entry('a', '', 1, { keptAt: day(2) });
+  const init = entry('init', 'b', 3, { isGivenUp: true, isInitVolume: true, postgresMajor: 18 });
+  const upgraded = entry('c', 'init', 3, { ...wasMain(4), postgresMajor: 18 });
+
+  it('of a cluster that never changed has one period', () => {
+    const main = entry('a', '', 1);
+    assert.deepEqual(mainHistory([], main), [
+      { volumeId: 'a', since: day(1), reason: 'creation', postgresMajor: 17 },
+    ]);
+  });
+
+  it('is reconstructed from kept and given-up states, so an undo does not take an older one', () => {
+    const givenUp = entry('b', 'a', 2, { updatedAt: day(2), existsSince: day(4), isGivenUp: true });
+    assert.deepEqual(told(first, givenUp, init, upgraded), ['1 a creation', '2 b null', '4 c upgrade']);
+    assert.deepEqual(beforeUpgrade([first, givenUp, init, upgraded], upgraded), {
+      volumeId: 'b',
+      until: day(4),
+    });
+  });
+
+  it('has a gap where an undo has overwritten the times, or a state was deleted', () => {
+    assert.deepEqual(told(entry('b', 'a', 2, wasMain(2, 3)), entry('a', '', 1, wasMain(3))), [
+      '1 null null',
+      '2 b null',
+      '3 a null',
+    ]);
+    assert.deepEqual(told(first, entry('c', 'a', 4, wasMain(4))), [
+      '1 a creation',
+      '2 null null',
+      '4 c null',
+    ]);
+  });
+
+  it('continues a record with the changes that an earlier release has made since', () => {
+    const history: MainPeriod[] = [
+      { volumeId: 'a', since: day(1), reason: 'creation', postgresMajor: 17 },
+      { volumeId: 'b', since: day(2), reason: 'rewind', postgresMajor: 17 },
+    ];
+    const recorded = ['1 a creation', '2 b rewind'];
+    assert.deepEqual(told(first, entry('b', 'a', 2, { ...wasMain(2), history })), recorded);
+    const replaced = entry('b', 'a', 2, { ...wasMain(2, 4), history });
+    assert.deepEqual(told(first, replaced, init, upgraded), [...recorded, '4 c upgrade']);
+    assert.deepEqual(
+      told(first, entry('c', 'b', 3, wasMain(3, 5)), entry('b', 'a', 2, { ...wasMain(5), history })),
+      [...recorded, '3 c null', '5 b null'],
+    );
+  });
+});
