@@ -5,10 +5,11 @@ import { pgVersionFlag, silentFlag, timeoutFlag } from '../src/cli/flags.js';
 import { shellWord } from '../src/cluster/shell-word.js';
 import type { Upgraded } from '../src/cluster/upgrade/upgrade.js';
 import { DbError } from '../src/engine/errors.js';
+import { printable } from '../src/engine/printable.js';
 
 export default class Upgrade extends ClusterCommand {
   static override summary = 'Upgrade main to a later major version of PostgreSQL, in seconds at any size.';
-  static override description = `The command first rehearses the upgrade on a branch while main runs, and names every obstacle. It then stops the server, has PostgreSQL's pg_upgrade convert the catalogs, and starts the server again. No table is copied. Ports, replicas, gateways, settings, backups and planner statistics stay; other branches keep their version.
+  static override description = `The command first rehearses the upgrade on a branch while main runs, and names every obstacle, all that will not be kept, and the indexes that must be rebuilt. It then stops the server, has PostgreSQL's pg_upgrade convert the catalogs, and starts the server again. No table is copied. Ports, replicas, gateways, settings, backups and planner statistics stay; other branches keep their version.
 
 The previous state is kept as a branch, to which --undo returns. Whatever was written since the upgrade then stays in another branch.
 
@@ -61,16 +62,24 @@ A failed upgrade leaves main as it was. If the command is killed, run it again.`
 }
 
 function outcome(
-  { postgresMajor, stoppedMs, leftBehind }: Upgraded,
+  { postgresMajor, stoppedMs, leftBehind, cautions = [] }: Upgraded,
   keptAs: string,
   isUndo: boolean,
 ): string {
   const stopped = stoppedMs === null ? '' : ` The server was stopped for ${(stoppedMs / 1000).toFixed(1)} s.`;
   const first = `Main runs PostgreSQL ${postgresMajor}.${stopped}`;
+  const rebuilds = cautions.flatMap(({ kind, database, objects }) =>
+    kind === 'reindex'
+      ? [
+          `\n\nSearches can miss rows until you run this in database "${database}":`,
+          ...objects.map((name) => `\n  REINDEX INDEX CONCURRENTLY ${name};`),
+        ]
+      : [],
+  );
   if (!isUndo)
-    return `${first}
+    return `${first}${printable(rebuilds.join(''), '\n')}
 
-Extended statistics need ANALYZE, and extensions may offer ALTER EXTENSION ... UPDATE.
+The counters of the pg_stat views begin at zero. Extensions may offer ALTER EXTENSION ... UPDATE.
 To go back, without what is written from now on:  aurora upgrade --undo
 To give up that possibility:                      aurora restore --give-up ${shellWord(keptAs)}`;
   const writes = leftBehind

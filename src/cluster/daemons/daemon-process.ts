@@ -2,12 +2,13 @@
  * Daemon processes: starting one and waiting until it is ready, signalling it, and waiting for it to exit.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { mkdirSync, openSync, closeSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, openSync, closeSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { createRequire } from 'node:module';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { PointInTimeStatus } from '../../compute/control/status.js';
 import { packageRoot } from '../../engine/package-root.js';
+import { replaceFileNow } from '../../engine/replace-file.js';
 import { DbError, isDbError, type ErrorCode } from '../../engine/errors.js';
 import {
   LOG_FILE_VARIABLE,
@@ -143,7 +144,8 @@ export async function startDaemon(
     throw new DbError('CLUSTER_DAEMON_RUNNING', `${spec.name} is already running (PID: ${running})`);
   mkdirSync(path.dirname(spec.logFile), { recursive: true, mode: 0o700 });
   const config = configFile(spec.runDir, spec.name);
-  writeFileSync(config, JSON.stringify(spec.config, null, 2), { mode: 0o600 });
+  // A failed write must leave the options of the last start (last-start.ts).
+  replaceFileNow(config, JSON.stringify(spec.config, null, 2), { isDurable: false, isShared: true });
   const child = spawnDaemon(spec, config);
   let timer: NodeJS.Timeout | undefined;
   let onEnough = (): void => undefined;

@@ -28,6 +28,7 @@ import { Cluster } from '../directory/cluster.js';
 import { assertUnassigned } from '../directory/cluster-ports.js';
 import { linkSocket } from '../directory/socket-links.js';
 import { autostartBranches } from './autostart.js';
+import { lastStartOf } from './last-start.js';
 
 export interface StartOptions {
   root: string;
@@ -49,6 +50,8 @@ export interface StartOptions {
   logFile?: string | undefined;
   /** Settings for PostgreSQL's command line (-o "-c name=value"). */
   settings?: Record<string, string>;
+  /** These computes get the settings and the log file of their last start instead. */
+  asBefore?: readonly Pick<ComputeInfo, 'name'>[] | undefined;
   /** Turns redo_verify on or off from now on. Storage nodes that are already running are not affected. */
   redoVerify?: boolean | undefined;
   /**
@@ -256,7 +259,7 @@ export async function startCompute(
   manifest: Manifest,
   volume: VolumeInfo,
   compute: ComputeInfo,
-  options: Pick<StartOptions, 'timeoutMs' | 'wait' | 'enough' | 'logFile' | 'settings'> & {
+  options: Pick<StartOptions, 'timeoutMs' | 'wait' | 'enough' | 'logFile' | 'settings' | 'asBefore'> & {
     isPrivate?: boolean;
   },
 ): Promise<number> {
@@ -405,9 +408,11 @@ export function computeConfig(
   volume: VolumeInfo,
   compute: ComputeInfo,
   tls: TlsFiles | null,
-  options: Pick<StartOptions, 'timeoutMs' | 'logFile' | 'settings'>,
+  options: Pick<StartOptions, 'timeoutMs' | 'logFile' | 'settings' | 'asBefore'>,
 ): Record<string, unknown> {
   const own = manifest.computeOptions(compute.name);
+  const isAsBefore = options.asBefore?.some(({ name }) => name === compute.name);
+  const { settings, logFile } = isAsBefore ? lastStartOf(layout, compute.name) : options;
   return {
     volumeId: volume.volumeId,
     name: compute.name,
@@ -429,7 +434,7 @@ export function computeConfig(
     pgBindir: volume.pgBindir,
     pgBindirs: volume.pgBindirs,
     runAs: volume.runAs,
-    settings: { ...checkingSettings(volume), ...options.settings, ...own.settings },
+    settings: { ...checkingSettings(volume), ...settings, ...own.settings },
     cacheBytes: own.cacheBytes ?? volume.cacheBytes ?? null,
     ...(own.suspendAfterMs !== undefined && { suspendAfterMs: own.suspendAfterMs }),
     electTimeoutMs: options.timeoutMs,
@@ -437,7 +442,7 @@ export function computeConfig(
     copiedFile: layout.copied,
     followDir: layout.follow,
     ...logLevel(),
-    ...(options.logFile === undefined ? {} : { postgresLog: options.logFile }),
+    ...(logFile === undefined ? {} : { postgresLog: logFile }),
   };
 }
 

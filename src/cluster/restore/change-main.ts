@@ -274,7 +274,7 @@ async function start(
   { timeoutMs, progress }: Patience,
 ): Promise<void> {
   if (computes.some(({ name }) => computePid(layout, name) === null))
-    await startCluster({ root: layout.root, timeoutMs, wait: true, settings: {}, progress });
+    await startCluster({ root: layout.root, timeoutMs, wait: true, asBefore: computes, progress });
 }
 
 /**

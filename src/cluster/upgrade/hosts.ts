@@ -3,9 +3,13 @@ import type { Inventory } from '../../compute/postgres/inventory.js';
 import { isDbError } from '../../engine/errors.js';
 import { Cluster } from '../directory/cluster.js';
 import { withComputes } from '../status/all-computes.js';
+import { refusedSettings } from './compute-settings.js';
 
 /** The other host runs initdb meanwhile. */
 const ANSWER_MS = 60_000;
+
+/** `refusal` concerns the compute's own settings. Earlier releases do not send it. */
+type Answer = Inventory & { readonly refusal?: string | null };
 
 export interface OtherHosts {
   /** By a phrase that names the host. */
@@ -39,10 +43,9 @@ export function askOtherHosts(
         if (!isRunning)
           return warn(`warning: compute "${name}" does not run, so the programs on ${host} were not checked`);
         try {
-          inventories.set(
-            `on ${host}`,
-            await computes.ask<Inventory>(compute, 'GET', `/inventory?${query}`, ANSWER_MS),
-          );
+          const answer = await computes.ask<Answer>(compute, 'GET', `/inventory?${query}`, ANSWER_MS);
+          inventories.set(`on ${host}`, answer);
+          if (answer.refusal) obstacles.push(refusedSettings(answer.version, name, answer.refusal));
         } catch (err) {
           if (!isDbError(err)) throw err;
           const advice = err.code === 'CLUSTER_NO_POSTGRES' ? ': install it there' : '';

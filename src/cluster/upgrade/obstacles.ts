@@ -1,10 +1,16 @@
 /** The reasons for which a database cannot be upgraded, each with what to do about it. Pure. */
+import { isUtf8 } from 'node:buffer';
 import type { Inventory } from '../../compute/postgres/inventory.js';
 import { DbError } from '../../engine/errors.js';
+import { bytesOf } from '../../psql/text/text.js';
+import { cautionOf, type UpgradeCaution } from './cautions.js';
 import type { Survey } from './survey.js';
 
 /** What main would lose. A branch has no slots, disables subscriptions, and rolls prepared transactions back. */
-export function stateObstacles({ prepared, subscriptions }: Survey, slots: readonly string[]): string[] {
+export function stateObstacles(
+  { prepared, subscriptions, cautions }: Survey,
+  slots: readonly string[],
+): string[] {
   return [
     ...prepared.map((gid) => `transaction "${gid}" is prepared: commit it or roll it back`),
     ...slots.map(
@@ -13,7 +19,28 @@ export function stateObstacles({ prepared, subscriptions }: Survey, slots: reado
     ...subscriptions.map(
       (name) => `subscription "${name}" would lose its position: drop it, and create it again afterwards`,
     ),
+    ...cautions.flatMap(({ kind, database, objects }) =>
+      (kind === 'system-table' ? objects : []).map(
+        (name) =>
+          `table ${name} of database "${database}" would be lost: move it out of the system schema, or drop it`,
+      ),
+    ),
   ];
+}
+
+/** pg_upgrade takes a name to be in its database's encoding, converts it to that of template1, and logs in with the old bytes. */
+export function nameObstacles({ databases }: Survey): string[] {
+  const template = databases.find(({ name }) => name === 'template1')?.encoding ?? 'SQL_ASCII';
+  return databases
+    .filter(({ name, encoding }) => {
+      const encodings = [encoding, template];
+      const isConverted = encoding !== template && !encodings.includes('SQL_ASCII');
+      return isConverted ? /\P{ASCII}/u.test(name) : encodings.includes('UTF8') && !isUtf8(bytesOf(name));
+    })
+    .map(
+      ({ name, oid }) =>
+        `pg_upgrade cannot keep the name of database "${name}" (OID ${oid}) in its encoding: rename it to ASCII for the upgrade`,
+    );
 }
 
 /** `where` names the host. */
@@ -54,6 +81,19 @@ export function changedCollations(
           `ICU locale "${locale}" of database "${database.name}" has version ${old}, but ${collations[locale] ?? 'does not exist'} in PostgreSQL ${version} ${where}`,
       ),
   );
+}
+
+/** The indexes that changedCollations() concerns, on any of these hosts. */
+export function collationCautions(
+  { databases }: Survey,
+  inventories: readonly Inventory[],
+): UpgradeCaution[] {
+  return databases.flatMap(({ name, collations, icuIndexes }) => {
+    const changed = icuIndexes.filter(({ locale }) =>
+      inventories.some((inventory) => inventory.collations[locale] !== collations[locale]),
+    );
+    return cautionOf('reindex', name, [...new Set(changed.map((index) => index.name))]);
+  });
 }
 
 export function icuLocales({ databases }: Survey): string[] {

@@ -20,6 +20,7 @@ import { serverEnvironment } from '../../net/daemon/environment.js';
 import { isAlive } from '../../net/daemon/pid-file.js';
 import { signalTo } from '../daemons/daemon-process.js';
 import { exportCluster } from '../export/export.js';
+import { cautionOf, type UpgradeCaution } from './cautions.js';
 import type { Survey } from './survey.js';
 
 export interface Version extends Major {
@@ -91,11 +92,11 @@ export async function makeDataDirs(space: Workspace, root: string, segmentSize: 
 }
 
 /** Returns pg_upgrade's warnings. Throws UPGRADE_FAILED with its report, and the reason of the signal. */
-export async function runPgUpgrade(space: Workspace): Promise<string[]> {
+export async function runPgUpgrade(space: Workspace): Promise<UpgradeCaution[]> {
   const { dir, socketDir, from, to, survey, signal } = space;
   await prepare(space);
   const args = [
-    ...['--link', '--no-sync', `--jobs=${Math.min(JOBS_MAX, os.availableParallelism())}`],
+    ...['--link', '--no-sync', '--retain', `--jobs=${Math.min(JOBS_MAX, os.availableParallelism())}`],
     ...[`--username=${survey.installUser}`, `--socketdir=${socketDir}`],
     ...[`--old-bindir=${from.install.bindir}`, `--new-bindir=${to.install.bindir}`],
     ...[`--old-datadir=${oldDir(space)}`, `--new-datadir=${newDir(space)}`],
@@ -118,15 +119,29 @@ export async function runPgUpgrade(space: Workspace): Promise<string[]> {
     signal.throwIfAborted();
     const said = await fs.readFile(output, 'utf8');
     if (status !== 0) throw await failure(space, said);
-    return /Unicode update +warning/.test(said) ? [UNICODE_WARNING] : [];
+    return await unicodeCautions(space);
   } finally {
     await file.close();
     for (const dataDir of [oldDir(space), newDir(space)]) endServer(dataDir);
   }
 }
 
-const UNICODE_WARNING =
-  'warning: the new version has newer Unicode data. Indexes, partitions and constraints on functions such as lower() or normalize() can be affected, for characters that are new in it.';
+async function unicodeCautions(space: Workspace): Promise<UpgradeCaution[]> {
+  const [, ...parts] = (await reportsOf(space, 'unicode_dependent_rels.txt')).split(/^In database: /m);
+  return parts.flatMap((part) => {
+    const [database, ...lines] = part.trimEnd().split('\n');
+    return cautionOf('unicode', database!, lines.map((line) => line.replace(/^ +\(oid=\d+\) /, '')).sort());
+  });
+}
+
+/** The text of the files that pg_upgrade has left, and whose names have this end. */
+async function reportsOf(space: Workspace, suffix: string): Promise<string> {
+  const reports = path.join(newDir(space), 'pg_upgrade_output.d');
+  const names = await unlessAbsent(fs.readdir(reports, { recursive: true }), []);
+  return names
+    .flatMap((name) => (name.endsWith(suffix) ? (readIfThere(path.join(reports, name)) ?? []) : []))
+    .join('\n');
+}
 
 async function prepare(space: Workspace): Promise<void> {
   const old = oldDir(space);
@@ -146,19 +161,14 @@ async function prepare(space: Workspace): Promise<void> {
 
 /** Its message points to files that are about to be removed, so their errors are quoted instead. */
 async function failure(space: Workspace, said: string): Promise<DbError> {
-  const reports = path.join(newDir(space), 'pg_upgrade_output.d');
-  const names = await unlessAbsent(fs.readdir(reports, { recursive: true }), []);
-  const linesOf = (suffix: string): string[] =>
-    names.flatMap((name) =>
-      name.endsWith(suffix) ? (readIfThere(path.join(reports, name)) ?? '').split('\n') : [],
-    );
+  const linesOf = async (suffix: string): Promise<string[]> => (await reportsOf(space, suffix)).split('\n');
   const own = said.split('\n');
   const lines = [
     ...own
       .slice(own.findLastIndex((line) => / ok$/.test(line)) + 1)
       .filter((line) => !line.includes(space.dir)),
-    ...linesOf('.txt'),
-    ...linesOf('.log').filter((line) => /\b(ERROR|FATAL): |^Command was: /.test(line)),
+    ...(await linesOf('.txt')),
+    ...(await linesOf('.log')).filter((line) => /\b(ERROR|FATAL): |^Command was: /.test(line)),
   ].filter(
     (line) =>
       line.trim() !== '' && !/^(Consult the last|the probable cause|Failure, exiting|\*failure\*)/.test(line),

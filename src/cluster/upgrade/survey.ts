@@ -1,9 +1,12 @@
 /** What an upgrade must know of the old database. It asks a private server on a copy, so main need not be awake. */
 import { libraryName } from '../../compute/postgres/inventory.js';
+import type { Major } from '../../engine/majors.js';
 import type { DefaultServer } from '../../psql/connection/options.js';
 import type { Wire } from '../../psql/connection/wire.js';
 import { inSession } from '../computes/own-session.js';
-import { sql } from '../computes/wire-sql.js';
+import { sql, stopConverting } from '../computes/wire-sql.js';
+import { clusterCautions, databaseCautions, ICU_INDEXES, type UpgradeCaution } from './cautions.js';
+import { readLeftOut, type LeftOut } from './left-out.js';
 
 export interface Survey {
   /** The role that initdb created, which pg_upgrade must connect as. */
@@ -14,16 +17,21 @@ export interface Survey {
   readonly preloaded: readonly string[];
   /** Those that accept connections. */
   readonly databases: readonly DatabaseSurvey[];
+  readonly leftOut: LeftOut;
+  readonly cautions: readonly UpgradeCaution[];
 }
 
 export interface DatabaseSurvey {
   readonly oid: number;
+  /** As it is stored, which need not be UTF-8. */
   readonly name: string;
+  readonly encoding: string;
   readonly extensions: readonly string[];
   /** The modules of C functions that belong to no extension. */
   readonly libraries: readonly string[];
   /** The version of each ICU locale that is in use. */
   readonly collations: Readonly<Record<string, string>>;
+  readonly icuIndexes: readonly { readonly name: string; readonly locale: string }[];
   /** The files that pg_dump may read: catalogs and sequences. */
   readonly catalogFiles: readonly string[];
   /** The files that pg_upgrade has to take over as they are. */
@@ -31,7 +39,8 @@ export interface DatabaseSurvey {
 }
 
 /** A connection limit of -2 marks a database whose DROP was interrupted. */
-const DATABASES = 'select oid, datname from pg_database where datallowconn and datconnlimit <> -2';
+const DATABASES =
+  'select oid, datname, pg_encoding_to_char(encoding) from pg_database where datallowconn and datconnlimit <> -2 order by datname';
 const PRELOADED = `select btrim(library, ' "') from pg_settings, string_to_table(reset_val, ',') library
   where name in ('shared_preload_libraries', 'session_preload_libraries')`;
 const LIBRARIES = `select distinct probin from pg_proc p where oid >= 16384 and probin is not null
@@ -53,22 +62,32 @@ const FILES = `with own as (
   where relkind in ('r', 'm', 't', 'i', 'S') and relpersistence <> 't'`;
 
 /** Throws SQL_FAILED, PSQL_CONNECT. */
-export function surveyOf(server: DefaultServer): Promise<Survey> {
+export function surveyOf(server: DefaultServer, from: Major, to: Major): Promise<Survey> {
   return inSession(server, null, async (wire) => {
+    await stopConverting(wire);
+    const majors = { from: from.postgresMajor, to: to.postgresMajor };
     const databases: DatabaseSurvey[] = [];
-    for (const [oid, name] of await sql(wire, DATABASES))
-      databases.push({ oid: Number(oid), name: name!, ...(await inSession(server, name!, ofDatabase)) });
+    const cautions = await clusterCautions(wire);
+    for (const [oid, name, encoding] of await sql(wire, DATABASES))
+      await inSession(server, name!, async (own) => {
+        // Its names may be any bytes, which the server would refuse to send as UTF-8.
+        if (encoding === 'SQL_ASCII') await stopConverting(own);
+        databases.push({ oid: Number(oid), name: name!, encoding: encoding!, ...(await ofDatabase(own)) });
+        cautions.push(...(await databaseCautions(own, name!, majors)));
+      });
     return {
       installUser: (await column(wire, 'select rolname from pg_authid where oid = 10'))[0]!,
       prepared: await column(wire, 'select gid from pg_prepared_xacts order by 1'),
       subscriptions: await column(wire, 'select subname from pg_subscription order by 1'),
       preloaded: (await column(wire, PRELOADED)).map(libraryName),
       databases,
+      leftOut: await readLeftOut(wire, from),
+      cautions,
     };
   });
 }
 
-async function ofDatabase(wire: Wire): Promise<Omit<DatabaseSurvey, 'oid' | 'name'>> {
+async function ofDatabase(wire: Wire): Promise<Omit<DatabaseSurvey, 'oid' | 'name' | 'encoding'>> {
   const files = await sql(wire, FILES);
   return {
     extensions: await column(wire, 'select extname from pg_extension order by 1'),
@@ -76,6 +95,7 @@ async function ofDatabase(wire: Wire): Promise<Omit<DatabaseSurvey, 'oid' | 'nam
     collations: Object.fromEntries(
       (await sql(wire, COLLATIONS)).map(([locale, version]) => [locale!, version!]),
     ),
+    icuIndexes: (await sql(wire, ICU_INDEXES)).map(([name, locale]) => ({ name: name!, locale: locale! })),
     catalogFiles: files.flatMap(([file, , isData]) => (isData === 'f' ? file! : [])),
     dataFiles: files.flatMap(([file, isValid, isData]) => (isData === 't' && isValid === 't' ? file! : [])),
   };

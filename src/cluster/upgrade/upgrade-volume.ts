@@ -4,6 +4,7 @@
  */
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { confEntries } from '../../compute/files/named-files.js';
 import { giveTo, postgresOf } from '../../compute/postgres/install.js';
 import { inventoryOf } from '../../compute/postgres/inventory.js';
@@ -28,13 +29,18 @@ import { templateFor } from '../create/templates.js';
 import { Cluster } from '../directory/cluster.js';
 import { withNodes } from '../status/node-clients.js';
 import { catalogRecords } from './catalog-records.js';
+import { cautionText, type UpgradeCaution } from './cautions.js';
 import { changeMajor } from './change-major.js';
+import { computeSettings, refusedSettings } from './compute-settings.js';
 import { askOtherHosts } from './hosts.js';
+import { addLeftOut } from './left-out.js';
 import {
   assertNoObstacles,
   changedCollations,
+  collationCautions,
   icuLocales,
   installObstacles,
+  nameObstacles,
   stateObstacles,
 } from './obstacles.js';
 import { makeDataDirs, newDir, oldDir, runPgUpgrade, type Version, type Workspace } from './pg-upgrade.js';
@@ -49,12 +55,18 @@ export interface VolumeUpgradeOptions {
   /** A rehearsal checks all that main needs. The upgrade of main follows one, and checks only what clients can change. */
   readonly purpose: 'branch' | 'rehearsal' | 'main';
   readonly ignoresCollations?: boolean | undefined;
+  /** Each caution that is not in this list is added to it, and is a warning. */
+  readonly cautions?: UpgradeCaution[];
   readonly timeoutMs: number;
   readonly progress: (line: string) => void;
   readonly warn: (line: string) => void;
 }
 
 const CLIENT = 'upgrade';
+/** The server of an interrupted pg_upgrade may still be writing. */
+const REMOVAL_RETRIES = 5;
+/** The default limit of replication origins. */
+const DEFAULT_ORIGINS = 10;
 
 /** Finds the programs, or fetches them. Throws USAGE_PG_VERSION, and as findPostgres(). */
 export async function volumeUpgrade(options: VolumeUpgradeOptions): Promise<VolumeUpgrade> {
@@ -83,7 +95,7 @@ async function upgradeVolume(
   options: VolumeUpgradeOptions,
   signal: AbortSignal,
 ): Promise<void> {
-  const { purpose, timeoutMs, progress, warn } = options;
+  const { purpose, cautions = [], timeoutMs, progress, warn } = options;
   const { volume, computes } = Cluster.use(root, ({ manifest: { volume, computes } }) => ({
     volume,
     computes,
@@ -93,36 +105,46 @@ async function upgradeVolume(
   progress('reading the catalogs');
   const survey = await withPrivateServer(root, { timeoutMs, signal }, async (server) => {
     if (purpose === 'branch') await rollBackPrepared(server);
-    return surveyOf(server);
+    return surveyOf(server, from, to);
   });
   // In the branch's directory, so that it is removed with the branch if this process is killed.
   const dir = path.join(computes[0]!.dir, 'upgrade');
   await fs.mkdir(dir, { mode: 0o700 });
   await giveTo(to.install, dir);
   const space: Workspace = { dir, socketDir: volume.socketDir, from, to, survey, signal };
-  await makeDataDirs(space, root, state.segmentSize);
-
-  const slots = decodeSlots(files.find(({ name }) => name === SLOTS_FILE)?.content, parentId);
-  const obstacles = [
-    ...(purpose === 'branch'
-      ? []
-      : stateObstacles(
-          survey,
-          slots.flatMap(({ name, isPersistent }) => (isPersistent ? name : [])),
-        )),
-    ...(purpose === 'main' ? [] : await programObstacles(space, options)),
-    ...(await settingObstacles(space)),
-  ];
-  assertNoObstacles(obstacles, to.postgresMajor);
-  progress(`running pg_upgrade ${to.install.version}`);
-  const warnings = await runPgUpgrade(space);
-  if (purpose !== 'main') warnings.forEach((line) => warn(line));
-  progress('storing the new catalogs');
-  await store(root, space, timeoutMs);
-  await fs.rm(dir, { recursive: true, force: true });
+  try {
+    await makeDataDirs(space, root, state.segmentSize);
+    const slots = decodeSlots(files.find(({ name }) => name === SLOTS_FILE)?.content, parentId);
+    const persistent = slots.flatMap(({ name, isPersistent }) => (isPersistent ? name : []));
+    const programs = purpose === 'main' ? null : await checkPrograms(space, options);
+    const obstacles = [
+      ...(purpose === 'branch' ? [] : stateObstacles(survey, persistent)),
+      ...nameObstacles(survey),
+      ...(programs?.obstacles ?? []),
+      ...(await settingObstacles(space, options)),
+    ];
+    assertNoObstacles(obstacles, to.postgresMajor);
+    progress(`running pg_upgrade ${to.install.version}`);
+    const unicode = await runPgUpgrade(space);
+    await addLeftOut(survey.leftOut, to, newDir(space), signal);
+    progress('storing the new catalogs');
+    await store(root, space, timeoutMs);
+    for (const caution of [...(programs?.cautions ?? []), ...survey.cautions, ...unicode]) {
+      // The rehearsal has named most of them.
+      if (cautions.some((one) => isDeepStrictEqual(one, caution))) continue;
+      cautions.push(caution);
+      warn(`warning: ${cautionText(caution)}`);
+    }
+  } finally {
+    // On a full disk, this makes the room that is needed to remove the branch and to start main again.
+    await fs.rm(dir, { recursive: true, force: true, maxRetries: REMOVAL_RETRIES });
+  }
 }
 
-async function programObstacles({ to, survey }: Workspace, options: VolumeUpgradeOptions): Promise<string[]> {
+async function checkPrograms(
+  { to, survey }: Workspace,
+  options: VolumeUpgradeOptions,
+): Promise<{ obstacles: string[]; cautions: UpgradeCaution[] }> {
   const { home, purpose, ignoresCollations, warn } = options;
   const locales = icuLocales(survey);
   const [own, others] = await Promise.all([
@@ -133,33 +155,38 @@ async function programObstacles({ to, survey }: Workspace, options: VolumeUpgrad
     .filter((name) => !isProgram(path.join(to.install.bindir, name)))
     .map((name) => `there is no ${name} in ${to.install.bindir}: install PostgreSQL's client programs`);
   const obstacles = [...missing, ...(others?.obstacles ?? [])];
-  for (const [where, inventory] of [['on this host', own] as const, ...(others?.inventories ?? [])]) {
+  const inventories = new Map([['on this host', own], ...(others?.inventories ?? [])]);
+  for (const [where, inventory] of inventories) {
     obstacles.push(...installObstacles(survey, inventory, where));
     for (const change of changedCollations(survey, inventory, where))
-      if (purpose === 'branch' || ignoresCollations)
-        warn(`warning: ${change}: REINDEX the indexes that use it`);
+      if (purpose === 'branch' || ignoresCollations) warn(`warning: ${change}`);
       else
         obstacles.push(
           `${change}: use programs with the same ICU, or give --ignore-collations and REINDEX afterwards`,
         );
   }
-  return obstacles;
+  return { obstacles, cautions: collationCautions(survey, [...inventories.values()]) };
 }
 
-async function settingObstacles(space: Workspace): Promise<string[]> {
-  const { config, named } = await readSettings(oldDir(space), {});
-  const files = [...config, ...named.files];
-  const { failure } = await trySettings({
-    install: space.to.install,
-    dataDir: newDir(space),
-    settings: {},
-    files,
-    beside: true,
-  });
-  if (failure === null) return [];
-  return [
-    `PostgreSQL ${space.to.install.version} refuses the settings: ${failure.replaceAll(`${newDir(space)}/`, '')}`,
-  ];
+/** Tries the volume's settings, and then those of each of main's computes on top of them. */
+async function settingObstacles(
+  space: Workspace,
+  { home, purpose }: VolumeUpgradeOptions,
+): Promise<string[]> {
+  const { install } = space.to;
+  const failureWith = async (settings: Record<string, string>): Promise<string | undefined> => {
+    const { config, named } = await readSettings(oldDir(space), settings);
+    const files = [...config, ...named.files];
+    const { failure } = await trySettings({ install, dataDir: newDir(space), settings, files, beside: true });
+    return failure?.replaceAll(`${newDir(space)}/`, '');
+  };
+  const ofVolume = await failureWith({});
+  const obstacles = ofVolume ? [`PostgreSQL ${install.version} refuses the settings: ${ofVolume}`] : [];
+  for (const [name, settings] of purpose === 'rehearsal' ? computeSettings(home) : []) {
+    const failure = await failureWith(settings);
+    if (failure && failure !== ofVolume) obstacles.push(refusedSettings(install.version, name, failure));
+  }
+  return obstacles;
 }
 
 async function store(root: string, space: Workspace, timeoutMs: number): Promise<void> {
@@ -182,19 +209,27 @@ async function store(root: string, space: Workspace, timeoutMs: number): Promise
   );
 }
 
-/** Adds to postgresql.conf the lines of our template that the old version did not know. Null: it does not have the template. */
+/**
+ * Adds to postgresql.conf the lines of our template that the old version did not know, if it has the template, and the
+ * limit of replication origins, if another setting has become that. Null: there is nothing to add.
+ */
 async function withNewSettings(
   files: DataDirFrame['files'],
-  { from, to }: Workspace,
+  { from, to, survey }: Workspace,
 ): Promise<DataDirFrame['files'][number] | null> {
   const name = 'postgresql.conf';
   const content = files.find((file) => file.name === name)?.content;
-  if (!content?.includes('\n# OPENAURORA\n')) return null;
+  if (!content) return null;
   const own = confEntries(content.toString()).map((entry) => entry.name);
-  const template = await templateFor(to, name);
+  const template = content.includes('\n# OPENAURORA\n') ? await templateFor(to, name) : '';
   const lines = template.split('\n');
   const added = confEntries(template)
     .filter((entry) => from.unknownSettings.includes(entry.name) && !own.includes(entry.name))
     .map(({ index }) => `\n${lines[index]}`);
-  return { name, content: Buffer.concat([content, Buffer.from(`${added.join('')}\n`)]) };
+  const { originsMax } = survey.leftOut;
+  if (from.originsSetting !== to.originsSetting && originsMax > DEFAULT_ORIGINS)
+    added.push(`\n${to.originsSetting} = ${originsMax}`);
+  return added.length === 0
+    ? null
+    : { name, content: Buffer.concat([content, Buffer.from(`${added.join('')}\n`)]) };
 }

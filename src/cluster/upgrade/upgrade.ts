@@ -30,6 +30,8 @@ import { freeName } from '../restore/in-place.js';
 import { upgradeJournalFile, writeJournal } from '../restore/journal.js';
 import { assertNotFollowing } from '../status/mode.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
+import type { UpgradeCaution } from './cautions.js';
+import { optionObstacles } from './compute-settings.js';
 import { askOtherHosts } from './hosts.js';
 import { assertNoObstacles } from './obstacles.js';
 import { volumeUpgrade, type VolumeUpgradeOptions } from './upgrade-volume.js';
@@ -58,6 +60,8 @@ export interface Upgraded {
   readonly stoppedMs: number | null;
   /** After an undo: the time of the upgrade, and of the last commit since, in ISO 8601. Absent if there was none. */
   readonly leftBehind?: { readonly since: string; readonly until: string };
+  /** After an upgrade or its rehearsal: what is not kept, and what must be rebuilt. */
+  readonly cautions?: readonly UpgradeCaution[];
   /** Lines about the timeline, and about jobs that are disabled. */
   readonly notice: readonly string[];
 }
@@ -93,6 +97,7 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
         },
       );
     const name = `upgrading-${randomBytes(4).toString('hex')}`;
+    const cautions: UpgradeCaution[] = [];
     const makeBranch = async (purpose: 'rehearsal' | 'main'): Promise<Branch> => {
       const step = (line: string): void => progress(`  ${line}`);
       const { branch } = await createAndSetUp({
@@ -102,7 +107,7 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
         expiresAt: new Date(Date.now() + LIFETIME_MS),
         initSql: null,
         initSqlSignal: undefined,
-        upgrade: await volumeUpgrade({ ...options, purpose, progress: step }),
+        upgrade: await volumeUpgrade({ ...options, purpose, cautions, progress: step }),
         timeoutMs,
         cancellation: stop,
         progress: warn,
@@ -113,9 +118,10 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
     progress(`rehearsing the upgrade from PostgreSQL ${present} to ${postgresMajor} on a branch`);
     await makeBranch('rehearsal');
     await deleteBranch({ root: home, name, progress: warn });
-    return onlyChecks
+    const done = onlyChecks
       ? unchanged(cluster)
-      : exchange(cluster, { reason: 'upgrade', branch: name }, options, () => makeBranch('main'));
+      : await exchange(cluster, { reason: 'upgrade', branch: name }, options, () => makeBranch('main'));
+    return { ...done, cautions };
   });
 }
 
@@ -142,8 +148,12 @@ export function undoUpgrade(options: UndoOptions): Promise<Upgraded> {
         },
       );
     const { postgresMajor } = majorOf(former);
-    await postgresOf(cluster.manifest.describe(cluster.manifest.cluster.volume(former.volumeId)), options);
-    assertNoObstacles((await askOtherHosts(home, postgresMajor, [], warn)).obstacles, postgresMajor);
+    const install = await postgresOf(
+      cluster.manifest.describe(cluster.manifest.cluster.volume(former.volumeId)),
+      options,
+    );
+    const { obstacles } = await askOtherHosts(home, postgresMajor, [], warn);
+    assertNoObstacles([...obstacles, ...(await optionObstacles(home, install))], postgresMajor);
     const written = await withNodes(home, { clientId: 'upgrade', volumeId: former.volumeId }, newestCommit);
     if (written !== null && written > before!.until)
       warn(`warning: branch "${former.name}" was written to after the upgrade, and main gets those changes`);
@@ -276,13 +286,12 @@ export async function recover(cluster: Cluster, options: RecoverOptions): Promis
   if (journal === null) return null;
   const { mainId } = manifest.cluster;
   const isChanged = (journal.mainId ?? journal.exchange?.formerId ?? mainId) !== mainId;
+  const asBefore = journal.running.map((name) => ({ name }));
   if (!isChanged && journal.running.some((name) => computePid(layout, name) === null))
-    await startCluster({ root: home, timeoutMs, wait: true, settings: {}, progress }).catch(
-      (err: unknown) => {
-        // One of them may have been removed since.
-        if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
-      },
-    );
+    await startCluster({ root: home, timeoutMs, wait: true, asBefore, progress }).catch((err: unknown) => {
+      // One of them may have been removed since.
+      if (!isDbError(err, 'CLUSTER_RUNNING')) throw err;
+    });
   await deleteExpired(home, warn);
   if (journal.branch)
     await deleteBranch({ root: home, name: journal.branch, progress: warn }).catch((err: unknown) => {

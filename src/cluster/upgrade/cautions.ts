@@ -1,0 +1,198 @@
+/**
+ * What an upgrade does not keep, and what must be rebuilt after it: a query that finds each kind, and its message.
+ * The tests compare all catalogs before and after an upgrade, to find any other kind.
+ */
+import { printable } from '../../engine/printable.js';
+import type { Wire } from '../../psql/connection/wire.js';
+import { sql } from '../computes/wire-sql.js';
+
+/** Objects that an upgrade does not keep as they are, or that need work after it. */
+export interface UpgradeCaution {
+  readonly kind:
+    | 'reindex'
+    | 'text-search-values'
+    | 'unicode'
+    | 'unlogged'
+    | 'invalid-index'
+    | 'disabled-trigger'
+    | 'extended-statistics'
+    | 'system-table'
+    | 'system-object'
+    | 'system-change'
+    | 'predefined-role';
+  /** Null: they belong to the whole cluster. */
+  readonly database: string | null;
+  /** Their names, quoted where SQL needs it. */
+  readonly objects: readonly string[];
+  /** What happens to them, and what to do. */
+  readonly message: string;
+}
+
+type Kind = UpgradeCaution['kind'];
+
+const MESSAGES: Readonly<Record<Kind, string>> = {
+  reindex: 'these indexes can miss rows after the upgrade, until you REINDEX them',
+  'text-search-values':
+    'the new version may split and fold words in another way, so compute the values of these columns again afterwards',
+  unicode:
+    'the new version has newer Unicode data, which affects functions such as lower(). If they hold characters that are new in it, REINDEX, refresh or check',
+  unlogged: 'the contents of these unlogged tables and sequences are lost (SET LOGGED keeps them)',
+  'invalid-index': 'these invalid indexes are dropped (a REINDEX before the upgrade keeps them)',
+  'disabled-trigger': 'the disabled triggers of these constraints are enabled again',
+  'extended-statistics': 'the extended statistics of these tables are empty until you ANALYZE them',
+  'system-table': 'these tables are dropped with their rows, because they are in a system schema',
+  'system-object': 'these objects are dropped, because they are in a system schema (SET SCHEMA keeps them)',
+  'system-change': 'changes to these built-in objects are lost, so make them again afterwards',
+  'predefined-role': 'these grants between predefined roles are lost, so make them again afterwards',
+};
+
+/** Objects that initdb made have an OID below 16384. */
+const SYSTEM_SCHEMAS = `select oid from pg_namespace where oid < 16384 and nspname in ('pg_catalog', 'information_schema')`;
+const SCHEMA_COLUMNS = {
+  pg_class: 'relnamespace',
+  pg_type: 'typnamespace',
+  pg_proc: 'pronamespace',
+  pg_operator: 'oprnamespace',
+  pg_opfamily: 'opfnamespace',
+  pg_opclass: 'opcnamespace',
+  pg_collation: 'collnamespace',
+  pg_conversion: 'connamespace',
+  pg_ts_config: 'cfgnamespace',
+  pg_ts_dict: 'dictnamespace',
+  pg_ts_parser: 'prsnamespace',
+  pg_ts_template: 'tmplnamespace',
+};
+const IS_TABLE = `tableoid = 'pg_class'::regclass and oid in (select oid from pg_class where relkind in ('r', 'p'))`;
+
+/** pg_dump leaves these out, unless they belong to an extension. Parts of other objects are not listed. */
+const IN_SYSTEM_SCHEMAS = `(${Object.entries(SCHEMA_COLUMNS)
+  .map(
+    ([table, schema]) =>
+      `select tableoid, oid from ${table} where oid >= 16384 and ${schema} in (${SYSTEM_SCHEMAS})`,
+  )
+  .join(' union all ')}) o where not exists (
+    select from pg_depend where classid = o.tableoid and objid = o.oid and deptype in ('e', 'i', 'a')
+      and refclassid <> 'pg_namespace'::regclass)`;
+
+/**
+ * Rows of built-in objects that were written after initdb, whose last steps make information_schema and PL/pgSQL. Privileges
+ * in pg_catalog are kept, so a function that has any of its own is not listed.
+ */
+const SYSTEM_CHANGES = `with written(classid, objid, xid) as (
+    select 'pg_ts_config'::regclass::oid, mapcfg, xmin from pg_ts_config_map
+    union all select tableoid, oid, xmin from pg_ts_config
+    union all select tableoid, oid, xmin from pg_ts_dict
+    union all select 'pg_class'::regclass, ev_class, xmin from pg_rewrite
+    union all select classoid, objoid, xmin from pg_description where classoid <> 'pg_namespace'::regclass
+    union all select tableoid, oid, xmin from pg_proc where proacl is null
+    union all select tableoid, oid, xmin from pg_namespace where nspname = 'information_schema'
+    union all select tableoid, oid, xmin from pg_class where relkind = 'v' and relnamespace = to_regnamespace('information_schema'))
+  select distinct type || ' ' || identity from written, pg_identify_object(classid, objid, 0)
+  where objid < 16384 and xid::text::bigint > (
+    select max(xmin::text::bigint) from pg_depend where objid < 16384 and classid = 'pg_language'::regclass)`;
+
+const OF_DATABASE: readonly (readonly [Kind, string])[] = [
+  [
+    'unlogged',
+    `select oid::regclass::text from pg_class where relpersistence = 'u' and relkind in ('r', 'S')`,
+  ],
+  [
+    'invalid-index',
+    `select oid::regclass::text from pg_index join pg_class on oid = indexrelid
+     where not (indisvalid and indisready) and relkind = 'i' and relpersistence <> 't' and relnamespace <> 'pg_toast'::regnamespace`,
+  ],
+  [
+    'disabled-trigger',
+    `select distinct identity from pg_trigger, pg_identify_object('pg_constraint'::regclass, tgconstraint, 0)
+     where tgisinternal and tgconstraint <> 0 and tgenabled <> 'O'`,
+  ],
+  [
+    'extended-statistics',
+    'select distinct stxrelid::regclass::text from pg_statistic_ext join pg_statistic_ext_data on stxoid = oid',
+  ],
+  ['system-table', `select oid::regclass::text from ${IN_SYSTEM_SCHEMAS} and ${IS_TABLE}`],
+  [
+    'system-object',
+    `select (select type || ' ' || identity from pg_identify_object(tableoid, oid, 0))
+     from ${IN_SYSTEM_SCHEMAS} and not (${IS_TABLE})`,
+  ],
+  ['system-change', SYSTEM_CHANGES],
+];
+
+const PREDEFINED_ROLES = `select format('%s to %s', roleid::regrole, member::regrole) from pg_auth_members
+  where oid >= 16384 and roleid::regrole::text ~ '^pg_' and member::regrole::text ~ '^pg_'`;
+
+/** A partition's index is named, and not its parent's, which has no pages. */
+const INDEXES = `select oid::regclass::text from pg_index join pg_class on oid = indexrelid
+  where oid >= 16384 and relkind = 'i' and relpersistence = 'p' and indisvalid`;
+const inExtension = (catalog: string, name: string): string =>
+  `select objid from pg_depend join pg_extension e on e.oid = refobjid
+   where refclassid = e.tableoid and classid = '${catalog}'::regclass and deptype = 'e' and extname = '${name}'`;
+/** Whether an index has an operator class of an extension, or calls one of its functions. */
+const usesExtension = (
+  name: string,
+): string => `(indclass::oid[] && array(${inExtension('pg_opclass', name)}) or exists (
+  select from pg_depend where classid = 'pg_class'::regclass and objid = indexrelid
+    and refclassid = 'pg_proc'::regclass and refobjid in (${inExtension('pg_proc', name)})))`;
+const ofDatabase = (test: string): string =>
+  `(select ${test} from pg_database where datname = current_database())`;
+const IS_LIBC = ofDatabase(`datlocprovider = 'c'`);
+const TEXT_SEARCH_TYPES = `'{tsvector,tsquery}'::regtype[]::oid[]`;
+
+/** From the sections "Migration" of each version's release notes, with those of its minor releases. */
+const RELEASE_NOTES: Readonly<Record<number, typeof OF_DATABASE>> = {
+  18: [
+    // 18.0: text search and pg_trgm use the database's locale provider. 18.2: so does ltree, for whole characters.
+    [
+      'reindex',
+      `${INDEXES} and (not ${IS_LIBC} and (${usesExtension('pg_trgm')}
+         or exists (select from pg_opclass o where o.oid = any (indclass::oid[]) and opcintype = any (${TEXT_SEARCH_TYPES}))
+         or concat(indexprs, indpred) ~ (':funcresulttype (' || array_to_string(${TEXT_SEARCH_TYPES}, '|') || ') '))
+       or not (${IS_LIBC} and ${ofDatabase('pg_encoding_max_length(encoding) = 1')}) and ${usesExtension('ltree')})`,
+    ],
+    [
+      'text-search-values',
+      `select format('%s.%I', attrelid::regclass, attname) from pg_attribute join pg_class c on c.oid = attrelid
+       where not ${IS_LIBC} and atttypid = any (${TEXT_SEARCH_TYPES}) and relkind in ('r', 'm') and relpersistence = 'p'`,
+    ],
+  ],
+};
+
+/** The indexes that compare text by an ICU locale, with that locale. */
+export const ICU_INDEXES = `select name, locale from (
+    select oid, colllocale from pg_collation where collprovider = 'i'
+    union all select '"default"'::regcollation, datlocale from pg_database where datname = current_database() and datlocprovider = 'i'
+  ) c(id, locale), lateral (${INDEXES} and id = any (indcollation::oid[])) i(name) order by 1`;
+
+/** A list, which is empty if `objects` is. */
+export function cautionOf(kind: Kind, database: string | null, objects: readonly string[]): UpgradeCaution[] {
+  return objects.length === 0 ? [] : [{ kind, database, objects, message: MESSAGES[kind] }];
+}
+
+/** Of the session's database, for an upgrade between these major versions. Throws SQL_FAILED. */
+export async function databaseCautions(
+  wire: Wire,
+  database: string,
+  { from, to }: { readonly from: number; readonly to: number },
+): Promise<UpgradeCaution[]> {
+  const notes = Object.entries(RELEASE_NOTES).flatMap(([major, checks]) =>
+    from < Number(major) && Number(major) <= to ? checks : [],
+  );
+  const cautions: UpgradeCaution[] = [];
+  for (const [kind, query] of [...notes, ...OF_DATABASE])
+    cautions.push(...cautionOf(kind, database, await namesFrom(wire, query)));
+  return cautions;
+}
+
+/** Throws SQL_FAILED. */
+export async function clusterCautions(wire: Wire): Promise<UpgradeCaution[]> {
+  return cautionOf('predefined-role', null, await namesFrom(wire, PREDEFINED_ROLES));
+}
+
+export function cautionText({ database, objects, message }: UpgradeCaution): string {
+  return printable(`${database === null ? '' : `database "${database}": `}${message}: ${objects.join(', ')}`);
+}
+
+async function namesFrom(wire: Wire, query: string): Promise<string[]> {
+  return (await sql(wire, query)).map(([name]) => name!).sort();
+}

@@ -1,0 +1,28 @@
+/** Asks another installation of PostgreSQL about the settings on a compute's command line. */
+import { promises as fs } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { isDbError } from '../../engine/errors.js';
+import { giveTo, type PgInstall } from '../postgres/install.js';
+import { settingAtStart } from './check.js';
+
+/** Why it refuses a name or a value, in its words; null if it does not. No library is loaded. */
+export async function refusalOf(
+  install: PgInstall,
+  settings: Readonly<Record<string, string>>,
+): Promise<string | null> {
+  if (Object.keys(settings).length === 0) return null;
+  const directory = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-config-'));
+  try {
+    await fs.writeFile(path.join(directory, 'postgresql.conf'), '');
+    await giveTo(install, directory);
+    await giveTo(install, path.join(directory, 'postgresql.conf'));
+    await settingAtStart(install, directory, settings, 'port');
+    return null;
+  } catch (err) {
+    if (!isDbError(err, 'COMPUTE_BAD_SETTINGS')) throw err;
+    return err.message;
+  } finally {
+    await fs.rm(directory, { recursive: true, force: true });
+  }
+}
