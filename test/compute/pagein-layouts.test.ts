@@ -18,7 +18,8 @@ const HEADERS = `postgres access/genam access/htup_details access/nbtree access/
   miscadmin nodes/makefuncs nodes/memnodes replication/logicalworker replication/message replication/slot replication/syncrep
   replication/walsender replication/walsender_private replication/worker_internal storage/pmsignal storage/proc
   tcop/pquery tcop/tcopprot tcop/utility utils/acl utils/builtins utils/fmgroids utils/fmgrtab utils/guc_hooks
-  utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid`.split(/\s+/);
+  utils/guc_tables utils/memutils utils/syscache utils/wait_event catalog/pg_authid
+  access/nbtxlog utils/rel`.split(/\s+/);
 
 const BTREE_AT = 'BLCKSZ - sizeof(BTPageOpaqueData)';
 
@@ -78,7 +79,6 @@ const CONSTANTS: Record<string, string> = {
   PD_SPECIAL: 'offsetof(PageHeaderData, pd_special)',
   ITEMS_AT: 'SizeOfPageHeaderData',
   LP_NORMAL: 'LP_NORMAL',
-  LP_DEAD: 'LP_DEAD',
   T_XMIN: 'offsetof(HeapTupleHeaderData, t_choice.t_heap.t_xmin)',
   T_XMAX: 'offsetof(HeapTupleHeaderData, t_choice.t_heap.t_xmax)',
   T_CID: 'offsetof(HeapTupleHeaderData, t_choice.t_heap.t_field3.t_cid)',
@@ -96,14 +96,24 @@ const CONSTANTS: Record<string, string> = {
   BTREE_SPECIAL: 'sizeof(BTPageOpaqueData)',
   BTPO_FLAGS: `${BTREE_AT} + offsetof(BTPageOpaqueData, btpo_flags)`,
   BTPO_CYCLEID: `${BTREE_AT} + offsetof(BTPageOpaqueData, btpo_cycleid)`,
-  BTP_LEAF: 'BTP_LEAF',
-  BTP_DELETED: 'BTP_DELETED',
-  BTP_META: 'BTP_META',
   BTP_SPLIT_END: 'BTP_SPLIT_END',
-  BTP_HAS_GARBAGE: 'BTP_HAS_GARBAGE',
   MAX_BT_CYCLE_ID: 'MAX_BT_CYCLE_ID',
-  BTM_MAGIC: 'MAXALIGN(SizeOfPageHeaderData) + offsetof(BTMetaPageData, btm_magic)',
-  BTREE_MAGIC: 'BTREE_MAGIC',
+  INDEX_TID_BLOCK_LOW: 'offsetof(IndexTupleData, t_tid.ip_blkid.bi_lo)',
+  INDEX_TID_OFFSET: 'offsetof(IndexTupleData, t_tid.ip_posid)',
+  INDEX_INFO: 'offsetof(IndexTupleData, t_info)',
+  INDEX_ALT_TID: 'INDEX_ALT_TID_MASK',
+  BT_IS_POSTING: 'BT_IS_POSTING',
+  BT_OFFSET_MASK: 'BT_OFFSET_MASK',
+  TID_SIZE: 'sizeof(ItemPointerData)',
+  RM_GENERIC: 'RM_GENERIC_ID',
+  REGBUF_FORCE_IMAGE: 'REGBUF_FORCE_IMAGE',
+  REGBUF_STANDARD: 'REGBUF_STANDARD',
+  BTREE_INSERT_SIZE:
+    'SizeOfXLogRecord + SizeOfXLogRecordBlockHeader + sizeof(RelFileLocator) + sizeof(BlockNumber) + ' +
+    'SizeOfXLogRecordDataHeaderShort + SizeOfBtreeInsert',
+  RECORD_ORIGIN_SIZE: 'sizeof(char) + sizeof(RepOriginId)',
+  BT_WRITE: 'BT_WRITE',
+  PERMANENT_RELATION: 'RELPERSISTENCE_PERMANENT',
 };
 
 /** A struct of the library, PostgreSQL's type, and their members as `ours:theirs`, or one name if both agree. */
@@ -134,6 +144,7 @@ const STRUCTS: readonly (readonly [string, string, string])[] = [
     `tag:type is_reset:isReset allowed_in_critical_section:allowInCritSection allocated:mem_allocated methods
      parent first_child:firstchild previous:prevchild next:nextchild name identifier:ident callbacks:reset_cbs`,
   ],
+  ['struct relation', 'RelationData', 'class_row:rd_rel columns:rd_att'],
   ['struct tuple', 'HeapTupleData', 'size:t_len tid:t_self table:t_tableOid header:t_data'],
   [
     'struct database',
@@ -171,6 +182,8 @@ const BY_MAJOR = {
   checkpointer: 'B_CHECKPOINTER',
   startup: 'B_STARTUP',
   utility_at: 'offsetof(PlannedStmt, utilityStmt)',
+  insert_at: 'offsetof(IndexAmRoutine, aminsert)',
+  persistence_at: 'offsetof(FormData_pg_class, relpersistence)',
 };
 
 /** Members that only stand for bytes that the library skips. */

@@ -1,6 +1,6 @@
 /**
- * Pages with every change that PostgreSQL makes without WAL are copied to each kind of follower. Another primary,
- * which lacks those changes, then writes to the same pages, and each follower replays that and is promoted.
+ * Pages with every change that PostgreSQL makes without WAL are copied to each kind of standby. Another primary,
+ * which lacks those changes, then writes to the same pages, and each standby replays that and is promoted.
  * docs/architecture/changes-without-wal.md has the list.
  */
 import assert from 'node:assert/strict';

@@ -25,7 +25,8 @@ export interface PlainPostgres {
   sql(text: string, database?: string): Promise<Record<string, unknown>[]>;
   /** Clean stop by default; 'immediate' leaves a crashed data directory behind. */
   stop(mode?: 'fast' | 'immediate'): Promise<void>;
-  start(): Promise<void>;
+  /** `ready`: the line of its log that it is ready, if its role has changed. */
+  start(ready?: RegExp): Promise<void>;
   /**
    * Starts a stopped server on a new timeline, as a standby that was promoted. Needs the setting restore_command
    * = 'false'.
@@ -61,11 +62,11 @@ export async function startPlainPostgres(options: PlainOptions = {}): Promise<Pl
   const client = (database?: string): Promise<pg.Client> =>
     sessions.connect({ host: root, port, user: 'postgres' }, database);
   // A server that recovers to a target accepts readers on the way there, so its first "ready" does not count.
-  const ready =
+  const firstReady =
     options.signalFile === 'standby.signal'
       ? /ready to accept read-only connections/
       : /ready to accept connections/;
-  const start = (): Promise<void> =>
+  const start = (ready = firstReady): Promise<void> =>
     server.start({ fsync: 'off', ...options.settings }, { ready, isDetached: false });
 
   async function stop(mode: 'fast' | 'immediate' = 'fast'): Promise<void> {

@@ -9,6 +9,7 @@ import type { RunAs } from '../../compute/postgres/install.js';
 import type { Lsn } from '../../engine/lsn.js';
 import { setChecksum } from '../../engine/page/checksum.js';
 import { BLCKSZ, RELSEG_SIZE } from '../../engine/page/constants.js';
+import { unmarkDeadEntries } from '../../engine/page/dead-entries.js';
 import type { DataDirManifest, RelationFork } from '../../engine/pages/types.js';
 import { splitPages } from '../../engine/copies/catalog.js';
 import { disableOnPage, subscriptionCatalog } from '../../engine/copies/subscriptions.js';
@@ -93,7 +94,9 @@ function* segments(
       pages: Math.min(RELSEG_SIZE, fork.nblocks - firstBlock),
       firstBlock,
       read: (first, count) =>
-        source.getPages(`pages of ${name}`, { ...fork, blkno: firstBlock + first, count, lsn: at }),
+        source
+          .getPages(`pages of ${name}`, { ...fork, blkno: firstBlock + first, count, lsn: at })
+          .then(unmarkDeadEntries),
     };
   }
 }

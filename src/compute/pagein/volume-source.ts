@@ -1,5 +1,6 @@
 /** The page agent's source of blocks: paths become page reads, which storage nodes answer. */
 import type { Lsn } from '../../engine/lsn.js';
+import { unmarkDeadEntries } from '../../engine/page/dead-entries.js';
 import { ForkNumber } from '../../engine/wal/types.js';
 import type { PageSource } from './page-agent.js';
 import { parseDataPath, type FileContents } from './page-path.js';
@@ -39,7 +40,8 @@ export class VolumeSource implements PageSource {
     const at = file.firstBlock + firstBlock;
     const since =
       file.kind === 'relation' && file.fork === ForkNumber.main ? this.lsnOf(file.rel.dbOid) : this.lsn;
-    return await readUnchanged(since, this.position, (lsn) => this.read(path, file, at, count, lsn));
+    const pages = await readUnchanged(since, this.position, (lsn) => this.read(path, file, at, count, lsn));
+    return file.kind === 'relation' ? unmarkDeadEntries(pages) : pages;
   }
 
   putFile(name: string, content: Buffer): Promise<void> {

@@ -105,9 +105,8 @@ export function spanToRead(
 }
 
 /**
- * Whether the files of indexes may be adopted, and not only those of tables. A primary marks index entries as
- * dead without WAL. Another primary lacks these marks and may add a live row to such an entry, which replay
- * would leave marked.
+ * Whether the files of indexes may be adopted, and not only those of tables. A primary sets hints in an index
+ * without WAL. Those of an extension's index may become wrong when another server's WAL is replayed onto them.
  */
 export function adoptsIndexes(kept: Pick<KeptCache, 'isPrimary'>, start: { isPrimary: boolean }): boolean {
   return start.isPrimary || !kept.isPrimary;

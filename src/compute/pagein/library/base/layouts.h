@@ -21,13 +21,15 @@ struct major {
     int autovacuum_worker, checkpointer, startup;
     /* The offset of utilityStmt in PlannedStmt, plannodes.h */
     size_t utility_at;
+    /* The offsets of aminsert in IndexAmRoutine, amapi.h, and of relpersistence in FormData_pg_class */
+    size_t insert_at, persistence_at;
     /* A function of logicalworker.h, whose memory context has the same name */
     const char *apply_messages;
 };
 
 static const struct major majors[] = {
-    {17, 3, 10, 11, 120, "HandleParallelApplyMessages"},
-    {18, 4, 11, 13, 144, "ProcessParallelApplyMessages"},
+    {17, 3, 10, 11, 120, 48, 114, "HandleParallelApplyMessages"},
+    {18, 4, 11, 13, 144, 56, 118, "ProcessParallelApplyMessages"},
 };
 
 // ---- constants ----
@@ -46,6 +48,13 @@ enum { CONTEXT_POSTMASTER = 1, CONTEXT_USER = 6, SOURCE_DYNAMIC_DEFAULT = 1, SOU
 enum { RM_XLOG = 0, RM_LOGICALMSG = 21, XLOG_NOOP = 0x20, XLOG_MARK_UNIMPORTANT = 0x02 };
 /* rmgrlist.h, xlogrecord.h, tablespace.h: the last is the offset of ts_path in xl_tblspc_create_rec */
 enum { RM_TABLESPACE = 5, RM_INFO_MASK = 0xF0, TABLESPACE_CREATE = 0x00, TABLESPACE_PATH_AT = 4 };
+/* rmgrlist.h, xloginsert.h */
+enum { RM_GENERIC = 20, REGBUF_FORCE_IMAGE = 0x01, REGBUF_STANDARD = 0x08 };
+/* xlogrecord.h, nbtxlog.h: a record that inserts into a leaf, without its tuple; a replication origin in it
+ */
+enum { BTREE_INSERT_SIZE = 48, RECORD_ORIGIN_SIZE = 3 };
+/* nbtree.h, pg_class.h */
+enum { BT_WRITE = 2, PERMANENT_RELATION = 'p' };
 /* wait_classes.h: the highest byte of a wait event */
 enum { WAIT_CLASS_IPC = 0x08, WAIT_CLASS_IO = 0x0A };
 /* elog.h */
@@ -90,7 +99,6 @@ enum { CANCEL_REQUEST = 80877102, SSL_REQUEST = 80877103, GSS_REQUEST = 80877104
 #define PD_SPECIAL 16
 #define ITEMS_AT 24
 #define LP_NORMAL 1u
-#define LP_DEAD 3u
 
 /* HeapTupleHeaderData */
 #define T_XMIN 0
@@ -112,15 +120,17 @@ enum { CANCEL_REQUEST = 80877102, SSL_REQUEST = 80877103, GSS_REQUEST = 80877104
 #define BTREE_SPECIAL 16
 #define BTPO_FLAGS (BLOCK_SIZE - 4)
 #define BTPO_CYCLEID (BLOCK_SIZE - 2)
-#define BTP_LEAF 0x01u
-#define BTP_DELETED 0x04u
-#define BTP_META 0x08u
 #define BTP_SPLIT_END 0x20u
-#define BTP_HAS_GARBAGE 0x40u
 #define MAX_BT_CYCLE_ID 0xFF7Fu
-/* BTMetaPageData */
-#define BTM_MAGIC 24
-#define BTREE_MAGIC 0x053162u
+
+/* IndexTupleData. In a B-tree's posting list, its TID has the list's position and length. */
+#define INDEX_TID_BLOCK_LOW 2
+#define INDEX_TID_OFFSET 4
+#define INDEX_INFO 6
+#define INDEX_ALT_TID 0x2000u
+#define BT_IS_POSTING 0x2000u
+#define BT_OFFSET_MASK 0x0FFFu
+#define TID_SIZE 6
 
 // ---- statements ----
 
@@ -217,6 +227,13 @@ struct memory_context {
     struct memory_context *parent, *first_child, *previous, *next;
     const char *name, *identifier;
     struct reset_callback *callbacks;
+};
+
+/* RelationData, rel.h */
+struct relation {
+    uint64_t generic[7];
+    const char *class_row;
+    void *columns;
 };
 
 /* HeapTupleData, htup.h */

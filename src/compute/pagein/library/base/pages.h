@@ -45,10 +45,21 @@ static inline uint32_t item_flags(const uint8_t *page, uint32_t item)
     return item_id(page, item) >> 15 & 3;
 }
 
-static inline void set_item_flags(uint8_t *page, uint32_t item, uint32_t flags)
+static inline uint32_t item_offset(const uint8_t *page, uint32_t item)
 {
-    uint32_t id = (item_id(page, item) & ~(3u << 15)) | flags << 15;
-    memcpy(page + ITEMS_AT + (item - 1) * 4, &id, sizeof id);
+    return item_id(page, item) & 0x7fff;
+}
+
+static inline uint64_t page_lsn(const uint8_t *page)
+{
+    return (uint64_t) u32_at(page + PD_LSN_HIGH) << 32 | u32_at(page + PD_LSN_LOW);
+}
+
+static inline void set_page_lsn(uint8_t *page, uint64_t lsn)
+{
+    uint32_t high = (uint32_t) (lsn >> 32), low = (uint32_t) lsn;
+    memcpy(page + PD_LSN_HIGH, &high, sizeof high);
+    memcpy(page + PD_LSN_LOW, &low, sizeof low);
 }
 
 #endif

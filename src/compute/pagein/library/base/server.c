@@ -51,6 +51,9 @@ const char *server_find_symbols(void)
     FIND(GetAuthenticatedUserId), FIND(SearchSysCache1), FIND(ReleaseSysCache), FIND(get_role_password);
     FIND(wal_keep_size_mb), FIND(GetConfigOption), FIND(RmgrTable);
     FIND(copyObjectImpl), FIND(lappend), FIND(makeDefElem), FIND(makeString);
+    FIND(BufferBlocks), FIND(wal_consistency_checking), FIND(pfree), FIND(MarkBufferDirty);
+    FIND(XLogRegisterBuffer), FIND(XLogRegisterBufData), FIND(index_form_tuple);
+    FIND(_bt_mkscankey), FIND(_bt_search), FIND(_bt_freestack), FIND(_bt_relbuf);
     FIND(errstart), FIND(errcode), FIND(errmsg_internal), FIND(errhint), FIND(errfinish);
 #undef FIND
     if (missing) return missing;

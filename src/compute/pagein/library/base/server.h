@@ -35,6 +35,8 @@ struct server {
     uint32_t **my_wait_event_info;
     bool *am_walsender, *am_db_walsender;
     int *TransactionTimeout;
+    char **BufferBlocks;
+    bool **wal_consistency_checking;
     authentication_hook *ClientAuthentication_hook;
     char **application_name;
     utility_hook *ProcessUtility_hook;
@@ -52,6 +54,7 @@ struct server {
     struct list *(*lappend)(struct list *list, void *element);
     void *(*makeDefElem)(const char *name, void *value, int location);
     void *(*palloc)(size_t size);
+    void (*pfree)(void *memory);
     uint64_t (*hex_decode)(const char *digits, size_t count, char *bytes);
     void *(*makeString)(const char *text);
     uint64_t (*GetFlushRecPtr)(uint32_t *timeline);
@@ -64,6 +67,8 @@ struct server {
     uint32_t (*GetTopTransactionIdIfAny)(void);
     void (*XLogBeginInsert)(void);
     void (*XLogRegisterData)(const void *data, uint32_t size);
+    void (*XLogRegisterBuffer)(uint8_t block_id, int buffer, uint8_t flags);
+    void (*XLogRegisterBufData)(uint8_t block_id, const void *data, uint32_t size);
     void (*XLogSetRecordFlags)(uint8_t flags);
     uint64_t (*XLogInsert)(uint8_t manager, uint8_t info);
     void (*XLogFlush)(uint64_t lsn);
@@ -83,6 +88,12 @@ struct server {
                                 void *keys);
     void *(*systable_getnext)(void *scan);
     void (*systable_endscan)(void *scan);
+    void (*MarkBufferDirty)(int buffer);
+    void *(*index_form_tuple)(void *columns, const uint64_t *values, const bool *nulls);
+    void *(*_bt_mkscankey)(void *index, void *tuple);
+    void *(*_bt_search)(void *index, void *table, void *key, int *buffer, int lock);
+    void (*_bt_freestack)(void *stack);
+    void (*_bt_relbuf)(void *index, int buffer);
     bool (*errstart)(int level, const char *domain);
     int (*errcode)(int sqlstate);
     int (*errmsg_internal)(const char *format, ...);

@@ -17,7 +17,7 @@ _Static_assert(sizeof(struct fixup) == 128, "fixups are addressed by block numbe
 /* Returns the offset of an item's tuple, or 0 if it has none. */
 static uint32_t tuple_at(const uint8_t *page, uint32_t item)
 {
-    uint32_t at = item_id(page, item) & 0x7fff;
+    uint32_t at = item_offset(page, item);
     return item_flags(page, item) == LP_NORMAL && at >= ITEMS_AT && at + TUPLE_HEADER <= BLOCK_SIZE ? at : 0;
 }
 
@@ -88,10 +88,10 @@ bool page_is_sequence(const uint8_t *page)
 
 bool page_may_leave(const uint8_t *page, uint32_t file_blocks, struct moment then, struct fixup *fixup)
 {
-    uint64_t page_lsn = (uint64_t) u32_at(page + PD_LSN_HIGH) << 32 | u32_at(page + PD_LSN_LOW);
+    uint64_t lsn = page_lsn(page);
     memset(fixup, 0, sizeof *fixup);
-    if (u16_at(page + PD_UPPER) == 0) return page_lsn == 0; /* a new page, all zeros */
-    if (page_lsn < FIRST_LSN || page_lsn > then.lsn) return false;
+    if (u16_at(page + PD_UPPER) == 0) return lsn == 0; /* a new page, all zeros */
+    if (lsn < FIRST_LSN || lsn > then.lsn) return false;
     if (file_blocks == 1 && page_is_sequence(page)) return false;
     return save_fields(page, then.oldest_xid, fixup);
 }

@@ -37,7 +37,7 @@
  *   - heap: commit status bits. pg_xact has the same information.
  *   - heap: pd_prune_xid, PD_PAGE_FULL, PD_HAS_FREE_LINES. Hints for pruning and for finding a free item.
  *   - B-tree, hash, GiST: dead items, and the page's flag for them. The heap has the same information.
- *     But no other server may keep such marks that this one loses: see dead-entries.h.
+ *     Other servers may keep marks that this one loses: see posting-splits.h.
  *   - GIN: deleted pages of the pending list. A scan locks the next page before it releases the previous one,
  *     so it never reaches them.
  *   - hash: unused pages. They are initialized again before use.

@@ -20,7 +20,6 @@
 #include "../sleep/postmaster.h"
 #include "../files/blocks.h"
 #include "../files/copies.h"
-#include "../files/dead-entries.h"
 #include "../files/late.h"
 #include "../files/maps.h"
 #include "../files/written.h"
@@ -161,8 +160,9 @@ ssize_t __read_chk(int fd, void *buf, size_t size, size_t capacity)
     return read(fd, buf, size);
 }
 
-static ssize_t read_at(int fd, void *buf, size_t size, off_t offset)
+ssize_t pread(int fd, void *buf, size_t size, off_t offset)
 {
+    ready();
     struct tracked *t = tracked(fd);
     if (!t) {
         senders_before_read(fd, offset, size);
@@ -175,13 +175,6 @@ static ssize_t read_at(int fd, void *buf, size_t size, off_t offset)
     }
     struct iovec iov = {buf, size};
     return read_absent(t, fd, &iov, 1, offset);
-}
-
-ssize_t pread(int fd, void *buf, size_t size, off_t offset)
-{
-    ready();
-    ssize_t n = read_at(fd, buf, size, offset);
-    return n > 0 && reads_for_backup() && unmark_dead_entries(fd, buf, (size_t) n, offset) < 0 ? -1 : n;
 }
 
 ssize_t pread64(int fd, void *buf, size_t size, off64_t offset) { return pread(fd, buf, size, offset); }

@@ -25,6 +25,7 @@
 #include "../wal/commits.h"
 #include "../wal/flushes.h"
 #include "../wal/messages.h"
+#include "../wal/posting-splits.h"
 #include "../wal/slots.h"
 #include "../wal/walgate.h"
 #include "defaults.h"
@@ -108,7 +109,7 @@ static void join(void)
         complain("could not start the limit on bulk loads: %s", failure);
         _exit(1);
     }
-    if (slots_join() < 0 || flushes_join() < 0) {
+    if (slots_join() < 0 || flushes_join() < 0 || posting_splits_join() < 0) {
         complain("could not start: PostgreSQL's table of built-in functions cannot be changed: %s",
                  strerror(errno));
         _exit(1);
