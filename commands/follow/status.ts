@@ -5,7 +5,8 @@ import type { FollowStatus } from '../../src/compute/control/status.js';
 
 export default class FollowStatusCommand extends ClusterCommand {
   static override summary = 'Show how far main is behind the server that it follows.';
-  static override description = 'The exit status is 0 while WAL is being received, and 1 otherwise.';
+  static override description =
+    "The exit status is 0 while the source's commits arrive and become readable on main, and 1 otherwise.";
   static override examples = ['<%= config.bin %> follow status -D ./copy'];
   static override flags = directoryFlag;
   static override enableJsonFlag = true;
@@ -14,8 +15,10 @@ export default class FollowStatusCommand extends ClusterCommand {
     const { flags } = await this.parse(FollowStatusCommand);
     const status = await this.cluster(flags.pgdata).follow.status();
     for (const line of followLines(status)) this.log(line);
-    const { receivedLsn, sourceLsn, slot } = status;
-    this.log(`received ${receivedLsn}  source ${sourceLsn ?? '-'}  slot ${slot ?? '-'}`);
+    const { receivedLsn, replayedLsn, sourceLsn, slot } = status;
+    this.log(
+      `received ${receivedLsn}  source ${sourceLsn ?? '-'}  slot ${slot ?? '-'}  replayed ${replayedLsn ?? '-'}`,
+    );
     if (status.state !== 'streaming') process.exitCode = 1;
     return status;
   }

@@ -25,19 +25,20 @@ export function orDash(value: string | number | null | undefined): string {
 }
 
 export function followLines(follow: FollowStatus): string[] {
-  const { state, source, lagBytes, lagMs, problem, hint } = follow;
+  const { state, source, lagBytes, lagMs, problem, hint, warning } = follow;
   const lag = `${shortBytes(lagBytes)} and ${lagText(lagMs)} behind`;
   const paint = state === 'connecting' ? chalk.yellow : chalk.red;
   return [
-    `following ${printable(source ?? 'no server')}: ${state}, ${lag}`,
+    `following ${printable(source ?? 'no server')}: ${state}, ${state === 'stalled' ? `stored WAL ${lag}` : lag}`,
     ...(problem === null ? [] : [paint(`  ${printable(problem)}`)]),
     ...(hint === null ? [] : [`  hint: ${printable(hint)}`]),
+    ...(warning ? [chalk.yellow(`  warning: ${printable(warning)}`)] : []),
   ];
 }
 
 const COLUMNS: readonly Column<ComputeReport>[] = [
   { title: 'compute', cell: ({ name }) => name },
-  { title: 'role', cell: ({ role }) => role },
+  { title: 'role', cell: ({ role, follow }) => (follow ? 'follower' : role) },
   {
     title: 'state',
     cell: ({ state, asleepSince }) => statePiece(asleepSince ? asleepText(asleepSince) : state),

@@ -3,6 +3,7 @@
  * but a little metadata; then it has a directory with a manifest of its own, as any cluster, and a compute.
  */
 import { randomUUID } from 'node:crypto';
+import { assertNotRefused } from '../../compute/replication/refusal.js';
 import { copyLocalFiles } from '../../compute/settings/local-files.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
@@ -105,6 +106,7 @@ export async function makeFrom(
     const { lsn, committedAt, clockWarning } = await momentOf(nodes, from.moment, lease);
     if (clockWarning !== null) options.progress(`warning: ${clockWarning}`);
     const found = Cluster.use(parent, ({ manifest }) => originOf(manifest, manifest.served));
+    await assertNotRefused(clusterLayout(home).follow, found.volume.volumeId, lsn);
     const branch: Branch = {
       name,
       volumeId,

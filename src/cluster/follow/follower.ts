@@ -65,6 +65,8 @@ export async function followStatus(root: string): Promise<FollowStatus> {
     slot: source?.slot ?? null,
     receivedLsn: commitLsn,
     sourceLsn: null,
+    replayedLsn: null,
+    warning: null,
     lagBytes: 0,
     lagMs: Math.max(0, Date.now() - (await state()).checkpoint.time * 1000),
     code,

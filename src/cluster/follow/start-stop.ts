@@ -100,11 +100,12 @@ async function meetSource(
   }
 }
 
-/** Waits until the follower receives WAL, and its PostgreSQL runs. Throws the reason why it has given up. */
+/** Waits until the follower receives WAL, and its PostgreSQL runs. Throws the reason why it cannot continue. */
 export function awaitStreaming(root: string, timeoutMs: number): Promise<FollowStatus> {
-  return awaitWriter(root, timeoutMs, 'main does not receive WAL yet', ({ follow, state }) => {
+  return awaitWriter(root, timeoutMs, "main does not show the source's commits yet", ({ follow, state }) => {
     if (follow?.state === 'streaming' && state !== 'starting') return follow;
-    if (follow?.state !== 'failed' && follow?.state !== 'stopped') return null;
+    if (!follow || !(['failed', 'stopped'].includes(follow.state) || follow.code === 'INGEST_STOPPED'))
+      return null;
     throw new DbError(follow.code as ErrorCode, follow.problem!, { hint: follow.hint ?? undefined });
   });
 }

@@ -9,7 +9,8 @@ export async function dataAgeNotice(root: string): Promise<string[]> {
     const follow = await withWriter(root, (writer) => writer?.status?.follow);
     if (!follow) return [];
     const behind = `${lagText(follow.lagMs)} behind ${follow.source ?? 'the source'}`;
-    return follow.state === 'streaming'
+    // A branch is made from storage, whatever delays the replay on main.
+    return follow.state === 'streaming' || follow.state === 'stalled'
       ? [`note: the data is ${behind}`]
       : [`warning: the data is ${behind}, which is not being followed: ${follow.problem ?? follow.state}`];
   } catch (err) {

@@ -25,6 +25,7 @@ interface Compute {
   readonly host: string;
   readonly elsewhere: boolean;
   readonly replica: { readonly failover: boolean } | null;
+  readonly follow?: object;
   problem: string | null;
   hint: string | null;
 }
@@ -45,7 +46,7 @@ export function whyNoCommits(
   if (primary.state === 'asleep' && primary.problem !== null)
     return `the primary "${primary.name}" is asleep, and cannot wake: ${primary.problem}`;
   if (['running', 'throttled', 'asleep'].includes(primary.state)) return null;
-  return `the primary "${primary.name}" is ${primary.state}`;
+  return `the ${primary.follow ? 'follower' : 'primary'} "${primary.name}" is ${primary.state}`;
 }
 
 /** Lists the voting members that lack a complete, current copy, or cannot be reached. */

@@ -46,7 +46,7 @@ const GAUGES: Metrics = {
   },
   follow_streaming: {
     help: "1 while it receives that server's WAL",
-    value: ({ following }) => Number(following?.follower.status.state === 'streaming'),
+    value: ({ following }) => Number(following?.status.state === 'streaming'),
   },
   follow_lag_bytes: {
     help: 'WAL that the followed server is known to have, and no write quorum has yet',

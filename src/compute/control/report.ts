@@ -96,7 +96,7 @@ export function statusReport(context: RunContext, present: Present | PresentPoin
       throttledSeconds: (pressure?.slowedMs ?? 0) / 1000,
     },
     replica: replica ? replicaStatus(context, replica) : null,
-    ...(present.following && { follow: present.following.follower.status }),
+    ...(present.following && { follow: present.following.status }),
     past: pointInTimeStatus(context, past),
     slots: (parts ?? replica)?.slotWatch.slots ?? [],
     unreadable: agent?.unreadable ?? null,

@@ -1,7 +1,7 @@
 /** The checks before a promotion or a demotion, and the epoch without records that changes the volume's mode. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ControlState } from '../../engine/control/index.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
 import type { VolumeMode } from '../../engine/quorum/index.js';
 import { anyApplied } from '../nodes/waits.js';
@@ -11,9 +11,11 @@ import { beginEmptyEpoch } from '../primary/epoch.js';
 import { eachServer, FOLLOWER_NAME, type Reached, type Source } from '../replication/source.js';
 import type { RunContext } from '../run/context.js';
 import { undoing } from '../run/start-steps.js';
+import { errorOf } from '../replication/refusal.js';
 import type { FollowingRun } from './run.js';
 
 const WAIT_MS = 20_000;
+const STOPPED_MS = 5000;
 const BUSY_MS = 10_000;
 const BUSY_RETRY_MS = 200;
 /** A follower gets this much within the seconds for which a shutdown waits for it. */
@@ -33,12 +35,18 @@ export function finalCheckpoint({ lastCheckpoint, lastRecordLsn }: ControlState)
     : null;
 }
 
-/** Throws FOLLOW_INCOMPLETE unless the terms are met; QUORUM_LOST, NODE_*. */
+/** Throws FOLLOW_INCOMPLETE unless the terms are met; FOLLOW_REFUSED, INGEST_STOPPED, QUORUM_LOST, NODE_*. */
 export async function assertPromotable(
   { links, reader }: RunContext,
   { follower, epoch: { writer } }: FollowingRun,
   { force, after }: PromotionTerms,
 ): Promise<void> {
+  const refused = await follower.refusal();
+  if (refused?.isStored) throw errorOf(refused);
+  // No primary could start. One can wait for nodes that are only slow.
+  await anyApplied(links, writer.commitLsn, STOPPED_MS).catch((err: unknown) => {
+    if (!isDbError(err, 'NODE_BEHIND')) throw err;
+  });
   if (force && after === null) return;
   const refusal = (why: string, hint: string): DbError =>
     new DbError('FOLLOW_INCOMPLETE', `a promotion could lose transactions: ${why}`, {
@@ -47,6 +55,7 @@ export async function assertPromotable(
     });
   const stopIt = 'Stop the source with "pg_ctl stop -m fast", or "aurora follow demote" if it is a cluster.';
   if (!force) {
+    if (refused) throw refusal(refused.message, 'Main lacks all that the source has written since.');
     if (!follower.source)
       throw refusal('there is no source to ask', 'Give it again: aurora follow start URL.');
     const doubtful = await mayBeWriting(follower.source);

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
-import { INVALID_LSN, type Lsn } from '../../engine/lsn.js';
+import { formatLsn, INVALID_LSN, type Lsn } from '../../engine/lsn.js';
 import { untilStopped } from '../../net/time/waiting.js';
 import { ALTERED_FILE } from '../files/volume-files.js';
 import { findMoment } from '../point-in-time/moment.js';
@@ -19,6 +19,8 @@ import { forgetResets, readResets, withoutSettings } from '../settings/pending-r
 import { ConfigFiles } from '../settings/stored-files.js';
 import { COMMIT_NOTIFY_REPLICAS_MS } from '../shipping/commits.js';
 import { Follower } from './follower.js';
+import { ReplayWatch } from './replay-watch.js';
+import type { FollowStatus } from './status.js';
 
 /** The pause before a restart of the standby doubles while its runs are shorter than the longest pause. */
 const RESTART_MS_MIN = 100;
@@ -41,6 +43,7 @@ export class FollowingRun {
   private reason: DbError | null = null;
   private mode: StopMode = 'fast';
   private readonly stopping = new AbortController();
+  private readonly replay: ReplayWatch;
 
   private constructor(
     private readonly context: RunContext,
@@ -48,6 +51,7 @@ export class FollowingRun {
     readonly follower: Follower,
   ) {
     const { writer } = epoch;
+    this.replay = new ReplayWatch(context, writer, this);
     if (writer.fencedBy) void this.abandon(writer.fencedBy);
     else writer.once('fenced', (err) => void this.abandon(err));
   }
@@ -56,20 +60,35 @@ export class FollowingRun {
   static start(context: RunContext, stop: AbortSignal): Promise<FollowingRun> {
     return undoing(context, async (onFailure) => {
       const epoch = await beginEmptyEpoch(context, 'follower', onFailure, stop);
-      const { writer, lease, state } = epoch;
+      const { writer, lease } = epoch;
       const dataTimeMs = await untilStopped(lastCommitMs(context, epoch), stop);
       lease.moveTo(() => writer.commitLsn);
       writer.commitNotifier.withinMs = COMMIT_NOTIFY_REPLICAS_MS;
-      const follower = new Follower(context, writer, state, dataTimeMs);
+      const follower = new Follower(context, epoch, dataTimeMs);
       await follower.restart();
       return new FollowingRun(context, epoch, follower);
     });
+  }
+
+  /** That of the follower, unless what it receives does not become readable. */
+  get status(): FollowStatus {
+    const status = {
+      ...this.follower.status,
+      replayedLsn: this.replica && formatLsn(this.replica.progress.replayed),
+    };
+    const { problem } = this.replay;
+    if (!problem || status.state === 'failed') return status;
+    // Storage that has stopped matters more than a source that is away.
+    if (status.state !== 'streaming' && problem.code !== 'INGEST_STOPPED') return status;
+    const state = status.state === 'streaming' ? 'stalled' : status.state;
+    return { ...status, state, code: problem.code, problem: problem.message, hint: problem.hint ?? null };
   }
 
   /** Keeps a standby running until the run ends, and returns the reason; null after a stop. To be called once. */
   async serve(hooks: StandbyHooks): Promise<DbError | null> {
     const { signal } = this.stopping;
     const { writer, lease } = this.epoch;
+    this.replay.start(signal);
     try {
       for (let pauseMs = RESTART_MS_MIN; !signal.aborted; pauseMs = Math.min(2 * pauseMs, RESTART_MS_MAX)) {
         const begunMs = performance.now();

@@ -1,8 +1,11 @@
 /** What a follower reports about itself. */
 
 export interface FollowStatus {
-  /** streaming; connecting: it keeps trying; failed: it has given up; stopped: it has no source. */
-  state: 'streaming' | 'connecting' | 'failed' | 'stopped';
+  /**
+   * streaming: the source's commits become readable; stalled: they arrive, but do not; connecting: it keeps trying;
+   * failed: it cannot continue unless something is changed; stopped: it has no source.
+   */
+  state: 'streaming' | 'stalled' | 'connecting' | 'failed' | 'stopped';
   /** The source's hosts and ports. */
   source: string | null;
   /** The replication slot on the source. */
@@ -14,6 +17,10 @@ export interface FollowStatus {
   lagBytes: number;
   /** The age of the data: 0 while nothing is missing, and growing while the source is not reached. */
   lagMs: number;
+  /** The end of the WAL that sessions on main see; null while its PostgreSQL is not running. Absent from older releases. */
+  replayedLsn?: string | null;
+  /** A danger that does not stop following. Absent from older releases. */
+  warning?: string | null;
   /** The error code, message and hint of the reason why it is not streaming. */
   code: string | null;
   problem: string | null;

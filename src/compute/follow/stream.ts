@@ -5,10 +5,11 @@ import { formatLsn, lsn, type Lsn } from '../../engine/lsn.js';
 import { comparedRange, Continuation, diverged, type WalEnd } from '../../engine/wal/continuation.js';
 import type { BackPressureOptions } from '../config.js';
 import type { ReplicationClient } from '../replication/client.js';
-import { hasSlot, timelineOfServer } from '../replication/source.js';
+import { timelineOfServer } from '../replication/source.js';
 import { StreamLimit } from '../shipping/back-pressure.js';
 import { BACKLOG_BYTES_MAX, type VolumeWriter } from '../shipping/volume-writer.js';
 import type { DataAge } from './data-age.js';
+import { refusalOf, type RecordCheck } from './record-check.js';
 
 const TICK_MS = 1000;
 /** The connection counts as lost after this many unanswered requests for a keepalive. */
@@ -23,36 +24,37 @@ export interface StreamParts {
   /** The writer has committed all its WAL, which ends here. */
   readonly from: WalEnd;
   readonly systemId: string;
-  readonly slot: string;
+  /** Null: the stream only finds out whether the server can continue the volume's WAL. */
+  readonly slot: string | null;
+  readonly records: RecordCheck;
+  /** Called once, when the stream is established. */
+  readonly onEstablished: () => void;
   readonly age: DataAge;
   readonly backPressure: BackPressureOptions;
 }
 
-/** How the source has ended a stream in an orderly way. */
-export type StreamEnd = 'timeline' | 'shutdown';
+/** How a stream has ended in an orderly way. established: it has no slot, and has done its work. */
+export type StreamEnd = 'timeline' | 'shutdown' | 'established';
 
 export class Stream {
   /** The end of the source's WAL, as last heard; null before its first answer. */
   sourceEnd: Lsn | null = null;
+  /** The source has accepted the stream, and its WAL has been found to continue the volume's. */
+  isEstablished = false;
   private wal: Continuation | null = null;
   private readonly limit: StreamLimit;
   private pause: NodeJS.Timeout | null = null;
   private silentTicks = 0;
-  private isHeard = false;
+  private finish: (end: StreamEnd) => void = () => undefined;
   private fail: (err: unknown) => void = () => undefined;
 
   constructor(private readonly parts: StreamParts) {
     this.limit = new StreamLimit(parts.backPressure);
   }
 
-  /** The source has accepted the stream, and its WAL has been found to be the volume's. */
-  get isEstablished(): boolean {
-    return this.isHeard && this.wal?.isCompared === true;
-  }
-
-  /** Runs until the stream ends, or `stop` fires. Throws FOLLOW_DIVERGED, NET_PG_*, NODE_*, QUORUM_LOST. */
+  /** Runs until the stream ends, or `stop` fires. Throws FOLLOW_DIVERGED, FOLLOW_REFUSED, NET_PG_*, NODE_*, QUORUM_LOST. */
   async run(stop: AbortSignal): Promise<StreamEnd> {
-    const { client, writer, from, slot, systemId } = this.parts;
+    const { client, writer, from, slot, systemId, records } = this.parts;
     const identity = await client.identifySystem();
     if (identity.systemId.toString() !== systemId) throw otherSystem(identity.systemId, systemId);
     if (identity.flushLsn < from.end)
@@ -61,10 +63,8 @@ export class Stream {
     const timeline = timelineAt(await timelineOfServer(client, identity.timeline), from.end);
     const { begin, end } = comparedRange(from);
     const own = begin < end ? await writer.readLog(begin, end) : Buffer.alloc(0);
-    // A server that has taken over from the source lacks the slot.
-    if (!(await hasSlot(client, slot))) await client.ensureSlot(slot);
     stop.throwIfAborted();
-    const wal = (this.wal = new Continuation(from, own));
+    const wal = (this.wal = new Continuation(from, own, (record) => records.check(record)));
     const timer = setInterval(() => this.tick(), TICK_MS);
     const onStop = (): void => this.fail(stop.reason);
     try {
@@ -72,6 +72,10 @@ export class Stream {
         this.fail = (err) => {
           client.destroy();
           reject(err as Error);
+        };
+        this.finish = (how) => {
+          client.destroy();
+          resolve(how);
         };
         stop.addEventListener('abort', onStop);
         writer.on('commit', this.confirm);
@@ -101,6 +105,11 @@ export class Stream {
     } catch (err) {
       return this.fail(err);
     }
+    if (wal.refusal) {
+      writer.sendRound();
+      this.parts.age.received(writer.endLsn, wal.commitTimeMs, Date.now());
+      return this.fail(refusalOf(wal.refusal, writer.endLsn));
+    }
     this.limit.passed(bytes.length);
     this.sourceEnd = lsn(Math.max(this.sourceEnd!, serverEnd));
     this.measure(wal);
@@ -113,10 +122,13 @@ export class Stream {
 
   private measure(wal: Continuation): void {
     const { writer, age } = this.parts;
-    this.isHeard = true;
     if (wal.position >= this.sourceEnd!) age.complete(writer.endLsn, Date.now());
     else age.received(writer.endLsn, wal.commitTimeMs, Date.now());
     age.committed(writer.commitLsn);
+    if (this.isEstablished || !wal.isCompared || (!wal.hasAdvanced && wal.position < this.sourceEnd!)) return;
+    if (this.parts.slot === null) return this.finish('established');
+    this.isEstablished = true;
+    this.parts.onEstablished();
   }
 
   private onRead(): void {

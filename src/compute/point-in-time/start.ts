@@ -9,6 +9,7 @@ import { withoutCronJobs } from '../../engine/copies/inherited.js';
 import { disableOnPage, subscriptionCatalog } from '../../engine/copies/subscriptions.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
 import { formatLsn, type Lsn } from '../../engine/lsn.js';
+import { assertNotRefused } from '../replication/refusal.js';
 import { majorOf } from '../../engine/majors.js';
 import { relationPath } from '../../engine/wal/relation-path.js';
 import { ForkNumber } from '../../engine/wal/types.js';
@@ -83,6 +84,7 @@ export async function startPointInTime(
     const leaseName = pointInTimeLease(config.name);
     const wanted = { moment: momentOf(past.moment), lease: leaseName, timeoutMs: config.electTimeoutMs };
     const { lsn, committedAt, clockWarning } = await untilStopped(findMoment(context, wanted), stop);
+    await assertNotRefused(config.followDir, config.volumeId, lsn);
     const lease = new LeaseKeeper(leaseName, links, () => lsn, log);
     onFailure(() => lease.close());
     await untilStopped(lease.take(), stop).catch((err: unknown) => {

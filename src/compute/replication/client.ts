@@ -160,10 +160,16 @@ export class ReplicationClient {
   }
 
   /** Starts streaming at `begin`; resolves once the server has switched to streaming. */
-  async startStreaming(slot: string, begin: Lsn, timeline: number, handlers: StreamHandlers): Promise<void> {
+  async startStreaming(
+    slot: string | null,
+    begin: Lsn,
+    timeline: number,
+    handlers: StreamHandlers,
+  ): Promise<void> {
     this.handlers = handlers;
+    const using = slot === null ? '' : `SLOT "${slot}" `;
     await this.request(
-      queryMessage(`START_REPLICATION SLOT "${slot}" PHYSICAL ${formatLsn(begin)} TIMELINE ${timeline}`),
+      queryMessage(`START_REPLICATION ${using}PHYSICAL ${formatLsn(begin)} TIMELINE ${timeline}`),
       true,
     );
   }

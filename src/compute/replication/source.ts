@@ -10,6 +10,7 @@ import { unlessAbsent } from '../../engine/absent-files.js';
 import { FOLLOWING_REFUSAL } from '../../engine/computes/types.js';
 import { parseAncestors, type Timeline } from '../../engine/copies/timeline.js';
 import { DbError, errorMessage, isDbError } from '../../engine/errors.js';
+import { parseLsn, type Lsn } from '../../engine/lsn.js';
 import { replaceFile } from '../../engine/replace-file.js';
 import { syncPath } from '../../engine/sync-path.js';
 import { addressText } from '../../net/routes.js';
@@ -26,6 +27,8 @@ export const SECRET_CHECK_SETTING = 'aurora.secret_check';
 
 const CONNECT_MS = 10_000;
 const ANSWER_MS = 30_000;
+/** Once a primary has answered, the other servers get this long to show that they have replaced it. */
+const OTHERS_MS = 1000;
 const CANNOT_CONNECT_NOW = '57P03';
 /** After this time the source frees the slot of a follower whose host is lost, for the one that takes over. */
 const SETTINGS = ['wal_sender_timeout=20s', 'idle_session_timeout=0'];
@@ -56,10 +59,15 @@ export async function readSource(directory: string | null): Promise<Source | nul
   }
 }
 
-/** Durably stores the source, or forgets it. */
-export async function writeSource(directory: string, source: Source | null): Promise<void> {
+/** Durably creates the directory of these files, unless it exists. */
+export async function makePrivate(directory: string): Promise<void> {
   if ((await fs.mkdir(directory, { recursive: true, mode: 0o700 })) !== undefined)
     await syncPath(path.dirname(directory));
+}
+
+/** Durably stores the source, or forgets it. */
+export async function writeSource(directory: string, source: Source | null): Promise<void> {
+  await makePrivate(directory);
   if (source) return replaceFile(fileIn(directory), JSON.stringify(source), { isShared: true });
   await fs.rm(fileIn(directory), { force: true });
   await syncPath(directory);
@@ -101,23 +109,69 @@ export interface Reached {
   /** Open; null unless the server has admitted us. */
   readonly client: ReplicationClient | null;
   readonly why: string;
+  /** What would make it a source; null for a primary. */
+  readonly hint: string | null;
 }
+
+/** A primary that has admitted us. */
+export interface Primary {
+  readonly name: string;
+  readonly client: ReplicationClient;
+  readonly timeline: number;
+}
+
+const HINTS: Readonly<Record<ServerState, string | null>> = {
+  primary: null,
+  standby: 'The source must be a primary. List all its servers in the URL.',
+  down: 'Start the source, or check the host and port of the URL, and its listen_addresses.',
+  busy: 'Wait until the source has started.',
+  refusing: "The source's log has the reason.",
+  unreachable: "Check the network, and the URL's host and TLS settings.",
+};
+const PASSWORD_HINT = 'Give the right password, in PGPASSWORD or at the prompt: aurora follow start URL';
+/** By SQLSTATE. */
+const REFUSAL_HINTS: Readonly<Record<string, string>> = {
+  '28P01': PASSWORD_HINT,
+  '28000':
+    'The role must exist, be allowed to log in, and have a "replication" line in the pg_hba.conf of the source.',
+  '42501': 'The role needs the attribute REPLICATION.',
+  '53300': 'Raise max_wal_senders on the source, which also needs wal_level = replica or logical.',
+};
 
 /** Connects to one server after the other. The caller destroys each client. */
 export async function* eachServer(source: Address): AsyncGenerator<Reached> {
   const target = targetOf(source);
-  for (const server of target.servers) {
-    const name = addressText(server);
-    let reached: Reached;
-    try {
-      const client = await open({ ...target, servers: [server], wish: 'any' });
-      const state = client.isStandby ? 'standby' : 'primary';
-      reached = { name, state, client: client.client, why: `${name} is a ${state}` };
-    } catch (err) {
-      if (!isDbError(err)) throw err;
-      reached = { name, state: stateAfter(err), client: null, why: err.message.split('\n')[0]! };
-    }
-    yield reached;
+  for (const server of target.servers) yield await reach(target, server);
+}
+
+/** Connects to one server of the source again. The caller destroys the client. Throws FOLLOW_NO_SOURCE. */
+export async function connectAgain(source: Address, name: string): Promise<ReplicationClient> {
+  const target = targetOf(source);
+  const reached = await reach(
+    target,
+    target.servers.find((server) => addressText(server) === name)!,
+  );
+  if (reached.state === 'primary') return reached.client!;
+  reached.client?.destroy();
+  throw noPrimary([reached]);
+}
+
+async function reach(
+  target: ResolvedConnection,
+  server: ResolvedConnection['servers'][number],
+): Promise<Reached> {
+  const name = addressText(server);
+  try {
+    const { client, isStandby } = await open({ ...target, servers: [server], wish: 'any' });
+    const state = isStandby ? 'standby' : 'primary';
+    return { name, state, client, why: `${name} is a ${state}`, hint: HINTS[state] };
+  } catch (err) {
+    if (!isDbError(err)) throw err;
+    const state = stateAfter(err);
+    const hint = err.message.includes('no password supplied')
+      ? PASSWORD_HINT
+      : (REFUSAL_HINTS[sqlstateOf(err.cause) ?? ''] ?? HINTS[state]);
+    return { name, state, client: null, why: err.message.split('\n')[0]!, hint };
   }
 }
 
@@ -149,29 +203,66 @@ function stateAfter({ cause, message }: DbError): ServerState {
   return isDropped || errorMessage(cause).includes('terminated unexpectedly') ? 'busy' : 'unreachable';
 }
 
-/** Returns a connection to the first server that is a primary, or else what each server is. */
-export async function findPrimary(source: Address): Promise<ReplicationClient | Reached[]> {
-  const others: Reached[] = [];
-  for await (const server of eachServer(source)) {
-    if (server.state === 'primary') return server.client!;
-    server.client?.destroy();
-    others.push(server);
+/**
+ * Asks all servers at once, because a former primary may run beside its successor. The primaries come with the newest
+ * timeline first, and the caller destroys their clients. Without any, `others` has all servers.
+ */
+export async function findPrimaries(source: Address): Promise<{ primaries: Primary[]; others: Reached[] }> {
+  const target = targetOf(source);
+  const answers: (Primary | Reached)[] = [];
+  let isOver = false;
+  let timer: NodeJS.Timeout | undefined;
+  await new Promise<unknown>((resolve, reject) => {
+    const asked = target.servers.map(async (server, i) => {
+      const answer = await identified(await reach(target, server));
+      if (isOver) return answer.client?.destroy();
+      answers[i] = answer;
+      if ('timeline' in answer) timer ??= setTimeout(resolve, OTHERS_MS);
+    });
+    Promise.all(asked).then(resolve, reject);
+  }).finally(() => {
+    isOver = true;
+    clearTimeout(timer);
+  });
+  return {
+    primaries: answers.filter((one) => 'timeline' in one).sort((a, b) => b.timeline - a.timeline),
+    others: answers.filter((one) => 'state' in one),
+  };
+}
+
+/** Only a primary stays connected. */
+async function identified(server: Reached): Promise<Primary | Reached> {
+  const { name, state, client } = server;
+  try {
+    if (state === 'primary')
+      return { name, client: client!, timeline: (await client!.identifySystem()).timeline };
+  } catch (err) {
+    const why = `${name}: ${errorMessage(err)}`;
+    server = { ...server, state: 'unreachable', why, hint: HINTS.unreachable };
   }
-  return others;
+  client?.destroy();
+  return { ...server, client: null };
 }
 
 export function noPrimary(servers: readonly Reached[]): DbError {
   return new DbError('FOLLOW_NO_SOURCE', servers.map(({ why }) => why).join('; '), {
     reaction: 'retry',
-    hint: 'The source must be a primary. The role needs the attribute REPLICATION, and a "replication" line in its pg_hba.conf.',
+    hint: [...new Set(servers.flatMap(({ hint }) => hint ?? []))].join(' '),
   });
 }
 
-/** Throws FOLLOW_NO_SOURCE. */
+/** Connects to the primary with the newest timeline. Throws FOLLOW_NO_SOURCE. */
 export async function connectToPrimary(source: Address): Promise<ReplicationClient> {
-  const found = await findPrimary(source);
-  if (Array.isArray(found)) throw noPrimary(found);
-  return found;
+  const { primaries, others } = await findPrimaries(source);
+  if (primaries.length === 0) throw noPrimary(others);
+  for (const { client } of primaries.slice(1)) client.destroy();
+  return primaries[0]!.client;
+}
+
+/** Whether a server with this synchronous_standby_names may make its commits wait for the follower. */
+export function mayWaitForFollower(standbyNames: string): boolean {
+  const names = standbyNames.toLowerCase().split(/[\s,()"]+/);
+  return names.includes('*') || names.includes(FOLLOWER_NAME);
 }
 
 /** Throws NET_PG_*. */
@@ -185,6 +276,12 @@ export async function timelineOfServer(client: ReplicationClient, id: number): P
 export async function hasSlot(client: ReplicationClient, slot: string): Promise<boolean> {
   const [[type] = []] = await client.query(`READ_REPLICATION_SLOT "${slot}"`);
   return Boolean(type);
+}
+
+/** The position from which a slot keeps WAL; null if it keeps none, or does not exist. */
+export async function slotPosition(client: ReplicationClient, slot: string): Promise<Lsn | null> {
+  const [[, position] = []] = await client.query(`READ_REPLICATION_SLOT "${slot}"`);
+  return position ? parseLsn(position) : null;
 }
 
 /**

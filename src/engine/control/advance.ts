@@ -21,7 +21,7 @@ import { parseAssignment, parsePrepare, parseXactEnd, XACT_OPMASK, XactOp } from
 import { fullXidNear, multiPrecedes, nextXidPast, xidOf, xidPrecedes } from '../page/xid.js';
 import { applyNoop, XLOG_NOOP } from './major-change.js';
 
-const XlogOp = {
+export const XlogOp = {
   checkpointShutdown: 0x00,
   checkpointOnline: 0x10,
   nextOid: 0x30,

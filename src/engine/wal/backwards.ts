@@ -4,7 +4,8 @@
  */
 import type { Lsn } from '../lsn.js';
 import { XLOG_BLCKSZ } from '../page/constants.js';
-import { parsePageHeader } from './page-header.js';
+import { LONG_PAGE_HEADER } from './format.js';
+import { isUnusedPage, parsePageHeader } from './page-header.js';
 import { WalStreamDecoder, type WalStreamOptions } from './stream.js';
 import type { WalRecord } from './types.js';
 
@@ -71,13 +72,17 @@ function pageAfter(at: number): number {
 
 /** The start of the first record in WAL that begins at a page boundary, or null if there is none. */
 function firstRecord(log: Buffer, begin: Lsn, segmentSize: number): Lsn | null {
-  for (let at = 0; at + XLOG_BLCKSZ <= log.length; at += XLOG_BLCKSZ) {
+  for (let at = 0; at + LONG_PAGE_HEADER <= log.length; at += XLOG_BLCKSZ) {
+    if (isUnusedPage(log.subarray(at), (begin + at) as Lsn, segmentSize)) continue;
     const { size, remLen } = parsePageHeader(log.subarray(at), (begin + at) as Lsn, {
       segmentSize,
       timeline: 0,
     });
     if (remLen === 0) return (begin + at) as Lsn;
-    if (size + remLen <= XLOG_BLCKSZ) return (begin + at + Math.ceil((size + remLen) / 8) * 8) as Lsn;
+    if (size + remLen > XLOG_BLCKSZ) continue;
+    const next = at + Math.ceil((size + remLen) / 8) * 8;
+    // Zeros follow if the continued record is a SWITCH.
+    if (next + 4 > log.length || log.readUInt32LE(next) !== 0) return (begin + next) as Lsn;
   }
   return null;
 }

@@ -52,6 +52,8 @@ export class RecordBoundaryScanner {
   private headerBytes = 0;
   /** End of the record whose header is complete, or 0. */
   private pendingEnd = 0;
+  /** End of its own bytes. After those of a SWITCH, the segment may hold anything. */
+  private pendingBytesEnd = 0;
   /** The pages before this one are known to continue their records. */
   private uncheckedPage = 0;
 
@@ -73,7 +75,7 @@ export class RecordBoundaryScanner {
     const end = begin + bytes.length;
     for (;;) {
       if (this.pendingEnd !== 0) {
-        if (this.dropAborted(begin, bytes, this.pendingEnd)) continue;
+        if (this.dropAborted(begin, bytes, this.pendingBytesEnd)) continue;
         if (this.pendingEnd > end) return;
         this.recordStart = this.nextRecord as Lsn;
         this.recordEnd = this.pendingEnd as Lsn;
@@ -89,7 +91,10 @@ export class RecordBoundaryScanner {
       if (this.isCommit()) this.onCommit?.(recordEnd as Lsn, this.commitTimeMs());
       if (wanted === TIMELINE_PREFIX)
         this.onTimeline?.(this.header.readUInt32LE(TIMELINE_PREFIX - 4), this.recordEnd);
-      this.pendingEnd = recordEnd;
+      this.pendingBytesEnd = recordEnd;
+      this.pendingEnd = this.isSwitch()
+        ? Math.ceil(recordEnd / this.segmentSize) * this.segmentSize
+        : recordEnd;
       this.headerBytes = 0;
     }
   }
@@ -175,9 +180,11 @@ export class RecordBoundaryScanner {
         `record at ${formatLsn(this.nextRecord)} claims a length of ${length} bytes`,
       );
     }
-    const end = maxAlign(this.advance(this.nextRecord, length));
-    const isSwitch = this.header[17] === Rmgr.XLOG && (this.header[16]! & 0xf0) === XLOG_SWITCH;
-    return isSwitch ? Math.ceil(end / this.segmentSize) * this.segmentSize : end;
+    return maxAlign(this.advance(this.nextRecord, length));
+  }
+
+  private isSwitch(): boolean {
+    return this.header[17] === Rmgr.XLOG && (this.header[16]! & 0xf0) === XLOG_SWITCH;
   }
 
   /**

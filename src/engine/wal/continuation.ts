@@ -1,11 +1,19 @@
 /** The check that another server's WAL continues a volume's, and its division into whole records. */
 import { DbError, isDbError } from '../errors.js';
-import { formatLsn, lsn, type Lsn } from '../lsn.js';
+import { formatLsn, lsn, maxAlign, type Lsn } from '../lsn.js';
 import type { OfMajorVersion } from '../majors.js';
 import { RecordBoundaryScanner } from './boundary.js';
-import { WalStreamDecoder } from './stream.js';
+import { WalStreamDecoder, type RecordSequence } from './stream.js';
+import { Rmgr } from './types.js';
 
 const COMPARED_BYTES_MAX = 64 * 1024;
+/** The errors of a decoder that begins where no record does. */
+const MISPLACED: readonly string[] = [
+  'WAL_BAD_CONTRECORD',
+  'WAL_BAD_HEADER',
+  'WAL_BAD_LENGTH',
+  'WAL_BAD_RMID',
+];
 
 /** The end of a volume's WAL. */
 export interface WalEnd extends OfMajorVersion {
@@ -29,7 +37,7 @@ export function comparedRange({ lastRecord, end, segmentSize }: WalEnd): { begin
  * equal, and the next one must link to it.
  *
  * A part of a record is held back. It may never be completed, and the next connection could not take it back
- * from the storage nodes without a new epoch.
+ * from the storage nodes without a new epoch. For the same reason a record is checked before it is released.
  */
 export class Continuation {
   /** The end of the bytes that were pushed. */
@@ -37,28 +45,25 @@ export class Continuation {
   /** The time of the newest commit among them by the server's clock, in milliseconds since 1970; 0: none. */
   commitTimeMs = 0;
   private readonly compared: { begin: Lsn; end: Lsn };
+  /** Why nothing more is released: FOLLOW_DIVERGED, WAL_*, or an error of `check`. */
+  refusal: DbError | null = null;
   private readonly scanner: RecordBoundaryScanner;
-  /** Null once the first new record has been checked. */
-  private first: WalStreamDecoder | null;
+  private readonly decoder: WalStreamDecoder;
   private readonly held: Buffer[] = [];
   private released: Lsn;
 
-  /** `own`: the volume's WAL in comparedRange(). */
+  /** `own`: the volume's WAL in comparedRange(). `check` may refuse a record by throwing. It has no padding. */
   constructor(
     private readonly from: WalEnd,
     private readonly own: Buffer,
+    private readonly check: (record: RecordSequence) => void,
   ) {
-    const { lastRecord, end, segmentSize, postgresMajor } = from;
+    const { lastRecord: lastRecordLsn, end, segmentSize, postgresMajor } = from;
     this.compared = comparedRange(from);
     this.position = this.compared.begin;
     this.released = end;
     this.scanner = new RecordBoundaryScanner(end, segmentSize, (_, atMs) => (this.commitTimeMs = atMs));
-    this.first = new WalStreamDecoder({
-      startLsn: end,
-      segmentSize,
-      postgresMajor,
-      lastRecordLsn: lastRecord,
-    });
+    this.decoder = new WalStreamDecoder({ startLsn: end, segmentSize, postgresMajor, lastRecordLsn });
   }
 
   /** Whether the volume's last record has been received again. */
@@ -66,8 +71,14 @@ export class Continuation {
     return this.position >= this.from.end;
   }
 
-  /** Returns the new WAL up to the last complete record. Throws FOLLOW_DIVERGED, NET_PG_PROTOCOL. */
+  /** Whether a new record has been released. */
+  get hasAdvanced(): boolean {
+    return this.released > this.from.end;
+  }
+
+  /** Returns the new WAL up to the last complete record, or up to a `refusal`. Throws NET_PG_PROTOCOL. */
   push(begin: Lsn, bytes: Buffer): Buffer[] {
+    if (this.refusal) return [];
     if (begin !== this.position)
       throw new DbError(
         'NET_PG_PROTOCOL',
@@ -77,31 +88,63 @@ export class Continuation {
     const again = bytes.subarray(0, Math.max(0, this.compared.end - begin));
     const at = begin - this.compared.begin;
     if (!again.equals(this.own.subarray(at, at + again.length)))
-      throw diverged(`its WAL differs at ${formatLsn(this.compared.begin)}`);
+      this.refusal = diverged(`its WAL differs at ${formatLsn(this.compared.begin)}`);
     const fresh = bytes.subarray(Math.max(0, this.from.end - begin));
-    if (fresh.length === 0) return [];
+    if (this.refusal || fresh.length === 0) return [];
     this.held.push(fresh);
-    try {
-      this.first?.push(fresh);
-      if (this.first?.next()) this.first = null;
-      this.scanner.push(lsn(this.position - fresh.length), fresh);
-    } catch (cause) {
-      if (!isDbError(cause)) throw cause;
-      throw diverged(`its WAL does not continue at ${formatLsn(this.released)}: ${cause.message}`);
-    }
-    return this.first ? [] : this.release();
+    this.decoder.push(fresh);
+    return this.release(this.checkRecords());
   }
 
-  private release(): Buffer[] {
-    const pieces: Buffer[] = [];
-    for (let left = this.scanner.recordEnd - this.released; left > 0;) {
-      const next = this.held.shift()!;
-      if (next.length > left) this.held.unshift(next.subarray(left));
-      pieces.push(next.subarray(0, left));
-      left -= next.length;
+  /** Returns the end of the last record that has passed. */
+  private checkRecords(): Lsn {
+    let passed = this.released;
+    try {
+      for (let records; (records = this.decoder.nextSequence(Rmgr.XLOG));)
+        for (const record of eachOf(records)) {
+          this.check(record);
+          passed = record.endLsn;
+        }
+    } catch (err) {
+      if (!isDbError(err)) throw err;
+      const isOther = passed === this.from.end && this.showsOtherHistory(err);
+      this.refusal = isOther
+        ? diverged(`its WAL does not continue at ${formatLsn(passed)}: ${err.message}`)
+        : err;
     }
-    this.released = this.scanner.recordEnd;
+    return passed;
+  }
+
+  /** Unless the last record was found equal, the next one may be sought in the middle of another. */
+  private showsOtherHistory({ code }: DbError): boolean {
+    const isEqual = this.own.length > 0 && this.compared.end === this.from.end;
+    return code === 'WAL_BAD_PREV' || (!isEqual && MISPLACED.includes(code));
+  }
+
+  private release(upTo: Lsn): Buffer[] {
+    const pieces: Buffer[] = [];
+    while (this.released < upTo) {
+      const next = this.held.shift()!;
+      const piece = next.subarray(0, upTo - this.released);
+      if (piece.length < next.length) this.held.unshift(next.subarray(piece.length));
+      pieces.push(piece);
+      this.scanner.push(this.released, piece);
+      this.released = lsn(this.released + piece.length);
+    }
     return pieces;
+  }
+}
+
+function* eachOf(records: RecordSequence): Generator<RecordSequence> {
+  const { memory, at, postgresMajor } = records;
+  let { prevLsn } = records;
+  for (let done = 0; done < records.length;) {
+    const length = memory.words.getUint32(at + done, true);
+    const next = done + maxAlign(length);
+    const startLsn = lsn(records.startLsn + done);
+    const endLsn = next < records.length ? lsn(records.startLsn + next) : records.endLsn;
+    yield { memory, at: at + done, length, prevLsn, startLsn, endLsn, postgresMajor };
+    [done, prevLsn] = [next, startLsn];
   }
 }
 

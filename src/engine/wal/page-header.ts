@@ -84,6 +84,16 @@ export function parsePageHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeade
   return { postgresMajor, info, timeline, remLen, size };
 }
 
+/**
+ * Whether the page lies in the unused rest of a switched segment: its header is zeros, or has the same place in an
+ * earlier segment, whose file was recycled.
+ */
+export function isUnusedPage(header: Buffer, pageLsn: Lsn, segmentSize: number): boolean {
+  if (header.subarray(0, SHORT_PAGE_HEADER).every((byte) => byte === 0)) return true;
+  const back = pageLsn - u64(header, 8);
+  return pageLsn % segmentSize !== 0 && back > 0 && back % segmentSize === 0;
+}
+
 function checkLongHeader(bytes: Buffer, pageLsn: Lsn, expected: PageHeaderExpectation): void {
   const segmentSize = u32(bytes, 32);
   if (segmentSize !== expected.segmentSize)

@@ -4,10 +4,10 @@
  *
  * Where records lie, in short: each starts at a multiple of 8; each 8192-byte page begins with a header,
  * which may fall anywhere inside a record; a record that ends exactly on a page boundary ends *there*, and
- * the next one begins after the header. A SWITCH record ends its segment: what is left of it is zeros, page
- * headers included.
+ * the next one begins after the header. A SWITCH record ends its segment. What is left of it is zeros, page
+ * headers included, or the former content of a recycled file if the server crashed before it wrote them.
  *
- * A record is returned when every byte up to its end LSN (padding, and the zeros after a SWITCH) has been
+ * A record is returned when every byte up to its end LSN (padding, and the rest after a SWITCH) has been
  * pushed. So `position` never runs ahead of the bytes received, and a new decoder can start there.
  */
 import { DbError } from '../errors.js';
@@ -49,9 +49,8 @@ export interface WalStreamOptions extends OfMajorVersion {
    */
   lastRecordLsn?: Lsn;
   /**
-   * Set this if the bytes come from files that PostgreSQL recycles. If it crashed between a SWITCH and the
-   * zeros after it, older bytes stay there permanently. By default anything but zeros is refused: it could be
-   * valid records hidden by a damaged one.
+   * Set this to look at nothing after a SWITCH, as PostgreSQL does. By default a record that links to the SWITCH
+   * is refused there, because it would be lost.
    */
   recycledFiles?: boolean;
   /**
@@ -96,7 +95,8 @@ export interface RecordSequence extends OfMajorVersion {
 const JOINED_BYTES = 64 * 1024;
 const JOINED_BYTES_KEPT = 1024 * 1024;
 
-const ZEROS: Readonly<Buffer> = Buffer.alloc(64 * 1024);
+/** Bytes of a record's header up to the end of xl_prev. */
+const LINK_END = 16;
 
 /** A record of which only a part has been seen. */
 interface Partial {
@@ -117,8 +117,10 @@ export class WalStreamDecoder {
   /** End of the page that `at` lies in; equal to `at` when the next thing is a page header. */
   private pageEnd: Lsn;
   private partial: Partial | null = null;
-  /** A SWITCH record waiting for the zeros up to its segment's end. */
+  /** A SWITCH record waiting for the bytes up to its segment's end. */
   private switching: RecordSequence | null = null;
+  /** The place after that record is still to be checked. */
+  private mayHideRecord = false;
   /**
    * The page just entered promises an OVERWRITE_CONTRECORD; the LSN is the dropped record's, 0 if it was not
    * seen.
@@ -429,18 +431,23 @@ export class WalStreamDecoder {
       postgresMajor: this.major,
     };
     if (this.overwrite !== null) this.checkOverwrite(decodeOne(found), this.overwrite.lsn);
-    if (isSwitch) this.switching = found;
+    if (isSwitch) {
+      this.switching = found;
+      this.mayHideRecord = !this.recycledFiles && this.at + LINK_END <= this.pageEnd;
+    }
     return found;
   }
 
   private finishSwitch(record: RecordSequence): RecordSequence | null {
     const { startLsn, endLsn } = record;
-    while (this.at < endLsn && this.chunks.length > 0) {
-      const filler = this.chunks.takeContiguous(Math.min(ZEROS.length, endLsn - this.at));
-      if (!this.recycledFiles && filler.compare(ZEROS, 0, filler.length) !== 0)
-        throw bad('WAL_BAD_SWITCH', startLsn, 'ends its segment, but the rest of that is not empty');
-      this.at = (this.at + filler.length) as Lsn;
+    if (this.mayHideRecord) {
+      if (this.chunks.length < LINK_END) return null;
+      if (u64(this.chunks.peek(LINK_END), 8) === startLsn)
+        throw bad('WAL_BAD_SWITCH', startLsn, 'ends its segment, but another record follows it there');
+      this.mayHideRecord = false;
     }
+    while (this.at < endLsn && this.chunks.length > 0)
+      this.at = (this.at + this.chunks.takeContiguous(endLsn - this.at).length) as Lsn;
     if (this.at < endLsn) return null;
     this.switching = null;
     this.pageEnd = endLsn;

@@ -7,6 +7,7 @@ import { parseParameterChange } from '../../control/advance.js';
 import { DO_NOT_REPLICATE_ID } from '../../control/files.js';
 import { parseZeroPage } from '../../control/multixact-record.js';
 import { RecordReader, unknownRecord } from '../../control/record-reader.js';
+import { assertComplete } from '../../control/standby-stops.js';
 import { xidOf } from '../../page/xid.js';
 import { implicitVmClears } from '../../redo/vm-clear.js';
 import { mayBeginTimeline, TIMELINE_AT } from '../../wal/timeline-switch.js';
@@ -31,7 +32,7 @@ const ORIGIN_DROP = 0x10;
 
 /**
  * The effects of `rec`, which must have passed assertReplayable(); a shared empty array for most records.
- * `ctx.control` is the state before `rec`. Throws REDO_BAD_RECORD, REDO_UNKNOWN_RECORD.
+ * `ctx.control` is the state before `rec`. Throws REDO_BAD_RECORD, REDO_UNKNOWN_RECORD, WAL_LEVEL_MINIMAL.
  */
 export function effectsOf(rec: WalRecord, ctx: EffectContext): readonly Effect[] {
   switch (rec.rmid) {
@@ -133,6 +134,7 @@ function commitTsEffects(rec: WalRecord): Effect[] {
  * all pages.
  */
 function parameterChangeEffects(rec: WalRecord, ctx: EffectContext): readonly Effect[] {
+  assertComplete(rec);
   const before = ctx.control.parameters.trackCommitTimestamp;
   const after = parseParameterChange(rec).trackCommitTimestamp;
   const slru = 'commit_ts';

@@ -12,7 +12,7 @@ import { XLOG_BLCKSZ } from '../../../engine/page/constants.js';
 import type { PageReader } from '../../../engine/pages/types.js';
 import { historyUpTo } from '../../../engine/quorum/history.js';
 import type { EpochHistory } from '../../../engine/quorum/types.js';
-import { pageHeaderSize, parsePageHeader } from '../../../engine/wal/page-header.js';
+import { isUnusedPage, pageHeaderSize, parsePageHeader } from '../../../engine/wal/page-header.js';
 import { WalStreamDecoder } from '../../../engine/wal/stream.js';
 import type { WalRecord } from '../../../engine/wal/types.js';
 import { LsnWaiters } from '../pages/ingest-loop.js';
@@ -115,7 +115,7 @@ export class CommittedLogReader {
 
 /**
  * A cheap check that the bytes are WAL for this position: every page header that lies entirely in [begin,
- * begin + bytes.length) must contain its own address. Headers of zeros belong to the unused rest of a
+ * begin + bytes.length) must contain its own address, unless it is in the unused rest of a
  * switched segment. Throws WAL_BAD_PAGE, WAL_WRONG_SYSTEM.
  */
 export function checkWalPages(bytes: Buffer, begin: Lsn, segmentSize: number | null): void {
@@ -125,7 +125,7 @@ export function checkWalPages(bytes: Buffer, begin: Lsn, segmentSize: number | n
     const size = pageHeaderSize(pageLsn, segmentSize);
     if (at + size > bytes.length) return;
     const header = bytes.subarray(at, at + size);
-    if (header.readUInt16LE(0) === 0 && header.every((byte) => byte === 0)) continue;
+    if (isUnusedPage(header, pageLsn, segmentSize)) continue;
     parsePageHeader(header, pageLsn, { segmentSize, timeline: 0 });
   }
 }
