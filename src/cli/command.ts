@@ -89,13 +89,16 @@ export abstract class AuroraCommand extends Command {
     // Where -D names something else, such as the result of an export, --cluster names the cluster.
     const where = 'cluster' in (this.ctor.flags ?? {}) ? 'cluster' : 'pgdata';
     const dir = flags[where] ?? process.env['AURORA_HOME'];
-    if (dir && flags[where] !== undefined) await this.finishChangeOfMain(dir);
     if (flags.branch !== undefined) {
       const { assertNoServer } = await import('../psql/as-of.js');
       assertNoServer('--branch', { host: flags.host, dbname: flags['maintenance-db'] });
+      if (dir) await this.finishChangeOfMain(dir);
       if (dir || where === 'pgdata') flags[where] = await this.enterBranch(dir, flags.branch);
     } else if (dir !== undefined && (await (await managerOf(dir)).isBranch())) await this.hintAt(dir);
-    else if (flags.pgdata !== undefined) await (await managerOf(flags.pgdata)).followMain();
+    else {
+      if (flags.pgdata !== undefined) await (await managerOf(flags.pgdata)).followMain();
+      if (dir && flags[where] !== undefined) await this.finishChangeOfMain(dir);
+    }
     return parsed;
   }
 
@@ -104,14 +107,14 @@ export abstract class AuroraCommand extends Command {
     if (LEAVES_CHANGE.test(this.id ?? '')) return;
     const cluster = await managerOf(dir);
     const print = (line: string): void => this.printNotice(line);
-    if (!REPORTS_CHANGE.test(this.id ?? ''))
-      await cluster
-        .finishChangeOfMain({ progress: print, warn: print })
-        .catch((err: unknown) =>
-          print(`warning: an interrupted change of main is not finished: ${errorMessage(err)}`),
-        );
-    else if (await cluster.isChangingMain())
-      print('note: main is being changed. If that command has ended, finish its work with: aurora start');
+    try {
+      if (!REPORTS_CHANGE.test(this.id ?? ''))
+        await cluster.finishChangeOfMain({ progress: print, warn: print });
+      else if (await cluster.isChangingMain())
+        print('note: main is being changed. If that command has ended, finish its work with: aurora start');
+    } catch (err) {
+      print(`warning: an interrupted change of main is not finished: ${errorMessage(err)}`);
+    }
   }
 
   /**

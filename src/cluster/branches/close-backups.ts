@@ -11,8 +11,10 @@ import type { NodeStatus } from '../../net/node-status.js';
 import { whileElected } from '../computes/own-writer.js';
 import { readNodeSettings, untilAnswered, writeNodeSettings } from '../hosts/members/node-settings.js';
 import { ASK_TIMEOUT_MS, withNodes, type NodeClients } from '../status/node-clients.js';
+import { BranchRegistry } from './registry.js';
 
 const POLL_MS = 100;
+const GIVEN_UP_MS = 15_000;
 
 export interface CloseOptions {
   readonly timeoutMs: number;
@@ -40,6 +42,20 @@ export function closeBackups(root: string, { timeoutMs, warn, isForced }: CloseO
       warn(`warning: the backups of the previous state will not expire: ${errorMessage(err)}`);
     });
   });
+}
+
+/**
+ * Closes the backups of states that release 0.5 has given up. Those have no name that a command could be given, and
+ * would get base backups without databases for ever. Throws QUORUM_LOST.
+ */
+export async function closeGivenUp(home: string): Promise<void> {
+  const roots = BranchRegistry.use(home, (registry) =>
+    registry.volumes
+      .filter((one) => one.isGivenUp && !one.isInitVolume)
+      .map((one) => registry.directory(one)),
+  );
+  for (const root of roots)
+    await closeBackups(root, { timeoutMs: GIVEN_UP_MS, warn: () => undefined, isForced: true });
 }
 
 /** Waits until the volume's last commit can be restored. Returns null, or why it cannot. */

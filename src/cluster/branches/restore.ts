@@ -301,9 +301,10 @@ async function exchange(
     await start(made.root);
   } finally {
     // Before its volume is deleted, or gets another password.
-    await closeBackups(oldRoot, { timeoutMs, warn: progress, isForced: true }).catch((err: unknown) =>
-      progress(`warning: the backups of the previous state were not closed: ${errorMessage(err)}`),
-    );
+    if (keptAs === null || old.password)
+      await closeBackups(oldRoot, { timeoutMs, warn: progress, isForced: true }).catch((err: unknown) =>
+        progress(`warning: the backups of the previous state were not closed: ${errorMessage(err)}`),
+      );
     if (keptAs === null) await removeBranch(home, { ...old, name: oldName });
     else await keep(home, { ...old, name: oldName }, options);
   }

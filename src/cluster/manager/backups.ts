@@ -23,12 +23,20 @@ export class Backups {
   async configure(choice: BackupChoice): Promise<StoreCheck & { settings: BackupSettings }> {
     const { root } = this.scope;
     const history = (await import('../branches/former.js')).historyIfMain(root);
-    return (await import('../backup/configure.js')).configureBackup(root, choice, history);
+    const configured = await (await import('../backup/configure.js')).configureBackup(root, choice, history);
+    await this.closeGivenUp();
+    return configured;
   }
 
   /** Stops making backups. Existing ones are kept. */
   async disable(): Promise<void> {
     await (await import('../backup/configure.js')).endBackups(this.scope.root);
+    await this.closeGivenUp();
+  }
+
+  private async closeGivenUp(): Promise<void> {
+    const home = (await import('../branches/branch-directory.js')).homeOf(this.scope.root);
+    await (await import('../branches/close-backups.js')).closeGivenUp(home);
   }
 
   /** Tests the destination, and checks that it has every object that a restore needs. Throws BACKUP_OFF. */

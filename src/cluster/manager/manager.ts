@@ -158,7 +158,11 @@ export class ClusterManager {
   async isChangingMain(): Promise<boolean> {
     const volume = await this.volume();
     if (!volume || volume.isBranch) return false;
-    return (await import('../restore/journal.js')).isUnfinished(this.root);
+    const { isUnfinished } = await import('../restore/journal.js');
+    if (!isUnfinished(this.root)) return false;
+    // Another host may have finished it since.
+    await (await import('../branches/hosts.js')).followBranches(this.root);
+    return isUnfinished(this.root);
   }
 
   /**

@@ -130,41 +130,36 @@ export async function finishChange(cluster: Cluster, options: Patience): Promise
   const { timeoutMs, progress } = options;
   const journal = readJournal(root);
   const running = manifest.computes.filter(({ name }) => journal?.running.includes(name));
-  const formerId =
-    journal?.exchange?.nextId === manifest.cluster.mainId
-      ? journal.exchange.formerId
-      : BranchRegistry.use(root, ({ settingsSource }) => settingsSource);
-  if (formerId === null && journal === null) return null;
-  progress(`${formerId === null ? 'undoing' : 'completing'} an interrupted change of main`);
+  const formerId = journal?.exchange?.nextId === manifest.cluster.mainId ? journal.exchange.formerId : null;
+  if (journal) progress(`${formerId === null ? 'undoing' : 'completing'} an interrupted change of main`);
   for (const node of manifest.storageNodes)
     if (journal?.nodes?.includes(node.id) && storagePid(layout, node.id) === null)
       await startStorageNode(layout, manifest, manifest.volume, node, timeoutMs).catch((err: unknown) =>
         progress(`warning: ${errorMessage(err)}`),
       );
+  const rest = { isPutAside: false, timeoutMs, progress };
   if (formerId !== null) {
     // An earlier release removes it only after the exchange.
     if (manifest.computes.every(({ name }) => computePid(layout, name) === null))
       removeLastPrimary(manifest.volume.socketDir);
     const [others, nodes] = [await OtherHosts.find(cluster), runningNodes(cluster)];
-    await completeChange(cluster, {
-      formerId,
-      running,
-      nodes,
-      others,
-      isPutAside: false,
-      timeoutMs,
-      progress,
-    });
+    await completeChange(cluster, { ...rest, formerId, running, nodes, others });
     return formerId;
   }
-  const left = BranchRegistry.use(root, ({ all }) => all.find(({ name }) => name === journal?.temporary));
-  try {
-    await start(cluster, running, options);
-    if (left) await removeBranch(root, left);
-  } finally {
-    await writeJournal(root, null);
-  }
-  return null;
+  if (journal)
+    try {
+      await start(cluster, running, options);
+      const left = BranchRegistry.use(root, ({ all }) => all.find(({ name }) => name === journal.temporary));
+      if (left) await removeBranch(root, left);
+    } finally {
+      await writeJournal(root, null);
+    }
+  const source = BranchRegistry.use(root, ({ settingsSource }) => settingsSource);
+  if (source === null) return null;
+  progress('giving main the settings of history and backups that it had before its last change');
+  // The daemons are left alone: a command on another host may still be starting them.
+  await completeChange(cluster, { ...rest, formerId: source, running: [], nodes: [], others: null });
+  return source;
 }
 
 interface Exchanged extends Patience {
