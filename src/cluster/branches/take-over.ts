@@ -26,7 +26,7 @@ import type { DataDirFrame } from '../../engine/pages/types.js';
 import { loadFileSecret } from '../../net/secret.js';
 import { markTimelineFormat } from '../backup/segment-names.js';
 import { whileWritten } from '../computes/own-writer.js';
-import { readNodeSettings } from '../hosts/members/node-settings.js';
+import { readNodeSettings, untilAnswered } from '../hosts/members/node-settings.js';
 import { formerStates } from './former-states.js';
 import { changeBranches } from './hosts.js';
 import { BranchRegistry, type Branch } from './registry.js';
@@ -158,10 +158,12 @@ function slotsFileOf(files: DataDirFrame['files']): Buffer | undefined {
  */
 export async function putAside(root: string, timeoutMs: number, warn: (line: string) => void): Promise<void> {
   try {
-    const needsWriter = await withNodes(root, CLIENT, async (nodes) => {
-      const copy = await readCopy(nodes, await newest(nodes, 'commitLsn'), APPLIED_MS);
-      return (await isolatingRecords(copy, loadFileSecret(nodes.layout.secret))).length > 0;
-    });
+    const needsWriter = await withNodes(root, CLIENT, (nodes) =>
+      untilAnswered(timeoutMs, async () => {
+        const copy = await readCopy(nodes, await newest(nodes, 'commitLsn'), APPLIED_MS);
+        return (await isolatingRecords(copy, loadFileSecret(nodes.layout.secret))).length > 0;
+      }),
+    );
     if (!needsWriter) return;
     await withWriter(root, timeoutMs, async (nodes, epoch) => {
       const copy = await readCopy(nodes, epoch.point.lsn);
