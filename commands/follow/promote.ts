@@ -2,14 +2,17 @@ import { Flags } from '@oclif/core';
 import { ClusterCommand } from '../../src/cli/cluster-command.js';
 import { directoryFlag } from '../../src/cli/command.js';
 import { silentFlag, timeoutFlag } from '../../src/cli/flags.js';
-import type { Promoted } from '../../src/cluster/follow/mode-change.js';
+import type { Promoted, PromotionCheck } from '../../src/cluster/follow/mode-change.js';
 
 export default class FollowPromote extends ClusterCommand {
   static override summary = 'End following, and make main writable.';
   static override description = `First stop the source with "pg_ctl stop -m fast", or with "aurora follow demote" if it is a cluster. The command refuses unless all of the source's WAL has arrived, and the source is known not to be a running primary. A new timeline begins, and subscriptions and pg_cron's jobs are disabled.
 
---force promotes with the WAL that has arrived. It cannot stop the source, so make sure that clients no longer write there.`;
+It also refuses if the superuser could not log in, or this host lacks a locale, library or extension. Run it with --check before you stop the source: that makes only these checks, and names the settings that differ.
+
+--force promotes with the WAL that has arrived, and with warnings instead of those refusals. It cannot stop the source, so make sure that clients no longer write there.`;
   static override examples = [
+    '<%= config.bin %> follow promote -D ./copy --check',
     '<%= config.bin %> follow promote -D ./copy --create-slot',
     '<%= config.bin %> follow promote -D ./west --after 0/5000028',
   ];
@@ -18,6 +21,10 @@ export default class FollowPromote extends ClusterCommand {
     after: Flags.string({
       description: "refuse unless the WAL ends with the source's shutdown checkpoint at this position",
       helpValue: 'LSN',
+    }),
+    check: Flags.boolean({
+      description: 'only check that main would work afterwards',
+      exclusive: ['force', 'after'],
     }),
     force: Flags.boolean({ description: 'promote although transactions may be lost' }),
     'create-slot': Flags.boolean({
@@ -28,8 +35,16 @@ export default class FollowPromote extends ClusterCommand {
   };
   static override enableJsonFlag = true;
 
-  async run(): Promise<Promoted> {
+  async run(): Promise<Promoted | PromotionCheck> {
     const { flags } = await this.parse(FollowPromote);
+    if (flags.check) {
+      const checked = await this.cluster(flags.pgdata).follow.checkPromotion({
+        timeoutMs: flags.timeout * 1000,
+      });
+      for (const line of checked.notice) this.printNotice(line);
+      this.printer(flags)('no obstacle to a promotion was found');
+      return checked;
+    }
     const promoted = await this.cluster(flags.pgdata).follow.promote({
       force: flags.force,
       after: flags.after,

@@ -40,7 +40,7 @@ In a cluster that follows, it replaces the URL or the password, or continues aft
       helpValue: 'FILE',
     }),
     'ignore-collations': Flags.boolean({
-      description: "follow although this host's collations have other versions than the source's",
+      description: 'follow although this host sorts text or trigrams differently from the source',
     }),
     rewind: Flags.boolean({ description: 'give up the transactions of main that the source lacks' }),
     ...newClusterFlags,

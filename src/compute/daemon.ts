@@ -32,6 +32,7 @@ import { answerQuestions, ControlServer } from './control/server.js';
 import { FailoverWatch } from './failover/watch.js';
 import { OtherComputes } from './failover/other-computes.js';
 import { assertDemotable, assertPromotable, changeMode, type PromotionTerms } from './follow/mode-change.js';
+import { checkPromotion } from './follow/promotion-checks.js';
 import { FollowingRun } from './follow/run.js';
 import { writeSource } from './replication/source.js';
 import { computeMetrics } from './control/metrics.js';
@@ -163,6 +164,10 @@ export class ComputeDaemon {
             restart: async () => daemon.following?.follower.restart(),
             forget: () => daemon.forgetSource(),
             promote: (terms, keepsSlot) => daemon.promoteVolume(terms, keepsSlot),
+            check: async () => {
+              if (!daemon.following) throw notServing('following');
+              return checkPromotion(context, daemon.following, 'rehearsal');
+            },
             demote: () => daemon.demoteVolume(),
           },
           sleep: {
@@ -279,14 +284,20 @@ export class ComputeDaemon {
     await this.following?.follower.restart();
   }
 
-  /** Throws FOLLOW_INCOMPLETE, COMPUTE_NOT_READY. */
-  private async promoteVolume(terms: PromotionTerms, keepsSlot: boolean): Promise<void> {
+  /** Returns lines for the user. Throws FOLLOW_INCOMPLETE, FOLLOW_OBSTACLE, COMPUTE_NOT_READY. */
+  private async promoteVolume(terms: PromotionTerms, keepsSlot: boolean): Promise<string[]> {
     const { context, following } = this;
-    if (following) await assertPromotable(context, following, terms);
-    const source = following?.follower.source;
+    if (!following) throw notServing('following');
+    await assertPromotable(context, following, terms);
+    const notice = await checkPromotion(context, following, terms.force ? 'forced' : 'promotion');
+    // The source may have started again while the checks ran.
+    await assertPromotable(context, following, terms);
+    const { source } = following.follower;
     if (source && keepsSlot) await writeSource(context.config.followDir!, { ...source, keepsSlot });
-    if (!following || following !== this.following) throw notServing('following');
+    if (following !== this.following) throw notServing('following');
+    for (const line of notice) context.log.warn(line);
     this.dispatch({ type: 'change-mode', to: 'primary' });
+    return notice;
   }
 
   /** Throws FOLLOW_INCOMPLETE, COMPUTE_NOT_READY. */

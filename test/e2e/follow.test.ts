@@ -282,7 +282,8 @@ describe('a cluster that follows PostgreSQL', function () {
   };
 
   it('keeps its own settings', async () => {
-    await cluster.manager.settings.set([{ name: 'work_mem', value: '13MB' }]);
+    const workers = { name: 'max_logical_replication_workers', value: '4' };
+    await cluster.manager.settings.set([{ name: 'work_mem', value: '13MB' }, workers]);
     await eventually('the reload', async () => (await valueOf(main, 'show work_mem')) === '13MB');
     await assert.rejects(main.sql('delete from t'), /read-only/);
   });
@@ -403,7 +404,8 @@ describe('a cluster whose source goes wrong', function () {
     await assert.rejects(follow(cluster, url), { code: 'FOLLOW_WAL_GONE' });
     assert.deepEqual(await ourSlots(second), []);
     await assert.rejects(cluster.manager.follow.promote(), { code: 'FOLLOW_INCOMPLETE' });
-    await cluster.manager.follow.promote({ force: true });
+    const { notice } = await cluster.manager.follow.promote({ force: true });
+    assert.match(notice.join('\n'), /pg_hba.conf is not the source's/);
     await cluster.sql('insert into t default values');
   });
 });

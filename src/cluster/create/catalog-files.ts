@@ -31,37 +31,33 @@ export class CatalogFiles {
   constructor(private readonly pgdata: string) {}
 
   /** Reads a mapped catalog, whose file is named by the pg_filenode.map in `dir`. Throws RELMAP_BAD. */
-  async mappedRows(dir: string, catalog: number): Promise<NamedRow[]> {
+  async mappedRows(dir: string, catalog: number, bytesMin?: number): Promise<NamedRow[]> {
     const name = path.join(dir, RELMAP_FILE);
     const found = parseRelmap(await fs.readFile(path.join(this.pgdata, name)), name).find(
       ({ oid }) => oid === catalog,
     );
     if (!found) throw new DbError('RELMAP_BAD', `${name} has no catalog ${catalog}`);
-    return this.rows(dir, found.relNumber);
+    return this.rows(dir, found.relNumber, bytesMin);
   }
 
   /**
    * Reads the current rows. A row that several transactions have touched at once may be returned in two
-   * versions.
+   * versions. `bytesMin` is for a catalog without a name.
    */
-  async rows(dir: string, relNumber: number): Promise<NamedRow[]> {
+  async rows(dir: string, relNumber: number, bytesMin = 4 + NAME_BYTES): Promise<NamedRow[]> {
     const rows: NamedRow[] = [];
     const first = path.join(this.pgdata, dir, String(relNumber));
     for (let file = first, next = 1; existsSync(file); file = `${first}.${next++}`)
       for await (const pages of createReadStream(file) as AsyncIterable<Buffer>)
         for (let at = 0; at + BLCKSZ <= pages.length; at += BLCKSZ)
-          rows.push(...(await this.rowsOfPage(pages.subarray(at, at + BLCKSZ))));
+          rows.push(...(await this.rowsOfPage(pages.subarray(at, at + BLCKSZ), bytesMin)));
     return rows;
   }
 
-  private async rowsOfPage(page: Buffer): Promise<NamedRow[]> {
+  private async rowsOfPage(page: Buffer, bytesMin: number): Promise<NamedRow[]> {
     const rows: NamedRow[] = [];
     for (const { tuple } of heapItems(page)) {
-      if (
-        !tuple ||
-        tuple.data.length < 4 + NAME_BYTES ||
-        !(await isCurrent(tuple, (xid) => this.isCommitted(xid)))
-      )
+      if (!tuple || tuple.data.length < bytesMin || !(await isCurrent(tuple, (xid) => this.isCommitted(xid))))
         continue;
       const { data } = tuple;
       rows.push({

@@ -44,6 +44,7 @@ import { CertificateAuthority, hostNames } from '../tls/certificates.js';
 import { fillNodes, type FillOptions, type NodeSource } from './fill-nodes.js';
 import { firstMembers, placementWarnings, type FirstMembers } from './first-members.js';
 import { checkAdoptedSettings, superuserOf } from './import-checks.js';
+import { assertImportable } from './import-survey.js';
 import { templateFor } from './templates.js';
 import { unloggedRelations } from './source-catalogs.js';
 
@@ -166,7 +167,9 @@ export async function adoptCluster(options: AdoptOptions): Promise<CreatedCluste
     await checkAdoptedSettings(install, pgdata, scratch);
     await warnOfFixedSettings(pgdata, options);
     unlogged = await unloggedRelations(source);
-    return adopting(pgdata, options.superuser ?? (await superuserOf(pgdata)));
+    const superuser = options.superuser ?? (await superuserOf(pgdata));
+    for (const text of await assertImportable(install, source, superuser)) options.warn?.(`warning: ${text}`);
+    return adopting(pgdata, superuser);
   });
   return { ...created, unlogged };
 }

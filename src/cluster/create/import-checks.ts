@@ -6,12 +6,11 @@ import { existsSync, promises as fs } from 'node:fs';
 import path from 'node:path';
 import { checkServerSettings } from '../../compute/settings/check.js';
 import type { PgInstall } from '../../compute/postgres/install.js';
+import { PG_AUTHID } from '../../engine/copies/superuser.js';
 import { DbError, isDbError } from '../../engine/errors.js';
 import { CatalogFiles } from './catalog-files.js';
 
 const SETTINGS_FILES = ['postgresql.conf', 'pg_hba.conf', 'pg_ident.conf'];
-/** A shared catalog. global/pg_filenode.map names its file. */
-const PG_AUTHID = 1260;
 /** The role that initdb made. */
 const BOOTSTRAP_SUPERUSER = 10;
 

@@ -10,13 +10,30 @@ import { promisify } from 'node:util';
 import type pg from 'pg';
 import { namedFiles, type PlacedValue } from '../../compute/files/named-files.js';
 import { giveTo, type PgInstall } from '../../compute/postgres/install.js';
+import {
+  checkNeeds,
+  collationLocales,
+  databaseLocales,
+  roleNeeds,
+  type Findings,
+  type Need,
+  type Query,
+} from '../../compute/postgres/needs.js';
 import { FIXED_VALUES } from '../../compute/postgres/settings.js';
 import { withoutEffect } from '../../compute/settings/without-effect.js';
 import { assertSupportedCluster, parseControlFile } from '../../engine/control/index.js';
+import { superuserObstacles, type Role } from '../../engine/copies/superuser.js';
 import { isDbError } from '../../engine/errors.js';
-import { DEFAULT_MAJOR, MAJORS_TEXT, majorWith } from '../../engine/majors.js';
-import { findDirectories, list, readOptional, refusal } from '../../storage/import/import-source.js';
-import { checkAdoptedSettings } from './import-checks.js';
+import { DEFAULT_MAJOR, MAJORS_TEXT, majorOf, majorWith } from '../../engine/majors.js';
+import {
+  findDirectories,
+  list,
+  readOptional,
+  refusal,
+  type SourceCluster,
+} from '../../storage/import/import-source.js';
+import { checkAdoptedSettings, superuserOf } from './import-checks.js';
+import { checkDirectoryNeeds } from './import-needs.js';
 import { extensionsIn, unloggedRelations } from './source-catalogs.js';
 
 export interface ImportSurvey {
@@ -50,6 +67,44 @@ const isServed = (version: string): boolean => majorWith('postgresMajor', Number
 const otherVersion = (version: string): string =>
   `import takes PostgreSQL ${MAJORS_TEXT}, not ${version}: run pg_upgrade first, or move by pg_dump or logical replication (docs/MOVING.md)`;
 
+const SUPERUSER = `select rolname::text as name, rolsuper as "isSuperuser", rolcanlogin as "canLogIn", version()
+  from pg_roles where oid = 10`;
+const TRIGRAM_INDEXES = `select distinct format('%I.%s', current_database(), indexrelid::regclass) as name
+  from pg_index join pg_opclass on pg_opclass.oid = any (indclass) where opcname in ('gin_trgm_ops', 'gist_trgm_ops')`;
+
+const reindexNote = (text: string): string => `${text}: REINDEX after the import`;
+
+/** `platform`: as in version(), or Node.js's name of a processor. */
+export function hasSignedChar(platform: string): boolean {
+  return !/\b(aarch64|arm|powerpc|ppc|s390|riscv)/.test(platform) || /apple|windows|msvc/i.test(platform);
+}
+
+/** Returns warnings. Throws IMPORT_SETTINGS. */
+export async function assertImportable(
+  install: PgInstall,
+  source: Pick<SourceCluster, 'dataDir' | 'directories' | 'control'>,
+  superuser: string,
+): Promise<string[]> {
+  const { obstacles, orders, warnings } = await checkDirectoryNeeds(install, source.dataDir, superuser);
+  if (obstacles.length > 0)
+    throw refusal(
+      'IMPORT_SETTINGS',
+      `cannot import ${source.dataDir}:${obstacles.map((line) => `\n  - ${line}`).join('')}`,
+      'Correct it on this host or in the original, and import again.',
+    );
+  const names = await extensionsIn(source);
+  const { missing } = await checkExtensions(install, names);
+  return [...missing, ...orders.map(reindexNote), ...warnings, ...trigramNotes(source, names)];
+}
+
+/** A data directory does not say which processor has written it. */
+function trigramNotes({ control }: Pick<SourceCluster, 'control'>, extensions: readonly string[]): string[] {
+  if (majorOf(control).hasCharSignedness || !extensions.includes('pg_trgm')) return [];
+  return [
+    reindexNote('if the server ran on another kind of processor, the indexes of pg_trgm may miss rows'),
+  ];
+}
+
 /** Throws IMPORT_NOT_A_CLUSTER, IMPORT_TABLESPACE. */
 export async function surveyDirectory(dataDir: string, find: FindInstall): Promise<ImportSurvey> {
   const version = (await readOptional(path.join(dataDir, 'PG_VERSION')))?.toString().trim();
@@ -73,17 +128,26 @@ export async function surveyDirectory(dataDir: string, find: FindInstall): Promi
   const obstacles = ['backup_label', 'recovery.signal', 'standby.signal']
     .filter((name) => existsSync(path.join(dataDir, name)))
     .map((name) => `it is a backup or a standby (${name}): promote it first`);
+  const extensions = await extensionsIn({ dataDir, directories });
+  const notes = trigramNotes({ control }, extensions);
   const scratch = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-check-'));
   try {
     assertSupportedCluster(control);
     await giveTo(install, scratch);
     await checkAdoptedSettings(install, dataDir, scratch);
+    const found = await checkDirectoryNeeds(install, dataDir, await superuserOf(dataDir));
+    obstacles.push(...found.obstacles);
+    notes.push(...found.orders.map(reindexNote), ...found.warnings);
   } catch (err) {
     if (!isDbError(err)) throw err;
     obstacles.push([err.message, err.hint].filter(Boolean).join('. '));
   } finally {
     await fs.rm(scratch, { recursive: true, force: true });
   }
+  if (existsSync(path.join(dataDir, 'postmaster.pid')))
+    notes.push(
+      'the server may be running: its files lack changes since its last CHECKPOINT, and the import needs it stopped',
+    );
   return surveyOf(install, {
     version,
     obstacles,
@@ -94,89 +158,128 @@ export async function surveyDirectory(dataDir: string, find: FindInstall): Promi
     ),
     checksums: control.dataChecksumVersion !== 0,
     settings: (await namedFiles(dataDir, {})).values,
-    extensions: await extensionsIn({ dataDir, directories }),
-    notes: existsSync(path.join(dataDir, 'postmaster.pid'))
-      ? [
-          'the server may be running: its files lack changes since its last CHECKPOINT, and the import needs it stopped',
-        ]
-      : [],
+    extensions,
+    notes,
   });
 }
+
+type Connect = (database?: string) => Promise<pg.Client>;
 
 /**
  * `connect` opens a session in the named database, or by default in the one that the user gave. Throws what
  * `connect` throws.
  */
-export async function surveyServer(
-  connect: (database?: string) => Promise<pg.Client>,
+export async function surveyServer(connect: Connect, find: FindInstall): Promise<ImportSurvey> {
+  const { survey, orders, warnings } = await examineServer(connect, find);
+  const limit = 'settings files and preloaded libraries are checked only when the data directory is given';
+  return { ...survey, notes: [limit, ...warnings, ...orders.map(reindexNote)] };
+}
+
+export interface ServerFindings extends Omit<Findings, 'obstacles'> {
+  readonly survey: Omit<ImportSurvey, 'notes'>;
+  /** The role that initdb made. */
+  readonly superuser: string;
+  /** As database.name. */
+  readonly foreignServers: readonly string[];
+}
+
+/** As surveyServer(). `own`: further needs of the server, and its dynamic_library_path. */
+export async function examineServer(
+  connect: Connect,
   find: FindInstall,
-): Promise<ImportSurvey> {
-  const inDatabase = async (
+  own: { needs: readonly Need[]; searchPath?: string | undefined } = { needs: [] },
+): Promise<ServerFindings> {
+  const inDatabase = async <T>(
     database: string | undefined,
-    queries: readonly string[],
-  ): Promise<string[][]> => {
+    ask: (query: Query) => Promise<T>,
+  ): Promise<T> => {
     const client = await connect(database);
-    try {
-      const answers: string[][] = [];
-      for (const text of queries)
-        answers.push((await client.query<[string]>({ text, rowMode: 'array' })).rows.map(([value]) => value));
-      return answers;
-    } finally {
-      await client.end();
-    }
+    return ask(async <Row>(sql: string) => (await client.query(sql)).rows as Row[]).finally(() =>
+      client.end(),
+    );
   };
-  const [[version = ''] = [], [checksums] = [], slots = [], tablespaces = [], settings = [], databases = []] =
-    await inDatabase(undefined, [
+  const column = async (query: Query, sql: string): Promise<string[]> =>
+    (await query<Record<string, string>>(sql)).map((row) => Object.values(row)[0]!);
+  const needs = [...own.needs];
+  const { found, databases, superuser } = await inDatabase(undefined, async (query) => {
+    const [version = ''] = await column(
+      query,
       "select (current_setting('server_version_num')::int / 10000)::text",
-      'show data_checksums',
-      'select slot_name from pg_replication_slots where not temporary order by 1',
-      "select pg_tablespace_location(oid) from pg_tablespace where pg_tablespace_location(oid) like '/%' order by 1",
-      "select name || '=' || current_setting(name) from pg_settings where source = 'configuration file' order by 1",
-      'select datname from pg_database where datallowconn order by 1',
-    ]);
-  const install = await find(isServed(version) ? Number(version) : DEFAULT_MAJOR.postgresMajor);
-  const found: Found = {
-    version,
-    obstacles: isServed(version) ? [] : [otherVersion(version)],
-    slots,
-    unlogged: [],
-    tablespaces,
-    checksums: checksums === 'on',
-    settings: settings.map((text) => {
-      const at = text.indexOf('=');
-      return [text.slice(0, at), { value: text.slice(at + 1), where: 'configuration file' }] as const;
-    }),
-    extensions: [],
-    notes: ['settings files and preloaded libraries are checked only when the data directory is given'],
-  };
+    );
+    // Other versions have other catalogs.
+    if (isServed(version)) {
+      // What counts is the version that the server sorts by, whichever it has recorded.
+      for (const used of await databaseLocales(query)) needs.push({ ...used, version: used.actual });
+      needs.push(...(await roleNeeds(query)));
+    }
+    const settings = await query<{ name: string; value: string }>(
+      "select name, current_setting(name) as value from pg_settings where source = 'configuration file' order by 1",
+    );
+    return {
+      superuser: (await query<Role & { name: string; version: string }>(SUPERUSER))[0]!,
+      databases: await column(query, 'select datname from pg_database where datallowconn order by 1'),
+      found: {
+        version,
+        slots: await column(
+          query,
+          'select slot_name from pg_replication_slots where not temporary order by 1',
+        ),
+        tablespaces: await column(
+          query,
+          "select pg_tablespace_location(oid) from pg_tablespace where pg_tablespace_location(oid) like '/%' order by 1",
+        ),
+        checksums: (await column(query, 'show data_checksums'))[0] === 'on',
+        settings: settings.map(({ name, value }) => [name, { value, where: 'configuration file' }] as const),
+      },
+    };
+  });
+  const major = majorWith('postgresMajor', Number(found.version));
+  const install = await find((major ?? DEFAULT_MAJOR).postgresMajor);
+  // pg_trgm sorts by the C type char, and only PostgreSQL 18 records whether that was signed.
+  const hasOtherChar =
+    !major?.hasCharSignedness && hasSignedChar(superuser.version) !== hasSignedChar(process.arch);
+  const unlogged: string[] = [];
+  const extensions: string[] = [];
+  const foreignServers: string[] = [];
+  const trigrams: string[] = [];
+  const unchecked: string[] = [];
   for (const database of databases)
-    try {
-      const [unlogged = [], extensions = []] = await inDatabase(database, [
-        `select format('%I.%I.%I', current_database(), nspname, relname) from pg_class c join pg_namespace n on n.oid = relnamespace
-         where relpersistence = 'u' and relkind in ('r', 'S') and pg_relation_size(c.oid) > 0 order by 1`,
-        'select extname from pg_extension',
-      ]);
-      found.unlogged.push(...unlogged);
-      found.extensions.push(...extensions);
-    } catch (err) {
+    await inDatabase(database, async (query) => {
+      unlogged.push(
+        ...(await column(
+          query,
+          `select format('%I.%I.%I', current_database(), nspname, relname) from pg_class c join pg_namespace n on n.oid = relnamespace
+           where relpersistence = 'u' and relkind in ('r', 'S') and pg_relation_size(c.oid) > 0 order by 1`,
+        )),
+      );
+      extensions.push(...(await column(query, 'select extname from pg_extension')));
+      foreignServers.push(
+        ...(await column(
+          query,
+          "select format('%I.%I', current_database(), srvname) from pg_foreign_server",
+        )),
+      );
+      if (!major) return;
+      for (const used of await collationLocales(query))
+        needs.push({ ...used, version: used.isUnsorted ? null : used.actual });
+      if (hasOtherChar) trigrams.push(...(await column(query, TRIGRAM_INDEXES)));
+    }).catch((err: unknown) => {
       // Managed services have internal databases that customers cannot connect to.
       if (!isDbError(err, 'PSQL_CONNECT')) throw err;
-      found.notes.push(`database "${database}" was not checked: ${err.message}`);
-    }
-  return surveyOf(install, found);
+      unchecked.push(`database "${database}" was not checked: ${err.message}`);
+    });
+  const { obstacles, orders, warnings } = await checkNeeds(install, needs, own.searchPath);
+  obstacles.unshift(
+    ...(major ? superuserObstacles(superuser.name, superuser) : [otherVersion(found.version)]),
+  );
+  if (trigrams.length > 0)
+    orders.push(`this kind of processor sorts trigrams differently, for ${trigrams.join(', ')}`);
+  const survey = await surveyOf(install, { ...found, obstacles, unlogged, extensions, notes: [] });
+  return { survey, superuser: superuser.name, foreignServers, orders, warnings: [...warnings, ...unchecked] };
 }
 
 async function surveyOf(install: PgInstall, { settings, ...found }: Found): Promise<ImportSurvey> {
-  const directory = await extensionDirectory(install);
-  const extensions = [...new Set(found.extensions)].sort().map((name) => ({
-    name,
-    installed: directory === null ? null : existsSync(path.join(directory, `${name}.control`)),
-  }));
-  const missing = extensions
-    .filter(({ installed }) => installed === false)
-    .map(
-      ({ name }) => `extension ${name} is not in ${directory}: install it (docs/EXTENSIONS.md), or drop it`,
-    );
+  const { extensions, missing } = await checkExtensions(install, found.extensions);
   return {
     ...found,
     obstacles: [...found.obstacles, ...missing],
@@ -186,6 +289,23 @@ async function surveyOf(install: PgInstall, { settings, ...found }: Found): Prom
     ),
     extensions,
   };
+}
+
+async function checkExtensions(
+  install: PgInstall,
+  names: readonly string[],
+): Promise<Pick<ImportSurvey, 'extensions'> & { missing: string[] }> {
+  const directory = await extensionDirectory(install);
+  const extensions = [...new Set(names)].sort().map((name) => ({
+    name,
+    installed: directory === null ? null : existsSync(path.join(directory, `${name}.control`)),
+  }));
+  const missing = extensions
+    .filter(({ installed }) => installed === false)
+    .map(
+      ({ name }) => `extension ${name} is not in ${directory}: install it (docs/EXTENSIONS.md), or drop it`,
+    );
+  return { extensions, missing };
 }
 
 async function extensionDirectory({ bindir }: PgInstall): Promise<string | null> {

@@ -4,6 +4,8 @@ import path from 'node:path';
 import { bundlesOf } from '../../compute/files/volume-bundles.js';
 import type { PgInstall } from '../../compute/postgres/install.js';
 import { connectToPrimary, sourceName, writeSource, type Source } from '../../compute/replication/source.js';
+import { runningSettings } from '../../compute/settings/source-settings.js';
+import { errorMessage } from '../../engine/errors.js';
 import { loadFileSecret } from '../../net/secret.js';
 import { openBaseBackup } from '../../storage/import/base-backup.js';
 import { createNodes } from '../../storage/import/import.js';
@@ -46,13 +48,15 @@ export async function copySource(options: FirstCopyOptions): Promise<CreatedClus
   progress?.(`checking ${name}`);
   const probe = await connectToPrimary({ connection });
   const isCluster = await checkSecret(probe, fileSecret).finally(() => probe.destroy());
-  const { major, superuser, tablespaces, warnings } = await surveySource(connection, {
+  const { major, superuser, tablespaces, warnings, ...survey } = await surveySource(connection, {
     bindir: options.pgBindir,
     user: options.runAs,
     progress,
     ignoresCollations: options.ignoresCollations ?? false,
   });
   for (const text of warnings) warn(`warning: ${text}`);
+  if (!isCluster && !survey.running.has('shared_preload_libraries'))
+    warn('note: the role lacks pg_read_all_settings, so preloaded libraries are checked only after the copy');
   // The system's temporary directory is often too small.
   const directory = path.join(layout.follow, 'first-copy');
   let source = null as Source | null;
@@ -73,7 +77,13 @@ export async function copySource(options: FirstCopyOptions): Promise<CreatedClus
     const dataDir = await advancingSlot(source, warn, () =>
       takeBaseBackup(directory, wanted).finally(() => meter?.end()),
     );
-    await adaptSettings(dataDir, { install, major, scratch, warn });
+    const running = isCluster
+      ? null
+      : await runningSettings(source).catch((err: unknown) => {
+          warn(`warning: the source's settings are those from before the copy: ${errorMessage(err)}`);
+          return survey.running;
+        });
+    await adaptSettings(dataDir, { install, major, scratch, running, warn });
     const files = await bundlesOf(secret, dataDir, (file) =>
       warn(`warning: ${file} is too large to be taken along`),
     );

@@ -2,7 +2,7 @@
 import { finalCheckpoint } from '../../compute/follow/mode-change.js';
 import { eachServer, readSource, sourceName, writeSource } from '../../compute/replication/source.js';
 import { FORMER_SOURCE_SLOT } from '../../engine/control/slots.js';
-import { DbError } from '../../engine/errors.js';
+import { DbError, isDbError } from '../../engine/errors.js';
 import { formatLsn, parseLsn, type Lsn } from '../../engine/lsn.js';
 import { copyNotice } from '../branches/copy-notice.js';
 import { newestCommit } from '../branches/create.js';
@@ -14,7 +14,7 @@ import { whileChanging } from '../directory/lock.js';
 import { assertHere, withComputes } from '../status/all-computes.js';
 import { volumeMode } from '../status/mode.js';
 import { withNodes } from '../status/node-clients.js';
-import { awaitWriter, dropAdvice, notFollowing, orderWriter, releaseSlot } from './follower.js';
+import { awaitWriter, dropAdvice, notFollowing, releaseSlot } from './follower.js';
 import { resolveSource, type SourceOptions } from './source-url.js';
 
 export interface PromoteOptions {
@@ -34,7 +34,18 @@ export interface Promoted {
   readonly notice: readonly string[];
 }
 
-/** May be repeated. Throws FOLLOW_INCOMPLETE, VOLUME_NOT_FOLLOWING, CLUSTER_*. */
+export interface PromotionCheck {
+  /** Lines about what a promotion would change, or not keep. */
+  readonly notice: readonly string[];
+}
+
+/** Changes nothing. Throws FOLLOW_OBSTACLE, VOLUME_NOT_FOLLOWING, CLUSTER_*. */
+export async function rehearsePromotion(root: string, timeoutMs: number): Promise<PromotionCheck> {
+  if ((await volumeMode(root)).mode !== 'following') throw notFollowing();
+  return { notice: (await orderWriter(root, '/source/check', timeoutMs)).notice };
+}
+
+/** May be repeated. Throws FOLLOW_INCOMPLETE, FOLLOW_OBSTACLE, VOLUME_NOT_FOLLOWING, CLUSTER_*. */
 export function promoteMain({
   root,
   force,
@@ -53,7 +64,9 @@ export function promoteMain({
       ...(createsSlot && { slot: '' }),
     });
     const isDue = mode === 'following';
-    const epoch = isDue ? await orderWriter(root, `/source/promote?${terms.toString()}`, timeoutMs) : 0;
+    const { epoch, notice } = isDue
+      ? await orderWriter(root, `/source/promote?${terms.toString()}`, timeoutMs)
+      : { epoch: 0, notice: [] as string[] };
     await awaitWriter(root, timeoutMs, 'main is not writable yet', (status) => {
       if (status.follow && status.epoch! > epoch) throw unchanged('promotion', 'still follows');
       return !status.follow && ['running', 'throttled', 'asleep'].includes(status.state) ? true : null;
@@ -64,7 +77,7 @@ export function promoteMain({
     const lastCommitAt = isDue
       ? await withNodes(root, 'promote', (nodes) => newestCommit(nodes, { kind: 'lsn', lsn: since }))
       : null;
-    const notice = await copyNotice(root, parseLsn(commitLsn));
+    notice.push(...(await copyNotice(root, parseLsn(commitLsn))));
     // A cluster drops the slot when it follows this one, and until then needs the history that it holds.
     if (source && !source.isCluster) {
       if (!force || (await releaseSlot(source)))
@@ -111,7 +124,7 @@ async function stopWriting(cluster: Cluster, connection: string, timeoutMs: numb
   });
   cluster.manifest.markFormat(FORMAT_FOLLOW);
   await writeSource(follow, { connection, slot: FORMER_SOURCE_SLOT, isCluster: true });
-  const epoch = await orderWriter(root, '/source/demote', timeoutMs).catch(async (err: unknown) => {
+  const { epoch } = await orderWriter(root, '/source/demote', timeoutMs).catch(async (err: unknown) => {
     // After any other error the order may have arrived.
     if ((err as DbError).code === 'FOLLOW_INCOMPLETE') await writeSource(follow, null);
     throw err;
@@ -134,6 +147,24 @@ async function assertFollows(connection: string): Promise<void> {
   throw new DbError('FOLLOW_NO_SOURCE', `the URL names no cluster that follows: ${others.join('; ')}`, {
     reaction: 'usage',
     hint: 'Nothing was changed. Give the URL of the cluster that is to take over.',
+  });
+}
+
+/** Sends an order as soon as the writer is ready for it. Returns its epoch and its lines. Throws the writer's refusal. */
+function orderWriter(
+  root: string,
+  path: string,
+  timeoutMs: number,
+): Promise<{ epoch: number; notice: string[] }> {
+  return awaitWriter(root, timeoutMs, 'the compute is not ready', async ({ epoch }, writer) => {
+    if (epoch === null) return null;
+    try {
+      const { notice = [] } = (await writer.order(path, timeoutMs)) as { notice?: string[] };
+      return { epoch, notice };
+    } catch (err) {
+      if (isDbError(err, 'COMPUTE_NOT_READY')) return null;
+      throw err;
+    }
   });
 }
 

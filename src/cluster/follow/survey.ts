@@ -1,34 +1,23 @@
 /** The checks of a source before its first copy. They only read, in ordinary sessions of the replication role. */
 import type pg from 'pg';
-import { findPostgres, type FindOptions, type PgInstall } from '../../compute/postgres/install.js';
-import { inventoryOf, LIBC_LOCALE } from '../../compute/postgres/inventory.js';
+import { findPostgres, type FindOptions } from '../../compute/postgres/install.js';
+import { needsOfSetting } from '../../compute/postgres/needs.js';
 import { openSession } from '../../compute/settings/source-session.js';
+import { runningSettings, type RunningSettings } from '../../compute/settings/source-settings.js';
 import { FOLLOWER_NAME } from '../../compute/replication/source.js';
 import { DbError } from '../../engine/errors.js';
 import { MAJORS_TEXT, majorWith, type Major } from '../../engine/majors.js';
-import { surveyServer } from '../create/import-survey.js';
+import { examineServer } from '../create/import-survey.js';
 
 const SERVER = `select current_setting('server_version_num')::int as version,
   current_setting('max_slot_wal_keep_size') as "slotLimit",
   current_setting('synchronous_standby_names') as "standbyNames",
-  (select rolname::text from pg_roles where oid = 10) as superuser,
   array(select rm_name from pg_get_wal_resource_managers() where not rm_builtin) as managers`;
-
-/** The locales that have a version, and that a database uses by default, or for an index or a partition key. */
-const LOCALES = `select case provider when 'c' then '${LIBC_LOCALE}' || libc else icu end as locale, version from (
-    select collprovider, collcollate, colllocale, pg_collation_actual_version(oid) from pg_collation where oid in (
-      select unnest(indcollation::oid[]) from pg_index union select rngcollation from pg_range
-      union select unnest(partcollation::oid[]) from pg_partitioned_table)
-    union select datlocprovider, datcollate, datlocale, pg_database_collation_actual_version(oid) from pg_database
-      where datname = current_database()
-  ) as used (provider, libc, icu, version) where provider in ('c', 'i') and version is not null`;
-const FOREIGN_SERVERS = `select format('%I.%I', current_database(), srvname) as name from pg_foreign_server`;
 
 interface Server {
   version: number;
   slotLimit: string;
   standbyNames: string;
-  superuser: string;
   managers: string[];
 }
 
@@ -37,11 +26,12 @@ export interface SourceSurvey {
   readonly superuser: string;
   /** The directories of its tablespaces. */
   readonly tablespaces: readonly string[];
+  readonly running: RunningSettings;
   readonly warnings: readonly string[];
 }
 
 export interface SurveyOptions extends Pick<FindOptions, 'bindir' | 'user' | 'progress'> {
-  /** Other versions of collations are a warning, and not an obstacle. */
+  /** Indexes that this host would sort differently are a warning, and not an obstacle. */
   readonly ignoresCollations: boolean;
 }
 
@@ -51,31 +41,21 @@ export async function surveySource(connection: string, options: SurveyOptions): 
   const first = await open();
   const { server, major } = await describe(first).finally(() => first.end());
   const install = await findPostgres({ ...options, postgresMajor: major.postgresMajor });
-  const locales = new Map<string, string>();
-  const foreign: string[] = [];
-  const openAndRead = async (database?: string): Promise<pg.Client> => {
-    const client = await open(database);
-    if (database === undefined) return client;
-    try {
-      for (const { locale, version } of (await client.query<{ locale: string; version: string }>(LOCALES))
-        .rows)
-        locales.set(locale, version);
-      foreign.push(...(await client.query<{ name: string }>(FOREIGN_SERVERS)).rows.map(({ name }) => name));
-      return client;
-    } catch (err) {
-      await client.end();
-      throw err;
-    }
-  };
-  const found = await surveyServer(openAndRead, () => Promise.resolve(install));
-  const collations = await otherCollations(install, locales);
+  const running = await runningSettings({ connection });
+  // The copy leaves out a setting of the whole server that does not work here.
+  const needs = [...running]
+    .flatMap(([name, { value }]) => needsOfSetting(name, value))
+    .map((need) => ({ ...need, isOptional: true }));
+  const searchPath = running.get('dynamic_library_path')?.value;
+  const found = await examineServer(open, () => Promise.resolve(install), { needs, searchPath });
+  const { survey, superuser, orders } = found;
   assertNoObstacles([
-    ...found.obstacles,
+    ...survey.obstacles,
     ...server.managers.map((name) => `storage nodes cannot replay the WAL of its resource manager "${name}"`),
     ...synchronousObstacles(server.standbyNames),
     ...(options.ignoresCollations
       ? []
-      : collations.map((text) => `${text}: use a host like the source's, or --ignore-collations`)),
+      : orders.map((text) => `${text}: use a host like the source's, or --ignore-collations`)),
   ]);
   const named = (what: string, names: readonly string[]): string[] =>
     names.length === 0 ? [] : [`${what}: ${names.join(', ')}`];
@@ -91,12 +71,15 @@ export async function surveySource(connection: string, options: SurveyOptions): 
           `the source has PostgreSQL ${major.postgresMajor}.${minor}, which is newer than ${install.version} here`,
         ]
       : []),
-    ...collations.map((text) => `${text}: REINDEX in each branch, and after a promotion`),
-    ...named('unlogged tables and sequences are not in the WAL, and are empty here', found.unlogged),
-    ...named('foreign servers of a branch connect to the same hosts as those of the source', foreign),
-    ...found.notes.filter((note) => note.startsWith('database ')),
+    ...orders.map((text) => `${text}: REINDEX in each branch, and after a promotion`),
+    ...named('unlogged tables and sequences are not in the WAL, and are empty here', survey.unlogged),
+    ...named(
+      'foreign servers of a branch connect to the same hosts as those of the source',
+      found.foreignServers,
+    ),
+    ...found.warnings,
   ];
-  return { major, superuser: server.superuser, tablespaces: found.tablespaces, warnings };
+  return { major, superuser, tablespaces: survey.tablespaces, running, warnings };
 }
 
 async function describe(client: pg.Client): Promise<{ server: Server; major: Major }> {
@@ -115,18 +98,6 @@ export function synchronousObstacles(standbyNames: string): string[] {
   return [
     `with synchronous_standby_names = '${standbyNames}' its commits could wait for us: list its standbys by name`,
   ];
-}
-
-/** A text index is ordered by the source's library, and another version may not find its rows. */
-async function otherCollations(install: PgInstall, locales: ReadonlyMap<string, string>): Promise<string[]> {
-  if (locales.size === 0) return [];
-  const { collations } = await inventoryOf(install, [...locales.keys()]);
-  return [...locales]
-    .filter(([locale, version]) => collations[locale] !== version)
-    .map(([locale, version]) => {
-      const here = collations[locale] ?? 'does not exist';
-      return `locale "${locale.replace(LIBC_LOCALE, '')}" has version ${version} there, but ${here} here`;
-    });
 }
 
 /** Throws FOLLOW_OBSTACLE unless the list is empty. */

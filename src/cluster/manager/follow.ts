@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import type { FollowStatus } from '../../compute/control/status.js';
 import { parseLsn } from '../../engine/lsn.js';
 import type { FirstCopyOptions } from '../follow/first-copy.js';
-import type { Promoted } from '../follow/mode-change.js';
+import type { Promoted, PromotionCheck } from '../follow/mode-change.js';
 import type { Rewound } from '../follow/rewind.js';
 import type { SourceOptions } from '../follow/source-url.js';
 import { begin, type Operation, type OperationOptions, type Scope } from './operation.js';
@@ -61,7 +61,13 @@ export class Follow {
     return (await import('../follow/start-stop.js')).stopFollowing(root, timeoutMs);
   }
 
-  /** Makes main writable. Throws FOLLOW_INCOMPLETE if that could lose transactions. */
+  /** Checks, while the source still runs, that main would work after a promotion. Throws FOLLOW_OBSTACLE if not. */
+  async checkPromotion(options: OperationOptions = {}): Promise<PromotionCheck> {
+    const { root, timeoutMs } = await this.begin(options);
+    return (await import('../follow/mode-change.js')).rehearsePromotion(root, timeoutMs);
+  }
+
+  /** Makes main writable. Throws FOLLOW_INCOMPLETE if that could lose transactions, and as checkPromotion(). */
   async promote(options: FollowPromoteOptions = {}): Promise<Promoted> {
     const { root, timeoutMs } = await this.begin(options);
     const { force = false, createsSlot = false } = options;

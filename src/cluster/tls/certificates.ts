@@ -131,6 +131,21 @@ export class CertificateAuthority {
   }
 }
 
+/** Returns a certificate and its key as PEM, for a server whose clients want encryption and do not verify it. */
+export async function selfSigned(): Promise<string> {
+  const x509 = await library();
+  const keys = await newKeys();
+  const certificate = await x509.X509CertificateGenerator.createSelfSigned({
+    name: 'CN=OpenAurora',
+    notBefore: new Date(Date.now() - EARLY_MS),
+    notAfter: new Date(Date.now() + CA_DAYS * DAY_MS),
+    serialNumber: serial(),
+    signingAlgorithm: KEY,
+    keys,
+  });
+  return `${certificate.toString('pem')}\n${await privatePem(keys.privateKey)}`;
+}
+
 /**
  * Returns the paths of a member's files in a CA's directory. Key and certificate share one, so a renewal is
  * one rename.

@@ -43,8 +43,10 @@ export interface Controlled {
     restart(): Promise<void>;
     /** Removes this host's source, and ends the stream. */
     forget(): Promise<void>;
-    /** Begins to make the volume writable; does not wait for the primary. */
-    promote(terms: PromotionTerms, keepsSlot: boolean): Promise<void>;
+    /** Begins to make the volume writable; does not wait for the primary. Returns lines for the user. */
+    promote(terms: PromotionTerms, keepsSlot: boolean): Promise<string[]>;
+    /** Makes those checks of a promotion that do not need the source to be stopped. Returns lines for the user. */
+    check(): Promise<string[]>;
     /** Begins to stop the primary, after which the volume follows; does not wait. */
     demote(): Promise<void>;
   };
@@ -70,7 +72,7 @@ const CONNECTIONS_MAX = 64;
  * The daemon's HTTP server. The control socket, which is protected by its directory's mode of 0700, serves
  * GET /status, /activity, /unlogged?limit=&ms=, /inventory?major=&locale=, POST /suspend, /suspend-after?ms=, /stop?mode=, /reload?from=LSN,
  * /promote, /handover?to=, /follow, /forget?name=, /source/restart, /source/forget,
- * /source/promote?force&after=LSN&slot, /source/demote. Both the socket and an optional TCP port serve GET /metrics
+ * /source/promote?force&after=LSN&slot, /source/check, /source/demote. Both the socket and an optional TCP port serve GET /metrics
  * and /healthz.
  */
 export class ControlServer {
@@ -212,9 +214,10 @@ export class ControlServer {
     if (source && route === 'POST /source/promote') {
       const asked = new URLSearchParams(query);
       const after = asked.has('after') ? parseLsn(asked.get('after')!) : null;
-      await source.promote({ force: asked.has('force'), after }, asked.has('slot'));
-      return json(200, {});
+      const notice = await source.promote({ force: asked.has('force'), after }, asked.has('slot'));
+      return json(200, { notice });
     }
+    if (source && route === 'POST /source/check') return json(200, { notice: await source.check() });
     const order = (['restart', 'forget', 'demote'] as const).find((one) => route === `POST /source/${one}`);
     if (source && order) {
       await source[order]();

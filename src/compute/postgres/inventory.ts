@@ -1,9 +1,10 @@
 /** What an installation of PostgreSQL has, as far as a database that is to run on it may depend on that. */
 import { execFile } from 'node:child_process';
-import { promises as fs } from 'node:fs';
+import { existsSync, promises as fs } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
+import { DbError } from '../../engine/errors.js';
 import { runInitdb } from './initdb.js';
 import { giveTo, serverCommand, type PgInstall } from './install.js';
 
@@ -28,9 +29,14 @@ begin
   for locale in select json_array_elements_text(pg_read_file('locales.json')::json) loop
     n := n + 1;
     begin
-      execute format('create collation c%s (provider = %s, locale = %L)', n,
-        case when starts_with(locale, '${LIBC_LOCALE}') then 'libc' else 'icu' end,
-        regexp_replace(locale, '^${LIBC_LOCALE}', ''));
+      if starts_with(locale, '${LIBC_LOCALE}') then
+        -- CREATE COLLATION would refuse a locale of another encoding than this database's.
+        perform set_config('lc_time', substr(locale, ${LIBC_LOCALE.length + 1}), true);
+        execute format('create collation c%s (provider = libc, locale = %L)', n, 'C');
+        update pg_collation set collcollate = current_setting('lc_time') where collname = 'c' || n;
+      else
+        execute format('create collation c%s (provider = icu, locale = %L)', n, locale);
+      end if;
       versions := versions ||
         jsonb_build_object(locale, coalesce(pg_collation_actual_version(('c' || n)::regcollation), ''));
     exception when invalid_parameter_value or feature_not_supported then null;
@@ -45,13 +51,29 @@ end $$`;
 
 /** Asks a temporary cluster. Throws CLUSTER_INITDB, and if its server fails. */
 export async function inventoryOf(install: PgInstall, locales: readonly string[]): Promise<Inventory> {
+  const { directory, extensions, collations } = await askCluster(install, locales);
+  const libraries = (await fs.readdir(directory)).map(libraryName);
+  return { version: install.version, extensions, libraries, collations };
+}
+
+/** The directory that $libdir stands for. Throws as inventoryOf(). */
+export async function libraryDirectory(install: PgInstall): Promise<string> {
+  const program = path.join(install.bindir, 'pg_config');
+  if (!existsSync(program)) return (await askCluster(install, [])).directory;
+  return (await promisify(execFile)(program, ['--pkglibdir'])).stdout.trim();
+}
+
+type Answer = Pick<Inventory, 'extensions' | 'collations'> & { readonly directory: string };
+
+async function askCluster(install: PgInstall, locales: readonly string[]): Promise<Answer> {
   const dataDir = await fs.mkdtemp(path.join(os.tmpdir(), 'aurora-inventory-'));
   try {
     await giveTo(install, dataDir);
     await runInitdb(install, dataDir, ['--no-sync', '--no-locale', '--encoding=UTF8', '--auth=reject']);
     await fs.writeFile(path.join(dataDir, 'locales.json'), JSON.stringify(locales), { mode: 0o600 });
     await giveTo(install, path.join(dataDir, 'locales.json'));
-    const args = ['--single', '-j', '-F', '-D', dataDir, '-c', 'exit_on_error=on', 'postgres'];
+    // Not with exit_on_error, which would also end it at the errors that the script catches.
+    const args = ['--single', '-j', '-F', '-D', dataDir, 'postgres'];
     const server = serverCommand(install, args, {});
     const running = promisify(execFile)(server.file, server.args, {
       ...server.options,
@@ -59,11 +81,11 @@ export async function inventoryOf(install: PgInstall, locales: readonly string[]
       timeout: QUERY_MS,
     });
     running.child.stdin!.on('error', () => undefined).end(SCRIPT); // its exit status says why it stopped reading
-    await running;
-    const text = await fs.readFile(path.join(dataDir, 'inventory.json'), 'utf8');
-    const { directory, extensions, collations } = JSON.parse(text) as Inventory & { directory: string };
-    const libraries = (await fs.readdir(directory)).map(libraryName);
-    return { version: install.version, extensions, libraries, collations };
+    const { stderr } = await running;
+    const answer = path.join(dataDir, 'inventory.json');
+    if (existsSync(answer)) return JSON.parse(await fs.readFile(answer, 'utf8')) as Answer;
+    const why = /ERROR: +(.*)/.exec(stderr)?.[1] ?? stderr.trim();
+    throw new DbError('CLUSTER_INITDB', `could not examine PostgreSQL in ${install.bindir}: ${why}`);
   } finally {
     await fs.rm(dataDir, { recursive: true, force: true });
   }

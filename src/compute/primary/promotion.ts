@@ -4,6 +4,7 @@
  */
 import { encodeSlots, FORMER_SOURCE_SLOT, physicalSlot, SLOTS_FILE } from '../../engine/control/slots.js';
 import { fileMessageRecord } from '../../engine/copies/inherited.js';
+import { loginRecords } from '../../engine/copies/superuser.js';
 import { historyFile, nextTimeline, timelineOf } from '../../engine/copies/timeline.js';
 import { formatLsn } from '../../engine/lsn.js';
 import { modeSince } from '../../engine/quorum/index.js';
@@ -12,6 +13,7 @@ import { anyApplied } from '../nodes/waits.js';
 import { readSource, writeSource } from '../replication/source.js';
 import type { RunContext } from '../run/context.js';
 import { readContents } from '../run/data-dir.js';
+import { keptParameters } from '../settings/kept-parameters.js';
 import { readLocalFiles, recordsOfOwnUse, removeLocalFiles } from '../settings/local-files.js';
 import type { BegunEpoch } from './epoch.js';
 import { writeOn } from './write-on.js';
@@ -36,8 +38,12 @@ export async function completePromotion(context: RunContext, epoch: BegunEpoch):
       historyFile(timeline),
       { name: SLOTS_FILE, content: encodeSlots(volumeId, slots, state.segmentSize) },
     ];
+    const own = { files: frame.files, local: await readLocalFiles(followDir) };
+    const { local } = await keptParameters(state.parameters, own, secret);
     const records = [
-      ...(await recordsOfOwnUse(copy, await readLocalFiles(followDir), secret)),
+      // Only a forced promotion gets here with a superuser that cannot log in.
+      ...(await loginRecords(copy.catalogs, config.superuser)),
+      ...(await recordsOfOwnUse(copy, local, secret)),
       ...files.map((file) => fileMessageRecord(secret, file)),
     ];
     await writer.committed(writeOn(epoch, records, timeline.id).point.lsn, electTimeoutMs);
