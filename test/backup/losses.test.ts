@@ -123,8 +123,30 @@ describe('when the backup destination loses objects,', function () {
     await flipBit(segment);
   });
 
+  it('check fails after old objects are removed, and the next base backup is complete', async () => {
+    assert.equal((await checkBackups(root)).backup?.problem, null);
+    const [pack] = await files(/packs\/.*\.gz/);
+    for (const file of [pack!, ...(await files(/(wals|tail)\/.*\.gz/))]) await fs.rm(file);
+    const since = Date.now();
+    const { status, stdout } = await aurora(['backup', 'check', '-D', root]);
+    assert.equal(status, 1);
+    assert.match(
+      stdout,
+      /no base backup is complete; base backup \S+ cannot be restored: there is no packs\//,
+    );
+    const id = await baseSince(since);
+    await fs.rm((await files(/volume\.json/))[0]!);
+    await assert.rejects(configureBackup(root, { passphrase: 'wrong' }), /another passphrase/);
+    const whole = await restorable(await openCatalog(`file://${place}`, passphrase));
+    assert.deepEqual(
+      whole.map(({ base }) => base.id),
+      [id],
+    );
+    assert.equal((await checkBackups(root)).backup?.problem, null);
+  });
+
   it('a base backup that lacks blocks fails verify, a restore uses the one before, and it is replaced', async () => {
-    const sound = await baseSince((await startBase(root)).baseAfterMs);
+    const sound = await baseSince(0);
     await cluster.sql('insert into item select generate_series(1, 1000)');
     const end = await writeSegment();
     await archived(end);
@@ -158,29 +180,6 @@ describe('when the backup destination loses objects,', function () {
     await checkBackups(root);
     await baseSince(since);
     assert.equal((await aurora(['backup', 'verify', '-D', root])).status, 0);
-    await store.delete(manifestName(short.id));
-  });
-
-  it('check fails after old objects are removed, and the next base backup is complete', async () => {
-    assert.equal((await checkBackups(root)).backup?.problem, null);
-    const [pack] = await files(/packs\/.*\.gz/);
-    for (const file of [pack!, ...(await files(/(wals|tail)\/.*\.gz/))]) await fs.rm(file);
-    const since = Date.now();
-    const { status, stdout } = await aurora(['backup', 'check', '-D', root]);
-    assert.equal(status, 1);
-    assert.match(
-      stdout,
-      /no base backup is complete; base backup \S+ cannot be restored: there is no packs\//,
-    );
-    const id = await baseSince(since);
-    await fs.rm((await files(/volume\.json/))[0]!);
-    await assert.rejects(configureBackup(root, { passphrase: 'wrong' }), /another passphrase/);
-    const whole = await restorable(await openCatalog(`file://${place}`, passphrase));
-    assert.deepEqual(
-      whole.map(({ base }) => base.id),
-      [id],
-    );
-    assert.equal((await checkBackups(root)).backup?.problem, null);
   });
 
   it('nothing is written to an unmounted directory, and the archive has no gap afterwards', async () => {
