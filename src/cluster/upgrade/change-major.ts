@@ -7,6 +7,7 @@ import { lsn, type Lsn } from '../../engine/lsn.js';
 import { XLOG_SWITCH } from '../../engine/wal/format.js';
 import { Rmgr } from '../../engine/wal/types.js';
 import { encodeRecord, placeRecord } from '../../engine/wal/writer.js';
+import { unlessAborted } from '../../net/time/waiting.js';
 
 /** The most WAL that is sent before some of it is committed. */
 const AHEAD_BYTES = 4 * 1024 * 1024;
@@ -26,10 +27,14 @@ export async function changeMajor(
   const state = structuredClone(epoch.state);
   passRecords(state, epoch.recoveryLsn, epoch.point.checkpoint.bytes);
   const send = (bytes: Buffer): void => writer.sendLog(writer.endLsn, bytes);
+  const commit = async (): Promise<void> => {
+    signal.throwIfAborted();
+    await unlessAborted(writer.committed(writer.endLsn, timeoutMs), signal);
+  };
   for await (const record of records) {
     signal.throwIfAborted();
     send(appendRecord(state, writer.endLsn, record).bytes);
-    if (writer.uncommittedBytes > AHEAD_BYTES) await writer.committed(writer.endLsn, timeoutMs);
+    if (writer.uncommittedBytes > AHEAD_BYTES) await commit();
   }
   const change = majorChangeRecord(state, control);
   const end = { rmid: Rmgr.XLOG, info: XLOG_SWITCH, xid: 0, mainData: Buffer.alloc(0) };
@@ -43,6 +48,6 @@ export async function changeMajor(
   while (writer.endLsn < next) send(ZEROS.subarray(0, next - writer.endLsn));
   const changed = { ...state, lastRecordLsn: placed.startLsn, postgresMajor: control.postgresMajor };
   send(appendRecord(changed, next, change).bytes);
-  await writer.committed(writer.endLsn, timeoutMs);
+  await commit();
   return writer.endLsn;
 }

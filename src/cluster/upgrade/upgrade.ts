@@ -32,6 +32,7 @@ import { assertNotFollowing } from '../status/mode.js';
 import { ASK_TIMEOUT_MS, withNodes } from '../status/node-clients.js';
 import type { UpgradeCaution } from './cautions.js';
 import { optionObstacles } from './compute-settings.js';
+import { whileDisksHaveRoom } from './disk-watch.js';
 import { askOtherHosts } from './hosts.js';
 import { assertNoObstacles } from './obstacles.js';
 import { volumeUpgrade, type VolumeUpgradeOptions } from './upgrade-volume.js';
@@ -100,18 +101,21 @@ export function upgradeMain(options: UpgradeOptions): Promise<Upgraded> {
     const cautions: UpgradeCaution[] = [];
     const makeBranch = async (purpose: 'rehearsal' | 'main'): Promise<Branch> => {
       const step = (line: string): void => progress(`  ${line}`);
-      const { branch } = await createAndSetUp({
-        root: home,
-        name,
-        from: { name: MAIN, moment: null },
-        expiresAt: new Date(Date.now() + LIFETIME_MS),
-        initSql: null,
-        initSqlSignal: undefined,
-        upgrade: await volumeUpgrade({ ...options, purpose, cautions, progress: step }),
-        timeoutMs,
-        cancellation: stop,
-        progress: warn,
-      });
+      const upgrade = await volumeUpgrade({ ...options, purpose, cautions, progress: step });
+      const { branch } = await whileDisksHaveRoom(home, stop, (cancellation) =>
+        createAndSetUp({
+          root: home,
+          name,
+          from: { name: MAIN, moment: null },
+          expiresAt: new Date(Date.now() + LIFETIME_MS),
+          initSql: null,
+          initSqlSignal: undefined,
+          upgrade,
+          timeoutMs,
+          cancellation,
+          progress: warn,
+        }),
+      );
       return branch;
     };
     await record(home, { branch: name, running: [] });
@@ -185,7 +189,9 @@ function withCluster(
           return result;
         } catch (err) {
           await recover(cluster, options).catch((again: unknown) =>
-            warn(`warning: run the command again to clean up after it: ${errorMessage(again)}`),
+            warn(
+              `warning: main may be stopped; "aurora start" starts it, and cleans up: ${errorMessage(again)}`,
+            ),
           );
           throw err;
         }
