@@ -106,7 +106,14 @@ describe(`e2e: a varied cluster of PostgreSQL ${OLD}`, function () {
   }
 
   before(async () => {
-    const initdbArgs = ['--locale=C', '--encoding=LATIN1', '-c', 'max_replication_slots=12'];
+    const initdbArgs = [
+      '--locale=C',
+      '--encoding=LATIN1',
+      '-c',
+      'max_replication_slots=12',
+      '-c',
+      'autovacuum=off',
+    ];
     cluster = await TestCluster.start({ postgresMajor: OLD, storageNodes: 1, initdbArgs });
     rig = await MembersRig.of(cluster);
     firstXid = Number(await valueOn(cluster, 'select pg_current_xact_id()'));
@@ -148,7 +155,7 @@ describe(`e2e: a varied cluster of PostgreSQL ${OLD}`, function () {
 
     const script = `${cluster.root}/init.sql`;
     await writeFile(script, 'select 1;');
-    const masked = await run('branch', 'create', 'masked', '--no-start', '--init-sql', script);
+    const masked = await run('branch', 'create', 'masked', '--no-compute', '--init-sql', script);
     assert.equal(masked.status, 0, masked.stderr);
     assert.doesNotMatch(masked.stderr, /no statistics/);
     await rig.aurora('branch', 'delete', 'masked');
