@@ -393,7 +393,7 @@ describe('a cluster whose source goes wrong', function () {
     const url = `host=${first.socketDir},${second.socketDir} user=postgres`;
     await assert.rejects(follow(cluster, url), { code: 'FOLLOW_DIVERGED' });
     assert.equal((await cluster.manager.follow.status()).state, 'failed');
-    assert.deepEqual(await ourSlots(second), []);
+    assert.equal((await ourSlots(second)).length, 1, 'the rewind needs its WAL');
     await follow(cluster, url, { rewinds: true });
     await assertFollows(second, cluster);
     assert.deepEqual(await cluster.sql("select from t where s = 'lost'"), []);

@@ -4,7 +4,7 @@ import { findPostgres, type FindOptions } from '../../compute/postgres/install.j
 import { needsOfSetting } from '../../compute/postgres/needs.js';
 import { openSession } from '../../compute/settings/source-session.js';
 import { runningSettings, type RunningSettings } from '../../compute/settings/source-settings.js';
-import { FOLLOWER_NAME } from '../../compute/replication/source.js';
+import { mayWaitForFollower } from '../../compute/replication/source.js';
 import { DbError } from '../../engine/errors.js';
 import { MAJORS_TEXT, majorWith, type Major } from '../../engine/majors.js';
 import { examineServer } from '../create/import-survey.js';
@@ -93,8 +93,7 @@ async function describe(client: pg.Client): Promise<{ server: Server; major: Maj
 
 /** PostgreSQL must not be able to choose the follower as a synchronous standby. */
 export function synchronousObstacles(standbyNames: string): string[] {
-  const names = standbyNames.toLowerCase().split(/[\s,()"]+/);
-  if (!names.includes('*') && !names.includes(FOLLOWER_NAME)) return [];
+  if (!mayWaitForFollower(standbyNames)) return [];
   return [
     `with synchronous_standby_names = '${standbyNames}' its commits could wait for us: list its standbys by name`,
   ];
