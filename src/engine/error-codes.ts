@@ -115,6 +115,7 @@ export const ERROR_CODES = {
     IMPORT_NOT_A_BACKUP: 'The directory is not a complete base backup.',
     IMPORT_NOT_A_CLUSTER: 'The source is not a usable PostgreSQL data directory.',
     IMPORT_NOT_CLEAN: 'The source was not shut down cleanly, or is a backup or a standby.',
+    IMPORT_OBSTACLE: 'This host lacks a locale or library of the source, or its superuser cannot log in.',
     IMPORT_RUNNING: 'A server may be running in the source, or its files have changed.',
     IMPORT_SETTINGS: "The source's configuration files are missing or cannot be used.",
     IMPORT_SUPERUSER: "The source's superuser cannot be determined from its files.",

@@ -67,7 +67,8 @@ describe('the recipes for following a PostgreSQL server', function () {
 
   before(async () => {
     source = await startFollowedServer({}, PREPARE);
-    await source.sql(CUSTOMERS);
+    await source.sql('create database shop');
+    for (const database of ['postgres', 'shop']) await source.sql(CUSTOMERS, database);
     const { runAs, bindir } = source.install;
     const AS_POSTGRES = runAs ? `setpriv --reuid ${runAs.uid} --regid ${runAs.gid} --clear-groups` : '';
     env = { SOURCE: source.url, OLD_DATA: source.dataDir, BINDIR: bindir, AS_POSTGRES };
@@ -83,9 +84,9 @@ describe('the recipes for following a PostgreSQL server', function () {
     assert.match(said, /^following localhost:\d+: streaming, /m);
     assert.match(said, /^note: the data is [\d.]+ s behind localhost:\d+$/m);
     assert.doesNotMatch(said, /warning/);
-    const query = `AURORA_HOME=./copy aurora psql --branch pr-42 -Atc 'select email from customer' postgres`;
+    const query = `AURORA_HOME=./copy aurora psql --branch pr-42 -Atc 'select email from customer' shop`;
     assert.equal(await shell(query, cluster, env), '1@example.org\n');
-    assert.deepEqual(await source.sql('select email from customer'), [{ email: 'a@real.example' }]);
+    assert.deepEqual(await source.sql('select email from customer', 'shop'), [{ email: 'a@real.example' }]);
     assert.equal((await slots()).length, 1);
     await shell(stop!, cluster, env);
     assert.deepEqual(await slots(), []);
@@ -94,7 +95,7 @@ describe('the recipes for following a PostgreSQL server', function () {
   it('move a database in, with the old server as a standby', async () => {
     cluster = await placeAs('new');
     const [start, cutOver, wayBack] = blocksUnder('Moving in');
-    await shell(start!, cluster, env);
+    assert.doesNotMatch(await shell(start!, cluster, env), /warning/);
     cluster.poll();
     await source.sql('insert into customer values (2)');
     assert.match(await shell(cutOver!, cluster, env), /^main is writable; .* whose last commit is of 2/m);

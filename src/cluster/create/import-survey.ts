@@ -79,7 +79,7 @@ export function hasSignedChar(platform: string): boolean {
   return !/\b(aarch64|arm|powerpc|ppc|s390|riscv)/.test(platform) || /apple|windows|msvc/i.test(platform);
 }
 
-/** Returns warnings. Throws IMPORT_SETTINGS. */
+/** Returns warnings. Throws IMPORT_OBSTACLE. */
 export async function assertImportable(
   install: PgInstall,
   source: Pick<SourceCluster, 'dataDir' | 'directories' | 'control'>,
@@ -88,7 +88,7 @@ export async function assertImportable(
   const { obstacles, orders, warnings } = await checkDirectoryNeeds(install, source.dataDir, superuser);
   if (obstacles.length > 0)
     throw refusal(
-      'IMPORT_SETTINGS',
+      'IMPORT_OBSTACLE',
       `cannot import ${source.dataDir}:${obstacles.map((line) => `\n  - ${line}`).join('')}`,
       'Correct it on this host or in the original, and import again.',
     );

@@ -10,20 +10,6 @@ import { withWriter, type Writer } from '../status/writer.js';
 
 const POLL_MS = 50;
 
-/** Sends an order as soon as the writer is ready for it. Returns its epoch. Throws the writer's refusal. */
-export async function orderWriter(root: string, path: string, timeoutMs: number): Promise<number> {
-  return awaitWriter(root, timeoutMs, 'the compute is not ready', async ({ epoch }, writer) => {
-    if (epoch === null) return null;
-    try {
-      await writer.order(path, timeoutMs);
-      return epoch;
-    } catch (err) {
-      if (isDbError(err, 'COMPUTE_NOT_READY')) return null;
-      throw err;
-    }
-  });
-}
-
 /** Asks until `result` is not null. `late` begins the message of CLUSTER_TIMEOUT. Also throws CLUSTER_NOT_RUNNING. */
 export async function awaitWriter<T>(
   root: string,
