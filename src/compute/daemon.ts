@@ -48,6 +48,7 @@ import { PrimaryRun } from './primary/run.js';
 import { untilStopped } from '../net/time/waiting.js';
 import { postgresOf } from './postgres/install.js';
 import { inventoryOf } from './postgres/inventory.js';
+import { refusalOf } from './settings/refusal.js';
 import { type RunContext, knownQuorum } from './run/context.js';
 import { makeContext } from './run/make-context.js';
 import type { Activator } from './sleep/activator.js';
@@ -158,7 +159,9 @@ export class ComputeDaemon {
           inventory: async (major, icuLocales) => {
             const { postgresMajor } = requestedMajor(major);
             const programs = { ...config, postgresMajor, pgBindir: bindirFor(config, postgresMajor) };
-            return inventoryOf(await postgresOf(programs, { mayFetch: false }), icuLocales);
+            const install = await postgresOf(programs, { mayFetch: false });
+            const refusal = await refusalOf(install, config.settings);
+            return { ...(await inventoryOf(install, icuLocales)), refusal };
           },
           source: {
             restart: async () => daemon.following?.follower.restart(),
