@@ -65,7 +65,6 @@ const CAUTIONS = {
   ],
   'words reindex': ['public.by_place', 'public.by_trigram', 'public.by_word', 'public.if_word'],
   'words text-search-values': ['public.city.words'],
-  'work extended-statistics': ['shop.item'],
 };
 /** The catalog rows of the objects above. */
 const NAMED = /lost_|texticlike|pg_catalog\.german|^pg_class: routines|pg_signal_backend/;
