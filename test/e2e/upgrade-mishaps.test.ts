@@ -3,11 +3,14 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { promises as fs } from 'node:fs';
 import path from 'node:path';
+import { aurora } from '../commands/cli.js';
 import { credentials, giveTo } from '../../src/compute/postgres/install.js';
+import { withEnvironment } from '../helpers/storage-settings.js';
 import { eventually, PATIENCE_MS, TestCluster, type TestClusterOptions } from '../helpers/cluster.js';
 import { testPostgres } from '../helpers/major.js';
 import { MembersRig } from '../helpers/members-rig.js';
 import { startPlainPostgres, type PlainPostgres } from '../helpers/plain-postgres.js';
+import { SmallDisk } from '../helpers/small-disk.js';
 import { settled } from '../helpers/spread.js';
 import { dataSteps } from '../helpers/sql-data.js';
 import { schemaSteps } from '../helpers/sql-schema.js';
@@ -83,6 +86,37 @@ describe('e2e: an upgrade', function () {
     await rig.aurora('upgrade', '--undo');
     assert.equal(await majorOn(main), OLD);
     await assertWhole(main, dump);
+  });
+
+  it('that meets a full disk says so, and starts main again', async () => {
+    const main = (cluster = await TestCluster.create({ postgresMajor: OLD, storageNodes: 1 }));
+    const { id, dir } = main.storageNodes[0]!;
+    const disk = await SmallDisk.create(dir, main.root, 400);
+    try {
+      await withEnvironment(disk.environment, () => main.startStorage(id));
+      await main.start();
+      let said = '';
+      const { status, stderr } = await aurora(UPGRADE, {
+        env: { AURORA_HOME: main.layout.root },
+        started: (child) =>
+          child.stdout!.on('data', (text: unknown) => {
+            if (/stopping the server[^]*running pg_upgrade/.test((said += String(text)))) disk.fill();
+          }),
+      });
+      assert.equal(status, 1);
+      assert.match(stderr, /error: the disk of storage node \w+ is full/);
+      disk.empty();
+      await eventually('main runs', () =>
+        majorOn(main).then(
+          (major) => major === OLD,
+          () => false,
+        ),
+      );
+    } finally {
+      disk.empty();
+      await main.stop('immediate');
+      disk.destroy();
+    }
   });
 
   it('of a spread cluster is whole, also after a node is replaced', async () => {
