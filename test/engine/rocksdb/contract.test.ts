@@ -16,6 +16,8 @@ import fc from 'fast-check';
 import { isDbError } from '../../../src/engine/errors.js';
 import { AFTER_LAST_KEY, FIRST_KEY } from '../../../src/engine/pages/rocksdb/binding.js';
 import type { Rocks } from '../../../src/engine/pages/rows/rocks.js';
+import { finish } from '../../../src/engine/pages/rows/scan.js';
+import { eventually, PATIENCE_MS } from '../../helpers/cluster.js';
 import { unpack } from '../../helpers/stored-cluster.js';
 import { THOROUGH } from '../../helpers/thorough.js';
 import { content, fill, key, numbers, rethrow, scratchForEach, value, writeAndBeKilled } from './bindings.js';
@@ -119,6 +121,25 @@ describe('RocksDB', () => {
     }
     assert.deepEqual(scratch.faults, []);
   }).timeout(600_000);
+
+  for (const how of ['deleted', 'purged'])
+    it(`frees the space of ${how} rows although it was closed before their compaction`, async () => {
+      const db = await open();
+      const bytes = (): number => Number(db.property('rocksdb.live-blob-file-size'));
+      fill(db, 0, 10_000);
+      await db.flush();
+      const before = bytes();
+      if (how === 'purged') db.reclaimPurged(finish(db.purgeInSteps(key(10), key(10_000))));
+      else {
+        db.deleteRange(key(10), key(10_000));
+        // Most of the rows, so that the rest would not be worth a compaction.
+        for (let turn = 0; turn < 70; turn++) await nextTurn();
+      }
+      await db.openAgain(null);
+      await eventually('the space is free', () => bytes() < before / 10);
+      assert.deepEqual(content(db), numbers(0, 10));
+      assert.deepEqual(scratch.faults, []);
+    }).timeout(2 * PATIENCE_MS);
 
   it('is emptied but for its first keys, and filled again', async () => {
     const db = await open();

@@ -40,7 +40,9 @@ export class HiddenRanges {
     private readonly onError: (err: unknown) => void,
   ) {
     const stored = records.read(Buffer.alloc(0), AFTER_LAST_KEY, UNLIMITED, UNLIMITED, 'check').rows;
-    for (let i = 0; i < stored.length; i += 2) this.ranges.push(newRange(stored[i]!, stored[i + 1]!));
+    // Any number of their rows may have been deleted before the store was closed, so all of them are compacted.
+    for (let i = 0; i < stored.length; i += 2)
+      this.ranges.push({ ...newRange(stored[i]!, stored[i + 1]!), deleted: COMPACT_ROWS });
     this.work();
   }
 

@@ -20,26 +20,36 @@ const SMALL_BYTES = 1024 * 1024 * 1024;
 const GARBAGE_SHARE = 1 / 2;
 const GARBAGE_BYTES_MIN = 16 * 1024 * 1024;
 
+/** The count of deleted rows, in the second family. It lies beyond the keys that HiddenRanges reads there. */
+const DELETED_KEY = Buffer.concat([AFTER_LAST_KEY, Buffer.from('deleted')]);
+
 /** A rewrite occupies a thread of libuv's pool, which the WAL needs too. So the small stores of a process take turns. */
 let isShrinking = false;
 
 export class Rewriter {
-  private deletedRows = 0;
+  /** Stored in `records` until a rewrite has freed their space. */
+  private deletedRows: number;
   private isWorking = false;
   private isStopped = false;
 
   constructor(
     private readonly rows: Family,
+    private readonly records: Family,
     private readonly dir: string,
     private readonly onError: (err: unknown) => void,
-  ) {}
+  ) {
+    this.deletedRows = records.get(DELETED_KEY)?.readDoubleLE() ?? 0;
+    if (this.deletedRows > 0) this.start();
+  }
 
   /** Counts deleted rows, and rewrites the store once they are enough. */
   deleted(rows: number): void {
-    this.deletedRows += rows;
-    if (this.isWorking) return;
-    this.isWorking = true;
-    this.work().catch(this.failed);
+    try {
+      this.count(rows);
+      this.start();
+    } catch (err) {
+      this.failed(err);
+    }
   }
 
   /** Rewrites a small store with much garbage. If that is not possible now, the next flush tries again. */
@@ -55,6 +65,19 @@ export class Rewriter {
 
   stop(): void {
     this.isStopped = true;
+  }
+
+  private count(rows: number): void {
+    const value = Buffer.alloc(8);
+    value.writeDoubleLE(this.deletedRows + rows);
+    this.records.write((transaction) => transaction.putSync(DELETED_KEY, value));
+    this.deletedRows += rows;
+  }
+
+  private start(): void {
+    if (this.isWorking) return;
+    this.isWorking = true;
+    this.work().catch(this.failed);
   }
 
   private readonly failed = (err: unknown): void => {
@@ -75,11 +98,11 @@ export class Rewriter {
       while (!this.isStopped && this.deletedRows * ROWS_PER_DELETED > rows.count('estimate-num-keys')) {
         const kept = rows.count('estimate-num-keys');
         const { live, garbage } = rows.bytes;
-        const liveBytes = ((live + garbage) * kept) / (kept + this.deletedRows);
-        this.deletedRows = 0;
-        if ((await this.rewrite(liveBytes)) || this.isStopped) continue;
+        const { deletedRows } = this;
+        const isRewritten = await this.rewrite(((live + garbage) * kept) / (kept + deletedRows));
         // Without space for a rewrite, an ordinary compaction still frees the rows that are not in blob files.
-        await rows.compact(FIRST_KEY, AFTER_LAST_KEY, false);
+        if (!isRewritten && !this.isStopped) await rows.compact(FIRST_KEY, AFTER_LAST_KEY, false);
+        if (!this.isStopped) this.count(-deletedRows);
       }
     } finally {
       this.isWorking = false;

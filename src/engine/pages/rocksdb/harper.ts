@@ -219,7 +219,7 @@ class HarperStore implements NativeStore {
       const [rows, records] = families as [Family, Family];
       const onError = (err: unknown): void => options.onError(err);
       const hidden = new HiddenRanges(rows, records, onError);
-      this.opened = { rows, records, hidden, rewriter: new Rewriter(rows, dir, onError) };
+      this.opened = { rows, records, hidden, rewriter: new Rewriter(rows, records, dir, onError) };
     } catch (err) {
       this.release(families);
       throw err;
