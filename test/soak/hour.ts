@@ -2,7 +2,7 @@
  * npm run soak -- hour: an hour of updates at a steady rate, in which the backup destination is down. The disk
  * use of the storage nodes must level off, no commit may wait for the archive, and once the destination is
  * back everything is in it: it is restored from there, and compared. MINUTES (60) that the destination is
- * down, RATE (60) in transactions a second, SCALE (1). Prints the curve as Markdown.
+ * down, RATE (60) in transactions a second, SCALE (10). MINUTES=6 RATE=600 writes as much in less time. Prints the curve as Markdown.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openCatalog, restorable } from '../../src/archive/catalog.js';
@@ -19,11 +19,10 @@ import { withStorageSettings } from '../helpers/storage-settings.js';
 const MIB = 1024 * 1024;
 const minutes = Number(process.env['MINUTES'] ?? 60);
 const rate = Number(process.env['RATE'] ?? 60);
-/** A page's deltas stay until it has dozens of them, so only pages that change that often early in the run level off. */
-const scale = Number(process.env['SCALE'] ?? 1);
+const scale = Number(process.env['SCALE'] ?? 10);
 /** Time of load before the backup destination goes down, and after it has come back. */
-const AROUND_MS = 3 * 60_000;
-const NOTE_MS = Math.max(60_000, (minutes * 60_000) / 12);
+const AROUND_MS = (minutes * 60_000) / 20;
+const NOTE_MS = (minutes * 60_000) / 12;
 const SLOW_MS = 1000;
 const LAG_BYTES = 64 * MIB;
 /** Small beside what an hour writes, so that there is something to level off. */
@@ -142,9 +141,9 @@ try {
   if (JSON.stringify(ours) !== JSON.stringify(theirs) || ours!['a'] !== ours!['h'])
     throw new Error(`restored: ${JSON.stringify(theirs)}, and not ${JSON.stringify(ours)}`);
 
-  // The first third fills the chains. RocksDB merges now and then, and the size after a merge is the real one.
-  const third = Math.ceil(after.length / 3);
-  const [early, late] = [after.slice(third, -third), after.slice(-third)].map((part) =>
+  // RocksDB merges now and then, and the size after a merge is the real one.
+  const middle = after.length >> 1;
+  const [early, late] = [after.slice(0, middle), after.slice(middle)].map((part) =>
     part.reduce((least, one) => (one.pages < least.pages ? one : least)),
   );
   const log = Math.max(...after.map((use) => use.log));
@@ -152,7 +151,7 @@ try {
     `| minute | log written, MiB | log on disk | pages on disk | place for backups |\n|---:|---:|---:|---:|---|\n${curve.join('\n')}\n\n${told}`,
   );
   if (late!.pages > 1.25 * early!.pages + (late!.rows - early!.rows))
-    throw new Error(`pages take ${mib(late!.pages)}, and took ${mib(early!.pages)} in the second third`);
+    throw new Error(`pages take ${mib(late!.pages)}, and took ${mib(early!.pages)} in the first half`);
   if (log > LAG_BYTES + SETTINGS.retention.bytes) throw new Error(`the log takes ${mib(log)}`);
 } finally {
   for (const name of Object.keys(server.environment)) delete process.env[name];
