@@ -32,6 +32,8 @@ export interface GcParts extends Omit<LogRetentionParts, 'starts'> {
   isShort(): boolean;
   /** The LSN from which the clusters that follow this volume need its history; Infinity without any. */
   followersNeed?(): number;
+  /** Whether this is the first opening of a new volume, so that no holder has to renew a lease. */
+  readonly isNew?: boolean;
   readonly pace: Pace;
 }
 
@@ -70,6 +72,7 @@ export class GcService {
   private readonly time: RunningTime;
   private readonly stopping = new AbortController();
   private running: Promise<unknown> = Promise.resolve();
+  private latestRound: Promise<void> = Promise.resolve();
   private passing: Promise<void> | null = null;
   private updatingTimes: Promise<void> | null = null;
   /** The start time and horizon of the latest pass. */
@@ -87,7 +90,7 @@ export class GcService {
     const now = parts.now();
     this.diskUse = new VolumeDiskUse(parts.dir, parts.logDir);
     this.openFiles = new OpenFilesWatch(logger);
-    this.leases = new Leases(retention.leaseMs, now);
+    this.leases = new Leases(retention.leaseMs, parts.isNew ? -Infinity : now);
     this.vacuum = new GarbageCollector(parts.pages);
     this.starts = new StartHorizon(parts);
     this.logRetention = new LogRetention({ ...parts, starts: this.starts }, retention, logger);
@@ -102,6 +105,12 @@ export class GcService {
   async stop(): Promise<void> {
     this.stopping.abort();
     await this.running;
+    await this.passing;
+  }
+
+  /** Resolves when the pass in progress has ended. One begins when a volume is opened, if it has a horizon. */
+  async passed(): Promise<void> {
+    await this.latestRound;
     await this.passing;
   }
 
@@ -181,7 +190,7 @@ export class GcService {
   private async run(): Promise<void> {
     const { signal } = this.stopping;
     while (!signal.aborted) {
-      await this.watched('round', () => this.round());
+      await (this.latestRound = this.watched('round', () => this.round()));
       await this.parts.pace.pause(this.config.intervalMs, this.idleMs, signal);
     }
   }

@@ -71,6 +71,7 @@ export class History {
         now: () => performance.now(),
         isHeld: () => ingest.isCopying,
         isShort: () => disk.short,
+        isNew: identity.generation === 1 && acceptor.learner === null,
         pace: parts.pace,
       },
       retention,

@@ -40,7 +40,7 @@ const NAME_LENGTH_MAX = 200;
 export class Leases {
   private readonly held = new Map<string, Held>();
 
-  /** `begunMs`: when the node started, by the same monotonic clock as all `nowMs`. */
+  /** `begunMs`: when the node started, by the same monotonic clock as all `nowMs`; -Infinity if no lease can have been lost. */
   constructor(
     readonly ttlMs: number,
     private readonly begunMs: number,
